@@ -22,7 +22,7 @@ func advises(t *testing.T, db *pgtest.DB, line string, texts ...string) outcome 
 	return o
 }
 
-// Another program under an existing name would take the events of the real one.
+// A different program under an existing subscriber name would consume that subscriber's events.
 func TestAdviceStartsNoOtherProgram(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

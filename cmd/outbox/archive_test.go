@@ -18,7 +18,7 @@ func TestArchiveCommand(t *testing.T) {
 	ids := insert(t, db, 6)
 	execSQL(t, db, "UPDATE events.outbox SET published_at = now() - interval '31 days' WHERE id = ANY ($1)", ids[:2])
 	execSQL(t, db, "UPDATE events.outbox SET published_at = now() - interval '2 days' WHERE id = $1", ids[2])
-	die(t, db, "boom", ids[3])
+	makeDeadLetters(t, db, "boom", ids[3])
 	path := filepath.Join(t.TempDir(), "old.ndjson")
 	left := func(want int) {
 		t.Helper()
@@ -117,7 +117,7 @@ func TestArchiveObeysTheWorkersVariables(t *testing.T) {
 	}
 }
 
-// The program's copies are not a service's callbacks, which may idle.
+// The idle timeout is lifted for a service's callbacks, but must apply to the CLI's own copies.
 func TestArchiveCopiesWithAnIdleLimit(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

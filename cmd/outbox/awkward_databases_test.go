@@ -32,14 +32,14 @@ var (
 	}
 )
 
-// awkward is a database as people have them. All are analysed, and belong to a role that is no
-// superuser.
-type awkward struct {
+// awkwardDatabase describes a database with an unusual but realistic configuration. Each one is analysed,
+// and owned by a role that is not a superuser.
+type awkwardDatabase struct {
 	encoding string
 	defaults []string
-	sql      string // of the superuser, before the migration
-	restored bool   // from a dump
-	// through returns the main address, and the direct one if that is another.
+	sql      string // run by the superuser before the migration
+	restored bool   // whether it is restored from a dump
+	// through returns the main URL, and the direct URL if that differs.
 	through func(t *testing.T, db *pgtest.DB) (main, direct string)
 }
 
@@ -47,7 +47,7 @@ type awkward struct {
 func TestAwkwardDatabases(t *testing.T) {
 	t.Parallel()
 	both := slices.Concat(strictDefaults, oddDefaults)
-	for name, a := range map[string]awkward{
+	for name, a := range map[string]awkwardDatabase{
 		"LATIN1, with the simple protocol": {encoding: "LATIN1", defaults: append([]string{"idle_session_timeout = '1s'"}, both...), through: func(_ *testing.T, db *pgtest.DB) (string, string) {
 			return db.URL + "&default_query_exec_mode=simple_protocol", ""
 		}},
@@ -69,14 +69,14 @@ func TestAwkwardDatabases(t *testing.T) {
 	}
 }
 
-// tour runs commands on a database, and remembers which.
+// tour runs commands on a database, and records which ones it ran.
 type tour struct {
 	*testing.T
 	db, direct *pgtest.DB
 	ran        []string
 }
 
-func (a awkward) open(t *testing.T) *tour {
+func (a awkwardDatabase) open(t *testing.T) *tour {
 	role, db := pgtest.Encoded(t, cmp.Or(a.encoding, "UTF8")).AsRole(t)
 	db.Exec(t, fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s; %s", db.Name, role, a.sql))
 	if a.restored {
@@ -145,8 +145,9 @@ func (t *tour) serves(printed *output, method, path, body string) string {
 	return string(answer)
 }
 
-// contend makes each write fail that runs under the lock timeout of strictDefaults, as if it had
-// met a lock. Real locks are too rare here to show a statement that lacks our settings.
+// contend makes every write under the lock timeout of strictDefaults fail, as if it had waited for
+// a lock. Real lock waits are too rare to reveal a statement that runs without the outbox's session
+// settings.
 func (t *tour) contend() {
 	t.db.Exec(t, `
 		CREATE FUNCTION public.contend() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -252,14 +253,15 @@ func (t *tour) live() {
 	t.run("group list", "billing")
 	t.run("group forget-standby billing", "no events wait")
 	t.run("group forget billing", "removed")
-	t.ran = append(t.ran, "reset-copy") // the test's own sessions are signs of production
+	// It fails below, because the test's own sessions make the database look like production.
+	t.ran = append(t.ran, "reset-copy")
 	outboxOn(t.T, t.db, "reset-copy", "--database-url", t.db.URL).fails(t.T, cli.ExitFailure, "may be production")
 	t.run("migrate down --all --yes", "")
 	t.leavesOutNothing(newRootCommand(&cli.App{}))
 }
 
-// leavesOutNothing fails for a command with a database that was not run. bench and demo make
-// databases of their own.
+// leavesOutNothing fails if the tour has skipped a command that uses a database. bench and demo are
+// exempt, because they create their own.
 func (t *tour) leavesOutNothing(cmd *cobra.Command) {
 	name := cli.CommandName(cmd)
 	if cmd.Flags().Lookup("database-url") != nil && cmd.IsAvailableCommand() && name != "bench" && name != "demo" &&
@@ -288,7 +290,7 @@ func TestAwkwardDatabasesWithAFullQueue(t *testing.T) {
 		for err := error(nil); err == nil; {
 			_, err = db.Pool.Exec(t.Context(), "SELECT pg_notify('x', repeat('x', 7000))")
 		}
-		cure(t, db, "the queue of notifications is 100% full")
+		doctorRemedy(t, db, "the queue of notifications is 100% full")
 	} else {
 		db.Exec(t, "REVOKE EXECUTE ON FUNCTION pg_notify FROM PUBLIC")
 		_, db = db.AsWorker(t)

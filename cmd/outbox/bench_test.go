@@ -21,11 +21,11 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// benchPatience bounds a whole bench. Even the shortest one starts many workers, one after another.
-const benchPatience = 5 * time.Minute
+// benchTimeout bounds a whole bench. Even the shortest one starts many workers, one after another.
+const benchTimeout = 5 * time.Minute
 
-// noneLeft fails the test if a bench has left a database. No other test may use the server.
-func noneLeft(t *testing.T, db *pgtest.DB) {
+// checkNoDatabaseLeft fails the test if a bench has left a database. No other test may use the server.
+func checkNoDatabaseLeft(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	if left := query[string](t, db, "SELECT COALESCE(string_agg(datname, ', '), '') FROM pg_database WHERE starts_with(datname, $1)", measure.DatabasePrefix); left != "" {
 		t.Errorf("databases are left over: %s", left)
@@ -40,7 +40,7 @@ func TestBench(t *testing.T) {
 		db := pgtest.DatabaseOn(t, pgtest.Cluster(t))
 		page := filepath.Join(t.TempDir(), "report.html")
 		var stdout, stderr bytes.Buffer
-		ctx, cancel := context.WithTimeout(t.Context(), benchPatience)
+		ctx, cancel := context.WithTimeout(t.Context(), benchTimeout)
 		defer cancel()
 		args := []string{"bench", "--for", "1s", "-o", "json", "--html", page}
 		code := runCommandLine(ctx, args, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), &stdout, &stderr)
@@ -64,7 +64,7 @@ func TestBench(t *testing.T) {
 		if want := map[string]int{"Latency": 4, "Drain": 3, "Publish": 3, "PublishBatch": 2, "Idle": 1}; !maps.Equal(groups, want) {
 			t.Errorf("%v, want %v", groups, want)
 		}
-		noneLeft(t, db)
+		checkNoDatabaseLeft(t, db)
 	})
 	t.Run("prints tables where nothing else was asked for", func(t *testing.T) {
 		t.Parallel()
@@ -97,7 +97,7 @@ func TestBenchInterrupted(t *testing.T) {
 			if code := exitCode(t, cmd); code != cli.ExitFailure || stderr.String() != "outbox: interrupted\n" || stdout.Len() > 0 {
 				t.Errorf("exit code %d, stderr %q, stdout %q", code, stderr, &stdout)
 			}
-			noneLeft(t, db)
+			checkNoDatabaseLeft(t, db)
 		})
 	}
 }

@@ -107,7 +107,7 @@ func sourceLiterals(t *testing.T) string {
 	return literals.String()
 }
 
-// addCommand adds a command and those below it. It tries which flag each of the variables sets.
+// addCommand adds a command and its subcommands. It sets each variable in turn to find its flag.
 func (in inventory) addCommand(app *cli.App, cmd *cobra.Command, variables []string) {
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultVersionFlag()
@@ -145,7 +145,8 @@ func (in inventory) addCommand(app *cli.App, cmd *cobra.Command, variables []str
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Changed = false })
 		app.Env = map[string]string{name: name}
 		if app.ReadEnvironment(cmd) == nil && cmd.PreRunE != nil {
-			_ = cmd.PreRunE(cmd, nil) // can read further variables; a refused one sets no flag
+			// PreRunE can read further variables. A rejected variable sets no flag.
+			_ = cmd.PreRunE(cmd, nil)
 		}
 	}
 }

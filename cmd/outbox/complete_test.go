@@ -31,7 +31,7 @@ func TestCompletion(t *testing.T) {
 	execSQL(t, db, "UPDATE events.outbox SET event_type = 'Order Paid', aggregate_type = 'order', retry_count = 1, next_retry_at = now() + interval '1 h' WHERE id = $1", ids[1])
 	execSQL(t, db, `INSERT INTO events.outbox_type (event_type, aggregate_types, publishers, versions, subscribers)
 		VALUES ('InvoicePaid', '{invoice}', '{}', '{}', '{}'), ('Order Paid', '{order, invoice}', '{}', '{}', '{}'), (E'bad\x1b[2J\n', '{}', '{}', '{}', '{}')`)
-	die(t, db, "boom", ids[0], ids[2])
+	makeDeadLetters(t, db, "boom", ids[0], ids[2])
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('analytics', '2026-12-17 03:14:00Z'), ('receipts', NULL)")
 	dead := func(i int) string { return fmt.Sprintf("%d\tInvoicePaid, dead, 2h ago", ids[i]) }
 	retrying := fmt.Sprintf("%d\tOrder Paid, retrying, 2h ago", ids[1])

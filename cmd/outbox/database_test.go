@@ -19,8 +19,8 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// needing are command lines that need a working database. They change nothing but add an event.
-var needing = []string{"run --sink discard", "status", "publish --aggregate-type a --aggregate-id " + invoice + " --type E --data 1"}
+// databaseCommands lists command lines that need a working database. At most, they add an event.
+var databaseCommands = []string{"run --sink discard", "status", "publish --aggregate-type a --aggregate-id " + invoice + " --type E --data 1"}
 
 func TestServerThatRefuses(t *testing.T) {
 	t.Parallel()
@@ -35,7 +35,7 @@ func TestServerThatRefuses(t *testing.T) {
 		t.Run(code, func(t *testing.T) {
 			t.Parallel()
 			server := refusingServer(t, code)
-			for _, line := range append(needing, "migrate up", "migrate down", "migrate status") {
+			for _, line := range append(databaseCommands, "migrate up", "migrate down", "migrate status") {
 				execute(t, "", []string{"DATABASE_URL=" + server}, strings.Fields(line)...).fails(t, cli.ExitFailure, want)
 			}
 		})
@@ -90,7 +90,7 @@ func TestServerThatDoesNotAnswer(t *testing.T) {
 	defer listener.Close()
 	address := "postgres://ali:sesame@" + listener.Addr().String() + "/cave?sslmode=disable"
 
-	for _, line := range append(needing, "migrate up") {
+	for _, line := range append(databaseCommands, "migrate up") {
 		t.Run(line, func(t *testing.T) { // the kernel accepts connections that nobody reads
 			o := execute(t, "", []string{"DATABASE_URL=" + address}, append(strings.Fields(line), "--connect-timeout", "200ms")...)
 			o.fails(t, cli.ExitFailure, listener.Addr().String(), "DATABASE_URL")
@@ -114,7 +114,7 @@ func TestServerThatIsNotThere(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			for _, line := range append(needing, "migrate up", "migrate status") {
+			for _, line := range append(databaseCommands, "migrate up", "migrate status") {
 				execute(t, "", []string{"DATABASE_URL=" + tt.address}, strings.Fields(line)...).fails(t, cli.ExitFailure, tt.want)
 			}
 		})
@@ -132,7 +132,7 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 	t.Run("missing", func(t *testing.T) {
 		t.Parallel()
 		address := withDatabase(t, pgtest.EmptyDatabase(t).URL, "atlantis")
-		for _, line := range append(needing, "migrate up", "migrate status") {
+		for _, line := range append(databaseCommands, "migrate up", "migrate status") {
 			execute(t, "", []string{"OUTBOX_DATABASE_URL=" + address}, strings.Fields(line)...).
 				fails(t, cli.ExitFailure, `database "atlantis" does not exist at `, "create it (createdb), or correct OUTBOX_DATABASE_URL")
 		}
@@ -140,7 +140,7 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 	t.Run("not migrated", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
-		for _, line := range needing {
+		for _, line := range databaseCommands {
 			outboxOn(t, db, strings.Fields(line)...).fails(t, cli.ExitFailure, "`outbox migrate up`")
 		}
 		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "nothing to take back")
@@ -179,7 +179,7 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 		execSQL(t, db, "CREATE ROLE "+role)
 		t.Cleanup(func() { execSQLDetached(t, db, "DROP OWNED BY "+role+"; DROP ROLE "+role) })
 		as := withParameter(t, db.URL, "role", role)
-		for _, line := range append(needing, "migrate status", "migrate notify", "migrate notify off") {
+		for _, line := range append(databaseCommands, "migrate status", "migrate notify", "migrate notify off") {
 			execute(t, "", []string{"DATABASE_URL=" + as}, strings.Fields(line)...).fails(t, cli.ExitFailure, "privilege")
 		}
 		execute(t, "", []string{"DATABASE_URL=" + as}, "migrate", "notify").fails(t, cli.ExitFailure, "lacks a privilege", "docs/roles.md")
@@ -194,13 +194,13 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 	t.Run("read-only", func(t *testing.T) {
 		t.Parallel()
 		as := withParameter(t, pgtest.Database(t).URL, "default_transaction_read_only", "on")
-		execute(t, "", []string{"DATABASE_URL=" + as}, strings.Fields(needing[2])...).
+		execute(t, "", []string{"DATABASE_URL=" + as}, strings.Fields(databaseCommands[2])...).
 			fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary", "target_session_attrs=read-write")
 	})
 	t.Run("pool settings in the address are no obstacle", func(t *testing.T) {
 		t.Parallel()
 		as := withParameter(t, pgtest.Database(t).URL, "pool_max_conns", "3")
-		for _, line := range []string{"status", "migrate status", "migrate up", needing[2]} {
+		for _, line := range []string{"status", "migrate status", "migrate up", databaseCommands[2]} {
 			execute(t, "", []string{"DATABASE_URL=" + as}, strings.Fields(line)...).succeeds(t)
 		}
 	})
@@ -223,7 +223,7 @@ func TestStandby(t *testing.T) {
 	environ := []string{"DATABASE_URL=" + address}
 
 	execute(t, "", environ, "run", "--sink", "discard").fails(t, cli.ExitFailure, "the server is a standby", "connect to the primary")
-	execute(t, "", environ, strings.Fields(needing[2])...).fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary")
+	execute(t, "", environ, strings.Fields(databaseCommands[2])...).fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary")
 	execute(t, "", environ, "migrate", "down").fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary")
 	if o := execute(t, "", environ, "status").succeeds(t); !strings.Contains(o.stdout, "This server is a standby\nIt does not see the workers. Ask the primary.") {
 		t.Errorf("status: %s", o.stdout)

@@ -13,8 +13,8 @@ import (
 
 var latency = regexp.MustCompile(` +<?[\d.]+ ms`)
 
-// TestDemoViaNATS interrupts the demo while its broker is stopped. What was committed by then still
-// has to reach the consumer, once and in order.
+// TestDemoViaNATS interrupts the demo while its broker is stopped. Events that were already
+// committed must still reach the consumer, once and in order.
 func TestDemoViaNATS(t *testing.T) {
 	t.Parallel()
 	temporary := t.TempDir()

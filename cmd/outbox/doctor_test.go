@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// examined returns what `outbox doctor` found, without what is fine.
-func examined(t *testing.T, o outcome) (wrong []doctor.Finding) {
+// doctorFindings returns the findings of `outbox doctor` that are not ok, and checks its exit code.
+func doctorFindings(t *testing.T, o outcome) (wrong []doctor.Finding) {
 	t.Helper()
 	var e doctor.Examination
 	if err := json.Unmarshal([]byte(o.stdout), &e); err != nil {
@@ -52,7 +52,7 @@ func TestDoctor(t *testing.T) {
 		if n := strings.Count(text, "\n"); n != len(doctor.Checks)+1 {
 			t.Errorf("%d lines:\n%s", n, text)
 		}
-		if wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) > 0 {
+		if wrong := doctorFindings(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) > 0 {
 			t.Errorf("%+v", wrong)
 		}
 	})
@@ -76,7 +76,7 @@ func TestDoctor(t *testing.T) {
 				db := pgtest.Database(t)
 				execSQL(t, db, tt.sql)
 				found := false
-				for _, f := range examined(t, outboxOn(t, db, "doctor", "-o", "json")) {
+				for _, f := range doctorFindings(t, outboxOn(t, db, "doctor", "-o", "json")) {
 					found = found || f.Result == doctor.ResultProblem && strings.Contains(f.Text, tt.want) && strings.Contains(f.Do, tt.do)
 				}
 				o := outboxOn(t, db, "doctor")
@@ -89,7 +89,7 @@ func TestDoctor(t *testing.T) {
 
 	t.Run("cannot reach a database", func(t *testing.T) {
 		t.Parallel()
-		wrong := examined(t, execute(t, "", []string{nowhere}, "doctor", "-o", "json"))
+		wrong := doctorFindings(t, execute(t, "", []string{nowhere}, "doctor", "-o", "json"))
 		if len(wrong) != 1 || !strings.Contains(wrong[0].Text, "cannot reach PostgreSQL at 127.0.0.1:1") || strings.Contains(wrong[0].Text, "sesame") {
 			t.Errorf("%+v", wrong)
 		}
@@ -100,15 +100,15 @@ func TestDoctor(t *testing.T) {
 		db := pgtest.Database(t)
 		startWorker(t, db, "--sink", "discard")
 		pooled := []string{"DATABASE_URL=" + db.Pooled(t)}
-		wrong := examined(t, execute(t, "", pooled, "doctor", "-o", "json"))
+		wrong := doctorFindings(t, execute(t, "", pooled, "doctor", "-o", "json"))
 		if len(wrong) != 1 || !strings.Contains(wrong[0].Text, "is a pooler: it passes no notifications") || !strings.Contains(wrong[0].Do, "--listen-url") {
 			t.Errorf("%+v", wrong)
 		}
-		if wrong := examined(t, execute(t, "", pooled, "doctor", "-o", "json", "--listen-url", db.URL)); len(wrong) != 0 {
+		if wrong := doctorFindings(t, execute(t, "", pooled, "doctor", "-o", "json", "--listen-url", db.URL)); len(wrong) != 0 {
 			t.Errorf("%+v", wrong)
 		}
 		other := pgtest.Database(t)
-		wrong = examined(t, execute(t, "", pooled, "doctor", "-o", "json", "--listen-url", other.URL))
+		wrong = doctorFindings(t, execute(t, "", pooled, "doctor", "-o", "json", "--listen-url", other.URL))
 		if len(wrong) != 1 || wrong[0].Text != "DATABASE_URL and --listen-url lead to different databases: correct one of them" {
 			t.Errorf("%+v", wrong)
 		}
@@ -137,7 +137,7 @@ func TestDoctor(t *testing.T) {
 		}
 		u.User = url.User(role)
 		var grant string
-		for _, f := range examined(t, execute(t, "", []string{"DATABASE_URL=" + u.String()}, "doctor", "-o", "json")) {
+		for _, f := range doctorFindings(t, execute(t, "", []string{"DATABASE_URL=" + u.String()}, "doctor", "-o", "json")) {
 			if f.Check == "privileges" {
 				grant = f.Do
 			}
@@ -145,8 +145,8 @@ func TestDoctor(t *testing.T) {
 		if !strings.HasPrefix(grant, "GRANT UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox TO") {
 			t.Fatalf("%s", grant)
 		}
-		execSQL(t, db, grant) // it is what was missing
-		for _, f := range examined(t, execute(t, "", []string{"DATABASE_URL=" + u.String()}, "doctor", "-o", "json")) {
+		execSQL(t, db, grant) // The printed GRANT must fix the problem.
+		for _, f := range doctorFindings(t, execute(t, "", []string{"DATABASE_URL=" + u.String()}, "doctor", "-o", "json")) {
 			if f.Check == "privileges" {
 				t.Errorf("%+v", f)
 			}
@@ -179,7 +179,7 @@ func TestDoctorLimits(t *testing.T) {
 			t.Errorf("no %q in %s", want, text)
 		}
 	}
-	for _, f := range e.Findings { // what it says to run is right
+	for _, f := range e.Findings { // The printed SQL must be valid.
 		if f.Check == "indexes" {
 			execSQL(t, db, f.Do)
 		}

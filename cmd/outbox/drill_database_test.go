@@ -42,7 +42,7 @@ func TestDrillReadOnly(t *testing.T) {
 			eventually(t, d.db, object == "SYSTEM", "SELECT source = 'configuration file' FROM pg_settings WHERE name = 'default_transaction_read_only'")
 			d.session("shop", "BEGIN READ WRITE; SELECT events.publish('order', 42, 'InvoicePaid', '1'); COMMIT")
 			cause := []string{subject, "is read-only", "Do not restart"}
-			v := d.observe(says{all: cause, ready: append(cause, "cannot be marked")})
+			v := d.observe(expectedTexts{all: cause, ready: append(cause, "cannot be marked")})
 
 			d.follow(d.remedies(v, admin.ProblemReadOnly)[0].Command)
 			d.ended("read-only")
@@ -88,9 +88,9 @@ func TestDrillNoFreeConnection(t *testing.T) {
 			}
 
 			d.url = app.URL
-			d.observe(says{all: []string{"has no connection left", "`outbox doctor` as a superuser", "!is it running"}})
+			d.observe(expectedTexts{all: []string{"has no connection left", "`outbox doctor` as a superuser", "!is it running"}})
 			d.url = d.db.URL
-			v := d.observe(says{all: []string{"The " + scope, "has no connection left", "of them by leaky (user " + role}})
+			v := d.observe(expectedTexts{all: []string{"The " + scope, "has no connection left", "of them by leaky (user " + role}})
 
 			d.follow(d.doctorsRemedy(v, "server"))
 			d.url = app.URL
@@ -145,7 +145,7 @@ func TestDrillStandby(t *testing.T) {
 	name.Cut()
 	name.Heal()
 	d.publishLate(1)
-	v := d.observe(says{
+	v := d.observe(expectedTexts{
 		all:   []string{"is a standby", "primary", "!down", "!nobody", "!is stuck"},
 		ready: []string{"not ready", "is a standby"},
 	})
@@ -186,7 +186,7 @@ func TestDrillInvalidIndex(t *testing.T) {
 			d.db.Exec(t, "SELECT pg_cancel_backend($1)", pid)
 			building.Wait()
 			database.Close(t.Context(), report)
-			v := d.observe(says{all: []string{tt.index}})
+			v := d.observe(expectedTexts{all: []string{tt.index}})
 
 			d.follow(d.remedies(v, admin.ProblemInvalidIndex)[0].Command)
 			d.ended(tt.index)
@@ -219,7 +219,7 @@ func TestDrillFailingAudit(t *testing.T) {
 			d.addBystanders()
 			d.db.Exec(t, strings.ReplaceAll(tt.sql, "{role}", role))
 			d.publishLate(1)
-			v := d.observe(says{
+			v := d.observe(expectedTexts{
 				all:   []string{"because the audit fails", tt.cause, "Do not restart", "!is stuck", "!may be slow", "!pg_terminate_backend"},
 				ready: []string{"audit.events", tt.cause},
 			})
@@ -241,13 +241,13 @@ func TestDrillMissingPrivilege(t *testing.T) {
 	d.addBystanders()
 	d.db.Exec(t, "REVOKE UPDATE ON events.outbox FROM "+role)
 	d.publishLate(1)
-	v := d.observe(says{
+	v := d.observe(expectedTexts{
 		all:   []string{"cannot mark events", "permission denied", "Do not restart", "connect as its role", "!is stuck"},
 		ready: []string{"permission denied"},
 	})
 
 	command := d.remedies(v, admin.ProblemMarks)[0].Command
-	v.findings = examined(t, outboxOn(t, worker, arguments(strings.TrimPrefix(command, "outbox ")+" -o json")...))
+	v.findings = doctorFindings(t, outboxOn(t, worker, arguments(strings.TrimPrefix(command, "outbox ")+" -o json")...))
 	d.follow(d.doctorsRemedy(v, "privileges"))
 	d.ended("cannot mark")
 	d.delivered("1")

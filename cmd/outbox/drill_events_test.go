@@ -116,7 +116,7 @@ func TestDrillStuckAggregate(t *testing.T) {
 			othersUntouched := d.guard("subscriber = 'crm'")
 			d.asOperator()
 			cause := []string{"500 Internal Server Error", "1 later event"}
-			v := d.observe(says{all: []string{"One “order” aggregate is blocked for mail"}, status: cause, console: cause})
+			v := d.observe(expectedTexts{all: []string{"One “order” aggregate is blocked for mail"}, status: cause, console: cause})
 
 			d.follow(d.offered(d.remedies(v, admin.ProblemFailing)[0].Command, verb))
 			othersUntouched()
@@ -130,7 +130,8 @@ func TestDrillFailingReceiver(t *testing.T) {
 	t.Parallel()
 	d, crm := startTwoSinkDrill(t)
 	crm.gets(t, "0")
-	// The neighbours: another error, another subscriber's same error, and a dead letter with it.
+	// Add failures that the remedy must not touch: a different error, the same error of another
+	// subscriber, and a dead letter with that error.
 	d.mail.status.Store(http.StatusBadRequest)
 	crm.status.Store(http.StatusInternalServerError)
 	d.publishOrders(4, 4)
@@ -145,7 +146,7 @@ func TestDrillFailingReceiver(t *testing.T) {
 	d.failed(6)
 	othersUntouched := d.guard("outbox_id <= 4713")
 	d.asOperator()
-	v := d.observe(says{all: []string{"mail answers 500"}})
+	v := d.observe(expectedTexts{all: []string{"mail answers 500"}})
 	if page := d.confirmation(admin.VerbRetry); !strings.Contains(page, "Retry 3 events for mail now?") {
 		t.Errorf("the console's button: %s", page)
 	}
@@ -168,7 +169,7 @@ func TestDrillUnavailableReceiver(t *testing.T) {
 	d.asOperator()
 	eventually(t, d.db, true, "SELECT EXISTS (SELECT FROM events.outbox_minute WHERE counts ? 'away')")
 	cause := []string{"circuit breaker", "503 Service Unavailable", "!events retry", "!Retry "}
-	v := d.observe(says{all: []string{"mail is unavailable"}, status: cause, console: cause, ready: []string{"mail is away", "503"}})
+	v := d.observe(expectedTexts{all: []string{"mail is unavailable"}, status: cause, console: cause, ready: []string{"mail is away", "503"}})
 	crm.taken.waitFor(t, func(text string) bool { return len(strings.Fields(text)) == 1+orders })
 
 	d.follow(d.remedies(v, admin.ProblemAway)[0].Command, "4712", "4723")
@@ -199,7 +200,7 @@ func TestDrillPausedSubscriber(t *testing.T) {
 	d.publishLate(2)
 	crm.gets(t, "0 1 2")
 	d.asOperator()
-	v := d.observe(says{all: []string{"mail is paused", "!is behind", "!restart"}})
+	v := d.observe(expectedTexts{all: []string{"mail is paused", "!is behind", "!restart"}})
 	if page := d.confirmation(admin.VerbResume); !strings.Contains(page, "Resume mail?") {
 		t.Errorf("the console's button: %s", page)
 	}
@@ -224,7 +225,7 @@ func TestDrillDeadLetters(t *testing.T) {
 			crm.status.Store(http.StatusOK)
 			d.asOperator()
 			cause := []string{"crm: 410 Gone"}
-			v := d.observe(says{all: []string{"2 dead letters"}, status: cause, console: cause})
+			v := d.observe(expectedTexts{all: []string{"2 dead letters"}, status: cause, console: cause})
 
 			d.follow(d.remedies(v, admin.ProblemDead)[0].Command, "4712", "410 Gone")
 			d.follow(d.offered("outbox dead show 4712", verb))
@@ -244,11 +245,12 @@ func TestDrillOverdueEvents(t *testing.T) {
 	eventually(t, d.db, 1, "SELECT count(last_error) FROM events.outbox_scheduled")
 	d.asOperator()
 	cause := []string{"no_reminders"}
-	v := d.observe(says{all: []string{"1 scheduled event overdue", "A constraint or a trigger", "within five minutes"}, status: cause, console: cause})
+	v := d.observe(expectedTexts{all: []string{"1 scheduled event overdue", "A constraint or a trigger", "within five minutes"}, status: cause, console: cause})
 
 	d.follow(d.remedies(v, admin.ProblemOverdue)[0].Command, "remind-42", "no_reminders")
 	d.db.Exec(t, "ALTER TABLE events.outbox DROP CONSTRAINT no_reminders")
-	d.db.Exec(t, "UPDATE events.outbox_scheduled SET retry_at = retry_at - interval '5 min'") // the time passes
+	// Simulate the passing of time.
+	d.db.Exec(t, "UPDATE events.outbox_scheduled SET retry_at = retry_at - interval '5 min'")
 	d.delivered("1")
 	d.ended("overdue")
 }
@@ -277,7 +279,7 @@ func TestDrillMisspeltEnvelope(t *testing.T) {
 		VALUES ('order', gen_random_uuid(), 'InvoicePaid', '{"version": 1, "dtaa": {"amount": 7}}')`)
 	d.failed(1)
 	cause := []string{"none of the expected fields", "dtaa"}
-	v := d.observe(says{status: cause, console: cause})
+	v := d.observe(expectedTexts{status: cause, console: cause})
 
 	d.follow(printedSteps(t, "docs/operations.md")["Misspelt envelopes"][0], "UPDATE 1")
 	d.follow(d.offered(d.remedies(v, admin.ProblemFailing)[0].Command, admin.VerbRetry))

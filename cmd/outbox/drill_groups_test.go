@@ -19,7 +19,7 @@ func TestDrillNobodyDelivers(t *testing.T) {
 	d := startDrill(t)
 	d.stopWorker()
 	d.publishLate(1)
-	d.observe(says{all: []string{"obody delivers", "the worker's program again", "!outbox run", "!forget", "!is stuck"}})
+	d.observe(expectedTexts{all: []string{"obody delivers", "the worker's program again", "!outbox run", "!forget", "!is stuck"}})
 
 	d.startWorker(d.db)
 	d.ended("obody delivers")
@@ -33,7 +33,7 @@ func TestDrillForeignSessionHoldsTheWorkersLock(t *testing.T) {
 	holder := d.session("script", fmt.Sprintf("SELECT pg_advisory_lock(%d, 0)", pgnames.OwnerLock)).PgConn().PID()
 	d.startWorker(d.db)
 	d.publish(1)
-	v := d.observe(says{all: []string{"obody delivers", fmt.Sprintf("session %d (script", holder), "!program again"}})
+	v := d.observe(expectedTexts{all: []string{"obody delivers", fmt.Sprintf("session %d (script", holder), "!program again"}})
 
 	command := d.doctorsRemedy(v, "workers")
 	if !strings.HasSuffix(v.report.Summary, command) {
@@ -59,7 +59,7 @@ func TestDrillGroupIsDown(t *testing.T) {
 	d := startDrill(t, "--group", "shop")
 	d.runOnce("--group", "search", "--sink", "index=discard")
 	d.publish(1)
-	v := d.observe(says{all: []string{"Group search is down", "Start its program again", "!outbox run"}})
+	v := d.observe(expectedTexts{all: []string{"Group search is down", "Start its program again", "!outbox run"}})
 
 	d.follow(d.remedies(v, admin.ProblemDown)[1].Command)
 	d.ended("is down")
@@ -73,7 +73,7 @@ func TestDrillSubscriberIsMissing(t *testing.T) {
 	d.stopWorker()
 	d.startWorker(d.db, "--group", "shop")
 	d.publish(1)
-	v := d.observe(says{all: []string{"shop/receipts is missing", "with this subscriber"}})
+	v := d.observe(expectedTexts{all: []string{"shop/receipts is missing", "with this subscriber"}})
 
 	d.follow(d.remedies(v, admin.ProblemMissing)[1].Command)
 	d.ended("is missing")
@@ -91,7 +91,7 @@ func TestDrillProgramsDifferAndEventsWait(t *testing.T) {
 			d := startDrill(t, mode, "--group", "shop")
 			canary := d.startProcess(d.db, mode, "--group", "shop", "--sink", "canary=discard")
 			d.publish(1)
-			v := d.observe(says{all: []string{"Another program stands by in group shop", "with canary", "!forget"}})
+			v := d.observe(expectedTexts{all: []string{"Another program stands by in group shop", "with canary", "!forget"}})
 
 			// The advice is to stop the program that does not belong here. The text says where it runs.
 			named := regexp.MustCompile(`delivers\. The worker on \S+ \(process (\d+)`).FindStringSubmatch(v.status)
@@ -99,7 +99,7 @@ func TestDrillProgramsDifferAndEventsWait(t *testing.T) {
 				t.Fatalf("the standby is process %d: %s", canary.Process.Pid, v.status)
 			}
 			send(t, canary, syscall.SIGTERM)
-			v = d.observe(says{all: []string{"for a new release of shop/canary", "!Another program"}})
+			v = d.observe(expectedTexts{all: []string{"for a new release of shop/canary", "!Another program"}})
 
 			d.follow(d.remedies(v, admin.ProblemAwaited)[1].Command)
 			d.ended("new release")

@@ -30,7 +30,7 @@ func TestDrillLockedTable(t *testing.T) {
 			d := startDrill(t, tt.args...)
 			holder := d.session("<b>deploy", "BEGIN; "+tt.sql).PgConn().PID()
 			cause := []string{fmt.Sprintf("%s is locked by session %d", tt.table, holder), "<b>deploy", "idle in transaction"}
-			v := d.observe(says{all: cause, ready: cause})
+			v := d.observe(expectedTexts{all: cause, ready: cause})
 
 			d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
 			d.ended("is locked by")
@@ -41,7 +41,7 @@ func TestDrillLockedTable(t *testing.T) {
 	}
 }
 
-// A migration that only waits for its lock stops everybody too.
+// A migration that is only waiting for its lock also blocks all other sessions.
 func TestDrillLockQueue(t *testing.T) {
 	t.Parallel()
 	d := startDrill(t)
@@ -54,7 +54,7 @@ func TestDrillLockQueue(t *testing.T) {
 	var migration sync.WaitGroup
 	migration.Go(func() { _, _ = deploy.Exec(t.Context(), "ALTER TABLE events.outbox ADD tenant text") })
 	t.Cleanup(migration.Wait) // The test's context ends first.
-	v := d.observe(says{all: cause, ready: cause})
+	v := d.observe(expectedTexts{all: cause, ready: cause})
 
 	d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
 	d.ended("is locked by")
@@ -74,7 +74,7 @@ func TestDrillLockOfPreparedTransaction(t *testing.T) {
 	d.addBystanders()
 	d.session("coordinator", "BEGIN; PREPARE TRANSACTION 'other'; BEGIN; LOCK events.outbox IN SHARE MODE; PREPARE TRANSACTION 'it''s'")
 	cause := []string{"events.outbox is locked by prepared transaction 'it''s'"}
-	v := d.observe(says{all: cause, ready: cause})
+	v := d.observe(expectedTexts{all: cause, ready: cause})
 
 	d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
 	d.ended("is locked by")
@@ -92,7 +92,7 @@ func TestDrillLockedEvent(t *testing.T) {
 			holder := d.session("psql", "BEGIN; SELECT FROM events.outbox WHERE id = 4712 FOR UPDATE").PgConn().PID()
 			d.startWorker(d.db, args...)
 			cause := []string{fmt.Sprintf("Event 4712 is locked by session %d", holder), "!is stuck", "!is behind"}
-			want := says{all: cause}
+			want := expectedTexts{all: cause}
 			if args == nil { // Only a lone subscriber's marks need the row.
 				want.ready = cause
 			}
@@ -106,7 +106,7 @@ func TestDrillLockedEvent(t *testing.T) {
 	}
 }
 
-// A viewer sees nothing of what other roles do, and still learns the holder on every page.
+// A viewer cannot see the activity of other roles, but every page must still name the lock holder.
 func TestLockIsNamedEverywhere(t *testing.T) {
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))

@@ -31,12 +31,12 @@ func TestDrillPoolerFilledByLock(t *testing.T) {
 	cause := []string{fmt.Sprint("is locked by session ", holder)}
 
 	d.url = pooled.URL
-	d.observe(says{all: []string{"locked table can fill the pool", "direct address", "!too small"}, ready: cause})
+	d.observe(expectedTexts{all: []string{"locked table can fill the pool", "direct address", "!too small"}, ready: cause})
 	if o := outboxOn(t, pooled, "doctor", "--listen-url", d.db.URL); !strings.Contains(o.stdout, cause[0]) {
 		t.Errorf("doctor does not use the direct address: %s", o.stdout)
 	}
 	d.url = d.db.URL
-	v := d.observe(says{all: cause, ready: cause})
+	v := d.observe(expectedTexts{all: cause, ready: cause})
 
 	d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
 	d.ended("is locked by")
@@ -56,10 +56,10 @@ func TestDrillPoolerKeepsReadOnlySessions(t *testing.T) {
 	d.db.Exec(t, "ALTER ROLE "+role+" SET default_transaction_read_only = on")
 	pooler.Tell(t, "RECONNECT")
 	d.publishLate(1)
-	v := d.observe(says{all: []string{"is read-only", "let any pooler reconnect"}, ready: []string{"cannot be marked", "is read-only"}})
+	v := d.observe(expectedTexts{all: []string{"is read-only", "let any pooler reconnect"}, ready: []string{"cannot be marked", "is read-only"}})
 
 	d.follow(d.remedies(v, admin.ProblemReadOnly)[0].Command)
-	v = d.observe(says{all: []string{"A pooler keeps sessions", "!is stuck", "!may be slow"}, ready: []string{"read-only"}})
+	v = d.observe(expectedTexts{all: []string{"A pooler keeps sessions", "!is stuck", "!may be slow"}, ready: []string{"read-only"}})
 	d.eventually(func() error { // The session may be busy at that moment.
 		d.follow(d.remedies(v, admin.ProblemMarks)[0].Command)
 		return d.checkWritable(pooler)

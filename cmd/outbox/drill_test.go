@@ -86,8 +86,8 @@ func (d *drill) stopWorker() {
 	d.probe = ""
 }
 
-// bystanders describes what no remedy may change: the failures of events of the type Bystander, a
-// scheduled event, and a valid index of the user's.
+// bystanders is a query for the objects that no remedy may change: failed events of the type
+// Bystander, a scheduled event, and a valid user index.
 const bystanders = `SELECT concat_ws(E'\n',
 	(SELECT string_agg(concat_ws(' ', o.id, o.retry_count, o.next_retry_at, w.subscriber, w.retry_count, w.next_retry_at), ', ' ORDER BY o.id, w.subscriber)
 	 FROM events.outbox o LEFT JOIN events.outbox_owed w ON w.outbox_id = o.id WHERE o.event_type = 'Bystander'),
@@ -119,15 +119,15 @@ func (d *drill) session(name, sql string) *pgx.Conn {
 	return conn
 }
 
-// says has the texts that each tool must show. A text that begins with "!" must be absent. A tool
-// without texts of its own must say that it cannot see everything.
-type says struct {
+// expectedTexts lists the texts that each tool must show. A text that begins with "!" must be absent. A tool
+// without expected texts must show its disclaimer that it cannot see everything.
+type expectedTexts struct {
 	all                            []string // for status, doctor and the console
 	status, doctor, ready, console []string
 }
 
-// views is what the four tools show.
-type views struct {
+// toolOutputs holds the output of status, doctor, /readyz and the console.
+type toolOutputs struct {
 	status, doctor, console string // as text, with single spaces
 	report                  struct {
 		Verdict  admin.Verdict
@@ -143,7 +143,7 @@ type views struct {
 }
 
 // observe waits until the tools show the wanted texts, and agree with one another.
-func (d *drill) observe(want says) (v *views) {
+func (d *drill) observe(want expectedTexts) (v *toolOutputs) {
 	d.t.Helper()
 	d.eventually(func() (err error) {
 		v, err = d.read()
@@ -172,13 +172,13 @@ func (d *drill) eventually(condition func() error) {
 	})
 }
 
-func (v *views) String() string {
+func (v *toolOutputs) String() string {
 	return fmt.Sprintf("status: %s\ndoctor: %s\n/readyz: %+v\nconsole: %s", v.status, v.doctor, v.ready, v.console)
 }
 
 // read asks all tools at once, since each takes a second or two to confirm a lock.
-func (d *drill) read() (*views, error) {
-	v := &views{}
+func (d *drill) read() (*toolOutputs, error) {
+	v := &toolOutputs{}
 	as := d.db.At(d.url)
 	var errs [4]error
 	var reading sync.WaitGroup
@@ -204,7 +204,7 @@ func (d *drill) read() (*views, error) {
 	return v, errors.Join(errs[:]...)
 }
 
-func (d *drill) readProbe(v *views) error {
+func (d *drill) readProbe(v *toolOutputs) error {
 	if d.probe == "" {
 		return nil
 	}
@@ -247,7 +247,7 @@ func (d *drill) pageOn(pool *pgxpool.Pool, path string) (string, error) {
 
 func singleSpaced(text string) string { return strings.Join(strings.Fields(text), " ") }
 
-func (v *views) show(want says, probed bool) error {
+func (v *toolOutputs) show(want expectedTexts, probed bool) error {
 	errs := []error{
 		hasTexts("status", v.status, slices.Concat(want.all, want.status), admin.Unchecked),
 		hasTexts("the console", v.console, slices.Concat(want.all, want.console), admin.Unchecked),
@@ -280,8 +280,8 @@ func hasTexts(tool, output string, texts []string, disclaimer string) error {
 
 var restartAdvice = regexp.MustCompile(`(?i)(^|[^t] )restart (that|the) worker`)
 
-// agree returns the contradictions between the tools that any incident can have.
-func (v *views) agree() error {
+// agree returns an error if the tools contradict each other.
+func (v *toolOutputs) agree() error {
 	var errs []error
 	same := []string{v.report.Headline}
 	for _, p := range v.report.Problems {
@@ -314,7 +314,7 @@ func (v *views) agree() error {
 }
 
 // remedies returns what status prints for its only problem of a kind.
-func (d *drill) remedies(v *views, kind admin.ProblemKind) []admin.Remedy {
+func (d *drill) remedies(v *toolOutputs, kind admin.ProblemKind) []admin.Remedy {
 	d.t.Helper()
 	found := slices.DeleteFunc(slices.Clone(v.report.Problems), func(p status.ProblemJSON) bool { return p.Kind != kind })
 	if len(found) != 1 {
@@ -324,7 +324,7 @@ func (d *drill) remedies(v *views, kind admin.ProblemKind) []admin.Remedy {
 }
 
 // doctorsRemedy returns what doctor prints for its first problem of a check.
-func (d *drill) doctorsRemedy(v *views, check string) string {
+func (d *drill) doctorsRemedy(v *toolOutputs, check string) string {
 	d.t.Helper()
 	i := slices.IndexFunc(v.findings, func(f doctor.Finding) bool { return f.Check == check && f.Result == doctor.ResultProblem })
 	if i < 0 {
@@ -343,8 +343,8 @@ func (d *drill) follow(command string, want ...string) {
 	d.psql(command, want...)
 }
 
-// ended waits until the tools show no problem but dead letters, and none of the texts gone. Then it
-// checks the bystanders.
+// ended waits until the tools show no problem except dead letters, and none of the texts in gone.
+// Then it checks the bystanders.
 func (d *drill) ended(gone ...string) {
 	d.t.Helper()
 	d.eventually(func() error {
@@ -385,7 +385,8 @@ func (d *drill) delivered(bodies string) {
 	})
 }
 
-// keptItsSession fails if the worker has lost its session, as after advice to end it.
+// keptItsSession fails if the worker has lost its session, for example because a remedy terminated
+// it.
 func (d *drill) keptItsSession() {
 	d.t.Helper()
 	if log := d.worker.stderr.String(); strings.Contains(log, "owner_lost") {

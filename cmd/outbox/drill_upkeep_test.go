@@ -40,7 +40,7 @@ func TestDrillRescuedEvents(t *testing.T) {
 		publish(low)
 		return hasTexts("the log", d.worker.stderr.String(), []string{"events_rescued"}, "")
 	})
-	v := d.observe(says{doctor: []string{"sessions draw 10000 ids at once"}})
+	v := d.observe(expectedTexts{doctor: []string{"sessions draw 10000 ids at once"}})
 
 	d.follow(d.doctorsRemedy(v, "order"))
 	ids := []int64{publish(high), publish(low), publish(high)}
@@ -58,9 +58,9 @@ func TestDrillIDsAboveTheSequence(t *testing.T) {
 	d.delivered("1")
 	d.worker.stderr.waitFor(t, contains("ids_above_sequence"))
 	d.asOperator()
-	d.observe(says{doctor: []string{"to check for ids above the sequence"}})
+	d.observe(expectedTexts{doctor: []string{"to check for ids above the sequence"}})
 	d.url = d.db.URL
-	v := d.observe(says{doctor: []string{"at 4711, below the highest id, 4720"}})
+	v := d.observe(expectedTexts{doctor: []string{"at 4711, below the highest id, 4720"}})
 
 	d.follow(d.doctorsRemedy(v, "schema"))
 	d.publish(2)
@@ -77,7 +77,7 @@ func TestDrillDamagedSchema(t *testing.T) {
 	d := startDrill(t)
 	d.db.Exec(t, "DROP TRIGGER outbox_notify ON events.outbox; ALTER TABLE events.outbox ALTER id DROP DEFAULT")
 	cause := []string{"The trigger that notifies workers is missing"}
-	v := d.observe(says{all: []string{"outbox migrate up"}, status: cause, console: cause, doctor: []string{"not the default of column id", "!✓ notifications arrive"}})
+	v := d.observe(expectedTexts{all: []string{"outbox migrate up"}, status: cause, console: cause, doctor: []string{"not the default of column id", "!✓ notifications arrive"}})
 
 	d.follow(d.doctorsRemedy(v, "schema"))
 	d.publish(1)
@@ -86,8 +86,8 @@ func TestDrillDamagedSchema(t *testing.T) {
 	d.keptItsSession()
 }
 
-// problemsAbove returns the problems of one check of doctor. A test cannot afford the age or the
-// size that the usual limits ask for.
+// problemsAbove returns the problems that one doctor check finds with lowered limits. Reaching the
+// default limits would take too long.
 func (d *drill) problemsAbove(low doctor.Limits, check string) []doctor.Finding {
 	d.t.Helper()
 	target, err := database.Parse(d.url, "DATABASE_URL")
@@ -116,7 +116,7 @@ func TestDrillTableTooLarge(t *testing.T) {
 	low := doctor.DefaultLimits
 	low.IdleTransaction = 0
 	low.IndexBytes = 80 << 10
-	v := d.observe(says{doctor: []string{"nobody reads replication slot forgotten", "gone for good", "!spare"}})
+	v := d.observe(expectedTexts{doctor: []string{"nobody reads replication slot forgotten", "gone for good", "!spare"}})
 
 	d.follow(d.doctorsRemedy(v, "replication"))
 	if slots := query[string](t, d.db, "SELECT string_agg(slot_name, ' ') FROM pg_replication_slots"); slots != "spare" {
@@ -144,15 +144,15 @@ func TestDrillTableTooLarge(t *testing.T) {
 	d.keptItsSession()
 }
 
-// publishUntil publishes one event after the other until /readyz says degraded, or no longer does.
-// A worker knows only from events whether they are announced.
+// publishUntil publishes events until /readyz starts or stops reporting degraded. A worker needs
+// events to detect whether notifications arrive.
 func (d *drill) publishUntil(degraded bool) {
 	d.t.Helper()
 	pgtest.Eventually(d.t, func() error {
 		before := d.mail.taken.String()
 		d.publish(1)
 		d.delivered(before + "1")
-		var v views
+		var v toolOutputs
 		err := d.readProbe(&v)
 		if err == nil && v.ready.Degraded != degraded {
 			return fmt.Errorf("/readyz: %+v", v.ready)
@@ -166,7 +166,7 @@ func TestDrillNotificationsOff(t *testing.T) {
 	d := startDrill(t, "--poll-interval", "500ms")
 	outboxOn(t, d.db, "migrate", "notify", "off").succeeds(t)
 	d.publishUntil(true)
-	v := d.observe(says{all: []string{"do not notify", "outbox migrate notify gated"}, ready: []string{"no notification announced"}})
+	v := d.observe(expectedTexts{all: []string{"do not notify", "outbox migrate notify gated"}, ready: []string{"no notification announced"}})
 
 	d.follow(d.doctorsRemedy(v, "notifications"))
 	d.publishUntil(false)
@@ -182,7 +182,7 @@ func TestDrillNewerSchema(t *testing.T) {
 	newer := fmt.Sprint(migrations.Latest + 1)
 	d.db.Exec(t, strings.Replace(current, fmt.Sprint(migrations.Latest), newer, 1))
 	cause := []string{"has version " + newer, "use a newer", "!outbox migrate"}
-	d.observe(says{all: cause, ready: cause})
+	d.observe(expectedTexts{all: cause, ready: cause})
 	d.publish(1)
 	d.delivered("1")
 

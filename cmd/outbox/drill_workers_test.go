@@ -74,7 +74,7 @@ func TestOperatorsFindAWorker(t *testing.T) {
 	}
 	session := workers.Owners[0].PID
 	eventually(t, d.db, true, "SELECT starts_with(application_name, 'outbox/owner') FROM pg_stat_activity WHERE pid = $1", session)
-	d.observe(says{
+	d.observe(expectedTexts{
 		status:  []string{fmt.Sprintf("%s %d %s %d node 64/64 ok", host, owner.Process.Pid, cli.Version(), session), "mail 0/64 standby"},
 		console: []string{host + " ok node", fmt.Sprintf("pid %d %s %d 64 of 64", owner.Process.Pid, cli.Version(), session)},
 		doctor:  []string{fmt.Sprintf("on %s (process %d, session %d)", host, owner.Process.Pid, session)},
@@ -106,7 +106,7 @@ func TestDrillFullPool(t *testing.T) {
 		held = append(held, conn)
 	}
 	d.publishLate(1)
-	v := d.observe(says{
+	v := d.observe(expectedTexts{
 		all:   []string{"connection pool is full", "pool_max_conns", fmt.Sprint("process ", os.Getpid()), "Free the connections", "!may be slow", "!is stuck"},
 		ready: []string{"not ready", "connection pool is full"},
 	})
@@ -123,7 +123,7 @@ func TestDrillFullPool(t *testing.T) {
 	// A lock can fill a pool too. It then is the cause, and a larger pool is no remedy.
 	holder := d.session("deploy", "BEGIN; LOCK events.outbox IN SHARE MODE")
 	cause := []string{fmt.Sprint("is locked by session ", holder.PgConn().PID()), "!pool_max_conns"}
-	d.observe(says{all: cause, ready: cause})
+	d.observe(expectedTexts{all: cause, ready: cause})
 	mountedSays(cause...)
 	database.Close(t.Context(), holder)
 
@@ -148,7 +148,7 @@ func TestDrillFailingHook(t *testing.T) {
 	d.addBystanders()
 	broken.Store(true)
 	d.publishLate(1)
-	v := d.observe(says{
+	v := d.observe(expectedTexts{
 		all:   []string{"because OnPublished fails", "Do not restart", "settle_failing", "!ada@", "!may be slow"},
 		ready: []string{"no account for"},
 	})
@@ -175,7 +175,7 @@ func TestDrillFrozenWorker(t *testing.T) {
 	eventually(t, d.db, true, `SELECT bool_or(state_change < now() - $1::interval) FROM pg_stat_activity
 		WHERE datname = current_database() AND application_name LIKE 'outbox/owner%'`, admin.SilentAfter)
 	d.publish(1)
-	v := d.observe(says{all: []string{"may hang", fmt.Sprint("process ", frozen.Process.Pid), "has been silent for"}})
+	v := d.observe(expectedTexts{all: []string{"may hang", fmt.Sprint("process ", frozen.Process.Pid), "has been silent for"}})
 
 	// The replica starts only afterwards, since it would end that session by itself.
 	d.follow(d.remedies(v, admin.ProblemStuck)[0].Command)
@@ -195,13 +195,14 @@ func TestDrillHangingHandler(t *testing.T) {
 	t.Cleanup(hanging.Close)
 	stuck := d.startProcess(d.db, "--sink", "mail="+hanging.URL, "--handler-timeout", "1h", "--shutdown-grace", "1ms")
 	d.publishLate(1)
-	v := d.observe(says{all: []string{"mail is behind", "!restart"}, status: []string{"may be slow", fmt.Sprint("process ", stuck.Process.Pid)}})
+	v := d.observe(expectedTexts{all: []string{"mail is behind", "!restart"}, status: []string{"may be slow", fmt.Sprint("process ", stuck.Process.Pid)}})
 	d.follow(d.remedies(v, admin.ProblemSlow)[0].Command, "4712")
 
-	// A worker gets a minute from its start. This role cannot see the start, which saves that wait.
+	// A worker has a grace period of one minute after its start. This role cannot see the start
+	// time, so the test need not wait.
 	_, other := d.db.AsWorker(t)
 	d.url = other.URL
-	v = d.observe(says{all: []string{"mail is stuck", "settle_failing"}})
+	v = d.observe(expectedTexts{all: []string{"mail is stuck", "settle_failing"}})
 
 	d.follow(d.remedies(v, admin.ProblemStuck)[0].Command)
 	eventually(t, d.db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox/listener%'")
@@ -217,7 +218,7 @@ func TestDrillDirectAddressIsCut(t *testing.T) {
 	d.startWorker(d.db, "--listen-url", d.db.Through(t, direct))
 	d.addBystanders()
 	direct.Cut()
-	v := d.observe(says{all: []string{"notifications do not arrive"}, status: []string{"direct address"}, ready: []string{"!not ready", direct.Addr()}})
+	v := d.observe(expectedTexts{all: []string{"notifications do not arrive"}, status: []string{"direct address"}, ready: []string{"!not ready", direct.Addr()}})
 
 	withItsSettings := "OUTBOX_LISTEN_URL=" + words.Shell(d.db.Through(t, direct)) + " "
 	d.shell("! "+withItsSettings+d.remedies(v, admin.ProblemDegraded)[0].Command, "cannot reach PostgreSQL at "+direct.Addr())
@@ -236,7 +237,7 @@ func TestDrillServerIsDown(t *testing.T) {
 	d.addBystanders()
 	network.Cut()
 	d.publish(1)
-	d.observe(says{all: []string{network.Addr(), "!lock"}, status: []string{"is it running"}, ready: []string{"not ready", network.Addr()}})
+	d.observe(expectedTexts{all: []string{network.Addr(), "!lock"}, status: []string{"is it running"}, ready: []string{"not ready", network.Addr()}})
 
 	network.Heal()
 	d.ended("cannot reach")
@@ -252,7 +253,7 @@ func TestDrillRowSecurity(t *testing.T) {
 	d.db.Exec(t, "ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY")
 	d.publishLate(1)
 	cause := []string{"ow-level security", role, "!may be slow", "!is stuck", "!✓ a worker delivers"}
-	v := d.observe(says{all: cause, ready: cause})
+	v := d.observe(expectedTexts{all: cause, ready: cause})
 
 	d.follow(d.doctorsRemedy(v, "privileges"))
 	d.publish(2) // It wakes the worker before its next poll.
@@ -265,19 +266,19 @@ func TestDrillWrongClock(t *testing.T) {
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	d.startWorker(d.db.At(d.db.ClockAhead(t, "10 minutes")))
-	d.observe(says{all: []string{"has a wrong clock"}, status: []string{"behind the database's", "timedatectl set-ntp true"}, ready: []string{"behind the database's"}})
+	d.observe(expectedTexts{all: []string{"has a wrong clock"}, status: []string{"behind the database's", "timedatectl set-ntp true"}, ready: []string{"behind the database's"}})
 }
 
 func TestDrillStalledOutput(t *testing.T) {
 	t.Parallel()
 	d := startDrill(t, "--sink", "pipe=stdout")
 	d.worker.stdout.waitFor(t, lines(1))
-	d.worker.stdout.mu.Lock() // The reader takes nothing.
+	d.worker.stdout.mu.Lock() // Simulate a reader that has stalled.
 	readAgain := sync.OnceFunc(d.worker.stdout.mu.Unlock)
 	defer readAgain()
 	d.publishLate(1)
 	d.worker.stderr.waitFor(t, contains("receiver_stalled"))
-	v := d.observe(says{all: []string{"pipe has taken nothing", "read again", "!is stuck", "!may be slow"}, ready: []string{"pipe has taken nothing"}})
+	v := d.observe(expectedTexts{all: []string{"pipe has taken nothing", "read again", "!is stuck", "!may be slow"}, ready: []string{"pipe has taken nothing"}})
 
 	readAgain()
 	d.ended("has taken nothing")
@@ -295,7 +296,7 @@ func TestDrillWorkerWithoutSession(t *testing.T) {
 	direct.Cut()
 	d.publish(1)
 	cause := []string{"cannot open its session", direct.Addr(), "!program again"}
-	v := d.observe(says{all: cause, status: []string{"Nobody delivers", "direct address reachable"}, ready: cause})
+	v := d.observe(expectedTexts{all: cause, status: []string{"Nobody delivers", "direct address reachable"}, ready: cause})
 
 	direct.Heal()
 	d.ended("cannot open its session")

@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// die turns events into dead letters.
-func die(t *testing.T, db *pgtest.DB, lastError string, ids ...int64) {
+// makeDeadLetters turns events into dead letters.
+func makeDeadLetters(t *testing.T, db *pgtest.DB, lastError string, ids ...int64) {
 	t.Helper()
 	execSQL(t, db, "UPDATE events.outbox SET retry_count = 10, last_error = $1, next_retry_at = 'infinity' WHERE id = ANY ($2)", lastError, ids)
 }
@@ -27,7 +27,7 @@ func TestListCommand(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	ids := insert(t, db, 5)
-	die(t, db, "boom \x1b[31m\nred "+strings.Repeat("é", 100), ids[1], ids[3])
+	makeDeadLetters(t, db, "boom \x1b[31m\nred "+strings.Repeat("é", 100), ids[1], ids[3])
 
 	t.Run("a table, page by page", func(t *testing.T) {
 		t.Parallel()
@@ -121,7 +121,7 @@ func TestShow(t *testing.T) {
 	outboxOn(t, db, "events", "show").fails(t, cli.ExitUsage, "give the id of one event")
 }
 
-// lackedBy publishes an event, but for one subscriber.
+// lackedBy marks an event as published, while one subscriber has not received it.
 func lackedBy(t *testing.T, db *pgtest.DB, id int64, subscriber, count, nextRetryAt string) {
 	t.Helper()
 	execSQL(t, db, "UPDATE events.outbox SET published_at = now() WHERE id = $1", id)
@@ -139,7 +139,7 @@ func TestEventsThatASubscriberLacks(t *testing.T) {
 	lackedBy(t, db, ids[0], "mail", "10", "infinity")
 	lackedBy(t, db, ids[1], "crm", "2", "2100-01-01 00:00:00Z")
 	execSQL(t, db, "UPDATE events.outbox SET published_at = now() WHERE id = $1", ids[2])
-	die(t, db, "boom", ids[3])
+	makeDeadLetters(t, db, "boom", ids[3])
 	command := func(args ...string) string { return outboxOn(t, db, args...).succeeds(t).stdout }
 
 	list := command("dead", "list")
@@ -187,7 +187,7 @@ func TestRetry(t *testing.T) {
 	const later = "2100-01-01 00:00:00Z"
 	execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, next_retry_at = $1 WHERE id = ANY ($2)", later, ids[:2])
 	lackedBy(t, db, ids[2], "crm", "1", later)
-	die(t, db, "boom", ids[3], ids[4])
+	makeDeadLetters(t, db, "boom", ids[3], ids[4])
 	due := func(want int) {
 		t.Helper()
 		if n := query[int](t, db, `SELECT (SELECT count(*) FROM events.outbox WHERE next_retry_at <= now()) + (SELECT count(*) FROM events.outbox_owed WHERE next_retry_at <= now())`); n != want {
@@ -228,7 +228,7 @@ func TestDeadRetry(t *testing.T) {
 		db := pgtest.Database(t)
 		ids := insert(t, db, 2)
 		execSQL(t, db, "UPDATE events.outbox SET aggregate_id = $1", uuid.UUID{1})
-		die(t, db, "boom", ids[0])
+		makeDeadLetters(t, db, "boom", ids[0])
 		startWorker(t, db, "--sink", "discard")
 		eventually(t, db, 1, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NOT NULL")
 		outboxOn(t, db, "dead", "retry", fmt.Sprint(ids[0]), "--dry-run").succeeds(t)
@@ -244,7 +244,7 @@ func TestDeadRetry(t *testing.T) {
 		ids := insert(t, db, 2)
 		execSQL(t, db, "UPDATE events.outbox SET aggregate_id = $1", uuid.UUID{1})
 		execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, next_retry_at = now() + interval '1 hour' WHERE id = $1", ids[0])
-		die(t, db, "boom", ids[1])
+		makeDeadLetters(t, db, "boom", ids[1])
 		o := outboxOn(t, db, "dead", "retry", "--all", "--yes").succeeds(t)
 		want := fmt.Sprintf("retrying 1 event\nevent %d waits for event %[2]d of its aggregate, which is retrying: `outbox events retry %[2]d`\n"+
 			"no worker is connected: they wait for one\n", ids[1], ids[0])
@@ -256,8 +256,8 @@ func TestDeadRetry(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		ids := insert(t, db, 4)
-		die(t, db, "timeout", ids[:3]...)
-		die(t, db, "other", ids[3])
+		makeDeadLetters(t, db, "timeout", ids[:3]...)
+		makeDeadLetters(t, db, "other", ids[3])
 		all := []string{"dead", "retry", "--all", "--error-contains", "TIME"}
 		if o := outboxOn(t, db, append(all, "--dry-run")...).succeeds(t); !strings.HasPrefix(o.stdout, "would retry 3 dead letters\n") {
 			t.Errorf("%s", o.stdout)
@@ -277,7 +277,7 @@ func TestDeadRetry(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		ids := insert(t, db, 2)
-		die(t, db, "boom", ids[0])
+		makeDeadLetters(t, db, "boom", ids[0])
 		dead := fmt.Sprint(ids[0])
 		for line, want := range map[string]string{
 			dead + " 4711 --yes":                            "event 4711 does not exist: nothing was changed",
@@ -310,7 +310,7 @@ func TestDeadRetry(t *testing.T) {
 	t.Run("the environment neither chooses nor confirms", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		die(t, db, "boom", insert(t, db, 1)...)
+		makeDeadLetters(t, db, "boom", insert(t, db, 1)...)
 		for _, variable := range []string{"OUTBOX_YES=true", "OUTBOX_TYPE=InvoicePaid", "OUTBOX_OLDER_THAN=1h"} {
 			name, _, _ := strings.Cut(variable, "=")
 			execute(t, "", []string{"DATABASE_URL=" + db.URL, variable}, "dead", "retry", "--all").fails(t, cli.ExitUsage, name+" is set, but --", "works only as a flag")
@@ -324,7 +324,7 @@ func TestDeadDiscard(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	ids := insert(t, db, 4)
-	die(t, db, "boom", ids...)
+	makeDeadLetters(t, db, "boom", ids...)
 	path := filepath.Join(t.TempDir(), "discarded.ndjson")
 
 	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost").fails(t, cli.ExitUsage, "is not table:SCHEMA.TABLE")
@@ -391,7 +391,7 @@ func TestDeadDiscard(t *testing.T) {
 func TestShowHistory(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	die(t, db, "boom", insert(t, db, 1)...)
+	makeDeadLetters(t, db, "boom", insert(t, db, 1)...)
 	execSQL(t, db, "UPDATE events.outbox SET occurred_at = '2001-02-03 04:05:06Z'")
 	execSQL(t, db, `INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error)
 		SELECT 1, 'ledger', timestamptz '2001-02-03 04:05:07Z' + i * interval '1 min', 11000, CASE WHEN i < 2 THEN 'closed' ELSE 'boom' END FROM generate_series(0, 2) i`)

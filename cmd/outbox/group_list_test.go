@@ -63,7 +63,7 @@ func TestSecondProgramIsAProblem(t *testing.T) {
 	says("well", "")
 	start(t, db, strings.NewReader(""), "run", "--sink", "shipping=discard")
 	says("warn", "differing")
-	if wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) != 1 || !strings.Contains(wrong[0].Text, "give it a new group") {
+	if wrong := doctorFindings(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) != 1 || !strings.Contains(wrong[0].Text, "give it a new group") {
 		t.Errorf("%+v", wrong)
 	}
 }

@@ -1,11 +1,11 @@
 // Command outbox creates a transactional outbox, publishes events to it, and delivers them.
 //
-// Exit codes: 0 after success, also after a graceful stop of `outbox run`; 1 after a failure; 2 if
-// the command line or the environment is wrong; 3 if --wait has ended before the events did; 75 if
-// `outbox run --once` meets another worker. An error is one line on standard error.
+// The exit code is 0 after success or a graceful stop of `outbox run`, 1 after a failure, 2 if the
+// command line or the environment is invalid, 3 if --wait times out, and 75 if `outbox run --once`
+// finds another worker running. An error is one line on standard error.
 //
-// If the reader of standard output goes away, as in `outbox events list | head -3`, the exit code
-// is 141 and there is no error. Shells report the same for other programs.
+// If the reader of standard output exits, as in `outbox events list | head -3`, the exit code is
+// 141 and no error is printed. Shells report the same code for other programs.
 package main
 
 import (
@@ -32,18 +32,18 @@ func main() {
 	redis.Quiet()
 	cli.ReleaseVersion = version
 	presence.ReleaseVersion = version
-	colorable.EnableColorsStdout(nil) // Windows shows them only if a program asks
-	ctx := interruptible(context.Background(), os.Stderr)
+	colorable.EnableColorsStdout(nil) // Windows shows colours only on request.
+	ctx := signalContext(context.Background(), os.Stderr)
 	os.Exit(runCommandLine(ctx, os.Args[1:], os.Environ(), os.Stdin, os.Stdout, os.Stderr))
 }
 
-// sameSignal is how long further signals count as the first. timeout(1) and some supervisors signal
-// both the process and its group.
-const sameSignal = 500 * time.Millisecond
+// duplicateSignalWindow is how long after the first signal further signals are ignored. timeout(1) and some
+// supervisors signal both the process and its process group.
+const duplicateSignalWindow = 500 * time.Millisecond
 
-// interruptible returns a context that ends with the first SIGINT, SIGTERM or SIGHUP. The second
-// signal ends the process at once. Under nohup, SIGHUP stays ignored.
-func interruptible(ctx context.Context, stderr io.Writer) context.Context {
+// signalContext returns a context that the first SIGINT, SIGTERM or SIGHUP cancels. A second signal
+// exits the process immediately. Under nohup, SIGHUP stays ignored.
+func signalContext(ctx context.Context, stderr io.Writer) context.Context {
 	// Without this, SIGPIPE kills a Go program that writes to a closed standard output. Now the
 	// write fails instead. signal.Ignore would do too, but child processes inherit it.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
@@ -54,20 +54,21 @@ func interruptible(ctx context.Context, stderr io.Writer) context.Context {
 	if !signal.Ignored(syscall.SIGHUP) {
 		signal.Notify(signals, syscall.SIGHUP)
 	}
-	go heed(signals, cancel, func() {
+	go handleSignals(signals, cancel, func() {
 		fmt.Fprintln(stderr, "outbox: a second signal stopped it at once; events that were being handled are delivered again")
 		os.Exit(cli.ExitFailure)
 	})
 	return ctx
 }
 
-// heed calls first at the first signal, and second at the first one after sameSignal.
-func heed(signals <-chan os.Signal, first, second func()) {
+// handleSignals calls first on the first signal, and second on the next signal that arrives after
+// duplicateSignalWindow.
+func handleSignals(signals <-chan os.Signal, first, second func()) {
 	<-signals
 	began := time.Now()
 	first()
 	for range signals {
-		if time.Since(began) >= sameSignal {
+		if time.Since(began) >= duplicateSignalWindow {
 			second()
 			return
 		}

@@ -22,8 +22,8 @@ import (
 // need a process of their own.
 const asProgram = "OUTBOX_TEST_AS_PROGRAM"
 
-// patience bounds every wait of a test.
-const patience = 3 * time.Minute
+// testTimeout bounds every wait of a test.
+const testTimeout = 3 * time.Minute
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
@@ -47,7 +47,7 @@ func outboxOn(t *testing.T, db *pgtest.DB, args ...string) outcome {
 
 func execute(t *testing.T, stdin string, environ []string, args ...string) outcome {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
 	code := runCommandLine(ctx, args, environ, strings.NewReader(stdin), &stdout, &stderr)
@@ -113,7 +113,7 @@ func (o *output) String() string {
 // waitFor waits until enough was written, and returns it.
 func (o *output) waitFor(t *testing.T, enough func(text string) bool) string {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testTimeout)
 	for {
 		if text := o.String(); enough(text) {
 			return text
@@ -173,7 +173,7 @@ func (r *running) ends(t *testing.T) int {
 	select {
 	case code := <-r.code:
 		return code
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatalf("did not end; stderr: %s", r.stderr)
 		return 0
 	}
@@ -186,7 +186,7 @@ func process(t *testing.T, environ []string, args ...string) *exec.Cmd {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(environ, asProgram+"=1", "HOME="+t.TempDir())

@@ -37,7 +37,7 @@ func maintainBesideReplicas(t *testing.T, poolSize int) {
 	db.Exec(t, "CREATE EXTENSION pg_repack; CREATE TABLE public.invoices AS SELECT generate_series(1, 1000) AS id")
 	db.Exec(t, "ALTER TABLE public.invoices ADD PRIMARY KEY (id)")
 	pooler := db.PgBouncer(t, "pool_mode = transaction", fmt.Sprint("default_pool_size = ", poolSize), "client_idle_timeout = 3")
-	events := &numbered{t: t, db: db, seen: map[int]bool{}}
+	events := &numberedEvents{t: t, db: db, seen: map[int]bool{}}
 	receiver := httptest.NewServer(events)
 	t.Cleanup(receiver.Close)
 	args := []string{"run", "--pooled", "--sink", receiver.URL + "/hook"}
@@ -95,7 +95,7 @@ func maintainBesideReplicas(t *testing.T, poolSize int) {
 }
 
 // keepPublishing publishes about 200 events a second, until stop is called.
-func (r *numbered) keepPublishing() (stop func()) {
+func (r *numberedEvents) keepPublishing() (stop func()) {
 	done := make(chan struct{})
 	var publisher sync.WaitGroup
 	publisher.Go(func() {

@@ -84,8 +84,8 @@ func printedSteps(t *testing.T, page string) map[string][]string {
 	return steps
 }
 
-// walkthrough follows one section of a page as a person does: in a shell, in psql, and with "y" to
-// a question. It has a database whose first event gets the id 4711.
+// walkthrough follows one section of the manual as a user would: in a shell, in psql, and answering
+// "y" to prompts. The first event in its database gets the id 4711.
 type walkthrough struct {
 	t      *testing.T
 	db     *pgtest.DB
@@ -95,7 +95,7 @@ type walkthrough struct {
 	path   string
 }
 
-// walkThrough runs the scene of each section. Every step needs a scene that takes it.
+// walkThrough runs the scenario of each section. Every documented step must be used by a scenario.
 func walkThrough(t *testing.T, sections map[string][]string, scenes map[string]func(*testing.T, *walkthrough)) {
 	t.Helper()
 	for heading := range sections {
@@ -215,7 +215,7 @@ func (w *walkthrough) leaveRunning(part string) *output {
 }
 
 func (w *walkthrough) command(line string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), testTimeout)
 	w.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, "sh", "-c", line)
 	cmd.Dir = w.folder

@@ -78,7 +78,7 @@ func TestMigrate(t *testing.T) {
 		db := pgtest.EmptyDatabase(t)
 		script := execute(t, "", nil, "migrate", "sql").succeeds(t).stdout
 		execSQL(t, db, script) // as one query
-		outboxOn(t, db, strings.Fields(needing[2])...).succeeds(t)
+		outboxOn(t, db, strings.Fields(databaseCommands[2])...).succeeds(t)
 		if o := outboxOn(t, db, "migrate", "up").succeeds(t); o.stdout != fmt.Sprintf("up to date: version %d, applied by another migration tool\n", migrations.Latest) {
 			t.Errorf("up: %s", o.stdout)
 		}

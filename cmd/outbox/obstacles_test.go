@@ -11,10 +11,10 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// cure returns what doctor says to do about the problem whose text has some words.
-func cure(t *testing.T, db *pgtest.DB, words string) string {
+// doctorRemedy returns doctor's remedy for the problem whose text contains the given words.
+func doctorRemedy(t *testing.T, db *pgtest.DB, words string) string {
 	t.Helper()
-	wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json"))
+	wrong := doctorFindings(t, outboxOn(t, db, "doctor", "-o", "json"))
 	i := slices.IndexFunc(wrong, func(f doctor.Finding) bool {
 		return f.Result == doctor.ResultProblem && strings.Contains(f.Text, words)
 	})
@@ -40,7 +40,7 @@ func TestRowSecurity(t *testing.T) {
 		if o := outboxOn(t, db, "run", "--sink", "discard", "--dry-run"); o.code != cli.ExitOK || !strings.Contains(o.stderr, "row_security") {
 			t.Errorf("with a policy for some rows: %+v", o)
 		}
-		db.Exec(t, cure(t, db, "row-level security can keep some rows of "+table+" "))
+		db.Exec(t, doctorRemedy(t, db, "row-level security can keep some rows of "+table+" "))
 	}
 	w := startWorker(t, db, "--sink", "stdout")
 	w.stdout.waitFor(t, lines(1))
@@ -57,7 +57,7 @@ func TestSettingsThatHinder(t *testing.T) {
 		if o := outboxOn(t, db, "run", "--sink", "discard", "--dry-run"); !strings.Contains(o.stderr, name) {
 			t.Errorf("%s: %+v", name, o)
 		}
-		db.Exec(t, cure(t, db, name))
+		db.Exec(t, doctorRemedy(t, db, name))
 		outboxOn(t, db, "run", "--sink", "discard", "--dry-run").succeeds(t)
 	}
 }
@@ -69,7 +69,7 @@ func TestSettingsOfAnotherRole(t *testing.T) {
 	db.Exec(t, "GRANT pg_read_all_data TO "+role)
 	for name, value := range map[string]string{"track_activities": "off", "default_transaction_read_only": "on"} {
 		db.Exec(t, "ALTER ROLE "+role+" SET "+name+" = "+value)
-		wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json"))
+		wrong := doctorFindings(t, outboxOn(t, db, "doctor", "-o", "json"))
 		i := slices.IndexFunc(wrong, func(f doctor.Finding) bool { return strings.Contains(f.Text, name) })
 		if i < 0 || wrong[i].Result != doctor.ResultUnknown || wrong[i].Do != "" {
 			t.Errorf("%s: %+v", name, wrong)
@@ -84,14 +84,14 @@ func TestTriggersOff(t *testing.T) {
 	if o := outboxOn(t, db, "run", "--sink", "discard", "--dry-run"); !strings.Contains(o.stderr, "triggers_off") {
 		t.Errorf("the worker's checks: %+v", o)
 	}
-	db.Exec(t, cure(t, db, "session_replication_role"))
+	db.Exec(t, doctorRemedy(t, db, "session_replication_role"))
 	if o := outboxOn(t, db, "doctor"); !strings.Contains(o.stdout, "the schema is complete") {
 		t.Errorf("after the cure: %+v", o)
 	}
 }
 
-// Behind a pooler, only a transaction gives a statement our settings. The test shows that by the
-// search path, because a time limit would depend on the machine.
+// Behind a pooler, the outbox's session settings apply only within a transaction. The test observes
+// the search path, because a timeout would depend on the machine.
 func TestCommandsBehindAPoolerHaveOurSettings(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -164,8 +164,8 @@ func TestRowSecurityUnderAWorker(t *testing.T) {
 	if o := outboxOn(t, operator, "dead", "list"); !strings.Contains(o.stderr, "row-level security") {
 		t.Errorf("a list as an operator: %+v", o)
 	}
-	db.Exec(t, cure(t, owner, role))
-	db.Exec(t, cure(t, operator, "row-level security"))
+	db.Exec(t, doctorRemedy(t, owner, role))
+	db.Exec(t, doctorRemedy(t, operator, "row-level security"))
 	w.stdout.waitFor(t, lines(1))
 }
 

@@ -20,7 +20,7 @@ func TestOutputThatCannotBeWritten(t *testing.T) {
 	db := pgtest.Database(t)
 	for _, line := range []string{
 		"", "--help", "run --help", "help", "help migrate up", "--version", "version", "completion bash", "__complete run --log-level=",
-		"status", "status -o json", "migrate status", "migrate up", "migrate sql", needing[2],
+		"status", "status -o json", "migrate status", "migrate up", "migrate sql", databaseCommands[2],
 	} {
 		t.Run("is a failure of: "+line, func(t *testing.T) {
 			t.Parallel()
@@ -37,10 +37,10 @@ func TestOutputThatCannotBeWritten(t *testing.T) {
 	}
 }
 
-// leftWriter is standard output whose reader went away.
-type leftWriter struct{}
+// brokenPipeWriter is a standard output whose reader has exited.
+type brokenPipeWriter struct{}
 
-func (leftWriter) Write([]byte) (int, error) {
+func (brokenPipeWriter) Write([]byte) (int, error) {
 	return 0, &fs.PathError{Op: "write", Path: "/dev/stdout", Err: syscall.EPIPE}
 }
 
@@ -48,18 +48,18 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	ids := insert(t, db, 3)
-	die(t, db, "boom", ids[0])
+	makeDeadLetters(t, db, "boom", ids[0])
 	leave := func(t *testing.T, stdin string, args ...string) (code int, stderr string) {
 		t.Helper()
 		var text strings.Builder
-		code = runCommandLine(t.Context(), args, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(stdin), leftWriter{}, &text)
+		code = runCommandLine(t.Context(), args, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(stdin), brokenPipeWriter{}, &text)
 		return code, text.String()
 	}
 	for _, line := range []string{
 		"", "--help", "help migrate up", "--version", "version", "completion bash",
 		"status", "status -o json", "events list", "events list -o json", "events list --type none", "dead list", fmt.Sprintf("dead show %d", ids[0]),
 		"dead retry --all --type none --yes", "dead retry --all --dry-run", "archive", "archive --dry-run", "migrate status", "migrate up", "migrate sql",
-		"audit sql", needing[2],
+		"audit sql", databaseCommands[2],
 	} {
 		t.Run("is no fault of: "+line, func(t *testing.T) {
 			t.Parallel()
@@ -81,9 +81,9 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 	t.Run("keeps events that were to be kept there", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		die(t, db, "boom", insert(t, db, 2)...)
+		makeDeadLetters(t, db, "boom", insert(t, db, 2)...)
 		var stderr strings.Builder
-		code := runCommandLine(t.Context(), strings.Fields("dead discard --all --yes --to -"), []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), leftWriter{}, &stderr)
+		code := runCommandLine(t.Context(), strings.Fields("dead discard --all --yes --to -"), []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), brokenPipeWriter{}, &stderr)
 		if code != cli.ExitFailure || !strings.Contains(stderr.String(), "broken pipe") || !strings.Contains(stderr.String(), "nothing was changed") {
 			t.Errorf("exit code %d: %s", code, stderr.String())
 		}

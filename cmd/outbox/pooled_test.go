@@ -26,11 +26,11 @@ import (
 
 var pooledInFull = flag.Bool("pooled.full", false, "give TestPooledReplicas 20,000 events, wait for the server to end frozen owners, and check the p99")
 
-// pooledOwner ends a query about the transaction with the lock.
+// pooledOwner is the tail of a query that selects the transaction holding the ownership lock.
 const pooledOwner = ` FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '%+pooled'`
 
-// numbered publishes numbered events, and checks them as a webhook.
-type numbered struct {
+// numberedEvents publishes numbered events, and is the webhook receiver that verifies them.
+type numberedEvents struct {
 	t    *testing.T
 	db   *pgtest.DB
 	sent int
@@ -43,7 +43,7 @@ type numbered struct {
 
 const numberedAggregates = 20
 
-func (r *numbered) publish(events int, pause time.Duration) {
+func (r *numberedEvents) publish(events int, pause time.Duration) {
 	for range events {
 		execSQL(r.t, r.db, "SELECT events.publish('order', $1::int, 'Placed', jsonb_build_object('n', $2::int, 'at', clock_timestamp()))", r.sent%numberedAggregates, r.sent)
 		r.sent++
@@ -51,7 +51,7 @@ func (r *numbered) publish(events int, pause time.Duration) {
 	}
 }
 
-func (r *numbered) ServeHTTP(_ http.ResponseWriter, request *http.Request) {
+func (r *numberedEvents) ServeHTTP(_ http.ResponseWriter, request *http.Request) {
 	var e struct {
 		N  int
 		At time.Time
@@ -72,7 +72,7 @@ func (r *numbered) ServeHTTP(_ http.ResponseWriter, request *http.Request) {
 }
 
 // arrived waits for all events, and returns the p99 of their waits since its last call.
-func (r *numbered) arrived(phase string) time.Duration {
+func (r *numberedEvents) arrived(phase string) time.Duration {
 	eventually(r.t, r.db, true, "SELECT count(published_at) = count(*) FROM events.outbox")
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,7 +123,7 @@ func TestPooledReplicas(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	pooler := db.At(db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 3").URL)
-	events := &numbered{t: t, db: db, seen: map[int]bool{}}
+	events := &numberedEvents{t: t, db: db, seen: map[int]bool{}}
 	receiver := httptest.NewServer(events)
 	t.Cleanup(receiver.Close)
 	args := []string{"run", "--pooled", "--sink", receiver.URL + "/hook"}
@@ -149,7 +149,7 @@ func TestPooledReplicas(t *testing.T) {
 	if o := outboxOn(t, pooler, "status"); !strings.Contains(o.stdout, "pooled") {
 		t.Errorf("status shows no pooled owner: %+v", o)
 	}
-	if wrong := examined(t, outboxOn(t, pooler, "doctor", "-o", "json")); len(wrong) > 0 {
+	if wrong := doctorFindings(t, outboxOn(t, pooler, "doctor", "-o", "json")); len(wrong) > 0 {
 		t.Errorf("the doctor finds %+v", wrong)
 	}
 
@@ -179,7 +179,7 @@ func checkNothingIsHeldUp(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	pid := query[int32](t, db, "SELECT pid"+pooledOwner)
 	eventually(t, db, true, "SELECT backend_xmin IS NULL AND backend_xid IS NULL"+pooledOwner)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for _, sql := range []string{
 		"ALTER TABLE events.outbox ADD COLUMN note text", "CREATE INDEX CONCURRENTLY ON events.outbox (note)",

@@ -320,7 +320,7 @@ func TestPGVariables(t *testing.T) {
 	}
 	t.Run("lead every command to the database", func(t *testing.T) {
 		t.Parallel()
-		for _, line := range []string{"status", "migrate up", needing[2]} {
+		for _, line := range []string{"status", "migrate up", databaseCommands[2]} {
 			if out, err := process(t, environ, strings.Fields(line)...).CombinedOutput(); err != nil {
 				t.Errorf("%s: %v: %s", line, err, out)
 			}

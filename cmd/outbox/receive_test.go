@@ -23,7 +23,7 @@ func startReceiver(t *testing.T, db *pgtest.DB, args ...string) (r *running, add
 	return r, regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(r.stderr.waitFor(t, contains(`"receiving"`)))
 }
 
-// Two services, both without Go of their own: one sends its events to the other, which prints them.
+// Two services use only the CLI. One sends its events to the other, which prints them.
 func TestReceiveCommand(t *testing.T) {
 	t.Parallel()
 	from := pgtest.Database(t)
@@ -46,8 +46,7 @@ func TestReceiveCommand(t *testing.T) {
 	}
 	ids := insert(t, from, 20)
 
-	// A sink for every type does not get what was received. Naming the types asks for it, also by a
-	// star.
+	// By default a sink gets no received events. Explicit types, even "*", include them.
 	everything := startWorker(t, to, "--sink", "stdout")
 	eventually(t, to, len(ids), "SELECT count(*)::int FROM events.outbox WHERE next_retry_at = 'infinity' AND last_error LIKE '%nobody handles InvoicePaid: a sink for every type sends no received events%'")
 	everything.stop()

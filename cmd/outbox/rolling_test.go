@@ -23,9 +23,8 @@ var (
 	slowest  = flag.Duration("slowest", 300*time.Millisecond, "the longest that its receiver takes; the shortest is 100 ms")
 )
 
-// TestRollingRestarts replaces two replicas again and again, as a deployment does, while events are
-// published and handlers are at work. Nothing may be delivered twice: each of the replicas stops in
-// order.
+// TestRollingRestarts replaces two replicas repeatedly, as a deployment does, while events are
+// published and handled. Each replica stops gracefully, so no event may be delivered twice.
 func TestRollingRestarts(t *testing.T) {
 	t.Parallel()
 	for name, locked := range map[string]bool{"fetches are fast": false, "fetches wait for a lock": true} {

@@ -41,7 +41,7 @@ type rollout struct {
 	release   pastRelease
 	url       string
 	stopLoad  func()
-	workers   []deployed
+	workers   []deployedWorker
 	troubles  int
 	mayRepeat bool
 	discarded delivery
@@ -50,7 +50,7 @@ type rollout struct {
 	aggregateOf map[int64]string
 
 	mu               sync.Mutex
-	mended           map[string]bool // by event type
+	fixed            map[string]bool // by event type
 	byWorker         map[string]int
 	accepted         []delivery
 	failed, rejected map[delivery]int
@@ -59,7 +59,7 @@ type rollout struct {
 func newRollout(t *testing.T, old build, release pastRelease) *rollout {
 	r := &rollout{
 		T: t, db: pgtest.EmptyDatabase(t), release: release, aggregateOf: map[int64]string{},
-		mended: map[string]bool{}, byWorker: map[string]int{}, failed: map[delivery]int{}, rejected: map[delivery]int{},
+		fixed: map[string]bool{}, byWorker: map[string]int{}, failed: map[delivery]int{}, rejected: map[delivery]int{},
 	}
 	server := httptest.NewServer(r)
 	t.Cleanup(server.Close)
@@ -101,7 +101,7 @@ func (r *rollout) publishScheduled() {
 	r.aggregateOf[id] = "reminder"
 }
 
-// ServeHTTP receives at /SINK. Events of two types fail until they are mended.
+// ServeHTTP receives events at /SINK. Two event types fail until they are marked as fixed.
 func (r *rollout) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	id, err := strconv.ParseInt(request.Header.Get("ce-outboxid"), 10, 64)
 	if err != nil {
@@ -113,7 +113,7 @@ func (r *rollout) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	defer r.mu.Unlock()
 	r.byWorker[request.Header.Get("Worker")+request.URL.Path]++
 	switch {
-	case eventType == "Paid" || r.mended[eventType]:
+	case eventType == "Paid" || r.fixed[eventType]:
 		r.accepted = append(r.accepted, d)
 	case eventType == "Fails":
 		r.failed[d]++
@@ -137,17 +137,17 @@ func (r *rollout) do(b build, line string) {
 	}
 }
 
-// deployed is a running worker.
-type deployed struct {
+// deployedWorker is a running worker.
+type deployedWorker struct {
 	number string
 	build  build
 	log    *output
 	stop   func()
 }
 
-func (r *rollout) worker(b build, flags string, sinks ...string) deployed {
+func (r *rollout) worker(b build, flags string, sinks ...string) deployedWorker {
 	r.Helper()
-	w := deployed{number: strconv.Itoa(len(r.workers) + 1), build: b}
+	w := deployedWorker{number: strconv.Itoa(len(r.workers) + 1), build: b}
 	for _, sink := range sinks {
 		flags += " --sink " + sink + "=" + r.url + "/" + sink
 	}
@@ -173,7 +173,7 @@ func (r *rollout) worker(b build, flags string, sinks ...string) deployed {
 }
 
 // retries returns how often the worker has logged that a delivery failed and will be retried.
-func (w deployed) retries(d delivery) (n int) {
+func (w deployedWorker) retries(d delivery) (n int) {
 	for line := range strings.Lines(w.log.String()) {
 		var entry struct {
 			Message, Subscriber string
@@ -200,14 +200,14 @@ func (r *rollout) isFalseAlarm(b build, log string) bool {
 	return endsUnsettled.MatchString(log) && !strings.Contains(log, "settle_failing")
 }
 
-func (r *rollout) calls(w deployed, sink string) int {
+func (r *rollout) calls(w deployedWorker, sink string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.byWorker[w.number+"/"+sink]
 }
 
 // flows waits until a worker has sent some more events to a sink.
-func (r *rollout) flows(w deployed, sink string) {
+func (r *rollout) flows(w deployedWorker, sink string) {
 	r.Helper()
 	want := r.calls(w, sink) + 20
 	pgtest.Eventually(r, func() error {
@@ -218,8 +218,9 @@ func (r *rollout) flows(w deployed, sink string) {
 	})
 }
 
-// trouble gives sinks a dead letter, a retry, and an event behind each. It returns the dead one.
-func (r *rollout) trouble(sinks ...string) (dead int64) {
+// causeFailures gives each sink a dead letter, a retrying event, and a later event behind each. It
+// returns the dead letter.
+func (r *rollout) causeFailures(sinks ...string) (dead int64) {
 	r.Helper()
 	r.troubles++
 	dead = r.publish(r.troubles, "Dies")
@@ -254,7 +255,8 @@ func (r *rollout) retryRejected(event int64, sinks []string) {
 	}
 }
 
-// finish mends the retries, and then the dead letters. Each sink must have got every event.
+// finish fixes the retrying events, and then the dead letters. Each sink must have received every
+// event.
 func (r *rollout) finish(operator build, sinks ...string) {
 	r.Helper()
 	r.stopLoad()
@@ -269,7 +271,7 @@ func (r *rollout) finish(operator build, sinks ...string) {
 func (r *rollout) mend(eventType string, operator build, line string, sinks []string) {
 	r.Helper()
 	r.mu.Lock()
-	r.mended[eventType] = true
+	r.fixed[eventType] = true
 	r.mu.Unlock()
 	pgtest.Eventually(r, func() error {
 		r.do(operator, line)
@@ -278,7 +280,7 @@ func (r *rollout) mend(eventType string, operator build, line string, sinks []st
 		for id := range r.aggregateOf {
 			for _, sink := range sinks {
 				d := delivery{sink, id}
-				if dead := r.rejected[d] > 0 && !r.mended["Dies"]; !dead && d != r.discarded && !slices.Contains(r.accepted, d) {
+				if dead := r.rejected[d] > 0 && !r.fixed["Dies"]; !dead && d != r.discarded && !slices.Contains(r.accepted, d) {
 					return fmt.Errorf("%s lacks event %d of aggregate %s", sink, id, r.aggregateOf[id])
 				}
 			}
@@ -307,7 +309,7 @@ func (r *rollout) checkOrder() {
 	}
 	for d, n := range r.rejected {
 		for _, w := range r.workers {
-			n -= w.retries(d) // the event was no dead letter yet
+			n -= w.retries(d) // The event was not a dead letter yet.
 		}
 		if n > 1 && !r.mayRepeat {
 			r.Errorf("%s got dead letter %d again", d.sink, d.event)

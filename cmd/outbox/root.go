@@ -34,7 +34,7 @@ func runCommandLine(ctx context.Context, args, environ []string, stdin io.Reader
 	return app.Execute(pgsession.WithOwnCallbacks(ctx), newRootCommand(app))
 }
 
-// newRootCommand returns the whole program. A new command is a function here and a file of its own.
+// newRootCommand returns the tree of all commands.
 func newRootCommand(app *cli.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "outbox",
@@ -55,7 +55,7 @@ aggregate.`,
 	root.SetVersionTemplate("outbox {{.Version}}\n")
 	help.Install(app, root)
 
-	under(root, "Is it healthy, and what happened?",
+	addSection(root, "Is it healthy, and what happened?",
 		status.NewCommand(app),
 		tail.NewCommand(app),
 		events.NewCommand(app),
@@ -64,7 +64,7 @@ aggregate.`,
 		httpserve.NewConsoleCommand(app),
 		catalogue.NewCommand(app),
 	)
-	under(root, "Deliver, receive and publish:",
+	addSection(root, "Deliver, receive and publish:",
 		run.NewCommand(app),
 		receive.NewCommand(app),
 		sinks.NewCommand(app),
@@ -72,7 +72,7 @@ aggregate.`,
 		demo.NewCommand(app),
 		demo.NewBenchCommand(app),
 	)
-	under(root, "Operate:",
+	addSection(root, "Operate:",
 		subscriber.NewPauseCommand(app),
 		subscriber.NewResumeCommand(app),
 		subscriber.NewCommand(app),
@@ -82,7 +82,7 @@ aggregate.`,
 		retention.NewEraseCommand(app),
 		retention.NewAuditCommand(app),
 	)
-	under(root, "Set up:",
+	addSection(root, "Set up:",
 		migrate.NewCommand(app),
 		retention.NewResetCopyCommand(app),
 		newVersionCommand(app),
@@ -91,14 +91,14 @@ aggregate.`,
 	root.SetCompletionCommandGroupID("Set up:")
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
-		cli.ParentCommand(completion) // cobra itself accepts any shell there
+		cli.ParentCommand(completion) // Cobra's own command accepts unknown shells.
 	}
 	flagtype.AcceptBoolWords(root)
 	return root
 }
 
-// under adds commands that the help of root lists under a title.
-func under(root *cobra.Command, title string, commands ...*cobra.Command) {
+// addSection adds commands to root. The help lists them under title.
+func addSection(root *cobra.Command, title string, commands ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: title, Title: title})
 	for _, cmd := range commands {
 		cmd.GroupID = title

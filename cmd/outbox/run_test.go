@@ -150,7 +150,7 @@ func TestRunToWebhook(t *testing.T) {
 			if !strings.HasPrefix(got, "application/json") || !strings.HasSuffix(got, "outbox/"+cli.Version()) {
 				t.Error(got)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("nothing was posted")
 		}
 		eventually(t, db, 1, published)
@@ -283,6 +283,3 @@ func TestRunInterruptedWhileConnecting(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, r.stderr)
 	}
 }
-
-// The database stores these names with events that some subscribers have not got. So they must
-// never change.

@@ -122,7 +122,7 @@ func TestDocumentedRunbook(t *testing.T) {
 		"Dead letters": func(t *testing.T, w *walkthrough) {
 			w.publish(1)
 			w.publish(2)
-			die(t, w.db, "no such invoice", 4711, 4712)
+			makeDeadLetters(t, w.db, "no such invoice", 4711, 4712)
 			w.asOperator()
 			w.do("list", "4711", "4712")
 			w.do("show", "no such invoice")
@@ -152,7 +152,7 @@ func TestDocumentedRunbook(t *testing.T) {
 				eventually(t, w.db, before, rows)
 			}
 			w.publish(1)
-			die(t, w.db, "no such invoice", 4711)
+			makeDeadLetters(t, w.db, "no such invoice", 4711)
 			putBack(discard, load+whole)
 			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+whole) // saved on Windows
 			putBack("outbox dead discard 4711", strings.Replace(whole, "FROM kept", "FROM events.outbox_discarded", 1))
@@ -332,7 +332,7 @@ func (w *walkthrough) failing(status int32) (*endpoint, *running) {
 	return analytics, worker
 }
 
-// settled waits until all events have published_at, and so many failures are stored.
+// settled waits until all events have published_at, and the given number of failures is stored.
 func (w *walkthrough) settled(failures int) {
 	w.t.Helper()
 	eventually(w.t, w.db, 0, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL")

@@ -11,11 +11,11 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// hush is the secret of these tests.
-const hush = "hu5hHu5h"
+// testSecret is the secret of these tests.
+const testSecret = "hu5hHu5h"
 
-// repeater returns the host of a server that refuses each request, and repeats its secrets.
-func repeater(t *testing.T) string {
+// echoingServer returns the host of a server that rejects each request, and echoes its secrets.
+func echoingServer(t *testing.T) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()
@@ -28,10 +28,10 @@ func repeater(t *testing.T) string {
 func TestWorkerShowsNoSecretOfItsWebhook(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	host := repeater(t)
-	address := strings.ReplaceAll("http://$1:$2@"+host+"/$3?key=$4#$5", "$", hush)
-	owner := startWorker(t, db, "--single", "--sink", address, "--webhook-header", "X-Key: "+hush, "--log-level", "trace")
-	standby := startWorker(t, db, "--single", "--sink", "http://"+host+"/"+hush+"6")
+	host := echoingServer(t)
+	address := strings.ReplaceAll("http://$1:$2@"+host+"/$3?key=$4#$5", "$", testSecret)
+	owner := startWorker(t, db, "--single", "--sink", address, "--webhook-header", "X-Key: "+testSecret, "--log-level", "trace")
+	standby := startWorker(t, db, "--single", "--sink", "http://"+host+"/"+testSecret+"6")
 	insert(t, db, 1)
 	eventually(t, db, true, "SELECT last_error IS NOT NULL FROM events.outbox")
 	for _, c := range []struct{ text, want string }{
@@ -42,7 +42,7 @@ func TestWorkerShowsNoSecretOfItsWebhook(t *testing.T) {
 		{outboxOn(t, db, "run", "--sink", address, "--dry-run").stdout, host},
 		{outboxOn(t, db, "status", "-o", "json").stdout, host},
 	} {
-		if strings.Contains(c.text, hush) || !strings.Contains(c.text, c.want) {
+		if strings.Contains(c.text, testSecret) || !strings.Contains(c.text, c.want) {
 			t.Errorf("want %q and no secret: %s", c.want, c.text)
 		}
 	}
@@ -50,14 +50,14 @@ func TestWorkerShowsNoSecretOfItsWebhook(t *testing.T) {
 
 func TestWrongAddressShowsNoSecret(t *testing.T) {
 	t.Parallel()
-	host := repeater(t)
+	host := echoingServer(t)
 	refused := func(t *testing.T, want string, args ...string) {
 		t.Helper()
 		for i := range args {
-			args[i] = strings.NewReplacer("$", hush, "HOST", host).Replace(args[i])
+			args[i] = strings.NewReplacer("$", testSecret, "HOST", host).Replace(args[i])
 		}
 		o := execute(t, "", []string{nowhere}, args...)
-		if o.code != cli.ExitUsage || !strings.Contains(o.stderr, want) || strings.Contains(o.stderr, hush) || strings.Contains(o.stderr, "horse") {
+		if o.code != cli.ExitUsage || !strings.Contains(o.stderr, want) || strings.Contains(o.stderr, testSecret) || strings.Contains(o.stderr, "horse") {
 			t.Errorf("%q: want %q and no secret: %+v", args, want, o)
 		}
 	}
@@ -103,9 +103,9 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 func TestUnknownSubscriberShowsNoSecret(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	address := "amqp://ann:" + hush + "@example.com/" + hush
+	address := "amqp://ann:" + testSecret + "@example.com/" + testSecret
 	for _, line := range []string{"pause", "resume", "subscriber forget", "subscriber replay --since 1h", "events retry --yes --subscriber"} {
-		if o := outboxOn(t, db, append(arguments(line), address)...); !strings.Contains(o.stderr, "there is no subscriber") || strings.Contains(o.stderr, hush) {
+		if o := outboxOn(t, db, append(arguments(line), address)...); !strings.Contains(o.stderr, "there is no subscriber") || strings.Contains(o.stderr, testSecret) {
 			t.Errorf("%s: %+v", line, o)
 		}
 	}
@@ -113,9 +113,9 @@ func TestUnknownSubscriberShowsNoSecret(t *testing.T) {
 
 func TestHelpShowsNoSecret(t *testing.T) {
 	t.Parallel()
-	environ := []string{"OUTBOX_SINK=" + hush, "OUTBOX_FROM=" + hush, "OUTBOX_WEBHOOK_SECRET=" + hush}
-	for _, args := range [][]string{{"run", "--webhook-secret", hush, "--help"}, {"receive", "--from", hush, "--help"}, {"help", "run"}} {
-		if o := execute(t, "", environ, args...).succeeds(t); strings.Contains(o.stdout, hush) {
+	environ := []string{"OUTBOX_SINK=" + testSecret, "OUTBOX_FROM=" + testSecret, "OUTBOX_WEBHOOK_SECRET=" + testSecret}
+	for _, args := range [][]string{{"run", "--webhook-secret", testSecret, "--help"}, {"receive", "--from", testSecret, "--help"}, {"help", "run"}} {
+		if o := execute(t, "", environ, args...).succeeds(t); strings.Contains(o.stdout, testSecret) {
 			t.Errorf("%q: %s", args, o.stdout)
 		}
 	}
@@ -124,7 +124,7 @@ func TestHelpShowsNoSecret(t *testing.T) {
 func TestTracesShowNoSecret(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	host := repeater(t)
+	host := echoingServer(t)
 	for variables, want := range map[string]string{
 		"ENDPOINT=http://ann:$1@HOST/$2?key=$3 HEADERS=X-Key=$4": "422",
 		"TRACES_ENDPOINT=https://HOST/$":                         "traces not exported",
@@ -132,11 +132,11 @@ func TestTracesShowNoSecret(t *testing.T) {
 		"ENDPOINT=http://HOST#$@HOST":                            "percent-encode",
 	} {
 		environ := []string{"DATABASE_URL=" + db.URL}
-		for _, v := range strings.Fields(strings.NewReplacer("$", hush, "HOST", host).Replace(variables)) {
+		for _, v := range strings.Fields(strings.NewReplacer("$", testSecret, "HOST", host).Replace(variables)) {
 			environ = append(environ, "OTEL_EXPORTER_OTLP_"+v)
 		}
 		out, _ := process(t, environ, publishOf...).CombinedOutput()
-		if strings.Contains(string(out), hush) || !strings.Contains(string(out), want) {
+		if strings.Contains(string(out), testSecret) || !strings.Contains(string(out), want) {
 			t.Errorf("%s: want %q and no secret: %s", variables, want, out)
 		}
 	}

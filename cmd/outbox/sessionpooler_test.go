@@ -24,7 +24,7 @@ func TestPoolerThatRenamesSessions(t *testing.T) {
 	if w := status.Workers; err != nil || len(w.Owners) != 1 || w.Owners[0].Destination != "stdout" || w.Listeners == 0 {
 		t.Errorf("status finds %+v (%v)", w, err)
 	}
-	if wrong := examined(t, outboxOn(t, pooler, "doctor", "-o", "json")); len(wrong) > 0 {
+	if wrong := doctorFindings(t, outboxOn(t, pooler, "doctor", "-o", "json")); len(wrong) > 0 {
 		t.Errorf("the doctor finds %+v", wrong)
 	}
 }

@@ -16,9 +16,9 @@ func TestSecondSignal(t *testing.T) {
 	}{
 		"one stops in order":                                    {nil, "in order"},
 		"one that comes with it is the first":                   {[]time.Duration{0}, "in order"},
-		"so are several":                                        {[]time.Duration{0, sameSignal / 2, sameSignal / 4}, "in order"},
-		"one that comes later stops at once":                    {[]time.Duration{sameSignal}, "at once"},
-		"so does a third, however close the second was":         {[]time.Duration{sameSignal / 2, sameSignal / 2}, "at once"},
+		"so are several":                                        {[]time.Duration{0, duplicateSignalWindow / 2, duplicateSignalWindow / 4}, "in order"},
+		"one that comes later stops at once":                    {[]time.Duration{duplicateSignalWindow}, "at once"},
+		"so does a third, however close the second was":         {[]time.Duration{duplicateSignalWindow / 2, duplicateSignalWindow / 2}, "at once"},
 		"and one that comes after the first has been forgotten": {[]time.Duration{time.Hour}, "at once"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestSecondSignal(t *testing.T) {
 				ended := make(chan struct{})
 				go func() {
 					defer close(ended)
-					heed(signals, func() { stops = "in order" }, func() { stops = "at once" })
+					handleSignals(signals, func() { stops = "in order" }, func() { stops = "at once" })
 				}()
 				signals <- syscall.SIGTERM
 				for _, d := range tt.after {

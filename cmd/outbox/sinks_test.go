@@ -55,8 +55,8 @@ func TestSeveralSinks(t *testing.T) {
 	})
 }
 
-// mailbox is a receiver that can be broken. It notes what it accepts.
-type mailbox struct {
+// flakyReceiver is a webhook receiver that can be made to fail. It records the events that it accepts.
+type flakyReceiver struct {
 	*httptest.Server
 	broken atomic.Bool
 
@@ -66,9 +66,9 @@ type mailbox struct {
 	again int
 }
 
-func newMailbox(t *testing.T) *mailbox {
+func newFlakyReceiver(t *testing.T) *flakyReceiver {
 	t.Helper()
-	m := &mailbox{first: make(map[int][]int)}
+	m := &flakyReceiver{first: make(map[int][]int)}
 	m.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var data struct{ N, Of int }
 		if err := json.NewDecoder(r.Body).Decode(&data); err != nil || m.broken.Load() {
@@ -89,9 +89,9 @@ func newMailbox(t *testing.T) *mailbox {
 }
 
 // waitFor waits for a number of events, which must come in order per aggregate.
-func (m *mailbox) waitFor(t *testing.T, n int) (again int) {
+func (m *flakyReceiver) waitFor(t *testing.T, n int) (again int) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(5 * time.Millisecond) {
 		m.mu.Lock()
 		all := m.all
 		again := m.again
@@ -112,13 +112,13 @@ func (m *mailbox) waitFor(t *testing.T, n int) (again int) {
 	}
 }
 
-// One receiver is broken, and the program is killed. The healthy one gets every event, and only
-// those twice that were in flight. The other gets every event once it is mended.
+// One receiver fails, and the worker is killed. The healthy receiver gets every event, with
+// duplicates only of those in flight. The other receiver gets every event once it recovers.
 func TestSinksWhenKilled(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	receipts := newMailbox(t)
-	analytics := newMailbox(t)
+	receipts := newFlakyReceiver(t)
+	analytics := newFlakyReceiver(t)
 	analytics.broken.Store(true)
 	const events = 4000
 	publish := func(from int) {
@@ -151,8 +151,8 @@ func TestSinksWhenKilled(t *testing.T) {
 
 func TestSinkTypes(t *testing.T) {
 	t.Parallel()
-	some := newMailbox(t)
-	all := newMailbox(t)
+	some := newFlakyReceiver(t)
+	all := newFlakyReceiver(t)
 	db := pgtest.Database(t)
 	startWorker(t, db, "--sink", "some="+some.URL, "--sink", "all="+all.URL, "--sink-types", "some=InvoicePaid")
 	execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -166,11 +166,12 @@ func TestSinkTypes(t *testing.T) {
 	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "A").fails(t, cli.ExitUsage, `is not the name of a sink and its types`)
 }
 
-// What no sink wants is no success: a wrong type would go unnoticed.
+// An event that no sink subscribes to must not count as delivered, or a misspelt type would go
+// unnoticed.
 func TestTypesThatNoSinkWants(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	some := newMailbox(t)
+	some := newFlakyReceiver(t)
 	startWorker(t, db, "--sink", "some="+some.URL, "--sink-types", "some=InvoicePayed")
 	execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('invoice', gen_random_uuid(), 'InvoicePaid', '{}')`)
 	eventually(t, db, 1, "SELECT count(*)::int FROM events.outbox_owed WHERE subscriber = '' AND last_error LIKE 'no subscriber for event type%'")
@@ -191,12 +192,12 @@ func TestDryRun(t *testing.T) {
 	}
 }
 
-// Replicas stop and are killed in turn, while events come. Each event arrives, in order, and only
-// those twice that a killed one was working on.
+// Replicas are stopped and killed in turn under load. Every event arrives in order, with duplicates
+// only of those that a killed replica had in flight.
 func TestReplicasWhenKilled(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	receipts := newMailbox(t)
+	receipts := newFlakyReceiver(t)
 	type replica struct {
 		*exec.Cmd
 		log *output

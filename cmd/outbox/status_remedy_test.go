@@ -11,7 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// pasted returns the arguments that bash makes of the command that status prints with some verb.
+// pasted finds the command with the given verb in the status output, and returns its arguments as
+// bash parses them.
 func pasted(t *testing.T, db *pgtest.DB, verb string) []string {
 	t.Helper()
 	text := outboxOn(t, db, "status").succeeds(t).stdout

@@ -61,7 +61,7 @@ func TestStatus(t *testing.T) {
 	t.Run("problems come with the command that helps", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		harm(t, db)
+		insertHostileEvents(t, db)
 		ids := insert(t, db, 4)
 		execSQL(t, db, `UPDATE events.outbox SET retry_count = 1, next_retry_at = now() + interval '1 h', last_error = '503 it''s down'
 			WHERE id = ANY ($1)`, ids[:2])

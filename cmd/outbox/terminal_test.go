@@ -23,8 +23,8 @@ type terminal struct {
 	keyboard io.Writer
 }
 
-// startOnTerminal starts a command whose standard streams are a terminal of a width. What it writes
-// is in stdout, also questions and errors.
+// startOnTerminal starts a command on a pseudo-terminal of the given width. All its output,
+// including prompts and errors, appears in stdout.
 func startOnTerminal(t *testing.T, db *pgtest.DB, width int, variables []string, args ...string) *terminal {
 	t.Helper()
 	ours, theirs, err := pty.Open()
@@ -66,7 +66,7 @@ func onTerminal(t *testing.T, db *pgtest.DB, width int, args ...string) string {
 	return strings.ReplaceAll(term.stdout.String(), "\r\n", "\n")
 }
 
-// shownLines fails the test if a line is too long for a terminal, or could do more than show text.
+// shownLines fails the test if a line is too wide for the terminal, or contains control characters.
 func shownLines(t *testing.T, text string, width int) {
 	t.Helper()
 	for line := range strings.Lines(text) {
@@ -85,8 +85,8 @@ var hostile = []string{
 	"\x1b[2J\x1b[31mred\x1b]0;title\x07", "<script>alert(1)</script>", "a\tb\r\nc", strings.Repeat("long ", 400), strings.Repeat("결제완료", 50), "תשלום נכשל 42", "\u202edesrever", "\u009b31m",
 }
 
-// harm makes events whose texts attack a terminal: one is in retry, one is dead, and so on.
-func harm(t *testing.T, db *pgtest.DB) {
+// insertHostileEvents inserts events in various states whose texts contain terminal control sequences.
+func insertHostileEvents(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	for i, text := range hostile {
 		execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, last_error, next_retry_at)
@@ -98,7 +98,7 @@ func harm(t *testing.T, db *pgtest.DB) {
 func TestListsFitTheTerminal(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	harm(t, db)
+	insertHostileEvents(t, db)
 	ids := insert(t, db, 3)
 	execSQL(t, db, "UPDATE events.outbox SET occurred_at = now() - interval '43 min'")
 	execSQL(t, db, `UPDATE events.outbox SET retry_count = 4, next_retry_at = now() + interval '41 min 30 s',
@@ -140,7 +140,7 @@ ID  STATE     TYPE         WHEN     NEXT    ERROR
 func TestColours(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	die(t, db, "boom", insert(t, db, 1)...)
+	makeDeadLetters(t, db, "boom", insert(t, db, 1)...)
 	const red = "\x1b[31mdead\x1b[0m"
 	for variable, coloured := range map[string]bool{"NO_COLOR=": true, "NO_COLOR=1": false, "TERM=dumb": false} {
 		term := startOnTerminal(t, db, 80, []string{variable}, "dead", "list")
@@ -154,7 +154,7 @@ func TestColours(t *testing.T) {
 func TestAskingOnATerminal(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	die(t, db, "boom", insert(t, db, 3)...)
+	makeDeadLetters(t, db, "boom", insert(t, db, 3)...)
 	for _, tt := range []struct {
 		answer, want string
 		dead         int

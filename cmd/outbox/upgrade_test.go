@@ -20,8 +20,8 @@ type pastRelease struct {
 	stories map[string]func(r *rollout, old build)
 }
 
-// pastReleases has the stories that each release is upgraded by. Each story costs CI some seconds,
-// so a release has only those that depend on its own code or schema.
+// pastReleases lists the upgrade scenarios (stories) of each release. Each one costs CI some
+// seconds, so a release has only those that depend on its own code or schema.
 var pastReleases = []pastRelease{
 	{"d6a5c46", 15, map[string]func(*rollout, build){
 		"one subscriber":           upgradeOne,
@@ -46,7 +46,8 @@ func TestUpgrade(t *testing.T) {
 	}
 	for _, release := range pastReleases {
 		t.Run(release.commit, func(t *testing.T) {
-			old := buildRelease(t, release.commit) // before any story runs, which it would starve
+			// Build before any story runs, because the compiler would starve it of CPU.
+			old := buildRelease(t, release.commit)
 			t.Parallel()
 			for name, story := range release.stories {
 				t.Run(name, func(t *testing.T) {
@@ -71,17 +72,17 @@ func buildRelease(t *testing.T, commit string) build {
 // Old and new replicas of a lone subscriber share the work.
 func upgradeOne(r *rollout, old build) {
 	first := r.worker(old, "", "a")
-	r.trouble("a")
+	r.causeFailures("a")
 	r.do(thisBuild, "migrate up")
 	second := r.worker(thisBuild, "", "a")
 	r.flows(first, "a")
 	r.flows(second, "a")
 	first.stop()
-	r.trouble("a")
+	r.causeFailures("a")
 	third := r.worker(old, "", "a")
 	r.flows(third, "a")
 	second.stop()
-	r.trouble("a")
+	r.causeFailures("a")
 	r.flows(r.worker(thisBuild, "", "a"), "a")
 	r.finish(thisBuild, "a")
 }
@@ -90,9 +91,9 @@ func upgradeOne(r *rollout, old build) {
 func upgradeSeveral(r *rollout, old build) {
 	first := r.worker(old, "", "a", "b", "c")
 	second := r.worker(old, "", "a", "b", "c")
-	r.trouble("a", "b", "c")
+	r.causeFailures("a", "b", "c")
 	r.do(old, "pause c")
-	r.trouble("a", "b")
+	r.causeFailures("a", "b")
 	r.do(thisBuild, "migrate up")
 	third := r.worker(thisBuild, "", "a", "b", "c")
 	first.stop()
@@ -102,7 +103,7 @@ func upgradeSeveral(r *rollout, old build) {
 	}
 	second.stop()
 	r.flows(third, "a")
-	r.trouble("a", "b")
+	r.causeFailures("a", "b")
 	if n := r.calls(third, "c"); n > 0 {
 		r.Errorf("the paused subscriber got %d events", n)
 	}
@@ -115,14 +116,14 @@ func rollBack(r *rollout, old build, forward bool) {
 	r.mayRepeat = true
 	r.do(thisBuild, "migrate up")
 	first := r.worker(thisBuild, "", "a", "b", "c")
-	r.trouble("a", "b", "c")
+	r.causeFailures("a", "b", "c")
 	r.do(thisBuild, "pause c")
 	r.flows(first, "a")
-	r.trouble("a", "b")
+	r.causeFailures("a", "b")
 	r.flows(first, "a")
 	second := r.worker(old, "", "a", "b", "c")
 	first.stop()
-	r.trouble("a", "b")
+	r.causeFailures("a", "b")
 	operator := old
 	if forward {
 		operator = thisBuild
@@ -145,9 +146,9 @@ func oldBesideGroup(r *rollout, old build) {
 	unnamed := r.worker(old, "", "a")
 	r.flows(unnamed, "a")
 	named := r.worker(thisBuild, "--group search --since 1h", "b")
-	r.trouble("a", "b")
+	r.causeFailures("a", "b")
 	named.stop()
-	dead := r.trouble("a")
+	dead := r.causeFailures("a")
 	r.do(old, fmt.Sprintf("dead discard %d --yes", dead))
 	r.discarded = delivery{"a", dead}
 	r.flows(unnamed, "a")
@@ -158,12 +159,12 @@ func oldBesideGroup(r *rollout, old build) {
 
 func intoGroupAndBack(r *rollout, old build) {
 	first := r.worker(old, "", "a")
-	r.trouble("a")
+	r.causeFailures("a")
 	first.stop()
 	r.do(thisBuild, "migrate up")
 	r.do(thisBuild, "group rename '' billing")
 	second := r.worker(thisBuild, "--group billing", "a")
-	r.trouble("a")
+	r.causeFailures("a")
 	r.flows(second, "a")
 	second.stop()
 	r.do(thisBuild, "group rename billing ''")
@@ -184,16 +185,16 @@ func upgradeGroups(r *rollout, old build) {
 	search := "--database-url " + asWorker.URL + " --group search --since 1h"
 	oldBilling := r.worker(old, billing, "a", "b")
 	oldSearch := r.worker(old, search, "c")
-	r.trouble("a", "b", "c")
+	r.causeFailures("a", "b", "c")
 	oldSearch.stop()
 	r.do(thisBuild, "migrate up")
 	r.publishScheduled()
-	r.trouble("a", "b")
+	r.causeFailures("a", "b")
 	newBilling := r.worker(thisBuild, billing, "a", "b")
 	oldBilling.stop()
 	r.flows(newBilling, "a")
 	r.flows(r.worker(old, search, "c"), "c")
-	r.trouble("a", "b", "c")
+	r.causeFailures("a", "b", "c")
 	r.finish(thisBuild, "a", "b", "c")
 }
 
@@ -204,7 +205,7 @@ func deployAddedType(r *rollout, old build) {
 	first := r.worker(old, "--group shop --since 1h --sink-types a=Paid", "a")
 	r.worker(thisBuild, "--group shop --sink-types a=Paid,Refunded", "a")
 	r.mu.Lock()
-	r.mended["Refunded"] = true
+	r.fixed["Refunded"] = true
 	r.mu.Unlock()
 	var last int64
 	for range 20 {

@@ -20,7 +20,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// nowhere is an address without a server: usage errors come before connecting.
+// nowhere is a connection URL without a server. Usage errors must be reported before connecting.
 const nowhere = "DATABASE_URL=postgres://ali:sesame@127.0.0.1:1/cave"
 
 func TestWrongCommandLine(t *testing.T) {
@@ -258,7 +258,8 @@ func TestHelp(t *testing.T) {
 		everyCommand(t, func(cmd *cobra.Command) {
 			cmd.Flags().VisitAll(func(f *pflag.Flag) {
 				switch kind := reflect.TypeOf(f.Value).String(); kind {
-				case "*pflag.stringValue", "*pflag.stringArrayValue", "*pflag.boolValue": // which take any string; bool: see valueError
+				// The string types accept any text. For bool, see cli.FlagValueError.
+				case "*pflag.stringValue", "*pflag.stringArrayValue", "*pflag.boolValue":
 				default:
 					if strings.HasPrefix(kind, "*pflag.") {
 						t.Errorf("%s --%s is a %s", cmd.CommandPath(), f.Name, kind)

@@ -12,13 +12,13 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// otherVersions returns a line for each of our modules whose version is not the program's.
-// `go install` of an unreleased commit takes the other modules at their latest version.
+// otherVersions returns a line for each Outbox module whose version differs from the CLI's. `go
+// install` of an unreleased commit uses the latest version of the other modules.
 func otherVersions(info *debug.BuildInfo) string {
 	ours := strings.TrimSuffix(info.Main.Path, "cmd/outbox")
 	var lines strings.Builder
 	for _, m := range info.Deps {
-		downloaded := m.Sum != "" // not a folder of the same checkout
+		downloaded := m.Sum != "" // A module in the same checkout has no checksum.
 		if downloaded && strings.HasPrefix(m.Path+"/", ours) && m.Version != info.Main.Version {
 			fmt.Fprintf(&lines, "with   %s %s\n", m.Path, m.Version)
 		}

@@ -14,16 +14,16 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// answering is a receiver that answers requests with a status that a test can change.
-type answering struct {
+// statusReceiver is a receiver that answers requests with a status that a test can change.
+type statusReceiver struct {
 	*httptest.Server
 	status atomic.Int64
 	got    atomic.Int64
 }
 
-func newAnswering(t *testing.T, status int) *answering {
+func newAnswering(t *testing.T, status int) *statusReceiver {
 	t.Helper()
-	r := &answering{}
+	r := &statusReceiver{}
 	r.status.Store(int64(status))
 	r.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		r.got.Add(1)
@@ -37,7 +37,7 @@ func newAnswering(t *testing.T, status int) *answering {
 func TestWaitForTheOutcome(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	die(t, db, "boom", insert(t, db, 2)...)
+	makeDeadLetters(t, db, "boom", insert(t, db, 2)...)
 	retry := func(args ...string) outcome {
 		return outboxOn(t, db, append([]string{"events", "retry", "--all", "--yes", "--wait"}, args...)...)
 	}

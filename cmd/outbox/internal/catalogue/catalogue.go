@@ -60,7 +60,7 @@ old definitions would not understand the new events, or if the check cannot tell
 		}
 		all := catalogue.Merge(documents...)
 		if len(files) == 0 {
-			all, _ = catalogue.New(target.Database()) // without definitions nothing can be wrong
+			all, _ = catalogue.New(target.Database()) // It cannot fail without definitions.
 		}
 		if target != nil {
 			if err := addSeen(cmd.Context(), app, target, all); err != nil {
@@ -75,7 +75,7 @@ old definitions would not understand the new events, or if the check cannot tell
 	return cmd
 }
 
-// readDocuments reads files, or returns everything that is wrong with them.
+// readDocuments parses the catalogue files, and returns all their errors joined.
 func readDocuments(app *cli.App, files []string) (documents []*catalogue.Document, err error) {
 	for _, name := range files {
 		read := func() ([]byte, error) { return input.ReadFile(name, catalogue.MaxBytes) }
@@ -99,7 +99,8 @@ func readDocuments(app *cli.App, files []string) (documents []*catalogue.Documen
 	return documents, err
 }
 
-// quoteFile shows the name of a file that exists. Any other name may be an address by mistake.
+// quoteFile quotes the name of an existing file. Any other name goes through [cli.Quote], because
+// it may be a misplaced connection URL.
 func quoteFile(name string) string {
 	if _, err := os.Stat(name); err == nil {
 		return strconv.Quote(name)
@@ -107,6 +108,7 @@ func quoteFile(name string) string {
 	return cli.Quote(name)
 }
 
+// addSeen adds the publishers and subscribers that the database has recorded to the document.
 func addSeen(ctx context.Context, app *cli.App, target *database.Target, to *catalogue.Document) error {
 	return target.WithOutbox(ctx, database.QueryTimeout, func(ctx context.Context, conn *pgx.Conn) error {
 		types, _, err := admin.Catalogue(ctx, conn)
@@ -120,15 +122,15 @@ func addSeen(ctx context.Context, app *cli.App, target *database.Target, to *cat
 
 func showChanges(app *cli.App, c catalogue.Changes) error {
 	var text strings.Builder
-	place := app.Screen()
+	display := app.Screen()
 	for _, change := range c.Breaks {
-		text.WriteString(place.Paint(screen.Bad, "breaks") + "  " + words.Clean(change) + "\n")
+		text.WriteString(display.Paint(screen.Bad, "breaks") + "  " + words.Clean(change) + "\n")
 	}
 	for _, change := range c.Unknown {
-		text.WriteString(place.Paint(screen.Bad, "unknown") + " " + words.Clean(change) + "\n")
+		text.WriteString(display.Paint(screen.Bad, "unknown") + " " + words.Clean(change) + "\n")
 	}
 	for _, change := range c.Notes {
-		text.WriteString(place.Paint(screen.Waits, "note") + "    " + words.Clean(change) + "\n")
+		text.WriteString(display.Paint(screen.Warning, "note") + "    " + words.Clean(change) + "\n")
 	}
 	if text.Len() == 0 {
 		text.WriteString("no subscriber breaks\n")

@@ -9,16 +9,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// App is the process around a command.
+// App holds the environment variables and standard streams of one invocation.
 type App struct {
 	Env            map[string]string
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
-	help           bytes.Buffer // what cobra prints, which drops errors of writing
-	args           []string
+	// help buffers cobra's output, because cobra ignores write errors.
+	help bytes.Buffer
+	args []string
 
-	fromEnvironment []string // the flags that a variable has set, by name
-	started         bool     // the command line was right, and the command has begun
+	// fromEnvironment lists the flags that an environment variable has set.
+	fromEnvironment []string
+	// started is set once the command line has been accepted. Any earlier error is a usage error.
+	started bool
 }
 
 // NewApp returns the App for one command line. environ has the form of [os.Environ].

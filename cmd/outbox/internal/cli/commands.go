@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// ParentCommand makes cmd a command that only holds others.
+// ParentCommand adds children to cmd, and makes cmd fail if it is called without a subcommand.
 func ParentCommand(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 	cmd.AddCommand(children...)
 	var names []string
@@ -21,11 +21,13 @@ func ParentCommand(cmd *cobra.Command, children ...*cobra.Command) *cobra.Comman
 	return cmd
 }
 
-// CommandName returns the name of a command without the program's.
+// CommandName returns the path of cmd without the leading "outbox", such as "events retry".
 func CommandName(cmd *cobra.Command) string {
 	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 }
 
+// NoArguments rejects positional arguments. Unlike [cobra.NoArgs], it hides an argument that may be
+// secret.
 func NoArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -33,8 +35,8 @@ func NoArguments(cmd *cobra.Command, args []string) error {
 	return UsageErrorf("%s takes flags only, and got the argument %s", CommandName(cmd), Quote(args[0]))
 }
 
-// UnknownCommandError returns an error if args name no command, and else nil. Cobra itself complains
-// about the first unknown flag after the name.
+// UnknownCommandError returns an error with suggestions if args name an unknown subcommand of cmd,
+// and nil otherwise. Cobra would complain about the first flag after the name instead.
 func UnknownCommandError(cmd *cobra.Command, args []string) error {
 	if cmd == nil || !cmd.HasSubCommands() {
 		return nil
@@ -61,7 +63,7 @@ func UnknownCommandError(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// VisitFlags calls visit for each flag of cmd and of the commands below it.
+// VisitFlags calls visit for each flag of cmd and of all its subcommands.
 func VisitFlags(cmd *cobra.Command, visit func(*pflag.Flag)) {
 	cmd.Flags().VisitAll(visit)
 	for _, child := range cmd.Commands() {

@@ -15,12 +15,12 @@ import (
 // FlagOnlyAnnotation marks a flag that no variable can set.
 const FlagOnlyAnnotation = "outbox_flag_only"
 
-// MarkFlagOnly marks flags for a single call, such as --yes. A variable that was left behind must
-// not confirm a deletion.
+// MarkFlagOnly prevents variables from setting the named flags. Use it for flags that belong to a
+// single call, such as --yes: a forgotten variable must not confirm a deletion.
 func MarkFlagOnly(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		if err := flags.SetAnnotation(name, FlagOnlyAnnotation, nil); err != nil {
-			panic(err) // there is no such flag
+			panic(err) // The flag does not exist.
 		}
 	}
 }
@@ -30,7 +30,8 @@ func VariableName(flag string) string {
 	return "OUTBOX_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// ReadEnvironment sets flags that the command line leaves open. An empty variable counts as none.
+// ReadEnvironment sets each flag that is not on the command line from its variable. An empty
+// variable counts as unset.
 func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 	var errs []error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -40,7 +41,7 @@ func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 			return
 		}
 		if _, excluded := f.Annotations[FlagOnlyAnnotation]; excluded {
-			// To ignore a filter would take more events than somebody meant.
+			// Silently ignoring a filter would select more events than the user intended.
 			errs = append(errs, UsageErrorf("%s is set, but --%s works only as a flag: unset the variable", variable, f.Name))
 		} else if err := cmd.Flags().Set(f.Name, bareValue(f.Name, value)); err != nil {
 			errs = append(errs, UsageErrorf("%s: %w", variable, FlagValueError(err)))
@@ -51,8 +52,8 @@ func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 	return errors.Join(errs...)
 }
 
-// ReadWorkerVariable sets a flag that the command line leaves open from the variable of workerFlag,
-// its counterpart in `outbox run`. A worker and a cron job often share one environment.
+// ReadWorkerVariable sets flag from the variable of workerFlag, its counterpart in `outbox run`,
+// unless flag is on the command line. A worker and a cron job often share one environment.
 func (a *App) ReadWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) error {
 	variable := VariableName(workerFlag)
 	if value := a.Env[variable]; value != "" && !flags.Changed(flag) {
@@ -66,7 +67,7 @@ func (a *App) ReadWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) 
 // SetByVariable reports whether the flag got its value from its environment variable.
 func (a *App) SetByVariable(flag string) bool { return slices.Contains(a.fromEnvironment, flag) }
 
-// FlagSource names a flag as the user gave it: --flag or its variable.
+// FlagSource returns the name by which the user set a flag, for messages: --flag or its variable.
 func (a *App) FlagSource(flag string) string {
 	if a.SetByVariable(flag) {
 		return VariableName(flag)
@@ -76,8 +77,9 @@ func (a *App) FlagSource(flag string) string {
 
 // bareValue removes the quotes and spaces that an env file leaves around the value of a flag.
 func bareValue(flag, value string) string {
-	if flag == "source" || flag == "console-label" { // a quote can be a part of these
+	if flag == "source" || flag == "console-label" { // These values can contain quotes.
 		return value
 	}
-	return cmp.Or(values.Bare(value), value) // a blank secret is refused, and does not count as none
+	// A blank value is kept, so that a blank secret is rejected instead of counting as unset.
+	return cmp.Or(values.Bare(value), value)
 }

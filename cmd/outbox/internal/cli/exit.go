@@ -17,18 +17,19 @@ const (
 	ExitOK          = 0
 	ExitFailure     = 1
 	ExitUsage       = 2
-	ExitWaitTimeout = 3   // --wait has ended before the events did
-	ExitBusy        = 75  // EX_TEMPFAIL: --once has met another worker
+	ExitWaitTimeout = 3   // --wait timed out
+	ExitBusy        = 75  // EX_TEMPFAIL: --once found another worker running
 	ExitBrokenPipe  = 141 // 128 + SIGPIPE
 )
 
-// usageError is a wrong command line or environment.
+// usageError is a mistake in the command line or the environment.
 type usageError struct{ err error }
 
 func (e *usageError) Error() string { return e.err.Error() }
 
 func (e *usageError) Unwrap() error { return e.err }
 
+// UsageErrorf formats an error that makes the process exit with [ExitUsage].
 func UsageErrorf(format string, args ...any) error {
 	return &usageError{fmt.Errorf(format, args...)}
 }
@@ -36,7 +37,7 @@ func UsageErrorf(format string, args ...any) error {
 // UsageError marks err, which must not be nil, as a mistake in the command line or environment.
 func UsageError(err error) error { return &usageError{err} }
 
-// exitError is an error with an exit code of its own.
+// exitError is an error with a specific exit code.
 type exitError struct {
 	code int
 	err  error
@@ -49,7 +50,7 @@ func (e *exitError) Unwrap() error { return e.err }
 // WithExitCode makes the process exit with code if a command returns the error.
 func WithExitCode(code int, err error) error { return &exitError{code, err} }
 
-// exit reports err, the end of cmd, in one line and returns the exit code.
+// exit prints the error that cmd returned, if any, and returns the exit code.
 func (a *App) exit(ctx context.Context, cmd *cobra.Command, err error) int {
 	if err == nil {
 		return ExitOK
@@ -73,7 +74,8 @@ func (a *App) exit(ctx context.Context, cmd *cobra.Command, err error) int {
 	return code
 }
 
-// ErrorLine returns the text of err in one line, without the program's name.
+// ErrorLine returns the text of err as one line, without the prefix "outbox: ". A cancellation of
+// ctx becomes "interrupted", unless the outcome of a commit is unknown.
 func ErrorLine(ctx context.Context, err error) string {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, admin.ErrCommitUnknown) {
 		return "interrupted"

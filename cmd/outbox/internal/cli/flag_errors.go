@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flagErrors reports every wrong flag of cmd. pflag stops at the first one.
+// flagErrors reports every invalid flag of cmd, whereas pflag stops at the first one.
 func (a *App) flagErrors(cmd *cobra.Command, err error) error {
 	if _, value := errors.AsType[*pflag.InvalidValueError](err); !value {
 		return flagError(cmd, err)
@@ -24,16 +24,16 @@ func (a *App) flagErrors(cmd *cobra.Command, err error) error {
 		}
 		return nil
 	})
-	if last != nil { // such as a flag that does not exist
+	if last != nil { // for example an unknown flag
 		errs = append(errs, flagError(cmd, last))
 	}
 	return cmp.Or(errors.Join(errs...), flagError(cmd, err))
 }
 
-// afterFlagName matches a value that is stuck to the name of its flag, as in "--sink URL" in quotes.
+// afterFlagName matches a value in the same argument as its flag name, as in a quoted "--sink URL".
 var afterFlagName = regexp.MustCompile(`(?s)([^\pL\pN_-]).+`)
 
-// flagError replaces the text of pflag's errors: it quotes arguments, which can contain a password.
+// flagError replaces an error of pflag, whose text quotes arguments that may contain a password.
 func flagError(cmd *cobra.Command, err error) error {
 	see := ": see `" + cmd.CommandPath() + " --help`"
 	if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
@@ -48,9 +48,11 @@ func flagError(cmd *cobra.Command, err error) error {
 	return UsageErrorf("a flag is malformed%s", see)
 }
 
-// FlagValueError returns what the value of a flag says about a text that it refuses.
+// FlagValueError returns the reason why a flag rejected its value, without pflag's copy of the
+// value.
 func FlagValueError(err error) error {
-	if e, ok := errors.AsType[*strconv.NumError](err); ok { // --help, which cobra adds late
+	// --help fails with a NumError, because cobra adds it after bool flags have been wrapped.
+	if e, ok := errors.AsType[*strconv.NumError](err); ok {
 		return fmt.Errorf("%s is not true or false", Quote(e.Num))
 	}
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {

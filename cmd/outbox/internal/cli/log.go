@@ -10,11 +10,11 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// The settings of zerolog hold for the whole program. Its own default cuts times to seconds.
+// These zerolog settings are global. The default time format would truncate to seconds.
 func init() {
 	zerolog.ErrorMarshalFunc = func(err error) any {
 		if err == nil {
-			return nil // leaves out the field
+			return nil // This omits the field.
 		}
 		return errtext.Line(err)
 	}
@@ -22,10 +22,10 @@ func init() {
 	zerolog.TimestampFunc = func() time.Time { return time.Now().UTC() }
 }
 
-// NewLogger returns a logger that writes JSON, or lines for people. The format "auto" chooses by
-// whether w is a terminal.
+// NewLogger returns a logger with the format "json" or "console". The format "auto" means console
+// if w is a terminal, and JSON otherwise.
 func NewLogger(w io.Writer, level, format string) zerolog.Logger {
-	parsed, _ := zerolog.ParseLevel(level) // --log-level takes zerolog's words only
+	parsed, _ := zerolog.ParseLevel(level) // The flag has validated level.
 	terminal := screen.IsTerminal(w)
 	if format == "console" || format == "auto" && terminal {
 		w = zerolog.ConsoleWriter{Out: w, NoColor: !terminal, TimeFormat: "15:04:05.000"}

@@ -12,11 +12,11 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// Confirm asks a person. Only y and yes mean yes.
+// Confirm asks a question on standard error, and reports whether the answer is y or yes.
 func (a *App) Confirm(ctx context.Context, question string) (bool, error) {
 	fmt.Fprintf(a.Stderr, "%s [y/N] ", question)
 	answer := make(chan string, 1)
-	go func() { // ends with the process if nobody answers
+	go func() { // Without an answer, this goroutine runs until the process exits.
 		line, _ := bufio.NewReader(a.Stdin).ReadString('\n')
 		answer <- strings.ToLower(strings.TrimSpace(line))
 	}()
@@ -29,7 +29,7 @@ func (a *App) Confirm(ctx context.Context, question string) (bool, error) {
 	}
 }
 
-// Operator returns who runs this program.
+// Operator returns user@host, which identifies the operator in audit records.
 func Operator() string {
 	name, _ := os.Hostname()
 	if u, err := user.Current(); err == nil {
@@ -38,13 +38,14 @@ func Operator() string {
 	return name
 }
 
-// NothingChanged adds to an error that nothing was changed.
+// NothingChanged appends "nothing was changed" to err, unless err is nil or that statement could be
+// false.
 func NothingChanged(ctx context.Context, err error) error {
 	if err == nil || IsBrokenPipe(err) || ctx.Err() != nil || errors.Is(err, admin.ErrCommitUnknown) {
 		return err
 	}
-	if wrong, ok := errors.AsType[*admin.StateError](err); ok {
-		err = wrong // which says all
+	if stateErr, ok := errors.AsType[*admin.StateError](err); ok {
+		err = stateErr // Its text needs no further context.
 	}
 	return fmt.Errorf("%w: nothing was changed", err)
 }

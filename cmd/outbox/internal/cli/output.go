@@ -16,7 +16,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// Screen returns what standard output can show.
+// Screen returns the size and colour support of standard output.
 func (a *App) Screen() screen.Screen { return screen.Of(a.Stdout, a.Env) }
 
 // Printf writes to standard output.
@@ -25,8 +25,8 @@ func (a *App) Printf(format string, args ...any) error {
 	return OutputError(err)
 }
 
-// Warn writes a problem to standard error that does not end the command. The name of a log line,
-// such as traces_incomplete, becomes words. A sentence stays as it is.
+// Warn prints a warning to standard error, followed by err unless that is nil. If text is a log
+// event name, such as traces_incomplete, its underscores become spaces.
 func (a *App) Warn(text string, err error) {
 	if !strings.Contains(text, " ") {
 		text = strings.ReplaceAll(text, "_", " ")
@@ -37,7 +37,8 @@ func (a *App) Warn(text string, err error) {
 	fmt.Fprintf(a.Stderr, "outbox: %s\n", text)
 }
 
-// OutputError wraps an error of writing to standard output, except for [readerLeft].
+// OutputError wraps an error from writing to standard output. It returns nil and broken pipes
+// unchanged, so that [IsBrokenPipe] still recognises them.
 func OutputError(err error) error {
 	if err == nil || IsBrokenPipe(err) {
 		return err
@@ -45,17 +46,18 @@ func OutputError(err error) error {
 	return fmt.Errorf("write to standard output: %w", err)
 }
 
-// IsBrokenPipe tells whether err only says that the reader of standard output went away, as head
-// does. That is no failure. A command that fails because of it wraps the error.
+// IsBrokenPipe reports whether err means only that the reader of standard output has exited, as
+// head does. Most commands then exit silently. A command that treats it as a failure wraps the
+// error, and IsBrokenPipe then returns false.
 func IsBrokenPipe(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !IsBrokenPipe(part) })
 	}
-	write, ok := err.(*fs.PathError) // a broken connection to the database has another type
+	write, ok := err.(*fs.PathError) // A broken database connection has another error type.
 	return ok && write.Path == os.Stdout.Name() && errors.Is(write.Err, syscall.EPIPE)
 }
 
-// WriteJSON writes v in several lines, for programs and people.
+// WriteJSON writes v as indented JSON.
 func WriteJSON(w io.Writer, v any) error {
 	text, err := marshal(v)
 	if err != nil {
@@ -65,8 +67,8 @@ func WriteJSON(w io.Writer, v any) error {
 }
 
 func marshal(v any) ([]byte, error) {
-	if own, ok := v.(json.Marshaler); ok {
-		return own.MarshalJSON() // an encoder would refuse more than 10,000 levels
+	if marshaler, ok := v.(json.Marshaler); ok {
+		return marshaler.MarshalJSON() // An encoder rejects more than 10,000 nesting levels.
 	}
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)

@@ -2,8 +2,8 @@
 
 package cli
 
-// IsClosed is false: here Go's runtime opens nothing in the place of a closed stream.
+// IsClosed returns false, because on this platform the Go runtime does not replace a closed stream.
 func IsClosed(any) bool { return false }
 
-// IsReaderGone is false: here only a write tells.
+// IsReaderGone returns false, because on this platform only a write detects a broken pipe.
 func IsReaderGone(any) bool { return false }

@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// IsClosed tells whether stream cannot be written to, or was closed when the program started.
+// IsClosed reports whether stream is not writable, or was closed when the process started.
 //
-// Go's runtime opens /dev/null for reading and writing in the place of a closed standard stream, so
-// writes seem to succeed. The >/dev/null of a shell is for writing only. Some programs (daemon(3),
-// Node.js, Python) open it for both on purpose, which looks the same.
+// The Go runtime replaces a closed standard stream with /dev/null, opened read-write, so writes
+// appear to succeed. A shell's >/dev/null is write-only, so it does not count as closed. Some
+// programs (daemon(3), Node.js, Python) open it read-write on purpose, which is indistinguishable.
 func IsClosed(stream any) bool {
 	file, ok := stream.(*os.File)
 	if !ok {
@@ -33,7 +33,7 @@ func IsClosed(stream any) bool {
 	return false
 }
 
-// IsReaderGone tells whether the reader of a pipe has gone away. It does not have to write.
+// IsReaderGone reports, without writing, whether the reader of a pipe has closed its end.
 func IsReaderGone(stream any) bool {
 	file, ok := stream.(*os.File)
 	if !ok {

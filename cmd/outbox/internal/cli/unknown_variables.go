@@ -15,12 +15,13 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// otherVariable matches variables that set no flag and are no mistake: those of tests, benchmarks
-// and the demo, and those that Kubernetes makes for a Service whose name begins with "outbox".
+// otherVariable matches legitimate OUTBOX_ variables that set no flag. They belong to tests,
+// benchmarks and the demo, or Kubernetes defines them for a Service named "outbox…".
 var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH|DEMO)_|UPDATE$)|_SERVICE_(HOST|PORT)|_PORT_\d+_`)
 
-// reportUnknownVariables warns of each variable that is nearly one of a flag. Other unknown names
-// may belong to the service, so only a log mentions them. Values are never shown.
+// reportUnknownVariables warns about each OUTBOX_ variable that looks like a misspelling. Other
+// unknown names may belong to the user's service, so only commands with a log mention them. Values
+// are never shown.
 func (a *App) reportUnknownVariables(cmd *cobra.Command) {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
 		return
@@ -32,7 +33,7 @@ func (a *App) reportUnknownVariables(cmd *cobra.Command) {
 			settable = append(settable, VariableName(f.Name))
 		}
 	})
-	log, logs := a.logOf(cmd)
+	log, logs := a.commandLogger(cmd)
 	for _, name := range slices.Sorted(maps.Keys(a.Env)) {
 		upper := strings.ToUpper(name)
 		value := a.Env[name]
@@ -51,8 +52,8 @@ func (a *App) reportUnknownVariables(cmd *cobra.Command) {
 	}
 }
 
-// logOf returns the log of a command whose standard error is one.
-func (a *App) logOf(cmd *cobra.Command) (log zerolog.Logger, logs bool) {
+// commandLogger returns the logger of a long-running command. Other commands get a no-op logger.
+func (a *App) commandLogger(cmd *cobra.Command) (log zerolog.Logger, logs bool) {
 	switch CommandName(cmd) {
 	case "run":
 		return NewLogger(a.Stderr, cmd.Flag("log-level").Value.String(), cmd.Flag("log-format").Value.String()), true
@@ -62,27 +63,27 @@ func (a *App) logOf(cmd *cobra.Command) (log zerolog.Logger, logs bool) {
 	return zerolog.Nop(), false
 }
 
-// nearestVariable returns the variable that name was probably meant to be, or "". That one differs
-// by at most a third of the letters, or by whole words at one end.
+// nearestVariable returns the variable that name was probably meant to be, or "". A match differs
+// in at most a third of its letters, or by whole words at one end.
 func nearestVariable(name string, variables []string) (nearest string) {
 	given := strings.TrimPrefix(name, "OUTBOX_")
-	least := math.MaxInt
+	minDistance := math.MaxInt
 	extends := func(long, short string) bool {
 		return strings.HasPrefix(long, short+"_") || strings.HasSuffix(long, "_"+short)
 	}
 	for _, variable := range variables {
 		known := strings.TrimPrefix(variable, "OUTBOX_")
-		if n := edits(given, known); n < least && (n <= len(known)/3 || extends(given, known) || extends(known, given)) {
+		if n := editDistance(given, known); n < minDistance && (n <= len(known)/3 || extends(given, known) || extends(known, given)) {
 			nearest = variable
-			least = n
+			minDistance = n
 		}
 	}
 	return nearest
 }
 
-// edits counts the insertions, deletions, replacements and swaps of neighbours that turn a into b.
-func edits(a, b string) int {
-	var before, above []int // the two previous rows of the table of distances between prefixes
+// editDistance counts the insertions, deletions, replacements and swaps of neighbours that turn a into b.
+func editDistance(a, b string) int {
+	var before, above []int // the two previous rows of the distance matrix
 	for i := range len(a) + 1 {
 		row := make([]int, len(b)+1)
 		for j := range row {

@@ -9,8 +9,8 @@ import (
 // ReleaseVersion is the version of a release build, or "". The main function sets it.
 var ReleaseVersion string
 
-// Version returns the version. Without one it returns what the go command knows: a tag or a
-// commit, or "devel".
+// Version returns the release version. Other builds return the tag or commit that the go command
+// recorded, or "devel".
 func Version() string {
 	info, _ := debug.ReadBuildInfo()
 	return cmp.Or(ReleaseVersion, strings.Trim(info.Main.Version, "()"), "devel")

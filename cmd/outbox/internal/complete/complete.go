@@ -20,26 +20,26 @@ import (
 )
 
 const (
-	// completionPatience is how long somebody waits for a shell to complete a word.
-	completionPatience = time.Second
-	// mostIDs is how many events of a state a shell offers.
-	mostIDs = 200
+	// timeout limits how long the user waits for a completion.
+	timeout = time.Second
+	// maxIDs limits the number of event ids offered per state.
+	maxIDs = 200
 )
 
-// Lookup finds words in the database for a shell to complete.
+// Lookup reads completion candidates from the database.
 type Lookup func(ctx context.Context, tx pgx.Tx) ([]cobra.Completion, error)
 
-// complete returns a function that completes a word from the database. If that is slow, or does not
-// answer, there are no words and no error: an error would be written into the command line.
+// Arguments completes every positional argument from the database. After an error or a timeout it
+// offers nothing, because a message would garble the user's command line.
 func Arguments(app *cli.App, find Lookup) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begun string) (found []cobra.Completion, _ cobra.ShellCompDirective) {
+	return func(cmd *cobra.Command, args []string, prefix string) (found []cobra.Completion, _ cobra.ShellCompDirective) {
 		const directive = cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveKeepOrder
-		_ = app.ReadEnvironment(cmd) // cobra does not, while it completes
+		_ = app.ReadEnvironment(cmd) // Cobra runs no hooks of the command being completed.
 		target, err := database.Resolve(app, cmd, &database.Flags{URL: cmd.Flag("database-url").Value.String()})
 		if err != nil {
 			return nil, directive
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), completionPatience)
+		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 		defer cancel()
 		conn, err := target.Connect(ctx)
 		if err != nil {
@@ -55,29 +55,29 @@ func Arguments(app *cli.App, find Lookup) cobra.CompletionFunc {
 		}
 		return slices.DeleteFunc(found, func(w cobra.Completion) bool {
 			word, _, _ := strings.Cut(w, "\t")
-			return !strings.HasPrefix(word, begun) || word != words.Clean(word) || slices.Contains(args, word)
+			return !strings.HasPrefix(word, prefix) || word != words.Clean(word) || slices.Contains(args, word)
 		}), directive
 	}
 }
 
-// FirstArgument completes only the first argument. A second one is a new name.
+// FirstArgument is like [Arguments], but completes only the first argument.
 func FirstArgument(app *cli.App, find Lookup) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return Arguments(app, find)(cmd, args, begun)
+		return Arguments(app, find)(cmd, args, prefix)
 	}
 }
 
-// Flag has a shell complete the value of a flag.
+// Flag completes the value of the named flag from the database.
 func Flag(app *cli.App, cmd *cobra.Command, name string, find Lookup) {
 	if err := cmd.RegisterFlagCompletionFunc(name, Arguments(app, find)); err != nil {
-		panic(err) // there is no such flag, or it was registered twice
+		panic(err) // The flag does not exist, or was registered twice.
 	}
 }
 
-// EventIDs finds the newest events in some states, with what they are.
+// EventIDs offers the newest events in the given states, each with a description.
 func EventIDs(states ...admin.State) Lookup {
 	return func(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 		now, err := eventsdb.New(tx).ServerTime(ctx)
@@ -86,16 +86,17 @@ func EventIDs(states ...admin.State) Lookup {
 				return nil, err
 			}
 			var list admin.Listing
-			list, err = admin.List(ctx, tx, admin.Filter{State: state}, admin.Page{Limit: mostIDs, Newest: true})
+			list, err = admin.List(ctx, tx, admin.Filter{State: state}, admin.Page{Limit: maxIDs, Newest: true})
 			for _, e := range list.Events {
-				what := fmt.Sprintf("%s, %s, %s", words.Clean(e.EventType), e.State, screen.Ago(now.Time, &e.OccurredAt))
-				found = append(found, cobra.CompletionWithDesc(fmt.Sprint(e.ID), what))
+				description := fmt.Sprintf("%s, %s, %s", words.Clean(e.EventType), e.State, screen.Ago(now.Time, &e.OccurredAt))
+				found = append(found, cobra.CompletionWithDesc(fmt.Sprint(e.ID), description))
 			}
 		}
 		return found, err
 	}
 }
 
+// EventTypes is a [Lookup] of known event types.
 func EventTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 	types, err := eventsdb.New(tx).EventTypes(ctx)
 	for _, t := range types {
@@ -104,6 +105,7 @@ func EventTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err e
 	return found, err
 }
 
+// AggregateTypes is a [Lookup] of known aggregate types.
 func AggregateTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 	types, err := eventsdb.New(tx).EventTypes(ctx)
 	for _, t := range types {
@@ -113,18 +115,20 @@ func AggregateTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, e
 	return slices.Compact(found), err
 }
 
+// Subscribers is a [Lookup] of subscriber names.
 func Subscribers(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 	all, err := eventsdb.New(tx).Subscribers(ctx)
 	for _, s := range all {
-		what := ""
+		description := ""
 		if s.PausedAt.Valid {
-			what = "paused since " + screen.DateTime(&s.PausedAt.Time)
+			description = "paused since " + screen.DateTime(&s.PausedAt.Time)
 		}
-		found = append(found, cobra.CompletionWithDesc(s.Name, what))
+		found = append(found, cobra.CompletionWithDesc(s.Name, description))
 	}
 	return found, err
 }
 
+// Groups is a [Lookup] of group names.
 func Groups(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 	all, err := eventsdb.New(tx).GroupsToChange(ctx)
 	for _, g := range all {

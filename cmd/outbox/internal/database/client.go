@@ -14,62 +14,67 @@ import (
 	"github.com/outbox/outbox/internal/pg/preflight"
 )
 
-// WithOutbox calls do with a connection to a database that has the schema. It takes at most limit;
-// 0: as long as it takes.
-func (target *Target) WithOutbox(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) error {
-	l := &Client{Target: target}
-	defer l.Close(ctx)
-	return l.Do(ctx, limit, do)
+// WithOutbox calls [Client.Do] on a connection that it closes afterwards.
+func (target *Target) WithOutbox(ctx context.Context, timeout time.Duration, do func(context.Context, *pgx.Conn) error) error {
+	client := &Client{Target: target}
+	defer client.Close(ctx)
+	return client.Do(ctx, timeout, do)
 }
 
-// Client is a connection to an outbox that can be used again. It connects when it has to.
+// Client is a reusable connection to an outbox. It connects on first use, and reconnects if the
+// connection was lost. It is not safe for concurrent use.
 type Client struct {
-	Target     *Target
-	conn       *pgx.Conn
-	OnLockWait func(*incident.Incident) // is told once if a table is locked against reads; may be nil
+	Target *Target
+	conn   *pgx.Conn
+	// OnLockWait, if not nil, is called at most once per Do if a table is locked against reads.
+	OnLockWait func(*incident.Incident)
 }
 
-func (l *Client) Do(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
-	if l.conn == nil || l.conn.IsClosed() {
-		l.conn, err = l.Target.Connect(ctx)
+// Do checks the schema version, calls do, and adds advice to its error. timeout starts after
+// connecting, and 0 means no timeout.
+func (c *Client) Do(ctx context.Context, timeout time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
+	if c.conn == nil || c.conn.IsClosed() {
+		c.conn, err = c.Target.Connect(ctx)
 		if err != nil {
-			return l.Target.Explain(err)
+			return c.Target.Explain(err)
 		}
 	}
-	if limit > 0 {
+	if timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit)
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	if l.OnLockWait != nil {
-		defer incident.Watch(ctx, l.Target.FindLock, l.OnLockWait)()
+	if c.OnLockWait != nil {
+		defer incident.Watch(ctx, c.Target.FindLock, c.OnLockWait)()
 	}
-	_, version, err := ReadSchema(ctx, Queries(l.conn))
+	_, version, err := ReadSchema(ctx, Queries(c.conn))
 	if err == nil {
-		l.Target.warnOfHiddenRows(ctx, l.conn)
-		err = explainOldSchema(do(ctx, l.conn), version)
+		c.Target.warnOfHiddenRows(ctx, c.conn)
+		err = explainOldSchema(do(ctx, c.conn), version)
 	}
 	timedOut := err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	if timedOut || errtext.SQLState(err) == errtext.LockNotAvailable {
-		lock, _ := l.Target.FindLock(context.WithoutCancel(ctx)) // The first error says more.
+		// If the lookup fails, the original error is the more useful one.
+		lock, _ := c.Target.FindLock(context.WithoutCancel(ctx))
 		if lock != nil {
 			return Explainf(err, "%s", lock)
 		}
 	}
 	if timedOut {
-		return Explainf(err, "no answer within %s: narrow a list by --type, --aggregate or --newer-than, or run `outbox doctor`", limit)
+		return Explainf(err, "no answer within %s: narrow a list by --type, --aggregate or --newer-than, or run `outbox doctor`", timeout)
 	}
-	return l.Target.Explain(ExplainPrivilege(err, l.conn.Config().User))
+	return c.Target.Explain(ExplainPrivilege(err, c.conn.Config().User))
 }
 
-func (l *Client) Close(ctx context.Context) {
-	if l.conn != nil {
-		Close(ctx, l.conn)
+// Close closes the connection, if there is one.
+func (c *Client) Close(ctx context.Context) {
+	if c.conn != nil {
+		Close(ctx, c.conn)
 	}
 }
 
-// FindLock returns the lock that a command may be waiting for, or nil. It uses a connection of its
-// own, because that of the command is busy or closed.
+// FindLock returns the lock that a command may be waiting for, or nil. It opens a separate
+// connection, because the command's connection is busy or closed.
 func (target *Target) FindLock(ctx context.Context) (*incident.Incident, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*incident.LockedAfter)
 	defer cancel()
@@ -81,7 +86,7 @@ func (target *Target) FindLock(ctx context.Context) (*incident.Incident, error) 
 	return incident.FindLock(ctx, Queries(conn), incident.Workers{})
 }
 
-// warnOfHiddenRows says once that an empty result may be due to row-level security.
+// warnOfHiddenRows warns once that row-level security may hide rows from the command.
 func (target *Target) warnOfHiddenRows(ctx context.Context, conn *pgx.Conn) {
 	if target.stderr == nil {
 		return
@@ -94,20 +99,20 @@ func (target *Target) warnOfHiddenRows(ctx context.Context, conn *pgx.Conn) {
 }
 
 // ReadSchema returns facts about the schema and its version, or an error if commands cannot use it.
-func ReadSchema(ctx context.Context, queries *eventsdb.Queries) (there eventsdb.SchemaThereRow, version int32, err error) {
-	there, err = queries.SchemaThere(ctx)
+func ReadSchema(ctx context.Context, queries *eventsdb.Queries) (schema eventsdb.SchemaThereRow, version int32, err error) {
+	schema, err = queries.SchemaThere(ctx)
 	if err != nil {
-		return there, 0, fmt.Errorf("look for the schema: %w", err)
+		return schema, 0, fmt.Errorf("look for the schema: %w", err)
 	}
-	if !there.Versioned {
-		return there, 0, preflight.Unmigrated(there)
+	if !schema.Versioned {
+		return schema, 0, preflight.Unmigrated(schema)
 	}
 	version, err = queries.SchemaVersion(ctx)
 	if err != nil {
-		return there, 0, fmt.Errorf("read the schema's version: %w", err)
+		return schema, 0, fmt.Errorf("read the schema's version: %w", err)
 	}
 	if version < MinSchemaVersion {
-		return there, 0, fmt.Errorf("database %q has version %d of the schema, this needs %d: run `outbox migrate up`", there.Database, version, MinSchemaVersion)
+		return schema, 0, fmt.Errorf("database %q has version %d of the schema, this needs %d: run `outbox migrate up`", schema.Database, version, MinSchemaVersion)
 	}
-	return there, version, nil
+	return schema, version, nil
 }

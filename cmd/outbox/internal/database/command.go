@@ -12,8 +12,12 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 )
 
-// Command makes cmd work on a database. check looks at the arguments and flags first, so that
-// the user sees every mistake at once. A nil check is for commands without arguments.
+// Command adds the connection flags to cmd, and makes it call do with the resulting Target. It does
+// not connect.
+//
+// check validates the arguments and flags, and may be nil. Its errors are reported together with
+// those of the connection URL, so that the user sees all mistakes at once. Positional arguments are
+// rejected unless cmd.Args is set.
 func Command(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do func(context.Context, *Target) error) *cobra.Command {
 	var db Flags
 	db.Add(cmd)
@@ -33,7 +37,8 @@ func Command(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do fu
 	return cmd
 }
 
-// OutboxCommand makes cmd change an outbox, however long that takes. It has no arguments.
+// OutboxCommand makes cmd call do with a connection to a migrated database, without a timeout. It
+// suits commands that change the outbox and need no validation.
 func OutboxCommand(app *cli.App, cmd *cobra.Command, do func(context.Context, *pgx.Conn) error) *cobra.Command {
 	return Command(app, cmd, nil, func(ctx context.Context, target *Target) error { return target.WithOutbox(ctx, 0, do) })
 }
@@ -44,10 +49,11 @@ type Flags struct {
 	connectTimeout flagtype.Duration
 }
 
-func (d *Flags) Add(cmd *cobra.Command) {
-	d.connectTimeout = flagtype.Duration(outbox.DefaultConnectTimeout)
+// Add adds --database-url and --connect-timeout to cmd.
+func (f *Flags) Add(cmd *cobra.Command) {
+	f.connectTimeout = flagtype.Duration(outbox.DefaultConnectTimeout)
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&d.URL, "database-url", "", "the database's `URL`, postgres://user:password@host/name, or host=… dbname=…. "+
+	cmd.Flags().StringVar(&f.URL, "database-url", "", "the database's `URL`, postgres://user:password@host/name, or host=… dbname=…. "+
 		"Without it: DATABASE_URL, or PGHOST, PGDATABASE and so on")
-	cmd.Flags().Var(&d.connectTimeout, "connect-timeout", "how long connecting may take")
+	cmd.Flags().Var(&f.connectTimeout, "connect-timeout", "how long connecting may take")
 }

@@ -16,25 +16,26 @@ import (
 	"github.com/outbox/outbox/internal/pg/preflight"
 )
 
-// explained is an error with a new text, which says what to do.
-type explained struct {
+// explainedError replaces the text of an error with advice.
+type explainedError struct {
 	text string
 	err  error
 }
 
-func (e *explained) Error() string { return e.text }
+func (e *explainedError) Error() string { return e.text }
 
-func (e *explained) Unwrap() error { return e.err }
+func (e *explainedError) Unwrap() error { return e.err }
 
+// Explainf wraps err and replaces its text. [Target.Explain] leaves the result unchanged.
 func Explainf(err error, format string, args ...any) error {
-	return &explained{fmt.Sprintf(format, args...), err}
+	return &explainedError{fmt.Sprintf(format, args...), err}
 }
 
-const pooled = `{server} seems to be a transaction pooler, which loses prepared statements ({message}, SQLSTATE {code}): ` +
+const poolerAdvice = `{server} seems to be a transaction pooler, which loses prepared statements ({message}, SQLSTATE {code}): ` +
 	`give the direct address in {source}, or add ` + errtext.WithoutStatements + ` to it`
 
-// Advice on errors of the server by SQLSTATE, while connecting and afterwards.
-// https://www.postgresql.org/docs/current/errcodes-appendix.html
+// These templates give advice by SQLSTATE, for errors while connecting and errors of queries.
+// [Target.Explain] fills in the placeholders.
 var (
 	connectAdvice = map[string]string{
 		"28P01": `wrong password for user "{user}" at {server}: correct it in {source}, PGPASSWORD or ~/.pgpass`,
@@ -48,14 +49,15 @@ var (
 	queryAdvice = map[string]string{
 		"25006": `{server} is a standby or read-only: connect to the primary (with several hosts in {source}, add target_session_attrs=read-write)`,
 		"55P03": `another session has locked events.outbox, or one of its events: "Locked table" in docs/operations.md finds it`,
-		"42P05": pooled,
-		"26000": pooled,
+		"42P05": poolerAdvice,
+		"26000": poolerAdvice,
 	}
 )
 
-// Explain says what to do about an error of the database, unless the error already does.
+// Explain replaces a known database error with advice on how to fix it. Other errors, nil, and
+// errors that already have advice are returned unchanged.
 func (target *Target) Explain(err error) error {
-	if _, done := errors.AsType[*explained](err); done || err == nil || errors.Is(err, context.Canceled) {
+	if _, done := errors.AsType[*explainedError](err); done || err == nil || errors.Is(err, context.Canceled) {
 		return err
 	}
 	config := &target.Config.ConnConfig.Config
@@ -94,20 +96,22 @@ func (target *Target) Explain(err error) error {
 		"{message}", pg.Message, "{code}", pg.Code, "{causes}", causes).Replace(text))
 }
 
-// ExplainPrivilege says what to do about a missing privilege, unless the error already does.
+// ExplainPrivilege adds advice to an insufficient_privilege error, unless it already has some.
+// Other errors are returned unchanged.
 func ExplainPrivilege(err error, user string) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
-	if !ok || pg.Code != "42501" || connecting || errors.Is(err, outbox.ErrPrivileges) { // insufficient_privilege
+	if !ok || pg.Code != "42501" || connecting || errors.Is(err, outbox.ErrPrivileges) {
 		return err
 	}
 	return Explainf(err, `user %q lacks a privilege (%s): see docs/roles.md for what each role needs`, user, pg.Message)
 }
 
-// explainOldSchema names the cause if a command needs an object of a migration that is missing.
+// explainOldSchema attributes an error about a missing column, table or function to the schema
+// version, if that is outdated.
 func explainOldSchema(err error, version int32) error {
 	switch errtext.SQLState(err) {
-	case "42703", "42P01", "42883": // undefined_column, undefined_table, undefined_function
+	case "42703", "42P01", "42883":
 		return cmp.Or(preflight.CheckVersion(version), err)
 	}
 	return err

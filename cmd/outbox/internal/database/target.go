@@ -21,29 +21,36 @@ import (
 )
 
 const (
-	// QueryTimeout bounds a command that only reads.
+	// QueryTimeout limits the duration of a read-only command.
 	QueryTimeout = 30 * time.Second
-	// diagnosisTimeout is the sessionTimeout of status and doctor, which must answer in an incident.
+	// diagnosisTimeout is the SessionTimeout of status and doctor, which must answer quickly during
+	// an incident.
 	diagnosisTimeout = 3 * time.Second
-	// MinSchemaVersion is the oldest version of the schema that commands work with.
+	// MinSchemaVersion is the oldest schema version that commands support.
 	MinSchemaVersion = 14
 )
 
-// Target says where the database is, and where the user said so.
+// Target is the database that a command connects to.
 type Target struct {
-	URL         string
-	Source      string // a flag or variable
-	Config      *pgxpool.Config
-	SessionName string    // the name of the sessions in pg_stat_activity
-	stderr      io.Writer // for the warning of hidden rows; nil: none is needed, or it was given
+	URL string
+	// Source names the flag or variable that URL came from, for error messages.
+	Source string
+	Config *pgxpool.Config
+	// SessionName is the suffix of application_name in pg_stat_activity.
+	SessionName string
+	// stderr receives the warning about row-level security. It is nil if the check is unnecessary
+	// or has already run.
+	stderr io.Writer
 	// SessionTimeout limits the first statement after the login, which a full pooler queues. 0 means
 	// no limit.
 	SessionTimeout time.Duration
 }
 
+// ErrNoURL is returned by [Resolve] if neither a flag nor a variable names a database.
 var ErrNoURL = cli.UsageErrorf("no database given: set --database-url, DATABASE_URL, or PGHOST, PGDATABASE and so on")
 
-// address finds the database: by the flag, OUTBOX_DATABASE_URL, DATABASE_URL or PG*, in this order.
+// Resolve finds the connection URL in --database-url, OUTBOX_DATABASE_URL, DATABASE_URL or the PG*
+// variables, in that order.
 func Resolve(app *cli.App, cmd *cobra.Command, flags *Flags) (*Target, error) {
 	url := flags.URL
 	source := app.FlagSource("database-url")
@@ -56,11 +63,11 @@ func Resolve(app *cli.App, cmd *cobra.Command, flags *Flags) (*Target, error) {
 		url = env["DATABASE_URL"]
 		source = "DATABASE_URL"
 	case env["PGHOST"]+env["PGPORT"]+env["PGDATABASE"]+env["PGUSER"]+env["PGSERVICE"] != "":
-		// pgx reads them
+		// pgx fills in an empty URL from the PG* variables.
 		url = "postgres://"
 		source = "the PG* variables"
 	default:
-		// psql would try a local socket. On the wrong machine, that would puzzle people.
+		// psql would try a local socket here, which is confusing on the wrong machine.
 		return nil, ErrNoURL
 	}
 	target, err := Parse(url, source)
@@ -78,13 +85,15 @@ func Resolve(app *cli.App, cmd *cobra.Command, flags *Flags) (*Target, error) {
 			target.SessionTimeout = connect.ConnectTimeout
 		}
 	}
-	if target.SessionName != "status" && target.SessionName != "receive" { // one says it itself, the other only inserts
+	// `outbox status` reports row-level security itself, and `outbox receive` only inserts.
+	if target.SessionName != "status" && target.SessionName != "receive" {
 		target.stderr = app.Stderr
 	}
 	return target, nil
 }
 
-// Parse returns an error that does not show the address: it may contain a password.
+// Parse parses a connection URL. An error names source and omits the URL, which may contain a
+// password.
 func Parse(url, source string) (*Target, error) {
 	config, err := pgsession.ParseAddress(url)
 	if err != nil {
@@ -112,9 +121,11 @@ func (target *Target) Connect(ctx context.Context) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, config)
 }
 
-// ErrSessionTimeout says that a connection has run into its address's sessionTimeout.
+// ErrSessionTimeout is returned by [Target.Connect] if the Target's SessionTimeout expires.
 var ErrSessionTimeout = errors.New("the login worked, but no session answered")
 
+// ConnConfig returns a copy of the connection settings. session becomes the suffix of
+// application_name, unless the user has set one.
 func (target *Target) ConnConfig(session string) *pgx.ConnConfig {
 	config := target.Config.ConnConfig.Copy()
 	if config.RuntimeParams["application_name"] == "" {
@@ -123,7 +134,8 @@ func (target *Target) ConnConfig(session string) *pgx.ConnConfig {
 	return config
 }
 
-// ConnectDirect opens a long-lived session as a worker does. main leads to the main address.
+// ConnectDirect opens a long-lived session as a worker does, and verifies that the session is not
+// pooled and reaches the same database as main.
 func (target *Target) ConnectDirect(ctx context.Context, main *pgx.Conn, role string) (*pgx.Conn, error) {
 	conn, err := pgx.ConnectConfig(ctx, pgsession.Config(target.Config.ConnConfig, role))
 	if err != nil {
@@ -136,16 +148,17 @@ func (target *Target) ConnectDirect(ctx context.Context, main *pgx.Conn, role st
 	return conn, nil
 }
 
-// Queries runs statements with our settings, which a connection through a pooler lacks.
+// Queries returns queries that apply the outbox's session settings, even through a pooler.
 func Queries(conn *pgx.Conn) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }
 
+// Close closes conn gracefully, even if ctx is cancelled.
 func Close(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
-	_ = conn.Close(ctx) // the work is done
+	_ = conn.Close(ctx) // The work is done, so an error does not matter.
 }
 
-// Database returns the name of the database. By default it is the user's.
+// Database returns the name of the database, which defaults to the user name.
 func (target *Target) Database() string {
 	return cmp.Or(target.Config.ConnConfig.Database, target.Config.ConnConfig.User)
 }

@@ -24,10 +24,10 @@ import (
 )
 
 const (
-	// benchBudget is the default of --for.
-	benchBudget = 18 * time.Second
-	// benchLeast is the shortest time with useful results.
-	benchLeast = time.Second
+	// defaultBenchBudget is the default of --for.
+	defaultBenchBudget = 18 * time.Second
+	// minBenchBudget is the shortest time with useful results.
+	minBenchBudget = time.Second
 )
 
 // benchFlags are the flags of `outbox bench`.
@@ -39,7 +39,7 @@ type benchFlags struct {
 }
 
 func NewBenchCommand(app *cli.App) *cobra.Command {
-	f := &benchFlags{budget: flagtype.Duration(benchBudget)}
+	f := &benchFlags{budget: flagtype.Duration(defaultBenchBudget)}
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure the outbox on your own server, beside what PostgreSQL itself can do",
@@ -69,10 +69,10 @@ of the server will notice the load. The address must not be that of a transactio
 func runBench(app *cli.App, cmd *cobra.Command, f *benchFlags) error {
 	target, addrErr := database.Resolve(app, cmd, &f.database)
 	var budgetErr error
-	if time.Duration(f.budget) < benchLeast {
-		budgetErr = cli.UsageErrorf("--for %s is less than %s", &f.budget, benchLeast)
+	if time.Duration(f.budget) < minBenchBudget {
+		budgetErr = cli.UsageErrorf("--for %s is less than %s", &f.budget, minBenchBudget)
 	}
-	page, pageErr := newPage(cmd, f.html)
+	page, pageErr := createHTMLFile(cmd, f.html)
 	defer page.discard()
 	if err := errors.Join(addrErr, budgetErr, pageErr); err != nil {
 		return err
@@ -109,6 +109,7 @@ func measureServer(ctx context.Context, app *cli.App, target *database.Target, b
 	return r, err
 }
 
+// WriteBenchReport writes r as JSON if output is "json", and as text otherwise.
 func WriteBenchReport(w io.Writer, r report.Report, output string) error {
 	if output == "json" {
 		return cli.WriteJSON(w, r)
@@ -129,14 +130,15 @@ func explainTemporary(err error, target *database.Target, command string) error 
 	return target.Explain(database.ExplainPrivilege(err, user))
 }
 
-// page is the file of --html. It appears when it is complete. A nil page does nothing.
-type page struct {
+// htmlFile is the output file of --html. It is renamed into place when it is complete. A nil *htmlFile
+// does nothing.
+type htmlFile struct {
 	path string
 	file *os.File // a temporary file in the same folder
 }
 
-// newPage creates the temporary file, and so finds a wrong path before the measurement.
-func newPage(cmd *cobra.Command, path string) (*page, error) {
+// createHTMLFile creates the temporary file, so that an invalid path fails before the measurement.
+func createHTMLFile(cmd *cobra.Command, path string) (*htmlFile, error) {
 	if !cmd.Flags().Changed("html") {
 		return nil, nil
 	}
@@ -152,15 +154,15 @@ func newPage(cmd *cobra.Command, path string) (*page, error) {
 	}
 	file, err := os.CreateTemp(folder, ".outbox-bench-*.html")
 	if err != nil {
-		if of, ok := errors.AsType[*fs.PathError](err); ok {
-			err = of.Err // without the name of the temporary file
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+			err = pathErr.Err // Omit the name of the temporary file.
 		}
 		return nil, fmt.Errorf("--html: cannot write to folder %s: %w", folder, err)
 	}
-	return &page{path, file}, nil
+	return &htmlFile{path, file}, nil
 }
 
-func (p *page) write(r report.Report) error {
+func (p *htmlFile) write(r report.Report) error {
 	if p == nil {
 		return nil
 	}
@@ -174,10 +176,10 @@ func (p *page) write(r report.Report) error {
 	return nil
 }
 
-// discard removes the temporary file after an error.
-func (p *page) discard() {
+// discard removes the temporary file. After a successful write, both steps fail harmlessly.
+func (p *htmlFile) discard() {
 	if p != nil {
-		_ = p.file.Close()           // write has closed it, unless there was an error
-		_ = os.Remove(p.file.Name()) // write has renamed it, unless there was an error
+		_ = p.file.Close()
+		_ = os.Remove(p.file.Name())
 	}
 }

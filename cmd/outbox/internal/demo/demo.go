@@ -49,7 +49,8 @@ The demo starts a temporary PostgreSQL, and removes it at the end. The broker ru
 	withConsole := flags.Bool("console", false, "serve the operators' page, and go on for an hour unless --for says otherwise")
 	services := flagtype.PositiveInt(1)
 	flags.Var(&services, "services", "how many services there are: 1, or 2 that send each other events")
-	cli.MarkFlagOnly(flags, "for", "database-url", "via", "console", "services") // OUTBOX_DATABASE_URL is meant for real work
+	// OUTBOX_DATABASE_URL may point to production, so the demo must not use it.
+	cli.MarkFlagOnly(flags, "for", "database-url", "via", "console", "services")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case demo.IsBank():
@@ -62,7 +63,7 @@ The demo starts a temporary PostgreSQL, and removes it at the end. The broker ru
 			if !flags.Changed("for") {
 				length = flagtype.Duration(time.Hour)
 			}
-			opened = func(pool *pgxpool.Pool) error { return showDemo(cmd.Context(), app, pool) }
+			opened = func(pool *pgxpool.Pool) error { return serveConsole(cmd.Context(), app, pool) }
 		}
 		run := func(server *pgxpool.Config) error {
 			if services == 2 {
@@ -96,8 +97,8 @@ func runDemo(ctx context.Context, app *cli.App, length time.Duration, server *pg
 	return errors.Join(demo.Run(ctx, app.Stdout, length, server, broker, opened), broker.close())
 }
 
-// showDemo serves the console of the demo until ctx ends.
-func showDemo(ctx context.Context, app *cli.App, pool *pgxpool.Pool) error {
+// serveConsole serves the console of the demo until ctx ends.
+func serveConsole(ctx context.Context, app *cli.App, pool *pgxpool.Pool) error {
 	c, err := console.New(console.Config{DB: pool, Actions: true, Label: "demo", Version: cli.Version()})
 	if err != nil {
 		return err

@@ -12,16 +12,18 @@ import (
 	"github.com/outbox/outbox/internal/demo"
 )
 
-// withRateFlag adds `demo --rate`.
+// withRateFlag adds `demo --rate`. Only the help mentions the deprecation, because cobra's warning
+// would end up in output that scripts parse.
 func withRateFlag(cmd *cobra.Command) *cobra.Command {
-	const most = 1000
+	const limit = 1000
 	var pause time.Duration
 	cmd.Flags().Func("rate", "deprecated: the `number` of events a second. To measure, use outbox bench", func(s string) error {
 		rate, err := strconv.ParseFloat(s, 64)
-		if err != nil || !(rate > 0 && rate <= most) {
-			return fmt.Errorf("%s is not a number above 0 and at most %d", cli.Quote(s), most)
+		if err != nil || !(rate > 0 && rate <= limit) {
+			return fmt.Errorf("%s is not a number above 0 and at most %d", cli.Quote(s), limit)
 		}
-		pause = time.Duration(min(float64(time.Second)/rate, math.MaxInt64/2)) // a tiny rate would overflow
+		// A tiny rate would overflow the duration.
+		pause = time.Duration(min(float64(time.Second)/rate, math.MaxInt64/2))
 		return nil
 	})
 	cli.MarkFlagOnly(cmd.Flags(), "rate")

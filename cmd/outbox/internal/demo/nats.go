@@ -16,13 +16,13 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// natsDemo is the broker of `outbox demo --via nats`: a nats-server in this process, the sink that
-// `outbox run` has for it, and a consumer.
+// natsDemo is the broker of `outbox demo --via nats`: an embedded nats-server, the regular NATS
+// sink, and a consumer.
 type natsDemo struct {
 	sink.Sink
 	server   *server.Server
 	port     int
-	folder   string // of JetStream
+	folder   string // JetStream's storage
 	consumer *nats.Conn
 }
 
@@ -49,7 +49,7 @@ func startNATS(ctx context.Context) (*natsDemo, error) {
 func (b *natsDemo) startServer() (err error) {
 	b.server, err = server.NewServer(&server.Options{
 		Host: "127.0.0.1", Port: b.port, NoSigs: true, NoLog: true,
-		JetStream: true, StoreDir: b.folder, SyncAlways: true, // an acknowledgement waits for the disk, as in earnest
+		JetStream: true, StoreDir: b.folder, SyncAlways: true, // fsync before each acknowledgement
 	})
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (b *natsDemo) startServer() (err error) {
 	return nil
 }
 
-// Start starts the server again, and waits until the sink has found it.
+// Start restarts the server, and waits until the sink has reconnected.
 func (b *natsDemo) Start(ctx context.Context) error {
 	if err := b.startServer(); err != nil {
 		return err
@@ -76,7 +76,7 @@ func (b *natsDemo) Stop() {
 	b.server.WaitForShutdown()
 }
 
-// Consume starts an ordinary consumer of the stream. It uses nothing of the outbox.
+// Consume starts a plain JetStream consumer, which uses no Outbox code.
 func (b *natsDemo) Consume(ctx context.Context, got func(eventType string, data []byte)) (err error) {
 	b.consumer, err = nats.Connect(b.server.ClientURL(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
 	if err != nil {
@@ -90,7 +90,7 @@ func (b *natsDemo) Consume(ctx context.Context, got func(eventType string, data 
 	if err != nil {
 		return err
 	}
-	seen := make(map[string]bool) // a message comes again if its acknowledgement is lost
+	seen := make(map[string]bool) // A message is redelivered if its acknowledgement is lost.
 	_, err = consumer.Consume(func(m jetstream.Msg) {
 		if id := m.Headers().Get("id"); !seen[id] {
 			seen[id] = true
@@ -101,7 +101,7 @@ func (b *natsDemo) Consume(ctx context.Context, got func(eventType string, data 
 	return err
 }
 
-// close removes everything.
+// close stops the consumer, sink and server, and deletes the storage.
 func (b *natsDemo) close() error {
 	if b.consumer != nil {
 		b.consumer.Close()

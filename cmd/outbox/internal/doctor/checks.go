@@ -28,79 +28,84 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// Check is one check of `outbox doctor`. look adds the problems that it finds. If there are none,
-// its text says what is fine.
+// Check is one check of `outbox doctor`. Run adds the problems that it finds to the Examination. If
+// there are none, okText is reported instead, unless it is empty.
 type Check struct {
-	Name       string
-	Run        func(*Examination, context.Context) (fine string, err error)
-	besideLock bool // It reads no table of the outbox, so it works while one is locked.
+	Name             string
+	Run              func(*Examination, context.Context) (okText string, err error)
+	worksWhileLocked bool // set if the check reads no outbox table
 }
 
-// Checks are in the order in which somebody would look.
+// Checks lists all checks, in the order in which an operator would investigate.
 var Checks = []Check{
-	{Name: "workers", Run: (*Examination).workers},
-	{Name: "server", Run: (*Examination).incidents, besideLock: true},
-	{Name: "notifications", Run: (*Examination).notifications},
-	{Name: "schema", Run: (*Examination).schema},
-	{Name: "privileges", Run: (*Examination).privileges},
-	{Name: "order", Run: (*Examination).sequence},
-	{Name: "transactions", Run: (*Examination).transactions, besideLock: true},
-	{Name: "replication", Run: (*Examination).slots, besideLock: true},
-	{Name: "indexes", Run: (*Examination).indexes},
-	{Name: "clock", Run: (*Examination).clock, besideLock: true},
-	{Name: "start", Run: (*Examination).start},
+	{Name: "workers", Run: (*Examination).checkWorkers},
+	{Name: "server", Run: (*Examination).checkIncidents, worksWhileLocked: true},
+	{Name: "notifications", Run: (*Examination).checkNotifications},
+	{Name: "schema", Run: (*Examination).checkSchema},
+	{Name: "privileges", Run: (*Examination).checkPrivileges},
+	{Name: "order", Run: (*Examination).checkSequence},
+	{Name: "transactions", Run: (*Examination).checkTransactions, worksWhileLocked: true},
+	{Name: "replication", Run: (*Examination).checkReplicationSlots, worksWhileLocked: true},
+	{Name: "indexes", Run: (*Examination).checkIndexes},
+	{Name: "clock", Run: (*Examination).checkClock, worksWhileLocked: true},
+	{Name: "start", Run: (*Examination).checkStartup},
 }
 
-// Limits say from when on something is a problem.
+// Limits are the thresholds at which a measurement becomes a problem.
 type Limits struct {
-	IdleTransaction, ActiveTransaction time.Duration // that a transaction is open, while it is idle or at work
-	SlotBytes                          int64         // bytes that an unused replication slot keeps
-	IndexBytes                         int64         // bytes of an index that is worth a look
-	IndexBytesPerEntry                 float64       // bytes of an index for each of its entries
-	ClockSkew                          time.Duration
+	// IdleTransaction and ActiveTransaction limit the age of an open transaction.
+	IdleTransaction, ActiveTransaction time.Duration
+	// SlotBytes limits the WAL that an unused replication slot retains.
+	SlotBytes int64
+	// An index counts as bloated if it reaches both IndexBytes and IndexBytesPerEntry.
+	IndexBytes         int64
+	IndexBytesPerEntry float64
+	ClockSkew          time.Duration
 }
 
+// DefaultLimits are the limits that the command uses.
 var DefaultLimits = Limits{IdleTransaction: 5 * time.Minute, ActiveTransaction: time.Hour, SlotBytes: 1 << 30, IndexBytes: 64 << 20, IndexBytesPerEntry: 1000, ClockSkew: 10 * time.Second}
 
-// terminate is the SQL that ends a session.
-func terminate(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid) }
+func terminateSQL(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid) }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// workers reports the problems of `outbox status` that are about workers and groups.
-func (e *Examination) workers(ctx context.Context) (string, error) {
-	if version, err := e.q.SchemaVersion(ctx); err != nil || version < migrations.Latest { // the check of the schema says so
+// checkWorkers reports the problems of `outbox status` that are about workers and groups.
+func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
+	// checkSchema reports an old version.
+	if version, err := e.q.SchemaVersion(ctx); err != nil || version < migrations.Latest {
 		return "", err
 	}
 	o, err := admin.Look(ctx, e.Conn)
-	if errors.As(err, &e.lock) { // It has come meanwhile.
+	if errors.As(err, &e.lock) { // The table was locked after Run checked it.
 		return "", nil
 	}
 	if err != nil {
 		return "", err
 	}
-	e.seesStatus = true
+	e.canReadStatus = true
 	switch b := o.Workers.BlockedBy; {
-	case o.Grouped(): // each group that is down is a problem
-	case len(o.Groups) == 1 && o.Groups[0].OwnPoller: // it delivers
+	case o.Grouped(): // The loop below reports each group that is down.
+	case len(o.Groups) == 1 && o.Groups[0].OwnPoller: // The service's own poller delivers.
 	case b != nil:
-		e.add("workers", ResultProblem, terminate(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is not a worker", b.PID, cmp.Or(b.Application, b.User))
+		e.add("workers", ResultProblem, terminateSQL(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is not a worker", b.PID, cmp.Or(b.Application, b.User))
 	case len(o.Workers.Owners) == 0 && len(o.Workers.StandingBy) > 0:
 		e.add("workers", ResultProblem, "", "nobody delivers: a worker runs, but has not taken over")
-	case len(o.Workers.Owners) == 0 && len(o.Subscribers) > 0: // another program would take their events
+	// Do not suggest `outbox run` here, because it would take the existing subscribers' events.
+	case len(o.Workers.Owners) == 0 && len(o.Subscribers) > 0:
 		e.add("workers", ResultProblem, "start the worker's program again", "nobody delivers: no worker is connected")
 	case len(o.Workers.Owners) == 0:
 		e.add("workers", ResultProblem, "outbox run --sink URL     or start the service that has the worker", "nobody delivers: no worker is connected")
 	}
 	for _, p := range o.Problems {
 		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting || p.Kind == admin.ProblemAwaited || p.Kind == admin.ProblemDegraded {
-			e.elsewhere = append(e.elsewhere, p.Title)
+			e.statusProblems = append(e.statusProblems, p.Title)
 			continue
 		}
 		e.addProblem(p)
 	}
 	stopped := slices.ContainsFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Stops })
-	if stopped || o.Verdict == admin.Bad { // A problem says why.
+	if stopped || o.Verdict == admin.Bad { // A problem reports the reason.
 		return "", nil
 	}
 	if len(o.Groups) == 1 && o.Groups[0].OwnPoller {
@@ -112,14 +117,14 @@ func (e *Examination) workers(ctx context.Context) (string, error) {
 	return "a worker delivers", nil
 }
 
-// incidents reports the states of the database that hinder workers, unless they have come with the
-// status. They need neither privileges nor a current schema.
-func (e *Examination) incidents(ctx context.Context) (text string, err error) {
+// checkIncidents reports database incidents, unless checkWorkers has already done so. Finding them needs
+// neither privileges nor a current schema.
+func (e *Examination) checkIncidents(ctx context.Context) (text string, err error) {
 	var found []*incident.Incident
 	switch {
 	case e.lock != nil:
 		found = append(found, e.lock)
-	case !e.seesStatus:
+	case !e.canReadStatus:
 		found, err = incident.Find(ctx, e.q, incident.Workers{})
 	}
 	for _, one := range found {
@@ -128,13 +133,13 @@ func (e *Examination) incidents(ctx context.Context) (text string, err error) {
 	return "no table is locked, and connections are free", err
 }
 
-// echoPatience is how long a notification may take.
-const echoPatience = 5 * time.Second
+// echoTimeout is how long a notification may take.
+const echoTimeout = 5 * time.Second
 
-var errNoEcho = fmt.Errorf("no notification came within %s", echoPatience)
+var errNoEcho = fmt.Errorf("no notification came within %s", echoTimeout)
 
-func (e *Examination) notifications(ctx context.Context) (string, error) {
-	w, _ := admin.FindWorkers(ctx, e.Conn) // the check of the workers reports the error
+func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
+	w, _ := admin.FindWorkers(ctx, e.Conn) // checkWorkers reports the error.
 	listens := slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return !pgnames.Pooled(o.Application) })
 	if (e.pooled || len(w.Owners) > 0 && !listens) && e.direct == e.main {
 		return "the workers have --pooled: they poll, and need no notifications", nil
@@ -160,17 +165,17 @@ func (e *Examination) notifications(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if mode == "missing" { // The check of the schema reports the trigger.
+	if mode == "missing" { // checkSchema reports the missing trigger.
 		return "", nil
 	}
 	facts, err := e.q.SchemaFacts(ctx)
-	if mode == "off" && facts.MaxPreparedTransactions == 0 { // else it is for two-phase commit
+	if mode == "off" && facts.MaxPreparedTransactions == 0 { // Two-phase commit needs "off".
 		e.add("notifications", ResultProblem, "outbox migrate notify gated", "publishers do not notify, so workers have to poll")
 	}
-	return fmt.Sprintf("notifications arrive, within %s; their mode is %s", screen.Short(took), mode), err
+	return fmt.Sprintf("notifications arrive, within %s; their mode is %s", screen.Duration(took), mode), err
 }
 
-// echo sends a notification through the main address, and waits for it at the direct one.
+// echo sends a notification on the main connection, and waits for it on a direct connection.
 func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) {
 	listener, err := e.direct.ConnectDirect(ctx, e.Conn, "doctor")
 	if err != nil {
@@ -185,12 +190,12 @@ func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) 
 	if err := e.q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.DoctorChannel, Payload: payload}); err != nil {
 		return 0, err
 	}
-	waiting, cancel := context.WithTimeout(ctx, echoPatience)
+	waitCtx, cancel := context.WithTimeout(ctx, echoTimeout)
 	defer cancel()
 	for {
-		n, err := listener.WaitForNotification(waiting)
+		n, err := listener.WaitForNotification(waitCtx)
 		switch {
-		case err != nil && waiting.Err() != nil && ctx.Err() == nil:
+		case err != nil && waitCtx.Err() != nil && ctx.Err() == nil:
 			return 0, errNoEcho
 		case err != nil || n.Payload == payload:
 			return time.Since(began), err
@@ -198,7 +203,7 @@ func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) 
 	}
 }
 
-func (e *Examination) schema(ctx context.Context) (string, error) {
+func (e *Examination) checkSchema(ctx context.Context) (string, error) {
 	version, err := e.q.SchemaVersion(ctx)
 	if err != nil {
 		return "", err
@@ -212,19 +217,19 @@ func (e *Examination) schema(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	config := e.direct.ConnConfig("doctor")
-	config.DefaultQueryExecMode = pgx.QueryExecModeExec // a pooler may be in between
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec // The connection may be pooled.
 	differences, err := migrations.Check(ctx, config)
 	var names []string
 	for _, d := range differences {
 		names = append(names, d.String())
 	}
 	if len(names) > 0 {
-		e.add("schema", ResultProblem, "outbox migrate up", "%s", some(names))
+		e.add("schema", ResultProblem, "outbox migrate up", "%s", firstAndCount(names))
 	}
 	return fmt.Sprintf("the schema is complete, with version %d", version), err
 }
 
-func (e *Examination) privileges(ctx context.Context) (string, error) {
+func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 	sequence, err := preflight.IDSequence(ctx, e.q)
 	if err != nil {
 		return "", err
@@ -233,7 +238,7 @@ func (e *Examination) privileges(ctx context.Context) (string, error) {
 	if err != nil || len(missing) == 0 {
 		return fmt.Sprintf("role %s may do all that a worker does", e.server.Role), err
 	}
-	w, _ := admin.FindWorkers(ctx, e.Conn) // the role may lack this too
+	w, _ := admin.FindWorkers(ctx, e.Conn) // The role may not be allowed to do this either.
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
 		return fmt.Sprintf("role %s is not that of the workers, which checked theirs at the start", e.server.Role), nil
 	}
@@ -241,7 +246,7 @@ func (e *Examination) privileges(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if e.seesStatus && len(w.Owners) == 0 && !isWorker {
+	if e.canReadStatus && len(w.Owners) == 0 && !isWorker {
 		e.add("privileges", ResultUnknown, "", "role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role", e.server.Role)
 		return "", nil
 	}
@@ -249,7 +254,7 @@ func (e *Examination) privileges(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-func (e *Examination) sequence(ctx context.Context) (string, error) {
+func (e *Examination) checkSequence(ctx context.Context) (string, error) {
 	s, err := preflight.IDSequence(ctx, e.q)
 	if s.Cache > 1 {
 		e.add("order", ResultProblem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name), "sessions draw %d ids at once, so events can change places", s.Cache)
@@ -260,23 +265,23 @@ func (e *Examination) sequence(ctx context.Context) (string, error) {
 	return "ids are drawn one by one, so events keep their order", err
 }
 
-func (e *Examination) transactions(ctx context.Context) (string, error) {
+func (e *Examination) checkTransactions(ctx context.Context) (string, error) {
 	open, err := e.q.OpenTransactions(ctx, eventsdb.OpenTransactionsParams{IdleS: e.limits.IdleTransaction.Seconds(), ActiveS: e.limits.ActiveTransaction.Seconds()})
 	if err != nil {
 		return "", err
 	}
 	for _, t := range open {
-		what := "has worked in one transaction for"
+		activity := "has worked in one transaction for"
 		if t.Idle {
-			what = "has left a transaction open for"
+			activity = "has left a transaction open for"
 		}
-		e.add("transactions", ResultProblem, terminate(t.Pid), "session %d (%s) %s %s, which holds up VACUUM",
-			t.Pid, cmp.Or(screen.Cut(t.Application, 20, true), t.UserName), what, screen.Short(seconds(t.OpenS)))
+		e.add("transactions", ResultProblem, terminateSQL(t.Pid), "session %d (%s) %s %s, which holds up VACUUM",
+			t.Pid, cmp.Or(screen.Cut(t.Application, 20, true), t.UserName), activity, screen.Duration(seconds(t.OpenS)))
 	}
 	prepared, err := e.q.PreparedTransactions(ctx, e.limits.IdleTransaction.Seconds())
 	for _, t := range prepared {
 		e.add("transactions", ResultProblem, fmt.Sprintf("ROLLBACK PREPARED %s;     or commit it", words.SQLLiteral(t.Gid)),
-			"a transaction of %s was prepared %s ago, and holds up VACUUM", t.Owner, screen.Short(seconds(t.OpenS)))
+			"a transaction of %s was prepared %s ago, and holds up VACUUM", t.Owner, screen.Duration(seconds(t.OpenS)))
 	}
 	if len(open)+len(prepared) == 0 && !e.server.SeesAll {
 		e.add("transactions", ResultUnknown, fmt.Sprintf("GRANT pg_read_all_stats TO %s;", pgx.Identifier{e.server.Role}.Sanitize()),
@@ -285,30 +290,30 @@ func (e *Examination) transactions(ctx context.Context) (string, error) {
 	return "no transaction is old enough to hold up VACUUM", err
 }
 
-func (e *Examination) slots(ctx context.Context) (string, error) {
+func (e *Examination) checkReplicationSlots(ctx context.Context) (string, error) {
 	slots, err := e.q.IdleSlots(ctx)
 	for _, s := range slots {
 		if s.Bytes >= e.limits.SlotBytes || s.Rows {
 			e.add("replication", ResultProblem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", words.SQLLiteral(s.Name)),
-				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone for good:", s.Name, bytesOf(s.Bytes))
+				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone for good:", s.Name, formatBytes(s.Bytes))
 		}
 	}
 	return "no replication slot was forgotten", err
 }
 
-func (e *Examination) indexes(ctx context.Context) (string, error) {
+func (e *Examination) checkIndexes(ctx context.Context) (string, error) {
 	indexes, err := e.q.IndexSizes(ctx)
 	for _, i := range indexes {
 		if i.Bytes >= e.limits.IndexBytes && i.Entries >= 0 && float64(i.Bytes) >= e.limits.IndexBytesPerEntry*i.Entries {
 			e.add("indexes", ResultProblem, fmt.Sprintf("REINDEX INDEX CONCURRENTLY events.%s;", pgx.Identifier{i.Name}.Sanitize()),
-				"index %s has %s for %.0f entries", i.Name, bytesOf(i.Bytes), i.Entries)
+				"index %s has %s for %.0f entries", i.Name, formatBytes(i.Bytes), i.Entries)
 		}
 	}
 	return "no index is invalid or bloated", err
 }
 
-// bytesOf returns a number of bytes with a unit.
-func bytesOf(n int64) string {
+// formatBytes returns a number of bytes with a unit.
+func formatBytes(n int64) string {
 	units := []string{"bytes", "KiB", "MiB", "GiB", "TiB"}
 	value := float64(n)
 	unit := 0
@@ -318,7 +323,7 @@ func bytesOf(n int64) string {
 	return fmt.Sprintf("%.3g %s", value, units[unit])
 }
 
-func (e *Examination) clock(ctx context.Context) (string, error) {
+func (e *Examination) checkClock(ctx context.Context) (string, error) {
 	began := time.Now()
 	now, err := e.q.ServerTime(ctx)
 	behind := now.Time.Sub(began.Add(time.Since(began) / 2))
@@ -327,19 +332,19 @@ func (e *Examination) clock(ctx context.Context) (string, error) {
 		side = "ahead of"
 	}
 	if err == nil && behind.Abs() >= e.limits.ClockSkew {
-		e.add("clock", ResultProblem, "timedatectl set-ntp true", "this machine's clock is %s %s the database's: signatures may be refused", screen.Short(behind.Abs()), side)
+		e.add("clock", ResultProblem, "timedatectl set-ntp true", "this machine's clock is %s %s the database's: signatures may be refused", screen.Duration(behind.Abs()), side)
 	}
 	return "this machine's clock agrees with the database's", err
 }
 
-// start makes the checks of a worker that starts. It does not repeat what other checks have said.
-func (e *Examination) start(ctx context.Context) (string, error) {
+// checkStartup runs a worker's startup checks. It omits errors that other checks have reported.
+func (e *Examination) checkStartup(ctx context.Context) (string, error) {
 	_, err := preflight.Check(ctx, e.Conn, preflight.Needs{}, zerolog.Nop())
-	said := slices.ContainsFunc(e.Findings, func(f Finding) bool { return f.Check == "schema" && f.Result == ResultProblem })
+	schemaReported := slices.ContainsFunc(e.Findings, func(f Finding) bool { return f.Check == "schema" && f.Result == ResultProblem })
 	switch {
 	case err == nil:
 		return "the schema and the role pass the checks of a worker that starts", nil
-	case errors.Is(err, audit.ErrPrivileges), said && errors.Is(err, preflight.ErrNotMigrated):
+	case errors.Is(err, audit.ErrPrivileges), schemaReported && errors.Is(err, preflight.ErrNotMigrated):
 	default:
 		e.add("start", ResultProblem, "", "no worker starts: %s", cli.ErrorLine(ctx, e.main.Explain(err)))
 	}

@@ -21,21 +21,24 @@ import (
 	"github.com/outbox/outbox/internal/pg/preflight"
 )
 
-// Examination is what `outbox doctor` finds.
+// Examination is one run of `outbox doctor`: the state that its checks share, and their findings.
 type Examination struct {
 	Findings []Finding `json:"findings"`
 	// Conn is the connection that checks use. It is open only during Run.
 	Conn *pgx.Conn `json:"-"`
 
-	main, direct *database.Target // the same, unless workers have --listen-url
-	pooled       bool             // the workers have --pooled
+	main, direct *database.Target // identical unless --listen-url is set
+	pooled       bool             // whether the workers use --pooled
 	limits       Limits
 	q            *eventsdb.Queries
 	server       eventsdb.DoctorServerRow
-	elsewhere    []string           // the titles of the problems that only `outbox status` explains
-	seesStatus   bool               // the role can read all that `outbox status` shows
-	lock         *incident.Incident // keeps a table from being read; nil: none
-	obstacles    []preflight.Obstacle
+	// statusProblems has the titles of the problems that only `outbox status` explains.
+	statusProblems []string
+	// canReadStatus is set if the role can read everything that `outbox status` shows.
+	canReadStatus bool
+	// lock is the lock that blocks reads of a table, or nil.
+	lock      *incident.Incident
+	obstacles []preflight.Obstacle
 }
 
 // NewExamination prepares an examination of the database at target.
@@ -43,28 +46,29 @@ func NewExamination(target *database.Target, limits Limits) *Examination {
 	return &Examination{main: target, direct: target, limits: limits}
 }
 
-// Finding is what a check says.
+// Finding is one result of a check.
 type Finding struct {
 	Check  string `json:"check"`
 	Result Result `json:"result"`
 	Text   string `json:"text"`
-	Do     string `json:"do,omitempty"` // a command or SQL
+	Do     string `json:"do,omitempty"` // the command or SQL that fixes it
 }
 
-// Result is how a check ended.
+// Result classifies a Finding. Only ResultProblem makes the command fail.
 type Result string
 
 const (
 	ResultOK      Result = "ok"
 	ResultProblem Result = "problem"
-	ResultUnknown Result = "unknown" // it could not look
-	ResultNote    Result = "note"    // `outbox status` has more; the exit code ignores it
+	ResultUnknown Result = "unknown" // The check could not be completed.
+	ResultNote    Result = "note"    // The finding is informational.
 )
 
-func (e *Examination) add(check string, r Result, do, format string, args ...any) {
-	e.Findings = append(e.Findings, Finding{check, r, errtext.OneLine(fmt.Sprintf(format, args...)), do})
+func (e *Examination) add(check string, r Result, remedy, format string, args ...any) {
+	e.Findings = append(e.Findings, Finding{check, r, errtext.OneLine(fmt.Sprintf(format, args...)), remedy})
 }
 
+// Count returns the number of findings with result r.
 func (e *Examination) Count(r Result) (n int) {
 	for _, f := range e.Findings {
 		if f.Result == r {
@@ -74,7 +78,8 @@ func (e *Examination) Count(r Result) (n int) {
 	return n
 }
 
-// Run makes all checks, or only the first if there is no outbox to look at.
+// Run connects and runs checks. It stops early if the database is unreachable, is a standby, or has
+// no usable schema.
 func (e *Examination) Run(ctx context.Context, checks []Check) {
 	conn, err := e.main.Connect(ctx)
 	if errors.Is(err, database.ErrSessionTimeout) && e.direct != e.main {
@@ -87,40 +92,41 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		e.add("database", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.main.Explain(err)))
 		return
 	}
-	e.use(conn)
+	e.setConn(conn)
 	defer func() { database.Close(ctx, e.Conn) }()
 	e.server, err = e.q.DoctorServer(ctx)
 	if err != nil {
 		e.add("database", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.main.Explain(err)))
 		return
 	}
-	there, _, err := database.ReadSchema(ctx, e.q)
-	if there.InRecovery {
+	schema, _, err := database.ReadSchema(ctx, e.q)
+	if schema.InRecovery {
 		e.add("database", ResultProblem, "", "%s is a standby: give the address of the primary (with several hosts, add target_session_attrs=read-write)", e.main.Server())
 		return
 	}
 	server, _, _ := strings.Cut(e.server.Version, " ")
 	e.add("database", ResultOK, "", "%s answers: PostgreSQL %s", e.main.Server(), server)
 	if err != nil {
-		what, _, _ := strings.Cut(cli.ErrorLine(ctx, err), ": run `")
-		do := "outbox migrate up"
+		text, _, _ := strings.Cut(cli.ErrorLine(ctx, err), ": run `")
+		remedy := "outbox migrate up"
 		if privilege := database.ExplainPrivilege(err, e.server.Role); strings.Contains(privilege.Error(), "docs/roles.md") {
-			what = cli.ErrorLine(ctx, privilege)
-			do = ""
+			text = cli.ErrorLine(ctx, privilege)
+			remedy = ""
 		}
-		e.add("schema", ResultProblem, do, "%s", what)
+		e.add("schema", ResultProblem, remedy, "%s", text)
 		return
 	}
-	e.lock, _ = incident.FindLock(ctx, e.q, incident.Workers{}) // The check of the server reports an error.
+	// If this fails, checkIncidents reports the error.
+	e.lock, _ = incident.FindLock(ctx, e.q, incident.Workers{})
 	if e.lock != nil && !e.lock.BlocksReads {
 		e.lock = nil
 	}
 	if e.lock == nil {
-		e.obstacles, _ = preflight.Obstacles(ctx, e.q, true) // The last check reports an error.
+		e.obstacles, _ = preflight.Obstacles(ctx, e.q, true) // checkStartup reports the error.
 	}
 	var skipped []string
 	for _, c := range checks {
-		if e.lock != nil && !c.besideLock {
+		if e.lock != nil && !c.worksWhileLocked {
 			skipped = append(skipped, c.Name)
 			continue
 		}
@@ -129,12 +135,12 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 	if len(skipped) > 0 {
 		e.add("server", ResultUnknown, "", "not checked until the lock ends: %s", strings.Join(skipped, ", "))
 	}
-	if len(e.elsewhere) > 0 {
-		e.add("events", ResultNote, "", "see `outbox status`: %s", some(e.elsewhere))
+	if len(e.statusProblems) > 0 {
+		e.add("events", ResultNote, "", "see `outbox status`: %s", firstAndCount(e.statusProblems))
 	}
 }
 
-func (e *Examination) use(conn *pgx.Conn) {
+func (e *Examination) setConn(conn *pgx.Conn) {
 	e.Conn = conn
 	e.q = database.Queries(conn)
 }
@@ -143,20 +149,20 @@ func (e *Examination) use(conn *pgx.Conn) {
 const checkTimeout = 12 * time.Second
 
 func (e *Examination) runCheck(ctx context.Context, c Check) {
-	checking, cancel := context.WithTimeout(ctx, checkTimeout)
+	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	var text string
-	err := e.reconnect(checking)
+	err := e.reconnect(checkCtx)
 	if err == nil {
-		text, err = c.Run(e, checking)
+		text, err = c.Run(e, checkCtx)
 	}
 	for _, o := range e.obstacles {
 		if o.Check == c.Name {
-			e.addObstacle(checking, o)
+			e.addObstacle(checkCtx, o)
 		}
 	}
 	switch {
-	case err != nil && errors.Is(checking.Err(), context.DeadlineExceeded):
+	case err != nil && errors.Is(checkCtx.Err(), context.DeadlineExceeded):
 		e.add(c.Name, ResultUnknown, "", "%s: the check has timed out", c.Name)
 	case err != nil:
 		e.add(c.Name, ResultUnknown, "", "%s: %s", c.Name, cli.ErrorLine(ctx, e.main.Explain(database.ExplainPrivilege(err, e.server.Role))))
@@ -174,7 +180,7 @@ func (e *Examination) reconnect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e.use(conn)
+	e.setConn(conn)
 	return nil
 }
 
@@ -205,8 +211,8 @@ func (e *Examination) addProblem(p admin.Problem) {
 	}
 }
 
-// addObstacle reports what hinders a worker. The settings of an operator's or a viewer's role need
-// not be those of the workers, and changing them helps no worker.
+// addObstacle reports a condition that hinders workers. A setting of the current role is a problem
+// only if that is a worker's role: changing an operator's role helps no worker.
 func (e *Examination) addObstacle(ctx context.Context, o preflight.Obstacle) {
 	if o.Name == "read_only" || o.Name == "activity_hidden" {
 		if isWorker, err := e.q.IsWorkerRole(ctx); err == nil && !isWorker {
@@ -217,25 +223,25 @@ func (e *Examination) addObstacle(ctx context.Context, o preflight.Obstacle) {
 	e.add(o.Check, ResultProblem, o.Do, "%s", o.Text)
 }
 
-// Text has the problems first, and below each what to do.
-func (e *Examination) Text(place screen.Screen) string {
+// Text lists the findings with problems first, each followed by its remedy.
+func (e *Examination) Text(display screen.Screen) string {
 	var b strings.Builder
 	for _, kind := range []struct {
 		result Result
 		mark   string
 		tone   screen.Tone
-	}{{ResultProblem, "✗", screen.Bad}, {ResultNote, "!", screen.Waits}, {ResultUnknown, "?", screen.Waits}, {ResultOK, "✓", screen.Well}} {
+	}{{ResultProblem, "✗", screen.Bad}, {ResultNote, "!", screen.Warning}, {ResultUnknown, "?", screen.Warning}, {ResultOK, "✓", screen.Good}} {
 		for _, f := range e.Findings {
 			if f.Result != kind.result {
 				continue
 			}
-			begin := place.Paint(kind.tone, kind.mark) + " "
-			for _, line := range screen.Wrap(words.Clean(f.Text), max(place.Width-2, 0)) {
-				b.WriteString(begin + line + "\n")
-				begin = "  "
+			prefix := display.Paint(kind.tone, kind.mark) + " "
+			for _, line := range screen.Wrap(words.Clean(f.Text), max(display.Width-2, 0)) {
+				b.WriteString(prefix + line + "\n")
+				prefix = "  "
 			}
 			if f.Do != "" {
-				b.WriteString("    " + place.Paint(screen.Bold, words.Clean(f.Do)) + "\n")
+				b.WriteString("    " + display.Paint(screen.Bold, words.Clean(f.Do)) + "\n")
 			}
 		}
 		if kind.result != ResultOK && e.Count(kind.result) > 0 && e.Count(ResultOK) > 0 {
@@ -245,8 +251,8 @@ func (e *Examination) Text(place screen.Screen) string {
 	return b.String()
 }
 
-// some returns the first of some texts, and how many more there are.
-func some(texts []string) string {
+// firstAndCount returns the first text, and the number of further ones.
+func firstAndCount(texts []string) string {
 	if more := len(texts) - 1; more > 0 {
 		return fmt.Sprintf("%s, and %d more", texts[0], more)
 	}

@@ -20,31 +20,36 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// change is what a command does to events.
+// change is an action on selected events, such as retry or discard.
 type change struct {
-	verb  string
-	waits bool                                                                     // the events are sent, so --wait can follow them
-	try   func(ctx context.Context, conn *pgx.Conn) error                          // for a dry run; nil: nothing to try
-	do    func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) // what it reports stays done, also after an error
+	verb string
+	// supportsWait enables --wait, for actions that cause deliveries.
+	supportsWait bool
+	// dryRun runs additional checks for --dry-run. It may be nil.
+	dryRun func(ctx context.Context, conn *pgx.Conn) error
+	// apply performs the action. The changes in its result are committed, even if it also returns an
+	// error.
+	apply func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error)
 }
 
-// changed is what a command has done.
-type changed struct {
+// changeResult is the committed part of a change.
+type changeResult struct {
 	events int
-	action uuid.UUID // for --wait
+	action uuid.UUID // the action that --wait follows
 }
 
-// changing makes cmd change events in some states. It counts them, asks, and changes no others.
-func changing(app *cli.App, cmd *cobra.Command, s *selection, c change) *cobra.Command {
+// changeCommand makes cmd find the selected events, ask for confirmation, and apply c to exactly those
+// events. It adds the filter flags, --yes and --dry-run.
+func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *cobra.Command {
 	var yes, dryRun bool
 	var waiting waitFlags
 	flags := cmd.Flags()
-	filterFlags(app, cmd, &s.filter)
+	addFilterFlags(app, cmd, &s.filter)
 	flags.BoolVar(&s.all, "all", false, "all of them, where no filter is given")
 	flags.BoolVarP(&yes, "yes", "y", false, "do not ask")
 	flags.BoolVar(&dryRun, "dry-run", false, "only say how many there are")
 	cli.MarkFlagOnly(flags, "all", "yes", "dry-run")
-	if c.waits {
+	if c.supportsWait {
 		waiting.add(cmd)
 	}
 	cmd.Args = cobra.ArbitraryArgs
@@ -56,23 +61,24 @@ func changing(app *cli.App, cmd *cobra.Command, s *selection, c change) *cobra.C
 		}
 		return err
 	}
-	change := func(ctx context.Context, conn *pgx.Conn) (done changed, err error) {
-		stranger, err := unknownSubscriber(ctx, conn, s.filter)
+	confirmAndApply := func(ctx context.Context, conn *pgx.Conn) (done changeResult, err error) {
+		unknown, err := unknownSubscriber(ctx, conn, s.filter)
 		if err != nil {
 			return done, err
 		}
 		switch err := s.find(ctx, conn); {
-		case err != nil && stranger != nil:
-			return done, stranger
+		case err != nil && unknown != nil:
+			return done, unknown
 		case err != nil:
 			return done, err
-		case stranger != nil && (dryRun || len(s.parts) == 0): // no error: scripts rely on exit code 0
-			app.Warn(stranger.Error(), nil)
+		// Only warn, because scripts rely on exit code 0.
+		case unknown != nil && (dryRun || len(s.parts) == 0):
+			app.Warn(unknown.Error(), nil)
 		}
 		switch {
 		case dryRun:
-			if c.try != nil {
-				if err := c.try(ctx, conn); err != nil {
+			if c.dryRun != nil {
+				if err := c.dryRun(ctx, conn); err != nil {
 					return done, err
 				}
 			}
@@ -86,11 +92,11 @@ func changing(app *cli.App, cmd *cobra.Command, s *selection, c change) *cobra.C
 				return done, errors.Join(err, app.Printf("nothing was changed\n"))
 			}
 		}
-		return c.do(ctx, conn, s)
+		return c.apply(ctx, conn, s)
 	}
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			done, err := change(ctx, conn)
+			done, err := confirmAndApply(ctx, conn)
 			switch {
 			case done.events == 0:
 				return cli.NothingChanged(ctx, target.Explain(database.ExplainPrivilege(err, conn.Config().User)))
@@ -102,7 +108,8 @@ func changing(app *cli.App, cmd *cobra.Command, s *selection, c change) *cobra.C
 	})
 }
 
-// unknownSubscriber returns nil, unless a filter names a subscriber that the outbox does not know.
+// unknownSubscriber returns a non-nil first result if the filter names an unknown subscriber. The
+// second result is the error of the query.
 func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f admin.Filter) (*admin.UnknownSubscriberError, error) {
 	if f.Subscriber == "" {
 		return nil, nil
@@ -111,14 +118,14 @@ func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f admin.Filter) (*ad
 	if err != nil {
 		return nil, err
 	}
-	stranger := &admin.UnknownSubscriberError{Name: f.Subscriber}
+	unknown := &admin.UnknownSubscriberError{Name: f.Subscriber}
 	for _, s := range all {
 		if s.Name == f.Subscriber {
 			return nil, nil
 		}
 		if s.Name != "" {
-			stranger.Known = append(stranger.Known, SubscriberLabel(s.Name))
+			unknown.Known = append(unknown.Known, SubscriberLabel(s.Name))
 		}
 	}
-	return stranger, nil
+	return unknown, nil
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 )
 
-// NewDeprecatedListCommand returns `outbox list`.
+// NewDeprecatedListCommand returns `outbox list`. Only the help mentions the deprecation, because
+// cobra's warning would end up in output that scripts parse.
 func NewDeprecatedListCommand(app *cli.App) *cobra.Command {
 	cmd := newListCommand(app, "")
 	cmd.Hidden = true

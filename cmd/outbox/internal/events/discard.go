@@ -34,19 +34,19 @@ deleted.`,
   gunzip -c discarded.ndjson.gz | jq -r .event_type | sort | uniq -c`,
 	}
 	to.Add(cmd)
-	return changing(app, cmd, &selection{states: []admin.State{admin.Dead}}, change{
-		verb: "discard", try: to.Check,
-		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changed, err error) {
+	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Dead}}, change{
+		verb: "discard", dryRun: to.Check,
+		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changeResult, err error) {
 			defer func() { err = errors.Join(err, to.Close()) }()
-			n, err := admin.Discard(ctx, conn, s.parts, to.Copy, s.order())
+			n, err := admin.Discard(ctx, conn, s.parts, to.Copy, s.auditRecord())
 			if to.Destination != "-" && (n > 0 || err == nil) {
 				copied := ""
 				if n > 0 {
 					copied = "; the copy is in " + to.Destination
 				}
-				err = errors.Join(err, app.Printf("discarded %s%s%s\n", screen.Count(n, "dead letter"), s.left(n, err), copied))
+				err = errors.Join(err, app.Printf("discarded %s%s%s\n", screen.Count(n, "dead letter"), s.skippedNote(n, err), copied))
 			}
-			return changed{events: n}, err
+			return changeResult{events: n}, err
 		},
 	})
 }

@@ -28,7 +28,8 @@ filters, say how many events that are, and ask.`,
 	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app), newResendCommand(app), newPassCommand(app))
 }
 
-// NewDeadCommand is a shortcut: the same commands, for dead letters alone.
+// NewDeadCommand returns `outbox dead`, a subset of `outbox events` that is limited to dead
+// letters.
 func NewDeadCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "dead",

@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 )
 
-// AddTypeAndAggregateFlags adds the filters by what an event is about.
+// AddTypeAndAggregateFlags adds the filters --type and --aggregate.
 func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.EventType, "type", "only events of this `TYPE`")
@@ -27,8 +27,8 @@ func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter)
 	complete.Flag(app, cmd, "aggregate", complete.AggregateTypes)
 }
 
-// filterFlags adds all filters.
-func filterFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
+// addFilterFlags adds all filters.
+func addFilterFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
 	AddTypeAndAggregateFlags(app, cmd, f)
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, in any case")
@@ -39,7 +39,7 @@ func filterFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
 	complete.Flag(app, cmd, "subscriber", complete.Subscribers)
 }
 
-// AddTextFlag adds a flag that refuses an empty text: as a filter, it would match everything.
+// AddTextFlag adds a filter flag that rejects an empty value, which would match every event.
 func AddTextFlag(cmd *cobra.Command, text *string, name, usage string) {
 	cmd.Flags().Func(name, usage, func(s string) error {
 		*text = s
@@ -54,6 +54,7 @@ func notEmpty(s string) error {
 	return nil
 }
 
+// CheckFilter returns a usage error if the filter is invalid or contradicts itself.
 func CheckFilter(f admin.Filter) error {
 	if f.NewerThan > 0 && f.OlderThan >= f.NewerThan {
 		return cli.UsageErrorf("nothing is both older than %s and newer than %s", (*flagtype.Duration)(&f.OlderThan), (*flagtype.Duration)(&f.NewerThan))
@@ -64,13 +65,13 @@ func CheckFilter(f admin.Filter) error {
 	return nil
 }
 
-// AddStateFlag adds --state with some of the states.
-func AddStateFlag(cmd *cobra.Command, standard admin.State, usage string, states ...admin.State) *flagtype.Choice {
+// AddStateFlag adds --state, which accepts one of states.
+func AddStateFlag(cmd *cobra.Command, defaultValue admin.State, usage string, states ...admin.State) *flagtype.Choice {
 	var words []string
 	for _, s := range states {
 		words = append(words, string(s))
 	}
-	state := flagtype.AddChoice(cmd, "state", "", string(standard), usage, words...)
+	state := flagtype.AddChoice(cmd, "state", "", string(defaultValue), usage, words...)
 	cli.MarkFlagOnly(cmd.Flags(), "state")
 	return state
 }

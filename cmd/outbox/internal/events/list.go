@@ -20,7 +20,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// newListCommand lists the events in one state, or in that which --state names.
+// newListCommand returns a command that lists the events in state. If state is empty, the command
+// has a --state flag.
 func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
@@ -50,9 +51,9 @@ far it went, and prints the command that continues.
 On a terminal the lines fit its width. In a pipe, and with -o wide, they have everything. Times are in UTC.`
 	var filter admin.Filter
 	page := admin.Page{Limit: 50}
-	filterFlags(app, cmd, &filter)
+	addFilterFlags(app, cmd, &filter)
 	var search admin.Query
-	searchFlags(cmd, &search)
+	addSearchFlags(cmd, &search)
 	flags := cmd.Flags()
 	flags.BoolVar(&page.Newest, "newest", false, "list the newest event first")
 	flags.Var((*flagtype.PositiveInt)(&page.Limit), "limit", "how many events a page has")
@@ -83,15 +84,15 @@ On a terminal the lines fit its width. In a pipe, and with -o wide, they have ev
 	})
 }
 
-// Page is a page of a list.
+// Page is one page of `outbox events list`.
 type Page struct {
 	Events []admin.Event   `json:"events"`
-	Next   *int64          `json:"next_after"` // the --after of the next page; null on the last page
+	Next   *int64          `json:"next_after"` // the next page's --after, or nil
 	Search *searchProgress `json:"search,omitempty"`
 
-	state    admin.State // that was asked for
-	filtered bool        // more was asked for than a state
-	now      time.Time   // by the database's clock
+	state    admin.State // the requested state
+	filtered bool        // whether there is a filter besides the state
+	now      time.Time   // the database's time
 }
 
 func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page admin.Page) (*Page, error) {
@@ -104,6 +105,7 @@ func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page adm
 	return &Page{Events: list.Events, Next: list.Next, state: filter.State, filtered: filtered, now: now.Time}, err
 }
 
+// Footnote says how to get the next page.
 func (p *Page) Footnote() string {
 	switch {
 	case p.Search != nil:
@@ -116,9 +118,10 @@ func (p *Page) Footnote() string {
 	return fmt.Sprintf("there are more: --after %d", *p.Next)
 }
 
-func (p *Page) Text(place screen.Screen) string {
+// Text returns a table with a row per event, or per subscriber that has not received the event.
+func (p *Page) Text(display screen.Screen) string {
 	switch {
-	case len(p.Events) > 0 || place.Width == 0:
+	case len(p.Events) > 0 || display.Width == 0:
 	case p.Next != nil && p.Search != nil:
 		return "no events match in this step\n"
 	case p.Next != nil:
@@ -133,26 +136,26 @@ func (p *Page) Text(place screen.Screen) string {
 	table := screen.Table{Columns: []screen.Column{
 		{Title: "ID"},
 		{Title: "STATE"},
-		{Title: "TYPE", Least: 16, Middle: true},
-		{Title: "SUBSCRIBER", Least: 10, Middle: true},
-		{Title: "WHEN", Spare: 2},
-		{Title: "NEXT", Spare: 1},
-		{Title: "ATTEMPTS", Right: true, Spare: 3},
-		{Title: "AGGREGATE", Spare: 4},
-		{Title: "ERROR", Least: 27},
+		{Title: "TYPE", MinWidth: 16, CutMiddle: true},
+		{Title: "SUBSCRIBER", MinWidth: 10, CutMiddle: true},
+		{Title: "WHEN", DropPriority: 2},
+		{Title: "NEXT", DropPriority: 1},
+		{Title: "ATTEMPTS", AlignRight: true, DropPriority: 3},
+		{Title: "AGGREGATE", DropPriority: 4},
+		{Title: "ERROR", MinWidth: 27},
 	}}
 	when := screen.Ago
 	next := screen.Until
-	if place.Width == 0 {
+	if display.Width == 0 {
 		when = func(_ time.Time, t *time.Time) string { return screen.RFC3339(t) }
 		next = when
 	}
 	for _, e := range p.Events {
-		lacks := e.LackedBy
-		if len(lacks) == 0 {
-			lacks = []admin.Lack{{State: e.State, Attempts: e.Attempts, NextRetryAt: e.NextRetryAt, LastError: e.LastError, Behind: e.BlockedBy}}
+		undelivered := e.LackedBy
+		if len(undelivered) == 0 {
+			undelivered = []admin.Lack{{State: e.State, Attempts: e.Attempts, NextRetryAt: e.NextRetryAt, LastError: e.LastError, Behind: e.BlockedBy}}
 		}
-		for _, l := range lacks {
+		for _, l := range undelivered {
 			if l.State != admin.Retrying && l.Behind != 0 {
 				l.LastError = fmt.Sprintf("waits for event %d", l.Behind)
 				l.NextRetryAt = nil
@@ -168,13 +171,13 @@ func (p *Page) Text(place screen.Screen) string {
 				{Text: subscriber},
 				{Text: when(p.now, &e.OccurredAt)},
 				{Text: next(p.now, l.NextRetryAt)},
-				{Text: attempts(l.Attempts)},
-				{Text: aggregate(place, e)},
+				{Text: attemptsText(l.Attempts)},
+				{Text: aggregateLabel(display, e)},
 				{Text: errtext.Answer(l.LastError)},
 			})
 		}
 	}
-	return place.Table(table)
+	return display.Table(table)
 }
 
 // StateTone returns the colour of a state.
@@ -183,27 +186,27 @@ func StateTone(state admin.State) screen.Tone {
 	case admin.Dead:
 		return screen.Bad
 	case admin.Retrying, admin.Held, admin.Waiting:
-		return screen.Waits
+		return screen.Warning
 	case admin.Published:
-		return screen.Well
+		return screen.Good
 	}
 	return screen.Plain
 }
 
-// attempts returns how many attempts failed, or "" if there are none, or nobody knows.
-func attempts(n int) string {
+// attemptsText formats the number of failed attempts. Zero means none or unknown, and returns "".
+func attemptsText(n int) string {
 	if n == 0 {
 		return ""
 	}
 	return fmt.Sprint(n)
 }
 
-// aggregate returns the type of an event's aggregate, and its own key or its id. On a terminal a
-// long type or key is cut, and the id never.
-func aggregate(place screen.Screen, e admin.Event) string {
+// aggregateLabel returns TYPE/KEY, or TYPE/ID if the aggregate has no key. On a terminal it truncates a
+// long type or key, but never the id.
+func aggregateLabel(display screen.Screen, e admin.Event) string {
 	name := words.Clean(e.AggregateType)
 	key := words.Clean(e.AggregateKey)
-	if place.Width > 0 {
+	if display.Width > 0 {
 		const (
 			longestType = 24
 			longestKey  = 48
@@ -214,7 +217,8 @@ func aggregate(place screen.Screen, e admin.Event) string {
 	return name + "/" + cmp.Or(key, e.AggregateID.String())
 }
 
-// SubscriberLabel returns a subscriber's name for people. Events that nobody subscribes to have none.
+// SubscriberLabel returns a subscriber's name for display. name is empty for an event that has no
+// subscriber.
 func SubscriberLabel(name string) string {
 	if name == "" {
 		return "(nobody)"

@@ -24,14 +24,14 @@ cause instead.`,
   outbox events pass 4711`,
 	}
 	AddStateFlag(cmd, "", "only events in this state; no others can be given up", admin.Retrying)
-	return changing(app, cmd, &selection{states: []admin.State{admin.Retrying}}, change{
+	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Retrying}}, change{
 		verb: "give up",
-		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
-			n, err := admin.Pass(ctx, conn, s.parts, s.order())
+		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
+			n, err := admin.Pass(ctx, conn, s.parts, s.auditRecord())
 			if n == 0 && err != nil {
-				return changed{}, err
+				return changeResult{}, err
 			}
-			return changed{events: n}, errors.Join(err, app.Printf("gave up %s%s; later events of the same aggregates go on\n", screen.Count(n, "event"), s.left(n, err)))
+			return changeResult{events: n}, errors.Join(err, app.Printf("gave up %s%s; later events of the same aggregates go on\n", screen.Count(n, "event"), s.skippedNote(n, err)))
 		},
 	})
 }

@@ -31,26 +31,27 @@ To send the past in order, use ` + "`outbox subscriber replay`.",
 		Example: `  outbox events resend 4711 --subscriber receipts
   outbox events resend --type InvoicePaid --newer-than 2h --wait`,
 	}
-	changing(app, cmd, s, change{
-		verb: "resend", waits: true,
-		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
-			done, err := admin.Resend(ctx, conn, s.events(), s.filter.Subscriber, s.order())
+	changeCommand(app, cmd, s, change{
+		verb: "resend", supportsWait: true,
+		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
+			done, err := admin.Resend(ctx, conn, s.eventIDs(), s.filter.Subscriber, s.auditRecord())
 			switch {
 			case done.Parts > 0:
 			case err != nil:
-				return changed{}, err
+				return changeResult{}, err
 			default:
-				return changed{}, app.Printf("no subscriber gets these events, or they are on their way already: nothing to do\n")
+				return changeResult{}, app.Printf("no subscriber gets these events, or they are on their way already: nothing to do\n")
 			}
-			return changed{done.Parts, done.Action}, errors.Join(err, app.Printf("sending %s again\n", screen.Count(done.Parts, "event")))
+			return changeResult{done.Parts, done.Action}, errors.Join(err, app.Printf("sending %s again\n", screen.Count(done.Parts, "event")))
 		},
 	})
 	cmd.Flag("subscriber").Usage = "send the events only to the subscriber `NAME`"
 	return cmd
 }
 
-// findHandled returns the events to resend: those with the given ids, or else those that match a
-// filter. An event need not be published, because another subscriber may still lack it.
+// findHandled returns the events to resend: those with the given ids, or else those that match
+// filter. It includes events that are unpublished only because another subscriber has not received
+// them.
 func findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) ([]admin.Part, error) {
 	var err error
 	if len(ids) == 0 {
@@ -72,7 +73,7 @@ func findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids [
 // by the subscriber. If subscriber is empty, any subscriber counts.
 func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []int64) error {
 	_, err := admin.Choose(ctx, conn, ids, admin.Published, "")
-	wrong, ok := errors.AsType[*admin.StateError](err)
+	stateErr, ok := errors.AsType[*admin.StateError](err)
 	if !ok {
 		return err
 	}
@@ -81,10 +82,10 @@ func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []
 		return fmt.Errorf("find handled events: %w", err)
 	}
 	for _, r := range receivers {
-		delete(wrong.Other, r.ID)
+		delete(stateErr.Other, r.ID)
 	}
-	if len(wrong.Other)+len(wrong.Missing) > 0 {
-		return wrong
+	if len(stateErr.Other)+len(stateErr.Missing) > 0 {
+		return stateErr
 	}
 	return nil
 }

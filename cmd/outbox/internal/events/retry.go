@@ -16,7 +16,8 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 )
 
-// newRetryCommand tries failed events again: those in one state, or in that which --state names.
+// newRetryCommand returns a command that retries the events in state. If state is empty, it covers
+// retrying and dead events, and has a --state flag.
 func newRetryCommand(app *cli.App, state admin.State) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retry [ID …]",
@@ -48,49 +49,51 @@ If one of the given ids has not failed, nothing is changed.`
 			}
 		}
 	}
-	return changing(app, cmd, s, change{
-		verb:  "retry",
-		waits: true,
-		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
+	return changeCommand(app, cmd, s, change{
+		verb:         "retry",
+		supportsWait: true,
+		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
 			return retry(ctx, app, conn, s)
 		},
 	})
 }
 
-func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (changed, error) {
-	done, err := admin.Retry(ctx, conn, s.parts, s.order())
+// retry makes the selected events due now, and prints the result.
+func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (changeResult, error) {
+	done, err := admin.Retry(ctx, conn, s.parts, s.auditRecord())
 	if done.Parts == 0 && err != nil {
-		return changed{}, err
+		return changeResult{}, err
 	}
-	text := fmt.Sprintf("retrying %s%s\n", screen.Count(done.Parts, "event"), s.left(done.Parts+done.Unclaimed, err)) + consequences(done)
+	text := fmt.Sprintf("retrying %s%s\n", screen.Count(done.Parts, "event"), s.skippedNote(done.Parts+done.Unclaimed, err)) + retryNotes(done)
 	workers, workersErr := admin.FindWorkers(ctx, conn)
 	if workersErr == nil && len(workers.Owners) == 0 && done.Parts > 0 {
 		text += "no worker is connected: they wait for one\n"
 	}
-	return changed{done.Parts, done.Action}, errors.Join(err, app.Printf("%s", text), workersErr)
+	return changeResult{done.Parts, done.Action}, errors.Join(err, app.Printf("%s", text), workersErr)
 }
 
-// consequences says which events come late, and which have to wait.
-func consequences(done admin.Retried) string {
+// retryNotes lists the retried events that will arrive out of order, are blocked, or have no
+// subscriber.
+func retryNotes(done admin.Retried) string {
 	var b strings.Builder
-	some := func(events map[int64]int64, line func(id, n int64)) {
-		const most = 10
+	listFirst := func(events map[int64]int64, line func(id, n int64)) {
+		const limit = 10
 		ids := slices.Sorted(maps.Keys(events))
-		for _, id := range ids[:min(most, len(ids))] {
+		for _, id := range ids[:min(limit, len(ids))] {
 			line(id, events[id])
 		}
-		if len(ids) > most {
-			fmt.Fprintf(&b, "the same is true of %d more\n", len(ids)-most)
+		if len(ids) > limit {
+			fmt.Fprintf(&b, "the same is true of %d more\n", len(ids)-limit)
 		}
 	}
-	some(done.Overtaken, func(id, n int64) {
+	listFirst(done.Overtaken, func(id, n int64) {
 		more := ""
 		if n == admin.LookAhead {
 			more = " or more"
 		}
 		fmt.Fprintf(&b, "event %d comes after %s%s of its aggregate\n", id, screen.Count(n, "later event"), more)
 	})
-	some(done.Waiting, func(id, earlier int64) {
+	listFirst(done.Waiting, func(id, earlier int64) {
 		fmt.Fprintf(&b, "event %d waits for event %d of its aggregate, which is retrying: `outbox events retry %[2]d`\n", id, earlier)
 	})
 	if done.Unclaimed > 0 {

@@ -16,9 +16,9 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// searchFlags adds the flags that make a search of a list. Commands that change events do not have
-// them, and take the ids that a search has shown.
-func searchFlags(cmd *cobra.Command, q *admin.Query) {
+// addSearchFlags adds the flags that search payloads. Commands that change events do not have them:
+// the user passes the ids that a search has found.
+func addSearchFlags(cmd *cobra.Command, q *admin.Query) {
 	AddTextFlag(cmd, &q.CorrelationID, "correlation-id", "search for events with this correlation `ID`")
 	cmd.Flags().Func("data", "search the data for `PATH=VALUE`, such as customer.id=17; repeat it to require several", func(s string) error {
 		q.Data = append(q.Data, s)
@@ -61,8 +61,8 @@ func readSearch(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin
 	return &Page{Events: found.Events, Next: found.Next, Search: progress, state: f.State, filtered: true, now: now.Time}, nil
 }
 
-// nextSearchCommand returns the command for the next step. It leaves out the database's address,
-// which can contain a password.
+// nextSearchCommand returns the command line that continues the search. It omits the connection
+// URL, which may contain a password.
 func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q admin.Query, after int64) string {
 	line := []string{cmd.CommandPath()}
 	add := func(flag, value string) {
@@ -87,7 +87,7 @@ func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q admin.Query, after 
 	return strings.Join(line, " ")
 }
 
-// note says how far the search went, and how to continue it after the event next.
+// note says how far the search went, and how to continue it. next is nil if the search is complete.
 func (s *searchProgress) note(next *int64) string {
 	text := "searched " + screen.Count(s.Searched, "event")
 	if s.BackTo != nil {
@@ -96,7 +96,7 @@ func (s *searchProgress) note(next *int64) string {
 	switch {
 	case next == nil:
 		return text + "; the search is complete"
-	case words.Clean(s.NextCommand) != s.NextCommand: // A terminal would act on control characters.
+	case words.Clean(s.NextCommand) != s.NextCommand: // A terminal would interpret control characters.
 		return fmt.Sprintf("%s; to search further back, add --after %d", text, *next)
 	}
 	return text + "; to search further back:\n  " + s.NextCommand

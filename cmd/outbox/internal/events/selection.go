@@ -16,22 +16,24 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 )
 
-// selection is what a command changes: events with some ids, or those that match a filter.
+// selection is the set of events that a command changes, chosen by id or by filter.
 type selection struct {
-	states []admin.State // in which events can be changed
+	states []admin.State // the states that the command applies to
 	filter admin.Filter
 	all    bool
 	ids    []int64
 
-	parts []admin.Part        // what was found
-	found map[admin.State]int // how much of that is in which state
+	// parts is the result of find. A part is a whole event, or its delivery to one subscriber.
+	parts []admin.Part
+	// countByState counts the parts in each state.
+	countByState map[admin.State]int
 }
 
-// check looks at the arguments and flags.
+// check parses the ids, and requires either ids or filters.
 func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 	s.ids, err = parseIDs(args)
 	filters := s.filter
-	filters.Subscriber = "" // goes with ids too
+	filters.Subscriber = "" // --subscriber may be combined with ids.
 	err = errors.Join(err, CheckFilter(s.filter))
 	switch {
 	case len(args) > 0 && (s.all || filters != admin.Filter{}):
@@ -42,17 +44,18 @@ func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 	return err
 }
 
-// find finds the events. It returns an error if one of the ids cannot be changed.
+// find looks up the selected events in each of s.states. It returns an error if an explicit id is
+// in none of them.
 func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
-	s.found = make(map[admin.State]int)
-	right := make(map[int64]bool)
-	var wrong *admin.StateError
+	s.countByState = make(map[admin.State]int)
+	matched := make(map[int64]bool)
+	var stateErr *admin.StateError
 	for _, state := range s.states {
 		parts, err := s.findIn(ctx, conn, state, s.ids)
-		if errors.As(err, &wrong) {
+		if errors.As(err, &stateErr) {
 			parts = nil
 			err = nil
-			if ids := without(s.ids, wrong); len(ids) > 0 {
+			if ids := validIDs(s.ids, stateErr); len(ids) > 0 {
 				parts, err = s.findIn(ctx, conn, state, ids)
 			}
 		}
@@ -60,24 +63,24 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 			return err
 		}
 		for _, p := range parts {
-			right[p.Event] = true
+			matched[p.Event] = true
 		}
 		s.parts = append(s.parts, parts...)
-		s.found[state] = len(parts)
+		s.countByState[state] = len(parts)
 	}
-	if wrong == nil {
+	if stateErr == nil {
 		return nil
 	}
-	maps.DeleteFunc(wrong.Other, func(id int64, _ admin.State) bool { return right[id] })
-	if len(wrong.Other)+len(wrong.Missing) == 0 {
+	maps.DeleteFunc(stateErr.Other, func(id int64, _ admin.State) bool { return matched[id] })
+	if len(stateErr.Other)+len(stateErr.Missing) == 0 {
 		return nil
 	}
 	var words []string
 	for _, state := range s.states {
 		words = append(words, string(state))
 	}
-	wrong.State = admin.State(strings.Join(words, " or "))
-	return wrong
+	stateErr.State = admin.State(strings.Join(words, " or "))
+	return stateErr
 }
 
 func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state admin.State, ids []int64) ([]admin.Part, error) {
@@ -92,8 +95,8 @@ func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state admin.Stat
 	return admin.Find(ctx, conn, filter)
 }
 
-// events returns the ids of what was found.
-func (s *selection) events() (ids []int64) {
+// eventIDs returns the event id of each part.
+func (s *selection) eventIDs() (ids []int64) {
 	for _, part := range s.parts {
 		ids = append(ids, part.Event)
 	}
@@ -104,25 +107,27 @@ func (s *selection) events() (ids []int64) {
 func (s *selection) String() string {
 	var in []string
 	for _, state := range s.states {
-		if n := s.found[state]; n > 0 {
+		if n := s.countByState[state]; n > 0 {
 			in = append(in, fmt.Sprintf("%d %s", n, state))
 		}
 	}
 	if len(in) > 1 {
 		return fmt.Sprintf("%s (%s)", screen.Count(len(s.parts), "event"), strings.Join(in, ", "))
 	}
-	for state, n := range s.found {
+	for state, n := range s.countByState {
 		if n > 0 || len(s.states) == 1 {
-			return screen.Count(n, noun(state))
+			return screen.Count(n, stateNoun(state))
 		}
 	}
 	return screen.Count(0, "event")
 }
 
-// order says who wants the change, and how the events were chosen. The database keeps both.
-func (s *selection) order() admin.Order { return admin.Order{By: cli.Operator(), About: s.about()} }
+// auditRecord returns the audit record of the change: the operator, and how the events were selected.
+func (s *selection) auditRecord() admin.Order {
+	return admin.Order{By: cli.Operator(), About: s.criteria()}
+}
 
-func (s *selection) about() string {
+func (s *selection) criteria() string {
 	if len(s.ids) > 0 {
 		return "chosen one by one"
 	}
@@ -134,25 +139,25 @@ func (s *selection) about() string {
 	return "failed " + filter.String()
 }
 
-// left says how many of the events were left alone, because their state has changed.
-func (s *selection) left(changed int, err error) string {
-	left := len(s.parts) - changed
-	if left == 0 || err != nil {
+// skippedNote returns a message suffix that counts the events whose state changed concurrently, or "".
+func (s *selection) skippedNote(changed int, err error) string {
+	skipped := len(s.parts) - changed
+	if skipped == 0 || err != nil {
 		return ""
 	}
-	return fmt.Sprintf("; left alone %d that somebody else has changed", left)
+	return fmt.Sprintf("; left alone %d that somebody else has changed", skipped)
 }
 
-// without returns the ids that an error does not name.
-func without(ids []int64, wrong *admin.StateError) []int64 {
+// validIDs returns the ids that stateErr does not mention.
+func validIDs(ids []int64, stateErr *admin.StateError) []int64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id int64) bool {
-		_, other := wrong.Other[id]
-		return other || slices.Contains(wrong.Missing, id)
+		_, other := stateErr.Other[id]
+		return other || slices.Contains(stateErr.Missing, id)
 	})
 }
 
-// noun returns the word for an event in a state.
-func noun(state admin.State) string {
+// stateNoun returns the word for an event in a state.
+func stateNoun(state admin.State) string {
 	switch state {
 	case admin.Dead:
 		return "dead letter"

@@ -24,7 +24,7 @@ import (
 
 func newShowCommand(app *cli.App) *cobra.Command {
 	var id int64
-	var public string // the id that receivers see, if that was given
+	var publicID string // set instead of id if the argument is a UUID
 	return view.Command(app, &cobra.Command{
 		Use:   "show ID",
 		Short: "Show one event: what happened to it, what waits for it, and its payload",
@@ -39,7 +39,7 @@ func newShowCommand(app *cli.App) *cobra.Command {
 				return cli.UsageErrorf("give the id of one event: see `%s --help`", cmd.CommandPath())
 			}
 			if _, err := uuid.Parse(args[0]); err == nil {
-				public = args[0]
+				publicID = args[0]
 				return nil
 			}
 			if strings.Contains(args[0], "/") && !cli.MayBeSecret(args[0]) {
@@ -54,17 +54,17 @@ func newShowCommand(app *cli.App) *cobra.Command {
 			if err != nil {
 				return nil, err
 			}
-			if public != "" {
-				place, err := admin.Locate(ctx, conn, public)
+			if publicID != "" {
+				location, err := admin.Locate(ctx, conn, publicID)
 				switch {
 				case errors.Is(err, admin.ErrNotFound):
-					return nil, database.Explainf(err, "none of the newest 100,000 events has the public id %s", public)
+					return nil, database.Explainf(err, "none of the newest 100,000 events has the public id %s", publicID)
 				case err != nil:
 					return nil, err
-				case place.Event == 0:
-					return nil, fmt.Errorf("that is an aggregate: `outbox events list --aggregate %s/%s`", words.Shell(place.AggregateType), place.AggregateID)
+				case location.Event == 0:
+					return nil, fmt.Errorf("that is an aggregate: `outbox events list --aggregate %s/%s`", words.Shell(location.AggregateType), location.AggregateID)
 				}
-				id = place.Event
+				id = location.Event
 			}
 			detail, err := admin.Show(ctx, conn, id)
 			if errors.Is(err, admin.ErrNotFound) {
@@ -75,102 +75,104 @@ func newShowCommand(app *cli.App) *cobra.Command {
 	})
 }
 
-// eventDetail is everything about one event.
+// eventDetail is the report of `outbox events show`.
 type eventDetail struct {
 	*admin.Detail
-	now time.Time // by the database's clock
+	now time.Time // the database's time
 }
 
-func (d eventDetail) Text(place screen.Screen) string {
-	return place.Facts(d.facts(place)) + "\n" + place.Facts(d.history()) + d.stacks() + d.payload(place)
+func (d eventDetail) Text(display screen.Screen) string {
+	return display.Facts(d.facts(display)) + "\n" + display.Facts(d.history()) + d.stacks() + d.payload(display)
 }
 
-// mostHistory is how many lines of its history a screen has for an event. The newest ones count.
-const mostHistory = 20
+// maxHistoryLines limits the history in text output to its newest entries.
+const maxHistoryLines = 20
 
-// history says what happened to the event, and when.
+// history returns the event's timeline: its commit, failures, operator actions and publication.
 func (d eventDetail) history() (facts []screen.Fact) {
-	type happened struct {
+	type entry struct {
 		at   time.Time
 		text string
 		tone screen.Tone
 	}
-	all := []happened{{at: d.OccurredAt, text: "committed"}}
+	entries := []entry{{at: d.OccurredAt, text: "committed"}}
 	last := ""
-	times := make(map[string]int)
+	attempts := make(map[string]int)
 	for _, f := range d.Failures {
 		if f.Subscriber == "" {
-			all = append(all, happened{f.At, "no subscriber for this type", screen.Bad})
+			entries = append(entries, entry{f.At, "no subscriber for this type", screen.Bad})
 			continue
 		}
-		who := ""
-		what := errtext.Answer(f.Error)
+		ofSubscriber := ""
+		reason := errtext.Answer(f.Error)
 		if len(d.LackedBy) > 0 || len(d.Outcomes) > 1 {
-			who = " of " + SubscriberLabel(f.Subscriber)
+			ofSubscriber = " of " + SubscriberLabel(f.Subscriber)
 		}
-		if last == f.Subscriber+what {
-			what = "the same error"
+		if last == f.Subscriber+reason {
+			reason = "the same error"
 		} else {
-			last = f.Subscriber + what
+			last = f.Subscriber + reason
 		}
 		if f.Free {
-			all = append(all, happened{f.At, fmt.Sprintf("a call%s failed, after %s, and used no attempt: %s", who, screen.Short(f.Took), what), screen.Bad})
+			entries = append(entries, entry{f.At, fmt.Sprintf("a call%s failed, after %s, and used no attempt: %s", ofSubscriber, screen.Duration(f.Took), reason), screen.Bad})
 			continue
 		}
-		times[f.Subscriber]++
-		all = append(all, happened{f.At, fmt.Sprintf("attempt %d%s failed, after %s: %s", times[f.Subscriber], who, screen.Short(f.Took), what), screen.Bad})
+		attempts[f.Subscriber]++
+		entries = append(entries, entry{f.At, fmt.Sprintf("attempt %d%s failed, after %s: %s", attempts[f.Subscriber], ofSubscriber, screen.Duration(f.Took), reason), screen.Bad})
 	}
 	for _, a := range d.Actions {
-		all = append(all, happened{a.At, string(a.Verb) + " " + d.Describe(a), screen.Plain})
+		entries = append(entries, entry{a.At, string(a.Verb) + " " + d.Describe(a), screen.Plain})
 	}
 	if d.Delivered() != nil {
-		all = append(all, happened{*d.PublishedAt, "published, after " + screen.Short(d.PublishedAt.Sub(d.OccurredAt)), screen.Well})
+		entries = append(entries, entry{*d.PublishedAt, "published, after " + screen.Duration(d.PublishedAt.Sub(d.OccurredAt)), screen.Good})
 	}
-	slices.SortStableFunc(all, func(a, b happened) int { return a.at.Compare(b.at) })
-	if more := len(all) - mostHistory; more > 0 {
-		all = all[more:]
+	slices.SortStableFunc(entries, func(a, b entry) int { return a.at.Compare(b.at) })
+	if more := len(entries) - maxHistoryLines; more > 0 {
+		entries = entries[more:]
 		facts = append(facts, screen.Fact{Name: "…", Text: screen.Count(more, "line") + " more: -o json"})
 	}
-	for _, h := range all {
-		if !h.at.IsZero() { // the time of an event can be infinite
+	for _, h := range entries {
+		if !h.at.IsZero() { // An infinite timestamp is read as zero.
 			facts = append(facts, screen.Fact{Name: words.Clock(h.at, d.now), Text: h.text, Tone: h.tone})
 		}
 	}
 	return facts
 }
 
-func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
+// facts returns the header: the event's identity, its state, and the commands that resolve a
+// failure.
+func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 	add := func(name, text string, tone screen.Tone) {
 		if text != "" {
 			facts = append(facts, screen.Fact{Name: name, Text: text, Tone: tone})
 		}
 	}
 	name := d.EventType
-	if place.Width > 0 {
-		name = screen.Cut(words.Clean(name), place.Width, true)
+	if display.Width > 0 {
+		name = screen.Cut(words.Clean(name), display.Width, true)
 	}
 	add("event", fmt.Sprintf("%d, %s", d.ID, name), screen.Bold)
 	if len(d.LackedBy) == 0 {
-		own := admin.Lack{State: d.State, Attempts: d.Attempts, NextRetryAt: d.NextRetryAt}
-		add("state", d.standing(own), StateTone(d.State))
+		delivery := admin.Lack{State: d.State, Attempts: d.Attempts, NextRetryAt: d.NextRetryAt}
+		add("state", d.stateText(delivery), StateTone(d.State))
 		add("error", errtext.Answer(d.LastError), screen.Plain)
 	}
 	facts = append(facts, d.subscribers()...)
 	if d.PublishedAt == nil && len(d.LackedBy) == 0 {
 		if d.State == admin.Retrying && d.LaterWaiting > 0 {
-			add("holds up", d.later(d.LaterWaiting)+" of its aggregate", screen.Plain)
+			add("holds up", d.blockedText(d.LaterWaiting)+" of its aggregate", screen.Plain)
 		}
 		if d.BlockedBy != 0 {
-			add("waits for", fmt.Sprintf("event %d of its aggregate, which is retrying: `outbox events show %[1]d`", d.BlockedBy), screen.Waits)
+			add("waits for", fmt.Sprintf("event %d of its aggregate, which is retrying: `outbox events show %[1]d`", d.BlockedBy), screen.Warning)
 		}
 		if d.LaterPublished > 0 {
-			add("overtaken by", atMost(d.LaterPublished, "later event")+" of its aggregate", screen.Plain)
+			add("overtaken by", cappedCount(d.LaterPublished, "later event")+" of its aggregate", screen.Plain)
 		}
 	}
 	if len(d.LackedBy) == 0 {
-		facts = append(facts, d.cures(admin.Lack{State: d.State, LaterWaiting: d.LaterWaiting})...)
+		facts = append(facts, d.remedies(admin.Lack{State: d.State, LaterWaiting: d.LaterWaiting})...)
 	}
-	add("aggregate", aggregate(place, d.Event), screen.Plain)
+	add("aggregate", aggregateLabel(display, d.Event), screen.Plain)
 	if d.AggregateKey != "" {
 		add("aggregate id", d.AggregateID.String(), screen.Plain)
 	}
@@ -178,8 +180,8 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 	return facts
 }
 
-// standing says how far an event is, or a subscriber with it.
-func (d eventDetail) standing(l admin.Lack) string {
+// stateText describes the delivery state of the event, overall or for one subscriber.
+func (d eventDetail) stateText(l admin.Lack) string {
 	text := string(l.Standing())
 	if l.Held && l.State == admin.Waiting {
 		return text + fmt.Sprintf(" behind event %d of its aggregate, which is retrying", l.Behind)
@@ -196,13 +198,13 @@ func (d eventDetail) standing(l admin.Lack) string {
 	return text
 }
 
-// later writes how many events wait for this one.
-func (d eventDetail) later(n int64) string {
+// blockedText formats the number of events that this event blocks.
+func (d eventDetail) blockedText(n int64) string {
 	return admin.Number{N: n, AtLeast: d.LaterAtLeast}.Of("later event")
 }
 
-// atMost returns how many of something there are, with a + if counting stopped.
-func atMost(n int64, noun string) string {
+// cappedCount formats a count, with a "+" if it has reached the counting limit.
+func cappedCount(n int64, noun string) string {
 	if n >= admin.CountAtMost {
 		return fmt.Sprintf("%d+ %ss", admin.CountAtMost, noun)
 	}

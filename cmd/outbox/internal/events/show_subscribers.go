@@ -11,12 +11,12 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// subscribers says what became of the event for each subscriber.
+// subscribers returns the event's outcome for each subscriber.
 func (d eventDetail) subscribers() (facts []screen.Fact) {
 	for _, l := range d.LackedBy {
 		if l.Subscriber == "" {
-			facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel("") + ": " + d.standing(l), Tone: StateTone(l.State)})
-			facts = append(facts, d.failure(l)...)
+			facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel("") + ": " + d.stateText(l), Tone: StateTone(l.State)})
+			facts = append(facts, d.failureFacts(l)...)
 		}
 	}
 	for _, o := range d.Outcomes {
@@ -24,35 +24,36 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 		tone := screen.Plain
 		switch o.Answer {
 		case admin.AnswerOutstanding:
-			answer = d.standing(*o.Outstanding)
+			answer = d.stateText(*o.Outstanding)
 			tone = StateTone(o.Outstanding.State)
 		case admin.AnswerDelivered:
-			tone = screen.Well
+			tone = screen.Good
 		}
 		if o.Reason != "" {
 			answer += " (" + words.Clean(o.Reason) + ")"
 		}
 		facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel(o.Subscriber) + ": " + answer, Tone: tone})
-		if o.Outstanding != nil && len(d.LackedBy) > 0 { // else the event's own state has the failure
-			facts = append(facts, d.failure(*o.Outstanding)...)
+		// If LackedBy is empty, the event's own state already shows the failure.
+		if o.Outstanding != nil && len(d.LackedBy) > 0 {
+			facts = append(facts, d.failureFacts(*o.Outstanding)...)
 		}
 	}
 	return facts
 }
 
-// failure returns one subscriber's error, what it blocks, and the commands that end it.
-func (d eventDetail) failure(l admin.Lack) (facts []screen.Fact) {
+// failureFacts returns one subscriber's error, the number of blocked events, and the remedies.
+func (d eventDetail) failureFacts(l admin.Lack) (facts []screen.Fact) {
 	if l.LastError != "" {
 		facts = append(facts, screen.Fact{Name: "error", Text: errtext.Answer(l.LastError)})
 	}
 	if l.LaterWaiting > 0 {
-		facts = append(facts, screen.Fact{Name: "holds up", Text: d.later(l.LaterWaiting) + " of its aggregate for " + SubscriberLabel(l.Subscriber)})
+		facts = append(facts, screen.Fact{Name: "holds up", Text: d.blockedText(l.LaterWaiting) + " of its aggregate for " + SubscriberLabel(l.Subscriber)})
 	}
-	return append(facts, d.cures(l)...)
+	return append(facts, d.remedies(l)...)
 }
 
-// cures returns the commands that end one failure, and change no other.
-func (d eventDetail) cures(l admin.Lack) []screen.Fact {
+// remedies returns the commands that resolve this failure without affecting other subscribers.
+func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 	command := func(name string, verb admin.Verb) screen.Fact {
 		text := fmt.Sprintf("outbox events %s %d", verb, d.ID)
 		if l.Subscriber != "" {
@@ -62,7 +63,7 @@ func (d eventDetail) cures(l admin.Lack) []screen.Fact {
 	}
 	switch {
 	case l.Subscriber == "" && len(d.LackedBy) > 0 && slices.ContainsFunc(d.Outcomes, admin.Outcome.Failed):
-		return nil // no flag selects a failure without a subscriber
+		return nil // No flag can select only the failure that has no subscriber.
 	case l.Subscriber == "" && d.Unclaimed():
 		return []screen.Fact{
 			{Name: "to deliver it", Text: "start a worker that subscribes to its type"},

@@ -32,57 +32,56 @@ func (f *waitFlags) add(cmd *cobra.Command) {
 	cli.MarkFlagOnly(cmd.Flags(), "wait", "timeout")
 }
 
-// waitPause is between two looks at the events that a command waits for.
-const waitPause = 250 * time.Millisecond
+const waitPollInterval = 250 * time.Millisecond
 
-// follow waits until the events of an action have an outcome, or for so long. It returns an error
-// unless all were published.
-func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uuid.UUID, limit time.Duration) error {
+// waitForOutcome polls until every event of an action has an outcome, or timeout expires. It
+// returns an error if an event failed again or is still waiting.
+func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uuid.UUID, timeout time.Duration) error {
 	const clearLine = "\r\x1b[K"
-	place := screen.Of(app.Stderr, app.Env)
-	deadline := time.After(limit)
+	display := screen.Of(app.Stderr, app.Env)
+	deadline := time.After(timeout)
 	for {
 		p, err := admin.Follow(ctx, conn, action)
 		if err != nil {
 			return err
 		}
-		late := false
+		timedOut := false
 		if p.Left > 0 {
-			if place.Width > 0 {
-				fmt.Fprint(app.Stderr, clearLine, screen.Cut(ending(p), place.Width-1, false))
+			if display.Width > 0 {
+				fmt.Fprint(app.Stderr, clearLine, screen.Cut(outcomeSummary(p), display.Width-1, false))
 			}
 			select {
 			case <-ctx.Done():
-				if place.Width > 0 {
+				if display.Width > 0 {
 					fmt.Fprintln(app.Stderr)
 				}
 				return ctx.Err()
 			case <-deadline:
-				late = true
-			case <-time.After(waitPause):
+				timedOut = true
+			case <-time.After(waitPollInterval):
 			}
-			if place.Width > 0 {
+			if display.Width > 0 {
 				fmt.Fprint(app.Stderr, clearLine)
 			}
-			if !late {
+			if !timedOut {
 				continue
 			}
 		}
-		if err := app.Printf("%s\n%s", ending(p), failuresOf(p)); err != nil {
+		if err := app.Printf("%s\n%s", outcomeSummary(p), failureLines(p)); err != nil {
 			return err
 		}
 		switch {
 		case p.Failed > 0:
 			return errors.New(words.Events(p.Failed, "event") + " failed again")
-		case late:
-			return cli.WithExitCode(cli.ExitWaitTimeout, fmt.Errorf("%s still wait after %s", words.Events(p.Left, "event"), (*flagtype.Duration)(&limit)))
+		case timedOut:
+			return cli.WithExitCode(cli.ExitWaitTimeout, fmt.Errorf("%s still wait after %s", words.Events(p.Left, "event"), (*flagtype.Duration)(&timeout)))
 		}
 		return nil
 	}
 }
 
-// ending says how the events of an action ended.
-func ending(p admin.Progress) string {
+// outcomeSummary counts the events of an action by outcome.
+func outcomeSummary(p admin.Progress) string {
 	text := words.Count(p.Published) + " of " + words.Count(p.Events) + " published"
 	for _, part := range []struct {
 		n    int64
@@ -95,8 +94,8 @@ func ending(p admin.Progress) string {
 	return text
 }
 
-// failuresOf names the first events that failed again.
-func failuresOf(p admin.Progress) string {
+// failureLines names the first events that failed again.
+func failureLines(p admin.Progress) string {
 	var b strings.Builder
 	for _, e := range p.FailedEvents {
 		text := e.LastError

@@ -12,10 +12,10 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// synonyms are the words of other programs for the options of a [choice].
+// synonyms maps the spellings of other programs to options of a [Choice].
 var synonyms = map[string]string{"warning": "warn", "err": "error", "information": "info", "text": "console", "pretty": "console"}
 
-// Choice is one of some words. An empty one leaves the default.
+// Choice is one word out of Options. Setting it to "" keeps the current Value.
 type Choice struct {
 	Value   string
 	Options []string
@@ -40,17 +40,18 @@ func (c *Choice) Set(s string) error {
 	return nil
 }
 
-// AddChoice adds a flag that takes one of some words, which a shell completes.
-func AddChoice(cmd *cobra.Command, name, shorthand, standard, usage string, options ...string) *Choice {
-	c := &Choice{Value: standard, Options: options}
+// AddChoice adds a flag that accepts one of options, with shell completion.
+func AddChoice(cmd *cobra.Command, name, shorthand, defaultValue, usage string, options ...string) *Choice {
+	c := &Choice{Value: defaultValue, Options: options}
 	cmd.Flags().VarP(c, name, shorthand, usage)
 	complete := cobra.FixedCompletions(options, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc(name, complete); err != nil {
-		panic(err) // registered twice
+		panic(err) // The flag was registered twice.
 	}
 	return c
 }
 
+// AddOutput adds -o and --output, with the default "text".
 func AddOutput(cmd *cobra.Command, formats ...string) *Choice {
 	return AddChoice(cmd, "output", "o", "text", "the output format", formats...)
 }

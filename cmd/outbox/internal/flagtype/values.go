@@ -14,9 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// The types below are values of flags. Their errors are for people; pflag's own speak of strconv.
-
-// setValue reads s with a parser of package values.
+// setValue parses s into *to with a parser of package values, and adds s to the error.
 func setValue[T any](to *T, s string, parse func(string) (T, error)) error {
 	value, err := parse(s)
 	if err != nil {
@@ -33,17 +31,17 @@ func (n *PositiveInt) String() string     { return strconv.Itoa(int(*n)) }
 func (n *PositiveInt) Type() string       { return "number" }
 func (n *PositiveInt) Set(s string) error { return setNumber((*int)(n), s, 1) }
 
-// NonNegativeInt is a whole number, also zero.
+// NonNegativeInt is a whole number that may be zero.
 type NonNegativeInt int
 
 func (n *NonNegativeInt) String() string     { return strconv.Itoa(int(*n)) }
 func (n *NonNegativeInt) Type() string       { return "number" }
 func (n *NonNegativeInt) Set(s string) error { return setNumber((*int)(n), s, 0) }
 
-func setNumber(n *int, s string, least int64) error {
+func setNumber(n *int, s string, minimum int64) error {
 	value, err := strconv.ParseInt(values.Bare(s), 10, 32)
-	if err != nil || value < least {
-		return fmt.Errorf("%s is not a whole number between %d and %d", cli.Quote(s), least, math.MaxInt32)
+	if err != nil || value < minimum {
+		return fmt.Errorf("%s is not a whole number between %d and %d", cli.Quote(s), minimum, math.MaxInt32)
 	}
 	*n = int(value)
 	return nil
@@ -58,10 +56,10 @@ func ParseEventID(s string) (int64, error) {
 	return id, nil
 }
 
-// Duration is a time greater than zero: see [values.Duration].
+// Duration is a positive duration in the syntax of [values.Duration].
 type Duration time.Duration
 
-// String is empty for zero, so that help shows no default.
+// String returns "" for zero, so that the help shows no default.
 func (d *Duration) String() string {
 	const day = 24 * time.Hour
 	switch value := time.Duration(*d); {
@@ -84,7 +82,7 @@ func (d *Duration) Type() string { return "duration" }
 
 func (d *Duration) Set(s string) error { return setValue((*time.Duration)(d), s, values.Duration) }
 
-// Rate is a rate: a [number], a slash, and a [duration] or its unit alone.
+// Rate is a number of events per duration, such as 5/10s or 20/s.
 type Rate struct {
 	Events PositiveInt
 	Per    Duration
@@ -101,8 +99,7 @@ func (r *Rate) Set(s string) error {
 	return nil
 }
 
-// PastTime is a time in the past. It takes how long ago that is, as [duration] does, or a date or
-// time.
+// PastTime is a point in the past, given as an age (7d), a date, or a timestamp.
 type PastTime struct{ time.Time }
 
 func (m *PastTime) String() string { return "" }
@@ -135,15 +132,15 @@ func (z *ByteSize) Set(s string) error { return setValue((*int)(z), s, values.Si
 func AcceptBoolWords(root *cobra.Command) {
 	cli.VisitFlags(root, func(f *pflag.Flag) {
 		if f.Value.Type() == "bool" {
-			f.Value = boolean{f.Value}
+			f.Value = wordBool{f.Value}
 		}
 	})
 }
 
-// boolean is pflag's own bool, with the words of [values.Bool].
-type boolean struct{ pflag.Value }
+// wordBool extends pflag's bool value with the words that [values.Bool] accepts.
+type wordBool struct{ pflag.Value }
 
-func (b boolean) Set(s string) error {
+func (b wordBool) Set(s string) error {
 	var yes bool
 	if err := setValue(&yes, s, values.Bool); err != nil {
 		return err

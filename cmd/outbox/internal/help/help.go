@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 )
 
-// MaxWidth is how wide help is at most: longer lines are hard to read.
+// MaxWidth limits the width of the help, because longer lines are hard to read.
 const MaxWidth = 100
 
 // Install replaces cobra's help layout and its help command.
@@ -47,51 +47,52 @@ func Text(cmd *cobra.Command, width int) string {
 	} else {
 		section("Usage: ", cmd.UseLine())
 	}
-	var own, database []*pflag.Flag
+	var commandFlags, databaseFlags []*pflag.Flag
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		switch f.Name {
 		case "help":
 		case "database-url", "connect-timeout":
-			database = append(database, f)
+			databaseFlags = append(databaseFlags, f)
 		default:
-			own = append(own, f)
+			commandFlags = append(commandFlags, f)
 		}
 	})
-	section("Flags:\n", flagList(own, width))
-	section("Database:\n", flagList(database, width))
-	if !cmd.HasParent() || len(database) > 0 {
+	section("Flags:\n", flagList(commandFlags, width))
+	section("Database:\n", flagList(databaseFlags, width))
+	if !cmd.HasParent() || len(databaseFlags) > 0 {
 		section("", "Variables set flags too: OUTBOX_CONNECT_TIMEOUT sets --connect-timeout.")
 	}
 	return strings.TrimLeft(b.String(), "\n")
 }
 
-// FormatExamples fits commands and their remarks to a width. A command can still be copied.
+// FormatExamples fits example commands and their remarks to width, so that each command can still
+// be pasted into a shell.
 func FormatExamples(text string, width int) string {
 	var b strings.Builder
 	for line := range strings.SplitSeq(text, "\n") {
-		switch parts := remarked.FindStringSubmatch(line); {
+		switch parts := commandWithRemark.FindStringSubmatch(line); {
 		case screen.Width(line) <= width:
 			b.WriteString(line + "\n")
 		case parts == nil:
-			b.WriteString(continued(line, width))
+			b.WriteString(wrapCommand(line, width))
 		case len(parts[1])+screen.MinTextWidth <= width:
 			b.WriteString(screen.HangingIndent(parts[1], parts[2], width))
 		default:
-			b.WriteString(continued(parts[1], width) + screen.HangingIndent("        ", parts[2], width))
+			b.WriteString(wrapCommand(parts[1], width) + screen.HangingIndent("        ", parts[2], width))
 		}
 	}
 	return b.String()
 }
 
 var (
-	// remarked is a command, and a remark behind several spaces.
-	remarked = regexp.MustCompile(`^(.*\S  +)(\S.*)$`)
-	// shellWord is a word with the spaces before it, and with its flag if it is a value.
+	// commandWithRemark matches a command and a remark, separated by two or more spaces.
+	commandWithRemark = regexp.MustCompile(`^(.*\S  +)(\S.*)$`)
+	// shellWord matches a word with its leading spaces. A flag and its value count as one word.
 	shellWord = regexp.MustCompile(` *(--[\w-]+ )?('[^']*'|"[^"]*"|\S)+( \\$)?`)
 )
 
-// continued breaks a command between its words, with backslashes.
-func continued(command string, width int) string {
+// wrapCommand breaks a shell command between words, with backslash continuations.
+func wrapCommand(command string, width int) string {
 	var done, line string
 	for _, word := range shellWord.FindAllString(command, -1) {
 		if line != "" && screen.Width(line+word+` \`) > width {
@@ -103,8 +104,7 @@ func continued(command string, width int) string {
 	return done + line + "\n"
 }
 
-// flagList returns what help says about some flags. A flag that is longer than most has a line of
-// its own.
+// flagList formats flags in two columns. A very long flag name gets a line of its own.
 func flagList(flags []*pflag.Flag, width int) string {
 	const longest = 32
 	column := 0
@@ -136,7 +136,7 @@ func flagList(flags []*pflag.Flag, width int) string {
 	return b.String()
 }
 
-// commandList returns the commands of a group.
+// commandList formats the subcommands of cmd that belong to a cobra group.
 func commandList(cmd *cobra.Command, group string, width int) string {
 	var b strings.Builder
 	longest := 0
@@ -151,24 +151,24 @@ func commandList(cmd *cobra.Command, group string, width int) string {
 	return b.String()
 }
 
-// listed is a line of a list: two spaces, a name, and what it means.
-var listed = regexp.MustCompile(`^(  \S.*?  +)(\S.*)$`)
+// listItem matches a list item: two spaces, a term, two or more spaces, and a description.
+var listItem = regexp.MustCompile(`^(  \S.*?  +)(\S.*)$`)
 
-// reflow breaks the lines of a text anew. Lists stay lists.
+// reflow rewraps the paragraphs and list items of text to width.
 func reflow(text string, width int) string {
 	var b strings.Builder
-	begin := ""
+	prefix := ""
 	rest := ""
 	flush := func() {
-		if begin+rest != "" {
-			b.WriteString(screen.HangingIndent(begin, rest, width))
+		if prefix+rest != "" {
+			b.WriteString(screen.HangingIndent(prefix, rest, width))
 		}
-		begin = ""
+		prefix = ""
 		rest = ""
 	}
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
-		item := listed.FindStringSubmatch(line)
+		item := listItem.FindStringSubmatch(line)
 		switch {
 		case strings.TrimSpace(line) == "":
 			flush()
@@ -178,7 +178,7 @@ func reflow(text string, width int) string {
 			b.WriteString(line + "\n")
 		case item != nil && strings.TrimSpace(item[1]) != "":
 			flush()
-			begin = item[1]
+			prefix = item[1]
 			rest = item[2]
 		default:
 			rest = strings.TrimSpace(rest + " " + strings.TrimSpace(line))
@@ -188,7 +188,7 @@ func reflow(text string, width int) string {
 	return b.String()
 }
 
-// newHelpCommand replaces cobra's own, which succeeds for a command that does not exist.
+// newHelpCommand replaces cobra's help command, which succeeds for an unknown command.
 func newHelpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [command]",

@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// DefaultConsoleAddress is where the console is if nobody says otherwise.
+// DefaultConsoleAddress is where `outbox console` and the demo listen by default.
 const DefaultConsoleAddress = "127.0.0.1:9099"
 
 // ConsoleFlags are the flags of every command that serves the console.
@@ -29,6 +29,7 @@ type ConsoleFlags struct {
 	payloads     *flagtype.Choice
 }
 
+// Add adds the --console-… flags to cmd.
 func (f *ConsoleFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.BoolVar(&f.actions, "console-actions", false, "let people retry, resend and discard events on the console, and pause subscribers")
@@ -58,10 +59,10 @@ It only shows, unless you add --console-actions. Without a password file, only t
 		return err
 	})
 	f.Add(cmd)
-	var people Passwords
+	var passwords Passwords
 	check := func(*cobra.Command, []string) (err error) {
-		people, err = ReadPasswords(f.PasswordFile)
-		if err == nil && len(people) == 0 && !IsLoopback(listen) {
+		passwords, err = ReadPasswords(f.PasswordFile)
+		if err == nil && len(passwords) == 0 && !IsLoopback(listen) {
 			err = cli.UsageErrorf("others can reach %s: give --console-password-file, or an address of this machine such as :9099", listen)
 		}
 		return err
@@ -72,7 +73,7 @@ It only shows, unless you add --console-actions. Without a password file, only t
 			return err
 		}
 		log := cli.NewLogger(app.Stderr, "info", "auto")
-		handler, closePool, err := OpenConsole(ctx, target, &f, people, listen, log)
+		handler, closePool, err := OpenConsole(ctx, target, &f, passwords, listen, log)
 		if err != nil {
 			return err
 		}
@@ -90,9 +91,9 @@ It only shows, unless you add --console-actions. Without a password file, only t
 	})
 }
 
-// OpenConsole returns the console behind its guard, with a pool of its own: a page must not take
-// the connections of the worker.
-func OpenConsole(ctx context.Context, target *database.Target, f *ConsoleFlags, people Passwords, listen string, log zerolog.Logger) (http.Handler, func(), error) {
+// OpenConsole returns the console, protected by [Guard], and a function that closes its pool. The
+// console has a separate pool, so that page loads cannot use up the worker's connections.
+func OpenConsole(ctx context.Context, target *database.Target, f *ConsoleFlags, passwords Passwords, listen string, log zerolog.Logger) (http.Handler, func(), error) {
 	config := target.Config.Copy()
 	config.MaxConns = 4
 	config.MinConns = 0
@@ -112,18 +113,20 @@ func OpenConsole(ctx context.Context, target *database.Target, f *ConsoleFlags, 
 		pool.Close()
 		return nil, nil, err
 	}
-	return Guard(c, people, IsLoopback(listen), log), pool.Close, nil
+	return Guard(c, passwords, IsLoopback(listen), log), pool.Close, nil
 }
 
-// Guard lets in who may see the console. Without passwords that is this machine alone. The name in
-// the address must then be this machine's too: else a page of another site could read the console
-// through a name of its own that leads here (DNS rebinding).
-func Guard(h http.Handler, people Passwords, loopback bool, log zerolog.Logger) http.Handler {
-	logins := newLogins(people, log)
+// Guard restricts access to the console. loopback says whether the server listens on a loopback
+// address.
+//
+// Without passwords, only local clients are allowed, and the Host header must be local too.
+// Otherwise a foreign web page could read the console through DNS rebinding.
+func Guard(h http.Handler, passwords Passwords, loopback bool, log zerolog.Logger) http.Handler {
+	auth := newAuthenticator(passwords, log)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case len(people) > 0:
-			if logins.admit(w, r) {
+		case len(passwords) > 0:
+			if auth.admit(w, r) {
 				h.ServeHTTP(w, r)
 			}
 		case !loopback:

@@ -8,7 +8,7 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// TestGuard lets in who may see the console, and nobody else.
+// TestGuard checks which requests may see the console.
 func TestGuard(t *testing.T) {
 	t.Parallel()
 	named, err := ReadPasswords(passwordFile(t, "# operators\nana:correct horse\nbo:battery:staple\n"))

@@ -20,104 +20,104 @@ type guessLimit struct {
 	interval time.Duration
 }
 
-// One client cannot use up the limit of all.
+// The limit per client is lower, so that one client cannot exhaust the global limit.
 var (
-	limitOfOne = guessLimit{5, time.Second}
-	limitOfAll = guessLimit{20, 200 * time.Millisecond}
+	clientLimit = guessLimit{5, time.Second}
+	globalLimit = guessLimit{20, 200 * time.Millisecond}
 )
 
-// guesses counts wrong passwords, as the time at which all of them are forgotten.
-type guesses struct{ until time.Time }
+// guesses is a leaky bucket of wrong passwords. It stores the time at which it will be empty.
+type guesses struct{ emptyAt time.Time }
 
 func (g *guesses) reached(l guessLimit, now time.Time) bool {
-	return g.until.After(now.Add(time.Duration(l.burst-1) * l.interval))
+	return g.emptyAt.After(now.Add(time.Duration(l.burst-1) * l.interval))
 }
 
 func (g *guesses) add(l guessLimit, now time.Time) {
-	if g.until.Before(now) {
-		g.until = now
+	if g.emptyAt.Before(now) {
+		g.emptyAt = now
 	}
-	g.until = g.until.Add(l.interval)
+	g.emptyAt = g.emptyAt.Add(l.interval)
 }
 
-// visitor is a network address, or the browsers of one person.
+// visitor is the unit of rate limiting: a network address, or all browsers of one user.
 type visitor struct {
 	guesses
-	known  bool   // it has logged in, so limitOfAll does not apply
-	cookie string // of browsers
+	trusted bool   // exempt from globalLimit, after a successful login
+	cookie  string // empty for a network address
 }
 
-// logins checks the passwords of the console, and limits the rate of wrong ones.
+// authenticator checks the console's passwords, and limits the rate of wrong guesses.
 //
-// Beyond a limit no password is compared: else the answer would still tell the right one. A browser
-// that has logged in gets a cookie with a limit of its own, so nobody else can lock it out. The
-// cookie does not replace the password.
-type logins struct {
-	people Passwords
-	log    zerolog.Logger
-	seed   maphash.Seed
+// Over the limit, passwords are not compared at all, because the response would still reveal the
+// right one. A browser that has logged in gets a cookie with a separate limit, so that other
+// clients cannot lock it out. The cookie does not replace the password.
+type authenticator struct {
+	passwords Passwords
+	log       zerolog.Logger
+	seed      maphash.Seed
 
 	mu        sync.Mutex
-	all       guesses
-	addresses [4096]visitor       // by hash, which bounds the memory
-	browsers  map[string]*visitor // by the person's name
+	global    guesses
+	addresses [4096]visitor       // indexed by hash, to bound memory
+	browsers  map[string]*visitor // keyed by user name
 }
 
-func newLogins(people Passwords, log zerolog.Logger) *logins {
-	l := &logins{people: people, log: log, seed: maphash.MakeSeed(), browsers: make(map[string]*visitor)}
-	for name, password := range people {
-		if password.doubt != "" {
-			log.Warn().Int("line", password.line).Msg("console_password_doubtful: " + password.doubt)
+func newAuthenticator(passwords Passwords, log zerolog.Logger) *authenticator {
+	a := &authenticator{passwords: passwords, log: log, seed: maphash.MakeSeed(), browsers: make(map[string]*visitor)}
+	for name, password := range passwords {
+		if password.warning != "" {
+			log.Warn().Int("line", password.line).Msg("console_password_doubtful: " + password.warning)
 		}
-		l.browsers[name] = &visitor{known: true, cookie: rand.Text()}
+		a.browsers[name] = &visitor{trusted: true, cookie: rand.Text()}
 	}
-	return l
+	return a
 }
 
-// admit reports whether a request may see the console. If not, admit has answered it.
-func (l *logins) admit(w http.ResponseWriter, r *http.Request) bool {
+// admit reports whether r may see the console. If not, it has written the response.
+func (a *authenticator) admit(w http.ResponseWriter, r *http.Request) bool {
 	if r.Header.Get("Authorization") != "" {
-		switch right, limited := l.check(r); {
+		switch valid, limited := a.check(r); {
 		case limited:
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "too many wrong passwords: try again in a moment", http.StatusTooManyRequests)
 			return false
-		case right:
+		case valid:
 			name, _, _ := r.BasicAuth()
-			http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: l.browsers[name].cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
+			http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: a.browsers[name].cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
 			return true
 		}
-		l.log.Warn().Str("address", r.RemoteAddr).Msg("console_refused: wrong name or password")
+		a.log.Warn().Str("address", r.RemoteAddr).Msg("console_refused: wrong name or password")
 	}
 	w.Header().Set("WWW-Authenticate", `Basic realm="outbox", charset="UTF-8"`)
 	http.Error(w, "this page needs a name and a password", http.StatusUnauthorized)
 	return false
 }
 
-// check compares and counts under one lock, so parallel requests get no more guesses.
-func (l *logins) check(r *http.Request) (right, limited bool) {
-	v := l.visitor(r)
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// check compares and counts under one lock, so that parallel requests gain no extra guesses.
+func (a *authenticator) check(r *http.Request) (valid, limited bool) {
+	v := a.visitor(r)
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	now := time.Now()
-	if v.reached(limitOfOne, now) || !v.known && l.all.reached(limitOfAll, now) {
+	if v.reached(clientLimit, now) || !v.trusted && a.global.reached(globalLimit, now) {
 		return false, true
 	}
-	if l.people.allow(r) {
-		v.known = true
+	if a.passwords.allow(r) {
+		v.trusted = true
 		return true, false
 	}
-	v.add(limitOfOne, now)
-	if !v.known {
-		l.all.add(limitOfAll, now)
+	v.add(clientLimit, now)
+	if !v.trusted {
+		a.global.add(globalLimit, now)
 	}
 	return false, false
 }
 
-// visitor returns who has sent a request. It ignores X-Forwarded-For, which anybody can set.
-func (l *logins) visitor(r *http.Request) *visitor {
+// visitor identifies the sender of r. It ignores X-Forwarded-For, which any client can set.
+func (a *authenticator) visitor(r *http.Request) *visitor {
 	if cookie, err := r.Cookie(cookieName(r)); err == nil {
-		for _, v := range l.browsers {
+		for _, v := range a.browsers {
 			if subtle.ConstantTimeCompare([]byte(cookie.Value), []byte(v.cookie)) == 1 {
 				return v
 			}
@@ -125,11 +125,12 @@ func (l *logins) visitor(r *http.Request) *visitor {
 	}
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
 	address := remote.Addr().Unmap()
-	network, _ := address.Prefix(min(address.BitLen(), 64)) // with IPv6, one machine has a /64
-	return &l.addresses[maphash.Comparable(l.seed, network)%uint64(len(l.addresses))]
+	network, _ := address.Prefix(min(address.BitLen(), 64)) // One IPv6 host has a whole /64.
+	return &a.addresses[maphash.Comparable(a.seed, network)%uint64(len(a.addresses))]
 }
 
-// cookieName differs for two consoles on one machine: browsers share cookies among ports.
+// cookieName derives the name from the host and port, because browsers share cookies between the
+// ports of a host.
 func cookieName(r *http.Request) string {
 	return fmt.Sprintf("outbox_%08x", crc32.ChecksumIEEE([]byte(r.Host)))
 }

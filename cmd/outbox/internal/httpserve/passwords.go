@@ -16,23 +16,23 @@ import (
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
-// Passwords are those who may see the console: their passwords by name. A token has no name.
+// Passwords maps the console's user names to their passwords. The empty name holds the token.
 type Passwords map[string]consolePassword
 
 type consolePassword struct {
-	hash  [sha256.Size]byte
-	line  int
-	doubt string // why the line may not mean what its writer thinks
+	hash    [sha256.Size]byte
+	line    int
+	warning string // why the line looks like a mistake, or ""
 }
 
-// ReadPasswords reads a password file. Without one there is nobody.
+// ReadPasswords reads a password file. It returns nil if file is "".
 func ReadPasswords(file string) (list Passwords, err error) {
 	if file == "" {
 		return nil, nil
 	}
 	text, err := input.ReadFile(file, input.MaxSetting)
 	if err == nil {
-		list, err = parsePeople(text)
+		list, err = parsePasswords(text)
 	}
 	if err != nil {
 		return nil, cli.UsageErrorf("--console-password-file: %w", redact.FileError(err))
@@ -40,10 +40,10 @@ func ReadPasswords(file string) (list Passwords, err error) {
 	return list, nil
 }
 
-// hashed matches the hashes of htpasswd and crypt.
-var hashed = regexp.MustCompile(`^(\$(apr1|2[abxy]|[156y]|argon2(i|d|id))\$|\{S?SHA\}).{20}`)
+// hashPattern matches the hashes of htpasswd and crypt.
+var hashPattern = regexp.MustCompile(`^(\$(apr1|2[abxy]|[156y]|argon2(i|d|id))\$|\{S?SHA\}).{20}`)
 
-func parsePeople(text []byte) (Passwords, error) {
+func parsePasswords(text []byte) (Passwords, error) {
 	list := make(Passwords)
 	n := 0
 	for line := range bytes.Lines(text) {
@@ -63,18 +63,18 @@ func parsePeople(text []byte) (Passwords, error) {
 		password = strings.TrimSpace(password)
 		p := consolePassword{hash: sha256.Sum256([]byte(password)), line: n}
 		switch earlier, twice := list[name]; {
-		case hashed.MatchString(password):
+		case hashPattern.MatchString(password):
 			return nil, fmt.Errorf("line %d has a hash, as htpasswd writes it: write the password itself", n)
 		case twice && earlier.hash != p.hash:
-			p.doubt = fmt.Sprintf("it replaces line %d", earlier.line)
+			p.warning = fmt.Sprintf("it replaces line %d", earlier.line)
 		case !utf8.Valid(line):
-			p.doubt = "it is not UTF-8, which browsers send"
+			p.warning = "it is not UTF-8, which browsers send"
 		case len(password) < 8:
-			p.doubt = "the password has fewer than 8 characters"
+			p.warning = "the password has fewer than 8 characters"
 		case !named && strings.ContainsAny(strings.TrimRight(password, "="), " \t,;="):
-			p.doubt = "it has no colon, so all of it is a token"
+			p.warning = "it has no colon, so all of it is a token"
 		case strings.ContainsAny(password[:1], `"'`), strings.Contains(password, " #"):
-			p.doubt = "quotes and comments count as a part of the password"
+			p.warning = "quotes and comments count as a part of the password"
 		}
 		list[name] = p
 	}
@@ -84,8 +84,9 @@ func parsePeople(text []byte) (Passwords, error) {
 	return list, nil
 }
 
-// allow reports whether a request has a password or the token. The time that it takes says nothing
-// about them. Whoever gives the token has no name: the one that the browser asks for is forgotten.
+// allow reports whether r has a valid password or the token. The comparison takes constant time.
+// For an unknown user name it tries the token and deletes the Authorization header, so that a token
+// holder cannot act under a made-up name.
 func (p Passwords) allow(r *http.Request) bool {
 	name, password, _ := r.BasicAuth()
 	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {

@@ -40,8 +40,8 @@ func TestPeopleInDoubt(t *testing.T) {
 		`ana:"sesame12"`:                            "quotes",
 	} {
 		var log strings.Builder
-		p, err := parsePeople([]byte(text))
-		newLogins(p, zerolog.New(&log))
+		p, err := parsePasswords([]byte(text))
+		newAuthenticator(p, zerolog.New(&log))
 		if said := fmt.Sprint(err, &log); !strings.Contains(said, want) || strings.Contains(said, "sesame") {
 			t.Errorf("%q: got %s, want %s", text, said, want)
 		}
@@ -51,7 +51,7 @@ func TestPeopleInDoubt(t *testing.T) {
 func FuzzPeople(f *testing.F) {
 	f.Add([]byte("# a\nana: correct horse\n0123456789"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		p, err := parsePeople(text)
+		p, err := parsePasswords(text)
 		if err == nil && len(p) == 0 {
 			t.Error("the console would have no password")
 		}

@@ -17,11 +17,11 @@ import (
 const (
 	// requestTimeout bounds the reading of a request.
 	requestTimeout = 5 * time.Second
-	// endpointsGrace is how long requests may go on after the worker has ended.
-	endpointsGrace = time.Second
+	// shutdownGrace is how long requests in progress may continue when the server stops.
+	shutdownGrace = time.Second
 )
 
-// Start serves at an address until stop is called.
+// Start serves handler in the background until stop is called. bound is the actual listen address.
 func Start(ctx context.Context, address string, handler http.Handler, log zerolog.Logger) (bound net.Addr, stop func(), err error) {
 	var config net.ListenConfig
 	listener, err := config.Listen(ctx, "tcp", address)
@@ -37,17 +37,17 @@ func Start(ctx context.Context, address string, handler http.Handler, log zerolo
 		}
 	}()
 	return listener.Addr(), func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endpointsGrace)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 		defer cancel()
 		if server.Shutdown(ctx) != nil {
-			_ = server.Close() // cuts off requests, which loses nothing
+			_ = server.Close() // Aborting requests loses no data.
 		}
 		<-ended
 	}, nil
 }
 
-// ParseAddress reads --admin-addr. Without a host it returns the loopback address, so that
-// nobody opens the port to others by accident.
+// ParseAddress validates a listen address. A missing host means loopback, so that a port is never
+// exposed by accident. An empty string is returned unchanged.
 func ParseAddress(s string) (string, error) {
 	if s == "" {
 		return "", nil

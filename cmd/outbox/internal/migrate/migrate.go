@@ -26,10 +26,10 @@ func NewCommand(app *cli.App) *cobra.Command {
   outbox migrate status        which migrations are applied
   outbox migrate notify        when publishers send NOTIFY, and how to change it
   outbox migrate sql           the SQL, for another migration tool`,
-	}, newMigrateUpCommand(app), newMigrateDownCommand(app), newMigrateStatusCommand(app), newMigrateNotifyCommand(app), newMigrateSQLCommand(app))
+	}, newUpCommand(app), newDownCommand(app), newStatusCommand(app), newNotifyCommand(app), newSQLCommand(app))
 }
 
-func newMigrateUpCommand(app *cli.App) *cobra.Command {
+func newUpCommand(app *cli.App) *cobra.Command {
 	return database.Command(app, &cobra.Command{
 		Use:   "up",
 		Short: "Create the schema, update it, or repair it",
@@ -52,10 +52,10 @@ program stays as it is, with a warning.`,
 			return err
 		}
 		changes := 0
-		var printing error
+		var printErr error
 		err = migrations.Up(withMigrationWarnings(ctx, app), config, func(change string) {
 			changes++
-			printing = errors.Join(printing, app.Printf("%s\n", change))
+			printErr = errors.Join(printErr, app.Printf("%s\n", change))
 		})
 		switch {
 		case err != nil:
@@ -67,7 +67,7 @@ program stays as it is, with a warning.`,
 		case changes == 0:
 			return app.Printf("up to date: version %d\n", migrations.Latest)
 		}
-		return printing
+		return printErr
 	})
 }
 
@@ -76,7 +76,7 @@ func withMigrationWarnings(ctx context.Context, app *cli.App) context.Context {
 	return migrations.WithWarnings(ctx, func(warning string) { app.Warn(warning, nil) })
 }
 
-func newMigrateDownCommand(app *cli.App) *cobra.Command {
+func newDownCommand(app *cli.App) *cobra.Command {
 	var all, yes bool
 	cmd := &cobra.Command{
 		Use:   "down",
@@ -112,11 +112,12 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 			if err != nil {
 				return err
 			}
-			if !steps[0].AppliedAt.IsZero() && steps[1].AppliedAt.IsZero() { // the one that created the table is the newest
+			// The first migration creates the table. Check whether it is the only one applied.
+			if !steps[0].AppliedAt.IsZero() && steps[1].AppliedAt.IsZero() {
 				return cli.UsageErrorf("migrate down would take back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
 			}
 			if steps[GroupsVersion-1].AppliedAt.IsZero() {
-				if err := refuseToLoseOwed(ctx, target); err != nil {
+				if err := checkSubscribersCaughtUp(ctx, target); err != nil {
 					return err
 				}
 			}
@@ -129,19 +130,20 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 	})
 }
 
-// GroupsVersion is the migration whose Down keeps owed rows and pauses, and has its own guard.
+// GroupsVersion is the migration that introduced groups. Reverting it keeps undelivered events and
+// pauses, and has its own safety check.
 const GroupsVersion = 16
 
-// refuseToLoseOwed returns an error while published events wait for some subscriber, or one is
-// paused: the table that says so can be the next to go.
-func refuseToLoseOwed(ctx context.Context, target *database.Target) error {
+// checkSubscribersCaughtUp returns an error if a subscriber is paused or has not received some published
+// events. The next migration to be reverted may drop the table that records this.
+func checkSubscribersCaughtUp(ctx context.Context, target *database.Target) error {
 	conn, err := target.Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
 	states, err := database.Queries(conn).SubscriberStates(ctx)
-	if errtext.SQLState(err) == "42P01" { // undefined_table: an older schema
+	if errtext.SQLState(err) == "42P01" { // The schema predates the table.
 		return nil
 	}
 	if err != nil {
@@ -155,7 +157,7 @@ func refuseToLoseOwed(ctx context.Context, target *database.Target) error {
 	return nil
 }
 
-func newMigrateStatusCommand(app *cli.App) *cobra.Command {
+func newStatusCommand(app *cli.App) *cobra.Command {
 	return database.Command(app, &cobra.Command{
 		Use:     "status",
 		Short:   "Show which migrations are applied, and which parts of the schema are missing",
@@ -188,7 +190,7 @@ func newMigrateStatusCommand(app *cli.App) *cobra.Command {
 	})
 }
 
-func stepsText(place screen.Screen, steps []migrations.Step) string {
+func stepsText(display screen.Screen, steps []migrations.Step) string {
 	table := screen.Table{Columns: []screen.Column{{Title: "VERSION"}, {Title: "NAME"}, {Title: "APPLIED"}}}
 	for _, step := range steps {
 		applied := "pending"
@@ -197,10 +199,10 @@ func stepsText(place screen.Screen, steps []migrations.Step) string {
 		}
 		table.Rows = append(table.Rows, []screen.Cell{{Text: fmt.Sprint(step.Version)}, {Text: step.Name}, {Text: applied}})
 	}
-	return place.Table(table)
+	return display.Table(table)
 }
 
-func newMigrateNotifyCommand(app *cli.App) *cobra.Command {
+func newNotifyCommand(app *cli.App) *cobra.Command {
 	var mode migrations.NotifyMode
 	var modes []cobra.Completion
 	for _, m := range migrations.NotifyModes {

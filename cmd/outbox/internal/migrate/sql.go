@@ -13,7 +13,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-func newMigrateSQLCommand(app *cli.App) *cobra.Command {
+func newSQLCommand(app *cli.App) *cobra.Command {
 	var from flagtype.NonNegativeInt
 	to := flagtype.PositiveInt(migrations.Latest)
 	var format *flagtype.Choice

@@ -20,21 +20,21 @@ import (
 )
 
 const (
-	// batchLines and batchBytes are the limits of a batch.
+	// A batch ends when it reaches either of these limits.
 	batchLines = 500
 	batchBytes = 8 << 20
-	// maxLine is the longest line, in bytes. The data of an event can have 256 MiB.
-	maxLine = 1<<28 + 1<<16
+	// maxLineBytes is the longest line, in bytes. The data of an event can have 256 MiB.
+	maxLineBytes = 1<<28 + 1<<16
 )
 
-// batchPatience is how long the first line of a batch waits for more lines from a pipe.
-const batchPatience = 100 * time.Millisecond
+// batchTimeout is how long the first line of a batch waits for more lines from a pipe.
+const batchTimeout = 100 * time.Millisecond
 
-// batches cuts NDJSON into batches of messages.
-type batches struct {
-	lines <-chan line
-	file  bool // all lines are there, so no batch has to end early
-	warn  func(text string)
+// batchReader reads JSON lines and groups them into batches, one per transaction.
+type batchReader struct {
+	lines  <-chan line
+	isFile bool // All lines of a file are available, so batchTimeout does not apply.
+	warn   func(text string)
 }
 
 // line is one line that is not blank, or the error that ended reading.
@@ -43,17 +43,18 @@ type line struct {
 	err error
 }
 
-// newBatches begins to read. The goroutine ends with r or ctx, but nothing can interrupt a read.
-func newBatches(ctx context.Context, r io.Reader, warn func(string)) batches {
-	seeker, file := r.(io.Seeker)
-	if file {
-		_, err := seeker.Seek(0, io.SeekCurrent) // fails for a pipe
-		file = err == nil
+// newBatchReader starts a goroutine that reads r. It exits at the end of r or when ctx is cancelled,
+// but cannot interrupt a blocked read.
+func newBatchReader(ctx context.Context, r io.Reader, warn func(string)) batchReader {
+	seeker, isFile := r.(io.Seeker)
+	if isFile {
+		_, err := seeker.Seek(0, io.SeekCurrent) // Seek fails for a pipe.
+		isFile = err == nil
 	}
-	lines := make(chan line) // without a buffer: each line can be long
+	lines := make(chan line) // unbuffered, because a line can be huge
 	go func() {
 		defer close(lines)
-		for l, err := range input.JSONLines(r, maxLine) {
+		for l, err := range input.JSONLines(r, maxLineBytes) {
 			select {
 			case lines <- line{l, err}:
 			case <-ctx.Done():
@@ -61,25 +62,25 @@ func newBatches(ctx context.Context, r io.Reader, warn func(string)) batches {
 			}
 		}
 	}()
-	return batches{lines, file, warn}
+	return batchReader{lines, isFile, warn}
 }
 
-// batch is some messages, and the numbers of their lines.
+// batch holds the messages of one transaction, and their line numbers.
 type batch struct {
-	messages []outbox.Message
-	numbers  []int
-	bytes    int
+	messages    []outbox.Message
+	lineNumbers []int
+	bytes       int
 }
 
-// next returns the next batch. It is empty at the end.
-func (b batches) next(ctx context.Context) (*batch, error) {
+// next returns the next batch, which is empty at the end of the input.
+func (b batchReader) next(ctx context.Context) (*batch, error) {
 	batch := &batch{}
-	var patience <-chan time.Time
+	var timeout <-chan time.Time
 	for len(batch.messages) < batchLines && batch.bytes < batchBytes {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-patience:
+		case <-timeout:
 			return batch, nil
 		case l, more := <-b.lines:
 			if !more || l.err != nil {
@@ -90,28 +91,28 @@ func (b batches) next(ctx context.Context) (*batch, error) {
 				return nil, fmt.Errorf("line %d: %w", l.Number, err)
 			}
 			batch.messages = append(batch.messages, m)
-			batch.numbers = append(batch.numbers, l.Number)
+			batch.lineNumbers = append(batch.lineNumbers, l.Number)
 			batch.bytes += len(l.Text)
-			if patience == nil && !b.file {
-				patience = time.After(batchPatience)
+			if timeout == nil && !b.isFile {
+				timeout = time.After(batchTimeout)
 			}
 		}
 	}
 	return batch, nil
 }
 
-func (b *batch) last() int { return b.numbers[len(b.numbers)-1] }
+func (b *batch) lastLine() int { return b.lineNumbers[len(b.lineNumbers)-1] }
 
-// failed adds the lines to an error of publishing.
-func (b *batch) failed(err error) error {
+// wrapError adds line numbers to an error from publishing the batch.
+func (b *batch) wrapError(err error) error {
 	if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
 		first := invalid.Fields[0].Index
-		return fmt.Errorf("line %d: %s", b.numbers[first], problems(invalid.Fields, first, func(field string) string { return field }))
+		return fmt.Errorf("line %d: %s", b.lineNumbers[first], fieldErrorsText(invalid.Fields, first, func(field string) string { return field }))
 	}
 	if _, answered := errors.AsType[*pgconn.PgError](err); !answered && !pgconn.SafeToRetry(err) {
-		return fmt.Errorf("the server did not confirm lines %d to %d: check whether they were published before you repeat them: %w", b.numbers[0], b.last(), err)
+		return fmt.Errorf("the server did not confirm lines %d to %d: check whether they were published before you repeat them: %w", b.lineNumbers[0], b.lastLine(), err)
 	}
-	return fmt.Errorf("lines %d to %d: %w", b.numbers[0], b.last(), err)
+	return fmt.Errorf("lines %d to %d: %w", b.lineNumbers[0], b.lastLine(), err)
 }
 
 // parseLine returns the message of one line.
@@ -119,7 +120,7 @@ func parseLine(text []byte, warn func(string)) (outbox.Message, error) {
 	if err := checkLine(text); err != nil {
 		return outbox.Message{}, err
 	}
-	var d description
+	var d eventInput
 	given := make(map[string]json.RawMessage)
 	for name, value := range event.Attributes(text).All() {
 		name = strings.ToLower(name)
@@ -131,14 +132,14 @@ func parseLine(text []byte, warn func(string)) (outbox.Message, error) {
 			return outbox.Message{}, err
 		}
 	}
-	m, wrong := d.message(warn)
-	if len(wrong) > 0 {
-		return m, errors.New(problems(wrong, 0, func(field string) string { return field }))
+	m, invalid := d.message(warn)
+	if len(invalid) > 0 {
+		return m, errors.New(fieldErrorsText(invalid, 0, func(field string) string { return field }))
 	}
 	return m, nil
 }
 
-// checkLine refuses a line that is not one JSON object.
+// checkLine rejects a line that is not exactly one JSON object.
 func checkLine(text []byte) error {
 	switch {
 	case text[0] == '[':
@@ -154,11 +155,11 @@ func checkLine(text []byte) error {
 	return nil
 }
 
-// exportedNumber matches 2 as exports of tables write it: 2.0 or "2".
+// exportedNumber matches an integer as table exports write it, such as 2.0 or "2".
 var exportedNumber = regexp.MustCompile(`^"?([1-9]\d*)(?:\.0)?"?$`)
 
 // set reads one field of a line.
-func (d *description) set(name string, value json.RawMessage) error {
+func (d *eventInput) set(name string, value json.RawMessage) error {
 	switch name {
 	case "aggregate_type":
 		return decodeField(name, value, &d.AggregateType)
@@ -192,7 +193,7 @@ func (d *description) set(name string, value json.RawMessage) error {
 }
 
 func decodeField[T any](name string, value json.RawMessage, to *T) error {
-	if err := storable.CheckJSONB(value); err != nil { // half of a character would become U+FFFD
+	if err := storable.CheckJSONB(value); err != nil { // An unpaired surrogate would become U+FFFD.
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	err := json.Unmarshal(value, to)

@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
-func unheard(string) {}
+func ignoreWarning(string) {}
 
 func TestParseLine(t *testing.T) {
 	t.Parallel()
@@ -26,7 +26,7 @@ func TestParseLine(t *testing.T) {
 
 	t.Run("reads every field", func(t *testing.T) {
 		t.Parallel()
-		m, err := parseLine([]byte(start+`,"event_type":"InvoicePaid","data":{"n":12345678901234567890.10},"version":3,"correlation_id":"c","causation_id":"e"}`), unheard)
+		m, err := parseLine([]byte(start+`,"event_type":"InvoicePaid","data":{"n":12345678901234567890.10},"version":3,"correlation_id":"c","causation_id":"e"}`), ignoreWarning)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +37,7 @@ func TestParseLine(t *testing.T) {
 	})
 	t.Run("takes type for event_type, and null for data", func(t *testing.T) {
 		t.Parallel()
-		m, err := parseLine([]byte(start+`,"type":"InvoicePaid","data":null}`), unheard)
+		m, err := parseLine([]byte(start+`,"type":"InvoicePaid","data":null}`), ignoreWarning)
 		if err != nil || m.EventType != "InvoicePaid" || fmt.Sprintf("%s", m.Data) != "null" {
 			t.Errorf("%+v, %v", m, err)
 		}
@@ -45,7 +45,7 @@ func TestParseLine(t *testing.T) {
 	t.Run("takes a version as exports write it", func(t *testing.T) {
 		t.Parallel()
 		for _, version := range []string{`20.0`, `"20"`} {
-			if m, err := parseLine([]byte(start+`,"type":"E","data":1,"version":`+version+"}"), unheard); m.Version != 20 {
+			if m, err := parseLine([]byte(start+`,"type":"E","data":1,"version":`+version+"}"), ignoreWarning); m.Version != 20 {
 				t.Errorf("%s: %+v, %v", version, m, err)
 			}
 		}
@@ -74,7 +74,7 @@ func TestParseLine(t *testing.T) {
 	} {
 		t.Run("refuses "+rest, func(t *testing.T) {
 			t.Parallel()
-			if _, err := parseLine([]byte(rest), unheard); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := parseLine([]byte(rest), ignoreWarning); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v, want %s", err, want)
 			}
 		})
@@ -88,7 +88,7 @@ func FuzzParseLine(f *testing.F) {
 		if len(text) == 0 {
 			return // newBatches skips blank lines
 		}
-		m, err := parseLine(text, unheard)
+		m, err := parseLine(text, ignoreWarning)
 		if err != nil && strings.Contains(err.Error(), "\n") {
 			t.Errorf("the error has several lines: %q", err)
 		}
@@ -117,7 +117,7 @@ func TestBatches(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
-		b := newBatches(ctx, r, unheard)
+		b := newBatchReader(ctx, r, ignoreWarning)
 		for {
 			batch, err := b.next(ctx)
 			if err != nil || len(batch.messages) == 0 {
@@ -150,7 +150,7 @@ func TestBatches(t *testing.T) {
 	t.Run("skip blank lines, but count them", func(t *testing.T) {
 		t.Parallel()
 		_, last, err := read(t, strings.NewReader("\n  \r\n"+eventLine(1)+"\n"+strings.TrimSpace(eventLine(2))))
-		if err != nil || last == nil || fmt.Sprint(last.numbers) != "[3 5]" || last.last() != 5 {
+		if err != nil || last == nil || fmt.Sprint(last.lineNumbers) != "[3 5]" || last.lastLine() != 5 {
 			t.Errorf("%+v, %v", last, err)
 		}
 	})
@@ -197,14 +197,14 @@ func (brokenReader) Read([]byte) (int, error) { return 0, errBroken }
 type slowFile struct{ *strings.Reader }
 
 func (f slowFile) Read(p []byte) (int, error) {
-	time.Sleep(2 * batchPatience)
+	time.Sleep(2 * batchTimeout)
 	return f.Reader.Read(p[:len(eventLine(1))])
 }
 
 func TestBatchesOfASlowFileAreFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, err := newBatches(t.Context(), slowFile{strings.NewReader(eventLines(3))}, unheard).next(t.Context())
+		b, err := newBatchReader(t.Context(), slowFile{strings.NewReader(eventLines(3))}, ignoreWarning).next(t.Context())
 		if err != nil || len(b.messages) != 3 {
 			t.Errorf("%+v, %v", b, err)
 		}
@@ -215,8 +215,8 @@ func TestLinePublisherErrors(t *testing.T) {
 	t.Parallel()
 	t.Run("one event is not several", func(t *testing.T) {
 		t.Parallel()
-		p := &linePublisher{published: 1, next: 2}
-		if err := p.stopped(t.Context(), io.ErrUnexpectedEOF); !strings.HasSuffix(err.Error(), "; published 1 event before that: go on from line 2") {
+		p := &linePublisher{published: 1, nextLine: 2}
+		if err := p.withResumeHint(t.Context(), io.ErrUnexpectedEOF); !strings.HasSuffix(err.Error(), "; published 1 event before that: go on from line 2") {
 			t.Errorf("%v", err)
 		}
 	})
@@ -227,15 +227,15 @@ func TestLinePublisherErrors(t *testing.T) {
 		}}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		err := p.run(ctx, newBatches(ctx, strings.NewReader("\n"+eventLines(3)), unheard))
+		err := p.run(ctx, newBatchReader(ctx, strings.NewReader("\n"+eventLines(3)), ignoreWarning))
 		if err == nil || !strings.HasPrefix(err.Error(), "the server did not confirm lines 2 to 4: check whether they were published before you repeat them: ") {
 			t.Errorf("%v", err)
 		}
 	})
 	t.Run("one that the server refused is not", func(t *testing.T) {
 		t.Parallel()
-		b := &batch{numbers: []int{2, 3, 4}}
-		if err := b.failed(&pgconn.PgError{Code: "57014"}); !strings.HasPrefix(err.Error(), "lines 2 to 4: ") {
+		b := &batch{lineNumbers: []int{2, 3, 4}}
+		if err := b.wrapError(&pgconn.PgError{Code: "57014"}); !strings.HasPrefix(err.Error(), "lines 2 to 4: ") {
 			t.Errorf("%v", err)
 		}
 	})

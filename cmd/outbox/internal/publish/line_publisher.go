@@ -29,13 +29,13 @@ func publishLines(ctx context.Context, app *cli.App, conn *pgx.Conn) error {
 			})
 			return ids, err
 		},
-		out:  bufio.NewWriter(app.Stdout),
-		next: 1,
+		out:      bufio.NewWriter(app.Stdout),
+		nextLine: 1,
 	}
 	if screen.IsTerminal(app.Stderr) {
 		p.progress = &progress{w: app.Stderr, began: time.Now()}
 	}
-	err := p.run(ctx, newBatches(ctx, app.Stdin, warnOnce(app)))
+	err := p.run(ctx, newBatchReader(ctx, app.Stdin, warnOnce(app)))
 	p.progress.show(p.published, time.Now(), "\n")
 	if err == nil && p.published == 0 {
 		app.Warn("nothing was published: standard input had no events", nil)
@@ -43,36 +43,36 @@ func publishLines(ctx context.Context, app *cli.App, conn *pgx.Conn) error {
 	return err
 }
 
-// linePublisher publishes batches in order, and remembers how far it has come.
+// linePublisher publishes batches in order, and tracks the line to resume from after an error.
 type linePublisher struct {
-	publish   func(context.Context, []outbox.Message) ([]int64, error)
-	out       *bufio.Writer
-	progress  *progress // nil: none
-	published int
-	next      int   // the first line that is not published
-	unread    error // nobody reads the ids any more
+	publish    func(context.Context, []outbox.Message) ([]int64, error)
+	out        *bufio.Writer
+	progress   *progress // nil unless standard error is a terminal
+	published  int
+	nextLine   int   // the first line that is not published
+	brokenPipe error // set once the reader of the printed ids has exited
 }
 
-func (p *linePublisher) run(ctx context.Context, b batches) error {
+func (p *linePublisher) run(ctx context.Context, b batchReader) error {
 	for {
 		batch, err := b.next(ctx)
 		if err != nil {
-			return p.stopped(ctx, err)
+			return p.withResumeHint(ctx, err)
 		}
 		if len(batch.messages) == 0 {
-			return p.unread
+			return p.brokenPipe
 		}
-		// Not interrupted: nobody would know whether the batch was committed.
+		// Do not cancel the transaction, because its outcome would be unknown.
 		ids, err := p.publish(context.WithoutCancel(ctx), batch.messages)
 		if err != nil {
-			return p.stopped(ctx, batch.failed(err))
+			return p.withResumeHint(ctx, batch.wrapError(err))
 		}
 		p.published += len(ids)
-		p.next = batch.last() + 1
+		p.nextLine = batch.lastLine() + 1
 		if err := p.print(ids); cli.IsBrokenPipe(err) {
-			p.unread = err // the other events are published all the same
+			p.brokenPipe = err // The remaining events are still published.
 		} else if err != nil {
-			return p.stopped(ctx, err)
+			return p.withResumeHint(ctx, err)
 		}
 		p.progress.show(p.published, time.Now(), "")
 	}
@@ -80,30 +80,32 @@ func (p *linePublisher) run(ctx context.Context, b batches) error {
 
 func (p *linePublisher) print(ids []int64) error {
 	for _, id := range ids {
-		_, _ = p.out.Write(strconv.AppendInt(p.out.AvailableBuffer(), id, 10)) // Flush returns the error
+		// Flush returns any write error.
+		_, _ = p.out.Write(strconv.AppendInt(p.out.AvailableBuffer(), id, 10))
 		_ = p.out.WriteByte('\n')
 	}
 	return cli.OutputError(p.out.Flush())
 }
 
-// stopped adds to an error how to go on.
-func (p *linePublisher) stopped(ctx context.Context, err error) error {
+// withResumeHint adds to err how many events were published, and which line to resume from.
+func (p *linePublisher) withResumeHint(ctx context.Context, err error) error {
 	if errors.Is(err, ctx.Err()) {
 		err = errors.New("interrupted")
 	}
 	if p.published == 0 {
 		return fmt.Errorf("%w; nothing was published", err)
 	}
-	return fmt.Errorf("%w; published %s before that: go on from line %d", err, screen.Count(p.published, "event"), p.next)
+	return fmt.Errorf("%w; published %s before that: go on from line %d", err, screen.Count(p.published, "event"), p.nextLine)
 }
 
-// progress is a line on a terminal that counts published events. A nil one shows nothing.
+// progress is a terminal line that counts published events. A nil *progress prints nothing.
 type progress struct {
 	w            io.Writer
 	began, shown time.Time
 }
 
-// show rewrites the line in place, at most ten times a second. It always does so if it has an end.
+// show redraws the line at most ten times a second. A non-empty end is appended, and forces the
+// redraw.
 func (p *progress) show(published int, now time.Time, end string) {
 	const every = 100 * time.Millisecond
 	if p == nil || end == "" && now.Sub(p.shown) < every {

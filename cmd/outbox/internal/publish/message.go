@@ -12,22 +12,23 @@ import (
 	"github.com/outbox/outbox/internal/lib/input"
 )
 
-// description describes an event: by the fields of a line, or by flags.
-type description struct {
+// eventInput is an event as the user described it, in a JSON line or with flags.
+type eventInput struct {
 	AggregateType string
 	AggregateID   string
 	EventType     string
-	Type          string          // the same as EventType
+	Type          string          // an alias of EventType
 	Data          json.RawMessage // raw, so that numbers keep every digit
 	Version       *int
 	CorrelationID string
 	CausationID   string
 }
 
-// message returns the message, and what is wrong with the description. The outbox checks the rest.
-func (d description) message(warn func(string)) (m outbox.Message, wrong []outbox.FieldError) {
-	refuse := func(field, format string, args ...any) {
-		wrong = append(wrong, outbox.FieldError{Field: field, Err: fmt.Errorf(format, args...)})
+// message converts the input to a message, and returns its invalid fields. Publishing validates the
+// rest.
+func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outbox.FieldError) {
+	reject := func(field, format string, args ...any) {
+		invalid = append(invalid, outbox.FieldError{Field: field, Err: fmt.Errorf(format, args...)})
 	}
 	for _, name := range []*string{&d.AggregateType, &d.AggregateID, &d.EventType, &d.Type} {
 		*name = string(input.Trim([]byte(*name)))
@@ -36,34 +37,34 @@ func (d description) message(warn func(string)) (m outbox.Message, wrong []outbo
 	if d.EventType == "" {
 		m.EventType = d.Type
 	} else if d.Type != "" && d.EventType != d.Type {
-		refuse("event_type", "differs from type")
+		reject("event_type", "differs from type")
 	}
 	for _, field := range [][2]string{{"aggregate_type", m.AggregateType}, {"aggregate_id", d.AggregateID}, {"event_type", m.EventType}} {
 		if field[1] == "" {
-			refuse(field[0], "is missing")
+			reject(field[0], "is missing")
 		}
 	}
 	m.AggregateID, m.AggregateKey = idOrKey(d.AggregateID, warn)
 	if d.Data == nil {
-		refuse("data", "is missing (for an event without data, write null)")
+		reject("data", "is missing (for an event without data, write null)")
 	} else if err := input.CheckJSON(d.Data); err != nil {
-		refuse("data", "is not JSON: %w", err)
+		reject("data", "is not JSON: %w", err)
 	}
 	if d.Version != nil {
 		m.Version = *d.Version
 		if m.Version < 1 {
-			refuse("version", "%d is less than 1", m.Version)
+			reject("version", "%d is less than 1", m.Version)
 		}
-	} else if problem := wholeEnvelope(d.Data); problem != "" {
-		refuse("data", "%s, or add a version if you mean it", problem)
+	} else if problem := envelopeProblem(d.Data); problem != "" {
+		reject("data", "%s, or add a version if you mean it", problem)
 	}
-	return m, wrong
+	return m, invalid
 }
 
 // idOrKey reads an aggregate id. A UUID in braces or without dashes stays a UUID for compatibility,
 // although [event.AggregateID] hashes it as a key.
 func idOrKey(text string, warn func(string)) (id uuid.UUID, key string) {
-	if uuid.Validate(text) != nil { // Parse takes any two characters for braces
+	if uuid.Validate(text) != nil { // uuid.Parse accepts any two characters as braces.
 		return id, text
 	}
 	id = uuid.MustParse(text)
@@ -74,28 +75,29 @@ func idOrKey(text string, warn func(string)) (id uuid.UUID, key string) {
 	return id, ""
 }
 
-// wholeEnvelope returns what is wrong with data that looks like a whole envelope, since publishing
-// would put it into another one. A document can look like that by chance: a version skips this.
-func wholeEnvelope(data []byte) string {
+// envelopeProblem returns a complaint if data looks like a complete event envelope, which publishing
+// would wrap in a second one. Otherwise it returns "". Data can have that shape by chance, so an
+// explicit version skips this check.
+func envelopeProblem(data []byte) string {
 	_, err := event.ParseEnvelope(data)
-	slip := event.Misspelt(data)
+	misspelling := event.Misspelt(data)
 	var members map[string]json.RawMessage
-	if err != nil && slip == "" || json.Unmarshal(data, &members) != nil {
+	if err != nil && misspelling == "" || json.Unmarshal(data, &members) != nil {
 		return ""
 	}
 	delete(members, "metadata")
 	switch {
 	case len(members) != 2:
 		return ""
-	case slip != "":
-		return "seems to be a whole envelope (" + slip + `): give only what is in its "data"`
+	case misspelling != "":
+		return "seems to be a whole envelope (" + misspelling + `): give only what is in its "data"`
 	}
 	return `is a whole envelope: give only what is in its "data"`
 }
 
-// problems returns everything that is wrong with one message of a batch. name returns what the user
-// calls a field.
-func problems(fields []outbox.FieldError, index int, name func(field string) string) string {
+// fieldErrorsText joins the errors of the message at index. name translates a field name to the user's
+// spelling, such as a flag.
+func fieldErrorsText(fields []outbox.FieldError, index int, name func(field string) string) string {
 	var texts []string
 	for _, f := range fields {
 		if f.Index == index {

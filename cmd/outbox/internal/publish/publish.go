@@ -39,39 +39,39 @@ If TRACEPARENT is set, the events belong to that trace.`,
   outbox publish < events.ndjson
   tail -n +501 events.ndjson | outbox publish          go on from line 501`,
 	}
-	var message *outbox.Message // nil: read standard input
-	var how telemetry.Config
-	describe := messageFlags(cmd, warnOnce(app))
+	var message *outbox.Message // nil if the events come from standard input
+	var traceConfig telemetry.Config
+	messageFromFlags := addMessageFlags(cmd, warnOnce(app))
 	complete.Flag(app, cmd, "type", complete.EventTypes)
 	complete.Flag(app, cmd, "aggregate-type", complete.AggregateTypes)
 	check := func(cmd *cobra.Command, _ []string) (err error) {
 		var tracesErr error
-		message, err = describe()
-		how, tracesErr = telemetry.ReadConfig(app)
+		message, err = messageFromFlags()
+		traceConfig, tracesErr = telemetry.ReadConfig(app)
 		if err == nil && message == nil && screen.IsTerminal(app.Stdin) {
 			err = cli.UsageErrorf("nothing to publish: describe an event with flags, or send lines to standard input (see `outbox publish --help`)")
 		}
 		return errors.Join(err, tracesErr)
 	}
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		spans, err := telemetry.Open(ctx, how, app.Warn)
+		traces, err := telemetry.Open(ctx, traceConfig, app.Warn)
 		if err != nil {
 			return err
 		}
-		defer spans.Close()
+		defer traces.Close()
 		conn, err := target.Connect(ctx)
 		if err != nil {
 			return err
 		}
 		defer database.Close(ctx, conn)
-		ctx = spans.PublishContext(ctx, app.Env)
+		ctx = traces.PublishContext(ctx, app.Env)
 		if message == nil {
 			return publishLines(ctx, app, conn)
 		}
-		// Not interrupted: nobody would know whether it was committed.
+		// Do not cancel the transaction, because its outcome would be unknown.
 		id, err := publishOne(context.WithoutCancel(ctx), conn, *message)
 		if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
-			return cli.UsageErrorf("%s", problems(invalid.Fields, invalid.Fields[0].Index, messageFlag))
+			return cli.UsageErrorf("%s", fieldErrorsText(invalid.Fields, invalid.Fields[0].Index, messageFlag))
 		}
 		if err != nil {
 			return err
@@ -80,7 +80,8 @@ If TRACEPARENT is set, the events belong to that trace.`,
 	})
 }
 
-// publishOne uses a transaction, because behind a pooler only a transaction has our settings.
+// publishOne uses an explicit transaction, because behind a pooler the outbox's session settings
+// apply only within one.
 func publishOne(ctx context.Context, conn *pgx.Conn, message outbox.Message) (id int64, err error) {
 	err = pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) (err error) {
 		id, err = outbox.Publish(ctx, tx, message)
@@ -89,7 +90,8 @@ func publishOne(ctx context.Context, conn *pgx.Conn, message outbox.Message) (id
 	return id, err
 }
 
-// warnOnce returns a function that prints only its first warning: each line of a file can have one.
+// warnOnce returns a function that prints only its first warning, since every input line could
+// repeat it.
 func warnOnce(app *cli.App) func(text string) {
 	var once sync.Once
 	return func(text string) { once.Do(func() { app.Warn(text, nil) }) }
@@ -100,10 +102,10 @@ func messageFlag(field string) string {
 	return "--" + strings.ReplaceAll(strings.TrimPrefix(field, "event_"), "_", "-")
 }
 
-// messageFlags adds the flags that describe an event. The function that it returns reads them: nil
-// if there are none.
-func messageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
-	var d description
+// addMessageFlags adds the flags that describe an event. The returned function builds the message from
+// them, or returns nil if none was set.
+func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
+	var d eventInput
 	var data string
 	version := flagtype.PositiveInt(1)
 	flags := cmd.Flags()
@@ -130,11 +132,12 @@ func messageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message
 			d.Version = (*int)(&version)
 		}
 		if flags.Changed("data") {
-			d.Data = append(json.RawMessage{}, input.Trim([]byte(data))...) // not nil
+			// An empty --data must not become nil, which means that the flag is missing.
+			d.Data = append(json.RawMessage{}, input.Trim([]byte(data))...)
 		}
-		message, wrong := d.message(warn)
-		if len(wrong) > 0 {
-			return nil, cli.UsageErrorf("%s", problems(wrong, 0, messageFlag))
+		message, invalid := d.message(warn)
+		if len(invalid) > 0 {
+			return nil, cli.UsageErrorf("%s", fieldErrorsText(invalid, 0, messageFlag))
 		}
 		return &message, nil
 	}

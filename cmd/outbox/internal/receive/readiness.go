@@ -12,14 +12,15 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// databaseProbe answers whether the database takes events. It asks at most once a second: anybody
-// can send requests, and events need the same few connections.
+// databaseProbe serves /readyz, which reports whether the database accepts events. It queries at
+// most once a second, because the endpoint is unauthenticated and shares a small pool with the
+// inbox.
 type databaseProbe struct {
 	pool *pgxpool.Pool
 
-	mu  sync.Mutex
-	at  time.Time
-	err error
+	mu        sync.Mutex
+	checkedAt time.Time
+	err       error
 }
 
 func (p *databaseProbe) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
@@ -31,26 +32,26 @@ func (p *databaseProbe) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 func (p *databaseProbe) check() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Since(p.at) >= time.Second {
+	if time.Since(p.checkedAt) >= time.Second {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		p.err = p.ask(ctx)
-		p.at = time.Now()
+		p.err = p.query(ctx)
+		p.checkedAt = time.Now()
 	}
 	return p.err
 }
 
-func (p *databaseProbe) ask(ctx context.Context) error {
-	var readOnly, may bool
+func (p *databaseProbe) query(ctx context.Context) error {
+	var readOnly, mayInsert bool
 	err := pgsession.Statements(p.pool).QueryRow(ctx, `SELECT current_setting('transaction_read_only')::boolean,
-		has_any_column_privilege('events.outbox', 'INSERT') AND has_any_column_privilege('events.outbox_received', 'INSERT')`).Scan(&readOnly, &may)
+		has_any_column_privilege('events.outbox', 'INSERT') AND has_any_column_privilege('events.outbox_received', 'INSERT')`).Scan(&readOnly, &mayInsert)
 	switch {
-	case err != nil: // which may name the server, and others can read this
+	case err != nil: // The error may name the server, and the response is public.
 		return errors.New("the database does not answer")
 	case readOnly:
-		p.pool.Reset() // a new connection may lead to the primary
+		p.pool.Reset() // A new connection may reach the primary.
 		return errors.New("the database is read-only")
-	case !may:
+	case !mayInsert:
 		return errors.New("the role may not insert events: see docs/roles.md")
 	}
 	return nil

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// receivedSchema is the first version of the schema that remembers received events.
-	receivedSchema = 15
+	// minSchemaVersion is the first schema version that records received events.
+	minSchemaVersion = 15
 	// bodyTimeout bounds the reading of a request with events.
 	bodyTimeout = 30 * time.Second
 )
@@ -83,7 +83,7 @@ func (f *receiveFlags) check(app *cli.App) error {
 	return nil
 }
 
-// secrets returns a configuration with the secrets.
+// secrets returns an inbox configuration that has only the signing secrets set.
 func (f *receiveFlags) secrets(app *cli.App) (cfg inbox.Config, err error) {
 	for _, name := range f.secretFiles {
 		if err := sinks.AddSecretFile(&cfg.SecretFiles, &cfg.Secrets, name); err != nil {
@@ -93,7 +93,7 @@ func (f *receiveFlags) secrets(app *cli.App) (cfg inbox.Config, err error) {
 	return cfg, nil
 }
 
-// receive receives until ctx ends.
+// receive stores incoming events until ctx is cancelled.
 func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *database.Target, cfg inbox.Config) error {
 	log := cli.NewLogger(app.Stderr, "info", "auto")
 	var source sink.Source
@@ -104,10 +104,10 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 			return cli.UsageErrorf("%s: %w", app.FlagSource("from"), err)
 		}
 	}
-	if err := target.WithOutbox(ctx, database.QueryTimeout, canReceive); err != nil {
+	if err := target.WithOutbox(ctx, database.QueryTimeout, checkSchema); err != nil {
 		return err
 	}
-	pool, err := receiverPool(ctx, target)
+	pool, err := openPool(ctx, target)
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,8 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool.Pool, signed bool, log zerolog.Logger) (stop func(), err error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout)) // the server's is for small requests
+		// The server's default timeout is meant for small requests.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
 		in.ServeHTTP(w, r)
 	})
 	mux.HandleFunc("GET /livez", func(http.ResponseWriter, *http.Request) {})
@@ -150,17 +151,18 @@ func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool
 	return stop, nil
 }
 
-// canReceive returns an error if the schema is from before there was an inbox.
-func canReceive(ctx context.Context, conn *pgx.Conn) error {
+// checkSchema returns an error if the schema is too old for the inbox.
+func checkSchema(ctx context.Context, conn *pgx.Conn) error {
 	_, version, err := database.ReadSchema(ctx, database.Queries(conn))
-	if err == nil && version < receivedSchema {
-		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: run `outbox migrate up`", version, receivedSchema)
+	if err == nil && version < minSchemaVersion {
+		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: run `outbox migrate up`", version, minSchemaVersion)
 	}
 	return err
 }
 
-// receiverPool returns a small pool: the inbox stores many events at once.
-func receiverPool(ctx context.Context, target *database.Target) (*pgxpool.Pool, error) {
+// openPool returns a pool of two connections. That is enough, because the inbox inserts in
+// batches.
+func openPool(ctx context.Context, target *database.Target) (*pgxpool.Pool, error) {
 	config := target.Config.Copy()
 	config.MaxConns = 2
 	config.MinConns = 0

@@ -48,7 +48,8 @@ It obeys two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		byFlag := flags.Changed("older-than")
 		err := errors.Join(app.ReadWorkerVariable(flags, "older-than", "retention"), app.ReadWorkerVariable(flags, "require-audit", "audit"))
-		if err == nil && !byFlag && o.Retention < admin.DefaultRetention { // The variable may be meant only for a worker.
+		// Warn, because the variable may be meant only for a worker.
+		if err == nil && !byFlag && o.Retention < admin.DefaultRetention {
 			app.Warn(fmt.Sprintf("%s shortens the retention from %s to %s; --older-than overrides it",
 				cli.VariableName("retention"), words.Duration(admin.DefaultRetention), words.Duration(o.Retention)), nil)
 		}
@@ -74,7 +75,8 @@ It obeys two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 	})
 }
 
-// reportArchive says what an archive did. err is its error: what was done before it stays done.
+// reportArchive prints the result of an archive run. The deletions in done are committed even if
+// err is not nil.
 func reportArchive(ctx context.Context, app *cli.App, done admin.Archived, dryRun bool, to string, err error) error {
 	text := "deleted " + screen.Count(done.Events, "event")
 	if dryRun {
@@ -93,11 +95,11 @@ func reportArchive(ctx context.Context, app *cli.App, done admin.Archived, dryRu
 	case done.Events == 0:
 		err = cli.NothingChanged(ctx, err)
 	}
-	if done.Withheld > 0 { // an error, so that a cron job tells somebody
+	if done.Withheld > 0 { // Fail, so that cron alerts an operator.
 		err = errors.Join(err, fmt.Errorf("did not delete %s without a copy in audit.events: run `outbox audit backfill`", screen.Count(done.Withheld, "event")))
 	}
 	switch {
-	case to == "-" && busy: // standard output is for the events
+	case to == "-" && busy: // Standard output carries the events.
 		app.Warn(text, nil)
 		return err
 	case to == "-" || done.Events == 0 && err != nil:

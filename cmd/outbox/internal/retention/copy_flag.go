@@ -15,12 +15,13 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// CopyFlag is --to: where events are copied before they are deleted.
+// CopyFlag implements --to, which copies events to a file, a table or standard output before they
+// are deleted.
 type CopyFlag struct {
 	app         *cli.App
-	Destination string         // as the user gave it
+	Destination string         // the flag's value, or "" for no copy
 	table       pgx.Identifier // nil for a file and standard output
-	file        *admin.File    // nil until the first events come
+	file        *admin.File    // nil until the first batch
 }
 
 // NewCopyFlag returns a --to flag that defaults to table.
@@ -28,6 +29,7 @@ func NewCopyFlag(app *cli.App, table pgx.Identifier) *CopyFlag {
 	return &CopyFlag{app: app, Destination: "table:" + strings.Join(table, "."), table: table}
 }
 
+// Add adds --to to cmd.
 func (c *CopyFlag) Add(cmd *cobra.Command) {
 	cmd.Flags().Func("to", "copy the events to this `PLACE` first: FILE.ndjson, FILE.ndjson.gz, - (standard output) or table:SCHEMA.TABLE", c.set)
 	cmd.Flags().Lookup("to").DefValue = c.Destination
@@ -35,7 +37,7 @@ func (c *CopyFlag) Add(cmd *cobra.Command) {
 }
 
 func (c *CopyFlag) set(s string) error {
-	const longestName = 63 // bytes of a name that PostgreSQL keeps
+	const longestName = 63 // PostgreSQL's limit for identifiers, in bytes
 	isFile := slices.ContainsFunc([]string{".ndjson", ".ndjson.gz", ".jsonl", ".jsonl.gz"}, func(end string) bool { return strings.HasSuffix(s, end) })
 	c.table = nil
 	if name, isTable := strings.CutPrefix(s, "table:"); isTable {
@@ -51,8 +53,8 @@ func (c *CopyFlag) set(s string) error {
 	return nil
 }
 
-// Copy copies events, as [admin.CopyFunc] does. A slow disk or pipe does not end the transaction,
-// but a frozen process does.
+// Copy is an [admin.CopyFunc]. It keeps the transaction alive while a disk or pipe is slow. If the
+// process freezes, the server's idle timeout still ends the transaction.
 func (c *CopyFlag) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	if c.table != nil {
 		return admin.CopyTable(c.table)(ctx, tx, ids)
@@ -60,8 +62,8 @@ func (c *CopyFlag) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	return pgsession.KeepAlive(ctx, tx, func(tx pgx.Tx) error { return c.write(ctx, tx, ids) })
 }
 
-// write copies events to standard output or a file. It opens a file with the first events. So an
-// archive notices another one before both open the same file.
+// write copies events to standard output or a file. It does not open the file before the first
+// batch, so that a concurrent archive run is detected before both open the same file.
 func (c *CopyFlag) write(ctx context.Context, tx pgx.Tx, ids []int64) (err error) {
 	switch {
 	case c.Destination == "-" && cli.IsClosed(c.app.Stdout):
@@ -80,6 +82,7 @@ func (c *CopyFlag) write(ctx context.Context, tx pgx.Tx, ids []int64) (err error
 	return c.file.Copy(ctx, tx, ids)
 }
 
+// Close closes the destination file, if one was opened.
 func (c *CopyFlag) Close() error {
 	if c.file == nil {
 		return nil
@@ -87,7 +90,7 @@ func (c *CopyFlag) Close() error {
 	return c.file.Close()
 }
 
-// Check returns an error if events could not be copied. It leaves no trace.
+// Check verifies that events could be copied to the destination. It changes nothing.
 func (c *CopyFlag) Check(ctx context.Context, conn *pgx.Conn) error {
 	if c.Destination == "" {
 		return nil

@@ -19,7 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-const beyondErase = `Erase does not reach archive files, backups, logs, brokers, receivers,
+const eraseLimitations = `Erase does not reach archive files, backups, logs, brokers, receivers,
 your own tables, or events of other aggregates.`
 
 // eraser is one call of `outbox erase`.
@@ -37,13 +37,13 @@ func NewEraseCommand(app *cli.App) *cobra.Command {
 their error texts, and their copies in the audit and in archive tables. The command shows the rows of each table and asks
 first. It keeps no copy. It records who has erased which aggregate id. Running workers drop the events that they have queued.
 
-` + beyondErase,
+` + eraseLimitations,
 		Example: `  outbox erase --aggregate customer/42 --dry-run
   outbox erase --aggregate customer/42`,
 	}
 	e := &eraser{app: app}
 	flags := cmd.Flags()
-	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.choose)
+	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.setAggregate)
 	flags.BoolVar(&e.dryRun, "dry-run", false, "count the rows, and change nothing")
 	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask")
 	cli.MarkFlagOnly(flags, "aggregate", "dry-run", "yes")
@@ -57,7 +57,7 @@ first. It keeps no copy. It records who has erased which aggregate id. Running w
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error { return target.WithOutbox(ctx, 0, e.run) })
 }
 
-func (e *eraser) choose(name string) error {
+func (e *eraser) setAggregate(name string) error {
 	if e.aggregate != "" && e.aggregate != name {
 		return errors.New("it is given twice: erase one aggregate at a time")
 	}
@@ -74,7 +74,7 @@ func (e *eraser) run(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if e.dryRun || !e.yes {
-		if sure, err := e.preview(ctx, conn); !sure {
+		if confirmed, err := e.preview(ctx, conn); !confirmed {
 			return err
 		}
 	}
@@ -88,8 +88,8 @@ func (e *eraser) run(ctx context.Context, conn *pgx.Conn) error {
 	return errors.Join(err, e.app.Printf("%s\n", e.summary("erased", done)))
 }
 
-// checkSpelling refuses a name that has no data and has white space or quotes around a part. The
-// command does not tidy the name itself: "42 " and "42" can be two customers.
+// checkSpelling rejects a name with surrounding white space or quotes if it matches no data. The
+// command does not trim the name itself, because "42 " and "42" can be two customers.
 func (e *eraser) checkSpelling(ctx context.Context, conn *pgx.Conn) error {
 	parts := strings.Split(values.Bare(e.aggregate), "/")
 	for i, part := range parts {
@@ -100,40 +100,40 @@ func (e *eraser) checkSpelling(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 	if found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true}); err != nil || found.Rows() > 0 {
-		return nil // the erasure itself reports an error
+		return nil // The erasure itself will report any error.
 	}
 	return cli.UsageErrorf("found no data of %s, which has white space or quotes: did you mean %s?", cli.Quote(e.aggregate), cli.Quote(tidy))
 }
 
-// preview shows the counts, and reports whether a person wants to go on.
-func (e *eraser) preview(ctx context.Context, conn *pgx.Conn) (sure bool, err error) {
+// preview prints the row counts, and reports whether the user confirms the erasure.
+func (e *eraser) preview(ctx context.Context, conn *pgx.Conn) (confirmed bool, err error) {
 	found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true})
 	if err != nil && !errors.Is(err, admin.ErrDataRemains) {
 		return false, cli.NothingChanged(ctx, err)
 	}
-	if unwritten := e.report("found", found); unwritten != nil || e.dryRun || found.Rows() == 0 {
-		return false, errors.Join(err, unwritten)
+	if printErr := e.report("found", found); printErr != nil || e.dryRun || found.Rows() == 0 {
+		return false, errors.Join(err, printErr)
 	}
 	if !screen.IsTerminal(e.app.Stdin) {
 		return false, errors.New("confirm with --yes: nothing was changed")
 	}
-	if sure, err := e.app.Confirm(ctx, "Erase these rows for good, undelivered events too?"); !sure {
+	if confirmed, err := e.app.Confirm(ctx, "Erase these rows for good, undelivered events too?"); !confirmed {
 		return false, errors.Join(err, e.app.Printf("nothing was changed\n"))
 	}
 	return true, nil
 }
 
-func (e *eraser) report(verb string, of admin.Erasure) error {
-	table := screen.Table{Columns: []screen.Column{{Title: "TABLE", Least: 24, Middle: true}, {Title: "ROWS", Right: true}, {Title: "PROBLEM", Least: 16}}}
-	for _, t := range of.Tables {
+func (e *eraser) report(verb string, erasure admin.Erasure) error {
+	table := screen.Table{Columns: []screen.Column{{Title: "TABLE", MinWidth: 24, CutMiddle: true}, {Title: "ROWS", AlignRight: true}, {Title: "PROBLEM", MinWidth: 16}}}
+	for _, t := range erasure.Tables {
 		table.Rows = append(table.Rows, []screen.Cell{{Text: t.Name}, {Text: fmt.Sprint(t.Rows)}, {Text: t.Problem, Tone: screen.Bad}})
 	}
-	return e.app.Printf("%s\n%s\n%s\n", e.app.Screen().Table(table), e.summary(verb, of), beyondErase)
+	return e.app.Printf("%s\n%s\n%s\n", e.app.Screen().Table(table), e.summary(verb, erasure), eraseLimitations)
 }
 
-func (e *eraser) summary(verb string, of admin.Erasure) string {
-	if of.Rows() == 0 {
+func (e *eraser) summary(verb string, erasure admin.Erasure) string {
+	if erasure.Rows() == 0 {
 		return "found no data of " + cli.Quote(e.aggregate)
 	}
-	return fmt.Sprintf("%s %s of %s", verb, screen.Count(of.Rows(), "row"), words.Clean(e.aggregate))
+	return fmt.Sprintf("%s %s of %s", verb, screen.Count(erasure.Rows(), "row"), words.Clean(e.aggregate))
 }

@@ -19,10 +19,10 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// A session that has just been closed stays in pg_stat_activity for a moment.
+// Sessions are checked repeatedly, because a closed session lingers in pg_stat_activity.
 const (
-	looksForSessions = 5
-	betweenLooks     = 100 * time.Millisecond
+	sessionChecks        = 5
+	sessionCheckInterval = 100 * time.Millisecond
 )
 
 func NewResetCopyCommand(app *cli.App) *cobra.Command {
@@ -53,14 +53,14 @@ refuses while a worker or a publisher is connected. Without --confirm it only sa
 			if err != nil {
 				return cli.NothingChanged(ctx, err)
 			}
-			place := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
+			location := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
 			if confirmed != name {
-				return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed", place)
+				return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed", location)
 			}
 			if err := resetCopy(ctx, conn); err != nil {
 				return err
 			}
-			return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n", place)
+			return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n", location)
 		})
 	})
 	cmd.Flag("database-url").Usage = "the `URL` of the copy"
@@ -70,7 +70,7 @@ refuses while a worker or a publisher is connected. Without --confirm it only sa
 
 // unusedDatabase returns the name of the database, or an error if it looks like production.
 func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
-	for look := 1; ; look++ {
+	for attempt := 1; ; attempt++ {
 		signs, err := q.SignsOfUse(ctx)
 		switch {
 		case err != nil:
@@ -79,17 +79,18 @@ func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
 			return "", errors.New("logical replication still brings events into this database, so drop its subscription first")
 		case len(signs.Sessions) == 0:
 			return signs.Database, nil
-		case look == looksForSessions:
+		case attempt == sessionChecks:
 			return "", fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s",
 				signs.Database, screen.Count(len(signs.Sessions), "other session"), signs.Sessions[0])
 		}
-		if err := pause.For(ctx, betweenLooks); err != nil {
+		if err := pause.For(ctx, sessionCheckInterval); err != nil {
 			return "", err
 		}
 	}
 }
 
-// resetCopy deletes the events. Marking them would not do: --since and replays send published ones.
+// resetCopy deletes the events. Marking them as published is not enough, because --since and
+// replays deliver published events.
 func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 	err := pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
@@ -104,7 +105,8 @@ func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 		}
 		return q.ChangeNamespace(ctx)
 	})
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "0A000" { // feature_not_supported: a foreign key
+	// TRUNCATE fails with this code if a foreign key references the table.
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "0A000" {
 		return fmt.Errorf("%s Drop that foreign key in the copy first; nothing was changed", pg.Detail)
 	}
 	return err

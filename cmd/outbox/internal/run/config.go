@@ -12,12 +12,12 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 )
 
-// workerConfig returns the configuration, or everything that is wrong with it. addr is nil if the
-// address is wrong.
+// workerConfig returns the worker's configuration, with all validation errors joined. target is nil
+// if the connection URL is invalid.
 func workerConfig(app *cli.App, cmd *cobra.Command, f *runFlags, target *database.Target) (outbox.Config, error) {
 	c := f.config
 	given := cmd.Flags().Changed
-	// A default gives way to a limit that the user has set.
+	// Adjust defaults that conflict with a value that the user has set.
 	if !given("max-batch-size") {
 		c.MaxBatchSize = max(c.MaxBatchSize, c.BatchSize)
 	}
@@ -64,7 +64,7 @@ func workerConfig(app *cli.App, cmd *cobra.Command, f *runFlags, target *databas
 	return c, errors.Join(errs...)
 }
 
-// setGroup checks --group and --since.
+// setGroup validates --group and --since, and sets config.Since.
 func (f *runFlags) setGroup(config *outbox.Config) error {
 	if err := groups.CheckName(f.config.Group); err != nil {
 		return cli.UsageErrorf("--group: %v", err)

@@ -8,7 +8,8 @@ import (
 	"github.com/outbox/outbox/poller"
 )
 
-// addLaneCapFlag adds `run --lane-cap`.
+// addLaneCapFlag adds `run --lane-cap`. Only the help mentions the deprecation, because cobra's
+// warning would end up in output that scripts parse.
 func addLaneCapFlag(cmd *cobra.Command, c *outbox.Config) {
 	//lint:ignore SA1019 the flag is deprecated with its field
 	value := (*flagtype.PositiveInt)(&c.LaneCap)

@@ -17,10 +17,10 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// dryRun checks the last steps of a worker's start. It says what a run would do, and what it could
-// not check.
+// dryRun checks the remaining steps of a worker's startup. It prints where events would be
+// delivered, and which conditions it could not verify.
 func dryRun(ctx context.Context, app *cli.App, f *runFlags, target *database.Target, worker *outbox.Worker, opened []sinks.Named, traced bool) error {
-	gaps, err := checkAdminAddress(ctx, f.adminAddr)
+	unchecked, err := checkAdminAddress(ctx, f.adminAddr)
 	if err != nil {
 		return err
 	}
@@ -29,21 +29,21 @@ func dryRun(ctx context.Context, app *cli.App, f *runFlags, target *database.Tar
 		return f.explain(err, target)
 	}
 	if traced {
-		gaps = append(gaps, "whether the collector takes traces")
+		unchecked = append(unchecked, "whether the collector takes traces")
 	}
 	if f.once {
-		gaps = append(gaps, "whether another worker of the group will be at work, which --once does not wait for")
+		unchecked = append(unchecked, "whether another worker of the group will be at work, which --once does not wait for")
 	}
 	sinksErr := reportSinks(ctx, app, target, opened)
-	return errors.Join(sinksErr, printGaps(app, "", gaps))
+	return errors.Join(sinksErr, printUnchecked(app, "", unchecked))
 }
 
 // wsaAddrInUse is EADDRINUSE on Windows.
 const wsaAddrInUse = syscall.Errno(10048)
 
-// checkAdminAddress listens at --admin-addr for a moment. An address that is in use is a gap and no
-// error, because a dry run may be made beside the worker that has it.
-func checkAdminAddress(ctx context.Context, address string) (gaps []string, err error) {
+// checkAdminAddress briefly listens on --admin-addr. An address in use is reported as unchecked
+// instead of as an error, because the running worker may hold it.
+func checkAdminAddress(ctx context.Context, address string) (unchecked []string, err error) {
 	if address == "" {
 		return nil, nil
 	}
@@ -64,27 +64,27 @@ func reportSinks(ctx context.Context, app *cli.App, target *database.Target, ope
 	var errs []error
 	for _, s := range opened {
 		state := "ready"
-		var gaps []string
+		var unchecked []string
 		switch to := s.Sink.(type) {
 		case *sink.Webhook:
 			state = "not checked"
-			gaps = []string{"whether the receiver answers and accepts the requests, because a dry run sends none"}
+			unchecked = []string{"whether the receiver answers and accepts the requests, because a dry run sends none"}
 		case sink.PartialChecker:
-			gaps = to.Unchecked()
+			unchecked = to.Unchecked()
 		}
 		if err := failed[s.Name]; err != nil {
 			state = "not ready"
 			errs = append(errs, fmt.Errorf("%s: %w", s.Name, err))
 		}
 		errs = append(errs, app.Printf("would deliver the events of database %s to %s (%s)\n", target.Database(), sinks.Describe([]sinks.Named{s}), state))
-		errs = append(errs, printGaps(app, "  ", gaps))
+		errs = append(errs, printUnchecked(app, "  ", unchecked))
 	}
 	return errors.Join(errs...)
 }
 
-// printGaps prints a line for each condition that the dry run did not verify.
-func printGaps(app *cli.App, indent string, gaps []string) error {
-	for _, gap := range gaps {
+// printUnchecked prints a line for each condition that the dry run did not verify.
+func printUnchecked(app *cli.App, indent string, unchecked []string) error {
+	for _, gap := range unchecked {
 		err := app.Printf("%snot checked: %s\n", indent, gap)
 		if err != nil {
 			return err

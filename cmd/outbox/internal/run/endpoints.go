@@ -26,7 +26,7 @@ func serveEndpoints(ctx context.Context, address string, endpoints http.Handler,
 	return stop, nil
 }
 
-func handleEndpoints(worker *outbox.Worker, m *metrics.Metrics, console http.Handler) http.Handler {
+func newEndpoints(worker *outbox.Worker, m *metrics.Metrics, console http.Handler) http.Handler {
 	registry := prometheus.NewRegistry()
 	build := prometheus.GaugeOpts{Name: "outbox_build_info", Help: "1; its label has the version.", ConstLabels: prometheus.Labels{"version": cli.Version()}}
 	registry.MustRegister(m, prometheus.NewGaugeFunc(build, func() float64 { return 1 }), collectors.NewGoCollector(),

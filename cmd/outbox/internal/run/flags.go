@@ -22,7 +22,7 @@ import (
 type runFlags struct {
 	database  database.Flags
 	config    outbox.Config
-	listen    *database.Target // of --listen-url; nil: the main address
+	listen    *database.Target // the parsed --listen-url, or nil
 	sinks     sinks.Flags
 	dryRun    bool
 	once      bool

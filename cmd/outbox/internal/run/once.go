@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 )
 
-// drainOnce is `outbox run --once`. The result goes to the log, since standard output can be a
+// drainOnce implements `outbox run --once`. It logs the result, because standard output may be a
 // sink.
 func drainOnce(ctx context.Context, worker *outbox.Worker, log zerolog.Logger) error {
 	result, err := worker.Drain(ctx)
@@ -26,7 +26,7 @@ func drainOnce(ctx context.Context, worker *outbox.Worker, log zerolog.Logger) e
 		level = zerolog.WarnLevel
 	}
 	line := log.WithLevel(level).Int("delivered", result.Delivered).Int("failed", result.Failed)
-	if !result.NextDue.IsZero() { // rounded up, so that a run at that time finds the event due
+	if !result.NextDue.IsZero() { // Round up, so that a run at that time finds the event due.
 		line.Str("next_due", result.NextDue.Add(time.Second-1).Format(time.RFC3339))
 	}
 	if len(result.Waiting) > 0 {

@@ -51,22 +51,24 @@ OTEL_EXPORTER_OTLP_ENDPOINT and the other variables of OpenTelemetry switch on t
 	return cmd
 }
 
+// runWorker validates all flags, sets up the worker with its sinks, traces and HTTP endpoints, and
+// runs it.
 func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	target, addrErr := database.Resolve(app, cmd, &f.database)
 	config, configErr := workerConfig(app, cmd, f, target)
 	groupErr := f.setGroup(&config)
 	opened, sinkErr := sinks.Open(app, cmd, &f.sinks, f.sinkSettings(config, target))
-	how, tracesErr := telemetry.ReadConfig(app)
-	people, peopleErr := httpserve.ReadPasswords(f.console.PasswordFile)
-	if err := errors.Join(addrErr, configErr, groupErr, sinkErr, tracesErr, peopleErr); err != nil {
+	traceConfig, tracesErr := telemetry.ReadConfig(app)
+	passwords, passwordsErr := httpserve.ReadPasswords(f.console.PasswordFile)
+	if err := errors.Join(addrErr, configErr, groupErr, sinkErr, tracesErr, passwordsErr); err != nil {
 		return err
 	}
 	defer sinks.Close(opened)
 	f.sinks.LogWarnings(config.Log)
-	var measured *metrics.Metrics
+	var workerMetrics *metrics.Metrics
 	if f.adminAddr != "" {
-		measured = metrics.New()
-		config.Observer = measured.Observer()
+		workerMetrics = metrics.New()
+		config.Observer = workerMetrics.Observer()
 	}
 	worker, err := outbox.NewWorker(config)
 	if err != nil {
@@ -77,11 +79,11 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	}
 	stdout := sinks.FindStdout(opened)
 	if stdout != nil {
-		if err := endCutLine(app.Stdout); err != nil {
+		if err := terminatePartialLine(app.Stdout); err != nil {
 			return err
 		}
 	}
-	spans, err := telemetry.Open(cmd.Context(), how, func(change string, err error) {
+	traces, err := telemetry.Open(cmd.Context(), traceConfig, func(change string, err error) {
 		line := config.Log.Info()
 		if err != nil {
 			line = config.Log.Warn().Err(err)
@@ -91,21 +93,21 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	if err != nil {
 		return err
 	}
-	worker.Use(spans.Middleware())
+	worker.Use(traces.Middleware())
 	var endpoints http.Handler
 	if f.adminAddr != "" {
-		console, closePool, err := httpserve.OpenConsole(cmd.Context(), target, &f.console, people, f.adminAddr, config.Log)
+		console, closePool, err := httpserve.OpenConsole(cmd.Context(), target, &f.console, passwords, f.adminAddr, config.Log)
 		if err != nil {
 			return err
 		}
 		defer closePool()
-		endpoints = handleEndpoints(worker, measured, console)
+		endpoints = newEndpoints(worker, workerMetrics, console)
 	}
 
 	// A dry run shares all steps above. Each step below needs its counterpart in dryRun.
 	if f.dryRun {
-		defer spans.Close()
-		return dryRun(cmd.Context(), app, f, target, worker, opened, spans != nil)
+		defer traces.Close()
+		return dryRun(cmd.Context(), app, f, target, worker, opened, traces != nil)
 	}
 	sinks.LogNotReady(cmd.Context(), opened, config.Log)
 	if endpoints != nil {
@@ -119,11 +121,11 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	if f.once {
 		deliver = func(ctx context.Context) error { return drainOnce(ctx, worker, config.Log) }
 	}
-	err = work(cmd.Context(), worker, deliver, stdout, func() {
+	err = supervise(cmd.Context(), worker, deliver, stdout, func() {
 		config.Log.Info().Str("version", cli.Version()).Str("sink", sinks.Describe(opened)).Bool("signed", sinks.AllSigned(opened)).
-			Str("server", target.Server()).Str("database", target.Database()).Bool("traces", spans != nil).Msg("ready")
+			Str("server", target.Server()).Str("database", target.Database()).Bool("traces", traces != nil).Msg("ready")
 	})
-	spans.Close()
+	traces.Close()
 	if err != nil {
 		return f.explain(err, target)
 	}
@@ -131,7 +133,8 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	return nil
 }
 
-// explain explains an error of the worker by the address that it is about.
+// explain adds advice to a worker's error. A connection error is attributed to either --listen-url
+// or the main URL.
 func (f *runFlags) explain(err error, target *database.Target) error {
 	main := target.Config.ConnConfig
 	connect, ok := errors.AsType[*pgconn.ConnectError](err)

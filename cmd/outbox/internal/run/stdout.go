@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// brokenPatience is how long the worker may take to mark what it has delivered, once standard
-	// output is gone.
-	brokenPatience = 2 * time.Second
-	// settledInterval is how often the program checks whether the worker has done so.
-	settledInterval = 10 * time.Millisecond
+	// settleTimeout is how long the worker may take to record its deliveries after standard output
+	// has broken.
+	settleTimeout = 2 * time.Second
+	// settlePollInterval is the interval between checks during that time.
+	settlePollInterval = 10 * time.Millisecond
 )
 
-// work runs deliver until that returns or standard output breaks. It calls ready when the worker
-// is.
-func work(ctx context.Context, worker *outbox.Worker, deliver func(context.Context) error, stdout *sink.Stdout, ready func()) error {
+// supervise runs deliver until it returns or standard output breaks. It calls ready once the worker is
+// ready. stdout is nil if no sink prints.
+func supervise(ctx context.Context, worker *outbox.Worker, deliver func(context.Context) error, stdout *sink.Stdout, ready func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
 	go func() { ended <- deliver(ctx) }()
 
-	var broken <-chan struct{} // only standard output can break
+	var broken <-chan struct{}
 	if stdout != nil {
 		broken = stdout.Closed()
 	}
@@ -36,7 +36,7 @@ func work(ctx context.Context, worker *outbox.Worker, deliver func(context.Conte
 	for {
 		select {
 		case err := <-ended:
-			if stdout != nil && stdout.Err() != nil { // it broke during a graceful stop
+			if stdout != nil && stdout.Err() != nil { // It broke during a graceful stop.
 				return errors.Join(stdout.Err(), err)
 			}
 			return err
@@ -51,30 +51,30 @@ func work(ctx context.Context, worker *outbox.Worker, deliver func(context.Conte
 	}
 }
 
-// waitUntilSettled waits until the worker has marked the printed events. The end of the worker
-// would take longer, because handlers still wait for standard output.
+// waitUntilSettled waits until the worker has recorded the outcome of the printed events. Waiting
+// for the worker to exit would take longer, because handlers are still blocked on standard output.
 func waitUntilSettled(ended <-chan error, unsettled func() int) {
-	for began := time.Now(); unsettled() > 0 && time.Since(began) < brokenPatience; {
+	for began := time.Now(); unsettled() > 0 && time.Since(began) < settleTimeout; {
 		select {
 		case <-ended:
 			return
-		case <-time.After(settledInterval):
+		case <-time.After(settlePollInterval):
 		}
 	}
 }
 
-// endCutLine ends the last line of a file that the sink appends to, if an earlier run broke off in
-// the middle. Otherwise the first event would continue that line.
-func endCutLine(stream any) error {
+// terminatePartialLine appends a newline if stream is a file that an earlier run left in the middle of a
+// line. Otherwise the first event would continue that line.
+func terminatePartialLine(stream any) error {
 	file, ok := stream.(*os.File)
 	if !ok {
 		return nil
 	}
 	info, err := file.Stat()
 	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
-		return nil // a pipe has no end to look at
+		return nil
 	}
-	content, err := os.Open(file.Name()) // the stream itself is open for writing only
+	content, err := os.Open(file.Name()) // The stream itself is write-only.
 	if err != nil {
 		return nil
 	}

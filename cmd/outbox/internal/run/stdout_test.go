@@ -11,7 +11,7 @@ func TestWaitUntilSettled(t *testing.T) {
 	took := func(t *testing.T, ended <-chan error, unsettled func() int) (d time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(*testing.T) {
-			began := time.Now() // by the bubble's clock, which stands still while anything runs
+			began := time.Now() // The synctest clock advances only while all goroutines are blocked.
 			waitUntilSettled(ended, unsettled)
 			d = time.Since(began)
 		})
@@ -20,13 +20,13 @@ func TestWaitUntilSettled(t *testing.T) {
 	t.Run("is over as soon as nothing is unsettled", func(t *testing.T) {
 		t.Parallel()
 		left := 3
-		if d := took(t, nil, func() int { left--; return left }); d != 2*settledInterval {
+		if d := took(t, nil, func() int { left--; return left }); d != 2*settlePollInterval {
 			t.Errorf("took %s", d)
 		}
 	})
 	t.Run("does not last for ever where the database is gone", func(t *testing.T) {
 		t.Parallel()
-		if d := took(t, nil, func() int { return 1 }); d != brokenPatience {
+		if d := took(t, nil, func() int { return 1 }); d != settleTimeout {
 			t.Errorf("took %s", d)
 		}
 	})

@@ -20,8 +20,8 @@ import (
 	storable "github.com/outbox/outbox/internal/pg/insert"
 )
 
-// mostScheduled bounds the memory of a list.
-const mostScheduled = 1_000_000
+// maxLimit caps --limit, to bound memory.
+const maxLimit = 1_000_000
 
 func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
@@ -29,10 +29,10 @@ func NewCommand(app *cli.App) *cobra.Command {
 		Short: "List the events for later, or cancel them",
 		Example: `  outbox scheduled list
   outbox scheduled cancel remind/17`,
-	}, newScheduledListCommand(app), newScheduledCancelCommand(app))
+	}, newListCommand(app), newCancelCommand(app))
 }
 
-func newScheduledListCommand(app *cli.App) *cobra.Command {
+func newListCommand(app *cli.App) *cobra.Command {
 	filter := admin.ScheduledFilter{Limit: 100}
 	cmd := &cobra.Command{
 		Use:   "list",
@@ -46,8 +46,8 @@ func newScheduledListCommand(app *cli.App) *cobra.Command {
 	flags.Var((*flagtype.PositiveInt)(&filter.Limit), "limit", "how many events to list")
 	cli.MarkFlagOnly(flags, "overdue", "key-prefix", "limit")
 	check := func(*cobra.Command, []string) error {
-		if filter.Limit < 1 || filter.Limit > mostScheduled {
-			return cli.UsageErrorf("--limit: %d is not between 1 and %d", filter.Limit, mostScheduled)
+		if filter.Limit < 1 || filter.Limit > maxLimit {
+			return cli.UsageErrorf("--limit: %d is not between 1 and %d", filter.Limit, maxLimit)
 		}
 		if err := storable.CheckText(filter.KeyPrefix); err != nil {
 			return cli.UsageErrorf("--key-prefix %v", err)
@@ -62,23 +62,23 @@ func newScheduledListCommand(app *cli.App) *cobra.Command {
 	}})
 }
 
-// scheduledList is what `outbox scheduled list` shows.
+// scheduledList is the output of `outbox scheduled list`.
 type scheduledList struct {
 	Events []admin.ScheduledEvent `json:"events"`
 	More   bool                   `json:"more"`
 }
 
-func (l scheduledList) Text(place screen.Screen) string {
-	if len(l.Events) == 0 && place.Width > 0 {
+func (l scheduledList) Text(display screen.Screen) string {
+	if len(l.Events) == 0 && display.Width > 0 {
 		return "no events\n"
 	}
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "KEY", Least: 16, Middle: true},
+		{Title: "KEY", MinWidth: 16, CutMiddle: true},
 		{Title: "DUE"},
 		{Title: "STATE"},
-		{Title: "TYPE", Least: 12, Middle: true, Spare: 1},
-		{Title: "AGGREGATE", Least: 12, Spare: 2},
-		{Title: "ERROR", Least: 12},
+		{Title: "TYPE", MinWidth: 12, CutMiddle: true, DropPriority: 1},
+		{Title: "AGGREGATE", MinWidth: 12, DropPriority: 2},
+		{Title: "ERROR", MinWidth: 12},
 	}}
 	for _, e := range l.Events {
 		state := screen.Cell{Text: "waiting"}
@@ -89,7 +89,7 @@ func (l scheduledList) Text(place screen.Screen) string {
 			{Text: e.Key}, {Text: screen.RFC3339(&e.DueAt)}, state, {Text: e.EventType}, {Text: e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())}, {Text: e.LastError},
 		})
 	}
-	return place.Table(t)
+	return display.Table(t)
 }
 
 func (l scheduledList) Footnote() string {
@@ -99,7 +99,7 @@ func (l scheduledList) Footnote() string {
 	return ""
 }
 
-func newScheduledCancelCommand(app *cli.App) *cobra.Command {
+func newCancelCommand(app *cli.App) *cobra.Command {
 	var keys []string
 	check := func(_ *cobra.Command, args []string) error {
 		keys = args

@@ -6,26 +6,26 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// Fact is a text with a name, such as the state of an event.
+// Fact is a labelled value, such as the state of an event.
 type Fact struct {
 	Name, Text string
 	Tone       Tone
 }
 
-// Facts returns a line for each fact. On a terminal a long text goes on below itself.
+// Facts formats facts in two columns. On a terminal, long values wrap within their column.
 func (s Screen) Facts(facts []Fact) string {
 	column := 0
 	for _, f := range facts {
 		column = max(column, Width(f.Name)+gap)
 	}
-	room := 0
+	available := 0
 	if s.Width > 0 {
-		room = max(s.Width-column, 20)
+		available = max(s.Width-column, 20)
 	}
 	var b strings.Builder
 	for _, f := range facts {
 		name := f.Name + strings.Repeat(" ", column-Width(f.Name))
-		for _, line := range Wrap(words.Clean(f.Text), room) {
+		for _, line := range Wrap(words.Clean(f.Text), available) {
 			b.WriteString(strings.TrimRight(s.Paint(Faint, name)+s.Paint(f.Tone, line), " ") + "\n")
 			name = strings.Repeat(" ", column)
 		}

@@ -15,8 +15,9 @@ const indentedLevels = 32
 
 var indentation = "\n" + strings.Repeat("  ", indentedLevels)
 
-// WriteJSON writes valid JSON of any depth as [encoding/json.Indent] does, and a line end. Values
-// below 32 levels stay on one line. Characters that a terminal could obey become escapes of JSON.
+// WriteJSON indents text, which must be valid JSON, like [encoding/json.Indent] but at any depth,
+// and appends a newline. Values nested deeper than 32 levels stay on one line. Unprintable
+// characters are escaped, so that a terminal cannot interpret them.
 func WriteJSON(to io.Writer, text []byte) error {
 	w := bufio.NewWriter(to) // Flush returns the first error
 	depth := 0

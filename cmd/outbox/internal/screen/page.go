@@ -9,43 +9,43 @@ import (
 	"time"
 )
 
-// Sequences of a terminal. A frame is drawn over the last one, line by line, and shown at once: so
-// nothing flickers.
+// Terminal escape sequences. To avoid flicker, each frame overwrites the previous one line by line,
+// in one synchronised update.
 const (
-	open      = "\x1b[?1049h\x1b[?25l" // another page, without a cursor
-	shut      = "\x1b[?25h\x1b[?1049l"
-	hold      = "\x1b[?2026h\x1b[H" // from the top; show nothing until release
-	clearLine = "\x1b[K"
-	clearRest = "\x1b[J"
-	release   = "\x1b[?2026l"
+	enterAltScreen = "\x1b[?1049h\x1b[?25l" // also hides the cursor
+	leaveAltScreen = "\x1b[?25h\x1b[?1049l"
+	beginFrame     = "\x1b[?2026h\x1b[H" // also moves to the top left
+	clearLine      = "\x1b[K"
+	clearRest      = "\x1b[J"
+	endFrame       = "\x1b[?2026l"
 )
 
-// Refresh shows what frame returns, and asks it again after each pause until ctx ends. Then the
-// last frame stays on the terminal as ordinary text. frame also returns the terminal, whose size
-// can change. Refresh ends with the first error.
-func Refresh(ctx context.Context, w io.Writer, pause time.Duration, frame func() (text string, s Screen, err error)) (err error) {
-	last, place, err := frame()
+// Refresh redraws the text that frame returns at each interval, until ctx is cancelled or an error
+// occurs. The last frame then stays on the terminal as ordinary text. frame also returns the
+// Screen, because the terminal can be resized.
+func Refresh(ctx context.Context, w io.Writer, interval time.Duration, frame func() (text string, s Screen, err error)) (err error) {
+	last, display, err := frame()
 	if err != nil {
 		return err
 	}
-	if _, err := io.WriteString(w, open); err != nil {
+	if _, err := io.WriteString(w, enterAltScreen); err != nil {
 		return err
 	}
 	defer func() {
-		_, writing := io.WriteString(w, shut+last)
-		err = cmp.Or(err, writing)
+		_, writeErr := io.WriteString(w, leaveAltScreen+last)
+		err = cmp.Or(err, writeErr)
 	}()
 	for {
-		if _, err := io.WriteString(w, place.draw(last)); err != nil {
+		if _, err := io.WriteString(w, display.draw(last)); err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(pause):
+		case <-time.After(interval):
 		}
 		var text string
-		text, place, err = frame()
+		text, display, err = frame()
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -56,11 +56,11 @@ func Refresh(ctx context.Context, w io.Writer, pause time.Duration, frame func()
 	}
 }
 
-// draw returns a frame as what the terminal needs to show it over the last one. What has no room is
-// left out.
+// draw returns the output that replaces the previous frame with text, clipped to the screen.
 func (s Screen) draw(text string) string {
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-	rest := "\n" + clearRest // on a line of its own: it would take the last character of a full one
+	// clearRest needs its own line, because it would erase the last character of a full line.
+	rest := "\n" + clearRest
 	if len(lines) >= s.Height {
 		lines = lines[:s.Height]
 		rest = ""
@@ -68,26 +68,26 @@ func (s Screen) draw(text string) string {
 	for i, line := range lines {
 		lines[i] = clip(line, s.Width)
 	}
-	return hold + clearLine + strings.Join(lines, "\n"+clearLine) + rest + release
+	return beginFrame + clearLine + strings.Join(lines, "\n"+clearLine) + rest + endFrame
 }
 
-// tones are the sequences of [Screen.Paint], which take no room.
-var tones = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+// toneSequence matches the escape sequences of [Screen.Paint], which have no width.
+var toneSequence = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// clip cuts a line that can have tones.
+// clip truncates a line that may contain colour sequences.
 func clip(line string, width int) string {
-	if Width(tones.ReplaceAllString(line, "")) <= width {
+	if Width(toneSequence.ReplaceAllString(line, "")) <= width {
 		return line
 	}
 	var b strings.Builder
-	room := width - 1
+	available := width - 1
 	for len(line) > 0 {
-		next := tones.FindStringIndex(line)
+		next := toneSequence.FindStringIndex(line)
 		if next == nil {
 			next = []int{len(line), len(line)}
 		}
-		text := cells.Truncate(line[:next[0]], room, "")
-		room -= Width(text)
+		text := cells.Truncate(line[:next[0]], available, "")
+		available -= Width(text)
 		b.WriteString(text + line[next[0]:next[1]])
 		if len(text) < next[0] {
 			return b.String() + "…"

@@ -11,8 +11,8 @@ func TestRefresh(t *testing.T) {
 	t.Parallel()
 	place := Screen{Width: 4, Height: 2}
 	frames := []string{"one\n\x1b[1mthree\x1b[0m\ntwo\n", "1\n", "last\n"}
-	draws := hold + clearLine + "one\n" + clearLine + "\x1b[1mthr\x1b[0m…" + release + // no room for the third line
-		hold + clearLine + "1\n" + clearRest + release
+	draws := beginFrame + clearLine + "one\n" + clearLine + "\x1b[1mthr\x1b[0m…" + endFrame + // no room for the third line
+		beginFrame + clearLine + "1\n" + clearRest + endFrame
 
 	t.Run("draws each frame over the one before, and leaves the last one", func(t *testing.T) {
 		t.Parallel()
@@ -26,7 +26,7 @@ func TestRefresh(t *testing.T) {
 			}
 			return frames[n-1], place, nil
 		})
-		if want := open + draws + shut + "1\n"; err != nil || screen.String() != want {
+		if want := enterAltScreen + draws + leaveAltScreen + "1\n"; err != nil || screen.String() != want {
 			t.Errorf("%v: %q, want %q", err, screen.String(), want)
 		}
 	})
@@ -42,7 +42,7 @@ func TestRefresh(t *testing.T) {
 			}
 			return frames[n-1], place, nil
 		})
-		if want := open + draws + shut + "1\n"; !errors.Is(err, gone) || screen.String() != want {
+		if want := enterAltScreen + draws + leaveAltScreen + "1\n"; !errors.Is(err, gone) || screen.String() != want {
 			t.Errorf("%v: %q, want %q", err, screen.String(), want)
 		}
 	})

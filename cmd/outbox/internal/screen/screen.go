@@ -1,5 +1,5 @@
-// Package screen lays out text for people: tables that fit a terminal, states in colour, and pages
-// that refresh in place. It knows nothing of events.
+// Package screen formats text for terminals: tables that fit the width, colours, times, and pages
+// that refresh in place. It knows nothing about events.
 package screen
 
 import (
@@ -8,44 +8,45 @@ import (
 	"golang.org/x/term"
 )
 
-// Screen says what the place can do where text goes. The zero value is a pipe or a file: nothing
-// is cut there, and nothing has a colour.
+// Screen describes the capabilities of an output stream. The zero value is a pipe or a file, which
+// gets neither truncation nor colour.
 type Screen struct {
-	Width, Height int  // in characters; 0: no limit
-	Colour        bool // it shows colours, and the user wants them
+	Width, Height int  // the size in cells, or 0 for unlimited
+	Colour        bool // whether colours are supported and wanted
 }
 
-// Of returns what a stream can do. environment has the variables of the process: NO_COLOR keeps
-// colours away (https://no-color.org), and so does TERM=dumb.
+// Of returns the capabilities of stream. NO_COLOR (https://no-color.org) or TERM=dumb in
+// environment disables colours.
 func Of(stream any, environment map[string]string) Screen {
 	if !IsTerminal(stream) {
 		return Screen{}
 	}
 	width, height, err := term.GetSize(int(stream.(*os.File).Fd()))
-	if err != nil || width <= 0 || height <= 0 { // a serial line does not know its size
+	if err != nil || width <= 0 || height <= 0 { // A serial line does not report its size.
 		width = 80
 		height = 24
 	}
 	return Screen{Width: width, Height: height, Colour: environment["NO_COLOR"] == "" && environment["TERM"] != "dumb"}
 }
 
-// IsTerminal tells whether a stream is a terminal.
+// IsTerminal reports whether stream is a terminal.
 func IsTerminal(stream any) bool {
 	file, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// Tone is how a text looks. A colour only repeats what a word says.
+// Tone is a text style, as an ANSI SGR code. Colour only emphasises: the words must be clear
+// without it.
 type Tone string
 
 const (
-	Plain  Tone = ""
-	Bold   Tone = "1"
-	Faint  Tone = "2"
-	Bad    Tone = "31" // failed for good, or fails now: red
-	Well   Tone = "32" // green
-	Waits  Tone = "33" // yellow
-	normal      = "\x1b[0m"
+	Plain     Tone = ""
+	Bold      Tone = "1"
+	Faint     Tone = "2"
+	Bad       Tone = "31" // red
+	Good      Tone = "32" // green
+	Warning   Tone = "33" // yellow
+	resetTone      = "\x1b[0m"
 )
 
 // Paint returns text in a tone, if the screen has colours.
@@ -53,5 +54,5 @@ func (s Screen) Paint(tone Tone, text string) string {
 	if !s.Colour || tone == Plain || text == "" {
 		return text
 	}
-	return "\x1b[" + string(tone) + "m" + text + normal
+	return "\x1b[" + string(tone) + "m" + text + resetTone
 }

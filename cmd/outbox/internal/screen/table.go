@@ -13,13 +13,17 @@ type Table struct {
 	Rows    [][]Cell
 }
 
-// Column says what may happen to a column if the terminal is narrow.
+// Column describes a table column, and how it shrinks on a narrow terminal.
 type Column struct {
-	Title  string
-	Least  int  // it is cut to this width at most; 0: it is never cut
-	Middle bool // it loses its middle, because its end tells as much as its beginning
-	Right  bool // numbers, which end below one another
-	Spare  int  // it is left out if there is no room, the one with the highest number first; 0: never
+	Title string
+	// MinWidth is the width that the column may be truncated to. Zero disables truncation.
+	MinWidth int
+	// CutMiddle truncates in the middle, for values whose end matters as much as their start.
+	CutMiddle  bool
+	AlignRight bool
+	// DropPriority allows omitting the column if the row is too wide. The highest value is dropped first.
+	// Zero means never.
+	DropPriority int
 }
 
 // Cell is a value in a table.
@@ -29,17 +33,17 @@ type Cell struct {
 }
 
 const (
-	// gap is between two columns.
+	// gap is the number of spaces between columns.
 	gap = 2
-	// shortest is a text that says nothing any more.
-	shortest = 5
+	// minCutWidth is the width below which truncated text becomes useless.
+	minCutWidth = 5
 )
 
-// Table returns a table as lines. On a terminal it leaves out empty columns, and what has no room.
-// If the screen has no width, every row has every column in full, and an empty cell is "-": so awk
-// finds each by its number.
+// Table formats t. On a terminal it omits empty columns and fits the rest to the width. Otherwise
+// it prints every column in full, with "-" for an empty cell, so that awk can select fields by
+// number.
 func (s Screen) Table(t Table) string {
-	whole := s.Width == 0
+	unlimited := s.Width == 0
 	rows := make([][]Cell, len(t.Rows))
 	widths := make([]int, len(t.Columns))
 	for i, row := range t.Rows {
@@ -47,18 +51,18 @@ func (s Screen) Table(t Table) string {
 		for c := range row {
 			cell := &rows[i][c]
 			cell.Text = words.Clean(cell.Text)
-			if cell.Text == "" && whole {
+			if cell.Text == "" && unlimited {
 				cell.Text = "-"
 			}
 			widths[c] = max(widths[c], Width(cell.Text))
 		}
 	}
 	for c, column := range t.Columns {
-		if widths[c] > 0 || whole {
+		if widths[c] > 0 || unlimited {
 			widths[c] = max(widths[c], Width(column.Title))
 		}
 	}
-	if !whole {
+	if !unlimited {
 		widths = fit(t.Columns, widths, s.Width)
 	}
 	titles := make([]Cell, len(t.Columns))
@@ -75,17 +79,17 @@ func (s Screen) Table(t Table) string {
 // row returns one line. A column of width 0 is left out.
 func (s Screen) row(columns []Column, widths []int, row []Cell) string {
 	var b strings.Builder
-	blanks := 0 // before the next text; none at the end of a line
+	blanks := 0 // Spaces are deferred, so that no line ends with one.
 	for c, cell := range row {
 		if widths[c] == 0 {
 			continue
 		}
-		text := Cut(cell.Text, widths[c], columns[c].Middle)
+		text := Cut(cell.Text, widths[c], columns[c].CutMiddle)
 		padding := widths[c] - Width(text)
 		if s.Width > 0 {
-			text = directed(text)
+			text = resetDirection(text)
 		}
-		if columns[c].Right {
+		if columns[c].AlignRight {
 			blanks = blanks + padding
 			padding = 0
 		}
@@ -98,40 +102,41 @@ func (s Screen) row(columns []Column, widths []int, row []Cell) string {
 	return b.String()
 }
 
-// fit returns the widths that make a row fit into room. What can be cut shares what is left over:
-// the narrowest grows first, so that one long name does not take the room of all others.
-func fit(columns []Column, natural []int, room int) []int {
+// fit returns column widths that fit into available. It shrinks columns to MinWidth, drops columns
+// if necessary, and then distributes the remaining space. The narrowest column grows first, so that
+// one long value cannot take all of it.
+func fit(columns []Column, natural []int, available int) []int {
 	widths := slices.Clone(natural)
 	for c, column := range columns {
-		if column.Least > 0 {
-			widths[c] = min(widths[c], column.Least)
+		if column.MinWidth > 0 {
+			widths[c] = min(widths[c], column.MinWidth)
 		}
 	}
-	for used(widths) > room {
-		spare := -1
+	for rowWidth(widths) > available {
+		drop := -1
 		for c, column := range columns {
-			if widths[c] > 0 && column.Spare > 0 && (spare < 0 || column.Spare > columns[spare].Spare) {
-				spare = c
+			if widths[c] > 0 && column.DropPriority > 0 && (drop < 0 || column.DropPriority > columns[drop].DropPriority) {
+				drop = c
 			}
 		}
-		if spare < 0 {
+		if drop < 0 {
 			break
 		}
-		widths[spare] = 0
+		widths[drop] = 0
 	}
-	for used(widths) > room { // a very narrow terminal
-		widest := slices.IndexFunc(columns, func(c Column) bool { return c.Least > 0 })
+	for rowWidth(widths) > available { // On a very narrow terminal, go below MinWidth.
+		widest := slices.IndexFunc(columns, func(c Column) bool { return c.MinWidth > 0 })
 		for c, column := range columns {
-			if column.Least > 0 && widths[c] > widths[widest] {
+			if column.MinWidth > 0 && widths[c] > widths[widest] {
 				widest = c
 			}
 		}
-		if widest < 0 || widths[widest] <= shortest {
+		if widest < 0 || widths[widest] <= minCutWidth {
 			break
 		}
 		widths[widest]--
 	}
-	for left := room - used(widths); left > 0; left-- {
+	for left := available - rowWidth(widths); left > 0; left-- {
 		narrowest := -1
 		for c := range columns {
 			if widths[c] > 0 && widths[c] < natural[c] && (narrowest < 0 || widths[c] < widths[narrowest]) {
@@ -146,8 +151,8 @@ func fit(columns []Column, natural []int, room int) []int {
 	return widths
 }
 
-// used returns how wide a row is.
-func used(widths []int) int {
+// rowWidth returns the total width of a row, including gaps.
+func rowWidth(widths []int) int {
 	sum := -gap
 	for _, w := range widths {
 		if w > 0 {

@@ -8,12 +8,12 @@ import (
 )
 
 var columns = []Column{
-	{Title: "ID", Right: true},
+	{Title: "ID", AlignRight: true},
 	{Title: "STATE"},
-	{Title: "TYPE", Least: 12, Middle: true},
-	{Title: "WHEN", Spare: 1},
-	{Title: "AGGREGATE", Spare: 2},
-	{Title: "ERROR", Least: 20},
+	{Title: "TYPE", MinWidth: 12, CutMiddle: true},
+	{Title: "WHEN", DropPriority: 1},
+	{Title: "AGGREGATE", DropPriority: 2},
+	{Title: "ERROR", MinWidth: 20},
 }
 
 func row(cells ...string) (row []Cell) {

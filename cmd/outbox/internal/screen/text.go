@@ -13,7 +13,7 @@ var cells = runewidth.Condition{StrictEmojiNeutral: true}
 // Width returns how many cells a text takes.
 func Width(text string) int { return cells.StringWidth(text) }
 
-// Cut shortens text to a number of cells. It leaves out the end, or the middle.
+// Cut truncates text to width cells, with an ellipsis at the end or in the middle.
 func Cut(text string, width int, middle bool) string {
 	switch {
 	case width <= 0:
@@ -42,16 +42,16 @@ func Wrap(text string, width int) (lines []string) {
 		if line != "" {
 			lines = append(lines, line)
 		}
-		parts := strings.Split(cells.Wrap(word, width), "\n") // a long word, such as an address
+		parts := strings.Split(cells.Wrap(word, width), "\n") // Break a long word, such as a URL.
 		lines = append(lines, parts[:len(parts)-1]...)
 		line = parts[len(parts)-1]
 	}
 	return append(lines, line)
 }
 
-// directed ends a text that is written from right to left. Without the mark, a terminal that knows
-// such scripts would also reverse the column behind it.
-func directed(text string) string {
+// resetDirection appends a left-to-right mark to right-to-left text. Without it, a terminal with
+// bidirectional support would also reverse the next column.
+func resetDirection(text string) string {
 	const leftToRightMark = "\u200e"
 	if strings.ContainsFunc(text, func(r rune) bool {
 		return unicode.In(r, unicode.Hebrew, unicode.Arabic, unicode.Syriac, unicode.Thaana, unicode.Nko)

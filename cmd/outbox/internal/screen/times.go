@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// DateTime returns a time in UTC, or "" if there is none.
+// DateTime formats t in UTC. It returns "" if t is nil or zero.
 func DateTime(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
@@ -13,7 +13,8 @@ func DateTime(t *time.Time) string {
 	return t.UTC().Format("2006-01-02 15:04:05")
 }
 
-// RFC3339 returns a time in one word, for lists that awk reads.
+// RFC3339 formats t in UTC without spaces, so that awk sees one field. It returns "" if t is nil or
+// zero.
 func RFC3339(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
@@ -21,8 +22,8 @@ func RFC3339(t *time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// Short returns a duration as one number and its unit.
-func Short(d time.Duration) string {
+// Duration formats d approximately, as one number and its unit.
+func Duration(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d < 10*time.Millisecond:
@@ -41,24 +42,24 @@ func Short(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/day)
 }
 
-// Ago says how long ago a time was, or "" if there is none.
+// Ago formats a past time as "5m ago". It returns "" if t is nil or zero.
 func Ago(now time.Time, t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
 	if since := now.Sub(*t); since >= time.Second {
-		return Short(since.Truncate(time.Second)) + " ago"
+		return Duration(since.Truncate(time.Second)) + " ago"
 	}
 	return "now"
 }
 
-// Until says in how long a time comes, or "" if there is none.
+// Until formats a future time as "in 5m". It returns "" if t is nil or zero.
 func Until(now time.Time, t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
 	if left := t.Sub(now); left >= time.Second {
-		return "in " + Short(left.Truncate(time.Second))
+		return "in " + Duration(left.Truncate(time.Second))
 	}
 	return "now"
 }

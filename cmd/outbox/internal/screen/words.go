@@ -6,20 +6,21 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// Count returns "1 event" or "2 events".
+// Count returns n with its noun, such as "1 event" or "2 events".
 func Count[N int | int64](n N, noun string) string { return words.Events(int64(n), noun) }
 
-// MinTextWidth is the least width of a column of text.
+// MinTextWidth is the narrowest column that text is wrapped to.
 const MinTextWidth = 20
 
-// HangingIndent returns text behind its beginning, and further lines below it.
-func HangingIndent(begin, text string, width int) string {
+// HangingIndent wraps text to width. The first line starts with prefix, and the other lines are
+// indented by its length.
+func HangingIndent(prefix, text string, width int) string {
 	var b strings.Builder
-	for i, line := range Wrap(text, max(width-len(begin), MinTextWidth)) {
+	for i, line := range Wrap(text, max(width-len(prefix), MinTextWidth)) {
 		if i > 0 {
-			begin = strings.Repeat(" ", len(begin))
+			prefix = strings.Repeat(" ", len(prefix))
 		}
-		b.WriteString(begin + line + "\n")
+		b.WriteString(prefix + line + "\n")
 	}
 	return b.String()
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// Check connects to brokers. It returns an error for each that would not take events now.
-func Check(ctx context.Context, sinks []Named, patience time.Duration) map[string]error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// Check connects to all brokers in parallel. It returns the errors of those that would not accept
+// events, by sink name.
+func Check(ctx context.Context, sinks []Named, timeout time.Duration) map[string]error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	answers := make([]error, len(sinks))
 	var group sync.WaitGroup
@@ -31,7 +32,7 @@ func Check(ctx context.Context, sinks []Named, patience time.Duration) map[strin
 	return failed
 }
 
-// LogNotReady logs which brokers are not ready. The worker starts all the same: their events wait.
+// LogNotReady logs the brokers that are not ready. The worker still starts, and their events wait.
 func LogNotReady(ctx context.Context, sinks []Named, log zerolog.Logger) {
 	for name, err := range Check(ctx, sinks, 2*time.Second) {
 		log.Warn().Str("subscriber", name).Err(err).Msg("sink_not_ready")

@@ -17,8 +17,8 @@ import (
 
 // Flags holds the flags of `outbox run` that configure sinks.
 type Flags struct {
-	sinks       []string // the values of --sink
-	own         perSink
+	specs       []string // the values of --sink
+	overrides   overridesBySink
 	source      string
 	webhook     sink.WebhookConfig // the settings common to all webhooks
 	format      *flagtype.Choice   // --webhook-format
@@ -27,14 +27,14 @@ type Flags struct {
 
 // AddSinkFlags adds --sink and the per-sink flags, such as --sink-types.
 func (f *Flags) AddSinkFlags(cmd *cobra.Command) {
-	f.own = make(perSink)
+	f.overrides = make(overridesBySink)
 	flags := cmd.Flags()
 	flags.Func("sink", "where events go: stdout, discard, or the `URL` of a receiver or broker; required. "+
 		"Repeat it for several, with a name for each: receipts=https://…", func(s string) error {
-		f.sinks = append(f.sinks, splitSinks(s)...)
+		f.specs = append(f.specs, splitSpecs(s)...)
 		return nil
 	})
-	f.own.add(cmd)
+	f.overrides.add(cmd)
 }
 
 // AddMessageFlags adds --source and the flags common to all webhooks.
@@ -58,12 +58,12 @@ func (f *Flags) AddMessageFlags(cmd *cobra.Command) {
 }
 
 // LogWarnings logs flag values that are valid but probably not intended.
-func (f *Flags) LogWarnings(log zerolog.Logger) { f.own.warn(log) }
+func (f *Flags) LogWarnings(log zerolog.Logger) { f.overrides.warn(log) }
 
 // Subscribe subscribes each sink to its event types. timeout is --handler-timeout.
 func (f *Flags) Subscribe(worker *outbox.Worker, sinks []Named, timeout time.Duration) error {
 	for _, s := range sinks {
-		if err := f.own[s.Name].subscribe(worker, s, timeout); err != nil {
+		if err := f.overrides[s.Name].subscribe(worker, s, timeout); err != nil {
 			return err
 		}
 	}
@@ -72,14 +72,14 @@ func (f *Flags) Subscribe(worker *outbox.Worker, sinks []Named, timeout time.Dur
 
 // Fingerprint returns the value for [outbox.Config.Setup], so that only replicas with the same
 // sinks share the work.
-func (f *Flags) Fingerprint() string { return withoutPasswords(f.sinks) }
+func (f *Flags) Fingerprint() string { return withoutPasswords(f.specs) }
 
-// withoutPasswords returns the addresses of sinks with their options, since those can name a topic.
-// A password may change while replicas are replaced.
-func withoutPasswords(sinks []string) string {
+// withoutPasswords joins the sorted sink specs without their credentials, because a password may
+// change during a rolling deployment. URL options are kept, since they can name a topic.
+func withoutPasswords(specs []string) string {
 	var list []string
-	for _, spec := range sinks {
-		name, address := splitSink(spec)
+	for _, spec := range specs {
+		name, address := splitName(spec)
 		if u, err := url.Parse(address); err == nil {
 			u.User = nil
 			address = u.String()

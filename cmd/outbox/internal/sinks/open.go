@@ -19,14 +19,14 @@ import (
 	"github.com/outbox/outbox/sink/redis"
 )
 
-// Named is a sink with the subscriber that it serves.
+// Named is a sink with its subscriber name.
 type Named struct {
 	Name string
 	sink.Sink
-	signed bool // if it is a webhook
+	signed bool // whether requests are signed; meaningful only for a webhook
 }
 
-// BrokerSchemes are the sinks that have a module of their own.
+// BrokerSchemes lists the URL schemes of the brokers that are linked into the CLI.
 var BrokerSchemes = []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}
 
 // WorkerSettings are the settings of the worker that also apply to its sinks.
@@ -38,82 +38,83 @@ type WorkerSettings struct {
 	Concurrency    int
 }
 
-// Open returns the sinks, or everything that is wrong with them and their flags. addr is nil
-// if the address is wrong.
+// Open creates the sinks that the flags describe, and returns all validation errors joined.
 func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]Named, error) {
-	options, err := sinkOptions(app, f, worker)
-	if len(f.sinks) == 0 {
+	common, err := commonOptions(app, f, worker)
+	if len(f.specs) == 0 {
 		return nil, errors.Join(err, cli.UsageErrorf("run needs --sink: stdout, discard, an http:// or https:// address to post to, or that of a broker: see `outbox sinks`"))
 	}
 	errs := []error{err}
-	refuse := func(flag, format string, args ...any) {
+	reject := func(flag, format string, args ...any) {
 		errs = append(errs, cli.UsageErrorf("%s"+format, append([]any{app.FlagSource(flag)}, args...)...))
 	}
 	var sinks []Named
-	var webhook, shown, stdout, wrongAddress bool
+	var hasWebhook, usesSource, hasStdout, afterInvalidURL bool
 	taken := make(map[string]bool)
-	for _, spec := range f.sinks {
-		name, spec := splitSink(spec)
-		own := options
-		own.Webhook = f.own[cmp.Or(name, "webhook")].over(options.Webhook)
-		to, err := sink.Parse(spec, own)
+	for _, spec := range f.specs {
+		name, spec := splitName(spec)
+		sinkOptions := common
+		sinkOptions.Webhook = f.overrides[cmp.Or(name, "webhook")].applyTo(common.Webhook)
+		parsed, err := sink.Parse(spec, sinkOptions)
 		if err != nil {
-			// A word after a wrong address can be a part of its password, which had a space.
-			if isAddress := strings.Contains(spec, "://"); isAddress || !wrongAddress {
-				refuse("sink", ": %w", err)
-				wrongAddress = isAddress
+			// Do not report a word that follows an invalid URL. It may be the rest of a password
+			// that contains a space.
+			if isURL := strings.Contains(spec, "://"); isURL || !afterInvalidURL {
+				reject("sink", ": %w", err)
+				afterInvalidURL = isURL
 			}
 			continue
 		}
 		if name == "" {
-			name = to.Subscriber()
+			name = parsed.Subscriber()
 		}
 		switch {
 		case taken[name]:
-			refuse("sink", ": two sinks are called %s. Give each a name of its own, such as --sink receipts=https://…", name)
+			reject("sink", ": two sinks are called %s. Give each a name of its own, such as --sink receipts=https://…", name)
 		case len(name) > 200:
-			refuse("sink", ": a name can have 200 bytes")
+			reject("sink", ": a name can have 200 bytes")
 		}
 		taken[name] = true
-		switch to.(type) {
+		switch parsed.(type) {
 		case *sink.Webhook:
-			webhook = true
-			shown = true
+			hasWebhook = true
+			usesSource = true
 		case sink.Checker: // a broker
-			shown = true
+			usesSource = true
 		case *sink.Stdout:
-			if stdout {
-				refuse("sink", ": there is only one standard output")
+			if hasStdout {
+				reject("sink", ": there is only one standard output")
 			}
-			stdout = true
-			shown = true
+			hasStdout = true
+			usesSource = true
 		}
-		sinks = append(sinks, Named{name, to, len(own.Webhook.Secrets)+len(own.Webhook.SecretFiles) > 0})
+		sinks = append(sinks, Named{name, parsed, len(sinkOptions.Webhook.Secrets)+len(sinkOptions.Webhook.SecretFiles) > 0})
 	}
-	if len(sinks) < len(f.sinks) {
+	if len(sinks) < len(f.specs) {
 		return nil, errors.Join(errs...)
 	}
-	f.own.check(sinks, refuse)
+	f.overrides.check(sinks, reject)
 	list := Describe(sinks)
 	for _, flag := range []string{"webhook-header", "webhook-token-file", "webhook-format", "webhook-secret", "webhook-secret-file", "webhook-permanent"} {
-		if !webhook && cmd.Flags().Changed(flag) { // somebody would believe that requests are signed
-			refuse(flag, " is only for an http:// or https:// sink, and %s is %s", app.FlagSource("sink"), list)
+		// Ignoring the flag would let the user believe that requests are signed.
+		if !hasWebhook && cmd.Flags().Changed(flag) {
+			reject(flag, " is only for an http:// or https:// sink, and %s is %s", app.FlagSource("sink"), list)
 		}
 	}
-	if !shown && f.source != "" {
-		refuse("source", " is only for a sink that shows it, and %s is %s", app.FlagSource("sink"), list)
+	if !usesSource && f.source != "" {
+		reject("source", " is only for a sink that shows it, and %s is %s", app.FlagSource("sink"), list)
 	}
-	if stdout && cli.IsClosed(app.Stdout) {
+	if hasStdout && cli.IsClosed(app.Stdout) {
 		errs = append(errs, cli.UsageErrorf("standard output is closed, or is /dev/null opened for reading too: "+
 			"events would be marked as published and reach nobody. Redirect it, or choose --sink discard"))
 	}
 	return sinks, errors.Join(errs...)
 }
 
-// sinkOptions returns what all sinks have in common.
-func sinkOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options, error) {
+// commonOptions returns the options common to all sinks.
+func commonOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options, error) {
 	var errs []error
-	refuse := func(flag, format string, args ...any) {
+	reject := func(flag, format string, args ...any) {
 		errs = append(errs, cli.UsageErrorf("%s"+format, append([]any{app.FlagSource(flag)}, args...)...))
 	}
 	o := sink.Options{
@@ -126,19 +127,19 @@ func sinkOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options, e
 	}
 	if f.source != "" {
 		if err := cloudevent.CheckSource(f.source); err != nil {
-			refuse("source", ": %w", err)
+			reject("source", ": %w", err)
 		} else {
 			o.Source = f.source
 		}
 	}
 	for _, secret := range f.webhook.Secrets {
-		if strings.TrimSpace(secret) == "" { // requests would not be signed
-			refuse("webhook-secret", " is empty")
+		if strings.TrimSpace(secret) == "" { // Requests would silently go unsigned.
+			reject("webhook-secret", " is empty")
 		}
 	}
 	for _, name := range f.secretFiles {
 		if err := AddSecretFile(&o.Webhook.SecretFiles, &o.Webhook.Secrets, name); err != nil {
-			refuse("webhook-secret-file", ": %w", err)
+			reject("webhook-secret-file", ": %w", err)
 		}
 	}
 	o.Webhook.Log = o.Log
@@ -149,7 +150,7 @@ func sinkOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options, e
 	return o, errors.Join(errs...)
 }
 
-// Describe lists sinks, with the names that they do not have by themselves.
+// Describe lists sinks for a message, with secrets redacted. It omits default names.
 func Describe(sinks []Named) string {
 	var texts []string
 	for _, s := range sinks {
@@ -175,7 +176,7 @@ func AllSigned(sinks []Named) (signed bool) {
 	return signed
 }
 
-// FindStdout returns the sink that prints; nil: none does.
+// FindStdout returns the sink that prints to standard output, or nil.
 func FindStdout(sinks []Named) *sink.Stdout {
 	for _, s := range sinks {
 		if stdout, ok := s.Sink.(*sink.Stdout); ok {
@@ -185,7 +186,7 @@ func FindStdout(sinks []Named) *sink.Stdout {
 	return nil
 }
 
-// Close gives back their connections.
+// Close releases the connections of sinks.
 func Close(sinks []Named) {
 	for _, s := range sinks {
 		switch s := s.Sink.(type) {

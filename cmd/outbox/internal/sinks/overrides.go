@@ -22,9 +22,9 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// sinkSettings are the values that the flags --sink-… give to one sink.
-type sinkSettings struct {
-	given       []string // names of flags
+// overrides holds the values that the --sink-… flags set for one sink.
+type overrides struct {
+	setFlags    []string // the names of the flags that were set
 	types       []string
 	rate        flagtype.Rate
 	concurrency flagtype.PositiveInt
@@ -32,14 +32,19 @@ type sinkSettings struct {
 	webhook     sink.WebhookConfig
 }
 
-// sinkFlag is a flag whose values are NAME=VALUE.
-type sinkFlag struct {
-	name, usage   string
-	noun, example string         // for a value of another shape
-	webhook       bool           // only webhooks take it
-	secret        bool           // no error may quote it, and "none" takes the default away
-	between       *regexp.Regexp // its first group divides several values; nil: spaces and commas do
-	set           func(s *sinkSettings, value string) error
+// overrideFlag describes a per-sink flag. Its values have the form NAME=VALUE.
+type overrideFlag struct {
+	name, usage string
+	// noun and example appear in the error for a malformed value.
+	noun, example string
+	// webhookOnly rejects the flag for other kinds of sink.
+	webhookOnly bool
+	// secret keeps the value out of errors, and lets "none" remove the common setting.
+	secret bool
+	// separator matches, in its first group, the text between two NAME=VALUE pairs. If it is nil,
+	// spaces and commas separate them.
+	separator *regexp.Regexp
+	set       func(s *overrides, value string) error
 }
 
 var (
@@ -48,58 +53,58 @@ var (
 	betweenHeaders = regexp.MustCompile(`(,?\s+)[\pL\pN._-]+=(?:[\w-]+:|none\b)`)
 )
 
-var sinkFlags = []sinkFlag{
+var overrideFlags = []overrideFlag{
 	{
-		name: "sink-types", noun: "types", example: "receipts=InvoicePaid,InvoiceVoided", between: betweenNames,
+		name: "sink-types", noun: "types", example: "receipts=InvoicePaid,InvoiceVoided", separator: betweenNames,
 		usage: "the only `types` of event that a sink gets: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
 			"Without it a sink gets all types, but no events that were received from other services",
-		set: (*sinkSettings).addTypes,
+		set: (*overrides).addTypes,
 	},
 	{
 		name: "sink-rate", noun: "rate", example: "receipts=20/s",
 		usage: "the highest `rate` of events for a sink, in each replica: receipts=20/s, 600/m or 5/10s",
-		set:   func(s *sinkSettings, value string) error { return s.rate.Set(value) },
+		set:   func(s *overrides, value string) error { return s.rate.Set(value) },
 	},
 	{
 		name: "sink-concurrency", noun: "concurrency", example: "receipts=4",
 		usage: "a sink's own `number` in place of --concurrency: receipts=4",
-		set:   func(s *sinkSettings, value string) error { return s.concurrency.Set(value) },
+		set:   func(s *overrides, value string) error { return s.concurrency.Set(value) },
 	},
 	{
 		name: "sink-aggregate-key", noun: "setting", example: "receipts=false",
 		usage: "a `setting` that says whether a sink sends the aggregate's own key, as it does by default. " +
 			"For keys that are personal data: receipts=false",
-		set: (*sinkSettings).setAggregateKey,
+		set: (*overrides).setAggregateKey,
 	},
 	{
-		name: "sink-secret", noun: "secret", example: "receipts=whsec_…", webhook: true, secret: true,
+		name: "sink-secret", noun: "secret", example: "receipts=whsec_…", webhookOnly: true, secret: true,
 		usage: "a webhook's own `secret` in place of the common ones: receipts=whsec_…, or receipts=none",
-		set: func(s *sinkSettings, value string) error {
+		set: func(s *overrides, value string) error {
 			s.webhook.Secrets = append(s.webhook.Secrets, value)
 			return nil
 		},
 	},
 	{
-		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhook: true, secret: true, between: betweenNames,
+		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhookOnly: true, secret: true, separator: betweenNames,
 		usage: "a `file` with a webhook's own secrets: receipts=/run/secrets/receipts",
-		set: func(s *sinkSettings, value string) error {
+		set: func(s *overrides, value string) error {
 			return AddSecretFile(&s.webhook.SecretFiles, &s.webhook.Secrets, value)
 		},
 	},
 	{
-		name: "sink-token-file", noun: "file", example: "receipts=/run/secrets/token", webhook: true, secret: true, between: betweenNames,
+		name: "sink-token-file", noun: "file", example: "receipts=/run/secrets/token", webhookOnly: true, secret: true, separator: betweenNames,
 		usage: "a webhook's own `file` in place of --webhook-token-file: receipts=/run/secrets/token, or receipts=none",
-		set:   func(s *sinkSettings, value string) error { return setTokenFile(&s.webhook, value) },
+		set:   func(s *overrides, value string) error { return setTokenFile(&s.webhook, value) },
 	},
 	{
-		name: "sink-header", noun: "header", example: "'receipts=X-Api-Key: …'", webhook: true, secret: true, between: betweenHeaders,
+		name: "sink-header", noun: "header", example: "'receipts=X-Api-Key: …'", webhookOnly: true, secret: true, separator: betweenHeaders,
 		usage: "a webhook's own `header` in place of all of --webhook-header: 'receipts=X-Api-Key: @FILE', or receipts=none",
-		set:   func(s *sinkSettings, value string) error { return addHeaders(&s.webhook, value) },
+		set:   func(s *overrides, value string) error { return addHeaders(&s.webhook, value) },
 	},
 	{
-		name: "sink-format", noun: "format", example: "receipts=structured", webhook: true,
+		name: "sink-format", noun: "format", example: "receipts=structured", webhookOnly: true,
 		usage: "a webhook's own `format` in place of --webhook-format: receipts=structured. A broker has ?format= in its address",
-		set: func(s *sinkSettings, value string) error {
+		set: func(s *overrides, value string) error {
 			format := flagtype.Choice{Options: message.Formats}
 			err := format.Set(value)
 			s.webhook.Structured = format.Value == "structured"
@@ -108,7 +113,7 @@ var sinkFlags = []sinkFlag{
 	},
 }
 
-func (s *sinkSettings) addTypes(list string) error {
+func (s *overrides) addTypes(list string) error {
 	for _, t := range values.List(list) {
 		switch {
 		case t == "":
@@ -121,7 +126,7 @@ func (s *sinkSettings) addTypes(list string) error {
 	return nil
 }
 
-func (s *sinkSettings) setAggregateKey(value string) error {
+func (s *overrides) setAggregateKey(value string) error {
 	send, err := values.Bool(value)
 	if err != nil {
 		return fmt.Errorf("%s is not true or false", cli.Quote(value))
@@ -130,38 +135,39 @@ func (s *sinkSettings) setAggregateKey(value string) error {
 	return nil
 }
 
-// split returns the values in a text: a variable holds those of all sinks.
-func (f sinkFlag) split(text string) (specs []string) {
+// split returns the NAME=VALUE pairs in text. One environment variable holds the pairs of all
+// sinks.
+func (f overrideFlag) split(text string) (specs []string) {
 	text = values.Bare(text)
 	from := 0
 	if text == "" && !f.secret {
 		return nil
 	}
-	for _, at := range cmp.Or(f.between, betweenWords).FindAllStringSubmatchIndex(text, -1) {
+	for _, at := range cmp.Or(f.separator, betweenWords).FindAllStringSubmatchIndex(text, -1) {
 		specs = append(specs, text[from:at[2]])
 		from = at[3]
 	}
 	return append(specs, text[from:])
 }
 
-// quote quotes a part of a value, unless that can be a secret.
-func (f sinkFlag) quote(text, instead string) string {
+// quote quotes text for an error, or returns placeholder if the flag is secret.
+func (f overrideFlag) quote(text, placeholder string) string {
 	if f.secret {
-		return instead
+		return placeholder
 	}
 	return cli.Quote(text)
 }
 
-// perSink has the settings of sinks by their names.
-type perSink map[string]sinkSettings
+// overridesBySink maps a sink's name to its overrides.
+type overridesBySink map[string]overrides
 
-func (p perSink) add(cmd *cobra.Command) {
-	for _, f := range sinkFlags {
+func (p overridesBySink) add(cmd *cobra.Command) {
+	for _, f := range overrideFlags {
 		cmd.Flags().Func(f.name, f.usage, func(text string) error { return p.set(f, text) })
 	}
 }
 
-func (p perSink) set(f sinkFlag, text string) error {
+func (p overridesBySink) set(f overrideFlag, text string) error {
 	for _, spec := range f.split(text) {
 		name, value, _ := strings.Cut(spec, "=")
 		if name == "" || value == "" {
@@ -173,39 +179,40 @@ func (p perSink) set(f sinkFlag, text string) error {
 				return err
 			}
 		}
-		s.given = append(s.given, f.name)
+		s.setFlags = append(s.setFlags, f.name)
 		p[name] = s
 	}
 	return nil
 }
 
-// check refuses settings that no sink would use.
-func (p perSink) check(sinks []Named, refuse func(flag, format string, args ...any)) {
+// check rejects overrides that no sink would use.
+func (p overridesBySink) check(sinks []Named, reject func(flag, format string, args ...any)) {
 	var names []string
 	for _, s := range sinks {
 		names = append(names, s.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		for _, t := range p[name].types {
-			if other, _ := splitSink(t); slices.Contains(names, other) {
-				refuse("sink-types", ": %s= stands among the types of another sink: put a space before it", other)
+			if other, _ := splitName(t); slices.Contains(names, other) {
+				reject("sink-types", ": %s= stands among the types of another sink: put a space before it", other)
 			}
 		}
-		for _, f := range sinkFlags {
-			if !p[name].has(f.name) {
+		for _, f := range overrideFlags {
+			if !p[name].isSet(f.name) {
 				continue
 			}
 			if i := slices.Index(names, name); i < 0 {
-				refuse(f.name, ": there is no sink %s, only %s", f.quote(name, "of that name"), strings.Join(names, ", "))
-			} else if _, webhook := sinks[i].Sink.(*sink.Webhook); f.webhook && !webhook {
-				refuse(f.name, " is only for an http:// or https:// sink, and %s is none", name)
+				reject(f.name, ": there is no sink %s, only %s", f.quote(name, "of that name"), strings.Join(names, ", "))
+			} else if _, webhook := sinks[i].Sink.(*sink.Webhook); f.webhookOnly && !webhook {
+				reject(f.name, " is only for an http:// or https:// sink, and %s is none", name)
 			}
 		}
 	}
 }
 
-// warn logs types that look like several. A type may have any character, so they are not refused.
-func (p perSink) warn(log zerolog.Logger) {
+// warn logs event types that look like a list. They are not rejected, because a type may contain
+// any character.
+func (p overridesBySink) warn(log zerolog.Logger) {
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		for _, t := range p[name].types {
 			if strings.ContainsAny(t, ";|") {
@@ -215,43 +222,43 @@ func (p perSink) warn(log zerolog.Logger) {
 	}
 }
 
-func (s sinkSettings) has(flag string) bool { return slices.Contains(s.given, flag) }
+func (s overrides) isSet(flag string) bool { return slices.Contains(s.setFlags, flag) }
 
-// over returns the configuration of a webhook. Each of its own settings replaces the common one
-// whole, so that a receiver gets no credentials of another.
-func (s sinkSettings) over(c sink.WebhookConfig) sink.WebhookConfig {
-	if s.has("sink-secret") || s.has("sink-secret-file") {
+// applyTo returns the common configuration c with the overrides applied. An override replaces the
+// common value entirely, so that no receiver gets another receiver's credentials.
+func (s overrides) applyTo(c sink.WebhookConfig) sink.WebhookConfig {
+	if s.isSet("sink-secret") || s.isSet("sink-secret-file") {
 		c.Secrets = s.webhook.Secrets
 		c.SecretFiles = s.webhook.SecretFiles
 	}
-	if s.has("sink-token-file") {
+	if s.isSet("sink-token-file") {
 		c.Token = s.webhook.Token
 	}
-	if s.has("sink-header") {
+	if s.isSet("sink-header") {
 		c.Header = s.webhook.Header
 		c.HeaderFiles = s.webhook.HeaderFiles
 	}
-	if s.has("sink-format") {
+	if s.isSet("sink-format") {
 		c.Structured = s.webhook.Structured
 	}
 	c.Concurrency = cmp.Or(int(s.concurrency), c.Concurrency)
 	return c
 }
 
-// subscribe subscribes a sink to its types. timeout is that of --handler-timeout.
-func (s sinkSettings) subscribe(worker *outbox.Worker, to Named, timeout time.Duration) error {
+// subscribe subscribes a sink to its event types. timeout is --handler-timeout.
+func (s overrides) subscribe(worker *outbox.Worker, to Named, timeout time.Duration) error {
 	var options []outbox.SubscribeOption
-	if s.types != nil { // also received events, if it is "*"
+	if s.types != nil { // Explicit types, even "*", include events received from other services.
 		options = append(options, outbox.WithReceived(true))
 	}
 	if _, ok := to.Sink.(*sink.Webhook); ok {
-		// The webhook's own timeout comes first, and says that the receiver has not answered.
+		// Let the webhook's own timeout expire first, because its error is more specific.
 		options = append(options, outbox.WithTimeout(timeout+time.Second))
 	}
-	if s.has("sink-rate") {
+	if s.isSet("sink-rate") {
 		options = append(options, outbox.WithRate(int(s.rate.Events), time.Duration(s.rate.Per)))
 	}
-	if s.has("sink-concurrency") {
+	if s.isSet("sink-concurrency") {
 		options = append(options, outbox.WithConcurrency(int(s.concurrency)))
 	}
 	handler := to.Sink
@@ -267,7 +274,7 @@ func (s sinkSettings) subscribe(worker *outbox.Worker, to Named, timeout time.Du
 }
 
 // patterns returns the types that a sink subscribes to, each once.
-func (s sinkSettings) patterns() []string {
+func (s overrides) patterns() []string {
 	if s.types == nil {
 		return []string{outbox.AnyType}
 	}

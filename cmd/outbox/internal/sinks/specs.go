@@ -7,23 +7,23 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// sinkName finds the name in front of a sink: receipts=https://example.com/events.
-var sinkName = regexp.MustCompile(`^([\pL\pN][\pL\pN._-]*)=(.*)$`)
+// namedSpec matches a spec with a name, such as receipts=https://example.com/events.
+var namedSpec = regexp.MustCompile(`^([\pL\pN][\pL\pN._-]*)=(.*)$`)
 
-// splitSink returns the name in front of a sink, or "", and the rest.
-func splitSink(spec string) (name, rest string) {
-	if parts := sinkName.FindStringSubmatch(spec); parts != nil {
+// splitName splits a spec into its name, which may be empty, and the rest.
+func splitName(spec string) (name, rest string) {
+	if parts := namedSpec.FindStringSubmatch(spec); parts != nil {
 		return parts[1], parts[2]
 	}
 	return "", spec
 }
 
-// nextSink matches the text after a comma that begins another sink. Other commas belong to an
-// address, such as those between brokers.
-var nextSink = regexp.MustCompile(`(?i)^(stdout$|[\pL\pN][\pL\pN._-]*=([a-z+]+://|stdout$|discard$))`)
+// specStart matches the text after a comma if it starts another spec. Other commas belong to a URL,
+// such as those between broker hosts.
+var specStart = regexp.MustCompile(`(?i)^(stdout$|[\pL\pN][\pL\pN._-]*=([a-z+]+://|stdout$|discard$))`)
 
-// splitSinks returns the sinks in a text, between white space or commas.
-func splitSinks(text string) (specs []string) {
+// splitSpecs splits a value of --sink into specs, at white space and commas.
+func splitSpecs(text string) (specs []string) {
 	fields := strings.Fields(values.Bare(text))
 	for i, field := range fields {
 		if i < len(fields)-1 {
@@ -34,20 +34,21 @@ func splitSinks(text string) (specs []string) {
 		}
 	}
 	for i, spec := range specs {
-		_, rest := splitSink(spec)
-		if isWordSink(spec) {
+		_, rest := splitName(spec)
+		if isKeywordSpec(spec) {
 			specs[i] = strings.TrimSuffix(spec, rest) + strings.ToLower(rest)
 		}
 	}
 	return specs
 }
 
-// splitAtCommas leaves an address whole if it has other addresses as its arguments.
+// splitAtCommas splits field at each comma that starts another spec. A URL that has other URLs in
+// its parameters is not split.
 func splitAtCommas(field string) []string {
 	parts := strings.Split(field, ",")
 	specs := []string{parts[0]}
 	for _, part := range parts[1:] {
-		if last := &specs[len(specs)-1]; isWordSink(*last) || nextSink.MatchString(part) && strings.Count(*last, "://") == 1 {
+		if last := &specs[len(specs)-1]; isKeywordSpec(*last) || specStart.MatchString(part) && strings.Count(*last, "://") == 1 {
 			specs = append(specs, part)
 		} else {
 			*last += "," + part
@@ -56,8 +57,8 @@ func splitAtCommas(field string) []string {
 	return specs
 }
 
-// isWordSink reports whether a sink is one of those without an address.
-func isWordSink(spec string) bool {
-	_, rest := splitSink(spec)
+// isKeywordSpec reports whether spec is "stdout" or "discard", which have no URL.
+func isKeywordSpec(spec string) bool {
+	_, rest := splitName(spec)
 	return strings.EqualFold(rest, "stdout") || strings.EqualFold(rest, "discard")
 }

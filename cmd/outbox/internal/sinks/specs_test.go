@@ -23,7 +23,7 @@ func TestListsOfSinks(t *testing.T) {
 		"http://h/?a=http://x,b=http://y": nil,
 	} {
 		for _, text := range append(texts, want) {
-			if got := splitSinks(text); !slices.Equal(got, strings.Fields(want)) {
+			if got := splitSpecs(text); !slices.Equal(got, strings.Fields(want)) {
 				t.Errorf("%s is %q", text, got)
 			}
 		}
@@ -34,7 +34,7 @@ func TestListsForEachSink(t *testing.T) {
 	t.Parallel()
 	for _, types := range []string{"a=A,B b=C", "a=A, B, b=C", `a="A,B" b='C'`, `a=[A,B] b=["C"]`, `a=["A", "B"] b=C`, `a="A" , "B"` + "\r\nb=C"} {
 		cmd := &cobra.Command{}
-		own := perSink{}
+		own := overridesBySink{}
 		own.add(cmd)
 		err := cmd.ParseFlags([]string{"--sink-types", types, "--sink-rate", "a=1/S,b=2/minute"})
 		if err != nil || fmt.Sprintf("%q%q", own["a"].types, own["b"].types) != `["A" "B"]["C"]` || own["b"].rate != (flagtype.Rate{Events: 2, Per: flagtype.Duration(time.Minute)}) {
@@ -55,8 +55,8 @@ func FuzzLists(f *testing.F) {
 		}, strings.Join(texts, ""))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		lists := [][]string{splitSinks(text)}
-		for _, flag := range sinkFlags {
+		lists := [][]string{splitSpecs(text)}
+		for _, flag := range overrideFlags {
 			lists = append(lists, flag.split(text))
 		}
 		for _, list := range lists {

@@ -33,8 +33,8 @@ func parseStatuses(s string) ([]int, error) {
 	return list, errors.Join(errs...)
 }
 
-// addHeaders reads --webhook-header. Its variable can hold several, one a line. No error quotes a
-// value, because it can be secret.
+// addHeaders parses a value of --webhook-header, which may have one header per line. Errors never
+// quote a header value, because it may be secret.
 func addHeaders(c *sink.WebhookConfig, text string) error {
 	if c.Header == nil {
 		c.Header = make(http.Header)
@@ -66,8 +66,8 @@ func addHeaders(c *sink.WebhookConfig, text string) error {
 	return nil
 }
 
-// AddSecretFile adds the name of a file to files, or the content of a pipe to secrets. A pipe gives
-// its content only once.
+// AddSecretFile appends name to files if it is a regular file. A pipe can be read only once, so its
+// content is appended to secrets instead.
 func AddSecretFile(files, secrets *[]string, name string) error {
 	switch content, err := secretfile.Read(name); {
 	case err != nil:
@@ -82,7 +82,7 @@ func AddSecretFile(files, secrets *[]string, name string) error {
 	return nil
 }
 
-// setTokenFile reads --webhook-token-file.
+// setTokenFile applies --webhook-token-file. A pipe can be read only once, so its token is cached.
 func setTokenFile(c *sink.WebhookConfig, name string) error {
 	c.Token = sink.TokenFile(name)
 	token, err := c.Token(context.Background())

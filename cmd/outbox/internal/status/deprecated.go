@@ -14,7 +14,7 @@ import (
 
 // DeprecatedJSON has the deprecated fields of `outbox status -o json`.
 type DeprecatedJSON struct {
-	Owner         *admin.Session `json:"owner"` // of several, the keeper
+	Owner         *admin.Session `json:"owner"` // the leader, if there are several workers
 	BlockedBy     *admin.Session `json:"blocked_by"`
 	Standbys      int64          `json:"standbys"`
 	Listeners     int64          `json:"listeners"`
@@ -22,10 +22,10 @@ type DeprecatedJSON struct {
 	LastMinute    int64          `json:"published_last_minute"`
 	LastHour      int64          `json:"published_last_hour"`
 	OldestPending *float64       `json:"oldest_pending_seconds"`
-	AtLeast       []string       `json:"at_least"` // the fields whose count has stopped
+	AtLeast       []string       `json:"at_least"` // the fields that are lower bounds
 }
 
-// read fills in the fields that go with an overview.
+// read fills in s from the overview and further queries.
 func (s *DeprecatedJSON) read(ctx context.Context, conn *pgx.Conn, o *admin.Overview) error {
 	w := o.Workers
 	*s = DeprecatedJSON{BlockedBy: w.BlockedBy, Standbys: w.Standbys, Listeners: w.Listeners, AtLeast: []string{}}
@@ -42,17 +42,17 @@ func (s *DeprecatedJSON) read(ctx context.Context, conn *pgx.Conn, o *admin.Over
 		if o.OldestPending != 0 {
 			s.OldestPending = new(o.OldestPendingAge.Seconds())
 		}
-		s.stopped("pending", o.Number(admin.Pending).AtLeast)
-		s.stopped("held", o.Number(admin.Held).AtLeast)
-		s.stopped("due", o.Due > 0 && o.Number(admin.Retrying).AtLeast)
-		s.stopped("retrying", o.Number(admin.Retrying).AtLeast)
-		s.stopped("dead", o.Number(admin.Dead).AtLeast)
+		s.markLowerBound("pending", o.Number(admin.Pending).AtLeast)
+		s.markLowerBound("held", o.Number(admin.Held).AtLeast)
+		s.markLowerBound("due", o.Due > 0 && o.Number(admin.Retrying).AtLeast)
+		s.markLowerBound("retrying", o.Number(admin.Retrying).AtLeast)
+		s.markLowerBound("dead", o.Number(admin.Dead).AtLeast)
 		return s.countPublished(ctx, eventsdb.New(tx), o.OldestPending)
 	})
 }
 
-// countPublished counts among the newest events. If the backlog reaches further back than those, it
-// also counts just below the backlog, where the worker is.
+// countPublished counts recently published events among the newest rows. If the backlog starts
+// below those rows, it also counts the rows just below the backlog, which were published last.
 func (s *DeprecatedJSON) countPublished(ctx context.Context, q *eventsdb.Queries, oldestPending int64) error {
 	const bound = admin.CountAtMost + 1
 	var below eventsdb.CountPublishedRow
@@ -66,13 +66,13 @@ func (s *DeprecatedJSON) countPublished(ctx context.Context, q *eventsdb.Queries
 	}
 	s.LastMinute = newest.LastMinute + below.LastMinute
 	s.LastHour = newest.LastHour + below.LastHour
-	s.stopped("published_last_minute", more && newest.BeforeMinute == 0)
-	s.stopped("published_last_hour", more && newest.BeforeHour == 0)
+	s.markLowerBound("published_last_minute", more && newest.BeforeMinute == 0)
+	s.markLowerBound("published_last_hour", more && newest.BeforeHour == 0)
 	return nil
 }
 
-func (s *DeprecatedJSON) stopped(field string, stopped bool) {
-	if stopped {
+func (s *DeprecatedJSON) markLowerBound(field string, isLowerBound bool) {
+	if isLowerBound {
 		s.AtLeast = append(s.AtLeast, field)
 	}
 }

@@ -30,14 +30,14 @@ waits for the group. A count with a + has stopped at its bound.`,
 	}})
 }
 
-// groupList is what `outbox group list` shows.
+// groupList is the output of `outbox group list`.
 type groupList struct{ *admin.Overview }
 
-func (l groupList) Text(place screen.Screen) string {
-	if len(l.Groups) == 0 && place.Width > 0 {
+func (l groupList) Text(display screen.Screen) string {
+	if len(l.Groups) == 0 && display.Width > 0 {
 		return "no groups: no worker has run yet\n"
 	}
-	return place.Table(groupTable(l.Overview))
+	return display.Table(groupTable(l.Overview))
 }
 
 func (l groupList) Footnote() string {
@@ -47,26 +47,26 @@ func (l groupList) Footnote() string {
 	return ""
 }
 
-// MarshalJSON leaves out everything but the groups.
+// MarshalJSON returns only the groups.
 func (l groupList) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string][]GroupJSON{"groups": groupsJSON(l.Overview)})
 }
 
 func groupTable(o *admin.Overview) screen.Table {
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "GROUP", Least: 10, Middle: true},
+		{Title: "GROUP", MinWidth: 10, CutMiddle: true},
 		{Title: "STATE"},
-		{Title: "WORKERS", Right: true},
-		{Title: "LAG", Right: true},
-		{Title: "OLDEST", Right: true, Spare: 1},
-		{Title: "DEAD", Right: true},
-		{Title: "HOLDS BACK", Least: 12, Spare: 2},
+		{Title: "WORKERS", AlignRight: true},
+		{Title: "LAG", AlignRight: true},
+		{Title: "OLDEST", AlignRight: true, DropPriority: 1},
+		{Title: "DEAD", AlignRight: true},
+		{Title: "HOLDS BACK", MinWidth: 12, DropPriority: 2},
 	}}
 	for _, g := range o.Groups {
 		state, verdict := g.State()
 		oldest := ""
 		if g.OldestAt != nil {
-			oldest = screen.Short(max(0, o.At.Sub(*g.OldestAt)))
+			oldest = screen.Duration(max(0, o.At.Sub(*g.OldestAt)))
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
 			{Text: g.Label()},
@@ -81,7 +81,7 @@ func groupTable(o *admin.Overview) screen.Table {
 	return t
 }
 
-// GroupJSON is a group for programs.
+// GroupJSON is a group in the JSON output.
 type GroupJSON struct {
 	Name         string     `json:"name"`
 	State        string     `json:"state"`

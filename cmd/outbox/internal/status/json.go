@@ -8,7 +8,7 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// ProblemJSON is a problem for programs.
+// ProblemJSON is a problem in the JSON output.
 type ProblemJSON struct {
 	Kind         admin.ProblemKind `json:"kind"`
 	Title        string            `json:"title"`
@@ -35,17 +35,18 @@ func (s *statusReport) problemsJSON() []ProblemJSON {
 	return problems
 }
 
-// MarshalJSON writes what programs ask for.
+// MarshalJSON returns the output of `outbox status -o json`. Scripts depend on its field names.
 func (s *statusReport) MarshalJSON() ([]byte, error) {
 	type object map[string]any
 	subscribers := []object{}
-	for _, of := range s.Subscribers {
-		state, _ := of.State(s.At)
-		state = strings.Replace(state, "unavailable since", "away since", 1) // Scripts match this text.
+	for _, sub := range s.Subscribers {
+		state, _ := sub.State(s.At)
+		// Scripts match the text "away since".
+		state = strings.Replace(state, "unavailable since", "away since", 1)
 		subscribers = append(subscribers, object{
-			"group": of.Group, "state": state, "lacks": of.Lacks.N, "lacks_at_least": of.Lacks.AtLeast, "missing": of.Missing, "started": of.Started,
-			"name": of.Name, "paused_at": of.PausedAt, "away_since": of.AwaySince, "failing": of.Failing, "dead": of.Dead, "waiting": of.Waiting, "behind_since": of.BehindSince,
-			"calls_a_minute": of.Calls.All.Now(), "failed_a_minute": of.Calls.Failed.Now(), "p95_ms": float64(of.Took95) / float64(time.Millisecond),
+			"group": sub.Group, "state": state, "lacks": sub.Lacks.N, "lacks_at_least": sub.Lacks.AtLeast, "missing": sub.Missing, "started": sub.Started,
+			"name": sub.Name, "paused_at": sub.PausedAt, "away_since": sub.AwaySince, "failing": sub.Failing, "dead": sub.Dead, "waiting": sub.Waiting, "behind_since": sub.BehindSince,
+			"calls_a_minute": sub.Calls.All.Now(), "failed_a_minute": sub.Calls.Failed.Now(), "p95_ms": float64(sub.Took95) / float64(time.Millisecond),
 		})
 	}
 	return json.Marshal(struct {

@@ -9,8 +9,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 
-// lockedStatus is all that `outbox status` can say while a table is locked against reads. It has no
-// counts, since zeros would pass for an empty outbox.
+// lockedStatus is the report while a table is locked against reads. It has no counts, because zeros
+// would look like an empty outbox.
 type lockedStatus struct{ status statusReport }
 
 func newLockedStatus(lock admin.Problem) *lockedStatus {
@@ -22,13 +22,13 @@ func newLockedStatus(lock admin.Problem) *lockedStatus {
 	}}}
 }
 
-func (l *lockedStatus) Text(place screen.Screen) string { return l.status.verdictText(place) }
+func (l *lockedStatus) Text(display screen.Screen) string { return l.status.verdictText(display) }
 
 func (l *lockedStatus) ReadError() error {
 	return errors.New("events cannot be counted: " + l.status.Problems[0].Title)
 }
 
-// MarshalJSON writes the first fields of a whole status.
+// MarshalJSON returns only the verdict and problem fields of the full report.
 func (l *lockedStatus) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct {
 		Verdict  admin.Verdict `json:"verdict"`

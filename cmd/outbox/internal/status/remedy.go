@@ -7,7 +7,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// remedies returns the ways out of a problem, at least one.
+// remedies returns at least one remedy for the problem.
 func (s *statusReport) remedies(p admin.Problem) []admin.Remedy {
 	if len(p.Remedies) > 0 {
 		return p.Remedies
@@ -15,8 +15,8 @@ func (s *statusReport) remedies(p admin.Problem) []admin.Remedy {
 	return []admin.Remedy{eventsRemedy(p)}
 }
 
-// eventsRemedy returns the command that helps with a problem of events. A command that changes
-// events selects those of the problem and no others, as the console's button does.
+// eventsRemedy returns the command for a problem that concerns events. If the command changes
+// events, it selects only those of the problem, like the console's button.
 func eventsRemedy(p admin.Problem) admin.Remedy {
 	failing := p.Kind == admin.ProblemFailing
 	switch {
@@ -27,9 +27,9 @@ func eventsRemedy(p admin.Problem) admin.Remedy {
 	case p.Kind == admin.ProblemDead:
 		return admin.Remedy{Command: "outbox dead list"}
 	case failing && p.Exact && !p.Uncounted:
-		return admin.Remedy{When: "Once the cause is fixed", Command: "outbox events retry" + filterLine(p.Filter)}
+		return admin.Remedy{When: "Once the cause is fixed", Command: "outbox events retry" + filterFlags(p.Filter)}
 	}
-	return admin.Remedy{Command: "outbox events list" + filterLine(p.Filter)}
+	return admin.Remedy{Command: "outbox events list" + filterFlags(p.Filter)}
 }
 
 // ResumeCommandLine returns the command that ends a subscriber's pause.
@@ -37,8 +37,8 @@ func ResumeCommandLine(subscriber string) string {
 	return "outbox resume " + words.ShellArgument(subscriber)
 }
 
-// filterLine returns the flags that make a problem's filter.
-func filterLine(f admin.Filter) (line string) {
+// filterFlags returns the command-line flags that express a problem's filter.
+func filterFlags(f admin.Filter) (line string) {
 	add := func(flag, value string) {
 		if value != "" {
 			line += " --" + flag + " " + words.Shell(value)

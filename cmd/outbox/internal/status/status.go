@@ -50,51 +50,52 @@ process on its HOST, and SESSION is PostgreSQL's. If a table is locked against r
 	}})
 }
 
-// statusReport is what `outbox status` shows.
+// statusReport is the output of `outbox status`.
 type statusReport struct {
 	*admin.Overview
 	server     string
 	deprecated DeprecatedJSON
 }
 
-var verdictTones = map[admin.Verdict]screen.Tone{admin.Well: screen.Well, admin.Warn: screen.Waits, admin.Bad: screen.Bad}
+var verdictTones = map[admin.Verdict]screen.Tone{admin.Well: screen.Good, admin.Warn: screen.Warning, admin.Bad: screen.Bad}
 
-func (s *statusReport) Text(place screen.Screen) string {
+func (s *statusReport) Text(display screen.Screen) string {
 	var b strings.Builder
-	b.WriteString(s.verdictText(place))
-	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(place, indent, text)) }
-	b.WriteString("\n" + place.Table(s.counts()))
-	if of := s.Scheduled; of.Events.N > 0 {
+	b.WriteString(s.verdictText(display))
+	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(display, indent, text)) }
+	b.WriteString("\n" + display.Table(s.countTable()))
+	if scheduled := s.Scheduled; scheduled.Events.N > 0 {
 		b.WriteString("\n")
-		paragraph(0, of.Events.Of("event")+" scheduled; the first is due "+screen.Until(s.At, &of.FirstDue)+".")
+		paragraph(0, scheduled.Events.Of("event")+" scheduled; the first is due "+screen.Until(s.At, &scheduled.FirstDue)+".")
 	}
 	if s.Grouped() {
-		b.WriteString("\n" + place.Table(groupTable(s.Overview)))
+		b.WriteString("\n" + display.Table(groupTable(s.Overview)))
 	}
 	if len(s.Subscribers) > 0 {
-		b.WriteString("\n" + place.Table(s.subscribers()))
+		b.WriteString("\n" + display.Table(s.subscriberTable()))
 	}
 	if len(s.Workers.Owners)+len(s.Workers.StandingBy) > 0 {
-		b.WriteString("\n" + place.Table(s.workers()))
+		b.WriteString("\n" + display.Table(s.workerTable()))
 	}
 	b.WriteString("\n")
-	paragraph(0, s.place())
+	paragraph(0, s.footer())
 	paragraph(0, admin.Unchecked)
 	return b.String()
 }
 
-// verdictText has the headline, and the problems with their remedies.
-func (s *statusReport) verdictText(place screen.Screen) string {
+// verdictText returns the headline, and the problems with their remedies.
+func (s *statusReport) verdictText(display screen.Screen) string {
 	var b strings.Builder
-	b.WriteString(place.Paint(verdictTones[s.Verdict], s.Headline) + "\n")
-	width := cmp.Or(place.Width, 1<<20)
-	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(place, indent, text)) }
+	b.WriteString(display.Paint(verdictTones[s.Verdict], s.Headline) + "\n")
+	width := cmp.Or(display.Width, 1<<20)
+	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(display, indent, text)) }
 	paragraph(0, s.Summary)
-	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" { // no program has run yet
-		b.WriteString("    " + place.Paint(screen.Bold, "outbox run --sink URL") + "\n")
+	// Suggest a command only if no worker has ever run.
+	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" {
+		b.WriteString("    " + display.Paint(screen.Bold, "outbox run --sink URL") + "\n")
 	}
 	for _, p := range s.Problems {
-		b.WriteString("\n" + place.Paint(screen.Bold, screen.Cut(words.Clean(p.Title), width, true)) + "\n")
+		b.WriteString("\n" + display.Paint(screen.Bold, screen.Cut(words.Clean(p.Title), width, true)) + "\n")
 		paragraph(2, p.Text)
 		for _, e := range p.Errors {
 			times := ""
@@ -110,34 +111,34 @@ func (s *statusReport) verdictText(place screen.Screen) string {
 			if r.When != "" {
 				paragraph(2, r.When+":")
 			}
-			b.WriteString("    " + place.Paint(screen.Bold, words.Clean(r.Command)) + "\n")
+			b.WriteString("    " + display.Paint(screen.Bold, words.Clean(r.Command)) + "\n")
 		}
 	}
 	return b.String()
 }
 
-func wrapParagraph(place screen.Screen, indent int, text string) string {
-	const most = 600 // columns; the name of an event can have 2,000 characters
+func wrapParagraph(display screen.Screen, indent int, text string) string {
+	const limit = 600 // An event type can have 2,000 characters.
 	text = words.Clean(text)
-	if place.Width > 0 {
-		text = screen.Cut(text, most, true)
+	if display.Width > 0 {
+		text = screen.Cut(text, limit, true)
 	}
-	return screen.HangingIndent(strings.Repeat(" ", indent), text, cmp.Or(place.Width, 1<<20))
+	return screen.HangingIndent(strings.Repeat(" ", indent), text, cmp.Or(display.Width, 1<<20))
 }
 
-func (s *statusReport) counts() screen.Table {
+func (s *statusReport) countTable() screen.Table {
 	next := ""
 	oldest := ""
 	if s.NextRetry != nil {
 		next = screen.Until(s.At, s.NextRetry)
 	}
 	if s.OldestAt != nil {
-		oldest = screen.Short(max(0, s.At.Sub(*s.OldestAt)))
+		oldest = screen.Duration(max(0, s.At.Sub(*s.OldestAt)))
 	}
 	return screen.Table{
 		Columns: []screen.Column{{Title: "PENDING"}, {Title: "HELD"}, {Title: "RETRYING"}, {Title: "NEXT"}, {Title: "DEAD"}, {Title: "OLDEST"}, {Title: "PUBLISHED/MIN"}},
 		Rows: [][]screen.Cell{{
-			countCell(s.Number(admin.Pending), screen.Plain), countCell(s.Number(admin.Held), screen.Waits), countCell(s.Number(admin.Retrying), screen.Waits),
+			countCell(s.Number(admin.Pending), screen.Plain), countCell(s.Number(admin.Held), screen.Warning), countCell(s.Number(admin.Retrying), screen.Warning),
 			{Text: next},
 			countCell(s.Number(admin.Dead), screen.Bad),
 			{Text: oldest},
@@ -146,7 +147,7 @@ func (s *statusReport) counts() screen.Table {
 	}
 }
 
-// countCell is a count, in a tone unless it is zero.
+// countCell formats a count, coloured unless it is zero.
 func countCell(n admin.Number, tone screen.Tone) screen.Cell {
 	if n.N == 0 {
 		tone = screen.Plain
@@ -154,25 +155,25 @@ func countCell(n admin.Number, tone screen.Tone) screen.Cell {
 	return screen.Cell{Text: n.String(), Tone: tone}
 }
 
-func (s *statusReport) subscribers() screen.Table {
+func (s *statusReport) subscriberTable() screen.Table {
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "SUBSCRIBER", Least: 12, Middle: true}, {Title: "STATE"}, {Title: "LAG", Right: true}, {Title: "CALLS/MIN", Right: true, Spare: 1}, {Title: "FAILED/MIN", Right: true, Spare: 2}, {Title: "P95", Right: true, Spare: 3},
+		{Title: "SUBSCRIBER", MinWidth: 12, CutMiddle: true}, {Title: "STATE"}, {Title: "LAG", AlignRight: true}, {Title: "CALLS/MIN", AlignRight: true, DropPriority: 1}, {Title: "FAILED/MIN", AlignRight: true, DropPriority: 2}, {Title: "P95", AlignRight: true, DropPriority: 3},
 	}}
-	for _, of := range s.Subscribers {
-		state, verdict := of.State(s.At)
+	for _, sub := range s.Subscribers {
+		state, verdict := sub.State(s.At)
 		took := ""
-		if of.Took95 > 0 {
-			took = screen.Short(of.Took95)
+		if sub.Took95 > 0 {
+			took = screen.Duration(sub.Took95)
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: of.Name}, {Text: state, Tone: verdictTones[verdict]}, {Text: of.Lacks.String()}, {Text: words.Count(int64(of.Calls.All.Now()))}, {Text: words.Count(int64(of.Calls.Failed.Now()))}, {Text: took},
+			{Text: sub.Name}, {Text: state, Tone: verdictTones[verdict]}, {Text: sub.Lacks.String()}, {Text: words.Count(int64(sub.Calls.All.Now()))}, {Text: words.Count(int64(sub.Calls.Failed.Now()))}, {Text: took},
 		})
 	}
 	return t
 }
 
-// place says which database this is, and how it is set up.
-func (s *statusReport) place() string {
+// footer names the database and summarises its configuration.
+func (s *statusReport) footer() string {
 	parts := []string{s.Database + " at " + s.server, "notifications " + s.Notify}
 	switch {
 	case s.SchemaVersion < s.SchemaNeeded:

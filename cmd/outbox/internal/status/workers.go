@@ -10,15 +10,16 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// workers is the table of workers. A narrow terminal keeps the columns that find the process.
-func (s *statusReport) workers() screen.Table {
+// workerTable returns the table of workers. A narrow terminal keeps the columns that identify the
+// process.
+func (s *statusReport) workerTable() screen.Table {
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "WORKER HOST", Least: 12, Middle: true},
+		{Title: "WORKER HOST", MinWidth: 12, CutMiddle: true},
 		{Title: "PID"},
-		{Title: "VERSION", Least: 9, Middle: true},
-		{Title: "SESSION", Spare: 2},
-		{Title: "DELIVERS TO", Least: 11},
-		{Title: "PARTITIONS", Spare: 1},
+		{Title: "VERSION", MinWidth: 9, CutMiddle: true},
+		{Title: "SESSION", DropPriority: 2},
+		{Title: "DELIVERS TO", MinWidth: 11},
+		{Title: "PARTITIONS", DropPriority: 1},
 		{Title: "STATE"},
 	}}
 	for _, g := range s.Groups {
@@ -41,7 +42,7 @@ func (s *statusReport) workers() screen.Table {
 	return t
 }
 
-// pidText leaves out a pid that is not known.
+// pidText returns "" for an unknown pid.
 func pidText(pid int) string {
 	if pid == 0 {
 		return ""

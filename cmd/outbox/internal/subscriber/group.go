@@ -31,7 +31,7 @@ without --group is the unnamed group, which is written ''.`,
 }
 
 func newGroupRenameCommand(app *cli.App) *cobra.Command {
-	return onGroups(app, &cobra.Command{
+	return groupCommand(app, &cobra.Command{
 		Use:   "rename GROUP NEW-NAME",
 		Short: "Give a group another name, or a name to the unnamed group",
 		Long: `Give a group another name. Its subscribers go on where they were, with their retries, dead letters and pauses. Stop the
@@ -53,22 +53,22 @@ group's workers before, and start them with the new --group afterwards. The unna
 
 func newGroupForgetCommand(app *cli.App) *cobra.Command {
 	var yes bool
-	cmd := onGroups(app, &cobra.Command{
+	cmd := groupCommand(app, &cobra.Command{
 		Use:   "forget GROUP",
 		Short: "Remove a group that has stopped for good",
 		Long: `Remove a group that has stopped for good, with its subscribers, all that they have yet to get, and their dead letters. The
 events themselves stay, and the archive can delete them again. The unnamed group is written ''.`,
 		Example: `  outbox group forget search`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
-		who := "group " + cmp.Or(names[0], "''")
+		label := "group " + cmp.Or(names[0], "''")
 		all, err := database.Queries(conn).GroupsToChange(ctx)
 		if err != nil {
 			return err
 		}
 		for _, g := range all {
-			onlyPoller := g.HasPoller && len(g.Subscribers) == 1 // retiring it gives up no event
+			onlyPoller := g.HasPoller && len(g.Subscribers) == 1 // Retiring a poller loses no event.
 			if g.Name == names[0] && !yes && !onlyPoller {
-				if sure, err := confirmLoss(ctx, app, conn, who, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !sure {
+				if confirmed, err := confirmLoss(ctx, app, conn, label, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !confirmed {
 					return err
 				}
 			}
@@ -76,7 +76,7 @@ events themselves stay, and the archive can delete them again. The unnamed group
 		if err := admin.ForgetGroup(ctx, conn, names[0]); err != nil {
 			return err
 		}
-		return app.Printf("removed %s\n", who)
+		return app.Printf("removed %s\n", label)
 	})
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cli.MarkFlagOnly(cmd.Flags(), "yes")
@@ -84,7 +84,7 @@ events themselves stay, and the archive can delete them again. The unnamed group
 }
 
 func newForgetStandbyCommand(app *cli.App) *cobra.Command {
-	return onGroups(app, &cobra.Command{
+	return groupCommand(app, &cobra.Command{
 		Use:   "forget-standby GROUP",
 		Short: "Stop keeping events for a release that was rolled back",
 		Long: `Stop keeping events for a release that was rolled back. A replica that stands by records the types and subscribers that
@@ -111,8 +111,8 @@ can keep running. The unnamed group is written ''.`,
 	})
 }
 
-// onGroups makes cmd take as many names of groups as its usage shows.
-func onGroups(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, names []string) error) *cobra.Command {
+// groupCommand makes cmd take one group name for each placeholder in cmd.Use, and call do.
+func groupCommand(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, names []string) error) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = complete.FirstArgument(app, complete.Groups)
 	var names []string

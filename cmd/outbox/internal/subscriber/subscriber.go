@@ -22,7 +22,7 @@ import (
 )
 
 func NewPauseCommand(app *cli.App) *cobra.Command {
-	return onSubscriber(app, &cobra.Command{
+	return subscriberCommand(app, &cobra.Command{
 		Use:   "pause SUBSCRIBER",
 		Short: "Keep events from a subscriber until it is resumed",
 		Long: `Keep events from a subscriber, such as a sink, until ` + "`outbox resume`" + `. Its events wait and lose no attempt. Other
@@ -39,7 +39,7 @@ subscribers go on. All replicas obey, also after a restart.`,
 }
 
 func NewResumeCommand(app *cli.App) *cobra.Command {
-	return onSubscriber(app, &cobra.Command{
+	return subscriberCommand(app, &cobra.Command{
 		Use:   "resume SUBSCRIBER",
 		Short: "Send events to a paused subscriber again",
 		Long: `Send events to a paused subscriber again. Everything that waits for it goes out at once, also what failed and waits for
@@ -67,7 +67,7 @@ func NewCommand(app *cli.App) *cobra.Command {
 func newReplayCommand(app *cli.App) *cobra.Command {
 	var since flagtype.PastTime
 	var dryRun bool
-	cmd := onSubscriber(app, &cobra.Command{
+	cmd := subscriberCommand(app, &cobra.Command{
 		Use:   "replay SUBSCRIBER --since TIME",
 		Short: "Send published events to a subscriber once more",
 		Long: `Send published events to a subscriber once more, in order per aggregate. So a new subscriber gets the past. Other
@@ -101,7 +101,7 @@ Events that are published meanwhile can come before the others, and then come ag
 	return cmd
 }
 
-// replay shows on a terminal how far [admin.Replay] is.
+// replay runs [admin.Replay], with a progress line if standard error is a terminal.
 func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o admin.ReplayOptions) (admin.Replayed, error) {
 	if !screen.IsTerminal(app.Stderr) {
 		return admin.Replay(ctx, conn, name, o)
@@ -115,7 +115,7 @@ func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o ad
 }
 
 func newRenameCommand(app *cli.App) *cobra.Command {
-	return onSubscriber(app, &cobra.Command{
+	return subscriberCommand(app, &cobra.Command{
 		Use:   "rename SUBSCRIBER NEW-NAME",
 		Short: "Give a subscriber another name",
 		Long: `Give a subscriber another name. It goes on where it was, with its dead letters. Stop the workers of its group before, and
@@ -132,7 +132,7 @@ start them with the new name afterwards. If they have run with the new name alre
 
 func newForgetCommand(app *cli.App) *cobra.Command {
 	var yes bool
-	cmd := onSubscriber(app, &cobra.Command{
+	cmd := subscriberCommand(app, &cobra.Command{
 		Use:   "forget SUBSCRIBER",
 		Short: "Remove a subscriber that no worker has any more",
 		Long: `Remove a subscriber that no worker has any more, with all that it has yet to get, and its dead letters. The events
@@ -151,7 +151,7 @@ that replaces it has started. Named groups then set published_at. The poller's d
 			return retirePoller(ctx, app, conn)
 		}
 		if !yes {
-			if sure, err := confirmLoss(ctx, app, conn, name, eventsdb.LossOfParams{Names: []string{name}}); !sure {
+			if confirmed, err := confirmLoss(ctx, app, conn, name, eventsdb.LossOfParams{Names: []string{name}}); !confirmed {
 				return err
 			}
 		}
@@ -165,7 +165,8 @@ that replaces it has started. Named groups then set published_at. The poller's d
 	return cmd
 }
 
-// retirePoller asks no question, because the poller's events and dead letters are kept.
+// retirePoller removes the subscriber that represents the service's own poller. It needs no
+// confirmation, because the poller's events and dead letters are kept.
 func retirePoller(ctx context.Context, app *cli.App, conn *pgx.Conn) error {
 	err := admin.Forget(ctx, conn, admin.OwnPoller)
 	if err != nil {
@@ -174,25 +175,26 @@ func retirePoller(ctx context.Context, app *cli.App, conn *pgx.Conn) error {
 	return app.Printf("retired your own poller: workers set published_at from now on, so do not start the poller again\n")
 }
 
-// confirmLoss reports whether subscribers may be removed: they lack nothing, or a person agrees.
-func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, who string, of eventsdb.LossOfParams) (bool, error) {
-	lost, err := database.Queries(conn).LossOf(ctx, of)
+// confirmLoss reports whether subscribers may be removed. If they have undelivered events or dead
+// letters, the user must confirm.
+func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, label string, params eventsdb.LossOfParams) (bool, error) {
+	lost, err := database.Queries(conn).LossOf(ctx, params)
 	if err != nil || lost.Events+lost.Dead == 0 {
 		return err == nil, err
 	}
-	loss := fmt.Sprintf("%s has yet to get %s, and has %s", who, screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
+	loss := fmt.Sprintf("%s has yet to get %s, and has %s", label, screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
 	if !screen.IsTerminal(app.Stdin) {
 		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
 	}
-	if sure, err := app.Confirm(ctx, loss+". Remove it all the same?"); !sure {
+	if confirmed, err := app.Confirm(ctx, loss+". Remove it all the same?"); !confirmed {
 		return false, errors.Join(err, app.Printf("nothing was changed\n"))
 	}
 	return true, nil
 }
 
-// onSubscriber makes cmd do something to one subscriber. Its usage says whether it takes a second
-// name.
-func onSubscriber(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, name, second string) error) *cobra.Command {
+// subscriberCommand makes cmd take a subscriber's name and call do. If cmd.Use contains NEW-NAME, the
+// command takes a second name.
+func subscriberCommand(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, name, second string) error) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = complete.FirstArgument(app, complete.Subscribers)
 	names := []string{"", ""}

@@ -15,8 +15,8 @@ import (
 )
 
 // cloudEvents returns a format with one JSON object per line.
-func cloudEvents(source string) func([]sight) []byte {
-	return func(lines []sight) (text []byte) {
+func cloudEvents(source string) func([]stateLine) []byte {
+	return func(lines []stateLine) (text []byte) {
 		for _, s := range lines {
 			text = append(cloudevent.Append(text, source, s.event), '\n')
 		}
@@ -24,74 +24,75 @@ func cloudEvents(source string) func([]sight) []byte {
 	}
 }
 
-// tailLines is a format for people. Its columns grow with their longest value so far.
-type tailLines struct {
-	screen   func() screen.Screen
-	id, kind int // widths of columns
+// textFormat is the text output. Each column grows to its longest value so far.
+type textFormat struct {
+	screen             func() screen.Screen
+	idWidth, typeWidth int
 }
 
-func (l *tailLines) format(lines []sight) []byte {
-	const longestKind = 24 // on a terminal
-	place := l.screen()
+func (l *textFormat) format(lines []stateLine) []byte {
+	const maxTypeWidth = 24 // on a terminal
+	display := l.screen()
 	for _, s := range lines {
-		l.id = max(l.id, len(fmt.Sprint(s.row.ID)))
-		l.kind = max(l.kind, screen.Width(words.Clean(s.row.EventType)))
+		l.idWidth = max(l.idWidth, len(fmt.Sprint(s.row.ID)))
+		l.typeWidth = max(l.typeWidth, screen.Width(words.Clean(s.row.EventType)))
 	}
-	if place.Width > 0 {
-		l.kind = min(l.kind, longestKind)
+	if display.Width > 0 {
+		l.typeWidth = min(l.typeWidth, maxTypeWidth)
 	}
 	var text strings.Builder
 	for _, s := range lines {
-		text.WriteString(l.line(place, s) + "\n")
+		text.WriteString(l.line(display, s) + "\n")
 	}
 	return []byte(text.String())
 }
 
-// line returns the time, the id, the state, how long that took, the type, and what else has room.
-func (l *tailLines) line(place screen.Screen, s sight) string {
+// line formats the time, id, state, latency and type. The aggregate and the error or data follow if
+// they fit.
+func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	at := cmp.Or(s.at, s.row.OccurredAt)
 	took := ""
 	clock := screen.RFC3339(&at)
-	if place.Width > 0 {
+	if display.Width > 0 {
 		clock = at.UTC().Format("15:04:05")
 	}
 	switch {
 	case s.row.OccurredAt.IsZero():
 		clock = "infinity"
 	case s.row.State == admin.Published && s.row.PublishedAt != nil:
-		took = screen.Short(max(0, s.row.PublishedAt.Sub(s.row.OccurredAt)))
-	case s.row.State == admin.Retrying && place.Width > 0:
+		took = screen.Duration(max(0, s.row.PublishedAt.Sub(s.row.OccurredAt)))
+	case s.row.State == admin.Retrying && display.Width > 0:
 		took = screen.Until(time.Now(), s.row.NextRetryAt)
 	}
-	if took == "" && place.Width == 0 {
+	if took == "" && display.Width == 0 {
 		took = "-"
 	}
-	kind := screen.Cut(words.Clean(s.row.EventType), cmp.Or(min(l.kind, place.Width), l.kind), true)
-	begin := fmt.Sprintf("%s  %-*d  ", clock, l.id, s.row.ID)
+	eventType := screen.Cut(words.Clean(s.row.EventType), cmp.Or(min(l.typeWidth, display.Width), l.typeWidth), true)
+	prefix := fmt.Sprintf("%s  %-*d  ", clock, l.idWidth, s.row.ID)
 	state := fmt.Sprintf("%-9s", s.row.State)
-	rest := fmt.Sprintf("  %-6s  %s%s", took, kind, strings.Repeat(" ", l.kind-screen.Width(kind)))
+	rest := fmt.Sprintf("  %-6s  %s%s", took, eventType, strings.Repeat(" ", l.typeWidth-screen.Width(eventType)))
 	aggregate := "  " + words.Clean(s.row.Aggregate())
-	about := ""
+	detail := ""
 	switch {
 	case s.row.State == admin.Retrying || s.row.State == admin.Dead:
-		about = errtext.Answer(s.row.LastError)
+		detail = errtext.Answer(s.row.LastError)
 	case s.event != nil:
-		about = string(s.event.Data)
+		detail = string(s.event.Data)
 	}
-	if whose := s.whose(); whose != "" {
-		about = strings.TrimSuffix(whose+": "+about, ": ")
+	if names := s.subscriberNames(); names != "" {
+		detail = strings.TrimSuffix(names+": "+detail, ": ")
 	}
-	about = words.Clean(about)
-	if place.Width > 0 {
-		const leastAbout = 40
-		room := place.Width - screen.Width(begin+state+rest) - 2
-		if left := room - screen.Width(aggregate); left >= min(leastAbout, screen.Width(about)) {
+	detail = words.Clean(detail)
+	if display.Width > 0 {
+		const minDetailWidth = 40
+		available := display.Width - screen.Width(prefix+state+rest) - 2
+		if left := available - screen.Width(aggregate); left >= min(minDetailWidth, screen.Width(detail)) {
 			rest = rest + aggregate
-			room = left
+			available = left
 		}
-		about = screen.Cut(about, room, false)
+		detail = screen.Cut(detail, available, false)
 	} else {
 		rest += aggregate
 	}
-	return strings.TrimRight(begin+place.Paint(events.StateTone(s.row.State), state)+rest+"  "+about, " ")
+	return strings.TrimRight(prefix+display.Paint(events.StateTone(s.row.State), state)+rest+"  "+detail, " ")
 }

@@ -5,44 +5,45 @@ import (
 	"slices"
 )
 
-// unseen are the ids that `outbox tail` has not seen: the gaps, and all above the highest one.
+// unseenIDs is the set of ids that `outbox tail` has not seen: the gaps, and all ids above the highest
+// one.
 //
-// An event can still appear in a gap, because it gets its id before its transaction commits. If the
-// transaction was rolled back, the gap stays. A role that may only SELECT cannot tell which, so no
-// gap is given up. Each poll covers the newest gaps, and takes turns with the older ones.
-type unseen struct {
-	spans []span // rising, with something seen between them
-	turn  int    // the first of the older gaps that the next poll takes
+// An event can still appear in a gap, because its id is allocated before its transaction commits.
+// After a rollback, the gap stays forever. A role that may only SELECT cannot distinguish the two,
+// so gaps do not time out. Each poll covers the newest gaps, and rotates through the older ones.
+type unseenIDs struct {
+	spans     []span // ascending and not adjacent
+	nextOlder int    // the index of the first older gap for the next poll
 }
 
 // span is a range of ids, both ends included.
 type span struct{ first, last int64 }
 
 const (
-	// gapsInLook is how many of the newest gaps one poll covers, and how many of the older ones.
-	gapsInLook = 100
-	// mostGaps is how many gaps are remembered. The lowest ones are forgotten first.
-	mostGaps = 10_000
+	// gapsPerPoll is how many of the newest gaps one poll covers, and how many of the older ones.
+	gapsPerPoll = 100
+	// maxGaps is how many gaps are remembered. The lowest ones are forgotten first.
+	maxGaps = 10_000
 )
 
 // allUnseen returns every id.
-func allUnseen() unseen { return unseen{spans: []span{{math.MinInt64, math.MaxInt64}}} }
+func allUnseen() unseenIDs { return unseenIDs{spans: []span{{math.MinInt64, math.MaxInt64}}} }
 
-// unseenAfter returns every id except for the newest events, which come in falling order. If there
-// are as many as most, the table can contain older events: their ids are left out too.
-func unseenAfter(newest []int64, most int) unseen {
+// unseenAfter returns every id except those in newest, which is in descending order. If newest has
+// reached limit, the table may have older events, so all lower ids are excluded too.
+func unseenAfter(newest []int64, limit int) unseenIDs {
 	u := allUnseen()
-	if len(newest) == most {
-		u.spans[0].first = newest[most-1]
+	if len(newest) == limit {
+		u.spans[0].first = newest[limit-1]
 	}
 	seen := slices.Clone(newest)
 	slices.Reverse(seen)
-	u.see(seen)
+	u.markSeen(seen)
 	return u
 }
 
-// see removes ids, which come in rising order.
-func (u *unseen) see(ids []int64) {
+// markSeen removes ids, which must be in ascending order.
+func (u *unseenIDs) markSeen(ids []int64) {
 	if len(ids) == 0 {
 		return
 	}
@@ -67,17 +68,17 @@ func (u *unseen) see(ids []int64) {
 			left = append(left, s)
 		}
 	}
-	u.spans = left[max(0, len(left)-mostGaps):]
+	u.spans = left[max(0, len(left)-maxGaps):]
 }
 
-// look returns the ranges of ids for the next poll, in rising order.
-func (u *unseen) look() (first, last []int64) {
-	newest := max(0, len(u.spans)-gapsInLook)
-	if u.turn >= newest {
-		u.turn = 0
+// nextRanges returns the id ranges for the next poll, in ascending order, and advances the rotation.
+func (u *unseenIDs) nextRanges() (first, last []int64) {
+	newest := max(0, len(u.spans)-gapsPerPoll)
+	if u.nextOlder >= newest {
+		u.nextOlder = 0
 	}
-	older := u.spans[u.turn:min(newest, u.turn+gapsInLook)]
-	u.turn += len(older)
+	older := u.spans[u.nextOlder:min(newest, u.nextOlder+gapsPerPoll)]
+	u.nextOlder += len(older)
 	for _, part := range [][]span{older, u.spans[newest:]} {
 		for _, s := range part {
 			first = append(first, s.first)

@@ -35,8 +35,8 @@ func TestUnseen(t *testing.T) {
 			visible = append(visible, waiting[:n]...)
 			waiting = waiting[n:]
 			page := rapid.IntRange(1, 100).Draw(rt, "page")
-			first, last := u.look()
-			if len(first) > 2*gapsInLook || !slices.IsSorted(first) {
+			first, last := u.nextRanges()
+			if len(first) > 2*gapsPerPoll || !slices.IsSorted(first) {
 				rt.Fatalf("looks at %d spans: %v", len(first), first)
 			}
 			var seen []int64
@@ -45,7 +45,7 @@ func TestUnseen(t *testing.T) {
 					seen = append(seen, id)
 				}
 			}
-			u.see(seen)
+			u.markSeen(seen)
 			found = append(found, seen...)
 			idle++
 			if len(seen) > 0 || len(waiting) > 0 {
@@ -62,16 +62,16 @@ func TestUnseen(t *testing.T) {
 	t.Run("remembers so many gaps, and the newest of them", func(t *testing.T) {
 		t.Parallel()
 		u := allUnseen()
-		for id := int64(0); id < 3*mostGaps; id += 2 {
-			u.see([]int64{id})
+		for id := int64(0); id < 3*maxGaps; id += 2 {
+			u.markSeen([]int64{id})
 		}
-		if n := len(u.spans); n != mostGaps || u.spans[n-1] != (span{3*mostGaps - 1, math.MaxInt64}) {
+		if n := len(u.spans); n != maxGaps || u.spans[n-1] != (span{3*maxGaps - 1, math.MaxInt64}) {
 			t.Errorf("%d, the last %v", n, u.spans[n-1])
 		}
 	})
 }
 
-// within tells whether an id is in one of the spans.
+// within reports whether id is in one of the spans.
 func within(first, last []int64, id int64) bool {
 	for i := range first {
 		if first[i] <= id && id <= last[i] {

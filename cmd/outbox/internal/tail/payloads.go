@@ -9,36 +9,36 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// load returns the next lines with the data of their events, or fewer if the data is large. It
-// leaves out events that were deleted meanwhile.
-func (t *tail) load(ctx context.Context) (lines []sight, err error) {
+// takePending dequeues pending lines and attaches their payloads, up to pageBytes. It drops events that
+// have been deleted in the meantime.
+func (t *tail) takePending(ctx context.Context) (lines []stateLine, err error) {
 	var ids []int64
-	for _, s := range t.news {
+	for _, s := range t.pending {
 		if s.first {
 			ids = append(ids, s.row.ID)
 		}
 	}
 	events := make(map[int64]*event.Event)
-	large := int64(math.MaxInt64) // the first event whose data did not fit
+	firstOmitted := int64(math.MaxInt64) // the first event whose data did not fit
 	if len(ids) > 0 {
-		rows, err := shownEvents(ctx, eventsdb.New(pgsession.Statements(t.conn)), ids)
+		rows, err := readPayloads(ctx, eventsdb.New(pgsession.Statements(t.conn)), ids)
 		if err != nil {
 			return nil, err
 		}
 		for _, r := range rows {
 			if r.Payload == nil {
-				large = r.ID
+				firstOmitted = r.ID
 				break
 			}
 			events[r.ID] = eventOf(r)
 		}
 	}
-	news := t.news
-	t.news = nil
-	for i, s := range news {
+	pending := t.pending
+	t.pending = nil
+	for i, s := range pending {
 		if s.first {
-			if s.row.ID == large {
-				t.news = news[i:]
+			if s.row.ID == firstOmitted {
+				t.pending = pending[i:]
 				break
 			}
 			s.event = events[s.row.ID]
@@ -51,14 +51,15 @@ func (t *tail) load(ctx context.Context) (lines []sight, err error) {
 	return lines, nil
 }
 
-// shownEvents reads events with a page of payloads. One that the server cannot send shows as null.
-func shownEvents(ctx context.Context, q *eventsdb.Queries, ids []int64) ([]eventsdb.ShownEventsRow, error) {
-	rows, err := q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids, MaxBytes: tailBytes})
+// readPayloads reads events with up to pageBytes of payloads. A payload that the server cannot send
+// becomes JSON null.
+func readPayloads(ctx context.Context, q *eventsdb.Queries, ids []int64) ([]eventsdb.ShownEventsRow, error) {
+	rows, err := q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids, MaxBytes: pageBytes})
 	if !pgsession.Unsendable(err) {
 		return rows, err
 	}
 	rows, err = q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids})
-	for i, size := 0, 0; err == nil && i < len(rows) && size < tailBytes; i++ {
+	for i, size := 0, 0; err == nil && i < len(rows) && size < pageBytes; i++ {
 		rows[i].Payload, err = q.ReadPayload(ctx, rows[i].ID)
 		if pgsession.Unsendable(err) {
 			rows[i].Payload = []byte("null")
@@ -69,7 +70,7 @@ func shownEvents(ctx context.Context, q *eventsdb.Queries, ids []int64) ([]event
 	return rows, err
 }
 
-// eventOf returns an event as handlers get it.
+// eventOf converts a row to the event that a handler would receive.
 func eventOf(r eventsdb.ShownEventsRow) *event.Event {
 	envelope, err := event.ParseEnvelope(r.Payload)
 	if err != nil {

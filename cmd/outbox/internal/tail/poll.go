@@ -16,47 +16,48 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// landmark is the highest event that was seen. It shows when the table was truncated and its ids
-// begin anew, as between two test runs: then the table has a new file, and the event is another
-// one. The file alone proves nothing, because VACUUM FULL changes it too.
+// landmark identifies the highest event seen, to detect that the table was truncated and its ids
+// restarted, as between test runs. In that case both the table's file node and the event differ.
+// The file node alone proves nothing, because VACUUM FULL changes it too.
 type landmark struct {
 	id         int64
 	occurredAt pgtype.Timestamptz
-	file       int64
+	fileNode   int64
 }
 
-// begin finds the newest events that match, and the gaps below the newest id.
-func (t *tail) begin(ctx context.Context, conn *pgx.Conn, newest int) error {
+// start finds the newest events that match, and the gaps below the newest id.
+func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 	ctx, cancel := context.WithTimeout(ctx, database.QueryTimeout)
 	defer cancel()
-	// In one snapshot, no event falls between two queries.
+	// Use one snapshot, so that no event is missed between two queries.
 	err := pgsession.Within(ctx, conn, pgsession.Snapshot, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
-		window, err := q.MatchNewest(ctx, eventsdb.MatchNewestParams{After: math.MinInt64, UpTo: math.MaxInt64, State: string(admin.All), PageSize: tailWindow})
+		window, err := q.MatchNewest(ctx, eventsdb.MatchNewestParams{After: math.MinInt64, UpTo: math.MaxInt64, State: string(admin.All), PageSize: startupWindow})
 		if err != nil {
 			return err
 		}
-		t.unseen = unseenAfter(window, tailWindow)
+		t.unseen = unseenAfter(window, startupWindow)
 		if len(window) > 0 {
-			t.known.id = window[0]
+			t.highest.id = window[0]
 		}
-		r, err := q.AppearedEvents(ctx, eventsdb.AppearedEventsParams{KnownID: t.known.id})
+		r, err := q.AppearedEvents(ctx, eventsdb.AppearedEventsParams{KnownID: t.highest.id})
 		if err != nil {
 			return err
 		}
-		t.known.occurredAt = r.KnownOccurredAt
-		t.known.file = r.File
+		t.highest.occurredAt = r.KnownOccurredAt
+		t.highest.fileNode = r.File
 		found, err := t.newest(ctx, tx, newest)
 		if err != nil {
 			return err
 		}
-		// The others can get into a state that is wanted. This says how far they are now.
-		others := slices.DeleteFunc(window[:min(len(window), mostFollowed/2)], func(id int64) bool { return slices.Contains(found, id) })
-		rows, err := t.standings(ctx, tx, others)
+		// Other recent events may reach a matching state later. Record their current state, so that
+		// the change is noticed.
+		others := slices.DeleteFunc(window[:min(len(window), maxTracked/2)], func(id int64) bool { return slices.Contains(found, id) })
+		rows, err := t.readStates(ctx, tx, others)
 		now := time.Now()
-		t.follows.add(others, true, now)
-		t.follows.see(others, rows, now, 0, t.wants)
-		t.follows.add(found, false, now)
+		t.tracker.add(others, true, now)
+		t.tracker.update(others, rows, now, 0, t.matches)
+		t.tracker.add(found, false, now)
 		return err
 	})
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -65,7 +66,7 @@ func (t *tail) begin(ctx context.Context, conn *pgx.Conn, newest int) error {
 	return err
 }
 
-// newest returns the newest events that match.
+// newest returns the ids of the newest n matching events, in ascending order.
 func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) (ids []int64, err error) {
 	states := t.states
 	if len(states) == 0 {
@@ -88,10 +89,10 @@ func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) (ids []int64, err e
 	return ids[max(0, len(ids)-n):], err
 }
 
-// look finds new events, and those that are about to be tried again.
-func (t *tail) look(ctx context.Context) error {
-	params := eventsdb.AppearedEventsParams{KnownID: t.known.id, PageSize: tailPage}
-	params.FirstIds, params.LastIds = t.unseen.look()
+// pollNew starts to track new events, and events whose retry is imminent.
+func (t *tail) pollNew(ctx context.Context) error {
+	params := eventsdb.AppearedEventsParams{KnownID: t.highest.id, PageSize: pageSize}
+	params.FirstIds, params.LastIds = t.unseen.nextRanges()
 	var r eventsdb.AppearedEventsRow
 	var soon []int64
 	err := pgsession.Within(ctx, t.conn, pgsession.Reading, func(tx pgx.Tx) (err error) {
@@ -100,8 +101,8 @@ func (t *tail) look(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !t.once {
-			soon, err = q.DueSoon(ctx, tailSoon)
+		if !t.firstLineOnly {
+			soon, err = q.DueSoon(ctx, maxDueSoon)
 			if err != nil {
 				return err
 			}
@@ -112,50 +113,50 @@ func (t *tail) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if t.known.file != r.File && !sameTime(t.known.occurredAt, r.KnownOccurredAt) {
+	if t.highest.fileNode != r.File && !sameTime(t.highest.occurredAt, r.KnownOccurredAt) {
 		t.unseen = allUnseen()
-		t.known = landmark{file: r.File}
-		t.follows = make(following)
-		return t.look(ctx)
+		t.highest = landmark{fileNode: r.File}
+		t.tracker = make(tracker)
+		return t.pollNew(ctx)
 	}
-	t.known.file = r.File
-	t.known.occurredAt = r.KnownOccurredAt
+	t.highest.fileNode = r.File
+	t.highest.occurredAt = r.KnownOccurredAt
 	for i, id := range r.Ids {
-		if id > t.known.id {
-			t.known.id = id
-			t.known.occurredAt = r.OccurredAt[i]
+		if id > t.highest.id {
+			t.highest.id = id
+			t.highest.occurredAt = r.OccurredAt[i]
 		}
 	}
 	slices.Sort(r.Ids)
-	t.unseen.see(r.Ids)
-	t.more = len(r.Ids) == tailPage
-	t.follows.add(r.Ids, false, time.Now())
-	t.follows.add(soon, true, time.Now())
+	t.unseen.markSeen(r.Ids)
+	t.hasMoreNew = len(r.Ids) == pageSize
+	t.tracker.add(r.Ids, false, time.Now())
+	t.tracker.add(soon, true, time.Now())
 	return nil
 }
 
-// judge finds out what is new about the events that it follows.
-func (t *tail) judge(ctx context.Context) error {
+// pollTracked rereads the tracked events that are due, and queues a line for each change.
+func (t *tail) pollTracked(ctx context.Context) error {
 	now := time.Now()
-	ids := t.follows.due(now)
-	t.behind = len(ids) > tailPage
-	ids = ids[:min(len(ids), tailPage)]
+	ids := t.tracker.due(now)
+	t.hasMoreDue = len(ids) > pageSize
+	ids = ids[:min(len(ids), pageSize)]
 	if len(ids) == 0 {
 		return nil
 	}
-	rows, err := t.standings(ctx, t.conn, ids)
+	rows, err := t.readStates(ctx, t.conn, ids)
 	if err != nil {
 		return err
 	}
-	patience := t.patience
-	if t.more || t.behind { // there is no time to wait
-		patience = 0
+	outcomeWait := t.outcomeWait
+	if t.hasMoreNew || t.hasMoreDue { // Do not wait for outcomes while catching up.
+		outcomeWait = 0
 	}
-	t.news = t.follows.see(ids, rows, now, patience, t.wants)
-	if t.once {
-		t.news = slices.DeleteFunc(t.news, func(s sight) bool { return !s.first })
-		for _, s := range t.news {
-			delete(t.follows, s.row.ID)
+	t.pending = t.tracker.update(ids, rows, now, outcomeWait, t.matches)
+	if t.firstLineOnly {
+		t.pending = slices.DeleteFunc(t.pending, func(s stateLine) bool { return !s.first })
+		for _, s := range t.pending {
+			delete(t.tracker, s.row.ID)
 		}
 	}
 	return nil
@@ -165,8 +166,8 @@ func sameTime(a, b pgtype.Timestamptz) bool {
 	return a.Valid == b.Valid && a.InfinityModifier == b.InfinityModifier && a.Time.Equal(b.Time)
 }
 
-// standings reads how far some events are, if they match.
-func (t *tail) standings(ctx context.Context, db admin.DB, ids []int64) ([]admin.Event, error) {
+// readStates reads the current state of the events that pass the type and aggregate filters.
+func (t *tail) readStates(ctx context.Context, db admin.DB, ids []int64) ([]admin.Event, error) {
 	events, err := admin.Read(ctx, db, ids)
 	f := t.filter
 	return slices.DeleteFunc(events, func(e admin.Event) bool {

@@ -24,26 +24,26 @@ import (
 )
 
 const (
-	// tailInterval is how often `outbox tail` polls. LISTEN would not help: publishers notify only
+	// pollInterval is how often `outbox tail` polls. LISTEN would not help: publishers notify only
 	// while the worker sleeps.
-	tailInterval = 200 * time.Millisecond
-	// tailTimeout bounds one poll.
-	tailTimeout = 10 * time.Second
-	// tailPause is the longest pause between two polls while the database is away.
-	tailPause = 5 * time.Second
-	// tailPage and tailBytes are how many events, and bytes of payloads, one poll reads.
-	tailPage  = 500
-	tailBytes = 4 << 20
-	// tailWindow is how many of the newest events the start searches for gaps.
-	tailWindow = 10_000
-	// tailSoon is how many events that are about to be tried again one poll takes in.
-	tailSoon = 100
-	// tailGrace is how long a write may go on after Ctrl-C.
-	tailGrace = 250 * time.Millisecond
+	pollInterval = 200 * time.Millisecond
+	// pollTimeout bounds one poll.
+	pollTimeout = 10 * time.Second
+	// maxBackoff is the longest interval between polls while the database is unavailable.
+	maxBackoff = 5 * time.Second
+	// These two limit the events and the payload bytes of one poll.
+	pageSize  = 500
+	pageBytes = 4 << 20
+	// startupWindow is how many of the newest events are searched for id gaps at startup.
+	startupWindow = 10_000
+	// maxDueSoon limits how many imminent retries one poll starts to track.
+	maxDueSoon = 100
+	// writeGrace is how long a write may continue after Ctrl-C.
+	writeGrace = 250 * time.Millisecond
 )
 
 func NewCommand(app *cli.App) *cobra.Command {
-	t := &tail{app: app, follows: make(following)}
+	t := &tail{app: app, tracker: make(tracker)}
 	newest := flagtype.NonNegativeInt(10)
 	follow := true
 	failed := false
@@ -82,89 +82,90 @@ what it missed. -o json prints events as sinks deliver them (CloudEvents 1.0), o
 		return events.CheckFilter(t.filter)
 	}
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		t.addr = target
-		t.format = (&tailLines{screen: app.Screen}).format
-		t.patience = outcomePatience
+		t.target = target
+		t.format = (&textFormat{screen: app.Screen}).format
+		t.outcomeWait = defaultOutcomeWait
 		if !follow {
-			t.patience = 0
+			t.outcomeWait = 0
 		}
 		if output.Value == "json" {
 			t.format = cloudEvents(cloudevent.DefaultSource(target.Database()))
-			t.once = true
+			t.firstLineOnly = true
 			if len(t.states) == 0 {
-				t.patience = 0
+				t.outcomeWait = 0
 			}
 		}
-		err := target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return t.begin(ctx, conn, int(newest)) })
+		err := target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return t.start(ctx, conn, int(newest)) })
 		if err == nil {
 			err = t.run(ctx, follow)
 		}
 		if ctx.Err() != nil {
-			return nil // Ctrl-C is how it ends
+			return nil // Ctrl-C is the normal way to stop.
 		}
 		return err
 	})
 }
 
-// tail shows events. It remembers which ones it has seen, also when it has to connect again.
+// tail is the state of one `outbox tail`. It survives reconnects, so that no event is skipped or
+// repeated.
 type tail struct {
-	app      *cli.App
-	addr     *database.Target
-	filter   admin.Filter
-	states   []admin.State // nil: all
-	once     bool          // an event has one line
-	patience time.Duration // for the outcome of a new event
-	format   func([]sight) []byte
+	app           *cli.App
+	target        *database.Target
+	filter        admin.Filter
+	states        []admin.State // nil for all states
+	firstLineOnly bool          // whether later changes of an event are omitted
+	outcomeWait   time.Duration // see defaultOutcomeWait
+	format        func([]stateLine) []byte
 
-	conn    *pgx.Conn // nil: none
-	unseen  unseen
-	known   landmark
-	more    bool // the last poll found a full page
-	behind  bool // there are more events to look at than fit on a page
-	follows following
-	news    []sight // that are not shown yet
+	conn       *pgx.Conn // nil while disconnected
+	unseen     unseenIDs
+	highest    landmark
+	hasMoreNew bool // whether the last poll returned a full page
+	hasMoreDue bool // whether more than a page of tracked events was due
+	tracker    tracker
+	pending    []stateLine // lines that are not printed yet
 }
 
-// wants tells whether to show a line.
-func (t *tail) wants(s sight) bool {
-	return (len(t.states) == 0 || slices.ContainsFunc(t.states, s.is)) &&
+// matches reports whether a line passes the state and error filters.
+func (t *tail) matches(s stateLine) bool {
+	return (len(t.states) == 0 || slices.ContainsFunc(t.states, s.hasState)) &&
 		strings.Contains(strings.ToLower(s.row.LastError), strings.ToLower(t.filter.ErrorContains))
 }
 
-// run shows the events that begin found. If it follows, it shows new ones until ctx ends or the
-// reader goes away. After the first success it survives every error of the database, and reports
-// each outage once.
+// run prints the events that start found. With follow, it continues until ctx is cancelled or the
+// reader exits. After the first successful poll it retries every database error, and reports each
+// outage once.
 func (t *tail) run(ctx context.Context, follow bool) error {
 	defer t.disconnect(ctx)
-	worked := false
-	away := false
-	pause := tailInterval
+	hasSucceeded := false
+	unavailable := false
+	interval := pollInterval
 	for {
 		lines, err := t.next(ctx, follow)
 		if ctx.Err() != nil {
 			return nil
 		}
-		err = t.addr.Explain(database.ExplainPrivilege(err, t.addr.Config.ConnConfig.User))
+		err = t.target.Explain(database.ExplainPrivilege(err, t.target.Config.ConnConfig.User))
 		switch {
-		case err != nil && (!follow || !worked):
+		case err != nil && (!follow || !hasSucceeded):
 			return err
 		case err != nil:
-			if !away {
+			if !unavailable {
 				t.app.Warn("cannot read events, trying again", err)
 			}
-			away = true
-			pause = min(2*pause, tailPause)
+			unavailable = true
+			interval = min(2*interval, maxBackoff)
 			t.disconnect(ctx)
-		case away:
+		case unavailable:
 			t.app.Warn("reading events again", nil)
-			away = false
-			pause = tailInterval
+			unavailable = false
+			interval = pollInterval
 		}
-		worked = true
+		hasSucceeded = true
 		if err := t.write(ctx, lines); err != nil {
 			return err
 		}
-		if err == nil && (len(t.news) > 0 || t.more || t.behind) {
+		if err == nil && (len(t.pending) > 0 || t.hasMoreNew || t.hasMoreDue) {
 			continue
 		}
 		if !follow {
@@ -173,7 +174,7 @@ func (t *tail) run(ctx context.Context, follow bool) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(pause):
+		case <-time.After(interval):
 		}
 	}
 }
@@ -186,37 +187,37 @@ func (t *tail) disconnect(ctx context.Context) {
 }
 
 // next returns the next lines to show, if there are any.
-func (t *tail) next(ctx context.Context, follow bool) (lines []sight, err error) {
+func (t *tail) next(ctx context.Context, follow bool) (lines []stateLine, err error) {
 	if t.conn == nil {
-		t.conn, err = t.addr.Connect(ctx)
+		t.conn, err = t.target.Connect(ctx)
 		if err != nil {
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, tailTimeout, fmt.Errorf("no answer within %s", tailTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, pollTimeout, fmt.Errorf("no answer within %s", pollTimeout))
 	defer cancel()
-	if len(t.news) == 0 {
+	if len(t.pending) == 0 {
 		if follow {
-			err = t.look(ctx)
+			err = t.pollNew(ctx)
 		}
 		if err == nil {
-			err = t.judge(ctx)
+			err = t.pollTracked(ctx)
 		}
 	}
-	if err == nil && len(t.news) > 0 {
-		lines, err = t.load(ctx)
+	if err == nil && len(t.pending) > 0 {
+		lines, err = t.takePending(ctx)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = context.Cause(ctx)
 	} else if _, answered := errors.AsType[*pgconn.PgError](err); err != nil && !answered && t.conn.IsClosed() {
-		err = errors.New("the connection was lost") // pgx only says that it is closed
+		err = errors.New("the connection was lost") // pgx reports only "conn closed".
 	}
 	return lines, err
 }
 
-// write prints lines. If the reader pauses, write waits for it until Ctrl-C. Without lines, write
-// checks that there still is a reader.
-func (t *tail) write(ctx context.Context, lines []sight) error {
+// write prints lines. If the reader is slow, it blocks until Ctrl-C. Without lines, it only checks
+// that the reader still exists.
+func (t *tail) write(ctx context.Context, lines []stateLine) error {
 	if len(lines) == 0 {
 		if cli.IsReaderGone(t.app.Stdout) {
 			return &fs.PathError{Op: "write", Path: os.Stdout.Name(), Err: syscall.EPIPE}
@@ -237,7 +238,7 @@ func (t *tail) write(ctx context.Context, lines []sight) error {
 	select {
 	case err := <-written:
 		return cli.OutputError(err)
-	case <-time.After(tailGrace):
+	case <-time.After(writeGrace):
 		return nil
 	}
 }

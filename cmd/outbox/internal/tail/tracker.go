@@ -13,50 +13,53 @@ import (
 )
 
 const (
-	// outcomePatience is how long a new event waits for its outcome, so that most events have one
-	// line.
-	outcomePatience = 3 * tailInterval
-	// mostFollowed is how many events are looked at again after they were shown. The oldest are
-	// forgotten first.
-	mostFollowed = 1000
-	// rarestLook is the longest time between two looks at an event.
-	rarestLook = 5 * time.Second
+	// defaultOutcomeWait is how long a new event's line is delayed for its outcome, so that most
+	// events need only one line.
+	defaultOutcomeWait = 3 * pollInterval
+	// maxTracked limits how many events are rechecked after they were printed. The oldest are
+	// evicted first.
+	maxTracked = 1000
+	// maxCheckInterval is the longest time between two checks of a tracked event.
+	maxCheckInterval = 5 * time.Second
 )
 
-// sight is what one line of `outbox tail` shows: how far an event is, or one of several subscribers
-// with it.
-type sight struct {
-	row        admin.Event  // with the state and the failure of the line
-	subscriber string       // as shown; empty: the line is about the whole event
+// stateLine is one line of output: the state of an event, or of its delivery to one subscriber.
+type stateLine struct {
+	row        admin.Event  // the event, with this line's state and error
+	subscriber string       // empty if the line is about the whole event
 	at         time.Time    // when a change was seen; zero for a new event
-	first      bool         // of the lines of this event, so that its data comes too
-	event      *event.Event // of the first line, once it is read
+	first      bool         // whether this is the event's first line, which shows its data
+	event      *event.Event // the payload, loaded for the first line only
 }
 
-// following are the events whose outcome can still change. It does not read anything itself.
-type following map[int64]*followed
+// tracker holds the events whose outcome can still change, by id. It does no I/O.
+type tracker map[int64]*trackedEvent
 
-type followed struct {
-	since time.Time         // when it was found
-	due   time.Time         // when to look at it again
-	old   bool              // it was there before, so that only a change is news
-	said  map[string]string // how far it was, by subscriber
-	shown bool
-	late  bool // a subscriber lacked it after published_at, which therefore is not its end
+type trackedEvent struct {
+	since time.Time // when tracking began
+	due   time.Time // when to check the event again
+	// preexisting is set if the event is not new, so that only its changes are printed.
+	preexisting bool
+	// lastState is the most recently seen state, by subscriber.
+	lastState map[string]string
+	printed   bool
+	// completesLate is set if a subscriber may receive the event after published_at, which is then not the
+	// time of completion.
+	completesLate bool
 }
 
-// add begins to follow events, unless it does already.
-func (f following) add(ids []int64, old bool, now time.Time) {
+// add starts to track the events that are not tracked yet.
+func (t tracker) add(ids []int64, preexisting bool, now time.Time) {
 	for _, id := range ids {
-		if f[id] == nil {
-			f[id] = &followed{since: now, due: now, old: old, said: make(map[string]string)}
+		if t[id] == nil {
+			t[id] = &trackedEvent{since: now, due: now, preexisting: preexisting, lastState: make(map[string]string)}
 		}
 	}
 }
 
-// due returns the events to look at now, in rising order.
-func (f following) due(now time.Time) (ids []int64) {
-	for id, e := range f {
+// due returns the ids to check now, in ascending order.
+func (t tracker) due(now time.Time) (ids []int64) {
+	for id, e := range t {
 		if !e.due.After(now) {
 			ids = append(ids, id)
 		}
@@ -65,99 +68,101 @@ func (f following) due(now time.Time) (ids []int64) {
 	return ids
 }
 
-// forget drops the oldest events that were shown, if there are too many.
-func (f following) forget() {
-	if len(f) <= mostFollowed {
+// evict drops the oldest events above maxTracked. It keeps events that still await their first
+// line.
+func (t tracker) evict() {
+	if len(t) <= maxTracked {
 		return
 	}
-	var shown []int64
-	for id, e := range f {
-		if len(e.said) > 0 {
-			shown = append(shown, id)
+	var evictable []int64
+	for id, e := range t {
+		if len(e.lastState) > 0 {
+			evictable = append(evictable, id)
 		}
 	}
-	slices.Sort(shown)
-	for _, id := range shown[:min(len(shown), len(f)-mostFollowed)] {
-		delete(f, id)
+	slices.Sort(evictable)
+	for _, id := range evictable[:min(len(evictable), len(t)-maxTracked)] {
+		delete(t, id)
 	}
 }
 
-// see takes in how far the events with some ids are, and returns what is new and wanted. A new
-// event without an outcome waits for patience. An event without a row was deleted, or does not
-// match.
-func (f following) see(ids []int64, rows []admin.Event, now time.Time, patience time.Duration, wants func(sight) bool) (news []sight) {
+// update records rows as the current state of ids, and returns the changes that pass matches. A new
+// event without an outcome is delayed by up to outcomeWait. An id without a row was deleted or
+// filtered out, and is dropped.
+func (t tracker) update(ids []int64, rows []admin.Event, now time.Time, outcomeWait time.Duration, matches func(stateLine) bool) (lines []stateLine) {
 	for _, id := range ids {
-		first := slices.IndexFunc(rows, func(r admin.Event) bool { return r.ID == id })
-		if first < 0 {
-			delete(f, id)
+		i := slices.IndexFunc(rows, func(r admin.Event) bool { return r.ID == id })
+		if i < 0 {
+			delete(t, id)
 			continue
 		}
-		e := f[id]
-		for _, s := range e.changes(rows[first], now, patience) {
-			if !wants(s) {
+		e := t[id]
+		for _, s := range e.changes(rows[i], now, outcomeWait) {
+			if !matches(s) {
 				continue
 			}
-			if e.old || e.shown {
+			if e.preexisting || e.printed {
 				s.at = now
 			}
-			s.first = !e.shown
-			e.shown = true
-			news = append(news, s)
+			s.first = !e.printed
+			e.printed = true
+			lines = append(lines, s)
 		}
-		e.due = now.Add(min(max(now.Sub(e.since)/4, tailInterval), rarestLook))
-		if rows[first].State == admin.Published {
-			delete(f, id) // done
+		e.due = now.Add(min(max(now.Sub(e.since)/4, pollInterval), maxCheckInterval))
+		if rows[i].State == admin.Published {
+			delete(t, id)
 		}
 	}
-	f.forget()
-	return news
+	t.evict()
+	return lines
 }
 
-// changes returns the sights of an event that say something new.
-func (e *followed) changes(row admin.Event, now time.Time, patience time.Duration) (changes []sight) {
-	known := !e.old || len(e.said) > 0
-	if e.late && row.State == admin.Published {
+// changes records the state in row, and returns the lines that differ from the previous state.
+func (e *trackedEvent) changes(row admin.Event, now time.Time, outcomeWait time.Duration) (changes []stateLine) {
+	reportChanges := !e.preexisting || len(e.lastState) > 0
+	if e.completesLate && row.State == admin.Published {
 		row.PublishedAt = &now
 	}
-	sights := sightsOf(row)
-	for _, s := range sights {
-		what := fmt.Sprint(s.row.State, s.row.RetryCount, s.row.LastError)
-		onItsWay := s.row.State == admin.Pending || s.row.State == admin.Waiting
+	lines := stateLines(row)
+	for _, s := range lines {
+		state := fmt.Sprint(s.row.State, s.row.RetryCount, s.row.LastError)
+		inProgress := s.row.State == admin.Pending || s.row.State == admin.Waiting
 		switch {
-		case onItsWay && now.Sub(e.since) < patience && !e.old:
+		case inProgress && now.Sub(e.since) < outcomeWait && !e.preexisting:
 			continue
-		case e.said[s.subscriber] != what && known:
+		case e.lastState[s.subscriber] != state && reportChanges:
 			changes = append(changes, s)
 		}
-		e.said[s.subscriber] = what
+		e.lastState[s.subscriber] = state
 	}
-	e.late = e.late || len(row.LackedBy) > 0 && (row.PublishedAt != nil || sights[0].subscriber != "")
-	maps.DeleteFunc(e.said, func(subscriber, _ string) bool {
-		return !slices.ContainsFunc(sights, func(s sight) bool { return s.subscriber == subscriber })
+	e.completesLate = e.completesLate || len(row.LackedBy) > 0 && (row.PublishedAt != nil || lines[0].subscriber != "")
+	maps.DeleteFunc(e.lastState, func(subscriber, _ string) bool {
+		return !slices.ContainsFunc(lines, func(s stateLine) bool { return s.subscriber == subscriber })
 	})
 	return changes
 }
 
-// sightsOf returns a sight for each subscriber that has failed an event, or else one of the event.
-func sightsOf(row admin.Event) (sights []sight) {
+// stateLines returns a line for each subscriber that has failed the event, or else one line for the
+// whole event.
+func stateLines(row admin.Event) (lines []stateLine) {
 	for _, l := range row.LackedBy {
 		if l.State != admin.Waiting {
-			s := sight{row: row, subscriber: events.SubscriberLabel(l.Subscriber)}
+			s := stateLine{row: row, subscriber: events.SubscriberLabel(l.Subscriber)}
 			s.row.State = l.State
 			s.row.RetryCount = l.RetryCount
 			s.row.LastError = l.LastError
 			s.row.NextRetryAt = l.NextRetryAt
-			sights = append(sights, s)
+			lines = append(lines, s)
 		}
 	}
-	if len(sights) == 0 {
-		return []sight{{row: row}}
+	if len(lines) == 0 {
+		return []stateLine{{row: row}}
 	}
-	return sights
+	return lines
 }
 
-// whose names the subscribers that a line is about; empty: all.
-func (s sight) whose() string {
+// subscriberNames lists the subscribers that the line is about. It returns "" for all subscribers.
+func (s stateLine) subscriberNames() string {
 	if s.subscriber != "" {
 		return s.subscriber
 	}
@@ -170,8 +175,8 @@ func (s sight) whose() string {
 	return strings.Join(names, ", ")
 }
 
-// is reports whether a line is shown for a value of --state.
-func (s sight) is(state admin.State) bool {
+// hasState reports whether the line matches a value of --state.
+func (s stateLine) hasState(state admin.State) bool {
 	switch state {
 	case admin.Published:
 		return s.row.PublishedAt != nil

@@ -30,11 +30,11 @@ func TestFollowing(t *testing.T) {
 	}{
 		"one line if the outcome comes soon": {false, []look{
 			{0, []admin.Event{row(admin.Pending, 0, "")}, ""},
-			{tailInterval, []admin.Event{row(admin.Published, 0, "")}, "published"},
+			{pollInterval, []admin.Event{row(admin.Published, 0, "")}, "published"},
 		}},
 		"two if it comes later": {false, []look{
 			{0, []admin.Event{row(admin.Pending, 0, "")}, ""},
-			{outcomePatience, []admin.Event{row(admin.Pending, 0, "")}, "pending"},
+			{defaultOutcomeWait, []admin.Event{row(admin.Pending, 0, "")}, "pending"},
 			{time.Minute, []admin.Event{row(admin.Pending, 0, "")}, ""},
 			{time.Hour, []admin.Event{row(admin.Published, 0, "")}, "+published"},
 		}},
@@ -46,7 +46,7 @@ func TestFollowing(t *testing.T) {
 		}},
 		"one for a subscriber that fails, and one when it has the event": {false, []look{
 			{0, []admin.Event{lacks(admin.Waiting, 0, "")}, ""},
-			{outcomePatience, []admin.Event{lacks(admin.Waiting, 0, "")}, "crm waiting"},
+			{defaultOutcomeWait, []admin.Event{lacks(admin.Waiting, 0, "")}, "crm waiting"},
 			{time.Second, []admin.Event{lacks(admin.Retrying, 1, "503")}, "+crm retrying 503"},
 			{time.Minute, []admin.Event{row(admin.Published, 0, "")}, "+published after 1m0s"},
 		}},
@@ -58,12 +58,12 @@ func TestFollowing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := make(following)
+			f := make(tracker)
 			f.add([]int64{1}, tt.old, start)
 			for i, l := range tt.looks {
 				var lines []string
-				for _, s := range f.see([]int64{1}, l.rows, start.Add(l.after), outcomePatience, func(sight) bool { return true }) {
-					line := strings.TrimSpace(fmt.Sprintf("%s %s %s", s.whose(), s.row.State, s.row.LastError))
+				for _, s := range f.update([]int64{1}, l.rows, start.Add(l.after), defaultOutcomeWait, func(stateLine) bool { return true }) {
+					line := strings.TrimSpace(fmt.Sprintf("%s %s %s", s.subscriberNames(), s.row.State, s.row.LastError))
 					if s.row.State == admin.Published && s.row.PublishedAt != nil {
 						line += fmt.Sprint(" after ", s.row.PublishedAt.Sub(start))
 					}
@@ -83,14 +83,14 @@ func TestFollowing(t *testing.T) {
 	}
 	t.Run("forgets the oldest that were shown", func(t *testing.T) {
 		t.Parallel()
-		f := make(following)
-		for id := range int64(mostFollowed + 10) {
+		f := make(tracker)
+		for id := range int64(maxTracked + 10) {
 			f.add([]int64{id}, false, start)
-			f[id].said[""] = "pending"
+			f[id].lastState[""] = "pending"
 		}
-		f[0].said = nil // not shown yet
-		f.forget()
-		if ids := f.due(start); len(ids) != mostFollowed || !slices.Equal(ids[:2], []int64{0, 11}) {
+		f[0].lastState = nil // not shown yet
+		f.evict()
+		if ids := f.due(start); len(ids) != maxTracked || !slices.Equal(ids[:2], []int64{0, 11}) {
 			t.Errorf("%d, from %v", len(ids), ids[:2])
 		}
 	})

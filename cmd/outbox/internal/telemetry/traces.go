@@ -30,17 +30,19 @@ import (
 	"github.com/outbox/outbox/tracing"
 )
 
-// FlushTimeout is how long the program waits at its end for the collector to take the last spans.
+// FlushTimeout is how long [Traces.Close] waits for the collector to accept the last spans.
 const FlushTimeout = 3 * time.Second
 
-// Config is how traces leave the program.
+// Config selects the trace exporter. The zero value disables tracing.
 type Config struct {
-	protocol string // http/protobuf, http/json or grpc; "": there are no traces
-	local    bool   // no address is given, so it is this machine, without TLS. The SDK would use TLS
+	protocol string // http/protobuf, http/json or grpc
+	// local is set if no endpoint is configured. The collector is then on localhost without TLS,
+	// although the SDK would default to TLS.
+	local bool
 }
 
-// ReadConfig reads the OTEL_* variables that switch on traces, and checks those that the SDK
-// ignores if they are wrong. The SDK reads the rest from the environment of the process.
+// ReadConfig reads the OTEL_* variables that enable tracing, and validates those whose invalid
+// values the SDK would silently ignore. The SDK reads the others from the process environment.
 // https://opentelemetry.io/docs/specs/otel/configuration/sdk-environment-variables/
 func ReadConfig(app *cli.App) (Config, error) {
 	env := func(name string) string { return strings.TrimSpace(app.Env[name]) }
@@ -53,9 +55,9 @@ func ReadConfig(app *cli.App) (Config, error) {
 		return name, env(name)
 	}
 	var errs []error
-	check := func(name, value, shape, what string) {
-		if value != "" && !regexp.MustCompile("^(?:"+shape+")$").MatchString(value) {
-			errs = append(errs, cli.UsageErrorf("%s: %s is not %s", name, cli.Quote(value), what))
+	check := func(name, value, pattern, expected string) {
+		if value != "" && !regexp.MustCompile("^(?:"+pattern+")$").MatchString(value) {
+			errs = append(errs, cli.UsageErrorf("%s: %s is not %s", name, cli.Quote(value), expected))
 		}
 	}
 	disabled := strings.ToLower(env("OTEL_SDK_DISABLED"))
@@ -67,7 +69,7 @@ func ReadConfig(app *cli.App) (Config, error) {
 		return Config{}, errors.Join(errs...)
 	}
 	if u, err := url.Parse(endpoint); endpoint != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "") {
-		// The text does not show the address, which can contain a password.
+		// Omit the URL, which may contain a password.
 		errs = append(errs, cli.UsageErrorf("%s is not an address that begins with http:// or https://", endpointName))
 	} else if err := redact.CheckAddress(endpoint); err != nil {
 		errs = append(errs, cli.UsageErrorf("%s: %w", endpointName, err))
@@ -82,29 +84,31 @@ func ReadConfig(app *cli.App) (Config, error) {
 		check(name, env(name), `\d{1,8}`, "a whole number of milliseconds")
 	}
 	for _, name := range []string{"OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"} {
-		check(name, env(name), `[1-9]\d{0,5}`, "a whole number from 1 to 999999") // the SDK allocates memory for that many
+		// The upper bound matters, because the SDK preallocates memory for that many spans.
+		check(name, env(name), `[1-9]\d{0,5}`, "a whole number from 1 to 999999")
 	}
 	return Config{protocol: cmp.Or(protocol, "http/protobuf"), local: endpoint == ""}, errors.Join(errs...)
 }
 
-// Traces exports the program's spans. A nil one drops them.
+// Traces exports spans. A nil *Traces is valid and exports nothing.
 type Traces struct {
 	provider *sdktrace.TracerProvider
 	report   func(change string, err error)
 }
 
-// Open does not connect yet. It calls report once when exporting begins to fail, and once
-// when it works again. Without a collector, only spans are lost.
-func Open(ctx context.Context, how Config, tell func(change string, err error)) (*Traces, error) {
-	if how.protocol == "" {
+// Open sets up the exporter without connecting. It returns nil if tracing is disabled. notify is
+// called once when exporting starts to fail, and once when it recovers. An unavailable collector
+// loses spans and affects nothing else.
+func Open(ctx context.Context, config Config, notify func(change string, err error)) (*Traces, error) {
+	if config.protocol == "" {
 		return nil, nil
 	}
 	secrets := collectorSecrets()
-	report := func(change string, err error) { tell(change, secrets.HideError(err)) }
-	complaints := &complaints{}
-	otel.SetErrorHandler(complaints)
-	otel.SetLogger(logr.New(complaints))
-	exporter, exporterErr := how.exporter(ctx)
+	report := func(change string, err error) { notify(change, secrets.HideError(err)) }
+	errorSink := &sdkErrors{}
+	otel.SetErrorHandler(errorSink)
+	otel.SetLogger(logr.New(errorSink))
+	exporter, exporterErr := config.exporter(ctx)
 	attributes, resourceErr := resource.New(ctx,
 		resource.WithAttributes(semconv.ServiceName("outbox"), semconv.ServiceVersion(cli.Version())),
 		resource.WithTelemetrySDK(), resource.WithHost(), resource.WithFromEnv())
@@ -113,15 +117,15 @@ func Open(ctx context.Context, how Config, tell func(change string, err error)) 
 	}
 	t := &Traces{report: report, provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes),
 		sdktrace.WithBatcher(&watchedExporter{SpanExporter: exporter, report: report}))}
-	if err := complaints.passOn(report); err != nil {
+	if err := errorSink.finishSetup(report); err != nil {
 		t.Close()
 		return nil, cli.UsageErrorf("OTEL_* variables: %w", secrets.HideError(err))
 	}
 	return t, nil
 }
 
-// collectorSecrets returns the secrets in the variables that the SDK reads. Its errors quote the
-// address, and the collector's answer.
+// collectorSecrets returns the secrets to redact from the SDK's errors, which quote the endpoint
+// URL and the collector's response.
 func collectorSecrets() (secrets redact.Secrets) {
 	for _, prefix := range []string{"OTEL_EXPORTER_OTLP_", "OTEL_EXPORTER_OTLP_TRACES_"} {
 		if u, err := url.Parse(strings.TrimSpace(os.Getenv(prefix + "ENDPOINT"))); err == nil {
@@ -129,28 +133,29 @@ func collectorSecrets() (secrets redact.Secrets) {
 		}
 		for header := range strings.SplitSeq(os.Getenv(prefix+"HEADERS"), ",") {
 			_, value, _ := strings.Cut(header, "=")
-			value, _ = url.PathUnescape(value) // the SDK refuses a malformed one
+			value, _ = url.PathUnescape(value) // The SDK rejects a malformed value.
 			secrets = secrets.With(strings.TrimSpace(value))
 		}
 	}
 	return secrets
 }
 
-func (how Config) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
+func (c Config) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
 	switch {
-	case how.protocol == "grpc" && how.local:
+	case c.protocol == "grpc" && c.local:
 		return otlptracegrpc.New(ctx, otlptracegrpc.WithInsecure())
-	case how.protocol == "grpc":
+	case c.protocol == "grpc":
 		return otlptracegrpc.New(ctx)
-	case how.local:
-		return otlptracehttp.New(ctx, otlptracehttp.WithInsecure(), otlptracehttp.WithProxy(sameServer))
+	case c.local:
+		return otlptracehttp.New(ctx, otlptracehttp.WithInsecure(), otlptracehttp.WithProxy(rejectForeignRedirect))
 	}
-	return otlptracehttp.New(ctx, otlptracehttp.WithProxy(sameServer))
+	return otlptracehttp.New(ctx, otlptracehttp.WithProxy(rejectForeignRedirect))
 }
 
-// sameServer refuses a redirect to another server, which would get the collector's headers and
-// path. It chooses the proxy, because a client of our own would lose the exporter's TLS variables.
-func sameServer(r *http.Request) (*url.URL, error) {
+// rejectForeignRedirect rejects a redirect to another server, which would receive the collector's headers and
+// path. It is a proxy function, because a custom http.Client would ignore the exporter's TLS
+// variables.
+func rejectForeignRedirect(r *http.Request) (*url.URL, error) {
 	if r.Response != nil {
 		if from := r.Response.Request.URL; from.Host != r.URL.Host || from.Scheme == "https" && r.URL.Scheme != "https" {
 			return nil, errors.New("the collector redirects to another server: give that server's address")
@@ -159,7 +164,7 @@ func sameServer(r *http.Request) (*url.URL, error) {
 	return http.ProxyFromEnvironment(r)
 }
 
-// Middleware traces deliveries.
+// Middleware returns the middleware that traces deliveries, or nil if t is nil.
 func (t *Traces) Middleware() outbox.Middleware {
 	if t == nil {
 		return nil
@@ -180,7 +185,7 @@ func (t *Traces) PublishContext(ctx context.Context, environment map[string]stri
 	return tracing.ContextWithTracerProvider(ctx, t.provider)
 }
 
-// Close sends the last spans. It gives up after flushPatience.
+// Close flushes the remaining spans, for at most [FlushTimeout].
 func (t *Traces) Close() {
 	if t == nil {
 		return
@@ -212,25 +217,25 @@ func (e *watchedExporter) ExportSpans(ctx context.Context, spans []sdktrace.Read
 	return nil
 }
 
-// complaints takes the errors of the SDK, from its error handler and its log. During the set-up,
-// they are about the OTEL_* variables.
-type complaints struct {
+// sdkErrors receives the SDK's errors, as both its error handler and its logger. Errors during
+// setup are collected, because they mean that an OTEL_* variable is invalid.
+type sdkErrors struct {
 	mu     sync.Mutex
 	errs   []error
 	last   string
 	report func(change string, err error)
 }
 
-// passOn returns the errors of the set-up. Later ones are reported.
-func (c *complaints) passOn(report func(change string, err error)) error {
+// finishSetup returns the errors collected during setup, and sends later ones to report.
+func (c *sdkErrors) finishSetup(report func(change string, err error)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.report = report
 	return errors.Join(c.errs...)
 }
 
-// Handle takes an error. It reports a repeated one once.
-func (c *complaints) Handle(err error) {
+// Handle implements [otel.ErrorHandler]. It suppresses consecutive duplicates.
+func (c *sdkErrors) Handle(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -242,17 +247,17 @@ func (c *complaints) Handle(err error) {
 	}
 }
 
-// Error takes an error of the log, without its values: a header can be a secret.
-func (c *complaints) Error(err error, message string, _ ...any) {
+// Error implements [logr.LogSink]. It drops the key-value pairs, because a header may be secret.
+func (c *sdkErrors) Error(err error, message string, _ ...any) {
 	if _, quotes := errors.AsType[*url.Error](err); quotes {
 		err = errors.New("the address is malformed")
 	}
 	c.Handle(fmt.Errorf("%s: %w", message, err))
 }
 
-// The rest of [logr.LogSink].
-func (c *complaints) Init(logr.RuntimeInfo)          {}
-func (c *complaints) Enabled(int) bool               { return false }
-func (c *complaints) Info(int, string, ...any)       {}
-func (c *complaints) WithValues(...any) logr.LogSink { return c }
-func (c *complaints) WithName(string) logr.LogSink   { return c }
+// The remaining methods of [logr.LogSink] do nothing.
+func (c *sdkErrors) Init(logr.RuntimeInfo)          {}
+func (c *sdkErrors) Enabled(int) bool               { return false }
+func (c *sdkErrors) Info(int, string, ...any)       {}
+func (c *sdkErrors) WithValues(...any) logr.LogSink { return c }
+func (c *sdkErrors) WithName(string) logr.LogSink   { return c }

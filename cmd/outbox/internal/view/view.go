@@ -15,64 +15,68 @@ import (
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 
-// Report is what a command shows: as JSON, or as text.
+// Report is the result of a read-only command. For --output json, the value itself is marshalled.
 type Report interface{ Text(s screen.Screen) string }
 
-// Footnoted is one with a remark that is not part of its data, such as that there is more.
+// Footnoted is a Report with a remark that is not part of its data, such as a hint about the next
+// page.
 type Footnoted interface{ Footnote() string }
 
-// Partial is one that could not be read in full. The command shows it, and then fails.
+// Partial is a Report that could not be read completely. The command prints it and then fails.
 type Partial interface{ ReadError() error }
 
-// Options is how a command gets and shows its report.
+// Options describes how a command reads and prints its Report.
 type Options struct {
-	Check cobra.PositionalArgs // see [onDatabase]
+	// Check validates the arguments and flags. It may be nil.
+	Check cobra.PositionalArgs
 	Read  func(context.Context, *pgx.Conn) (Report, error)
-	Wide  bool // it is a list, which -o wide shows in full
-	Watch bool // --watch refreshes it
-	// ReportsLocks says that read does not wait for a locked table, and names the holder itself.
+	// Wide enables --output wide, which prints a table without truncation.
+	Wide bool
+	// Watch enables --watch.
+	Watch bool
+	// ReportsLocks is set if Read reports a locked table itself instead of waiting for it.
 	ReportsLocks bool
 }
 
-// Command makes cmd show a report on the outbox.
-func Command(app *cli.App, cmd *cobra.Command, v Options) *cobra.Command {
+// Command makes cmd read and print a Report. It adds the output and connection flags.
+func Command(app *cli.App, cmd *cobra.Command, options Options) *cobra.Command {
 	formats := []string{"text", "json"}
-	watches := false
-	if v.Wide {
+	watching := false
+	if options.Wide {
 		formats = []string{"text", "wide", "json"}
 	}
 	output := flagtype.AddOutput(cmd, formats...)
-	if v.Watch {
-		cmd.Flags().BoolVarP(&watches, "watch", "w", false, "refresh it on the terminal until Ctrl-C")
+	if options.Watch {
+		cmd.Flags().BoolVarP(&watching, "watch", "w", false, "refresh it on the terminal until Ctrl-C")
 		cli.MarkFlagOnly(cmd.Flags(), "watch")
 	}
 	check := func(cmd *cobra.Command, args []string) (err error) {
-		if v.Check != nil {
-			err = v.Check(cmd, args)
+		if options.Check != nil {
+			err = options.Check(cmd, args)
 		}
 		switch {
-		case watches && output.Value == "json":
+		case watching && output.Value == "json":
 			err = errors.Join(err, cli.UsageErrorf("--watch shows text: leave out --output json"))
-		case watches && !screen.IsTerminal(app.Stdout):
+		case watching && !screen.IsTerminal(app.Stdout):
 			err = errors.Join(err, cli.UsageErrorf("--watch needs a terminal, but standard output is not one: leave it out"))
 		}
 		return err
 	}
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		target.SessionTimeout = cmp.Or(target.SessionTimeout, max(database.QueryTimeout, target.Config.ConnConfig.ConnectTimeout))
-		l := &database.Client{Target: target}
-		if !watches && !v.ReportsLocks {
-			l.OnLockWait = func(lock *incident.Incident) { app.Warn("waiting for a lock", lock) }
+		client := &database.Client{Target: target}
+		if !watching && !options.ReportsLocks {
+			client.OnLockWait = func(lock *incident.Incident) { app.Warn("waiting for a lock", lock) }
 		}
-		defer l.Close(ctx)
+		defer client.Close(ctx)
 		read := func() (r Report, err error) {
-			err = l.Do(ctx, database.QueryTimeout, func(ctx context.Context, conn *pgx.Conn) (err error) {
-				r, err = v.Read(ctx, conn)
+			err = client.Do(ctx, database.QueryTimeout, func(ctx context.Context, conn *pgx.Conn) (err error) {
+				r, err = options.Read(ctx, conn)
 				return err
 			})
 			return r, err
 		}
-		if watches {
+		if watching {
 			return watch(ctx, app, output.Value, read)
 		}
 		r, err := read()
@@ -93,23 +97,23 @@ func printReport(app *cli.App, r Report, format string) error {
 	if format == "json" {
 		return cli.OutputError(cli.WriteJSON(app.Stdout, r))
 	}
-	place := app.Screen()
-	err := app.Printf("%s", render(r, place, format))
-	if n, ok := r.(Footnoted); ok && place.Width == 0 && n.Footnote() != "" && err == nil {
+	display := app.Screen()
+	err := app.Printf("%s", render(r, display, format))
+	if n, ok := r.(Footnoted); ok && display.Width == 0 && n.Footnote() != "" && err == nil {
 		app.Warn(n.Footnote(), nil)
 	}
 	return err
 }
 
-// render returns a report as text. On a terminal that includes its note, which elsewhere would get
-// into the data.
-func render(r Report, place screen.Screen, format string) string {
+// render returns a report as text. It includes the footnote only on a terminal, because in a pipe
+// the footnote would be mistaken for data.
+func render(r Report, display screen.Screen, format string) string {
 	note := ""
-	if n, ok := r.(Footnoted); ok && place.Width > 0 && n.Footnote() != "" {
+	if n, ok := r.(Footnoted); ok && display.Width > 0 && n.Footnote() != "" {
 		note = n.Footnote() + "\n"
 	}
 	if format == "wide" {
-		place.Width = 0
+		display.Width = 0
 	}
-	return r.Text(place) + note
+	return r.Text(display) + note
 }
