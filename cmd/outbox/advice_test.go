@@ -101,7 +101,7 @@ func TestAdviceAfterARename(t *testing.T) {
 		}
 	}
 	advises(t, db, "events pass --dry-run --subscriber app/post").succeeds(t)
-	advises(t, db, "group forget app", "has yet to get 3 events, and has 1 dead letter")
+	advises(t, db, "group forget app", "has not received 3 events, and has 1 dead letter")
 }
 
 func TestAdviceGivesAnOperatorNoGrants(t *testing.T) {

@@ -48,17 +48,17 @@ func TestArchiveCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if o := outboxOn(t, db, "archive", "--to", inUse).succeeds(t); o.stdout != "another archive is at work: nothing to do\n" {
+	if o := outboxOn(t, db, "archive", "--to", inUse).succeeds(t); o.stdout != "another archive is running: nothing to do\n" {
 		t.Errorf("%q", o.stdout)
 	}
 	outboxOn(t, db, "archive", "--dry-run", "--to", inUse).succeeds(t)
 	if err := other.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if o := outboxOn(t, db, "archive").succeeds(t); o.stdout != "another archive is at work: nothing to do\n" {
+	if o := outboxOn(t, db, "archive").succeeds(t); o.stdout != "another archive is running: nothing to do\n" {
 		t.Errorf("%q", o.stdout)
 	}
-	if o := outboxOn(t, db, "archive", "--to", "-"); o != (outcome{cli.ExitOK, "", "outbox: another archive is at work: nothing to do\n"}) {
+	if o := outboxOn(t, db, "archive", "--to", "-"); o != (outcome{cli.ExitOK, "", "outbox: another archive is running: nothing to do\n"}) {
 		t.Errorf("to standard output: %+v", o)
 	}
 	left(6)

@@ -23,13 +23,13 @@ var fieldsWithoutFlag = map[string]string{
 	"Pool":        "a pool of your own, instead of DatabaseURL. The worker does not close it",
 	"Retry":       "how long a failed event waits. The default is 1 min, 5 min, 15 min, 1 h, 3 h, 6 h, 12 h, 24 h, 24 h",
 	"OnPublished": "a function that joins the transaction which marks events as published",
-	"Observer":    "functions that are told what the worker does, for metrics",
-	"Setup":       "what else replicas must have in common to share the work",
+	"Observer":    "functions that receive the worker's activity, for metrics",
+	"Setup":       "a fingerprint of your own configuration; replicas share the work only if theirs are equal",
 	"Log":         "where the worker logs. The zero value logs nothing",
 }
 
-// TestConfigurationPage fails if the table of docs/configuration.md is not what the flags of
-// `outbox run` and the fields of outbox.Config make of it. To write it anew:
+// TestConfigurationPage fails if the table of docs/configuration.md does not match the flags of
+// `outbox run` and the fields of outbox.Config. To regenerate it:
 //
 //	cd cmd/outbox && go test -run TestConfigurationPage -args -update
 func TestConfigurationPage(t *testing.T) {

@@ -63,7 +63,7 @@ func TestDoctor(t *testing.T) {
 			sql, want, do string
 		}{
 			"no worker": {"SELECT", "nobody delivers: no worker is connected", "outbox run"},
-			"sequence":  {"ALTER SEQUENCE events.outbox_id_seq CACHE 20", "sessions draw 20 ids at once", "ALTER SEQUENCE events.outbox_id_seq CACHE 1;"},
+			"sequence":  {"ALTER SEQUENCE events.outbox_id_seq CACHE 20", "sessions cache 20 ids at a time", "ALTER SEQUENCE events.outbox_id_seq CACHE 1;"},
 			"trigger":   {"DROP TRIGGER outbox_notify ON events.outbox", "trigger outbox_notify of events.outbox is missing", "outbox migrate up"},
 			"index":     {"DROP INDEX events.outbox_dead_idx; DROP INDEX events.outbox_aggregate_idx", "index outbox_aggregate_idx of events.outbox is missing, and 1 more", "outbox migrate up"},
 			"definer":   {"GRANT EXECUTE ON FUNCTION events.outbox_keep_owed TO PUBLIC", "EXECUTE on function events.outbox_keep_owed() is granted to PUBLIC", "outbox migrate up"},

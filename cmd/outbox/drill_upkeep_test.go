@@ -40,7 +40,7 @@ func TestDrillRescuedEvents(t *testing.T) {
 		publish(low)
 		return hasTexts("the log", d.worker.stderr.String(), []string{"events_rescued"}, "")
 	})
-	v := d.observe(expectedTexts{doctor: []string{"sessions draw 10000 ids at once"}})
+	v := d.observe(expectedTexts{doctor: []string{"sessions cache 10000 ids at a time"}})
 
 	d.follow(d.doctorsRemedy(v, "order"))
 	ids := []int64{publish(high), publish(low), publish(high)}
@@ -116,7 +116,7 @@ func TestDrillTableTooLarge(t *testing.T) {
 	low := doctor.DefaultLimits
 	low.IdleTransaction = 0
 	low.IndexBytes = 80 << 10
-	v := d.observe(expectedTexts{doctor: []string{"nobody reads replication slot forgotten", "gone for good", "!spare"}})
+	v := d.observe(expectedTexts{doctor: []string{"nobody reads replication slot forgotten", "gone permanently", "!spare"}})
 
 	d.follow(d.doctorsRemedy(v, "replication"))
 	if slots := query[string](t, d.db, "SELECT string_agg(slot_name, ' ') FROM pg_replication_slots"); slots != "spare" {

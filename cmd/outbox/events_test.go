@@ -199,7 +199,7 @@ func TestRetry(t *testing.T) {
 	dead := fmt.Sprint(ids[3])
 	pending := fmt.Sprint(ids[5])
 
-	retry("--yes").fails(t, cli.ExitUsage, "which ones? give ids, filters such as --type, or --all")
+	retry("--yes").fails(t, cli.ExitUsage, "no events selected: give ids, filters such as --type, or --all")
 	retry(waits, pending, "4711", "--yes").fails(t, cli.ExitFailure, "event 4711 does not exist; event "+pending+" is pending, not retrying or dead: nothing was changed")
 	retry(waits, dead, "--state", "dead", "--yes").fails(t, cli.ExitFailure, "event "+waits+" is retrying, not dead: nothing was changed")
 	for args, want := range map[string]string{
@@ -288,7 +288,7 @@ func TestDeadRetry(t *testing.T) {
 			fmt.Sprintf("%s --all -y", dead):                "not both",
 			dead:                                            "confirm with --yes",
 			"--all":                                         "confirm with --yes",
-			"--yes":                                         "which ones? give ids, filters such as --type, or --all",
+			"--yes":                                         "no events selected: give ids, filters such as --type, or --all",
 			"--all --type= --yes":                           "--type: it is empty",
 			"x --yes":                                       "is not the id of an event",
 			"99999999999999999999 --yes":                    "is not the id of an event",

@@ -48,7 +48,7 @@ func TestMigrate(t *testing.T) {
 		db := pgtest.Database(t)
 		insert(t, db, 1)
 		for range migrations.Latest - 1 {
-			if o := outboxOn(t, db, "migrate", "down").succeeds(t); !strings.HasPrefix(o.stdout, "took back 000") {
+			if o := outboxOn(t, db, "migrate", "down").succeeds(t); !strings.HasPrefix(o.stdout, "rolled back 000") {
 				t.Errorf("%s", o.stdout)
 			}
 		}
@@ -66,7 +66,7 @@ func TestMigrate(t *testing.T) {
 		db := pgtest.EmptyDatabase(t)
 		outboxOn(t, db, "migrate", "up").succeeds(t)
 		outboxOn(t, db, "migrate", "down", "--all").fails(t, cli.ExitUsage, "add --yes to confirm")
-		if o := outboxOn(t, db, "migrate", "down", "--all", "--yes").succeeds(t); o.stdout != "took back everything\n" {
+		if o := outboxOn(t, db, "migrate", "down", "--all", "--yes").succeeds(t); o.stdout != "rolled back everything\n" {
 			t.Errorf("%s", o.stdout)
 		}
 		if query[bool](t, db, "SELECT to_regnamespace('events') IS NOT NULL") {

@@ -102,7 +102,7 @@ func TestCommandsBehindAPoolerHaveOurSettings(t *testing.T) {
 		CREATE FUNCTION public.current_database() RETURNS name RETURN 'other'`)
 	db.SetDefaults(t, "search_path = public, pg_catalog")
 	pooled := db.At(db.PgBouncer(t, "pool_mode = session").URL)
-	outboxOn(t, pooled, "group", "forget", "search").fails(t, cli.ExitFailure, "has yet to get 1 event")
+	outboxOn(t, pooled, "group", "forget", "search").fails(t, cli.ExitFailure, "has not received 1 event")
 	if o := execute(t, "", nil, "reset-copy", "--database-url", pooled.URL); !strings.Contains(o.stderr, db.Name) {
 		t.Errorf("reset-copy: %+v", o)
 	}

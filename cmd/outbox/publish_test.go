@@ -120,7 +120,7 @@ func TestPublishLines(t *testing.T) {
 				if o.code != cli.ExitFailure || len(strings.Fields(o.stdout)) != 1000 {
 					t.Errorf("exit code %d, %d ids", o.code, len(strings.Fields(o.stdout)))
 				}
-				want := "; published 1,000 events before that: go on from line 1001\n"
+				want := "; published 1,000 events before that: resume from line 1001\n"
 				if !strings.HasPrefix(o.stderr, "outbox: "+tt.want) || !strings.HasSuffix(o.stderr, want) || strings.Count(o.stderr, "\n") != 1 {
 					t.Errorf("stderr: %s", o.stderr)
 				}
@@ -156,7 +156,7 @@ func TestPublishLines(t *testing.T) {
 		db := pgtest.Database(t)
 		execSQL(t, db, "ALTER TABLE events.outbox ADD CHECK (payload -> 'data' ->> 'n' <> '502')")
 		o := publish(t, db, eventLines(600))
-		if o.code != cli.ExitFailure || !strings.Contains(o.stderr, "lines 501 to 600: ") || !strings.Contains(o.stderr, "; published 500 events before that: go on from line 501\n") {
+		if o.code != cli.ExitFailure || !strings.Contains(o.stderr, "lines 501 to 600: ") || !strings.Contains(o.stderr, "; published 500 events before that: resume from line 501\n") {
 			t.Errorf("%d: %s", o.code, o.stderr)
 		}
 	})
@@ -184,7 +184,7 @@ func TestPublishLines(t *testing.T) {
 		if code := r.ends(t); code != cli.ExitFailure {
 			t.Errorf("exit code %d", code)
 		}
-		if text := r.stderr.String(); text != "outbox: interrupted; published 2 events before that: go on from line 3\n" {
+		if text := r.stderr.String(); text != "outbox: interrupted; published 2 events before that: resume from line 3\n" {
 			t.Errorf("%q", text)
 		}
 	})
@@ -193,7 +193,7 @@ func TestPublishLines(t *testing.T) {
 		db := pgtest.Database(t)
 		var stderr strings.Builder
 		code := runCommandLine(t.Context(), []string{"publish"}, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(eventLines(501)), brokenWriter{}, &stderr)
-		if code != cli.ExitFailure || stderr.String() != "outbox: write to standard output: broken; published 500 events before that: go on from line 501\n" {
+		if code != cli.ExitFailure || stderr.String() != "outbox: write to standard output: broken; published 500 events before that: resume from line 501\n" {
 			t.Errorf("%d: %s", code, stderr.String())
 		}
 	})

@@ -39,16 +39,16 @@ func newRootCommand(app *cli.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "outbox",
 		Short: "A transactional outbox for PostgreSQL",
-		Long: `Outbox delivers events from PostgreSQL once their transaction has committed: at least once, and in order per
-aggregate.`,
+		Long: `Outbox delivers events from PostgreSQL once their transaction has committed: at least
+once, and in order per aggregate.`,
 		Example: `  outbox demo                   see it work, in a temporary database
 
   export DATABASE_URL=postgres://app:secret@db.example.com/billing
   outbox migrate up             create the table
   outbox run --sink stdout      print events as they are committed
   outbox run --sink https://example.com/events       or post them
-  outbox status                 what waits, what failed, who works
-  outbox doctor                 what is wrong, and what to do`,
+  outbox status                 backlog, failures and workers
+  outbox doctor                 diagnose problems`,
 		Version: cli.Version(),
 	}
 	app.Attach(root)

@@ -47,7 +47,7 @@ func TestSubscriberCommands(t *testing.T) {
 		outboxOn(t, db, append([]string{"subscriber"}, args...)...).fails(t, code, want)
 	}
 	fails(cli.ExitUsage, "needs one of the commands forget, rename, replay")
-	fails(cli.ExitUsage, "say from when on", "replay", "analytics")
+	fails(cli.ExitUsage, "a start time is required", "replay", "analytics")
 	fails(cli.ExitUsage, `"yesterday" is neither a time`, "replay", "analytics", "--since", "yesterday")
 	fails(cli.ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`, "replay", "analysis", "--since", "2d")
 	run("analytics would get 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h", "--dry-run")
@@ -59,7 +59,7 @@ func TestSubscriberCommands(t *testing.T) {
 	fails(cli.ExitUsage, "give the name of a subscriber, and the new one", "rename", "analytics")
 	fails(cli.ExitFailure, "a subscriber of the new name has yet to get events", "rename", "receipts", "analytics")
 	run("analytics is now reports", "rename", "analytics", "reports")
-	fails(cli.ExitFailure, "reports has yet to get 10 events, and has 0 dead letters: confirm with --yes", "forget", "reports")
+	fails(cli.ExitFailure, "reports has not received 10 events, and has 0 dead letters: confirm with --yes", "forget", "reports")
 	run("removed reports", "forget", "reports", "--yes")
 	run("removed receipts", "forget", "receipts")
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('receipts')")

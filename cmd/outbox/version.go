@@ -29,7 +29,7 @@ func otherVersions(info *debug.BuildInfo) string {
 func newVersionCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
-		Short:   "Print the version of the program, and of the schema that it needs",
+		Short:   "Print the CLI's version and the required schema version",
 		Example: "  outbox version",
 		Args:    cli.NoArguments,
 		RunE: func(*cobra.Command, []string) error {

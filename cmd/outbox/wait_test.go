@@ -98,7 +98,7 @@ func TestPass(t *testing.T) {
 		t.Errorf("%s", text)
 	}
 	outboxOn(t, db, "events", "pass", fmt.Sprint(ids[1]), "--yes").fails(t, cli.ExitFailure, "is held, not retrying: nothing was changed")
-	if o := outboxOn(t, db, "events", "pass", fmt.Sprint(ids[0]), "--yes").succeeds(t); o.stdout != "gave up 1 event; later events of the same aggregates go on\n" {
+	if o := outboxOn(t, db, "events", "pass", fmt.Sprint(ids[0]), "--yes").succeeds(t); o.stdout != "gave up 1 event; later events of the same aggregates are unblocked\n" {
 		t.Errorf("%s", o.stdout)
 	}
 	eventually(t, db, 2, published)

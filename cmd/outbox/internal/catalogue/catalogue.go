@@ -26,13 +26,16 @@ func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "catalogue [FILE …]",
 		Short: "List the events of services, and find changes that break subscribers",
-		Long: `Write a page about the events of services: what they are about, their data, who publishes them and who gets them.
+		Long: `Write a page about the events of services: their aggregates, data, publishers and
+subscribers.
 
-What services define comes from files that their tests keep (see docs/catalogue.md). Publishers and subscribers come from the
-database, if there is an address: those of the last 30 days. "-" is standard input.
+The definitions come from files that the services' tests maintain (see docs/catalogue.md). If a
+database is configured, it supplies the publishers and subscribers of the last 30 days. "-" is
+standard input.
 
---check compares a file before and after a change, and looks at no database. The exit code is 1 if a subscriber that has the
-old definitions would not understand the new events, or if the check cannot tell.`,
+--check compares a file before and after a change, and does not use a database. The exit code is 1
+if a subscriber that has the old definitions would not understand the new events, or if the check
+cannot tell.`,
 		Example: `  outbox catalogue events.json > EVENTS.md
   outbox catalogue                                     what the database has seen
   outbox catalogue shop/events.json billing/events.json -o asyncapi
@@ -140,7 +143,7 @@ func showChanges(app *cli.App, c catalogue.Changes) error {
 		err = errors.New(screen.Count(n, "change") + " would break subscribers")
 	}
 	if n := len(c.Unknown); n > 0 && err == nil {
-		err = errors.New("subscribers may break: the check cannot judge " + screen.Count(n, "place"))
+		err = errors.New("subscribers may break: the check cannot evaluate " + screen.Count(n, "place"))
 	}
 	return err
 }

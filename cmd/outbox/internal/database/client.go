@@ -93,7 +93,7 @@ func (target *Target) warnOfHiddenRows(ctx context.Context, conn *pgx.Conn) {
 	}
 	hidden, err := Queries(conn).RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}})
 	if err == nil && len(hidden) > 0 {
-		fmt.Fprintf(target.stderr, "outbox: row-level security can keep rows of events.%s from role %q: see `outbox doctor`\n", hidden[0].Name, hidden[0].Role)
+		fmt.Fprintf(target.stderr, "outbox: row-level security can hide rows of events.%s from role %q: see `outbox doctor`\n", hidden[0].Name, hidden[0].Role)
 	}
 	target.stderr = nil
 }

@@ -53,7 +53,7 @@ type Flags struct {
 func (f *Flags) Add(cmd *cobra.Command) {
 	f.connectTimeout = flagtype.Duration(outbox.DefaultConnectTimeout)
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&f.URL, "database-url", "", "the database's `URL`, postgres://user:password@host/name, or host=… dbname=…. "+
-		"Without it: DATABASE_URL, or PGHOST, PGDATABASE and so on")
-	cmd.Flags().Var(&f.connectTimeout, "connect-timeout", "how long connecting may take")
+	cmd.Flags().StringVar(&f.URL, "database-url", "", "the connection `URL`: postgres://user:password@host/name, or host=… dbname=…. "+
+		"Falls back to DATABASE_URL, or PGHOST, PGDATABASE and so on")
+	cmd.Flags().Var(&f.connectTimeout, "connect-timeout", "the connection timeout")
 }

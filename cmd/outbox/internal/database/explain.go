@@ -39,12 +39,12 @@ const poolerAdvice = `{server} seems to be a transaction pooler, which loses pre
 var (
 	connectAdvice = map[string]string{
 		"28P01": `wrong password for user "{user}" at {server}: correct it in {source}, PGPASSWORD or ~/.pgpass`,
-		"28000": `{server} does not let user "{user}" in ({message}): correct the user in {source}, or the server's pg_hba.conf`,
+		"28000": `{server} rejects user "{user}" ({message}): correct the user in {source}, or the server's pg_hba.conf`,
 		"3D000": `database "{database}" does not exist at {server}: create it (createdb), or correct {source}`,
 		"42704": `{server} does not know an option ({message}): correct it in {source}, or leave it out`,
 		"42501": `user "{user}" may not connect to database "{database}" at {server}: GRANT CONNECT ON DATABASE "{database}" TO "{user}"`,
 		"53300": `{server} has no connection left ({message}): ` + incident.NoConnectionAdvice,
-		"57P03": `{server} does not take connections now ({message}): try again`,
+		"57P03": `{server} is not accepting connections ({message}): try again`,
 	}
 	queryAdvice = map[string]string{
 		"25006": `{server} is a standby or read-only: connect to the primary (with several hosts in {source}, add target_session_attrs=read-write)`,
@@ -87,7 +87,7 @@ func (target *Target) Explain(err error) error {
 	case connecting:
 		text = `cannot reach PostgreSQL at {server} ({causes}): is it running, and is the address in {source} right?`
 	case errors.Is(err, context.DeadlineExceeded):
-		text = `{server} did not answer within {patience}: does something hold a lock on events.outbox? Else check {source}, or raise --connect-timeout`
+		text = `{server} did not answer within {patience}: does something hold a lock on events.outbox? Otherwise check {source}, or raise --connect-timeout`
 	default:
 		return err
 	}
@@ -104,7 +104,7 @@ func ExplainPrivilege(err error, user string) error {
 	if !ok || pg.Code != "42501" || connecting || errors.Is(err, outbox.ErrPrivileges) {
 		return err
 	}
-	return Explainf(err, `user %q lacks a privilege (%s): see docs/roles.md for what each role needs`, user, pg.Message)
+	return Explainf(err, `user %q is missing a privilege (%s): see docs/roles.md for what each role needs`, user, pg.Message)
 }
 
 // explainOldSchema attributes an error about a missing column, table or function to the schema

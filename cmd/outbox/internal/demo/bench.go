@@ -42,15 +42,16 @@ func NewBenchCommand(app *cli.App) *cobra.Command {
 	f := &benchFlags{budget: flagtype.Duration(defaultBenchBudget)}
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure the outbox on your own server, beside what PostgreSQL itself can do",
-		Long: `Measure the outbox on your own server: the time from commit to handler, how fast a backlog is
-worked off, what publishers pay, and what an idle worker costs. Each figure but the last stands
-beside its floor: a bare program with the same effect, measured in the same run. Absolute figures
-depend on the machine. The ratio is what the outbox costs.
+		Short: "Benchmark the outbox against plain PostgreSQL on your server",
+		Long: `Measure the outbox on your own server: the time from commit to handler, how fast a
+backlog is drained, the overhead for publishers, and the cost of an idle worker. Each figure but the
+last is compared with a baseline (the floor): a minimal program with the same effect, measured in
+the same run. Absolute figures depend on the machine. The ratio shows the outbox's overhead.
 
 It takes about a minute, most of it for setting up. It works in temporary databases
-(outbox_bench_...), and drops them again, also after Ctrl-C. So the role needs CREATEDB. Other users
-of the server will notice the load. The address must not be that of a transaction pooler.`,
+(outbox_bench_...), and drops them afterwards, even after Ctrl-C. So the role needs CREATEDB. Other
+users of the server will notice the load. The connection URL must not point to a transaction
+pooler.`,
 		Example: `  outbox bench --database-url postgres://me:secret@db.example.com/postgres
   outbox bench --html report.html          the same with charts
   outbox bench -o json | jq '.results[] | {name, ratio: .figures[0].ratio}'`,
@@ -58,9 +59,9 @@ of the server will notice the load. The address must not be that of a transactio
 	}
 	f.database.Add(cmd)
 	flags := cmd.Flags()
-	flags.Var(&f.budget, "for", "about how long to measure; setting up comes on top")
+	flags.Var(&f.budget, "for", "roughly how long to measure, excluding setup")
 	flags.StringVar(&f.html, "html", "", "also write a page with charts to this `file`")
-	f.output = flagtype.AddChoice(cmd, "output", "o", "text", "how to print it", "text", "json")
+	f.output = flagtype.AddChoice(cmd, "output", "o", "text", "the output format", "text", "json")
 	cli.MarkFlagOnly(flags, "for", "html")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return runBench(app, cmd, f) }
 	return cmd

@@ -22,19 +22,22 @@ func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "See it work, in a temporary database",
-		Long: `Watch events travel from a transaction to a handler, and see how long each one takes. One transaction is rolled back,
-and one handler fails once.
+		Long: `Watch events travel from a transaction to a handler, and see how long each one takes.
+One transaction is rolled back, and one handler fails once.
 
-With --console, three more subscribers fail some events, which you can find and retry in the console.
+With --console, three more subscribers fail some events, which you can find and retry in the
+console.
 
-With --services 2, two services with a database each send each other money, while their processes and connections are
-killed at random. In the end the sum is the same.
+With --services 2, two services with a database each send each other money, while their processes
+and connections are killed at random. In the end the sum is the same.
 
-With --via nats, the events travel through a broker to a consumer. The broker stops once, and no event is lost.
+With --via nats, the events travel through a broker to a consumer. The broker stops once, and no
+event is lost.
 
-The demo starts a temporary PostgreSQL, and removes it at the end. The broker runs in the demo's own process.`,
+The demo starts a temporary PostgreSQL, and removes it at the end. The broker runs in the demo's own
+process.`,
 		Example: `  outbox demo
-  outbox demo --console                              and look at the operators' page, until Ctrl-C
+  outbox demo --console                              with the web console, until Ctrl-C
   outbox demo --services 2                           from one service to another, and nothing is lost
   outbox demo --via nats                             through NATS JetStream
   outbox demo --database-url postgres://localhost    in a temporary database on that server`,
@@ -46,7 +49,7 @@ The demo starts a temporary PostgreSQL, and removes it at the end. The broker ru
 	flags.Var(&length, "for", "how long to publish events")
 	via := flagtype.AddChoice(cmd, "via", "", "", "a broker between the worker and a consumer", "nats")
 	flags.StringVar(&databaseURL, "database-url", "", "the `URL` of a server to use instead; the user needs CREATEDB")
-	withConsole := flags.Bool("console", false, "serve the operators' page, and go on for an hour unless --for says otherwise")
+	withConsole := flags.Bool("console", false, "serve the web console, and run for an hour unless --for is set")
 	services := flagtype.PositiveInt(1)
 	flags.Var(&services, "services", "how many services there are: 1, or 2 that send each other events")
 	// OUTBOX_DATABASE_URL may point to production, so the demo must not use it.
@@ -56,7 +59,7 @@ The demo starts a temporary PostgreSQL, and removes it at the end. The broker ru
 		case demo.IsBank():
 			return demo.ServeBank(cmd.Context(), app.Stdin)
 		case services > 2, services == 2 && (via.Value != "" || *withConsole):
-			return cli.UsageErrorf("--services is 1 or 2, and 2 goes with neither --via nor --console")
+			return cli.UsageErrorf("--services is 1 or 2, and 2 cannot be combined with --via or --console")
 		}
 		var opened func(*pgxpool.Pool) error
 		if *withConsole {

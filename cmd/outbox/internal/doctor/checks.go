@@ -236,11 +236,11 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 	}
 	missing, err := preflight.MissingGrants(ctx, e.q, sequence.Name, preflight.Needs{})
 	if err != nil || len(missing) == 0 {
-		return fmt.Sprintf("role %s may do all that a worker does", e.server.Role), err
+		return fmt.Sprintf("role %s has all privileges that a worker needs", e.server.Role), err
 	}
 	w, _ := admin.FindWorkers(ctx, e.Conn) // The role may not be allowed to do this either.
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
-		return fmt.Sprintf("role %s is not that of the workers, which checked theirs at the start", e.server.Role), nil
+		return fmt.Sprintf("role %s is not the workers' role; they checked their privileges at startup", e.server.Role), nil
 	}
 	isWorker, err := e.q.IsWorkerRole(ctx)
 	if err != nil {
@@ -250,19 +250,19 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 		e.add("privileges", ResultUnknown, "", "role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role", e.server.Role)
 		return "", nil
 	}
-	e.add("privileges", ResultProblem, strings.Join(missing, "; ")+";", "role %s lacks %s that a worker needs", e.server.Role, screen.Count(len(missing), "privilege"))
+	e.add("privileges", ResultProblem, strings.Join(missing, "; ")+";", "role %s is missing %s that a worker needs", e.server.Role, screen.Count(len(missing), "privilege"))
 	return "", nil
 }
 
 func (e *Examination) checkSequence(ctx context.Context) (string, error) {
 	s, err := preflight.IDSequence(ctx, e.q)
 	if s.Cache > 1 {
-		e.add("order", ResultProblem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name), "sessions draw %d ids at once, so events can change places", s.Cache)
+		e.add("order", ResultProblem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name), "sessions cache %d ids at a time, so events can be reordered", s.Cache)
 	}
 	if s.Drawn && !s.Readable {
 		e.add("order", ResultUnknown, "", "role %s cannot read %s: to check for ids above the sequence, connect as a worker's role", e.server.Role, s.Name)
 	}
-	return "ids are drawn one by one, so events keep their order", err
+	return "ids are allocated one by one, so events keep their order", err
 }
 
 func (e *Examination) checkTransactions(ctx context.Context) (string, error) {
@@ -295,10 +295,10 @@ func (e *Examination) checkReplicationSlots(ctx context.Context) (string, error)
 	for _, s := range slots {
 		if s.Bytes >= e.limits.SlotBytes || s.Rows {
 			e.add("replication", ResultProblem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", words.SQLLiteral(s.Name)),
-				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone for good:", s.Name, formatBytes(s.Bytes))
+				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone permanently:", s.Name, formatBytes(s.Bytes))
 		}
 	}
-	return "no replication slot was forgotten", err
+	return "no replication slot is abandoned", err
 }
 
 func (e *Examination) checkIndexes(ctx context.Context) (string, error) {
@@ -332,7 +332,7 @@ func (e *Examination) checkClock(ctx context.Context) (string, error) {
 		side = "ahead of"
 	}
 	if err == nil && behind.Abs() >= e.limits.ClockSkew {
-		e.add("clock", ResultProblem, "timedatectl set-ntp true", "this machine's clock is %s %s the database's: signatures may be refused", screen.Duration(behind.Abs()), side)
+		e.add("clock", ResultProblem, "timedatectl set-ntp true", "this machine's clock is %s %s the database's: signatures may be rejected", screen.Duration(behind.Abs()), side)
 	}
 	return "this machine's clock agrees with the database's", err
 }
@@ -343,7 +343,7 @@ func (e *Examination) checkStartup(ctx context.Context) (string, error) {
 	schemaReported := slices.ContainsFunc(e.Findings, func(f Finding) bool { return f.Check == "schema" && f.Result == ResultProblem })
 	switch {
 	case err == nil:
-		return "the schema and the role pass the checks of a worker that starts", nil
+		return "the schema and the role pass a worker's startup checks", nil
 	case errors.Is(err, audit.ErrPrivileges), schemaReported && errors.Is(err, preflight.ErrNotMigrated):
 	default:
 		e.add("start", ResultProblem, "", "no worker starts: %s", cli.ErrorLine(ctx, e.main.Explain(err)))

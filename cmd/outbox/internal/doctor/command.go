@@ -17,9 +17,9 @@ func NewCommand(app *cli.App) *cobra.Command {
 	var pooled bool
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check the database and the workers, and say what to do",
-		Long: `Check the database and the workers. Each problem comes with the command or the SQL that ends it. The exit code is 1 if there
-is one.
+		Short: "Check the database and the workers, and suggest fixes",
+		Long: `Check the database and the workers. Each problem comes with the command or the SQL
+that fixes it. The exit code is 1 if there is a problem.
 
 It changes nothing. It sends one notification, on a channel of its own.`,
 		Example: `  outbox doctor
@@ -27,7 +27,7 @@ It changes nothing. It sends one notification, on a channel of its own.`,
   outbox doctor -o json | jq -r '.findings[] | select(.result == "problem").do'`,
 	}
 	cmd.Flags().BoolVar(&pooled, "pooled", false, "check for workers with --pooled, which need no notifications")
-	cmd.Flags().StringVar(&listenURL, "listen-url", "", "the direct `URL` of the workers, if theirs is not --database-url")
+	cmd.Flags().StringVar(&listenURL, "listen-url", "", "the workers' direct connection `URL`, if it differs from --database-url")
 	output := flagtype.AddOutput(cmd, "text", "json")
 	var direct *database.Target
 	check := func(*cobra.Command, []string) (err error) {

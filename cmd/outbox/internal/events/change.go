@@ -45,9 +45,9 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	var waiting waitFlags
 	flags := cmd.Flags()
 	addFilterFlags(app, cmd, &s.filter)
-	flags.BoolVar(&s.all, "all", false, "all of them, where no filter is given")
-	flags.BoolVarP(&yes, "yes", "y", false, "do not ask")
-	flags.BoolVar(&dryRun, "dry-run", false, "only say how many there are")
+	flags.BoolVar(&s.all, "all", false, "select all eligible events, instead of ids or filters")
+	flags.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	flags.BoolVar(&dryRun, "dry-run", false, "only count the selected events")
 	cli.MarkFlagOnly(flags, "all", "yes", "dry-run")
 	if c.supportsWait {
 		waiting.add(cmd)
@@ -57,7 +57,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	check := func(cmd *cobra.Command, args []string) error {
 		err := s.check(cmd, args)
 		if !yes && !dryRun && !screen.IsTerminal(app.Stdin) {
-			err = errors.Join(err, cli.UsageErrorf("nothing was changed: there is no terminal to ask on, so confirm with --yes (or look with --dry-run)"))
+			err = errors.Join(err, cli.UsageErrorf("nothing was changed: there is no terminal to ask on, so confirm with --yes (or preview with --dry-run)"))
 		}
 		return err
 	}

@@ -18,16 +18,17 @@ func newDiscardCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "discard [ID …]",
 		Short: "Delete dead letters, and keep a copy",
-		Long: `Copy dead letters to the table events.outbox_discarded, and delete them. If other subscribers have the event, it stays, and
-only the one that failed it never gets it. --to names another place for the copies:
+		Long: `Copy dead letters to the table events.outbox_discarded, and delete them. If the event
+has other subscribers, it stays in the table, and is discarded only for the subscriber that failed.
+--to sets another destination for the copies:
 
-  FILE.ndjson      a file: one line of JSON per event, added at the end
+  FILE.ndjson      a file: one line of JSON per event, appended
   FILE.ndjson.gz   the same, compressed
   -                standard output
   table:S.T        table T in schema S of the same database, which is created if it is missing
 
-If one of the given ids is no dead letter, nothing is changed. After an error, the file can contain events that were not
-deleted.`,
+If one of the given ids is not a dead letter, nothing is changed. After an error, the file can
+contain events that were not deleted.`,
 		Example: `  outbox events discard 4711
   outbox events discard 4711 4712 --to discarded.ndjson
   outbox events discard --type InvoicePaid --older-than 30d --to table:ops.discarded_events

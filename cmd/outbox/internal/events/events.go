@@ -14,15 +14,15 @@ func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:        "events",
 		SuggestFor: []string{"show", "retry", "discard", "resend", "pass"},
-		Short:      "List and show events, and decide what happens with them",
-		Long: `Find events, see what happened to them, and decide what happens next. Commands that change something take ids or
-filters, say how many events that are, and ask.`,
-		Example: `  outbox events list                                      what waits, and what failed
+		Short:      "List, show, retry, resend and discard events",
+		Long: `Find events, see what happened to them, and decide what happens next. Commands that
+change events take ids or filters, print the number of matches, and ask for confirmation.`,
+		Example: `  outbox events list                                      pending and failed events
   outbox events list --state dead --newer-than 24h
-  outbox events show 4711                                 one event: what happened, and its payload
+  outbox events show 4711                                 one event's history and payload
   outbox events retry 4711                                try it now
-  outbox events retry --type InvoicePaid                  the receiver is fixed: try all that failed
-  outbox events pass 4711                                 give it up, so that later events of its aggregate go on
+  outbox events retry --type InvoicePaid                  retry all failed events of a type
+  outbox events pass 4711                                 give up on it, to unblock its aggregate
   outbox events resend 4711 --subscriber receipts         send a published event once more
   outbox events discard 4711                              delete a dead letter, and keep a copy`,
 	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app), newResendCommand(app), newPassCommand(app))
@@ -34,15 +34,16 @@ func NewDeadCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "dead",
 		Short: "List, retry and discard dead letters",
-		Long: `A dead letter is an event that failed ten times, or that its receiver refused for good. Nobody tries it again until you
-say so. Later events do not wait for it.
+		Long: `A dead letter is an event that failed ten times, or that its receiver rejected
+permanently. It is not retried automatically, and it does not block later events.
 
-Each of several subscribers has dead letters of its own: the others have the event. --subscriber selects those of one.`,
+Dead letters are per subscriber: other subscribers still receive the event. --subscriber selects the
+dead letters of one subscriber.`,
 		Example: `  outbox dead list                                    which events failed, and why
   outbox dead show 4711                               one event, with its payload
   outbox dead retry 4711                              try it again
-  outbox dead retry --type InvoicePaid                try all of a type again
-  outbox dead retry --subscriber analytics            try again what analytics has failed
+  outbox dead retry --type InvoicePaid                retry all of one type
+  outbox dead retry --subscriber analytics            retry all of one subscriber
   outbox dead discard 4711                            delete it, and keep a copy`,
 	}, newListCommand(app, admin.Dead), newShowCommand(app), newRetryCommand(app, admin.Dead), newDiscardCommand(app))
 }

@@ -31,7 +31,7 @@ func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter)
 func addFilterFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
 	AddTypeAndAggregateFlags(app, cmd, f)
 	flags := cmd.Flags()
-	AddTextFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, in any case")
+	AddTextFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, ignoring case")
 	AddTextFlag(cmd, &f.Subscriber, "subscriber", "only events that the subscriber `NAME` has not received")
 	flags.Var((*flagtype.Duration)(&f.NewerThan), "newer-than", "only events newer than this: 2h, 30d")
 	flags.Var((*flagtype.Duration)(&f.OlderThan), "older-than", "only events older than this")

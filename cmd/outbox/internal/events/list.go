@@ -33,8 +33,8 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 	}
 	chosen := &flagtype.Choice{Value: string(state)}
 	if state == "" {
-		cmd.Short = "List events: what waits, what failed, what was published"
-		cmd.Example = `  outbox events list                                       what is not published yet
+		cmd.Short = "List pending, failed or published events"
+		cmd.Example = `  outbox events list                                       unpublished events
   outbox events list --state retrying --type InvoicePaid
   outbox events list --state published --newest --limit 10
   outbox events list --subscriber analytics                undelivered to analytics
@@ -43,12 +43,14 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
   outbox events list --state dead -o json | jq -r '.events[].id'`
 		chosen = AddStateFlag(cmd, admin.Unpublished, "only events in this state; a search defaults to all", admin.States...)
 	}
-	cmd.Long = `The oldest event comes first. If its subscribers stand differently, an event has a line for each that has not received it.
+	cmd.Long = `The oldest event comes first. If an event's state differs between subscribers, it has
+a line for each subscriber that has not received it.
 
---data and --correlation-id search the payloads, from the newest event back. Each call searches for a fraction of a second, says how
-far it went, and prints the command that continues.
+--data and --correlation-id search the payloads, from the newest event back. Each call searches for
+a fraction of a second, says how far it went, and prints the command that continues.
 
-On a terminal the lines fit its width. In a pipe, and with -o wide, they have everything. Times are in UTC.`
+On a terminal, lines are truncated to fit. In a pipe, and with -o wide, they are complete. Times are
+in UTC.`
 	var filter admin.Filter
 	page := admin.Page{Limit: 50}
 	addFilterFlags(app, cmd, &filter)
@@ -56,8 +58,8 @@ On a terminal the lines fit its width. In a pipe, and with -o wide, they have ev
 	addSearchFlags(cmd, &search)
 	flags := cmd.Flags()
 	flags.BoolVar(&page.Newest, "newest", false, "list the newest event first")
-	flags.Var((*flagtype.PositiveInt)(&page.Limit), "limit", "how many events a page has")
-	flags.Func("after", "the next page: go on after the event with this `ID`", func(s string) error {
+	flags.Var((*flagtype.PositiveInt)(&page.Limit), "limit", "the number of events per page")
+	flags.Func("after", "start the page after the event with this `ID`", func(s string) error {
 		id, err := flagtype.ParseEventID(s)
 		page.After = &id
 		return err
@@ -129,7 +131,7 @@ func (p *Page) Text(display screen.Screen) string {
 	case p.filtered:
 		return "no events match\n"
 	case p.state == admin.Unpublished:
-		return "no events: nothing waits, and nothing failed\n"
+		return "no events: none is pending or has failed\n"
 	default:
 		return "no events\n"
 	}

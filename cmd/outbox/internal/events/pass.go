@@ -15,15 +15,16 @@ import (
 func newPassCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pass [ID …]",
-		Short: "Give up failing events, so that later ones of their aggregates pass",
-		Long: `Make dead letters of events that fail, so that the later events of their aggregates need not wait for them any longer.
+		Short: "Give up on failing events, to unblock their aggregates",
+		Long: `Turn failing events into dead letters, so that they no longer block the later events
+of their aggregates.
 
-` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order matters to the receiver, fix the
-cause instead.`,
-		Example: `  outbox events show 4711                what fails, and how many events wait for it
+` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order
+matters to the receiver, fix the cause instead.`,
+		Example: `  outbox events show 4711                see the error, and how many events it blocks
   outbox events pass 4711`,
 	}
-	AddStateFlag(cmd, "", "only events in this state; no others can be given up", admin.Retrying)
+	AddStateFlag(cmd, "", "only events in this state; no other state is allowed", admin.Retrying)
 	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Retrying}}, change{
 		verb: "give up",
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
@@ -31,7 +32,7 @@ cause instead.`,
 			if n == 0 && err != nil {
 				return changeResult{}, err
 			}
-			return changeResult{events: n}, errors.Join(err, app.Printf("gave up %s%s; later events of the same aggregates go on\n", screen.Count(n, "event"), s.skippedNote(n, err)))
+			return changeResult{events: n}, errors.Join(err, app.Printf("gave up %s%s; later events of the same aggregates are unblocked\n", screen.Count(n, "event"), s.skippedNote(n, err)))
 		},
 	})
 }

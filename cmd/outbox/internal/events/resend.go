@@ -21,13 +21,14 @@ func newResendCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resend [ID …]",
 		Short: "Send published events once more",
-		Long: `Send published events once more, to all their subscribers, or to the one that --subscriber names. The public ids stay the
-same, so a receiver that deduplicates drops them. They come after later events of their aggregates.
+		Long: `Send published events once more, to all their subscribers, or to the one that
+--subscriber names. The public ids stay the same, so a receiver that deduplicates drops them. They
+come after later events of their aggregates.
 
-It also finds events that are not published yet because another subscriber is behind. They go only to the subscribers that
-have handled them.
+It also finds events that are not published yet because another subscriber is behind. They go only
+to the subscribers that have handled them.
 
-To send the past in order, use ` + "`outbox subscriber replay`.",
+To resend past events in order, use ` + "`outbox subscriber replay`.",
 		Example: `  outbox events resend 4711 --subscriber receipts
   outbox events resend --type InvoicePaid --newer-than 2h --wait`,
 	}
@@ -40,7 +41,7 @@ To send the past in order, use ` + "`outbox subscriber replay`.",
 			case err != nil:
 				return changeResult{}, err
 			default:
-				return changeResult{}, app.Printf("no subscriber gets these events, or they are on their way already: nothing to do\n")
+				return changeResult{}, app.Printf("no subscriber gets these events, or they are already queued: nothing to do\n")
 			}
 			return changeResult{done.Parts, done.Action}, errors.Join(err, app.Printf("sending %s again\n", screen.Count(done.Parts, "event")))
 		},

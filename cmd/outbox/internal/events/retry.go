@@ -21,9 +21,9 @@ import (
 func newRetryCommand(app *cli.App, state admin.State) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retry [ID …]",
-		Short: "Try dead letters again",
-		Long: `Try dead letters again now. Each gets one attempt: if that fails, it is dead again. Until then, later events of its
-aggregate wait.
+		Short: "Retry dead letters",
+		Long: `Retry dead letters now. Each gets one attempt: if that fails, it is dead again. Until
+then, later events of its aggregate wait.
 
 If one of the given ids is not a dead letter, nothing is changed.`,
 		Example: `  outbox dead retry 4711 4712
@@ -33,8 +33,9 @@ If one of the given ids is not a dead letter, nothing is changed.`,
 	s := &selection{states: []admin.State{state}}
 	if state == "" {
 		cmd.Short = "Retry failed events now, including dead letters"
-		cmd.Long = `Try failed events again now, when their receiver works again: dead letters, and events that wait for their next attempt.
-Each uses up one attempt. A dead letter has only that one. Until it ends, later events of its aggregate wait.
+		cmd.Long = `Retry failed events now, once their receiver works again. This covers dead letters
+and events that are waiting for their next attempt. Each retry uses one attempt, and a dead letter
+gets only one. Until that attempt ends, later events of its aggregate wait.
 
 If one of the given ids has not failed, nothing is changed.`
 		cmd.Example = `  outbox events retry 4711 4712
@@ -97,7 +98,7 @@ func retryNotes(done admin.Retried) string {
 		fmt.Fprintf(&b, "event %d waits for event %d of its aggregate, which is retrying: `outbox events retry %[2]d`\n", id, earlier)
 	})
 	if done.Unclaimed > 0 {
-		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next owner that does will deliver them\n", screen.Count(done.Unclaimed, "event"))
+		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next worker that does will deliver them\n", screen.Count(done.Unclaimed, "event"))
 	}
 	return b.String()
 }

@@ -39,7 +39,7 @@ func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 	case len(args) > 0 && (s.all || filters != admin.Filter{}):
 		return errors.Join(err, cli.UsageErrorf("give either ids or filters, not both"))
 	case len(args) == 0 && !s.all && s.filter == admin.Filter{} && !cmd.Flags().Changed("state"):
-		return errors.Join(err, cli.UsageErrorf("which ones? give ids, filters such as --type, or --all: see `%s --help`", cmd.CommandPath()))
+		return errors.Join(err, cli.UsageErrorf("no events selected: give ids, filters such as --type, or --all: see `%s --help`", cmd.CommandPath()))
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func (s *selection) skippedNote(changed int, err error) string {
 	if skipped == 0 || err != nil {
 		return ""
 	}
-	return fmt.Sprintf("; left alone %d that somebody else has changed", skipped)
+	return fmt.Sprintf("; skipped %d whose state has changed meanwhile", skipped)
 }
 
 // validIDs returns the ids that stateErr does not mention.

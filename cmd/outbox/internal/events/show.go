@@ -27,7 +27,7 @@ func newShowCommand(app *cli.App) *cobra.Command {
 	var publicID string // set instead of id if the argument is a UUID
 	return view.Command(app, &cobra.Command{
 		Use:   "show ID",
-		Short: "Show one event: what happened to it, what waits for it, and its payload",
+		Short: "Show an event's state, history and payload",
 		Example: `  outbox events show 4711
   outbox events show 6df6b489-3483-567c-94d3-86e8c2cc6166   the id that receivers see
   outbox events show 4711 -o json | jq .payload.data`,

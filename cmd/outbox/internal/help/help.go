@@ -43,7 +43,7 @@ func Text(cmd *cobra.Command, width int) string {
 		for _, g := range append([]*cobra.Group{{Title: "Commands:"}}, cmd.Groups()...) {
 			section(g.Title+"\n", commandList(cmd, g.ID, width))
 		}
-		section("", fmt.Sprintf("`%s COMMAND --help` tells more.", cmd.CommandPath()))
+		section("", fmt.Sprintf("`%s COMMAND --help` shows the details of a command.", cmd.CommandPath()))
 	} else {
 		section("Usage: ", cmd.UseLine())
 	}

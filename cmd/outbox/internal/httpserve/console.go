@@ -32,10 +32,10 @@ type ConsoleFlags struct {
 // Add adds the --console-… flags to cmd.
 func (f *ConsoleFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVar(&f.actions, "console-actions", false, "let people retry, resend and discard events on the console, and pause subscribers")
+	flags.BoolVar(&f.actions, "console-actions", false, "let users retry, resend and discard events on the console, and pause subscribers")
 	flags.StringVar(&f.PasswordFile, "console-password-file", "", "a `file` with a line NAME:PASSWORD for each person who may see the console, or a line with a token alone. "+
-		"Required if others than this machine can reach it")
-	flags.StringVar(&f.label, "console-label", "", "what the console calls this database, such as `production`")
+		"Required if other machines can reach the console")
+	flags.StringVar(&f.label, "console-label", "", "the console's label for this database, such as `production`")
 	f.payloads = flagtype.AddChoice(cmd, "console-payloads", "", string(console.PayloadsShown), "whether the console shows payloads: always, only if asked for, or never",
 		string(console.PayloadsShown), string(console.PayloadsAsked), string(console.PayloadsHidden))
 }
@@ -45,16 +45,18 @@ func NewConsoleCommand(app *cli.App) *cobra.Command {
 	listen := DefaultConsoleAddress
 	cmd := &cobra.Command{
 		Use:   "console",
-		Short: "Serve the operators' page, without a worker",
-		Long: `Serve the page on which operators see whether the outbox is healthy, and act if it is not. It needs no worker.
-` + "`outbox run --admin-addr`" + ` serves the same page beside a worker.
+		Short: "Serve the web console, without a worker",
+		Long: `Serve the web console, where operators check the outbox's health and resolve
+failures. It needs no worker. ` + "`outbox run --admin-addr`" + ` serves the same console from a
+worker.
 
-It only shows, unless you add --console-actions. Without a password file, only this machine can reach it.`,
+The console is read-only unless you add --console-actions. Without a password file, only this
+machine can reach it.`,
 		Example: `  outbox console
   outbox console --console-actions --console-label production
   outbox console --addr 0.0.0.0:9099 --console-password-file /run/secrets/operators`,
 	}
-	cmd.Flags().Func("addr", "serve it at this `host:port` (default 127.0.0.1:9099)", func(s string) (err error) {
+	cmd.Flags().Func("addr", "listen on this `host:port` (default 127.0.0.1:9099)", func(s string) (err error) {
 		listen, err = ParseAddress(s)
 		return err
 	})
@@ -83,7 +85,7 @@ It only shows, unless you add --console-actions. Without a password file, only t
 			return fmt.Errorf("--addr: %w", err)
 		}
 		defer stop()
-		if err := app.Printf("the console is at http://%s/ (Ctrl-C ends it)\n", bound); err != nil {
+		if err := app.Printf("the console is at http://%s/ (Ctrl-C to quit)\n", bound); err != nil {
 			return err
 		}
 		<-ctx.Done()

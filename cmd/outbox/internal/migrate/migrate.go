@@ -21,7 +21,7 @@ func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "migrate",
 		Short: "Create, update and show the schema",
-		Long:  "Create, update and show the schema. The address may be that of a transaction pooler.",
+		Long:  "Create, update and show the schema. The connection URL may point to a transaction pooler.",
 		Example: `  outbox migrate up            create the schema, or update it
   outbox migrate status        which migrations are applied
   outbox migrate notify        when publishers send NOTIFY, and how to change it
@@ -33,14 +33,15 @@ func newUpCommand(app *cli.App) *cobra.Command {
 	return database.Command(app, &cobra.Command{
 		Use:   "up",
 		Short: "Create the schema, update it, or repair it",
-		Long: `Apply the migrations that are missing, and repair triggers, indexes, constraints and the like. Publishers and workers
-can go on meanwhile. Several processes can run this at once.
+		Long: `Apply the migrations that are missing, and repair triggers, indexes, constraints and
+the like. Publishers and workers can keep running. Several processes can run this at once.
 
-If a table events.outbox exists that this program did not create, it is adopted if it has the specified columns. If not,
-the command lists the differences and changes nothing. After an adoption, it says what it found and what comes next.
+If a table events.outbox exists that this program did not create, it is adopted if it has the
+specified columns. If not, the command lists the differences and changes nothing. After an adoption,
+it says what it found and what comes next.
 
-A schema that another migration tool made is repaired, but only that tool updates it. A schema that is newer than this
-program stays as it is, with a warning.`,
+A schema that another migration tool made is repaired, but only that tool updates it. A schema that
+is newer than this program stays as it is, with a warning.`,
 		Example: `  outbox migrate up
   outbox migrate up --database-url postgres://owner:secret@db.example.com/billing`,
 	}, nil, func(ctx context.Context, target *database.Target) error {
@@ -80,16 +81,17 @@ func newDownCommand(app *cli.App) *cobra.Command {
 	var all, yes bool
 	cmd := &cobra.Command{
 		Use:   "down",
-		Short: "Take back the newest migration, or all",
-		Long: `Take back the newest migration, or all with --all. An adopted table stays.
+		Short: "Roll back the newest migration, or all",
+		Long: `Roll back the newest migration, or all with --all. An adopted table stays.
 
-The oldest migration created events.outbox. Taking it back deletes every event, so you have to confirm it with --yes.
-Below version 16, so you do while a subscriber is paused or has yet to get events. Version 16 stays while there are named
-groups or missing subscribers, and version 17 while events are scheduled. Stop the workers first.`,
-		Example: `  outbox migrate down                take back the newest migration
+The oldest migration created events.outbox. Rolling it back deletes every event, so you have to
+confirm it with --yes. Below version 16, --yes is also required while a subscriber is paused or has
+undelivered events. Version 16 cannot be rolled back while there are named groups or missing
+subscribers, nor version 17 while events are scheduled. Stop the workers first.`,
+		Example: `  outbox migrate down                roll back the newest migration
   outbox migrate down --all --yes    delete the outbox and all events`,
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "take back all migrations")
+	cmd.Flags().BoolVar(&all, "all", false, "roll back all migrations")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that events are lost")
 	cli.MarkFlagOnly(cmd.Flags(), "all", "yes")
 	check := func(*cobra.Command, []string) error {
@@ -105,7 +107,7 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 			if err := migrations.DownAll(ctx, config); err != nil {
 				return err
 			}
-			return app.Printf("took back everything\n")
+			return app.Printf("rolled back everything\n")
 		}
 		if !yes {
 			steps, err := migrations.Status(ctx, config)
@@ -114,7 +116,7 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 			}
 			// The first migration creates the table. Check whether it is the only one applied.
 			if !steps[0].AppliedAt.IsZero() && steps[1].AppliedAt.IsZero() {
-				return cli.UsageErrorf("migrate down would take back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
+				return cli.UsageErrorf("migrate down would roll back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
 			}
 			if steps[GroupsVersion-1].AppliedAt.IsZero() {
 				if err := checkSubscribersCaughtUp(ctx, target); err != nil {
@@ -126,7 +128,7 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 		if err != nil {
 			return err
 		}
-		return app.Printf("took back %s\n", name)
+		return app.Printf("rolled back %s\n", name)
 	})
 }
 
@@ -147,11 +149,11 @@ func checkSubscribersCaughtUp(ctx context.Context, target *database.Target) erro
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look for subscribers that have yet to get events: %w", err)
+		return fmt.Errorf("look for subscribers that have undelivered events: %w", err)
 	}
 	for _, s := range states {
 		if s.Owed || s.Paused {
-			return cli.UsageErrorf("migrate down would forget that subscriber %s is paused or has yet to get events: add --yes to confirm", s.Name)
+			return cli.UsageErrorf("migrate down would forget that subscriber %s is paused or has not received events: add --yes to confirm", s.Name)
 		}
 	}
 	return nil
@@ -211,11 +213,12 @@ func newNotifyCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "notify [gated|always|off]",
 		Short: "Show or change when publishers send NOTIFY",
-		Long: `Show or change when publishers send NOTIFY. A change takes effect at once, without a lock or a restart.
+		Long: `Show or change when publishers send NOTIFY. A change takes effect at once, without a
+lock or a restart.
 
   gated    only while the worker sleeps (the default)
   always   in every transaction, for other programs that LISTEN on events_outbox_wake; this slows down busy publishers
-  off      never: the worker polls. For two-phase commit, because PREPARE TRANSACTION refuses NOTIFY`,
+  off      never: the worker polls. For two-phase commit, because PREPARE TRANSACTION rejects NOTIFY`,
 		Example: `  outbox migrate notify
   outbox migrate notify off`,
 		Args:              cobra.ArbitraryArgs,

@@ -21,15 +21,17 @@ func newSQLCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sql",
 		Short: "Print the schema as SQL, for another migration tool",
-		Long: `Print the SQL that creates the schema, for people with another migration tool. After an upgrade, --from prints only the
-new part. ` + "`outbox migrate status`" + ` shows the version that a database has.
+		Long: `Print the SQL that creates the schema, for people with another migration tool. After
+an upgrade, --from prints only the new part. ` + "`outbox migrate status`" + ` shows the version
+that a database has.
 
-  plain   runs as one query, as golang-migrate, Rails and Django send it; refuses an existing table of more than 256 MB
-  psql    runs one statement at a time, and adopts a table of any size while publishers go on
+  plain   runs as one query, as golang-migrate, Rails and Django send it; rejects an existing table of more than 256 MB
+  psql    runs one statement at a time, and adopts a table of any size while publishers keep running
   goose   a goose migration, which adopts a table of any size too
 
---dir writes a file per step instead, for a table of any size. The names continue the numbering of the folder, and no file
-is overwritten. Without --format goose, they are the .up.sql and .down.sql files of golang-migrate.
+--dir writes a file per step instead, for a table of any size. The names continue the numbering of
+the folder, and no file is overwritten. Without --format goose, they are the .up.sql and .down.sql
+files of golang-migrate.
 
 The first lines of each file say if it cannot run in a transaction.`,
 		Example: `  outbox migrate sql > db/migrations/000042_outbox.up.sql

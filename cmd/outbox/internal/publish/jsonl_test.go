@@ -216,7 +216,7 @@ func TestLinePublisherErrors(t *testing.T) {
 	t.Run("one event is not several", func(t *testing.T) {
 		t.Parallel()
 		p := &linePublisher{published: 1, nextLine: 2}
-		if err := p.withResumeHint(t.Context(), io.ErrUnexpectedEOF); !strings.HasSuffix(err.Error(), "; published 1 event before that: go on from line 2") {
+		if err := p.withResumeHint(t.Context(), io.ErrUnexpectedEOF); !strings.HasSuffix(err.Error(), "; published 1 event before that: resume from line 2") {
 			t.Errorf("%v", err)
 		}
 	})

@@ -95,7 +95,7 @@ func (p *linePublisher) withResumeHint(ctx context.Context, err error) error {
 	if p.published == 0 {
 		return fmt.Errorf("%w; nothing was published", err)
 	}
-	return fmt.Errorf("%w; published %s before that: go on from line %d", err, screen.Count(p.published, "event"), p.nextLine)
+	return fmt.Errorf("%w; published %s before that: resume from line %d", err, screen.Count(p.published, "event"), p.nextLine)
 }
 
 // progress is a terminal line that counts published events. A nil *progress prints nothing.

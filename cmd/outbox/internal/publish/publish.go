@@ -27,17 +27,18 @@ func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "publish",
 		Short: "Publish one event, or many from standard input",
-		Long: `Publish one event that flags describe, or many from standard input. It prints the id of each event.
+		Long: `Publish one event that flags describe, or many from standard input. It prints the id
+of each event.
 
-Standard input has one JSON object per line, with the fields aggregate_type, aggregate_id, type and data. The fields
-version, correlation_id and causation_id are optional. Each transaction publishes up to 500 lines. If a line is wrong,
-the message says which one, and from which line to go on.
+Standard input has one JSON object per line, with the fields aggregate_type, aggregate_id, type and
+data. The fields version, correlation_id and causation_id are optional. Each transaction publishes
+up to 500 lines. If a line is invalid, the error names it, and the line to resume from.
 
 If TRACEPARENT is set, the events belong to that trace.`,
 		Example: `  outbox publish --aggregate-type invoice --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 \
                  --type InvoicePaid --data '{"amount": 4200}'
   outbox publish < events.ndjson
-  tail -n +501 events.ndjson | outbox publish          go on from line 501`,
+  tail -n +501 events.ndjson | outbox publish          resume from line 501`,
 	}
 	var message *outbox.Message // nil if the events come from standard input
 	var traceConfig telemetry.Config
@@ -109,9 +110,9 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 	var data string
 	version := flagtype.PositiveInt(1)
 	flags := cmd.Flags()
-	flags.StringVar(&d.AggregateType, "aggregate-type", "", "what the event is about, such as invoice")
-	flags.StringVar(&d.AggregateID, "aggregate-id", "", "which one: its own `KEY`, or a UUID")
-	flags.StringVar(&d.EventType, "type", "", "what happened, such as InvoicePaid; --event-type is the same")
+	flags.StringVar(&d.AggregateType, "aggregate-type", "", "the kind of entity that the event is about, such as invoice")
+	flags.StringVar(&d.AggregateID, "aggregate-id", "", "the entity's `KEY` or UUID")
+	flags.StringVar(&d.EventType, "type", "", "the event type, such as InvoicePaid; --event-type is an alias")
 	flags.StringVar(&data, "data", "", "the data of the event, as `JSON`")
 	flags.Var(&version, "version", "the version of the data's format")
 	flags.StringVar(&d.CorrelationID, "correlation-id", "", "the request or workflow that the event belongs to")

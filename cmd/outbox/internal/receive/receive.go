@@ -42,26 +42,30 @@ func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "receive --listen [HOST]:PORT | --from URL",
 		Short: "Store the events of other services in this database",
-		Long: `Store the events of other services in events.outbox of this database, each once. There a worker handles them, with order,
-retries and dead letters. ` + "`outbox run`" + ` sends such events on only if you ask for them: --sink app=URL --sink-types 'app=*'.
+		Long: `Store the events of other services in events.outbox of this database, without
+duplicates. A worker then handles them, with ordering, retries and dead letters.
+` + "`outbox run`" + ` forwards received events only on request: --sink app=URL --sink-types
+'app=*'.
 
---listen takes what ` + "`outbox run --sink http://…`" + ` of another service sends. --from reads from a broker what such a
-service has sent there: give the address of its sink. A message that cannot be stored as an event becomes a dead letter.
+--listen accepts the requests that ` + "`outbox run --sink http://…`" + ` of another service sends.
+--from consumes that service's events from a broker: pass the URL of its sink. A message that cannot
+be stored as an event becomes a dead letter.
 
-Without a secret, anybody who can reach the address can send events. So it must be one of this machine.`,
+Without a secret, anybody who can reach the address can send events. It must therefore be a loopback
+address.`,
 		Example: `  outbox receive --listen 0.0.0.0:8080 --secret-file /run/secrets/webhook
   outbox receive --listen :8080                       for this machine only
   outbox receive --from 'nats://localhost:4222?group=billing'`,
 	}
 	flags := cmd.Flags()
-	flags.Func("listen", "take events over HTTP at this `host:port`. Without a host, only this machine can reach it", func(s string) (err error) {
+	flags.Func("listen", "accept events over HTTP at this `host:port`. Without a host, only this machine can reach it", func(s string) (err error) {
 		f.listen, err = httpserve.ParseAddress(s)
 		return err
 	})
-	flags.StringVar(&f.from, "from", "", "take events from the broker at this `URL`")
+	flags.StringVar(&f.from, "from", "", "consume events from the broker at this `URL`")
 	flags.StringArrayVar(&f.secretFiles, "secret-file", nil, "a `file` with the secrets (whsec_…) with which senders sign, separated by white space. "+
-		"Required if others than this machine can reach the address")
-	flags.Var(&f.maxBody, "max-body", "the largest body of a request. A larger one becomes a dead letter at the sender")
+		"Required if other machines can reach the address")
+	flags.Var(&f.maxBody, "max-body", "the maximum size of a request body. A larger event becomes a dead letter at the sender")
 
 	var cfg inbox.Config
 	check := func(*cobra.Command, []string) (err error) {

@@ -24,16 +24,18 @@ func NewArchiveCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "archive",
 		Short: "Delete events that were published long ago",
-		Long: `Delete events that were published long ago. It never deletes pending, retrying or dead events.
+		Long: `Delete events that were published long ago. It never deletes pending, retrying or
+dead events.
 
-It deletes 1,000 events at a time and pauses in between, so the database has time for others. You can stop it at any
-time. Only one archive runs at a time; a second one does nothing and succeeds.
+It deletes 1,000 events at a time and pauses in between, to limit the load on the database. You can
+stop it at any time. Only one archive runs at a time; a second one does nothing and succeeds.
 
-It begins with the lowest id, and stops after about 10,000 events in a row that are too young.
+It begins with the lowest id, and stops after about 10,000 events in a row that are too recent.
 
 With --require-audit, it keeps events that have no copy in audit.events, and fails if there are any.
 
-It obeys two variables of the worker: OUTBOX_RETENTION sets --older-than, and OUTBOX_AUDIT sets --require-audit. A flag wins.`,
+It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OUTBOX_AUDIT sets
+--require-audit. A flag wins.`,
 		Example: `  outbox archive --dry-run
   outbox archive --older-than 90d
   outbox archive --to /var/backups/outbox.ndjson.gz    copy the events there first
@@ -42,7 +44,7 @@ It obeys two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 	flags := cmd.Flags()
 	flags.Var((*flagtype.Duration)(&o.Retention), "older-than", "how long ago an event must have been published")
 	to.Add(cmd)
-	flags.BoolVar(&o.DryRun, "dry-run", false, "only say how many events it would delete")
+	flags.BoolVar(&o.DryRun, "dry-run", false, "only count the events that it would delete")
 	flags.BoolVar(&requireAudit, "require-audit", false, "delete only events that have a copy in audit.events (outbox audit)")
 	cli.MarkFlagOnly(flags, "older-than", "dry-run", "require-audit")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
@@ -85,13 +87,13 @@ func reportArchive(ctx context.Context, app *cli.App, done admin.Archived, dryRu
 	busy := errors.Is(err, admin.ErrArchiving)
 	switch {
 	case busy && done.Events == 0:
-		text = "another archive is at work: nothing to do"
+		text = "another archive is running: nothing to do"
 		err = nil
 	case busy:
-		text = text + "; another archive goes on"
+		text = text + "; another archive continues"
 		err = nil
 	case done.StoppedAt != nil:
-		text += fmt.Sprintf("; stopped at event %d, because the ones before it are too young", *done.StoppedAt)
+		text += fmt.Sprintf("; stopped at event %d, because the ones before it are too recent", *done.StoppedAt)
 	case done.Events == 0:
 		err = cli.NothingChanged(ctx, err)
 	}

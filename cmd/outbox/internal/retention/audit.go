@@ -30,8 +30,9 @@ func NewAuditCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "audit",
 		Short: "Keep a copy of every published event forever",
-		Long: `Keep a copy of every published event forever, in the table audit.events of the same database. A worker with --audit
-writes the copy in the transaction that marks the event as published.`,
+		Long: `Keep a copy of every published event forever, in the table audit.events of the same
+database. A worker with --audit writes the copy in the transaction that marks the event as
+published.`,
 		Example: `  outbox audit create                  create the table, once
   outbox run --audit --sink …          copy from now on
   outbox audit backfill                copy the events that were published before
@@ -53,13 +54,15 @@ func newAuditBackfillCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backfill",
 		Short: "Copy events that were published before you began to audit",
-		Long: `Copy published events that have no copy in audit.events. Start workers with --audit first, so that none is left out.
+		Long: `Copy published events that have no copy in audit.events. Start workers with --audit
+first, so that none is left out.
 
-It copies 1,000 events at a time and pauses in between. You can stop it at any time, and run it again.`,
+It copies 1,000 events at a time and pauses in between. You can stop it at any time, and run it
+again.`,
 		Example: `  outbox audit backfill --dry-run
   outbox audit backfill`,
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say how many events it would copy")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events that it would copy")
 	cli.MarkFlagOnly(cmd.Flags(), "dry-run")
 	return database.OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) error {
 		if err := audit.Check(ctx, conn, !dryRun, true); err != nil {

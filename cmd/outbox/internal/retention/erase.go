@@ -33,9 +33,10 @@ func NewEraseCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "erase --aggregate TYPE/ID",
 		Short: "Delete all data of one aggregate, such as a customer",
-		Long: `Delete all data of one aggregate: its events, delivered or not, its scheduled events, the refused messages that name it,
-their error texts, and their copies in the audit and in archive tables. The command shows the rows of each table and asks
-first. It keeps no copy. It records who has erased which aggregate id. Running workers drop the events that they have queued.
+		Long: `Delete all data of one aggregate: its events, delivered or not, its scheduled events,
+the rejected incoming messages that name it, their error texts, and their copies in the audit and in
+archive tables. The command shows the rows of each table and asks first. It keeps no copy. It
+records who has erased which aggregate id. Running workers drop the events that they have queued.
 
 ` + eraseLimitations,
 		Example: `  outbox erase --aggregate customer/42 --dry-run
@@ -45,7 +46,7 @@ first. It keeps no copy. It records who has erased which aggregate id. Running w
 	flags := cmd.Flags()
 	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.setAggregate)
 	flags.BoolVar(&e.dryRun, "dry-run", false, "count the rows, and change nothing")
-	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask")
+	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask for confirmation")
 	cli.MarkFlagOnly(flags, "aggregate", "dry-run", "yes")
 	complete.Flag(app, cmd, "aggregate", complete.AggregateTypes)
 	check := func(*cobra.Command, []string) error {
@@ -117,7 +118,7 @@ func (e *eraser) preview(ctx context.Context, conn *pgx.Conn) (confirmed bool, e
 	if !screen.IsTerminal(e.app.Stdin) {
 		return false, errors.New("confirm with --yes: nothing was changed")
 	}
-	if confirmed, err := e.app.Confirm(ctx, "Erase these rows for good, undelivered events too?"); !confirmed {
+	if confirmed, err := e.app.Confirm(ctx, "Erase these rows permanently, including undelivered events?"); !confirmed {
 		return false, errors.Join(err, e.app.Printf("nothing was changed\n"))
 	}
 	return true, nil

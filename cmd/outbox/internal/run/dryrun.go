@@ -29,10 +29,10 @@ func dryRun(ctx context.Context, app *cli.App, f *runFlags, target *database.Tar
 		return f.explain(err, target)
 	}
 	if traced {
-		unchecked = append(unchecked, "whether the collector takes traces")
+		unchecked = append(unchecked, "whether the collector accepts traces")
 	}
 	if f.once {
-		unchecked = append(unchecked, "whether another worker of the group will be at work, which --once does not wait for")
+		unchecked = append(unchecked, "whether another worker of the group will be running, which --once does not wait for")
 	}
 	sinksErr := reportSinks(ctx, app, target, opened)
 	return errors.Join(sinksErr, printUnchecked(app, "", unchecked))

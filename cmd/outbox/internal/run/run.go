@@ -21,22 +21,26 @@ func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run --sink [NAME=]stdout|discard|URL …",
 		Short: "Deliver events as they are committed",
-		Long: `Deliver events as they are committed: at least once, and in order per aggregate. The sink says where to:
+		Long: `Deliver events as they are committed: at least once, and in order per aggregate. A
+sink is the destination:
 
   stdout     print each event as a line of JSON (CloudEvents 1.0), and wait if the reader pauses
-  URL        post it to an http or https address. 2xx means delivered. 410, 413 and 422 mean that the receiver refuses the
-             event for good, which makes it a dead letter. 429 slows the sink down. Every other answer is retried
-  BROKER     give it to a broker: kafka://, nats://, amqp:// or redis://. ` + "`outbox sinks`" + ` lists their options
+  URL        post each event to an http or https URL. 2xx means delivered. 410, 413 and 422 are
+             permanent failures, which make the event a dead letter. 429 throttles the sink. Any
+             other response is retried
+  BROKER     send each event to a broker: kafka://, nats://, amqp:// or redis://. ` + "`outbox sinks`" + ` lists their options
   discard    do nothing, for measurements
 
-With several sinks, each makes its own progress: one that is away delays no other.
+Each sink makes its own progress, so an unavailable sink does not delay the others.
 
-You can run several replicas: they share the work, and each runs --concurrency handlers. All need the same sinks. A
-program with other sinks needs a --group of its own. To look at events without taking them, use ` + "`outbox tail`" + `.
+You can run several replicas: they share the work, and each runs --concurrency handlers. All need
+the same sinks. A program with other sinks needs a --group of its own. To watch events without
+consuming them, use ` + "`outbox tail`" + `.
 
-SIGINT, SIGTERM or SIGHUP stops the worker after the deliveries in progress. A second signal stops it at once.
+SIGINT, SIGTERM or SIGHUP stops the worker after the deliveries in progress. A second signal stops
+it at once.
 
-OTEL_EXPORTER_OTLP_ENDPOINT and the other variables of OpenTelemetry switch on traces.`,
+OTEL_EXPORTER_OTLP_ENDPOINT and the other OpenTelemetry variables enable tracing.`,
 		Example: `  outbox run --sink stdout
   outbox run --sink https://example.com/events --webhook-secret-file /run/secrets/webhook
   outbox run --sink receipts=https://example.com/events --sink analytics=https://example.org/in

@@ -26,7 +26,7 @@ const maxLimit = 1_000_000
 func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "scheduled",
-		Short: "List the events for later, or cancel them",
+		Short: "List and cancel scheduled events",
 		Example: `  outbox scheduled list
   outbox scheduled cancel remind/17`,
 	}, newListCommand(app), newCancelCommand(app))

@@ -48,9 +48,9 @@ func (f *Flags) AddMessageFlags(cmd *cobra.Command) {
 		return setTokenFile(&f.webhook, name)
 	})
 	f.format = flagtype.AddChoice(cmd, "webhook-format", "", message.Format.Default, message.Format.Help, message.Formats...)
-	flags.StringArrayVar(&f.webhook.Secrets, "webhook-secret", nil, "sign requests with this `secret` (whsec_…). Repeat it while receivers change theirs. "+
+	flags.StringArrayVar(&f.webhook.Secrets, "webhook-secret", nil, "sign requests with this `secret` (whsec_…). Repeat it to rotate secrets. "+
 		"Other users of the machine can see flags: a variable or a file is safer")
-	flags.StringArrayVar(&f.secretFiles, "webhook-secret-file", nil, "a `file` with such secrets, separated by white space. It is read for each request")
+	flags.StringArrayVar(&f.secretFiles, "webhook-secret-file", nil, "a `file` with signing secrets, separated by white space. It is read for each request")
 	flags.Func("webhook-permanent", "HTTP `statuses` that make a dead letter at once, such as 400,410,422, or none (default 410,413,422)", func(s string) (err error) {
 		f.webhook.Permanent, err = parseStatuses(s)
 		return err

@@ -12,9 +12,9 @@ import (
 func NewCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "sinks",
-		Short: "List where `outbox run` can deliver, with all options",
-		Long: `List where ` + "`outbox run`" + ` can deliver, with the options that an address can have behind its "?". Put an address in quotes:
-a shell reads "?" and "&" itself.`,
+		Short: "List the sinks of `outbox run` and their options",
+		Long: `List the sinks of ` + "`outbox run`" + `, with the query parameters that their URLs
+accept. Quote the URL, because a shell interprets "?" and "&".`,
 		Example: `  outbox sinks
   outbox run --sink 'kafka://a:9092,b:9092/outbox.event.{aggregate_type}?create=true' --dry-run`,
 		Args: cli.NoArguments,

@@ -72,7 +72,7 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]
 		case taken[name]:
 			reject("sink", ": two sinks are called %s. Give each a name of its own, such as --sink receipts=https://…", name)
 		case len(name) > 200:
-			reject("sink", ": a name can have 200 bytes")
+			reject("sink", ": a name can have at most 200 bytes")
 		}
 		taken[name] = true
 		switch parsed.(type) {
@@ -102,7 +102,7 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]
 		}
 	}
 	if !usesSource && f.source != "" {
-		reject("source", " is only for a sink that shows it, and %s is %s", app.FlagSource("sink"), list)
+		reject("source", " is only for a sink that sends it, and %s is %s", app.FlagSource("sink"), list)
 	}
 	if hasStdout && cli.IsClosed(app.Stdout) {
 		errs = append(errs, cli.UsageErrorf("standard output is closed, or is /dev/null opened for reading too: "+

@@ -56,29 +56,29 @@ var (
 var overrideFlags = []overrideFlag{
 	{
 		name: "sink-types", noun: "types", example: "receipts=InvoicePaid,InvoiceVoided", separator: betweenNames,
-		usage: "the only `types` of event that a sink gets: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
+		usage: "limit a sink to these event `types`: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
 			"Without it a sink gets all types, but no events that were received from other services",
 		set: (*overrides).addTypes,
 	},
 	{
 		name: "sink-rate", noun: "rate", example: "receipts=20/s",
-		usage: "the highest `rate` of events for a sink, in each replica: receipts=20/s, 600/m or 5/10s",
+		usage: "a sink's `rate` limit, per replica: receipts=20/s, 600/m or 5/10s",
 		set:   func(s *overrides, value string) error { return s.rate.Set(value) },
 	},
 	{
 		name: "sink-concurrency", noun: "concurrency", example: "receipts=4",
-		usage: "a sink's own `number` in place of --concurrency: receipts=4",
+		usage: "a `number` that overrides --concurrency for one sink: receipts=4",
 		set:   func(s *overrides, value string) error { return s.concurrency.Set(value) },
 	},
 	{
 		name: "sink-aggregate-key", noun: "setting", example: "receipts=false",
-		usage: "a `setting` that says whether a sink sends the aggregate's own key, as it does by default. " +
+		usage: "a `setting` for whether a sink sends the aggregate key, as it does by default. " +
 			"For keys that are personal data: receipts=false",
 		set: (*overrides).setAggregateKey,
 	},
 	{
 		name: "sink-secret", noun: "secret", example: "receipts=whsec_…", webhookOnly: true, secret: true,
-		usage: "a webhook's own `secret` in place of the common ones: receipts=whsec_…, or receipts=none",
+		usage: "a `secret` that replaces the common secrets for one webhook: receipts=whsec_…, or receipts=none",
 		set: func(s *overrides, value string) error {
 			s.webhook.Secrets = append(s.webhook.Secrets, value)
 			return nil
@@ -86,24 +86,24 @@ var overrideFlags = []overrideFlag{
 	},
 	{
 		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhookOnly: true, secret: true, separator: betweenNames,
-		usage: "a `file` with a webhook's own secrets: receipts=/run/secrets/receipts",
+		usage: "a `file` with the secrets of one webhook: receipts=/run/secrets/receipts",
 		set: func(s *overrides, value string) error {
 			return AddSecretFile(&s.webhook.SecretFiles, &s.webhook.Secrets, value)
 		},
 	},
 	{
 		name: "sink-token-file", noun: "file", example: "receipts=/run/secrets/token", webhookOnly: true, secret: true, separator: betweenNames,
-		usage: "a webhook's own `file` in place of --webhook-token-file: receipts=/run/secrets/token, or receipts=none",
+		usage: "a `file` that overrides --webhook-token-file for one webhook: receipts=/run/secrets/token, or receipts=none",
 		set:   func(s *overrides, value string) error { return setTokenFile(&s.webhook, value) },
 	},
 	{
 		name: "sink-header", noun: "header", example: "'receipts=X-Api-Key: …'", webhookOnly: true, secret: true, separator: betweenHeaders,
-		usage: "a webhook's own `header` in place of all of --webhook-header: 'receipts=X-Api-Key: @FILE', or receipts=none",
+		usage: "a `header` that replaces every --webhook-header for one webhook: 'receipts=X-Api-Key: @FILE', or receipts=none",
 		set:   func(s *overrides, value string) error { return addHeaders(&s.webhook, value) },
 	},
 	{
 		name: "sink-format", noun: "format", example: "receipts=structured", webhookOnly: true,
-		usage: "a webhook's own `format` in place of --webhook-format: receipts=structured. A broker has ?format= in its address",
+		usage: "a `format` that overrides --webhook-format for one webhook: receipts=structured. For a broker, add ?format= to its URL",
 		set: func(s *overrides, value string) error {
 			format := flagtype.Choice{Options: message.Formats}
 			err := format.Set(value)
@@ -194,7 +194,7 @@ func (p overridesBySink) check(sinks []Named, reject func(flag, format string, a
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		for _, t := range p[name].types {
 			if other, _ := splitName(t); slices.Contains(names, other) {
-				reject("sink-types", ": %s= stands among the types of another sink: put a space before it", other)
+				reject("sink-types", ": %s= appears among the types of another sink: put a space before it", other)
 			}
 		}
 		for _, f := range overrideFlags {
@@ -204,7 +204,7 @@ func (p overridesBySink) check(sinks []Named, reject func(flag, format string, a
 			if i := slices.Index(names, name); i < 0 {
 				reject(f.name, ": there is no sink %s, only %s", f.quote(name, "of that name"), strings.Join(names, ", "))
 			} else if _, webhook := sinks[i].Sink.(*sink.Webhook); f.webhookOnly && !webhook {
-				reject(f.name, " is only for an http:// or https:// sink, and %s is none", name)
+				reject(f.name, " is only for an http:// or https:// sink, and %s is not one", name)
 			}
 		}
 	}

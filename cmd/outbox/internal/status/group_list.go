@@ -19,9 +19,9 @@ import (
 func NewGroupListCommand(app *cli.App) *cobra.Command {
 	return view.Command(app, &cobra.Command{
 		Use:   "list",
-		Short: "List the groups: their workers, and their lag",
-		Long: `List the groups. LAG counts the events that a group has yet to get, and OLDEST is the age of the oldest. HOLDS BACK says what
-waits for the group. A count with a + has stopped at its bound.`,
+		Short: "List the groups with their workers and lag",
+		Long: `List the groups. LAG counts the events that a group has not received, and OLDEST is
+the age of the oldest. HOLDS BACK says what waits for the group. A count with a + is a lower bound.`,
 		Example: `  outbox group list
   outbox group list -o json | jq -r '.groups[].name'`,
 	}, view.Options{Wide: true, Watch: true, ReportsLocks: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {

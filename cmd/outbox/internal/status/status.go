@@ -22,17 +22,19 @@ import (
 func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Is it healthy, and if not, what to do?",
-		Long: `Say whether the outbox is healthy. Problems come first, each with what it holds up and the command that helps. Then follow
-the undelivered events, the groups, the subscribers, and the workers.
+		Short: "Show health, backlog and workers",
+		Long: `Show whether the outbox is healthy. Problems come first, each with the events that it
+blocks and a command that helps. They are followed by the undelivered events, the groups, the
+subscribers, and the workers.
 
-  pending   on its way
+  pending   waiting for delivery
   held      waits for an earlier event of its aggregate, which failed
   retrying  failed, and will be tried again
-  dead      failed for good, and stays until somebody acts
+  dead      failed permanently, and stays until an operator acts
 
-LAG counts the events that a subscriber or group has yet to get. A count with a + has stopped at its bound. PID is the worker's
-process on its HOST, and SESSION is PostgreSQL's. If a table is locked against reads, the command names the holder and exits with 1.`,
+LAG counts the events that a subscriber or group has not received. A count with a + is a lower
+bound. PID is the worker's process on its HOST, and SESSION is its PostgreSQL backend. If a table is
+locked against reads, the command names the holder and exits with 1.`,
 		Example: `  outbox status
   outbox status --watch
   outbox status -o json | jq .pending`,

@@ -21,9 +21,9 @@ import (
 func NewGroupCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "group",
-		Short: "List the worker programs of the outbox, rename one, or remove it",
-		Long: `List the groups of the outbox, rename one, or remove it. A group is one worker program with its replicas. A program
-without --group is the unnamed group, which is written ''.`,
+		Short: "List, rename and remove groups of workers",
+		Long: `List the groups of the outbox, rename one, or remove it. A group is one worker
+program with its replicas. A program without --group is the unnamed group, which is written ''.`,
 		Example: `  outbox group list
   outbox group rename '' billing
   outbox group forget search`,
@@ -33,9 +33,10 @@ without --group is the unnamed group, which is written ''.`,
 func newGroupRenameCommand(app *cli.App) *cobra.Command {
 	return groupCommand(app, &cobra.Command{
 		Use:   "rename GROUP NEW-NAME",
-		Short: "Give a group another name, or a name to the unnamed group",
-		Long: `Give a group another name. Its subscribers go on where they were, with their retries, dead letters and pauses. Stop the
-group's workers before, and start them with the new --group afterwards. The unnamed group is written ''.`,
+		Short: "Rename a group, or name the unnamed group",
+		Long: `Rename a group. Its subscribers keep their progress, retries, dead letters and
+pauses. Stop the group's workers first, and start them with the new --group afterwards. The unnamed
+group is written ''.`,
 		Example: `  outbox group rename '' billing
   outbox group rename billing invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
@@ -55,9 +56,10 @@ func newGroupForgetCommand(app *cli.App) *cobra.Command {
 	var yes bool
 	cmd := groupCommand(app, &cobra.Command{
 		Use:   "forget GROUP",
-		Short: "Remove a group that has stopped for good",
-		Long: `Remove a group that has stopped for good, with its subscribers, all that they have yet to get, and their dead letters. The
-events themselves stay, and the archive can delete them again. The unnamed group is written ''.`,
+		Short: "Remove a group that has stopped permanently",
+		Long: `Remove a group that has stopped permanently, with its subscribers, their backlog and
+their dead letters. The events themselves stay, and the archive can delete them again. The unnamed
+group is written ''.`,
 		Example: `  outbox group forget search`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
 		label := "group " + cmp.Or(names[0], "''")
@@ -78,7 +80,7 @@ events themselves stay, and the archive can delete them again. The unnamed group
 		}
 		return app.Printf("removed %s\n", label)
 	})
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cli.MarkFlagOnly(cmd.Flags(), "yes")
 	return cmd
 }
@@ -87,10 +89,11 @@ func newForgetStandbyCommand(app *cli.App) *cobra.Command {
 	return groupCommand(app, &cobra.Command{
 		Use:   "forget-standby GROUP",
 		Short: "Stop keeping events for a release that was rolled back",
-		Long: `Stop keeping events for a release that was rolled back. A replica that stands by records the types and subscribers that
-it adds, and their events wait until such a replica takes over. After this command, a later release with those
-subscriptions does not get the earlier events. They stay in the table, for ` + "`outbox subscriber replay`" + `. The group's workers
-can keep running. The unnamed group is written ''.`,
+		Long: `Stop keeping events for a release that was rolled back. A replica that stands by
+records the types and subscribers that it adds, and their events wait until such a replica takes
+over. After this command, a later release with those subscriptions does not get the earlier events.
+They stay in the table, for ` + "`outbox subscriber replay`" + `. The group's workers can keep
+running. The unnamed group is written ''.`,
 		Example: `  outbox group forget-standby billing`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
 		ended, err := admin.ForgetStandby(ctx, conn, names[0])
@@ -122,7 +125,7 @@ func groupCommand(app *cli.App, cmd *cobra.Command, do func(ctx context.Context,
 		}
 		for _, name := range args {
 			if cli.MayBeSecret(name) {
-				return cli.UsageErrorf("an address is no name for a group: use --database-url")
+				return cli.UsageErrorf("a connection URL is not a group name: use --database-url")
 			}
 			if err := groups.CheckName(name); err != nil {
 				return cli.UsageError(err)

@@ -24,9 +24,10 @@ import (
 func NewPauseCommand(app *cli.App) *cobra.Command {
 	return subscriberCommand(app, &cobra.Command{
 		Use:   "pause SUBSCRIBER",
-		Short: "Keep events from a subscriber until it is resumed",
-		Long: `Keep events from a subscriber, such as a sink, until ` + "`outbox resume`" + `. Its events wait and lose no attempt. Other
-subscribers go on. All replicas obey, also after a restart.`,
+		Short: "Pause delivery to a subscriber",
+		Long: `Pause delivery to a subscriber, such as a sink, until ` + "`outbox resume`" + `. Its
+events wait without using up attempts. Other subscribers are not affected. The pause applies to all
+replicas, and survives restarts.`,
 		Example: `  outbox pause analytics
   outbox status                 which subscribers are paused`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
@@ -41,9 +42,9 @@ subscribers go on. All replicas obey, also after a restart.`,
 func NewResumeCommand(app *cli.App) *cobra.Command {
 	return subscriberCommand(app, &cobra.Command{
 		Use:   "resume SUBSCRIBER",
-		Short: "Send events to a paused subscriber again",
-		Long: `Send events to a paused subscriber again. Everything that waits for it goes out at once, also what failed and waits for
-its next attempt.`,
+		Short: "Resume delivery to a paused subscriber",
+		Long: `Resume delivery to a paused subscriber. All its waiting events become due
+immediately, including failed events that are waiting for their next attempt.`,
 		Example: `  outbox resume analytics`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
 		if err := admin.Resume(ctx, conn, name, admin.Order{By: cli.Operator()}); err != nil {
@@ -57,7 +58,8 @@ func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "subscriber",
 		Short: "Replay events to a subscriber, rename it, or remove it",
-		Long:  `Replay events to a subscriber, such as a sink, rename it, or remove it. ` + "`outbox status`" + ` shows which ones are behind.`,
+		Long: `Replay events to a subscriber, such as a sink, rename it, or remove it.
+` + "`outbox status`" + ` shows which ones are behind.`,
 		Example: `  outbox subscriber replay analytics --since 7d
   outbox subscriber rename analytics reports
   outbox subscriber forget analytics`,
@@ -70,11 +72,13 @@ func newReplayCommand(app *cli.App) *cobra.Command {
 	cmd := subscriberCommand(app, &cobra.Command{
 		Use:   "replay SUBSCRIBER --since TIME",
 		Short: "Send published events to a subscriber once more",
-		Long: `Send published events to a subscriber once more, in order per aggregate. So a new subscriber gets the past. Other
-subscribers go on. Dead letters stay as they are. Archived events are gone. A handler does its work again, also one
-with ` + "`outbox.TypedTx`" + `.
+		Long: `Send published events to a subscriber once more, in order per aggregate. Use it to
+backfill a new subscriber. Other subscribers are not affected. Dead letters stay as they are.
+Archived events cannot be replayed. Handlers run again, even those that use
+` + "`outbox.TypedTx`" + `.
 
-Events that are published meanwhile can come before the others, and then come again.`,
+Events that are published during the replay can arrive before the replayed ones, and are then
+delivered again.`,
 		Example: `  outbox subscriber replay analytics --since 7d --dry-run
   outbox subscriber replay analytics --since 7d
   outbox subscriber replay analytics --since 2026-12-01`,
@@ -91,12 +95,12 @@ Events that are published meanwhile can come before the others, and then come ag
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if since.IsZero() {
-			return cli.UsageErrorf("say from when on: --since 7d, or --since 2026-12-01")
+			return cli.UsageErrorf("a start time is required: --since 7d, or --since 2026-12-01")
 		}
 		return nil
 	}
-	cmd.Flags().Var(&since, "since", "from when on: so long ago (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say how many events there are")
+	cmd.Flags().Var(&since, "since", "where to start: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events")
 	cli.MarkFlagOnly(cmd.Flags(), "since", "dry-run")
 	return cmd
 }
@@ -117,9 +121,10 @@ func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o ad
 func newRenameCommand(app *cli.App) *cobra.Command {
 	return subscriberCommand(app, &cobra.Command{
 		Use:   "rename SUBSCRIBER NEW-NAME",
-		Short: "Give a subscriber another name",
-		Long: `Give a subscriber another name. It goes on where it was, with its dead letters. Stop the workers of its group before, and
-start them with the new name afterwards. If they have run with the new name already, the events since then come again.`,
+		Short: "Rename a subscriber",
+		Long: `Rename a subscriber. It keeps its progress and its dead letters. Stop the workers of
+its group first, and start them with the new name afterwards. If they have run with the new name
+already, the events since then are delivered again.`,
 		Example: `  outbox subscriber rename analytics reports
   outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {
@@ -134,12 +139,13 @@ func newForgetCommand(app *cli.App) *cobra.Command {
 	var yes bool
 	cmd := subscriberCommand(app, &cobra.Command{
 		Use:   "forget SUBSCRIBER",
-		Short: "Remove a subscriber that no worker has any more",
-		Long: `Remove a subscriber that no worker has any more, with all that it has yet to get, and its dead letters. The events
-themselves stay, and the archive can delete them again.
+		Short: "Remove a subscriber that no worker uses any more",
+		Long: `Remove a subscriber that no worker uses any more, with its backlog and its dead
+letters. The events themselves stay, and the archive can delete them again.
 
-The subscriber own-poller stands for the poller of an adopted table. Forget it after that poller has stopped and the group
-that replaces it has started. Named groups then set published_at. The poller's dead letters stay.`,
+The subscriber own-poller stands for the poller of an adopted table. Forget it after that poller has
+stopped and the group that replaces it has started. Named groups then set published_at. The poller's
+dead letters stay.`,
 		Example: `  outbox subscriber forget analytics
   outbox subscriber forget own-poller`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
@@ -160,7 +166,7 @@ that replaces it has started. Named groups then set published_at. The poller's d
 		}
 		return app.Printf("removed %s\n", name)
 	})
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cli.MarkFlagOnly(cmd.Flags(), "yes")
 	return cmd
 }
@@ -182,11 +188,11 @@ func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, label string
 	if err != nil || lost.Events+lost.Dead == 0 {
 		return err == nil, err
 	}
-	loss := fmt.Sprintf("%s has yet to get %s, and has %s", label, screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
+	loss := fmt.Sprintf("%s has not received %s, and has %s", label, screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
 	if !screen.IsTerminal(app.Stdin) {
 		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
 	}
-	if confirmed, err := app.Confirm(ctx, loss+". Remove it all the same?"); !confirmed {
+	if confirmed, err := app.Confirm(ctx, loss+". Remove it anyway?"); !confirmed {
 		return false, errors.Join(err, app.Printf("nothing was changed\n"))
 	}
 	return true, nil

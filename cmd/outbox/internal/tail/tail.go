@@ -50,11 +50,13 @@ func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tail",
 		Short: "Watch events and their outcomes",
-		Long: `Show the newest events, and then each new one, until Ctrl-C. A line says whether the event was published and how long that
-took, or what its receiver answered. If the outcome comes later, it has a line of its own. So has each further attempt.
+		Long: `Show the newest events, and then each new one, until Ctrl-C. A line says whether the
+event was published and how long that took, or what its receiver answered. A later outcome gets a
+separate line, and so does each further attempt.
 
-It only reads: it takes no event from the worker, and needs no worker. If the database goes away, it waits and then shows
-what it missed. -o json prints events as sinks deliver them (CloudEvents 1.0), once each.`,
+The command is read-only: it consumes no events, and needs no worker. If the database becomes
+unavailable, it reconnects and catches up. -o json prints events as sinks deliver them (CloudEvents
+1.0), once each.`,
 		Example: `  outbox tail
   outbox tail --failed
   outbox tail --type InvoicePaid --error-contains timeout
@@ -62,12 +64,12 @@ what it missed. -o json prints events as sinks deliver them (CloudEvents 1.0), o
   outbox tail -o json --follow=false > newest.ndjson`,
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&failed, "failed", false, "only failures: what is retried, and what is dead")
-	state := events.AddStateFlag(cmd, "", "only events that are in this state, or get into it", admin.Pending, admin.Retrying, admin.Dead, admin.Published)
+	flags.BoolVar(&failed, "failed", false, "only retrying events and dead letters")
+	state := events.AddStateFlag(cmd, "", "only events that are in this state, or reach it", admin.Pending, admin.Retrying, admin.Dead, admin.Published)
 	events.AddTypeAndAggregateFlags(app, cmd, &t.filter)
-	events.AddTextFlag(cmd, &t.filter.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, in any case")
+	events.AddTextFlag(cmd, &t.filter.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, ignoring case")
 	flags.VarP(&newest, "lines", "n", "how many of the newest events to show first")
-	flags.BoolVarP(&follow, "follow", "f", true, "go on with new events")
+	flags.BoolVarP(&follow, "follow", "f", true, "keep printing new events")
 	cli.MarkFlagOnly(flags, "lines", "follow", "failed", "error-contains")
 	output := flagtype.AddOutput(cmd, "text", "json")
 	check := func(*cobra.Command, []string) error {

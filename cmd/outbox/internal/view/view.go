@@ -47,7 +47,7 @@ func Command(app *cli.App, cmd *cobra.Command, options Options) *cobra.Command {
 	}
 	output := flagtype.AddOutput(cmd, formats...)
 	if options.Watch {
-		cmd.Flags().BoolVarP(&watching, "watch", "w", false, "refresh it on the terminal until Ctrl-C")
+		cmd.Flags().BoolVarP(&watching, "watch", "w", false, "refresh the output until Ctrl-C")
 		cli.MarkFlagOnly(cmd.Flags(), "watch")
 	}
 	check := func(cmd *cobra.Command, args []string) (err error) {

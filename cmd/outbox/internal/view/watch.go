@@ -29,7 +29,7 @@ func watch(ctx context.Context, app *cli.App, format string, read func() (Report
 		}
 		display := app.Screen()
 		clock := lastReadAt.UTC().Format("15:04:05") + " UTC"
-		head := display.Paint(screen.Faint, clock+", Ctrl-C ends")
+		head := display.Paint(screen.Faint, clock+", Ctrl-C to quit")
 		if err != nil {
 			head = display.Paint(screen.Bad, "no answer since "+clock+": "+words.Clean(cli.ErrorLine(ctx, err)))
 		}
