@@ -30,7 +30,8 @@ func TestAdviceStartsNoOtherProgram(t *testing.T) {
 		t.Helper()
 		advises(t, db, "status", append(texts, "!outbox run")...)
 		advises(t, db, "doctor", append(texts, "!outbox run")...)
-		advises(t, db, "status -o json", `!"do": "outbox group forget`, `!"do": "outbox subscriber forget`) // never the first advice
+		// Forgetting must never be the first advice.
+		advises(t, db, "status -o json", `!"do": "outbox group forget`, `!"do": "outbox subscriber forget`)
 	}
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('ledger', '{*}'), ('mail', '{*}')")
 	insert(t, db, 1)

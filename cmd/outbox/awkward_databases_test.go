@@ -32,8 +32,8 @@ var (
 	}
 )
 
-// awkwardDatabase describes a database with an unusual but realistic configuration. Each one is analysed,
-// and owned by a role that is not a superuser.
+// awkwardDatabase describes a database with an unusual but realistic configuration. Each one is
+// analysed, and owned by a role that is not a superuser.
 type awkwardDatabase struct {
 	encoding string
 	defaults []string

@@ -24,7 +24,8 @@ import (
 // benchTimeout bounds a whole bench. Even the shortest one starts many workers, one after another.
 const benchTimeout = 5 * time.Minute
 
-// checkNoDatabaseLeft fails the test if a bench has left a database. No other test may use the server.
+// checkNoDatabaseLeft fails the test if a bench has left a database. No other test may use the
+// server.
 func checkNoDatabaseLeft(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	if left := query[string](t, db, "SELECT COALESCE(string_agg(datname, ', '), '') FROM pg_database WHERE starts_with(datname, $1)", measure.DatabasePrefix); left != "" {
@@ -57,7 +58,8 @@ func TestBench(t *testing.T) {
 		for _, result := range r.Results {
 			group, _, _ := strings.Cut(result.Name, "/")
 			groups[group]++
-			if f := result.Figures[0]; group != "Idle" && group != "Latency" && (f.Value <= 0 || f.Ratio <= 0) { // a handler can start before the publisher has its answer
+			// A handler can start before the publisher has its answer.
+			if f := result.Figures[0]; group != "Idle" && group != "Latency" && (f.Value <= 0 || f.Ratio <= 0) {
 				t.Errorf("%s: %+v", result.Name, f)
 			}
 		}

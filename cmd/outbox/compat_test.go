@@ -93,7 +93,11 @@ func sourceLiterals(t *testing.T) string {
 			source, err := fs.ReadFile(repository, path)
 			var s scanner.Scanner
 			s.Init(token.NewFileSet().AddFile(path, -1, len(source)), source, nil, 0)
-			for _, kind, text := s.Scan(); kind != token.EOF; _, kind, text = s.Scan() {
+			for {
+				_, kind, text := s.Scan()
+				if kind == token.EOF {
+					break
+				}
 				if kind == token.STRING {
 					literals.WriteString(text[1:len(text)-1] + "\n")
 				}
@@ -268,7 +272,8 @@ func (in inventory) addMetrics(t *testing.T, url string) {
 		}
 		return nil
 	})
-	_, scrape = askServer(t, http.MethodGet, url, "") // the last scrape may have seen only some series of a new label
+	// The last scrape may have seen only some series of a new label.
+	_, scrape = askServer(t, http.MethodGet, url, "")
 	for _, family := range captures(`(?m)^# TYPE (outbox_.*)$`, scrape) {
 		name, kind, _ := strings.Cut(family, " ")
 		labels := strings.Join(captures(`(?m)^`+name+`(?:_count)?\{(.*)\}`, scrape), ",")

@@ -14,7 +14,8 @@ func completions(t *testing.T, variables []string, line string) []string {
 	t.Helper()
 	o := execute(t, "", variables, append([]string{"__complete"}, strings.Split(line, " ")...)...)
 	end := strings.LastIndex(o.stdout, ":")
-	if directive := strings.TrimSpace(o.stdout[end:]); o.code != cli.ExitOK || directive != ":4" && directive != ":36" { // no names of files
+	// The directive must disable file name completion.
+	if directive := strings.TrimSpace(o.stdout[end:]); o.code != cli.ExitOK || directive != ":4" && directive != ":36" {
 		t.Errorf("%s: exit code %d, %q", line, o.code, o.stdout)
 	}
 	if strings.Count(o.stderr, "\n") > 1 { // cobra has a line of its own

@@ -182,7 +182,8 @@ func TestDrillInvalidIndex(t *testing.T) {
 			building.Go(func() { _, _ = builder.Exec(t.Context(), tt.statement) })
 			t.Cleanup(building.Wait)
 			eventually(t, d.db, 1, "SELECT count(*) FROM pg_stat_progress_create_index WHERE pid = $1 AND phase = 'waiting for old snapshots'", pid)
-			advises(t, d.db, "status", "!invalid", "!locked") // A build that is under way is no incident.
+			// A build that is under way is no incident.
+			advises(t, d.db, "status", "!invalid", "!locked")
 			d.db.Exec(t, "SELECT pg_cancel_backend($1)", pid)
 			building.Wait()
 			database.Close(t.Context(), report)

@@ -93,7 +93,8 @@ func TestDrillProgramsDifferAndEventsWait(t *testing.T) {
 			d.publish(1)
 			v := d.observe(expectedTexts{all: []string{"Another program stands by in group shop", "with canary", "!forget"}})
 
-			// The advice is to stop the program that does not belong here. The text says where it runs.
+			// The advice is to stop the program that does not belong here. The text says where it
+			// runs.
 			named := regexp.MustCompile(`delivers\. The worker on \S+ \(process (\d+)`).FindStringSubmatch(v.status)
 			if named == nil || named[1] != strconv.Itoa(canary.Process.Pid) {
 				t.Fatalf("the standby is process %d: %s", canary.Process.Pid, v.status)

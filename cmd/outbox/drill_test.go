@@ -119,8 +119,8 @@ func (d *drill) session(name, sql string) *pgx.Conn {
 	return conn
 }
 
-// expectedTexts lists the texts that each tool must show. A text that begins with "!" must be absent. A tool
-// without expected texts must show its disclaimer that it cannot see everything.
+// expectedTexts lists the texts that each tool must show. A text that begins with "!" must be
+// absent. A tool without expected texts must show its disclaimer that it cannot see everything.
 type expectedTexts struct {
 	all                            []string // for status, doctor and the console
 	status, doctor, ready, console []string
@@ -286,7 +286,8 @@ func (v *toolOutputs) agree() error {
 	same := []string{v.report.Headline}
 	for _, p := range v.report.Problems {
 		same = append(same, singleSpaced(p.Title))
-		if p.Remedies[0].When != "" && p.Kind != admin.ProblemFailing { // For the other problems, the console has buttons.
+		// For the other problems, the console has buttons.
+		if p.Remedies[0].When != "" && p.Kind != admin.ProblemFailing {
 			same = append(same, p.Do)
 		}
 		for _, f := range v.findings {
@@ -337,7 +338,8 @@ func (d *drill) doctorsRemedy(v *toolOutputs, check string) string {
 func (d *drill) follow(command string, want ...string) {
 	d.t.Helper()
 	if !strings.HasSuffix(command, ";") {
-		d.shell(command+" || exit 1", want...) // A missing program is wrong advice, and no reason to skip.
+		// A missing program is wrong advice, and no reason to skip.
+		d.shell(command+" || exit 1", want...)
 		return
 	}
 	d.psql(command, want...)

@@ -80,7 +80,8 @@ func TestOperatorsFindAWorker(t *testing.T) {
 		doctor:  []string{fmt.Sprintf("on %s (process %d, session %d)", host, owner.Process.Pid, session)},
 	})
 
-	// A role that may not read the reports sees the sessions, as for a worker of an earlier release.
+	// A role that may not read the reports sees the sessions, as for a worker of an earlier
+	// release.
 	role, old := d.db.AsWorker(t)
 	d.db.Exec(t, "REVOKE ALL ON events.outbox_replica FROM "+role)
 	advises(t, old, "status", fmt.Sprintf("- - %d node 64/64 ok", session)).succeeds(t)

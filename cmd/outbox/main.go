@@ -37,8 +37,8 @@ func main() {
 	os.Exit(runCommandLine(ctx, os.Args[1:], os.Environ(), os.Stdin, os.Stdout, os.Stderr))
 }
 
-// duplicateSignalWindow is how long after the first signal further signals are ignored. timeout(1) and some
-// supervisors signal both the process and its process group.
+// duplicateSignalWindow is how long after the first signal further signals are ignored. timeout(1)
+// and some supervisors signal both the process and its process group.
 const duplicateSignalWindow = 500 * time.Millisecond
 
 // signalContext returns a context that the first SIGINT, SIGTERM or SIGHUP cancels. A second signal

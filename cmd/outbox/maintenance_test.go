@@ -74,7 +74,8 @@ func maintainBesideReplicas(t *testing.T, poolSize int) {
 	underLoad("a repacked outbox", func() {
 		timed("pg_repack of the outbox", func() { db.Client(t, "pg_repack", "--table=events.outbox") })
 	})
-	for _, length := range []time.Duration{0, 12 * time.Second} { // the second one outlasts the timeout of a try
+	// The second one outlasts the timeout of a try.
+	for _, length := range []time.Duration{0, 12 * time.Second} {
 		underLoad(fmt.Sprint("a pause of ", length), func() {
 			timed("PAUSE", func() { pooler.Tell(t, "PAUSE") })
 			time.Sleep(length)

@@ -221,6 +221,7 @@ func (w *walkthrough) command(line string) *exec.Cmd {
 	cmd.Dir = w.folder
 	cmd.Env = []string{asProgram + "=1", "PATH=" + w.path, "HOME=" + w.folder, "DATABASE_URL=" + w.url, "GORACE=atexit_sleep_ms=0"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // with the shell's children
+	// Kill the shell's children too.
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd
 }

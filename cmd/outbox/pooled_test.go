@@ -94,7 +94,8 @@ type pooledReplica struct {
 func startReplica(t *testing.T, address string, args []string, role string) pooledReplica {
 	t.Helper()
 	short := process(t, []string{"DATABASE_URL=" + address})
-	r := pooledReplica{exec.CommandContext(t.Context(), short.Path, args...), newOutput()} // without the time limit
+	// Copy the command without its timeout.
+	r := pooledReplica{exec.CommandContext(t.Context(), short.Path, args...), newOutput()}
 	r.Env = short.Env
 	r.Stderr = r.log
 	if err := r.Start(); err != nil {

@@ -298,7 +298,9 @@ func TestReaderThatPauses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if lines, marked := bytes.Count(printed, []byte("\n")), query[int](t, db, published); lines != marked || lines == 0 || lines == events {
+		lines := bytes.Count(printed, []byte("\n"))
+		marked := query[int](t, db, published)
+		if lines != marked || lines == 0 || lines == events {
 			t.Errorf("%d lines, and %d events are marked", lines, marked)
 		}
 		if n := query[int](t, db, untouched); n != events {
@@ -343,7 +345,8 @@ func TestPGVariables(t *testing.T) {
 		var stderr bytes.Buffer
 		cmd.Stdout = io.Discard
 		cmd.Stderr = &stderr
-		if err := cmd.Run(); cmd.ProcessState.ExitCode() != cli.ExitFailure {
+		err := cmd.Run()
+		if cmd.ProcessState.ExitCode() != cli.ExitFailure {
 			t.Errorf("%v", err)
 		}
 		if !strings.Contains(stderr.String(), `database "atlantis" does not exist`) || !strings.Contains(stderr.String(), "correct the PG* variables") {

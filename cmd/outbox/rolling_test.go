@@ -55,7 +55,8 @@ func TestRollingRestarts(t *testing.T) {
 				if code := exitCode(t, older); code != 0 {
 					t.Errorf("exit code %d", code)
 				}
-				older, newer = newer, replica()
+				older = newer
+				newer = replica()
 			}
 			stopLoad()
 			others.Wait()
@@ -122,7 +123,8 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	r.order[aggregate] = append(r.order[aggregate], id)
 	r.calls++
 	r.mu.Unlock()
-	time.Sleep(100*time.Millisecond + rand.N(max(*slowest-100*time.Millisecond, 1))) // the handler's work
+	// The handler's work.
+	time.Sleep(100*time.Millisecond + rand.N(max(*slowest-100*time.Millisecond, 1)))
 	w.WriteHeader(http.StatusNoContent)
 }
 

@@ -296,7 +296,8 @@ func (r *rollout) checkOrder() {
 	defer r.mu.Unlock()
 	lanes := map[string][]int64{}
 	for i, d := range r.accepted {
-		if lane := d.sink + ", aggregate " + r.aggregateOf[d.event]; slices.Index(r.accepted, d) == i {
+		lane := d.sink + ", aggregate " + r.aggregateOf[d.event]
+		if slices.Index(r.accepted, d) == i {
 			lanes[lane] = append(lanes[lane], d.event)
 		} else if !r.mayRepeat {
 			r.Errorf("%s got event %d again", d.sink, d.event)

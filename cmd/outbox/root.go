@@ -27,8 +27,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// runCommandLine runs one command line and returns the exit code. pgx and OpenTelemetry do not see environ:
-// they read PG* and OTEL_* from the process.
+// runCommandLine runs one command line and returns the exit code. pgx and OpenTelemetry do not see
+// environ: they read PG* and OTEL_* from the process.
 func runCommandLine(ctx context.Context, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	app := cli.NewApp(args, environ, stdin, stdout, stderr)
 	return app.Execute(pgsession.WithOwnCallbacks(ctx), newRootCommand(app))
@@ -51,6 +51,7 @@ once, and in order per aggregate.`,
   outbox doctor                 diagnose problems`,
 		Version: cli.Version(),
 	}
+
 	app.Attach(root)
 	root.SetVersionTemplate("outbox {{.Version}}\n")
 	help.Install(app, root)

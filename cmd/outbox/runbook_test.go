@@ -25,7 +25,8 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.fill("localhost:9090", regexp.MustCompile(`"address":"([^"]+)"`).FindStringSubmatch(worker.stderr.String())[1])
 			w.asOperator()
 			w.do("status", "analytics")
-			w.shell(w.take("doctor")+" || test $? = 1", "a worker delivers") // other tests share the server
+			// Other tests share the server.
+			w.shell(w.take("doctor")+" || test $? = 1", "a worker delivers")
 			tail := w.leaveRunning("tail")
 			pgtest.Eventually(t, func() error { // tail does not say when it has begun
 				insert(t, w.db, 1)
@@ -154,7 +155,8 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.publish(1)
 			makeDeadLetters(t, w.db, "no such invoice", 4711)
 			putBack(discard, load+whole)
-			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+whole) // saved on Windows
+			// The file may have been saved on Windows.
+			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+whole)
 			putBack("outbox dead discard 4711", strings.Replace(whole, "FROM kept", "FROM events.outbox_discarded", 1))
 			w.db.Exec(t, "UPDATE events.outbox SET payload = 'null'")
 			putBack(discard, load+null)

@@ -55,7 +55,8 @@ func TestSeveralSinks(t *testing.T) {
 	})
 }
 
-// flakyReceiver is a webhook receiver that can be made to fail. It records the events that it accepts.
+// flakyReceiver is a webhook receiver that can be made to fail. It records the events that it
+// accepts.
 type flakyReceiver struct {
 	*httptest.Server
 	broken atomic.Bool
@@ -91,7 +92,8 @@ func newFlakyReceiver(t *testing.T) *flakyReceiver {
 // waitFor waits for a number of events, which must come in order per aggregate.
 func (m *flakyReceiver) waitFor(t *testing.T, n int) (again int) {
 	t.Helper()
-	for deadline := time.Now().Add(testTimeout); ; time.Sleep(5 * time.Millisecond) {
+	deadline := time.Now().Add(testTimeout)
+	for {
 		m.mu.Lock()
 		all := m.all
 		again := m.again
@@ -109,6 +111,7 @@ func (m *flakyReceiver) waitFor(t *testing.T, n int) (again int) {
 		case time.Now().After(deadline):
 			t.Fatalf("%d of %d events came", all, n)
 		}
+		time.Sleep(5 * time.Millisecond)
 	}
 }
 
@@ -144,7 +147,8 @@ func TestSinksWhenKilled(t *testing.T) {
 		t.Error("it got everything twice")
 	}
 	analytics.broken.Store(false)
-	outboxOn(t, db, "events", "retry", "--subscriber", "analytics", "--yes") // or else they wait for a minute
+	// Without a retry, the events would wait for a minute.
+	outboxOn(t, db, "events", "retry", "--subscriber", "analytics", "--yes")
 	analytics.waitFor(t, 2*events)
 	eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox_owed")
 }

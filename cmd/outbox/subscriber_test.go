@@ -52,7 +52,8 @@ func TestSubscriberCommands(t *testing.T) {
 	fails(cli.ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`, "replay", "analysis", "--since", "2d")
 	run("analytics would get 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h", "--dry-run")
 	run("analytics gets 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h")
-	run("analytics gets 10 events of 2 aggregates again", "replay", "analytics", "--since", "2001-02-03") // once more does no harm
+	// Repeating the replay is harmless.
+	run("analytics gets 10 events of 2 aggregates again", "replay", "analytics", "--since", "2001-02-03")
 	if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, "no worker   10") {
 		t.Errorf("%s", o.stdout)
 	}

@@ -25,7 +25,8 @@ func TestTailShowsOutcomes(t *testing.T) {
 	outboxOn(t, db, "events", "retry", "1", "--yes", "--wait").succeeds(t)
 	insert(t, db, 1)
 	text := all.stdout.waitFor(t, contains("  2  published  "))
-	if !strings.Contains(text, "  1  published  ") || strings.Count(text, "\n") > 4 { // perhaps one that says that it is tried again
+	// There may be an extra line for the retry.
+	if !strings.Contains(text, "  1  published  ") || strings.Count(text, "\n") > 4 {
 		t.Errorf("%s", text)
 	}
 	if text := sent.stdout.waitFor(t, lines(2)); !strings.Contains(text, `"n":1`) && !strings.Contains(text, `"n": 1`) {

@@ -153,7 +153,8 @@ func TestTail(t *testing.T) {
 	t.Run("large payloads come in parts", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		execSQL(t, db, "ALTER TABLE events.outbox ALTER payload SET STORAGE EXTERNAL") // not compressed
+		// Disable compression.
+		execSQL(t, db, "ALTER TABLE events.outbox ALTER payload SET STORAGE EXTERNAL")
 		execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			SELECT 'thing', gen_random_uuid(), 'Large', jsonb_build_object('version', 1, 'data', repeat('x', 3000000)) FROM generate_series(1, 4)`)
 		o := outboxOn(t, db, "tail", "--follow=false").succeeds(t)

@@ -85,7 +85,8 @@ var hostile = []string{
 	"\x1b[2J\x1b[31mred\x1b]0;title\x07", "<script>alert(1)</script>", "a\tb\r\nc", strings.Repeat("long ", 400), strings.Repeat("결제완료", 50), "תשלום נכשל 42", "\u202edesrever", "\u009b31m",
 }
 
-// insertHostileEvents inserts events in various states whose texts contain terminal control sequences.
+// insertHostileEvents inserts events in various states whose texts contain terminal control
+// sequences.
 func insertHostileEvents(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	for i, text := range hostile {

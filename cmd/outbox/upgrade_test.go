@@ -209,7 +209,8 @@ func deployAddedType(r *rollout, old build) {
 	r.mu.Unlock()
 	var last int64
 	for range 20 {
-		last = r.publish(100, "Refunded") // an aggregate of their own, where no other type overtakes
+		// An aggregate of their own, where no other type overtakes.
+		last = r.publish(100, "Refunded")
 	}
 	eventually(r.T, r.db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = $1", last)
 	show := "events show " + strconv.FormatInt(last, 10)

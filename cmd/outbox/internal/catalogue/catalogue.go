@@ -20,6 +20,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
+// NewCommand returns `outbox catalogue`.
 func NewCommand(app *cli.App) *cobra.Command {
 	var db database.Flags
 	var check bool
@@ -42,10 +43,12 @@ cannot tell.`,
   git show origin/main:events.json | outbox catalogue --check - events.json`,
 		Args: cobra.ArbitraryArgs,
 	}
+
 	output := flagtype.AddChoice(cmd, "output", "o", "markdown", "the output format", "markdown", "asyncapi")
 	cmd.Flags().BoolVar(&check, "check", false, "compare two files, the old one first")
 	cli.MarkFlagOnly(cmd.Flags(), "check")
 	db.Add(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, files []string) error {
 		if check && len(files) != 2 {
 			return cli.UsageErrorf("--check needs two files: the old one, and the new one")
@@ -54,13 +57,15 @@ cannot tell.`,
 		if check && err == nil {
 			return showChanges(app, catalogue.Check(documents[0], documents[1]))
 		}
-		target, addressErr := database.Resolve(app, cmd, &db)
-		if len(files) == 0 || !errors.Is(addressErr, database.ErrNoURL) {
-			err = errors.Join(err, addressErr)
+
+		target, targetErr := database.Resolve(app, cmd, &db)
+		if len(files) == 0 || !errors.Is(targetErr, database.ErrNoURL) {
+			err = errors.Join(err, targetErr)
 		}
 		if err != nil {
 			return err
 		}
+
 		all := catalogue.Merge(documents...)
 		if len(files) == 0 {
 			all, _ = catalogue.New(target.Database()) // It cannot fail without definitions.
@@ -132,12 +137,14 @@ func showChanges(app *cli.App, c catalogue.Changes) error {
 	for _, change := range c.Unknown {
 		text.WriteString(display.Paint(screen.Bad, "unknown") + " " + words.Clean(change) + "\n")
 	}
+
 	for _, change := range c.Notes {
 		text.WriteString(display.Paint(screen.Warning, "note") + "    " + words.Clean(change) + "\n")
 	}
 	if text.Len() == 0 {
 		text.WriteString("no subscriber breaks\n")
 	}
+
 	err := app.Printf("%s", &text)
 	if n := len(c.Breaks); n > 0 && err == nil {
 		err = errors.New(screen.Count(n, "change") + " would break subscribers")

@@ -44,6 +44,7 @@ func UnknownCommandError(cmd *cobra.Command, args []string) error {
 	if _, rest, err := cmd.Root().Find(args); err == nil {
 		args = rest
 	}
+
 	for _, arg := range args {
 		if strings.HasPrefix(arg, "-") {
 			continue

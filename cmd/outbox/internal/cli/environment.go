@@ -42,7 +42,8 @@ func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 		}
 		if _, excluded := f.Annotations[FlagOnlyAnnotation]; excluded {
 			// Silently ignoring a filter would select more events than the user intended.
-			errs = append(errs, UsageErrorf("%s is set, but --%s works only as a flag: unset the variable", variable, f.Name))
+			errs = append(errs, UsageErrorf("%s is set, but --%s works only as a flag: unset the variable",
+				variable, f.Name))
 		} else if err := cmd.Flags().Set(f.Name, bareValue(f.Name, value)); err != nil {
 			errs = append(errs, UsageErrorf("%s: %w", variable, FlagValueError(err)))
 		} else {

@@ -37,8 +37,11 @@ func (a *App) reportUnknownVariables(cmd *cobra.Command) {
 	for _, name := range slices.Sorted(maps.Keys(a.Env)) {
 		upper := strings.ToUpper(name)
 		value := a.Env[name]
-		if !strings.HasPrefix(upper, "OUTBOX_") || value == "" || slices.Contains(known, name) ||
-			otherVariable.MatchString(name) || strings.HasSuffix(name, "_PORT") && strings.HasPrefix(value, "tcp://") {
+		if !strings.HasPrefix(upper, "OUTBOX_") || value == "" || slices.Contains(known, name) {
+			continue
+		}
+		isKubernetesPort := strings.HasSuffix(name, "_PORT") && strings.HasPrefix(value, "tcp://")
+		if isKubernetesPort || otherVariable.MatchString(name) {
 			continue
 		}
 		switch meant := nearestVariable(upper, settable); {
@@ -73,7 +76,9 @@ func nearestVariable(name string, variables []string) (nearest string) {
 	}
 	for _, variable := range variables {
 		known := strings.TrimPrefix(variable, "OUTBOX_")
-		if n := editDistance(given, known); n < minDistance && (n <= len(known)/3 || extends(given, known) || extends(known, given)) {
+		n := editDistance(given, known)
+		isSimilar := n <= len(known)/3 || extends(given, known) || extends(known, given)
+		if isSimilar && n < minDistance {
 			nearest = variable
 			minDistance = n
 		}
@@ -81,7 +86,8 @@ func nearestVariable(name string, variables []string) (nearest string) {
 	return nearest
 }
 
-// editDistance counts the insertions, deletions, replacements and swaps of neighbours that turn a into b.
+// editDistance counts the insertions, deletions, replacements and swaps of neighbours that turn a
+// into b.
 func editDistance(a, b string) int {
 	var before, above []int // the two previous rows of the distance matrix
 	for i := range len(a) + 1 {

@@ -39,6 +39,7 @@ func Arguments(app *cli.App, find Lookup) cobra.CompletionFunc {
 		if err != nil {
 			return nil, directive
 		}
+
 		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 		defer cancel()
 		conn, err := target.Connect(ctx)
@@ -46,6 +47,7 @@ func Arguments(app *cli.App, find Lookup) cobra.CompletionFunc {
 			return nil, directive
 		}
 		defer database.Close(ctx, conn)
+
 		err = pgsession.Within(ctx, conn, pgsession.Reading, func(tx pgx.Tx) (err error) {
 			found, err = find(ctx, tx)
 			return err
@@ -53,6 +55,7 @@ func Arguments(app *cli.App, find Lookup) cobra.CompletionFunc {
 		if err != nil {
 			return nil, directive
 		}
+
 		return slices.DeleteFunc(found, func(w cobra.Completion) bool {
 			word, _, _ := strings.Cut(w, "\t")
 			return !strings.HasPrefix(word, prefix) || word != words.Clean(word) || slices.Contains(args, word)
@@ -88,7 +91,8 @@ func EventIDs(states ...admin.State) Lookup {
 			var list admin.Listing
 			list, err = admin.List(ctx, tx, admin.Filter{State: state}, admin.Page{Limit: maxIDs, Newest: true})
 			for _, e := range list.Events {
-				description := fmt.Sprintf("%s, %s, %s", words.Clean(e.EventType), e.State, screen.Ago(now.Time, &e.OccurredAt))
+				description := fmt.Sprintf("%s, %s, %s",
+					words.Clean(e.EventType), e.State, screen.Ago(now.Time, &e.OccurredAt))
 				found = append(found, cobra.CompletionWithDesc(fmt.Sprint(e.ID), description))
 			}
 		}

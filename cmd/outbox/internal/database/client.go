@@ -45,8 +45,10 @@ func (c *Client) Do(ctx context.Context, timeout time.Duration, do func(context.
 		defer cancel()
 	}
 	if c.OnLockWait != nil {
-		defer incident.Watch(ctx, c.Target.FindLock, c.OnLockWait)()
+		stopWatching := incident.Watch(ctx, c.Target.FindLock, c.OnLockWait)
+		defer stopWatching()
 	}
+
 	_, version, err := ReadSchema(ctx, Queries(c.conn))
 	if err == nil {
 		c.Target.warnOfHiddenRows(ctx, c.conn)
@@ -61,7 +63,8 @@ func (c *Client) Do(ctx context.Context, timeout time.Duration, do func(context.
 		}
 	}
 	if timedOut {
-		return Explainf(err, "no answer within %s: narrow a list by --type, --aggregate or --newer-than, or run `outbox doctor`", timeout)
+		return Explainf(err, "no answer within %s: narrow a list by --type, --aggregate or --newer-than, or run `outbox doctor`",
+			timeout)
 	}
 	return c.Target.Explain(ExplainPrivilege(err, c.conn.Config().User))
 }
@@ -93,7 +96,9 @@ func (target *Target) warnOfHiddenRows(ctx context.Context, conn *pgx.Conn) {
 	}
 	hidden, err := Queries(conn).RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}})
 	if err == nil && len(hidden) > 0 {
-		fmt.Fprintf(target.stderr, "outbox: row-level security can hide rows of events.%s from role %q: see `outbox doctor`\n", hidden[0].Name, hidden[0].Role)
+		fmt.Fprintf(target.stderr,
+			"outbox: row-level security can hide rows of events.%s from role %q: see `outbox doctor`\n",
+			hidden[0].Name, hidden[0].Role)
 	}
 	target.stderr = nil
 }
@@ -112,7 +117,8 @@ func ReadSchema(ctx context.Context, queries *eventsdb.Queries) (schema eventsdb
 		return schema, 0, fmt.Errorf("read the schema's version: %w", err)
 	}
 	if version < MinSchemaVersion {
-		return schema, 0, fmt.Errorf("database %q has version %d of the schema, this needs %d: run `outbox migrate up`", schema.Database, version, MinSchemaVersion)
+		return schema, 0, fmt.Errorf("database %q has version %d of the schema, this needs %d: run `outbox migrate up`",
+			schema.Database, version, MinSchemaVersion)
 	}
 	return schema, version, nil
 }

@@ -18,7 +18,12 @@ import (
 // check validates the arguments and flags, and may be nil. Its errors are reported together with
 // those of the connection URL, so that the user sees all mistakes at once. Positional arguments are
 // rejected unless cmd.Args is set.
-func Command(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do func(context.Context, *Target) error) *cobra.Command {
+func Command(
+	app *cli.App,
+	cmd *cobra.Command,
+	check cobra.PositionalArgs,
+	do func(context.Context, *Target) error,
+) *cobra.Command {
 	var db Flags
 	db.Add(cmd)
 	if cmd.Args == nil {
@@ -40,7 +45,9 @@ func Command(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do fu
 // OutboxCommand makes cmd call do with a connection to a migrated database, without a timeout. It
 // suits commands that change the outbox and need no validation.
 func OutboxCommand(app *cli.App, cmd *cobra.Command, do func(context.Context, *pgx.Conn) error) *cobra.Command {
-	return Command(app, cmd, nil, func(ctx context.Context, target *Target) error { return target.WithOutbox(ctx, 0, do) })
+	return Command(app, cmd, nil, func(ctx context.Context, target *Target) error {
+		return target.WithOutbox(ctx, 0, do)
+	})
 }
 
 // Flags are the flags of every command that needs the database.
@@ -53,7 +60,8 @@ type Flags struct {
 func (f *Flags) Add(cmd *cobra.Command) {
 	f.connectTimeout = flagtype.Duration(outbox.DefaultConnectTimeout)
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&f.URL, "database-url", "", "the connection `URL`: postgres://user:password@host/name, or host=… dbname=…. "+
-		"Falls back to DATABASE_URL, or PGHOST, PGDATABASE and so on")
+	cmd.Flags().StringVar(&f.URL, "database-url", "",
+		"the connection `URL`: postgres://user:password@host/name, or host=… dbname=…. "+
+			"Falls back to DATABASE_URL, or PGHOST, PGDATABASE and so on")
 	cmd.Flags().Var(&f.connectTimeout, "connect-timeout", "the connection timeout")
 }

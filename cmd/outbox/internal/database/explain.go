@@ -38,19 +38,19 @@ const poolerAdvice = `{server} seems to be a transaction pooler, which loses pre
 // [Target.Explain] fills in the placeholders.
 var (
 	connectAdvice = map[string]string{
-		"28P01": `wrong password for user "{user}" at {server}: correct it in {source}, PGPASSWORD or ~/.pgpass`,
-		"28000": `{server} rejects user "{user}" ({message}): correct the user in {source}, or the server's pg_hba.conf`,
-		"3D000": `database "{database}" does not exist at {server}: create it (createdb), or correct {source}`,
-		"42704": `{server} does not know an option ({message}): correct it in {source}, or leave it out`,
-		"42501": `user "{user}" may not connect to database "{database}" at {server}: GRANT CONNECT ON DATABASE "{database}" TO "{user}"`,
-		"53300": `{server} has no connection left ({message}): ` + incident.NoConnectionAdvice,
-		"57P03": `{server} is not accepting connections ({message}): try again`,
+		errtext.InvalidPassword:       `wrong password for user "{user}" at {server}: correct it in {source}, PGPASSWORD or ~/.pgpass`,
+		errtext.InvalidAuthorization:  `{server} rejects user "{user}" ({message}): correct the user in {source}, or the server's pg_hba.conf`,
+		errtext.InvalidCatalogName:    `database "{database}" does not exist at {server}: create it (createdb), or correct {source}`,
+		errtext.UndefinedObject:       `{server} does not know an option ({message}): correct it in {source}, or leave it out`,
+		errtext.InsufficientPrivilege: `user "{user}" may not connect to database "{database}" at {server}: GRANT CONNECT ON DATABASE "{database}" TO "{user}"`,
+		errtext.TooManyConnections:    `{server} has no connection left ({message}): ` + incident.NoConnectionAdvice,
+		errtext.CannotConnectNow:      `{server} is not accepting connections ({message}): try again`,
 	}
 	queryAdvice = map[string]string{
-		"25006": `{server} is a standby or read-only: connect to the primary (with several hosts in {source}, add target_session_attrs=read-write)`,
-		"55P03": `another session has locked events.outbox, or one of its events: "Locked table" in docs/operations.md finds it`,
-		"42P05": poolerAdvice,
-		"26000": poolerAdvice,
+		errtext.ReadOnlyTransaction:        `{server} is a standby or read-only: connect to the primary (with several hosts in {source}, add target_session_attrs=read-write)`,
+		errtext.LockNotAvailable:           `another session has locked events.outbox, or one of its events: "Locked table" in docs/operations.md finds it`,
+		errtext.DuplicatePreparedStatement: poolerAdvice,
+		errtext.InvalidStatementName:       poolerAdvice,
 	}
 )
 
@@ -69,6 +69,7 @@ func (target *Target) Explain(err error) error {
 		causes = errtext.Causes(connect)
 		advice = connectAdvice
 	}
+
 	pg, answered := errors.AsType[*pgconn.PgError](err)
 	if !answered {
 		pg = &pgconn.PgError{}
@@ -77,7 +78,8 @@ func (target *Target) Explain(err error) error {
 	switch {
 	case text != "":
 	case errors.Is(err, ErrSessionTimeout):
-		text = fmt.Sprintf("{server}: %s within %s; %s, or raise --connect-timeout", ErrSessionTimeout, target.SessionTimeout, incident.FullPoolerAdvice)
+		text = fmt.Sprintf("{server}: %s within %s; %s, or raise --connect-timeout",
+			ErrSessionTimeout, target.SessionTimeout, incident.FullPoolerAdvice)
 	case errors.Is(err, pgsession.ErrNoSession):
 		text = "{server}: " + pgsession.ErrNoSession.Error()
 	case connecting && answered:
@@ -87,13 +89,22 @@ func (target *Target) Explain(err error) error {
 	case connecting:
 		text = `cannot reach PostgreSQL at {server} ({causes}): is it running, and is the address in {source} right?`
 	case errors.Is(err, context.DeadlineExceeded):
-		text = `{server} did not answer within {patience}: does something hold a lock on events.outbox? Otherwise check {source}, or raise --connect-timeout`
+		text = `{server} did not answer within {timeout}: does something hold a lock on events.outbox? Otherwise check {source}, or raise --connect-timeout`
 	default:
 		return err
 	}
-	return Explainf(err, "%s", strings.NewReplacer("{server}", errtext.Server(config), "{user}", config.User,
-		"{database}", cmp.Or(config.Database, config.User), "{source}", target.Source, "{patience}", target.Config.ConnConfig.ConnectTimeout.String(),
-		"{message}", pg.Message, "{code}", pg.Code, "{causes}", causes).Replace(text))
+
+	placeholders := strings.NewReplacer(
+		"{server}", errtext.Server(config),
+		"{user}", config.User,
+		"{database}", cmp.Or(config.Database, config.User),
+		"{source}", target.Source,
+		"{timeout}", target.Config.ConnConfig.ConnectTimeout.String(),
+		"{message}", pg.Message,
+		"{code}", pg.Code,
+		"{causes}", causes,
+	)
+	return Explainf(err, "%s", placeholders.Replace(text))
 }
 
 // ExplainPrivilege adds advice to an insufficient_privilege error, unless it already has some.
@@ -101,17 +112,18 @@ func (target *Target) Explain(err error) error {
 func ExplainPrivilege(err error, user string) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
-	if !ok || pg.Code != "42501" || connecting || errors.Is(err, outbox.ErrPrivileges) {
+	if !ok || pg.Code != errtext.InsufficientPrivilege || connecting || errors.Is(err, outbox.ErrPrivileges) {
 		return err
 	}
-	return Explainf(err, `user %q is missing a privilege (%s): see docs/roles.md for what each role needs`, user, pg.Message)
+	return Explainf(err, `user %q is missing a privilege (%s): see docs/roles.md for what each role needs`,
+		user, pg.Message)
 }
 
 // explainOldSchema attributes an error about a missing column, table or function to the schema
 // version, if that is outdated.
 func explainOldSchema(err error, version int32) error {
 	switch errtext.SQLState(err) {
-	case "42703", "42P01", "42883":
+	case errtext.UndefinedColumn, errtext.UndefinedTable, errtext.UndefinedFunction:
 		return cmp.Or(preflight.CheckVersion(version), err)
 	}
 	return err

@@ -41,8 +41,8 @@ type Target struct {
 	// stderr receives the warning about row-level security. It is nil if the check is unnecessary
 	// or has already run.
 	stderr io.Writer
-	// SessionTimeout limits the first statement after the login, which a full pooler queues. 0 means
-	// no limit.
+	// SessionTimeout limits the first statement after the login, which a full pooler queues. 0
+	// means no limit.
 	SessionTimeout time.Duration
 }
 
@@ -70,6 +70,7 @@ func Resolve(app *cli.App, cmd *cobra.Command, flags *Flags) (*Target, error) {
 		// psql would try a local socket here, which is confusing on the wrong machine.
 		return nil, ErrNoURL
 	}
+
 	target, err := Parse(url, source)
 	if err != nil {
 		return nil, err
@@ -78,6 +79,7 @@ func Resolve(app *cli.App, cmd *cobra.Command, flags *Flags) (*Target, error) {
 	if connect.ConnectTimeout == 0 || cmd.Flags().Changed("connect-timeout") {
 		connect.ConnectTimeout = time.Duration(flags.connectTimeout)
 	}
+
 	target.SessionName = strings.ReplaceAll(cli.CommandName(cmd), " ", "-")
 	if target.SessionName == "status" || target.SessionName == "doctor" {
 		target.SessionTimeout = diagnosisTimeout

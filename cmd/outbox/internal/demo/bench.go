@@ -38,6 +38,7 @@ type benchFlags struct {
 	output   *flagtype.Choice
 }
 
+// NewBenchCommand returns `outbox bench`.
 func NewBenchCommand(app *cli.App) *cobra.Command {
 	f := &benchFlags{budget: flagtype.Duration(defaultBenchBudget)}
 	cmd := &cobra.Command{
@@ -57,6 +58,7 @@ pooler.`,
   outbox bench -o json | jq '.results[] | {name, ratio: .figures[0].ratio}'`,
 		Args: cli.NoArguments,
 	}
+
 	f.database.Add(cmd)
 	flags := cmd.Flags()
 	flags.Var(&f.budget, "for", "roughly how long to measure, excluding setup")
@@ -68,14 +70,14 @@ pooler.`,
 }
 
 func runBench(app *cli.App, cmd *cobra.Command, f *benchFlags) error {
-	target, addrErr := database.Resolve(app, cmd, &f.database)
+	target, targetErr := database.Resolve(app, cmd, &f.database)
 	var budgetErr error
 	if time.Duration(f.budget) < minBenchBudget {
 		budgetErr = cli.UsageErrorf("--for %s is less than %s", &f.budget, minBenchBudget)
 	}
 	page, pageErr := createHTMLFile(cmd, f.html)
 	defer page.discard()
-	if err := errors.Join(addrErr, budgetErr, pageErr); err != nil {
+	if err := errors.Join(targetErr, budgetErr, pageErr); err != nil {
 		return err
 	}
 	r, err := measureServer(cmd.Context(), app, target, time.Duration(f.budget))
@@ -89,7 +91,12 @@ func runBench(app *cli.App, cmd *cobra.Command, f *benchFlags) error {
 	return errors.Join(page.write(r), cli.OutputError(WriteBenchReport(app.Stdout, r, f.output.Value)))
 }
 
-func measureServer(ctx context.Context, app *cli.App, target *database.Target, budget time.Duration) (r report.Report, err error) {
+func measureServer(
+	ctx context.Context,
+	app *cli.App,
+	target *database.Target,
+	budget time.Duration,
+) (r report.Report, err error) {
 	config := target.Config.Copy()
 	config.ConnConfig = target.ConnConfig("bench")
 	server := measure.NewServer(config)
@@ -103,7 +110,9 @@ func measureServer(ctx context.Context, app *cli.App, target *database.Target, b
 	progress := func(string, float64) {}
 	if screen.IsTerminal(app.Stderr) {
 		const clearLine = "\r\x1b[K"
-		progress = func(name string, done float64) { fmt.Fprintf(app.Stderr, "%s%3.0f %%  %s", clearLine, 100*done, name) }
+		progress = func(name string, done float64) {
+			fmt.Fprintf(app.Stderr, "%s%3.0f %%  %s", clearLine, 100*done, name)
+		}
 		defer fmt.Fprint(app.Stderr, clearLine)
 	}
 	r.Results, err = measure.RunQuick(ctx, server, budget, progress)
@@ -123,16 +132,18 @@ func explainTemporary(err error, target *database.Target, command string) error 
 	user := target.Config.ConnConfig.User
 	switch {
 	case errors.Is(err, measure.ErrCreateDB):
-		return database.Explainf(err, "user %q may not create databases, and %s works in temporary ones: ALTER ROLE %s CREATEDB, or use another user in %s",
+		return database.Explainf(err,
+			"user %q may not create databases, and %s works in temporary ones: ALTER ROLE %s CREATEDB, or use another user in %s",
 			user, command, pgx.Identifier{user}.Sanitize(), target.Source)
 	case errors.Is(err, outbox.ErrPooled), errtext.LostStatement(err):
-		return database.Explainf(err, "%s leads through a pooler: use the server's direct address in %s", target.Server(), target.Source)
+		return database.Explainf(err, "%s leads through a pooler: use the server's direct address in %s",
+			target.Server(), target.Source)
 	}
 	return target.Explain(database.ExplainPrivilege(err, user))
 }
 
-// htmlFile is the output file of --html. It is renamed into place when it is complete. A nil *htmlFile
-// does nothing.
+// htmlFile is the output file of --html. It is renamed into place when it is complete. A nil
+// *htmlFile does nothing.
 type htmlFile struct {
 	path string
 	file *os.File // a temporary file in the same folder
@@ -167,7 +178,10 @@ func (p *htmlFile) write(r report.Report) error {
 	if p == nil {
 		return nil
 	}
-	err := errors.Join(r.WriteHTML(p.file), p.file.Chmod(0o644), p.file.Close())
+	writeErr := r.WriteHTML(p.file)
+	chmodErr := p.file.Chmod(0o644)
+	closeErr := p.file.Close()
+	err := errors.Join(writeErr, chmodErr, closeErr)
 	if err == nil {
 		err = os.Rename(p.file.Name(), p.path)
 	}

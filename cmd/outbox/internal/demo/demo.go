@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/demo"
 )
 
+// NewCommand returns `outbox demo`.
 func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
@@ -43,6 +44,7 @@ process.`,
   outbox demo --database-url postgres://localhost    in a temporary database on that server`,
 		Args: cli.NoArguments,
 	}
+
 	length := flagtype.Duration(10 * time.Second)
 	var databaseURL string
 	flags := cmd.Flags()
@@ -54,13 +56,15 @@ process.`,
 	flags.Var(&services, "services", "how many services there are: 1, or 2 that send each other events")
 	// OUTBOX_DATABASE_URL may point to production, so the demo must not use it.
 	cli.MarkFlagOnly(flags, "for", "database-url", "via", "console", "services")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
-		case demo.IsBank():
+		case demo.IsBank(): // --services 2 starts this program again for each service.
 			return demo.ServeBank(cmd.Context(), app.Stdin)
 		case services > 2, services == 2 && (via.Value != "" || *withConsole):
 			return cli.UsageErrorf("--services is 1 or 2, and 2 cannot be combined with --via or --console")
 		}
+
 		var opened func(*pgxpool.Pool) error
 		if *withConsole {
 			if !flags.Changed("for") {
@@ -68,12 +72,14 @@ process.`,
 			}
 			opened = func(pool *pgxpool.Pool) error { return serveConsole(cmd.Context(), app, pool) }
 		}
+
 		run := func(server *pgxpool.Config) error {
 			if services == 2 {
 				return demo.RunBanks(cmd.Context(), app.Stdout, time.Duration(length), 0, server)
 			}
 			return runDemo(cmd.Context(), app, time.Duration(length), server, via.Value, opened)
 		}
+
 		if databaseURL == "" {
 			return run(nil)
 		}
@@ -86,7 +92,14 @@ process.`,
 	return withRateFlag(cmd)
 }
 
-func runDemo(ctx context.Context, app *cli.App, length time.Duration, server *pgxpool.Config, via string, opened func(*pgxpool.Pool) error) error {
+func runDemo(
+	ctx context.Context,
+	app *cli.App,
+	length time.Duration,
+	server *pgxpool.Config,
+	via string,
+	opened func(*pgxpool.Pool) error,
+) error {
 	if via == "" {
 		return demo.Run(ctx, app.Stdout, length, server, nil, opened)
 	}
@@ -106,7 +119,8 @@ func serveConsole(ctx context.Context, app *cli.App, pool *pgxpool.Pool) error {
 	if err != nil {
 		return err
 	}
-	bound, stop, err := httpserve.Start(ctx, httpserve.DefaultConsoleAddress, httpserve.Guard(c, nil, true, zerolog.Nop()), zerolog.Nop())
+	bound, stop, err := httpserve.Start(ctx, httpserve.DefaultConsoleAddress,
+		httpserve.Guard(c, nil, true, zerolog.Nop()), zerolog.Nop())
 	if err != nil {
 		return fmt.Errorf("--console: %w", err)
 	}

@@ -17,16 +17,18 @@ import (
 func withRateFlag(cmd *cobra.Command) *cobra.Command {
 	const limit = 1000
 	var pause time.Duration
-	cmd.Flags().Func("rate", "deprecated: the `number` of events a second. To measure, use outbox bench", func(s string) error {
-		rate, err := strconv.ParseFloat(s, 64)
-		if err != nil || !(rate > 0 && rate <= limit) {
-			return fmt.Errorf("%s is not a number above 0 and at most %d", cli.Quote(s), limit)
-		}
-		// A tiny rate would overflow the duration.
-		pause = time.Duration(min(float64(time.Second)/rate, math.MaxInt64/2))
-		return nil
-	})
+	cmd.Flags().Func("rate", "deprecated: the `number` of events a second. To measure, use outbox bench",
+		func(s string) error {
+			rate, err := strconv.ParseFloat(s, 64)
+			if err != nil || !(rate > 0 && rate <= limit) {
+				return fmt.Errorf("%s is not a number above 0 and at most %d", cli.Quote(s), limit)
+			}
+			// A tiny rate would overflow the duration.
+			pause = time.Duration(min(float64(time.Second)/rate, math.MaxInt64/2))
+			return nil
+		})
 	cli.MarkFlagOnly(cmd.Flags(), "rate")
+
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if pause == 0 {
 			return nil

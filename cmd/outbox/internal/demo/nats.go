@@ -48,8 +48,13 @@ func startNATS(ctx context.Context) (*natsDemo, error) {
 
 func (b *natsDemo) startServer() (err error) {
 	b.server, err = server.NewServer(&server.Options{
-		Host: "127.0.0.1", Port: b.port, NoSigs: true, NoLog: true,
-		JetStream: true, StoreDir: b.folder, SyncAlways: true, // fsync before each acknowledgement
+		Host:       "127.0.0.1",
+		Port:       b.port,
+		NoSigs:     true,
+		NoLog:      true,
+		JetStream:  true,
+		StoreDir:   b.folder,
+		SyncAlways: true, // fsync before each acknowledgement
 	})
 	if err != nil {
 		return err
@@ -78,7 +83,8 @@ func (b *natsDemo) Stop() {
 
 // Consume starts a plain JetStream consumer, which uses no Outbox code.
 func (b *natsDemo) Consume(ctx context.Context, got func(eventType string, data []byte)) (err error) {
-	b.consumer, err = nats.Connect(b.server.ClientURL(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
+	b.consumer, err = nats.Connect(b.server.ClientURL(), nats.MaxReconnects(-1),
+		nats.ReconnectWait(100*time.Millisecond))
 	if err != nil {
 		return err
 	}
@@ -86,6 +92,7 @@ func (b *natsDemo) Consume(ctx context.Context, got func(eventType string, data 
 	if err != nil {
 		return err
 	}
+
 	consumer, err := js.CreateConsumer(ctx, "OUTBOX", jetstream.ConsumerConfig{Durable: "accounting"})
 	if err != nil {
 		return err

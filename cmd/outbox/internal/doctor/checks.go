@@ -64,7 +64,14 @@ type Limits struct {
 }
 
 // DefaultLimits are the limits that the command uses.
-var DefaultLimits = Limits{IdleTransaction: 5 * time.Minute, ActiveTransaction: time.Hour, SlotBytes: 1 << 30, IndexBytes: 64 << 20, IndexBytesPerEntry: 1000, ClockSkew: 10 * time.Second}
+var DefaultLimits = Limits{
+	IdleTransaction:    5 * time.Minute,
+	ActiveTransaction:  time.Hour,
+	SlotBytes:          1 << 30,
+	IndexBytes:         64 << 20,
+	IndexBytesPerEntry: 1000,
+	ClockSkew:          10 * time.Second,
+}
 
 func terminateSQL(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid) }
 
@@ -83,20 +90,26 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	e.canReadStatus = true
 	switch b := o.Workers.BlockedBy; {
 	case o.Grouped(): // The loop below reports each group that is down.
 	case len(o.Groups) == 1 && o.Groups[0].OwnPoller: // The service's own poller delivers.
 	case b != nil:
-		e.add("workers", ResultProblem, terminateSQL(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is not a worker", b.PID, cmp.Or(b.Application, b.User))
+		e.add("workers", ResultProblem, terminateSQL(b.PID),
+			"nobody delivers: session %d (%s) holds the workers' lock, and is not a worker",
+			b.PID, cmp.Or(b.Application, b.User))
 	case len(o.Workers.Owners) == 0 && len(o.Workers.StandingBy) > 0:
 		e.add("workers", ResultProblem, "", "nobody delivers: a worker runs, but has not taken over")
-	// Do not suggest `outbox run` here, because it would take the existing subscribers' events.
 	case len(o.Workers.Owners) == 0 && len(o.Subscribers) > 0:
+		// Do not suggest `outbox run` here, because it would take the existing subscribers' events.
 		e.add("workers", ResultProblem, "start the worker's program again", "nobody delivers: no worker is connected")
 	case len(o.Workers.Owners) == 0:
-		e.add("workers", ResultProblem, "outbox run --sink URL     or start the service that has the worker", "nobody delivers: no worker is connected")
+		e.add("workers", ResultProblem,
+			"outbox run --sink URL     or start the service that has the worker",
+			"nobody delivers: no worker is connected")
 	}
+
 	for _, p := range o.Problems {
 		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting || p.Kind == admin.ProblemAwaited || p.Kind == admin.ProblemDegraded {
 			e.statusProblems = append(e.statusProblems, p.Title)
@@ -104,6 +117,7 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 		}
 		e.addProblem(p)
 	}
+
 	stopped := slices.ContainsFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Stops })
 	if stopped || o.Verdict == admin.Bad { // A problem reports the reason.
 		return "", nil
@@ -117,8 +131,8 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	return "a worker delivers", nil
 }
 
-// checkIncidents reports database incidents, unless checkWorkers has already done so. Finding them needs
-// neither privileges nor a current schema.
+// checkIncidents reports database incidents, unless checkWorkers has already done so. Finding them
+// needs neither privileges nor a current schema.
 func (e *Examination) checkIncidents(ctx context.Context) (text string, err error) {
 	var found []*incident.Incident
 	switch {
@@ -148,12 +162,14 @@ func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
 	switch {
 	case errors.Is(err, pgsession.ErrPooled):
-		e.add("notifications", ResultProblem, "outbox doctor --listen-url URL     the server's own address; or --pooled, if the workers have that",
+		e.add("notifications", ResultProblem,
+			"outbox doctor --listen-url URL     the server's own address; or --pooled, if the workers have that",
 			"%s is a pooler: it passes no notifications", e.direct.Server())
 	case errors.Is(err, pgsession.ErrOtherDatabase) && e.direct == e.main:
 		e.add("notifications", ResultProblem, "", "%s: %s", e.main.Source, pgsession.ErrSeveralDatabases)
 	case errors.Is(err, pgsession.ErrOtherDatabase):
-		e.add("notifications", ResultProblem, "", "%s and %s lead to different databases: correct one of them", e.main.Source, e.direct.Source)
+		e.add("notifications", ResultProblem, "",
+			"%s and %s lead to different databases: correct one of them", e.main.Source, e.direct.Source)
 	case errors.Is(err, errNoEcho):
 		e.add("notifications", ResultProblem, "", "%s: what is between here and %s?", err, e.direct.Server())
 	case connecting, errors.Is(err, pgsession.ErrNoSession):
@@ -161,6 +177,7 @@ func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", err
 	}
+
 	mode, err := e.q.NotifyMode(ctx)
 	if err != nil {
 		return "", err
@@ -168,9 +185,11 @@ func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
 	if mode == "missing" { // checkSchema reports the missing trigger.
 		return "", nil
 	}
+
 	facts, err := e.q.SchemaFacts(ctx)
 	if mode == "off" && facts.MaxPreparedTransactions == 0 { // Two-phase commit needs "off".
-		e.add("notifications", ResultProblem, "outbox migrate notify gated", "publishers do not notify, so workers have to poll")
+		e.add("notifications", ResultProblem, "outbox migrate notify gated",
+			"publishers do not notify, so workers have to poll")
 	}
 	return fmt.Sprintf("notifications arrive, within %s; their mode is %s", screen.Duration(took), mode), err
 }
@@ -185,6 +204,7 @@ func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) 
 	if _, err := listener.Exec(ctx, "LISTEN "+pgnames.DoctorChannel); err != nil {
 		return 0, err
 	}
+
 	began := time.Now()
 	payload := rand.Text()
 	if err := e.q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.DoctorChannel, Payload: payload}); err != nil {
@@ -192,6 +212,7 @@ func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) 
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, echoTimeout)
 	defer cancel()
+
 	for {
 		n, err := listener.WaitForNotification(waitCtx)
 		switch {
@@ -210,12 +231,15 @@ func (e *Examination) checkSchema(ctx context.Context) (string, error) {
 	}
 	switch {
 	case version < migrations.Latest:
-		e.add("schema", ResultProblem, "outbox migrate up", "the schema has version %d, and this program needs %d", version, migrations.Latest)
+		e.add("schema", ResultProblem, "outbox migrate up",
+			"the schema has version %d, and this program needs %d", version, migrations.Latest)
 		return "", nil
 	case version > migrations.Latest:
-		e.add("schema", ResultProblem, "", "the schema has version %d, and this program knows %d: use a newer one", version, migrations.Latest)
+		e.add("schema", ResultProblem, "",
+			"the schema has version %d, and this program knows %d: use a newer one", version, migrations.Latest)
 		return "", nil
 	}
+
 	config := e.direct.ConnConfig("doctor")
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec // The connection may be pooled.
 	differences, err := migrations.Check(ctx, config)
@@ -223,6 +247,7 @@ func (e *Examination) checkSchema(ctx context.Context) (string, error) {
 	for _, d := range differences {
 		names = append(names, d.String())
 	}
+
 	if len(names) > 0 {
 		e.add("schema", ResultProblem, "outbox migrate up", "%s", firstAndCount(names))
 	}
@@ -238,38 +263,50 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 	if err != nil || len(missing) == 0 {
 		return fmt.Sprintf("role %s has all privileges that a worker needs", e.server.Role), err
 	}
+
 	w, _ := admin.FindWorkers(ctx, e.Conn) // The role may not be allowed to do this either.
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
-		return fmt.Sprintf("role %s is not the workers' role; they checked their privileges at startup", e.server.Role), nil
+		return fmt.Sprintf("role %s is not the workers' role; they checked their privileges at startup",
+			e.server.Role), nil
 	}
 	isWorker, err := e.q.IsWorkerRole(ctx)
 	if err != nil {
 		return "", err
 	}
 	if e.canReadStatus && len(w.Owners) == 0 && !isWorker {
-		e.add("privileges", ResultUnknown, "", "role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role", e.server.Role)
+		e.add("privileges", ResultUnknown, "",
+			"role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role",
+			e.server.Role)
 		return "", nil
 	}
-	e.add("privileges", ResultProblem, strings.Join(missing, "; ")+";", "role %s is missing %s that a worker needs", e.server.Role, screen.Count(len(missing), "privilege"))
+	e.add("privileges", ResultProblem, strings.Join(missing, "; ")+";",
+		"role %s is missing %s that a worker needs", e.server.Role, screen.Count(len(missing), "privilege"))
 	return "", nil
 }
 
 func (e *Examination) checkSequence(ctx context.Context) (string, error) {
 	s, err := preflight.IDSequence(ctx, e.q)
 	if s.Cache > 1 {
-		e.add("order", ResultProblem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name), "sessions cache %d ids at a time, so events can be reordered", s.Cache)
+		e.add("order", ResultProblem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name),
+			"sessions cache %d ids at a time, so events can be reordered", s.Cache)
 	}
 	if s.Drawn && !s.Readable {
-		e.add("order", ResultUnknown, "", "role %s cannot read %s: to check for ids above the sequence, connect as a worker's role", e.server.Role, s.Name)
+		e.add("order", ResultUnknown, "",
+			"role %s cannot read %s: to check for ids above the sequence, connect as a worker's role",
+			e.server.Role, s.Name)
 	}
 	return "ids are allocated one by one, so events keep their order", err
 }
 
 func (e *Examination) checkTransactions(ctx context.Context) (string, error) {
-	open, err := e.q.OpenTransactions(ctx, eventsdb.OpenTransactionsParams{IdleS: e.limits.IdleTransaction.Seconds(), ActiveS: e.limits.ActiveTransaction.Seconds()})
+	open, err := e.q.OpenTransactions(ctx, eventsdb.OpenTransactionsParams{
+		IdleS:   e.limits.IdleTransaction.Seconds(),
+		ActiveS: e.limits.ActiveTransaction.Seconds(),
+	})
 	if err != nil {
 		return "", err
 	}
+
 	for _, t := range open {
 		activity := "has worked in one transaction for"
 		if t.Idle {
@@ -278,13 +315,17 @@ func (e *Examination) checkTransactions(ctx context.Context) (string, error) {
 		e.add("transactions", ResultProblem, terminateSQL(t.Pid), "session %d (%s) %s %s, which holds up VACUUM",
 			t.Pid, cmp.Or(screen.Cut(t.Application, 20, true), t.UserName), activity, screen.Duration(seconds(t.OpenS)))
 	}
+
 	prepared, err := e.q.PreparedTransactions(ctx, e.limits.IdleTransaction.Seconds())
 	for _, t := range prepared {
-		e.add("transactions", ResultProblem, fmt.Sprintf("ROLLBACK PREPARED %s;     or commit it", words.SQLLiteral(t.Gid)),
+		e.add("transactions", ResultProblem, fmt.Sprintf("ROLLBACK PREPARED %s;     or commit it",
+			words.SQLLiteral(t.Gid)),
 			"a transaction of %s was prepared %s ago, and holds up VACUUM", t.Owner, screen.Duration(seconds(t.OpenS)))
 	}
+
 	if len(open)+len(prepared) == 0 && !e.server.SeesAll {
-		e.add("transactions", ResultUnknown, fmt.Sprintf("GRANT pg_read_all_stats TO %s;", pgx.Identifier{e.server.Role}.Sanitize()),
+		e.add("transactions", ResultUnknown, fmt.Sprintf("GRANT pg_read_all_stats TO %s;",
+			pgx.Identifier{e.server.Role}.Sanitize()),
 			"role %s does not see how long the transactions of others are open", e.server.Role)
 	}
 	return "no transaction is old enough to hold up VACUUM", err
@@ -294,8 +335,10 @@ func (e *Examination) checkReplicationSlots(ctx context.Context) (string, error)
 	slots, err := e.q.IdleSlots(ctx)
 	for _, s := range slots {
 		if s.Bytes >= e.limits.SlotBytes || s.Rows {
-			e.add("replication", ResultProblem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", words.SQLLiteral(s.Name)),
-				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone permanently:", s.Name, formatBytes(s.Bytes))
+			e.add("replication", ResultProblem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);",
+				words.SQLLiteral(s.Name)),
+				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone permanently:",
+				s.Name, formatBytes(s.Bytes))
 		}
 	}
 	return "no replication slot is abandoned", err
@@ -305,7 +348,8 @@ func (e *Examination) checkIndexes(ctx context.Context) (string, error) {
 	indexes, err := e.q.IndexSizes(ctx)
 	for _, i := range indexes {
 		if i.Bytes >= e.limits.IndexBytes && i.Entries >= 0 && float64(i.Bytes) >= e.limits.IndexBytesPerEntry*i.Entries {
-			e.add("indexes", ResultProblem, fmt.Sprintf("REINDEX INDEX CONCURRENTLY events.%s;", pgx.Identifier{i.Name}.Sanitize()),
+			e.add("indexes", ResultProblem, fmt.Sprintf("REINDEX INDEX CONCURRENTLY events.%s;",
+				pgx.Identifier{i.Name}.Sanitize()),
 				"index %s has %s for %.0f entries", i.Name, formatBytes(i.Bytes), i.Entries)
 		}
 	}
@@ -332,7 +376,9 @@ func (e *Examination) checkClock(ctx context.Context) (string, error) {
 		side = "ahead of"
 	}
 	if err == nil && behind.Abs() >= e.limits.ClockSkew {
-		e.add("clock", ResultProblem, "timedatectl set-ntp true", "this machine's clock is %s %s the database's: signatures may be rejected", screen.Duration(behind.Abs()), side)
+		e.add("clock", ResultProblem, "timedatectl set-ntp true",
+			"this machine's clock is %s %s the database's: signatures may be rejected",
+			screen.Duration(behind.Abs()), side)
 	}
 	return "this machine's clock agrees with the database's", err
 }
@@ -340,7 +386,9 @@ func (e *Examination) checkClock(ctx context.Context) (string, error) {
 // checkStartup runs a worker's startup checks. It omits errors that other checks have reported.
 func (e *Examination) checkStartup(ctx context.Context) (string, error) {
 	_, err := preflight.Check(ctx, e.Conn, preflight.Needs{}, zerolog.Nop())
-	schemaReported := slices.ContainsFunc(e.Findings, func(f Finding) bool { return f.Check == "schema" && f.Result == ResultProblem })
+	schemaReported := slices.ContainsFunc(e.Findings, func(f Finding) bool {
+		return f.Check == "schema" && f.Result == ResultProblem
+	})
 	switch {
 	case err == nil:
 		return "the schema and the role pass a worker's startup checks", nil

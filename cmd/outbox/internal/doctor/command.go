@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 )
 
+// NewCommand returns `outbox doctor`.
 func NewCommand(app *cli.App) *cobra.Command {
 	var listenURL string
 	var pooled bool
@@ -26,8 +27,10 @@ It changes nothing. It sends one notification, on a channel of its own.`,
   outbox doctor --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
   outbox doctor -o json | jq -r '.findings[] | select(.result == "problem").do'`,
 	}
+
 	cmd.Flags().BoolVar(&pooled, "pooled", false, "check for workers with --pooled, which need no notifications")
-	cmd.Flags().StringVar(&listenURL, "listen-url", "", "the workers' direct connection `URL`, if it differs from --database-url")
+	cmd.Flags().StringVar(&listenURL, "listen-url", "",
+		"the workers' direct connection `URL`, if it differs from --database-url")
 	output := flagtype.AddOutput(cmd, "text", "json")
 	var direct *database.Target
 	check := func(*cobra.Command, []string) (err error) {
@@ -36,6 +39,7 @@ It changes nothing. It sends one notification, on a channel of its own.`,
 		}
 		return err
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		if direct == nil {
 			direct = target

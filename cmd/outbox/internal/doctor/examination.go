@@ -92,6 +92,7 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		e.add("database", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.main.Explain(err)))
 		return
 	}
+
 	e.setConn(conn)
 	defer func() { database.Close(ctx, e.Conn) }()
 	e.server, err = e.q.DoctorServer(ctx)
@@ -99,11 +100,15 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		e.add("database", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.main.Explain(err)))
 		return
 	}
+
 	schema, _, err := database.ReadSchema(ctx, e.q)
 	if schema.InRecovery {
-		e.add("database", ResultProblem, "", "%s is a standby: give the address of the primary (with several hosts, add target_session_attrs=read-write)", e.main.Server())
+		e.add("database", ResultProblem, "",
+			"%s is a standby: give the address of the primary (with several hosts, add target_session_attrs=read-write)",
+			e.main.Server())
 		return
 	}
+
 	server, _, _ := strings.Cut(e.server.Version, " ")
 	e.add("database", ResultOK, "", "%s answers: PostgreSQL %s", e.main.Server(), server)
 	if err != nil {
@@ -116,6 +121,7 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		e.add("schema", ResultProblem, remedy, "%s", text)
 		return
 	}
+
 	// If this fails, checkIncidents reports the error.
 	e.lock, _ = incident.FindLock(ctx, e.q, incident.Workers{})
 	if e.lock != nil && !e.lock.BlocksReads {
@@ -124,6 +130,7 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 	if e.lock == nil {
 		e.obstacles, _ = preflight.Obstacles(ctx, e.q, true) // checkStartup reports the error.
 	}
+
 	var skipped []string
 	for _, c := range checks {
 		if e.lock != nil && !c.worksWhileLocked {
@@ -132,6 +139,7 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		}
 		e.runCheck(ctx, c)
 	}
+
 	if len(skipped) > 0 {
 		e.add("server", ResultUnknown, "", "not checked until the lock ends: %s", strings.Join(skipped, ", "))
 	}
@@ -165,7 +173,8 @@ func (e *Examination) runCheck(ctx context.Context, c Check) {
 	case err != nil && errors.Is(checkCtx.Err(), context.DeadlineExceeded):
 		e.add(c.Name, ResultUnknown, "", "%s: the check has timed out", c.Name)
 	case err != nil:
-		e.add(c.Name, ResultUnknown, "", "%s: %s", c.Name, cli.ErrorLine(ctx, e.main.Explain(database.ExplainPrivilege(err, e.server.Role))))
+		err = e.main.Explain(database.ExplainPrivilege(err, e.server.Role))
+		e.add(c.Name, ResultUnknown, "", "%s: %s", c.Name, cli.ErrorLine(ctx, err))
 	case text != "" && !e.hasFinding(c.Name):
 		e.add(c.Name, ResultOK, "", "%s", text)
 	}
@@ -201,7 +210,9 @@ func (e *Examination) addProblem(p admin.Problem) {
 		check = "server"
 	case admin.ProblemReadOnly:
 		check = "privileges"
-		e.obstacles = slices.DeleteFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Name == "read_only" })
+		e.obstacles = slices.DeleteFunc(e.obstacles, func(o preflight.Obstacle) bool {
+			return o.Name == "read_only"
+		})
 	case admin.ProblemInvalidIndex:
 		check = "indexes"
 	}
@@ -216,21 +227,31 @@ func (e *Examination) addProblem(p admin.Problem) {
 func (e *Examination) addObstacle(ctx context.Context, o preflight.Obstacle) {
 	if o.Name == "read_only" || o.Name == "activity_hidden" {
 		if isWorker, err := e.q.IsWorkerRole(ctx); err == nil && !isWorker {
-			e.add(o.Check, ResultUnknown, "", "if the workers have the settings of role %s, %s: to check that, connect as their role", e.server.Role, o.Text)
+			e.add(o.Check, ResultUnknown, "",
+				"if the workers have the settings of role %s, %s: to check that, connect as their role",
+				e.server.Role, o.Text)
 			return
 		}
 	}
 	e.add(o.Check, ResultProblem, o.Do, "%s", o.Text)
 }
 
+// resultStyles gives the order and appearance of results in the text output.
+var resultStyles = []struct {
+	result Result
+	mark   string
+	tone   screen.Tone
+}{
+	{ResultProblem, "✗", screen.Bad},
+	{ResultNote, "!", screen.Warning},
+	{ResultUnknown, "?", screen.Warning},
+	{ResultOK, "✓", screen.Good},
+}
+
 // Text lists the findings with problems first, each followed by its remedy.
 func (e *Examination) Text(display screen.Screen) string {
 	var b strings.Builder
-	for _, kind := range []struct {
-		result Result
-		mark   string
-		tone   screen.Tone
-	}{{ResultProblem, "✗", screen.Bad}, {ResultNote, "!", screen.Warning}, {ResultUnknown, "?", screen.Warning}, {ResultOK, "✓", screen.Good}} {
+	for _, kind := range resultStyles {
 		for _, f := range e.Findings {
 			if f.Result != kind.result {
 				continue

@@ -27,8 +27,8 @@ type change struct {
 	supportsWait bool
 	// dryRun runs additional checks for --dry-run. It may be nil.
 	dryRun func(ctx context.Context, conn *pgx.Conn) error
-	// apply performs the action. The changes in its result are committed, even if it also returns an
-	// error.
+	// apply performs the action. The changes in its result are committed, even if it also returns
+	// an error.
 	apply func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error)
 }
 
@@ -38,8 +38,8 @@ type changeResult struct {
 	action uuid.UUID // the action that --wait follows
 }
 
-// changeCommand makes cmd find the selected events, ask for confirmation, and apply c to exactly those
-// events. It adds the filter flags, --yes and --dry-run.
+// changeCommand makes cmd find the selected events, ask for confirmation, and apply c to exactly
+// those events. It adds the filter flags, --yes and --dry-run.
 func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *cobra.Command {
 	var yes, dryRun bool
 	var waiting waitFlags
@@ -52,6 +52,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	if c.supportsWait {
 		waiting.add(cmd)
 	}
+
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = complete.Arguments(app, complete.EventIDs(s.states...))
 	check := func(cmd *cobra.Command, args []string) error {
@@ -61,20 +62,23 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 		}
 		return err
 	}
+
 	confirmAndApply := func(ctx context.Context, conn *pgx.Conn) (done changeResult, err error) {
 		unknown, err := unknownSubscriber(ctx, conn, s.filter)
 		if err != nil {
 			return done, err
 		}
-		switch err := s.find(ctx, conn); {
+		err = s.find(ctx, conn)
+		switch {
 		case err != nil && unknown != nil:
 			return done, unknown
 		case err != nil:
 			return done, err
-		// Only warn, because scripts rely on exit code 0.
 		case unknown != nil && (dryRun || len(s.parts) == 0):
+			// Only warn, because scripts rely on exit code 0.
 			app.Warn(unknown.Error(), nil)
 		}
+
 		switch {
 		case dryRun:
 			if c.dryRun != nil {
@@ -87,13 +91,15 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 			return done, app.Printf("no events match: nothing to do\n")
 		case !yes:
 			server := conn.Config()
-			question := fmt.Sprintf("%s %s in database %q at %s?", c.verb, s, cmp.Or(server.Database, server.User), errtext.Server(&server.Config))
-			if yes, err := app.Confirm(ctx, question); !yes {
+			question := fmt.Sprintf("%s %s in database %q at %s?",
+				c.verb, s, cmp.Or(server.Database, server.User), errtext.Server(&server.Config))
+			if confirmed, err := app.Confirm(ctx, question); !confirmed {
 				return done, errors.Join(err, app.Printf("nothing was changed\n"))
 			}
 		}
 		return c.apply(ctx, conn, s)
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
 			done, err := confirmAndApply(ctx, conn)

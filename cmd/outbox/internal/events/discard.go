@@ -34,9 +34,12 @@ contain events that were not deleted.`,
   outbox events discard --type InvoicePaid --older-than 30d --to table:ops.discarded_events
   gunzip -c discarded.ndjson.gz | jq -r .event_type | sort | uniq -c`,
 	}
+
 	to.Add(cmd)
+
 	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Dead}}, change{
-		verb: "discard", dryRun: to.Check,
+		verb:   "discard",
+		dryRun: to.Check,
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changeResult, err error) {
 			defer func() { err = errors.Join(err, to.Close()) }()
 			n, err := admin.Discard(ctx, conn, s.parts, to.Copy, s.auditRecord())
@@ -45,7 +48,8 @@ contain events that were not deleted.`,
 				if n > 0 {
 					copied = "; the copy is in " + to.Destination
 				}
-				err = errors.Join(err, app.Printf("discarded %s%s%s\n", screen.Count(n, "dead letter"), s.skippedNote(n, err), copied))
+				err = errors.Join(err, app.Printf("discarded %s%s%s\n",
+					screen.Count(n, "dead letter"), s.skippedNote(n, err), copied))
 			}
 			return changeResult{events: n}, err
 		},

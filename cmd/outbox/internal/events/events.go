@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 )
 
+// NewCommand returns `outbox events`.
 func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:        "events",
@@ -25,7 +26,8 @@ change events take ids or filters, print the number of matches, and ask for conf
   outbox events pass 4711                                 give up on it, to unblock its aggregate
   outbox events resend 4711 --subscriber receipts         send a published event once more
   outbox events discard 4711                              delete a dead letter, and keep a copy`,
-	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app), newResendCommand(app), newPassCommand(app))
+	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app),
+		newResendCommand(app), newPassCommand(app))
 }
 
 // NewDeadCommand returns `outbox dead`, a subset of `outbox events` that is limited to dead

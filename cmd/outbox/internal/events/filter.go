@@ -57,7 +57,8 @@ func notEmpty(s string) error {
 // CheckFilter returns a usage error if the filter is invalid or contradicts itself.
 func CheckFilter(f admin.Filter) error {
 	if f.NewerThan > 0 && f.OlderThan >= f.NewerThan {
-		return cli.UsageErrorf("nothing is both older than %s and newer than %s", (*flagtype.Duration)(&f.OlderThan), (*flagtype.Duration)(&f.NewerThan))
+		return cli.UsageErrorf("nothing is both older than %s and newer than %s",
+			(*flagtype.Duration)(&f.OlderThan), (*flagtype.Duration)(&f.NewerThan))
 	}
 	if err := f.Validate(); err != nil {
 		return cli.UsageError(err)

@@ -31,6 +31,7 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
   outbox dead list --data customer.id=17
   outbox dead list -o json | jq -r '.events[].id'`,
 	}
+
 	chosen := &flagtype.Choice{Value: string(state)}
 	if state == "" {
 		cmd.Short = "List pending, failed or published events"
@@ -41,8 +42,10 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
   outbox events list --data order_id=17                    also published events
   outbox events list --correlation-id req-8f3a
   outbox events list --state dead -o json | jq -r '.events[].id'`
-		chosen = AddStateFlag(cmd, admin.Unpublished, "only events in this state; a search defaults to all", admin.States...)
+		chosen = AddStateFlag(cmd, admin.Unpublished,
+			"only events in this state; a search defaults to all", admin.States...)
 	}
+
 	cmd.Long = `The oldest event comes first. If an event's state differs between subscribers, it has
 a line for each subscriber that has not received it.
 
@@ -51,6 +54,7 @@ a fraction of a second, says how far it went, and prints the command that contin
 
 On a terminal, lines are truncated to fit. In a pipe, and with -o wide, they are complete. Times are
 in UTC.`
+
 	var filter admin.Filter
 	page := admin.Page{Limit: 50}
 	addFilterFlags(app, cmd, &filter)
@@ -65,8 +69,10 @@ in UTC.`
 		return err
 	})
 	cli.MarkFlagOnly(flags, "limit", "newest", "after")
+
 	return view.Command(app, cmd, view.Options{
-		Wide: true, Watch: true,
+		Wide:  true,
+		Watch: true,
 		Check: func(*cobra.Command, []string) error {
 			filter.State = admin.State(chosen.Value)
 			if search.IsZero() {
@@ -104,7 +110,13 @@ func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page adm
 	}
 	list, err := admin.List(ctx, conn, filter, page)
 	filtered := filter != admin.Filter{State: filter.State}
-	return &Page{Events: list.Events, Next: list.Next, state: filter.State, filtered: filtered, now: now.Time}, err
+	return &Page{
+		Events:   list.Events,
+		Next:     list.Next,
+		state:    filter.State,
+		filtered: filtered,
+		now:      now.Time,
+	}, err
 }
 
 // Footnote says how to get the next page.
@@ -135,6 +147,7 @@ func (p *Page) Text(display screen.Screen) string {
 	default:
 		return "no events\n"
 	}
+
 	table := screen.Table{Columns: []screen.Column{
 		{Title: "ID"},
 		{Title: "STATE"},
@@ -146,16 +159,24 @@ func (p *Page) Text(display screen.Screen) string {
 		{Title: "AGGREGATE", DropPriority: 4},
 		{Title: "ERROR", MinWidth: 27},
 	}}
+
 	when := screen.Ago
 	next := screen.Until
 	if display.Width == 0 {
 		when = func(_ time.Time, t *time.Time) string { return screen.RFC3339(t) }
 		next = when
 	}
+
 	for _, e := range p.Events {
 		undelivered := e.LackedBy
 		if len(undelivered) == 0 {
-			undelivered = []admin.Lack{{State: e.State, Attempts: e.Attempts, NextRetryAt: e.NextRetryAt, LastError: e.LastError, Behind: e.BlockedBy}}
+			undelivered = []admin.Lack{{
+				State:       e.State,
+				Attempts:    e.Attempts,
+				NextRetryAt: e.NextRetryAt,
+				LastError:   e.LastError,
+				Behind:      e.BlockedBy,
+			}}
 		}
 		for _, l := range undelivered {
 			if l.State != admin.Retrying && l.Behind != 0 {
@@ -203,8 +224,8 @@ func attemptsText(n int) string {
 	return fmt.Sprint(n)
 }
 
-// aggregateLabel returns TYPE/KEY, or TYPE/ID if the aggregate has no key. On a terminal it truncates a
-// long type or key, but never the id.
+// aggregateLabel returns TYPE/KEY, or TYPE/ID if the aggregate has no key. On a terminal it
+// truncates a long type or key, but never the id.
 func aggregateLabel(display screen.Screen, e admin.Event) string {
 	name := words.Clean(e.AggregateType)
 	key := words.Clean(e.AggregateKey)

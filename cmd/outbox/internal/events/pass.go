@@ -24,7 +24,9 @@ matters to the receiver, fix the cause instead.`,
 		Example: `  outbox events show 4711                see the error, and how many events it blocks
   outbox events pass 4711`,
 	}
+
 	AddStateFlag(cmd, "", "only events in this state; no other state is allowed", admin.Retrying)
+
 	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Retrying}}, change{
 		verb: "give up",
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
@@ -32,7 +34,9 @@ matters to the receiver, fix the cause instead.`,
 			if n == 0 && err != nil {
 				return changeResult{}, err
 			}
-			return changeResult{events: n}, errors.Join(err, app.Printf("gave up %s%s; later events of the same aggregates are unblocked\n", screen.Count(n, "event"), s.skippedNote(n, err)))
+			return changeResult{events: n}, errors.Join(err,
+				app.Printf("gave up %s%s; later events of the same aggregates are unblocked\n",
+					screen.Count(n, "event"), s.skippedNote(n, err)))
 		},
 	})
 }

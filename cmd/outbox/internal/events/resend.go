@@ -32,8 +32,10 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 		Example: `  outbox events resend 4711 --subscriber receipts
   outbox events resend --type InvoicePaid --newer-than 2h --wait`,
 	}
+
 	changeCommand(app, cmd, s, change{
-		verb: "resend", supportsWait: true,
+		verb:         "resend",
+		supportsWait: true,
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
 			done, err := admin.Resend(ctx, conn, s.eventIDs(), s.filter.Subscriber, s.auditRecord())
 			switch {
@@ -43,7 +45,8 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 			default:
 				return changeResult{}, app.Printf("no subscriber gets these events, or they are already queued: nothing to do\n")
 			}
-			return changeResult{done.Parts, done.Action}, errors.Join(err, app.Printf("sending %s again\n", screen.Count(done.Parts, "event")))
+			return changeResult{done.Parts, done.Action}, errors.Join(err,
+				app.Printf("sending %s again\n", screen.Count(done.Parts, "event")))
 		},
 	})
 	cmd.Flag("subscriber").Usage = "send the events only to the subscriber `NAME`"
@@ -78,7 +81,8 @@ func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []
 	if !ok {
 		return err
 	}
-	receivers, err := database.Queries(conn).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: ids, Subscriber: subscriber})
+	receivers, err := database.Queries(conn).ReceiversOf(ctx,
+		eventsdb.ReceiversOfParams{Ids: ids, Subscriber: subscriber})
 	if err != nil {
 		return fmt.Errorf("find handled events: %w", err)
 	}

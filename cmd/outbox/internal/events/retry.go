@@ -30,6 +30,7 @@ If one of the given ids is not a dead letter, nothing is changed.`,
   outbox dead retry --type InvoicePaid --error-contains timeout --dry-run
   outbox dead retry --all --yes`,
 	}
+
 	s := &selection{states: []admin.State{state}}
 	if state == "" {
 		cmd.Short = "Retry failed events now, including dead letters"
@@ -50,6 +51,7 @@ If one of the given ids has not failed, nothing is changed.`
 			}
 		}
 	}
+
 	return changeCommand(app, cmd, s, change{
 		verb:         "retry",
 		supportsWait: true,
@@ -65,12 +67,15 @@ func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (cha
 	if done.Parts == 0 && err != nil {
 		return changeResult{}, err
 	}
-	text := fmt.Sprintf("retrying %s%s\n", screen.Count(done.Parts, "event"), s.skippedNote(done.Parts+done.Unclaimed, err)) + retryNotes(done)
+	text := fmt.Sprintf("retrying %s%s\n",
+		screen.Count(done.Parts, "event"), s.skippedNote(done.Parts+done.Unclaimed, err))
+	text += retryNotes(done)
 	workers, workersErr := admin.FindWorkers(ctx, conn)
 	if workersErr == nil && len(workers.Owners) == 0 && done.Parts > 0 {
 		text += "no worker is connected: they wait for one\n"
 	}
-	return changeResult{done.Parts, done.Action}, errors.Join(err, app.Printf("%s", text), workersErr)
+	printErr := app.Printf("%s", text)
+	return changeResult{done.Parts, done.Action}, errors.Join(err, printErr, workersErr)
 }
 
 // retryNotes lists the retried events that will arrive out of order, are blocked, or have no
@@ -87,6 +92,7 @@ func retryNotes(done admin.Retried) string {
 			fmt.Fprintf(&b, "the same is true of %d more\n", len(ids)-limit)
 		}
 	}
+
 	listFirst(done.Overtaken, func(id, n int64) {
 		more := ""
 		if n == admin.LookAhead {
@@ -95,10 +101,12 @@ func retryNotes(done admin.Retried) string {
 		fmt.Fprintf(&b, "event %d comes after %s%s of its aggregate\n", id, screen.Count(n, "later event"), more)
 	})
 	listFirst(done.Waiting, func(id, earlier int64) {
-		fmt.Fprintf(&b, "event %d waits for event %d of its aggregate, which is retrying: `outbox events retry %[2]d`\n", id, earlier)
+		fmt.Fprintf(&b, "event %d waits for event %d of its aggregate, which is retrying: `outbox events retry %[2]d`\n",
+			id, earlier)
 	})
 	if done.Unclaimed > 0 {
-		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next worker that does will deliver them\n", screen.Count(done.Unclaimed, "event"))
+		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next worker that does will deliver them\n",
+			screen.Count(done.Unclaimed, "event"))
 	}
 	return b.String()
 }

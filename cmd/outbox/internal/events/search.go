@@ -20,10 +20,11 @@ import (
 // the user passes the ids that a search has found.
 func addSearchFlags(cmd *cobra.Command, q *admin.Query) {
 	AddTextFlag(cmd, &q.CorrelationID, "correlation-id", "search for events with this correlation `ID`")
-	cmd.Flags().Func("data", "search the data for `PATH=VALUE`, such as customer.id=17; repeat it to require several", func(s string) error {
-		q.Data = append(q.Data, s)
-		return admin.Query{Data: []string{s}}.Validate()
-	})
+	cmd.Flags().Func("data", "search the data for `PATH=VALUE`, such as customer.id=17; repeat it to require several",
+		func(s string) error {
+			q.Data = append(q.Data, s)
+			return admin.Query{Data: []string{s}}.Validate()
+		})
 	cli.MarkFlagOnly(cmd.Flags(), "correlation-id", "data")
 }
 
@@ -44,7 +45,14 @@ type searchProgress struct {
 	NextCommand string     `json:"next_command,omitempty"`
 }
 
-func readSearch(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.Filter, q admin.Query, page admin.Page) (*Page, error) {
+func readSearch(
+	ctx context.Context,
+	conn *pgx.Conn,
+	cmd *cobra.Command,
+	f admin.Filter,
+	q admin.Query,
+	page admin.Page,
+) (*Page, error) {
 	now, err := database.Queries(conn).ServerTime(ctx)
 	if err != nil {
 		return nil, err
@@ -58,7 +66,14 @@ func readSearch(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin
 	if found.Next != nil {
 		progress.NextCommand = nextSearchCommand(cmd, f, q, *found.Next)
 	}
-	return &Page{Events: found.Events, Next: found.Next, Search: progress, state: f.State, filtered: true, now: now.Time}, nil
+	return &Page{
+		Events:   found.Events,
+		Next:     found.Next,
+		Search:   progress,
+		state:    f.State,
+		filtered: true,
+		now:      now.Time,
+	}, nil
 }
 
 // nextSearchCommand returns the command line that continues the search. It omits the connection
@@ -96,7 +111,8 @@ func (s *searchProgress) note(next *int64) string {
 	switch {
 	case next == nil:
 		return text + "; the search is complete"
-	case words.Clean(s.NextCommand) != s.NextCommand: // A terminal would interpret control characters.
+	// A terminal would interpret control characters.
+	case words.Clean(s.NextCommand) != s.NextCommand:
 		return fmt.Sprintf("%s; to search further back, add --after %d", text, *next)
 	}
 	return text + "; to search further back:\n  " + s.NextCommand

@@ -39,7 +39,8 @@ func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 	case len(args) > 0 && (s.all || filters != admin.Filter{}):
 		return errors.Join(err, cli.UsageErrorf("give either ids or filters, not both"))
 	case len(args) == 0 && !s.all && s.filter == admin.Filter{} && !cmd.Flags().Changed("state"):
-		return errors.Join(err, cli.UsageErrorf("no events selected: give ids, filters such as --type, or --all: see `%s --help`", cmd.CommandPath()))
+		return errors.Join(err, cli.UsageErrorf("no events selected: give ids, filters such as --type, or --all: see `%s --help`",
+			cmd.CommandPath()))
 	}
 	return err
 }
@@ -53,6 +54,7 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 	for _, state := range s.states {
 		parts, err := s.findIn(ctx, conn, state, s.ids)
 		if errors.As(err, &stateErr) {
+			// Some ids are in another state. Look up the remaining ones.
 			parts = nil
 			err = nil
 			if ids := validIDs(s.ids, stateErr); len(ids) > 0 {
@@ -68,13 +70,17 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 		s.parts = append(s.parts, parts...)
 		s.countByState[state] = len(parts)
 	}
+
 	if stateErr == nil {
 		return nil
 	}
+
+	// An id is invalid only if it matched none of the states.
 	maps.DeleteFunc(stateErr.Other, func(id int64, _ admin.State) bool { return matched[id] })
 	if len(stateErr.Other)+len(stateErr.Missing) == 0 {
 		return nil
 	}
+
 	var words []string
 	for _, state := range s.states {
 		words = append(words, string(state))
@@ -122,7 +128,8 @@ func (s *selection) String() string {
 	return screen.Count(0, "event")
 }
 
-// auditRecord returns the audit record of the change: the operator, and how the events were selected.
+// auditRecord returns the audit record of the change: the operator, and how the events were
+// selected.
 func (s *selection) auditRecord() admin.Order {
 	return admin.Order{By: cli.Operator(), About: s.criteria()}
 }
@@ -139,7 +146,8 @@ func (s *selection) criteria() string {
 	return "failed " + filter.String()
 }
 
-// skippedNote returns a message suffix that counts the events whose state changed concurrently, or "".
+// skippedNote returns a message suffix that counts the events whose state changed concurrently, or
+// "".
 func (s *selection) skippedNote(changed int, err error) string {
 	skipped := len(s.parts) - changed
 	if skipped == 0 || err != nil {

@@ -43,7 +43,8 @@ func newShowCommand(app *cli.App) *cobra.Command {
 				return nil
 			}
 			if strings.Contains(args[0], "/") && !cli.MayBeSecret(args[0]) {
-				return cli.UsageErrorf("that is an aggregate: `outbox events list --state all --aggregate %s`", words.Shell(args[0]))
+				return cli.UsageErrorf("that is an aggregate: `outbox events list --state all --aggregate %s`",
+					words.Shell(args[0]))
 			}
 			ids, err := parseIDs(args)
 			id = ids[0]
@@ -58,14 +59,17 @@ func newShowCommand(app *cli.App) *cobra.Command {
 				location, err := admin.Locate(ctx, conn, publicID)
 				switch {
 				case errors.Is(err, admin.ErrNotFound):
-					return nil, database.Explainf(err, "none of the newest 100,000 events has the public id %s", publicID)
+					return nil, database.Explainf(err,
+						"none of the newest 100,000 events has the public id %s", publicID)
 				case err != nil:
 					return nil, err
 				case location.Event == 0:
-					return nil, fmt.Errorf("that is an aggregate: `outbox events list --aggregate %s/%s`", words.Shell(location.AggregateType), location.AggregateID)
+					return nil, fmt.Errorf("that is an aggregate: `outbox events list --aggregate %s/%s`",
+						words.Shell(location.AggregateType), location.AggregateID)
 				}
 				id = location.Event
 			}
+
 			detail, err := admin.Show(ctx, conn, id)
 			if errors.Is(err, admin.ErrNotFound) {
 				err = database.Explainf(err, "event %d does not exist", id)
@@ -114,18 +118,25 @@ func (d eventDetail) history() (facts []screen.Fact) {
 			last = f.Subscriber + reason
 		}
 		if f.Free {
-			entries = append(entries, entry{f.At, fmt.Sprintf("a call%s failed, after %s, and used no attempt: %s", ofSubscriber, screen.Duration(f.Took), reason), screen.Bad})
+			text := fmt.Sprintf("a call%s failed, after %s, and used no attempt: %s",
+				ofSubscriber, screen.Duration(f.Took), reason)
+			entries = append(entries, entry{f.At, text, screen.Bad})
 			continue
 		}
 		attempts[f.Subscriber]++
-		entries = append(entries, entry{f.At, fmt.Sprintf("attempt %d%s failed, after %s: %s", attempts[f.Subscriber], ofSubscriber, screen.Duration(f.Took), reason), screen.Bad})
+		text := fmt.Sprintf("attempt %d%s failed, after %s: %s",
+			attempts[f.Subscriber], ofSubscriber, screen.Duration(f.Took), reason)
+		entries = append(entries, entry{f.At, text, screen.Bad})
 	}
+
 	for _, a := range d.Actions {
 		entries = append(entries, entry{a.At, string(a.Verb) + " " + d.Describe(a), screen.Plain})
 	}
 	if d.Delivered() != nil {
-		entries = append(entries, entry{*d.PublishedAt, "published, after " + screen.Duration(d.PublishedAt.Sub(d.OccurredAt)), screen.Good})
+		text := "published, after " + screen.Duration(d.PublishedAt.Sub(d.OccurredAt))
+		entries = append(entries, entry{*d.PublishedAt, text, screen.Good})
 	}
+
 	slices.SortStableFunc(entries, func(a, b entry) int { return a.at.Compare(b.at) })
 	if more := len(entries) - maxHistoryLines; more > 0 {
 		entries = entries[more:]
@@ -151,19 +162,23 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 	if display.Width > 0 {
 		name = screen.Cut(words.Clean(name), display.Width, true)
 	}
+
 	add("event", fmt.Sprintf("%d, %s", d.ID, name), screen.Bold)
 	if len(d.LackedBy) == 0 {
 		delivery := admin.Lack{State: d.State, Attempts: d.Attempts, NextRetryAt: d.NextRetryAt}
 		add("state", d.stateText(delivery), StateTone(d.State))
 		add("error", errtext.Answer(d.LastError), screen.Plain)
 	}
+
 	facts = append(facts, d.subscribers()...)
 	if d.PublishedAt == nil && len(d.LackedBy) == 0 {
 		if d.State == admin.Retrying && d.LaterWaiting > 0 {
 			add("holds up", d.blockedText(d.LaterWaiting)+" of its aggregate", screen.Plain)
 		}
 		if d.BlockedBy != 0 {
-			add("waits for", fmt.Sprintf("event %d of its aggregate, which is retrying: `outbox events show %[1]d`", d.BlockedBy), screen.Warning)
+			add("waits for", fmt.Sprintf("event %d of its aggregate, which is retrying: `outbox events show %[1]d`",
+				d.BlockedBy),
+				screen.Warning)
 		}
 		if d.LaterPublished > 0 {
 			add("overtaken by", cappedCount(d.LaterPublished, "later event")+" of its aggregate", screen.Plain)
@@ -172,6 +187,7 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 	if len(d.LackedBy) == 0 {
 		facts = append(facts, d.remedies(admin.Lack{State: d.State, LaterWaiting: d.LaterWaiting})...)
 	}
+
 	add("aggregate", aggregateLabel(display, d.Event), screen.Plain)
 	if d.AggregateKey != "" {
 		add("aggregate id", d.AggregateID.String(), screen.Plain)

@@ -15,10 +15,15 @@ import (
 func (d eventDetail) subscribers() (facts []screen.Fact) {
 	for _, l := range d.LackedBy {
 		if l.Subscriber == "" {
-			facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel("") + ": " + d.stateText(l), Tone: StateTone(l.State)})
+			facts = append(facts, screen.Fact{
+				Name: "subscriber",
+				Text: SubscriberLabel("") + ": " + d.stateText(l),
+				Tone: StateTone(l.State),
+			})
 			facts = append(facts, d.failureFacts(l)...)
 		}
 	}
+
 	for _, o := range d.Outcomes {
 		answer := strings.ReplaceAll(string(o.Answer), "_", " ")
 		tone := screen.Plain
@@ -32,7 +37,11 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 		if o.Reason != "" {
 			answer += " (" + words.Clean(o.Reason) + ")"
 		}
-		facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel(o.Subscriber) + ": " + answer, Tone: tone})
+		facts = append(facts, screen.Fact{
+			Name: "subscriber",
+			Text: SubscriberLabel(o.Subscriber) + ": " + answer,
+			Tone: tone,
+		})
 		// If LackedBy is empty, the event's own state already shows the failure.
 		if o.Outstanding != nil && len(d.LackedBy) > 0 {
 			facts = append(facts, d.failureFacts(*o.Outstanding)...)
@@ -47,7 +56,10 @@ func (d eventDetail) failureFacts(l admin.Lack) (facts []screen.Fact) {
 		facts = append(facts, screen.Fact{Name: "error", Text: errtext.Answer(l.LastError)})
 	}
 	if l.LaterWaiting > 0 {
-		facts = append(facts, screen.Fact{Name: "holds up", Text: d.blockedText(l.LaterWaiting) + " of its aggregate for " + SubscriberLabel(l.Subscriber)})
+		facts = append(facts, screen.Fact{
+			Name: "holds up",
+			Text: d.blockedText(l.LaterWaiting) + " of its aggregate for " + SubscriberLabel(l.Subscriber),
+		})
 	}
 	return append(facts, d.remedies(l)...)
 }
@@ -61,6 +73,7 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 		}
 		return screen.Fact{Name: name, Text: text, Tone: screen.Bold}
 	}
+
 	switch {
 	case l.Subscriber == "" && len(d.LackedBy) > 0 && slices.ContainsFunc(d.Outcomes, admin.Outcome.Failed):
 		return nil // No flag can select only the failure that has no subscriber.
@@ -70,7 +83,10 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 			command("or delete it", admin.VerbDiscard),
 		}
 	case l.State == admin.Dead:
-		return []screen.Fact{command("try it again", admin.VerbRetry), command("or delete it", admin.VerbDiscard)}
+		return []screen.Fact{
+			command("try it again", admin.VerbRetry),
+			command("or delete it", admin.VerbDiscard),
+		}
 	case l.State == admin.Retrying && l.LaterWaiting > 0:
 		return []screen.Fact{command("try it now", admin.VerbRetry), command("or give it up", admin.VerbPass)}
 	case l.State == admin.Retrying:

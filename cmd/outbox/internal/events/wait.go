@@ -27,7 +27,8 @@ type waitFlags struct {
 
 func (f *waitFlags) add(cmd *cobra.Command) {
 	f.timeout = flagtype.Duration(time.Minute)
-	cmd.Flags().BoolVar(&f.wait, "wait", false, "wait until the events are published or fail again, and print the counts")
+	cmd.Flags().BoolVar(&f.wait, "wait", false,
+		"wait until the events are published or fail again, and print the counts")
 	cmd.Flags().Var(&f.timeout, "timeout", "how long --wait waits")
 	cli.MarkFlagOnly(cmd.Flags(), "wait", "timeout")
 }
@@ -74,7 +75,8 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 		case p.Failed > 0:
 			return errors.New(words.Events(p.Failed, "event") + " failed again")
 		case timedOut:
-			return cli.WithExitCode(cli.ExitWaitTimeout, fmt.Errorf("%s still wait after %s", words.Events(p.Left, "event"), (*flagtype.Duration)(&timeout)))
+			return cli.WithExitCode(cli.ExitWaitTimeout, fmt.Errorf("%s still wait after %s",
+				words.Events(p.Left, "event"), (*flagtype.Duration)(&timeout)))
 		}
 		return nil
 	}

@@ -13,7 +13,13 @@ import (
 )
 
 // synonyms maps the spellings of other programs to options of a [Choice].
-var synonyms = map[string]string{"warning": "warn", "err": "error", "information": "info", "text": "console", "pretty": "console"}
+var synonyms = map[string]string{
+	"warning":     "warn",
+	"err":         "error",
+	"information": "info",
+	"text":        "console",
+	"pretty":      "console",
+}
 
 // Choice is one word out of Options. Setting it to "" keeps the current Value.
 type Choice struct {

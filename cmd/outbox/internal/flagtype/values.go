@@ -93,7 +93,11 @@ func (r *Rate) Set(s string) error {
 	if !strings.ContainsAny(per, "0123456789.") {
 		per = "1" + per
 	}
-	if r.Events.Set(events) != nil || r.Per.Set(per) != nil {
+	err := r.Events.Set(events)
+	if err == nil {
+		err = r.Per.Set(per)
+	}
+	if err != nil {
 		return fmt.Errorf("%s is not a rate of whole events, such as 20/s, 600/m or 1/2s", cli.Quote(s))
 	}
 	return nil

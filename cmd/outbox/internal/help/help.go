@@ -35,6 +35,7 @@ func Text(cmd *cobra.Command, width int) string {
 			b.WriteString("\n" + title + text + "\n")
 		}
 	}
+
 	if cmd.HasExample() {
 		b.WriteString(FormatExamples(cmd.Example, width))
 	}
@@ -47,6 +48,7 @@ func Text(cmd *cobra.Command, width int) string {
 	} else {
 		section("Usage: ", cmd.UseLine())
 	}
+
 	var commandFlags, databaseFlags []*pflag.Flag
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		switch f.Name {
@@ -96,7 +98,7 @@ func wrapCommand(command string, width int) string {
 	var done, line string
 	for _, word := range shellWord.FindAllString(command, -1) {
 		if line != "" && screen.Width(line+word+` \`) > width {
-			done = done + line + " \\\n"
+			done += line + " \\\n"
 			line = "   "
 		}
 		line += word
@@ -125,6 +127,7 @@ func flagList(flags []*pflag.Flag, width int) string {
 		names = append(names, name)
 		texts = append(texts, text)
 	}
+
 	var b strings.Builder
 	for i, name := range names {
 		if len(name) > longest {
@@ -166,6 +169,7 @@ func reflow(text string, width int) string {
 		prefix = ""
 		rest = ""
 	}
+
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
 		item := listItem.FindStringSubmatch(line)

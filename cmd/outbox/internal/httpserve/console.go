@@ -32,14 +32,18 @@ type ConsoleFlags struct {
 // Add adds the --console-… flags to cmd.
 func (f *ConsoleFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVar(&f.actions, "console-actions", false, "let users retry, resend and discard events on the console, and pause subscribers")
-	flags.StringVar(&f.PasswordFile, "console-password-file", "", "a `file` with a line NAME:PASSWORD for each person who may see the console, or a line with a token alone. "+
-		"Required if other machines can reach the console")
+	flags.BoolVar(&f.actions, "console-actions", false,
+		"let users retry, resend and discard events on the console, and pause subscribers")
+	flags.StringVar(&f.PasswordFile, "console-password-file", "",
+		"a `file` with a line NAME:PASSWORD for each person who may see the console, or a line with a token alone. "+
+			"Required if other machines can reach the console")
 	flags.StringVar(&f.label, "console-label", "", "the console's label for this database, such as `production`")
-	f.payloads = flagtype.AddChoice(cmd, "console-payloads", "", string(console.PayloadsShown), "whether the console shows payloads: always, only if asked for, or never",
+	f.payloads = flagtype.AddChoice(cmd, "console-payloads", "", string(console.PayloadsShown),
+		"whether the console shows payloads: always, only if asked for, or never",
 		string(console.PayloadsShown), string(console.PayloadsAsked), string(console.PayloadsHidden))
 }
 
+// NewConsoleCommand returns `outbox console`.
 func NewConsoleCommand(app *cli.App) *cobra.Command {
 	var f ConsoleFlags
 	listen := DefaultConsoleAddress
@@ -56,6 +60,7 @@ machine can reach it.`,
   outbox console --console-actions --console-label production
   outbox console --addr 0.0.0.0:9099 --console-password-file /run/secrets/operators`,
 	}
+
 	cmd.Flags().Func("addr", "listen on this `host:port` (default 127.0.0.1:9099)", func(s string) (err error) {
 		listen, err = ParseAddress(s)
 		return err
@@ -65,21 +70,27 @@ machine can reach it.`,
 	check := func(*cobra.Command, []string) (err error) {
 		passwords, err = ReadPasswords(f.PasswordFile)
 		if err == nil && len(passwords) == 0 && !IsLoopback(listen) {
-			err = cli.UsageErrorf("others can reach %s: give --console-password-file, or an address of this machine such as :9099", listen)
+			err = cli.UsageErrorf("others can reach %s: give --console-password-file, or an address of this machine such as :9099",
+				listen)
 		}
 		return err
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		err := target.WithOutbox(ctx, database.QueryTimeout, func(context.Context, *pgx.Conn) error { return nil })
+		err := target.WithOutbox(ctx, database.QueryTimeout, func(context.Context, *pgx.Conn) error {
+			return nil
+		})
 		if err != nil {
 			return err
 		}
+
 		log := cli.NewLogger(app.Stderr, "info", "auto")
 		handler, closePool, err := OpenConsole(ctx, target, &f, passwords, listen, log)
 		if err != nil {
 			return err
 		}
 		defer closePool()
+
 		bound, stop, err := Start(ctx, listen, handler, log)
 		if err != nil {
 			return fmt.Errorf("--addr: %w", err)
@@ -95,7 +106,14 @@ machine can reach it.`,
 
 // OpenConsole returns the console, protected by [Guard], and a function that closes its pool. The
 // console has a separate pool, so that page loads cannot use up the worker's connections.
-func OpenConsole(ctx context.Context, target *database.Target, f *ConsoleFlags, passwords Passwords, listen string, log zerolog.Logger) (http.Handler, func(), error) {
+func OpenConsole(
+	ctx context.Context,
+	target *database.Target,
+	f *ConsoleFlags,
+	passwords Passwords,
+	listen string,
+	log zerolog.Logger,
+) (http.Handler, func(), error) {
 	config := target.Config.Copy()
 	config.MaxConns = 4
 	config.MinConns = 0
@@ -104,12 +122,18 @@ func OpenConsole(ctx context.Context, target *database.Target, f *ConsoleFlags, 
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "console"
 	}
+
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, nil, err
 	}
 	c, err := console.New(console.Config{
-		DB: pool, Actions: f.actions, Payloads: console.Payloads(f.payloads.Value), Label: f.label, Version: cli.Version(), Log: log,
+		DB:       pool,
+		Actions:  f.actions,
+		Payloads: console.Payloads(f.payloads.Value),
+		Label:    f.label,
+		Version:  cli.Version(),
+		Log:      log,
 	})
 	if err != nil {
 		pool.Close()
@@ -132,9 +156,11 @@ func Guard(h http.Handler, passwords Passwords, loopback bool, log zerolog.Logge
 				h.ServeHTTP(w, r)
 			}
 		case !loopback:
-			http.Error(w, "the console needs --console-password-file, because others can reach this address", http.StatusForbidden)
+			http.Error(w, "the console needs --console-password-file, because others can reach this address",
+				http.StatusForbidden)
 		case !IsLoopback(r.Host):
-			http.Error(w, "open the console at http://localhost or http://127.0.0.1, or give --console-password-file", http.StatusForbidden)
+			http.Error(w, "open the console at http://localhost or http://127.0.0.1, or give --console-password-file",
+				http.StatusForbidden)
 		default:
 			h.ServeHTTP(w, r)
 		}

@@ -64,7 +64,12 @@ type authenticator struct {
 }
 
 func newAuthenticator(passwords Passwords, log zerolog.Logger) *authenticator {
-	a := &authenticator{passwords: passwords, log: log, seed: maphash.MakeSeed(), browsers: make(map[string]*visitor)}
+	a := &authenticator{
+		passwords: passwords,
+		log:       log,
+		seed:      maphash.MakeSeed(),
+		browsers:  make(map[string]*visitor),
+	}
 	for name, password := range passwords {
 		if password.warning != "" {
 			log.Warn().Int("line", password.line).Msg("console_password_doubtful: " + password.warning)
@@ -84,7 +89,13 @@ func (a *authenticator) admit(w http.ResponseWriter, r *http.Request) bool {
 			return false
 		case valid:
 			name, _, _ := r.BasicAuth()
-			http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: a.browsers[name].cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
+			http.SetCookie(w, &http.Cookie{
+				Name:     cookieName(r),
+				Value:    a.browsers[name].cookie,
+				Path:     "/",
+				HttpOnly: true,
+				SameSite: http.SameSiteStrictMode,
+			})
 			return true
 		}
 		a.log.Warn().Str("address", r.RemoteAddr).Msg("console_refused: wrong name or password")

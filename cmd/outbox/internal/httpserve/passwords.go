@@ -54,7 +54,8 @@ func parsePasswords(text []byte) (Passwords, error) {
 		}
 		name, password, named := strings.Cut(string(line), ":")
 		if !named {
-			name, password = "", name
+			password = name
+			name = ""
 		}
 		if len(password) < 8 {
 			return nil, fmt.Errorf("the password in line %d has fewer than 8 characters", n)
@@ -78,6 +79,7 @@ func parsePasswords(text []byte) (Passwords, error) {
 		}
 		list[name] = p
 	}
+
 	if len(list) == 0 {
 		return nil, errors.New("it has no line such as NAME:PASSWORD")
 	}

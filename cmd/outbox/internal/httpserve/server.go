@@ -22,7 +22,12 @@ const (
 )
 
 // Start serves handler in the background until stop is called. bound is the actual listen address.
-func Start(ctx context.Context, address string, handler http.Handler, log zerolog.Logger) (bound net.Addr, stop func(), err error) {
+func Start(
+	ctx context.Context,
+	address string,
+	handler http.Handler,
+	log zerolog.Logger,
+) (bound net.Addr, stop func(), err error) {
 	var config net.ListenConfig
 	listener, err := config.Listen(ctx, "tcp", address)
 	if err != nil {
@@ -39,7 +44,7 @@ func Start(ctx context.Context, address string, handler http.Handler, log zerolo
 	return listener.Addr(), func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 		defer cancel()
-		if server.Shutdown(ctx) != nil {
+		if err := server.Shutdown(ctx); err != nil {
 			_ = server.Close() // Aborting requests loses no data.
 		}
 		<-ended

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
+// NewCommand returns `outbox migrate`.
 func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "migrate",
@@ -52,12 +53,14 @@ is newer than this program stays as it is, with a warning.`,
 		if err != nil && !foreign && !newer {
 			return err
 		}
+
 		changes := 0
 		var printErr error
 		err = migrations.Up(withMigrationWarnings(ctx, app), config, func(change string) {
 			changes++
 			printErr = errors.Join(printErr, app.Printf("%s\n", change))
 		})
+
 		switch {
 		case err != nil:
 			return err
@@ -91,15 +94,18 @@ subscribers, nor version 17 while events are scheduled. Stop the workers first.`
 		Example: `  outbox migrate down                roll back the newest migration
   outbox migrate down --all --yes    delete the outbox and all events`,
 	}
+
 	cmd.Flags().BoolVar(&all, "all", false, "roll back all migrations")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that events are lost")
 	cli.MarkFlagOnly(cmd.Flags(), "all", "yes")
+
 	check := func(*cobra.Command, []string) error {
 		if all && !yes {
 			return cli.UsageErrorf("migrate down --all drops events.outbox and every event in it is lost: add --yes to confirm")
 		}
 		return nil
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		ctx = withMigrationWarnings(ctx, app)
 		config := target.ConnConfig(target.SessionName)
@@ -116,7 +122,8 @@ subscribers, nor version 17 while events are scheduled. Stop the workers first.`
 			}
 			// The first migration creates the table. Check whether it is the only one applied.
 			if !steps[0].AppliedAt.IsZero() && steps[1].AppliedAt.IsZero() {
-				return cli.UsageErrorf("migrate down would roll back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
+				return cli.UsageErrorf("migrate down would roll back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm",
+					steps[0].Name)
 			}
 			if steps[GroupsVersion-1].AppliedAt.IsZero() {
 				if err := checkSubscribersCaughtUp(ctx, target); err != nil {
@@ -124,6 +131,7 @@ subscribers, nor version 17 while events are scheduled. Stop the workers first.`
 				}
 			}
 		}
+
 		name, err := migrations.Down(ctx, config)
 		if err != nil {
 			return err
@@ -132,12 +140,12 @@ subscribers, nor version 17 while events are scheduled. Stop the workers first.`
 	})
 }
 
-// GroupsVersion is the migration that introduced groups. Reverting it keeps undelivered events and
-// pauses, and has its own safety check.
+// GroupsVersion is the migration that introduced groups. Rolling it back keeps undelivered events
+// and pauses, and has its own safety check.
 const GroupsVersion = 16
 
-// checkSubscribersCaughtUp returns an error if a subscriber is paused or has not received some published
-// events. The next migration to be reverted may drop the table that records this.
+// checkSubscribersCaughtUp returns an error if a subscriber is paused or has not received some
+// published events. The next migration to be rolled back may drop the table that records this.
 func checkSubscribersCaughtUp(ctx context.Context, target *database.Target) error {
 	conn, err := target.Connect(ctx)
 	if err != nil {
@@ -145,7 +153,7 @@ func checkSubscribersCaughtUp(ctx context.Context, target *database.Target) erro
 	}
 	defer conn.Close(ctx)
 	states, err := database.Queries(conn).SubscriberStates(ctx)
-	if errtext.SQLState(err) == "42P01" { // The schema predates the table.
+	if errtext.SQLState(err) == errtext.UndefinedTable { // The schema predates the table.
 		return nil
 	}
 	if err != nil {
@@ -153,7 +161,8 @@ func checkSubscribersCaughtUp(ctx context.Context, target *database.Target) erro
 	}
 	for _, s := range states {
 		if s.Owed || s.Paused {
-			return cli.UsageErrorf("migrate down would forget that subscriber %s is paused or has not received events: add --yes to confirm", s.Name)
+			return cli.UsageErrorf("migrate down would forget that subscriber %s is paused or has not received events: add --yes to confirm",
+				s.Name)
 		}
 	}
 	return nil
@@ -180,6 +189,7 @@ func newStatusCommand(app *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		differences, err := migrations.Check(ctx, config)
 		if err != nil || len(differences) == 0 {
 			return database.ExplainPrivilege(err, config.User)
@@ -199,7 +209,11 @@ func stepsText(display screen.Screen, steps []migrations.Step) string {
 		if !step.AppliedAt.IsZero() {
 			applied = step.AppliedAt.UTC().Format(time.RFC3339)
 		}
-		table.Rows = append(table.Rows, []screen.Cell{{Text: fmt.Sprint(step.Version)}, {Text: step.Name}, {Text: applied}})
+		table.Rows = append(table.Rows, []screen.Cell{
+			{Text: fmt.Sprint(step.Version)},
+			{Text: step.Name},
+			{Text: applied},
+		})
 	}
 	return display.Table(table)
 }
@@ -224,15 +238,18 @@ lock or a restart.
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp),
 	}
+
 	check := func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			mode = migrations.NotifyMode(args[0])
 		}
 		if len(args) > 1 || mode != "" && !slices.Contains(migrations.NotifyModes, mode) {
-			return cli.UsageErrorf("migrate notify takes one of gated, always and off: see `%s --help`", cmd.CommandPath())
+			return cli.UsageErrorf("migrate notify takes one of gated, always and off: see `%s --help`",
+				cmd.CommandPath())
 		}
 		return nil
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		config := target.ConnConfig(target.SessionName)
 		if mode != "" {

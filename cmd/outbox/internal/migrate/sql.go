@@ -53,11 +53,16 @@ The first lines of each file say if it cannot run in a transaction.`,
 			return app.Printf("%s", script)
 		},
 	}
-	cmd.Flags().Var(&from, "from", "the `VERSION` that the database has; without it, the script creates the whole schema")
+
+	cmd.Flags().Var(&from, "from",
+		"the `VERSION` that the database has; without it, the script creates the whole schema")
 	cmd.Flags().Var(&to, "to", "the `VERSION` to end at")
-	format = flagtype.AddChoice(cmd, "format", "", string(migrations.FormatPlain), "the form that your tool runs; plain is for golang-migrate, Rails and Django",
+	format = flagtype.AddChoice(cmd, "format", "", string(migrations.FormatPlain),
+		"the form that your tool runs; plain is for golang-migrate, Rails and Django",
 		string(migrations.FormatPlain), string(migrations.FormatPSQL), string(migrations.FormatGoose))
-	cmd.Flags().StringVar(&dir, "dir", "", "write a file per step into this `FOLDER` of migrations, and print the names")
+
+	cmd.Flags().StringVar(&dir, "dir", "",
+		"write a file per step into this `FOLDER` of migrations, and print the names")
 	cli.MarkFlagOnly(cmd.Flags(), "from", "to", "format", "dir")
 	return cmd
 }

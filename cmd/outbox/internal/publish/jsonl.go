@@ -43,8 +43,8 @@ type line struct {
 	err error
 }
 
-// newBatchReader starts a goroutine that reads r. It exits at the end of r or when ctx is cancelled,
-// but cannot interrupt a blocked read.
+// newBatchReader starts a goroutine that reads r. It exits at the end of r or when ctx is
+// cancelled, but cannot interrupt a blocked read.
 func newBatchReader(ctx context.Context, r io.Reader, warn func(string)) batchReader {
 	seeker, isFile := r.(io.Seeker)
 	if isFile {
@@ -107,10 +107,12 @@ func (b *batch) lastLine() int { return b.lineNumbers[len(b.lineNumbers)-1] }
 func (b *batch) wrapError(err error) error {
 	if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
 		first := invalid.Fields[0].Index
-		return fmt.Errorf("line %d: %s", b.lineNumbers[first], fieldErrorsText(invalid.Fields, first, func(field string) string { return field }))
+		return fmt.Errorf("line %d: %s",
+			b.lineNumbers[first], fieldErrorsText(invalid.Fields, first, func(field string) string { return field }))
 	}
 	if _, answered := errors.AsType[*pgconn.PgError](err); !answered && !pgconn.SafeToRetry(err) {
-		return fmt.Errorf("the server did not confirm lines %d to %d: check whether they were published before you repeat them: %w", b.lineNumbers[0], b.lastLine(), err)
+		return fmt.Errorf("the server did not confirm lines %d to %d: check whether they were published before you repeat them: %w",
+			b.lineNumbers[0], b.lastLine(), err)
 	}
 	return fmt.Errorf("lines %d to %d: %w", b.lineNumbers[0], b.lastLine(), err)
 }
@@ -169,7 +171,8 @@ func (d *eventInput) set(name string, value json.RawMessage) error {
 			return nil
 		}
 		if value[0] == '-' || '0' <= value[0] && value[0] <= '9' {
-			return fmt.Errorf("aggregate_id %.40s is ambiguous: write a whole number such as 17, or put it in quotes", value)
+			return fmt.Errorf("aggregate_id %.40s is ambiguous: write a whole number such as 17, or put it in quotes",
+				value)
 		}
 		return decodeField(name, value, &d.AggregateID)
 	case "event_type":

@@ -86,7 +86,7 @@ func FuzzParseLine(f *testing.F) {
 	f.Add([]byte(`{"type":"E","data":[1e400,"\ud800"],"version":-1}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if len(text) == 0 {
-			return // newBatches skips blank lines
+			return // The batchReader skips blank lines.
 		}
 		m, err := parseLine(text, ignoreWarning)
 		if err != nil && strings.Contains(err.Error(), "\n") {

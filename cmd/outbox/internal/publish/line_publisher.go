@@ -95,7 +95,8 @@ func (p *linePublisher) withResumeHint(ctx context.Context, err error) error {
 	if p.published == 0 {
 		return fmt.Errorf("%w; nothing was published", err)
 	}
-	return fmt.Errorf("%w; published %s before that: resume from line %d", err, screen.Count(p.published, "event"), p.nextLine)
+	return fmt.Errorf("%w; published %s before that: resume from line %d",
+		err, screen.Count(p.published, "event"), p.nextLine)
 }
 
 // progress is a terminal line that counts published events. A nil *progress prints nothing.
@@ -114,5 +115,6 @@ func (p *progress) show(published int, now time.Time, end string) {
 	p.shown = now
 	elapsed := now.Sub(p.began)
 	rate := float64(published) / max(elapsed.Seconds(), 1e-3)
-	fmt.Fprintf(p.w, "\rpublished %s in %s (%s a second)\x1b[K%s", screen.Count(published, "event"), elapsed.Round(every), words.Count(int64(math.Round(rate))), end)
+	fmt.Fprintf(p.w, "\rpublished %s in %s (%s a second)\x1b[K%s",
+		screen.Count(published, "event"), elapsed.Round(every), words.Count(int64(math.Round(rate))), end)
 }

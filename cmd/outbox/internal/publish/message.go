@@ -33,7 +33,15 @@ func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outb
 	for _, name := range []*string{&d.AggregateType, &d.AggregateID, &d.EventType, &d.Type} {
 		*name = string(input.Trim([]byte(*name)))
 	}
-	m = outbox.Message{AggregateType: d.AggregateType, EventType: d.EventType, Data: d.Data, CorrelationID: d.CorrelationID, CausationID: d.CausationID}
+
+	m = outbox.Message{
+		AggregateType: d.AggregateType,
+		EventType:     d.EventType,
+		Data:          d.Data,
+		CorrelationID: d.CorrelationID,
+		CausationID:   d.CausationID,
+	}
+
 	if d.EventType == "" {
 		m.EventType = d.Type
 	} else if d.Type != "" && d.EventType != d.Type {
@@ -44,6 +52,7 @@ func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outb
 			reject(field[0], "is missing")
 		}
 	}
+
 	m.AggregateID, m.AggregateKey = idOrKey(d.AggregateID, warn)
 	if d.Data == nil {
 		reject("data", "is missing (for an event without data, write null)")
@@ -75,14 +84,17 @@ func idOrKey(text string, warn func(string)) (id uuid.UUID, key string) {
 	return id, ""
 }
 
-// envelopeProblem returns a complaint if data looks like a complete event envelope, which publishing
-// would wrap in a second one. Otherwise it returns "". Data can have that shape by chance, so an
-// explicit version skips this check.
+// envelopeProblem returns a complaint if data looks like a complete event envelope, which
+// publishing would wrap in a second one. Otherwise it returns "". Data can have that shape by
+// chance, so an explicit version skips this check.
 func envelopeProblem(data []byte) string {
 	_, err := event.ParseEnvelope(data)
 	misspelling := event.Misspelt(data)
+	if err != nil && misspelling == "" {
+		return ""
+	}
 	var members map[string]json.RawMessage
-	if err != nil && misspelling == "" || json.Unmarshal(data, &members) != nil {
+	if err := json.Unmarshal(data, &members); err != nil {
 		return ""
 	}
 	delete(members, "metadata")
@@ -95,8 +107,8 @@ func envelopeProblem(data []byte) string {
 	return `is a whole envelope: give only what is in its "data"`
 }
 
-// fieldErrorsText joins the errors of the message at index. name translates a field name to the user's
-// spelling, such as a flag.
+// fieldErrorsText joins the errors of the message at index. name translates a field name to the
+// user's spelling, such as a flag.
 func fieldErrorsText(fields []outbox.FieldError, index int, name func(field string) string) string {
 	var texts []string
 	for _, f := range fields {

@@ -23,6 +23,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
+// NewCommand returns `outbox publish`.
 func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "publish",
@@ -40,11 +41,13 @@ If TRACEPARENT is set, the events belong to that trace.`,
   outbox publish < events.ndjson
   tail -n +501 events.ndjson | outbox publish          resume from line 501`,
 	}
+
 	var message *outbox.Message // nil if the events come from standard input
 	var traceConfig telemetry.Config
 	messageFromFlags := addMessageFlags(cmd, warnOnce(app))
 	complete.Flag(app, cmd, "type", complete.EventTypes)
 	complete.Flag(app, cmd, "aggregate-type", complete.AggregateTypes)
+
 	check := func(cmd *cobra.Command, _ []string) (err error) {
 		var tracesErr error
 		message, err = messageFromFlags()
@@ -54,6 +57,7 @@ If TRACEPARENT is set, the events belong to that trace.`,
 		}
 		return errors.Join(err, tracesErr)
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		traces, err := telemetry.Open(ctx, traceConfig, app.Warn)
 		if err != nil {
@@ -65,6 +69,7 @@ If TRACEPARENT is set, the events belong to that trace.`,
 			return err
 		}
 		defer database.Close(ctx, conn)
+
 		ctx = traces.PublishContext(ctx, app.Env)
 		if message == nil {
 			return publishLines(ctx, app, conn)
@@ -103,14 +108,15 @@ func messageFlag(field string) string {
 	return "--" + strings.ReplaceAll(strings.TrimPrefix(field, "event_"), "_", "-")
 }
 
-// addMessageFlags adds the flags that describe an event. The returned function builds the message from
-// them, or returns nil if none was set.
+// addMessageFlags adds the flags that describe an event. The returned function builds the message
+// from them, or returns nil if none was set.
 func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
 	var d eventInput
 	var data string
 	version := flagtype.PositiveInt(1)
 	flags := cmd.Flags()
-	flags.StringVar(&d.AggregateType, "aggregate-type", "", "the kind of entity that the event is about, such as invoice")
+	flags.StringVar(&d.AggregateType, "aggregate-type", "",
+		"the kind of entity that the event is about, such as invoice")
 	flags.StringVar(&d.AggregateID, "aggregate-id", "", "the entity's `KEY` or UUID")
 	flags.StringVar(&d.EventType, "type", "", "the event type, such as InvoicePaid; --event-type is an alias")
 	flags.StringVar(&data, "data", "", "the data of the event, as `JSON`")
@@ -123,8 +129,17 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 		}
 		return pflag.NormalizedName(name)
 	})
-	names := []string{"aggregate-type", "aggregate-id", "type", "data", "version", "correlation-id", "causation-id"}
+	names := []string{
+		"aggregate-type",
+		"aggregate-id",
+		"type",
+		"data",
+		"version",
+		"correlation-id",
+		"causation-id",
+	}
 	cli.MarkFlagOnly(flags, names...)
+
 	return func() (*outbox.Message, error) {
 		if !slices.ContainsFunc(names, flags.Changed) {
 			return nil, nil

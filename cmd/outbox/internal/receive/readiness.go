@@ -44,7 +44,8 @@ func (p *databaseProbe) check() error {
 func (p *databaseProbe) query(ctx context.Context) error {
 	var readOnly, mayInsert bool
 	err := pgsession.Statements(p.pool).QueryRow(ctx, `SELECT current_setting('transaction_read_only')::boolean,
-		has_any_column_privilege('events.outbox', 'INSERT') AND has_any_column_privilege('events.outbox_received', 'INSERT')`).Scan(&readOnly, &mayInsert)
+		has_any_column_privilege('events.outbox', 'INSERT') AND has_any_column_privilege('events.outbox_received', 'INSERT')`).Scan(&readOnly,
+		&mayInsert)
 	switch {
 	case err != nil: // The error may name the server, and the response is public.
 		return errors.New("the database does not answer")

@@ -37,6 +37,7 @@ type receiveFlags struct {
 	maxBody     flagtype.ByteSize
 }
 
+// NewCommand returns `outbox receive`.
 func NewCommand(app *cli.App) *cobra.Command {
 	f := receiveFlags{maxBody: inbox.DefaultMaxBytes}
 	cmd := &cobra.Command{
@@ -57,22 +58,28 @@ address.`,
   outbox receive --listen :8080                       for this machine only
   outbox receive --from 'nats://localhost:4222?group=billing'`,
 	}
+
 	flags := cmd.Flags()
-	flags.Func("listen", "accept events over HTTP at this `host:port`. Without a host, only this machine can reach it", func(s string) (err error) {
-		f.listen, err = httpserve.ParseAddress(s)
-		return err
-	})
+	flags.Func("listen", "accept events over HTTP at this `host:port`. Without a host, only this machine can reach it",
+		func(s string) (err error) {
+			f.listen, err = httpserve.ParseAddress(s)
+			return err
+		})
 	flags.StringVar(&f.from, "from", "", "consume events from the broker at this `URL`")
-	flags.StringArrayVar(&f.secretFiles, "secret-file", nil, "a `file` with the secrets (whsec_…) with which senders sign, separated by white space. "+
-		"Required if other machines can reach the address")
-	flags.Var(&f.maxBody, "max-body", "the maximum size of a request body. A larger event becomes a dead letter at the sender")
+	flags.StringArrayVar(&f.secretFiles, "secret-file", nil,
+		"a `file` with the secrets (whsec_…) with which senders sign, separated by white space. "+
+			"Required if other machines can reach the address")
+	flags.Var(&f.maxBody, "max-body",
+		"the maximum size of a request body. A larger event becomes a dead letter at the sender")
 
 	var cfg inbox.Config
 	check := func(*cobra.Command, []string) (err error) {
 		cfg, err = f.secrets(app)
 		return errors.Join(err, f.check(app))
 	}
-	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error { return f.receive(ctx, app, target, cfg) })
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		return f.receive(ctx, app, target, cfg)
+	})
 }
 
 func (f *receiveFlags) check(app *cli.App) error {
@@ -82,7 +89,8 @@ func (f *receiveFlags) check(app *cli.App) error {
 	case f.listen == "" && len(f.secretFiles) > 0:
 		return cli.UsageErrorf("%s is only for --listen", app.FlagSource("secret-file"))
 	case f.listen != "" && len(f.secretFiles) == 0 && !httpserve.IsLoopback(f.listen):
-		return cli.UsageErrorf("others can reach %s: give --secret-file, or an address of this machine such as :8080", f.listen)
+		return cli.UsageErrorf("others can reach %s: give --secret-file, or an address of this machine such as :8080",
+			f.listen)
 	}
 	return nil
 }
@@ -103,7 +111,11 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 	var source sink.Source
 	if f.from != "" {
 		var err error
-		source, err = sink.ParseSource(f.from, sink.SourceOptions{Database: target.Database(), Log: log, Schemes: sinks.BrokerSchemes})
+		source, err = sink.ParseSource(f.from, sink.SourceOptions{
+			Database: target.Database(),
+			Log:      log,
+			Schemes:  sinks.BrokerSchemes,
+		})
 		if err != nil {
 			return cli.UsageErrorf("%s: %w", app.FlagSource("from"), err)
 		}
@@ -111,6 +123,7 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 	if err := target.WithOutbox(ctx, database.QueryTimeout, checkSchema); err != nil {
 		return err
 	}
+
 	pool, err := openPool(ctx, target)
 	if err != nil {
 		return err
@@ -138,7 +151,13 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 	return nil
 }
 
-func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool.Pool, signed bool, log zerolog.Logger) (stop func(), err error) {
+func (f *receiveFlags) serve(
+	ctx context.Context,
+	in http.Handler,
+	pool *pgxpool.Pool,
+	signed bool,
+	log zerolog.Logger,
+) (stop func(), err error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		// The server's default timeout is meant for small requests.
@@ -159,7 +178,8 @@ func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool
 func checkSchema(ctx context.Context, conn *pgx.Conn) error {
 	_, version, err := database.ReadSchema(ctx, database.Queries(conn))
 	if err == nil && version < minSchemaVersion {
-		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: run `outbox migrate up`", version, minSchemaVersion)
+		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: run `outbox migrate up`",
+			version, minSchemaVersion)
 	}
 	return err
 }

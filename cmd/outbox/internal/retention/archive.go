@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
+// NewArchiveCommand returns `outbox archive`.
 func NewArchiveCommand(app *cli.App) *cobra.Command {
 	to := CopyFlag{app: app}
 	var requireAudit bool
@@ -41,22 +42,28 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
   outbox archive --to /var/backups/outbox.ndjson.gz    copy the events there first
   0 4 * * *  outbox archive                            in a crontab that sets OUTBOX_DATABASE_URL`,
 	}
+
 	flags := cmd.Flags()
 	flags.Var((*flagtype.Duration)(&o.Retention), "older-than", "how long ago an event must have been published")
 	to.Add(cmd)
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only count the events that it would delete")
-	flags.BoolVar(&requireAudit, "require-audit", false, "delete only events that have a copy in audit.events (outbox audit)")
+	flags.BoolVar(&requireAudit, "require-audit", false,
+		"delete only events that have a copy in audit.events (outbox audit)")
 	cli.MarkFlagOnly(flags, "older-than", "dry-run", "require-audit")
+
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		byFlag := flags.Changed("older-than")
-		err := errors.Join(app.ReadWorkerVariable(flags, "older-than", "retention"), app.ReadWorkerVariable(flags, "require-audit", "audit"))
+		err := errors.Join(app.ReadWorkerVariable(flags, "older-than", "retention"),
+			app.ReadWorkerVariable(flags, "require-audit", "audit"))
 		// Warn, because the variable may be meant only for a worker.
 		if err == nil && !byFlag && o.Retention < admin.DefaultRetention {
 			app.Warn(fmt.Sprintf("%s shortens the retention from %s to %s; --older-than overrides it",
-				cli.VariableName("retention"), words.Duration(admin.DefaultRetention), words.Duration(o.Retention)), nil)
+				cli.VariableName("retention"), words.Duration(admin.DefaultRetention), words.Duration(o.Retention)),
+				nil)
 		}
 		return err
 	}
+
 	return database.OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if requireAudit {
 			if err := audit.Check(ctx, conn, false, true); err != nil {
@@ -90,15 +97,17 @@ func reportArchive(ctx context.Context, app *cli.App, done admin.Archived, dryRu
 		text = "another archive is running: nothing to do"
 		err = nil
 	case busy:
-		text = text + "; another archive continues"
+		text += "; another archive continues"
 		err = nil
 	case done.StoppedAt != nil:
 		text += fmt.Sprintf("; stopped at event %d, because the ones before it are too recent", *done.StoppedAt)
 	case done.Events == 0:
 		err = cli.NothingChanged(ctx, err)
 	}
+
 	if done.Withheld > 0 { // Fail, so that cron alerts an operator.
-		err = errors.Join(err, fmt.Errorf("did not delete %s without a copy in audit.events: run `outbox audit backfill`", screen.Count(done.Withheld, "event")))
+		err = errors.Join(err, fmt.Errorf("did not delete %s without a copy in audit.events: run `outbox audit backfill`",
+			screen.Count(done.Withheld, "event")))
 	}
 	switch {
 	case to == "-" && busy: // Standard output carries the events.

@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 )
 
+// NewAuditCommand returns `outbox audit`.
 func NewAuditCommand(app *cli.App) *cobra.Command {
 	create := &cobra.Command{
 		Use:     "create",
@@ -20,6 +21,7 @@ func NewAuditCommand(app *cli.App) *cobra.Command {
 		Long:    "Create the table audit.events, if it is missing. docs/roles.md says which privileges a worker needs on it.",
 		Example: "  outbox audit create",
 	}
+
 	sql := &cobra.Command{
 		Use:     "sql",
 		Short:   "Print the SQL of audit.events, for another migration tool",
@@ -27,6 +29,7 @@ func NewAuditCommand(app *cli.App) *cobra.Command {
 		Args:    cli.NoArguments,
 		RunE:    func(*cobra.Command, []string) error { return app.Printf("%s", audit.SQL()) },
 	}
+
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "audit",
 		Short: "Keep a copy of every published event forever",
@@ -62,8 +65,10 @@ again.`,
 		Example: `  outbox audit backfill --dry-run
   outbox audit backfill`,
 	}
+
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events that it would copy")
 	cli.MarkFlagOnly(cmd.Flags(), "dry-run")
+
 	return database.OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) error {
 		if err := audit.Check(ctx, conn, !dryRun, true); err != nil {
 			return err

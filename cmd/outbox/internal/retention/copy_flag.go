@@ -31,14 +31,17 @@ func NewCopyFlag(app *cli.App, table pgx.Identifier) *CopyFlag {
 
 // Add adds --to to cmd.
 func (c *CopyFlag) Add(cmd *cobra.Command) {
-	cmd.Flags().Func("to", "copy the events to this `PLACE` first: FILE.ndjson, FILE.ndjson.gz, - (standard output) or table:SCHEMA.TABLE", c.set)
+	cmd.Flags().Func("to", "copy the events to this `PLACE` first: FILE.ndjson, FILE.ndjson.gz, - (standard output) or table:SCHEMA.TABLE",
+		c.set)
 	cmd.Flags().Lookup("to").DefValue = c.Destination
 	cli.MarkFlagOnly(cmd.Flags(), "to")
 }
 
 func (c *CopyFlag) set(s string) error {
 	const longestName = 63 // PostgreSQL's limit for identifiers, in bytes
-	isFile := slices.ContainsFunc([]string{".ndjson", ".ndjson.gz", ".jsonl", ".jsonl.gz"}, func(end string) bool { return strings.HasSuffix(s, end) })
+	isFile := slices.ContainsFunc([]string{".ndjson", ".ndjson.gz", ".jsonl", ".jsonl.gz"}, func(end string) bool {
+		return strings.HasSuffix(s, end)
+	})
 	c.table = nil
 	if name, isTable := strings.CutPrefix(s, "table:"); isTable {
 		schema, name, _ := strings.Cut(name, ".")
@@ -76,7 +79,9 @@ func (c *CopyFlag) write(ctx context.Context, tx pgx.Tx, ids []int64) (err error
 			return fmt.Errorf("%s: %w", c.Destination, err)
 		}
 		if n := c.file.Torn(); n > 0 {
-			fmt.Fprintf(c.app.Stderr, "outbox: moving the last %d bytes of %s to %[2]s.torn: an interrupted run left half a batch, and did not delete its events\n", n, c.Destination)
+			fmt.Fprintf(c.app.Stderr,
+				"outbox: moving the last %d bytes of %s to %[2]s.torn: an interrupted run left half a batch, and did not delete its events\n",
+				n, c.Destination)
 		}
 	}
 	return c.file.Copy(ctx, tx, ids)
@@ -105,5 +110,6 @@ func (c *CopyFlag) Check(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.Copy(ctx, tx, nil), tx.Rollback(ctx))
+	copyErr := c.Copy(ctx, tx, nil)
+	return errors.Join(copyErr, tx.Rollback(ctx))
 }

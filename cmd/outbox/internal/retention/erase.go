@@ -29,6 +29,7 @@ type eraser struct {
 	dryRun, yes bool
 }
 
+// NewEraseCommand returns `outbox erase`.
 func NewEraseCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "erase --aggregate TYPE/ID",
@@ -42,6 +43,7 @@ records who has erased which aggregate id. Running workers drop the events that 
 		Example: `  outbox erase --aggregate customer/42 --dry-run
   outbox erase --aggregate customer/42`,
 	}
+
 	e := &eraser{app: app}
 	flags := cmd.Flags()
 	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.setAggregate)
@@ -49,13 +51,16 @@ records who has erased which aggregate id. Running workers drop the events that 
 	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask for confirmation")
 	cli.MarkFlagOnly(flags, "aggregate", "dry-run", "yes")
 	complete.Flag(app, cmd, "aggregate", complete.AggregateTypes)
+
 	check := func(*cobra.Command, []string) error {
 		if e.aggregate == "" {
 			return cli.UsageErrorf("name one aggregate, such as --aggregate customer/42")
 		}
 		return nil
 	}
-	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error { return target.WithOutbox(ctx, 0, e.run) })
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		return target.WithOutbox(ctx, 0, e.run)
+	})
 }
 
 func (e *eraser) setAggregate(name string) error {
@@ -64,7 +69,7 @@ func (e *eraser) setAggregate(name string) error {
 	}
 	e.aggregate = name
 	var f admin.Filter
-	if f.SetAggregate(name) != nil || !f.AggregateID.Valid {
+	if err := f.SetAggregate(name); err != nil || !f.AggregateID.Valid {
 		return fmt.Errorf("%s is not TYPE/ID, such as customer/42", cli.Quote(name))
 	}
 	return nil
@@ -103,7 +108,8 @@ func (e *eraser) checkSpelling(ctx context.Context, conn *pgx.Conn) error {
 	if found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true}); err != nil || found.Rows() > 0 {
 		return nil // The erasure itself will report any error.
 	}
-	return cli.UsageErrorf("found no data of %s, which has white space or quotes: did you mean %s?", cli.Quote(e.aggregate), cli.Quote(tidy))
+	return cli.UsageErrorf("found no data of %s, which has white space or quotes: did you mean %s?",
+		cli.Quote(e.aggregate), cli.Quote(tidy))
 }
 
 // preview prints the row counts, and reports whether the user confirms the erasure.
@@ -125,9 +131,17 @@ func (e *eraser) preview(ctx context.Context, conn *pgx.Conn) (confirmed bool, e
 }
 
 func (e *eraser) report(verb string, erasure admin.Erasure) error {
-	table := screen.Table{Columns: []screen.Column{{Title: "TABLE", MinWidth: 24, CutMiddle: true}, {Title: "ROWS", AlignRight: true}, {Title: "PROBLEM", MinWidth: 16}}}
+	table := screen.Table{Columns: []screen.Column{
+		{Title: "TABLE", MinWidth: 24, CutMiddle: true},
+		{Title: "ROWS", AlignRight: true},
+		{Title: "PROBLEM", MinWidth: 16},
+	}}
 	for _, t := range erasure.Tables {
-		table.Rows = append(table.Rows, []screen.Cell{{Text: t.Name}, {Text: fmt.Sprint(t.Rows)}, {Text: t.Problem, Tone: screen.Bad}})
+		table.Rows = append(table.Rows, []screen.Cell{
+			{Text: t.Name},
+			{Text: fmt.Sprint(t.Rows)},
+			{Text: t.Problem, Tone: screen.Bad},
+		})
 	}
 	return e.app.Printf("%s\n%s\n%s\n", e.app.Screen().Table(table), e.summary(verb, erasure), eraseLimitations)
 }

@@ -25,6 +25,7 @@ const (
 	sessionCheckInterval = 100 * time.Millisecond
 )
 
+// NewResetCopyCommand returns `outbox reset-copy`.
 func NewResetCopyCommand(app *cli.App) *cobra.Command {
 	var confirmed string
 	cmd := &cobra.Command{
@@ -41,14 +42,17 @@ Without --confirm it only names the database that it would reset.`,
 		Example: `  outbox reset-copy --database-url postgres://staging-db/billing
   outbox reset-copy --database-url postgres://staging-db/billing --confirm billing`,
 	}
+
 	cmd.Flags().StringVar(&confirmed, "confirm", "", "the name of the `DATABASE`, to confirm that it is a copy")
 	cli.MarkFlagOnly(cmd.Flags(), "confirm")
+
 	check := func(cmd *cobra.Command, _ []string) error {
 		if !cmd.Flags().Changed("database-url") {
 			return cli.UsageErrorf("name the copy with --database-url: a variable may still lead to production")
 		}
 		return nil
 	}
+
 	database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
 			name, err := unusedDatabase(ctx, database.Queries(conn))
@@ -57,12 +61,14 @@ Without --confirm it only names the database that it would reset.`,
 			}
 			location := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
 			if confirmed != name {
-				return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed", location)
+				return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed",
+					location)
 			}
 			if err := resetCopy(ctx, conn); err != nil {
 				return err
 			}
-			return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n", location)
+			return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n",
+				location)
 		})
 	})
 	cmd.Flag("database-url").Usage = "the `URL` of the copy"
@@ -108,7 +114,7 @@ func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 		return q.ChangeNamespace(ctx)
 	})
 	// TRUNCATE fails with this code if a foreign key references the table.
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "0A000" {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == errtext.FeatureNotSupported {
 		return fmt.Errorf("%s Drop that foreign key in the copy first; nothing was changed", pg.Detail)
 	}
 	return err

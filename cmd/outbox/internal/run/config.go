@@ -27,25 +27,32 @@ func workerConfig(app *cli.App, cmd *cobra.Command, f *runFlags, target *databas
 	if !given("degraded-poll-interval") {
 		c.DegradedPollInterval = min(c.DegradedPollInterval, c.PollInterval)
 	}
+
 	var errs []error
 	if c.BatchSize > c.MaxBatchSize {
-		errs = append(errs, cli.UsageErrorf("%s %d is more than %s %d", app.FlagSource("batch-size"), c.BatchSize, app.FlagSource("max-batch-size"), c.MaxBatchSize))
+		errs = append(errs, cli.UsageErrorf("%s %d is more than %s %d",
+			app.FlagSource("batch-size"), c.BatchSize, app.FlagSource("max-batch-size"), c.MaxBatchSize))
 	}
 	if c.DegradedPollInterval > c.PollInterval {
-		errs = append(errs, cli.UsageErrorf("%s %s is longer than %s %s", app.FlagSource("degraded-poll-interval"), c.DegradedPollInterval, app.FlagSource("poll-interval"), c.PollInterval))
+		errs = append(errs, cli.UsageErrorf("%s %s is longer than %s %s",
+			app.FlagSource("degraded-poll-interval"), c.DegradedPollInterval,
+			app.FlagSource("poll-interval"), c.PollInterval))
 	}
 	if c.ArchiveAt == "" {
 		// OUTBOX_RETENTION may be meant for `outbox archive`.
 		if given("archive-zone") || given("retention") && !app.SetByVariable("retention") {
-			errs = append(errs, cli.UsageErrorf("%s and %s need --archive-at", app.FlagSource("archive-zone"), app.FlagSource("retention")))
+			errs = append(errs, cli.UsageErrorf("%s and %s need --archive-at",
+				app.FlagSource("archive-zone"), app.FlagSource("retention")))
 		}
 		c.Retention = 0
 	}
 	if f.once && c.ArchiveAt != "" {
-		errs = append(errs, cli.UsageErrorf("%s does not wait for %s: run `outbox archive` instead", app.FlagSource("once"), app.FlagSource("archive-at")))
+		errs = append(errs, cli.UsageErrorf("%s does not wait for %s: run `outbox archive` instead",
+			app.FlagSource("once"), app.FlagSource("archive-at")))
 	}
 	if c.Pooled && c.ListenURL != "" {
-		errs = append(errs, cli.UsageErrorf("%s is for databases without a direct address: leave it out, or %s", app.FlagSource("pooled"), app.FlagSource("listen-url")))
+		errs = append(errs, cli.UsageErrorf("%s is for databases without a direct address: leave it out, or %s",
+			app.FlagSource("pooled"), app.FlagSource("listen-url")))
 	}
 	if c.ListenURL != "" {
 		var err error

@@ -14,5 +14,6 @@ func addLaneCapFlag(cmd *cobra.Command, c *outbox.Config) {
 	//lint:ignore SA1019 the flag is deprecated with its field
 	value := (*flagtype.PositiveInt)(&c.LaneCap)
 	*value = poller.DefaultLaneCap
-	cmd.Flags().Var(value, "lane-cap", "deprecated: how many events of one aggregate may wait in memory when the queue is nearly full")
+	cmd.Flags().Var(value, "lane-cap",
+		"deprecated: how many events of one aggregate may wait in memory when the queue is nearly full")
 }

@@ -19,7 +19,15 @@ import (
 
 // dryRun checks the remaining steps of a worker's startup. It prints where events would be
 // delivered, and which conditions it could not verify.
-func dryRun(ctx context.Context, app *cli.App, f *runFlags, target *database.Target, worker *outbox.Worker, opened []sinks.Named, traced bool) error {
+func dryRun(
+	ctx context.Context,
+	app *cli.App,
+	f *runFlags,
+	target *database.Target,
+	worker *outbox.Worker,
+	opened []sinks.Named,
+	traced bool,
+) error {
 	unchecked, err := checkAdminAddress(ctx, f.adminAddr)
 	if err != nil {
 		return err
@@ -32,7 +40,8 @@ func dryRun(ctx context.Context, app *cli.App, f *runFlags, target *database.Tar
 		unchecked = append(unchecked, "whether the collector accepts traces")
 	}
 	if f.once {
-		unchecked = append(unchecked, "whether another worker of the group will be running, which --once does not wait for")
+		unchecked = append(unchecked,
+			"whether another worker of the group will be running, which --once does not wait for")
 	}
 	sinksErr := reportSinks(ctx, app, target, opened)
 	return errors.Join(sinksErr, printUnchecked(app, "", unchecked))
@@ -50,7 +59,8 @@ func checkAdminAddress(ctx context.Context, address string) (unchecked []string,
 	stop, err := serveEndpoints(ctx, address, http.NotFoundHandler(), zerolog.Nop())
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, wsaAddrInUse):
-		return []string{fmt.Sprintf("whether --admin-addr %s will be free: it is in use now, perhaps by a running worker", address)}, nil
+		return []string{fmt.Sprintf("whether --admin-addr %s will be free: it is in use now, perhaps by a running worker",
+			address)}, nil
 	case err != nil:
 		return nil, err
 	}
@@ -76,7 +86,8 @@ func reportSinks(ctx context.Context, app *cli.App, target *database.Target, ope
 			state = "not ready"
 			errs = append(errs, fmt.Errorf("%s: %w", s.Name, err))
 		}
-		errs = append(errs, app.Printf("would deliver the events of database %s to %s (%s)\n", target.Database(), sinks.Describe([]sinks.Named{s}), state))
+		errs = append(errs, app.Printf("would deliver the events of database %s to %s (%s)\n",
+			target.Database(), sinks.Describe([]sinks.Named{s}), state))
 		errs = append(errs, printUnchecked(app, "  ", unchecked))
 	}
 	return errors.Join(errs...)

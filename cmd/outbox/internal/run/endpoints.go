@@ -28,7 +28,11 @@ func serveEndpoints(ctx context.Context, address string, endpoints http.Handler,
 
 func newEndpoints(worker *outbox.Worker, m *metrics.Metrics, console http.Handler) http.Handler {
 	registry := prometheus.NewRegistry()
-	build := prometheus.GaugeOpts{Name: "outbox_build_info", Help: "1; its label has the version.", ConstLabels: prometheus.Labels{"version": cli.Version()}}
+	build := prometheus.GaugeOpts{
+		Name:        "outbox_build_info",
+		Help:        "1; its label has the version.",
+		ConstLabels: prometheus.Labels{"version": cli.Version()},
+	}
 	registry.MustRegister(m, prometheus.NewGaugeFunc(build, func() float64 { return 1 }), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux := http.NewServeMux()

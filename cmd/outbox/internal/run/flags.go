@@ -34,6 +34,7 @@ type runFlags struct {
 	logFormat *flagtype.Choice
 }
 
+// addRunFlags adds the flags in the order in which the help lists them.
 func addRunFlags(cmd *cobra.Command) *runFlags {
 	f := &runFlags{config: outbox.Config{
 		BatchSize:            poller.DefaultBatchSize,
@@ -47,54 +48,80 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 		DegradedPollInterval: poller.DefaultDegradedPollInterval,
 		Retention:            admin.DefaultRetention,
 	}}
+
 	c := &f.config
 	flags := cmd.Flags()
+
 	f.sinks.AddSinkFlags(cmd)
-	flags.BoolVar(&f.dryRun, "dry-run", false, "run the startup checks, print the sinks and anything that could not be checked, and exit")
+	flags.BoolVar(&f.dryRun, "dry-run", false,
+		"run the startup checks, print the sinks and anything that could not be checked, and exit")
 	cli.MarkFlagOnly(flags, "dry-run")
-	flags.BoolVar(&f.once, "once", false, "deliver the events that are due, and exit; the exit code is 75 if another worker is running")
+	flags.BoolVar(&f.once, "once", false,
+		"deliver the events that are due, and exit; the exit code is 75 if another worker is running")
+
 	f.database.Add(cmd)
-	flags.StringVar(&c.ListenURL, "listen-url", "", "a direct database `URL`, if --database-url points to a transaction pooler")
-	flags.BoolVar(&c.Pooled, "pooled", false, "use only a transaction pooler: poll for events, and let one replica work while the others stand by")
+	flags.StringVar(&c.ListenURL, "listen-url", "",
+		"a direct database `URL`, if --database-url points to a transaction pooler")
+	flags.BoolVar(&c.Pooled, "pooled", false,
+		"use only a transaction pooler: poll for events, and let one replica work while the others stand by")
 	f.sinks.AddMessageFlags(cmd)
+
 	flags.Var((*flagtype.PositiveInt)(&c.BatchSize), "batch-size", "rows per fetch without a backlog")
 	flags.Var((*flagtype.PositiveInt)(&c.MaxBatchSize), "max-batch-size", "maximum rows per fetch")
-	flags.Var((*flagtype.ByteSize)(&c.MaxBatchBytes), "max-batch-bytes", "bytes of payloads per fetch; memory can hold four times as much")
-	flags.Var((*flagtype.PositiveInt)(&c.Concurrency), "concurrency", "how many aggregates are delivered concurrently, per sink and replica")
+	flags.Var((*flagtype.ByteSize)(&c.MaxBatchBytes), "max-batch-bytes",
+		"bytes of payloads per fetch; memory can hold four times as much")
+	flags.Var((*flagtype.PositiveInt)(&c.Concurrency), "concurrency",
+		"how many aggregates are delivered concurrently, per sink and replica")
 	flags.BoolVar(&c.DurableMarks, "durable-marks", false, "wait for fsync when marking events as published. "+
 		"Without it, a crash of the server can repeat the deliveries of its last 0.6 s")
-	flags.Var((*flagtype.Duration)(&c.HandlerTimeout), "handler-timeout", "how long one delivery may take; standard output may take longer")
-	flags.Var((*flagtype.Duration)(&c.ShutdownGrace), "shutdown-grace", "how long deliveries may continue after the first signal")
+	flags.Var((*flagtype.Duration)(&c.HandlerTimeout), "handler-timeout",
+		"how long one delivery may take; standard output may take longer")
+	flags.Var((*flagtype.Duration)(&c.ShutdownGrace), "shutdown-grace",
+		"how long deliveries may continue after the first signal")
 	flags.Var((*flagtype.PositiveInt)(&c.MaxAttempts), "max-attempts", "how many failures make an event a dead letter")
 	flags.Var((*flagtype.Duration)(&c.PollInterval), "poll-interval", "how often to poll while notifications arrive")
-	flags.Var((*flagtype.Duration)(&c.DegradedPollInterval), "degraded-poll-interval", "how often to poll while notifications do not arrive")
+	flags.Var((*flagtype.Duration)(&c.DegradedPollInterval), "degraded-poll-interval",
+		"how often to poll while notifications do not arrive")
+
 	flags.BoolVar(&c.Audit, "audit", false, "copy every published event to audit.events: see outbox audit")
-	flags.Func("archive-at", "delete old events daily at this time (`HH:MM`); you can also run outbox archive from cron", func(s string) error {
-		if _, _, err := values.TimeOfDay(s); err != nil && s != "" {
-			return fmt.Errorf("%s %w", cli.Quote(s), err)
-		}
-		c.ArchiveAt = s
-		return nil
-	})
-	flags.Func("archive-zone", "the time `zone` of --archive-at, such as Europe/Berlin (default UTC)", func(s string) error {
-		if _, err := time.LoadLocation(s); err != nil || s == "" || s == "Local" {
-			return fmt.Errorf("%s is not a time zone, such as UTC or Europe/Berlin", cli.Quote(s))
-		}
-		c.ArchiveZone = s
-		return nil
-	})
-	flags.Var((*flagtype.Duration)(&c.Retention), "retention", "how old events must be for --archive-at, counted from when they were published")
-	flags.Func("admin-addr", "serve the console, /metrics (Prometheus), /livez and /readyz at this `host:port`; :9090 is for this machine only", func(s string) (err error) {
-		f.adminAddr, err = httpserve.ParseAddress(s)
-		return err
-	})
+	flags.Func("archive-at", "delete old events daily at this time (`HH:MM`); you can also run outbox archive from cron",
+		func(s string) error {
+			if _, _, err := values.TimeOfDay(s); err != nil && s != "" {
+				return fmt.Errorf("%s %w", cli.Quote(s), err)
+			}
+			c.ArchiveAt = s
+			return nil
+		})
+	flags.Func("archive-zone", "the time `zone` of --archive-at, such as Europe/Berlin (default UTC)",
+		func(s string) error {
+			if _, err := time.LoadLocation(s); err != nil || s == "" || s == "Local" {
+				return fmt.Errorf("%s is not a time zone, such as UTC or Europe/Berlin", cli.Quote(s))
+			}
+			c.ArchiveZone = s
+			return nil
+		})
+	flags.Var((*flagtype.Duration)(&c.Retention), "retention",
+		"how old events must be for --archive-at, counted from when they were published")
+
+	flags.Func("admin-addr", "serve the console, /metrics (Prometheus), /livez and /readyz at this `host:port`; :9090 is for this machine only",
+		func(s string) (err error) {
+			f.adminAddr, err = httpserve.ParseAddress(s)
+			return err
+		})
 	f.console.Add(cmd)
+
 	addLaneCapFlag(cmd, c)
-	flags.StringVar(&f.config.Group, "group", "", "the consumer group of this worker; each group receives all events")
-	flags.Var(&f.since, "since", "at a subscriber's first start in a --group, also deliver the events published since then (30d, 2026-12-01)")
-	flags.BoolVar(&f.config.Single, "single", false, "let one replica work while the others stand by, instead of sharing the aggregates")
-	f.ordering = flagtype.AddChoice(cmd, "ordering", "", "per-aggregate", "whether later events of an aggregate wait for a failed one", "per-aggregate", "none")
-	f.logLevel = flagtype.AddChoice(cmd, "log-level", "", "info", "the minimum level to log", "trace", "debug", "info", "warn", "error")
-	f.logFormat = flagtype.AddChoice(cmd, "log-format", "", "auto", "the log format; auto means console on a terminal, and json otherwise", "auto", "json", "console")
+	flags.StringVar(&f.config.Group, "group", "", "the group of this worker; each group receives all events")
+	flags.Var(&f.since, "since",
+		"at a subscriber's first start in a --group, also deliver the events published since then (30d, 2026-12-01)")
+	flags.BoolVar(&f.config.Single, "single", false,
+		"let one replica work while the others stand by, instead of sharing the aggregates")
+	f.ordering = flagtype.AddChoice(cmd, "ordering", "", "per-aggregate",
+		"whether later events of an aggregate wait for a failed one", "per-aggregate", "none")
+
+	f.logLevel = flagtype.AddChoice(cmd, "log-level", "", "info", "the minimum level to log",
+		"trace", "debug", "info", "warn", "error")
+	f.logFormat = flagtype.AddChoice(cmd, "log-format", "", "auto",
+		"the log format; auto means console on a terminal, and json otherwise", "auto", "json", "console")
 	return f
 }

@@ -21,6 +21,7 @@ func drainOnce(ctx context.Context, worker *outbox.Worker, log zerolog.Logger) e
 	if err != nil && result.Delivered+result.Failed == 0 {
 		return err
 	}
+
 	level := zerolog.InfoLevel
 	if result.Failed+len(result.Waiting) > 0 {
 		level = zerolog.WarnLevel

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/metrics"
 )
 
+// NewCommand returns `outbox run`.
 func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run --sink [NAME=]stdout|discard|URL …",
@@ -58,22 +59,24 @@ OTEL_EXPORTER_OTLP_ENDPOINT and the other OpenTelemetry variables enable tracing
 // runWorker validates all flags, sets up the worker with its sinks, traces and HTTP endpoints, and
 // runs it.
 func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
-	target, addrErr := database.Resolve(app, cmd, &f.database)
+	target, targetErr := database.Resolve(app, cmd, &f.database)
 	config, configErr := workerConfig(app, cmd, f, target)
 	groupErr := f.setGroup(&config)
 	opened, sinkErr := sinks.Open(app, cmd, &f.sinks, f.sinkSettings(config, target))
 	traceConfig, tracesErr := telemetry.ReadConfig(app)
 	passwords, passwordsErr := httpserve.ReadPasswords(f.console.PasswordFile)
-	if err := errors.Join(addrErr, configErr, groupErr, sinkErr, tracesErr, passwordsErr); err != nil {
+	if err := errors.Join(targetErr, configErr, groupErr, sinkErr, tracesErr, passwordsErr); err != nil {
 		return err
 	}
 	defer sinks.Close(opened)
+
 	f.sinks.LogWarnings(config.Log)
 	var workerMetrics *metrics.Metrics
 	if f.adminAddr != "" {
 		workerMetrics = metrics.New()
 		config.Observer = workerMetrics.Observer()
 	}
+
 	worker, err := outbox.NewWorker(config)
 	if err != nil {
 		return cli.UsageError(err)
@@ -81,12 +84,14 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	if err := f.sinks.Subscribe(worker, opened, config.HandlerTimeout); err != nil {
 		return err
 	}
+
 	stdout := sinks.FindStdout(opened)
 	if stdout != nil {
 		if err := terminatePartialLine(app.Stdout); err != nil {
 			return err
 		}
 	}
+
 	traces, err := telemetry.Open(cmd.Context(), traceConfig, func(change string, err error) {
 		line := config.Log.Info()
 		if err != nil {
@@ -97,10 +102,12 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	if err != nil {
 		return err
 	}
+
 	worker.Use(traces.Middleware())
 	var endpoints http.Handler
 	if f.adminAddr != "" {
-		console, closePool, err := httpserve.OpenConsole(cmd.Context(), target, &f.console, passwords, f.adminAddr, config.Log)
+		console, closePool, err := httpserve.OpenConsole(cmd.Context(), target, &f.console, passwords,
+			f.adminAddr, config.Log)
 		if err != nil {
 			return err
 		}
@@ -113,6 +120,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 		defer traces.Close()
 		return dryRun(cmd.Context(), app, f, target, worker, opened, traces != nil)
 	}
+
 	sinks.LogNotReady(cmd.Context(), opened, config.Log)
 	if endpoints != nil {
 		stopServing, err := serveEndpoints(cmd.Context(), f.adminAddr, endpoints, config.Log)
@@ -121,14 +129,22 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 		}
 		defer stopServing()
 	}
+
 	deliver := worker.Run
 	if f.once {
 		deliver = func(ctx context.Context) error { return drainOnce(ctx, worker, config.Log) }
 	}
 	err = supervise(cmd.Context(), worker, deliver, stdout, func() {
-		config.Log.Info().Str("version", cli.Version()).Str("sink", sinks.Describe(opened)).Bool("signed", sinks.AllSigned(opened)).
-			Str("server", target.Server()).Str("database", target.Database()).Bool("traces", traces != nil).Msg("ready")
+		config.Log.Info().
+			Str("version", cli.Version()).
+			Str("sink", sinks.Describe(opened)).
+			Bool("signed", sinks.AllSigned(opened)).
+			Str("server", target.Server()).
+			Str("database", target.Database()).
+			Bool("traces", traces != nil).
+			Msg("ready")
 	})
+
 	traces.Close()
 	if err != nil {
 		return f.explain(err, target)

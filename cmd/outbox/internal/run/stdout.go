@@ -20,9 +20,15 @@ const (
 	settlePollInterval = 10 * time.Millisecond
 )
 
-// supervise runs deliver until it returns or standard output breaks. It calls ready once the worker is
-// ready. stdout is nil if no sink prints.
-func supervise(ctx context.Context, worker *outbox.Worker, deliver func(context.Context) error, stdout *sink.Stdout, ready func()) error {
+// supervise runs deliver until it returns or standard output breaks. It calls ready once the worker
+// is ready. stdout is nil if no sink prints.
+func supervise(
+	ctx context.Context,
+	worker *outbox.Worker,
+	deliver func(context.Context) error,
+	stdout *sink.Stdout,
+	ready func(),
+) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
@@ -46,7 +52,8 @@ func supervise(ctx context.Context, worker *outbox.Worker, deliver func(context.
 		case <-broken:
 			stop()
 			waitUntilSettled(ended, func() int { return worker.Health().Unsettled })
-			return fmt.Errorf("standard output is gone; events that were not printed stay for the next run: %w", stdout.Err())
+			return fmt.Errorf("standard output is gone; events that were not printed stay for the next run: %w",
+				stdout.Err())
 		}
 	}
 }
@@ -63,8 +70,8 @@ func waitUntilSettled(ended <-chan error, unsettled func() int) {
 	}
 }
 
-// terminatePartialLine appends a newline if stream is a file that an earlier run left in the middle of a
-// line. Otherwise the first event would continue that line.
+// terminatePartialLine appends a newline if stream is a file that an earlier run left in the middle
+// of a line. Otherwise the first event would continue that line.
 func terminatePartialLine(stream any) error {
 	file, ok := stream.(*os.File)
 	if !ok {

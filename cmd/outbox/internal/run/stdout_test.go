@@ -11,7 +11,8 @@ func TestWaitUntilSettled(t *testing.T) {
 	took := func(t *testing.T, ended <-chan error, unsettled func() int) (d time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(*testing.T) {
-			began := time.Now() // The synctest clock advances only while all goroutines are blocked.
+			// The synctest clock advances only while all goroutines are blocked.
+			began := time.Now()
 			waitUntilSettled(ended, unsettled)
 			d = time.Since(began)
 		})

@@ -23,6 +23,7 @@ import (
 // maxLimit caps --limit, to bound memory.
 const maxLimit = 1_000_000
 
+// NewCommand returns `outbox scheduled`.
 func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "scheduled",
@@ -40,11 +41,13 @@ func newListCommand(app *cli.App) *cobra.Command {
 		Example: `  outbox scheduled list --overdue
   outbox scheduled list --key-prefix remind/ -o json`,
 	}
+
 	flags := cmd.Flags()
 	flags.BoolVar(&filter.Overdue, "overdue", false, "only events that should have been published")
 	flags.StringVar(&filter.KeyPrefix, "key-prefix", "", "only events whose key begins with `TEXT`")
 	flags.Var((*flagtype.PositiveInt)(&filter.Limit), "limit", "how many events to list")
 	cli.MarkFlagOnly(flags, "overdue", "key-prefix", "limit")
+
 	check := func(*cobra.Command, []string) error {
 		if filter.Limit < 1 || filter.Limit > maxLimit {
 			return cli.UsageErrorf("--limit: %d is not between 1 and %d", filter.Limit, maxLimit)
@@ -54,12 +57,18 @@ func newListCommand(app *cli.App) *cobra.Command {
 		}
 		return nil
 	}
-	return view.Command(app, cmd, view.Options{Check: check, Wide: true, Watch: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-		oneMore := filter
-		oneMore.Limit++
-		events, err := admin.ListScheduled(ctx, conn, oneMore)
-		return scheduledList{events[:min(len(events), filter.Limit)], len(events) > filter.Limit}, err
-	}})
+
+	return view.Command(app, cmd, view.Options{
+		Check: check,
+		Wide:  true,
+		Watch: true,
+		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+			oneMore := filter
+			oneMore.Limit++
+			events, err := admin.ListScheduled(ctx, conn, oneMore)
+			return scheduledList{events[:min(len(events), filter.Limit)], len(events) > filter.Limit}, err
+		},
+	})
 }
 
 // scheduledList is the output of `outbox scheduled list`.
@@ -80,13 +89,19 @@ func (l scheduledList) Text(display screen.Screen) string {
 		{Title: "AGGREGATE", MinWidth: 12, DropPriority: 2},
 		{Title: "ERROR", MinWidth: 12},
 	}}
+
 	for _, e := range l.Events {
 		state := screen.Cell{Text: "waiting"}
 		if e.Overdue {
 			state = screen.Cell{Text: "overdue", Tone: screen.Bad}
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: e.Key}, {Text: screen.RFC3339(&e.DueAt)}, state, {Text: e.EventType}, {Text: e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())}, {Text: e.LastError},
+			{Text: e.Key},
+			{Text: screen.RFC3339(&e.DueAt)},
+			state,
+			{Text: e.EventType},
+			{Text: e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())},
+			{Text: e.LastError},
 		})
 	}
 	return display.Table(t)
@@ -113,6 +128,7 @@ func newCancelCommand(app *cli.App) *cobra.Command {
 		}
 		return nil
 	}
+
 	return database.Command(app, &cobra.Command{
 		Use:     "cancel KEY...",
 		Short:   "Delete scheduled events, so that they are never published",

@@ -23,7 +23,12 @@ const (
 // Refresh redraws the text that frame returns at each interval, until ctx is cancelled or an error
 // occurs. The last frame then stays on the terminal as ordinary text. frame also returns the
 // Screen, because the terminal can be resized.
-func Refresh(ctx context.Context, w io.Writer, interval time.Duration, frame func() (text string, s Screen, err error)) (err error) {
+func Refresh(
+	ctx context.Context,
+	w io.Writer,
+	interval time.Duration,
+	frame func() (text string, s Screen, err error),
+) (err error) {
 	last, display, err := frame()
 	if err != nil {
 		return err
@@ -35,6 +40,7 @@ func Refresh(ctx context.Context, w io.Writer, interval time.Duration, frame fun
 		_, writeErr := io.WriteString(w, leaveAltScreen+last)
 		err = cmp.Or(err, writeErr)
 	}()
+
 	for {
 		if _, err := io.WriteString(w, display.draw(last)); err != nil {
 			return err

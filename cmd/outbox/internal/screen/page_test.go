@@ -11,7 +11,8 @@ func TestRefresh(t *testing.T) {
 	t.Parallel()
 	place := Screen{Width: 4, Height: 2}
 	frames := []string{"one\n\x1b[1mthree\x1b[0m\ntwo\n", "1\n", "last\n"}
-	draws := beginFrame + clearLine + "one\n" + clearLine + "\x1b[1mthr\x1b[0m…" + endFrame + // no room for the third line
+	// The third line does not fit.
+	draws := beginFrame + clearLine + "one\n" + clearLine + "\x1b[1mthr\x1b[0m…" + endFrame +
 		beginFrame + clearLine + "1\n" + clearRest + endFrame
 
 	t.Run("draws each frame over the one before, and leaves the last one", func(t *testing.T) {

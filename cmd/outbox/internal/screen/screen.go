@@ -11,7 +11,8 @@ import (
 // Screen describes the capabilities of an output stream. The zero value is a pipe or a file, which
 // gets neither truncation nor colour.
 type Screen struct {
-	Width, Height int  // the size in cells, or 0 for unlimited
+	// Width and Height are the size of the terminal in cells. Both are 0 for a pipe or a file.
+	Width, Height int
 	Colour        bool // whether colours are supported and wanted
 }
 
@@ -26,7 +27,11 @@ func Of(stream any, environment map[string]string) Screen {
 		width = 80
 		height = 24
 	}
-	return Screen{Width: width, Height: height, Colour: environment["NO_COLOR"] == "" && environment["TERM"] != "dumb"}
+	return Screen{
+		Width:  width,
+		Height: height,
+		Colour: environment["NO_COLOR"] == "" && environment["TERM"] != "dumb",
+	}
 }
 
 // IsTerminal reports whether stream is a terminal.

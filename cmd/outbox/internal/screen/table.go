@@ -21,8 +21,8 @@ type Column struct {
 	// CutMiddle truncates in the middle, for values whose end matters as much as their start.
 	CutMiddle  bool
 	AlignRight bool
-	// DropPriority allows omitting the column if the row is too wide. The highest value is dropped first.
-	// Zero means never.
+	// DropPriority allows omitting the column if the row is too wide. The highest value is dropped
+	// first. Zero means never.
 	DropPriority int
 }
 
@@ -57,6 +57,7 @@ func (s Screen) Table(t Table) string {
 			widths[c] = max(widths[c], Width(cell.Text))
 		}
 	}
+
 	for c, column := range t.Columns {
 		if widths[c] > 0 || unlimited {
 			widths[c] = max(widths[c], Width(column.Title))
@@ -65,6 +66,7 @@ func (s Screen) Table(t Table) string {
 	if !unlimited {
 		widths = fit(t.Columns, widths, s.Width)
 	}
+
 	titles := make([]Cell, len(t.Columns))
 	for c, column := range t.Columns {
 		titles[c] = Cell{column.Title, Faint}
@@ -90,7 +92,7 @@ func (s Screen) row(columns []Column, widths []int, row []Cell) string {
 			text = resetDirection(text)
 		}
 		if columns[c].AlignRight {
-			blanks = blanks + padding
+			blanks += padding
 			padding = 0
 		}
 		if text != "" {
@@ -112,6 +114,7 @@ func fit(columns []Column, natural []int, available int) []int {
 			widths[c] = min(widths[c], column.MinWidth)
 		}
 	}
+
 	for rowWidth(widths) > available {
 		drop := -1
 		for c, column := range columns {
@@ -124,6 +127,7 @@ func fit(columns []Column, natural []int, available int) []int {
 		}
 		widths[drop] = 0
 	}
+
 	for rowWidth(widths) > available { // On a very narrow terminal, go below MinWidth.
 		widest := slices.IndexFunc(columns, func(c Column) bool { return c.MinWidth > 0 })
 		for c, column := range columns {
@@ -136,6 +140,7 @@ func fit(columns []Column, natural []int, available int) []int {
 		}
 		widths[widest]--
 	}
+
 	for left := available - rowWidth(widths); left > 0; left-- {
 		narrowest := -1
 		for c := range columns {

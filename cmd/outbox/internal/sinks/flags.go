@@ -40,21 +40,31 @@ func (f *Flags) AddSinkFlags(cmd *cobra.Command) {
 // AddMessageFlags adds --source and the flags common to all webhooks.
 func (f *Flags) AddMessageFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.source, "source", "", "the CloudEvents source of every event, a `URI` or path (default /outbox/<database>)")
-	flags.Func("webhook-header", "an additional `header`, such as 'X-Api-Key: …'. 'X-Api-Key: @FILE' takes the value from a file. Repeat it for several", func(s string) error {
-		return addHeaders(&f.webhook, s)
-	})
-	flags.Func("webhook-token-file", "a `file` with a bearer token. It is read for each request, so a new token works at once", func(name string) error {
-		return setTokenFile(&f.webhook, name)
-	})
-	f.format = flagtype.AddChoice(cmd, "webhook-format", "", message.Format.Default, message.Format.Help, message.Formats...)
-	flags.StringArrayVar(&f.webhook.Secrets, "webhook-secret", nil, "sign requests with this `secret` (whsec_…). Repeat it to rotate secrets. "+
-		"Other users of the machine can see flags: a variable or a file is safer")
-	flags.StringArrayVar(&f.secretFiles, "webhook-secret-file", nil, "a `file` with signing secrets, separated by white space. It is read for each request")
-	flags.Func("webhook-permanent", "HTTP `statuses` that make a dead letter at once, such as 400,410,422, or none (default 410,413,422)", func(s string) (err error) {
-		f.webhook.Permanent, err = parseStatuses(s)
-		return err
-	})
+	flags.StringVar(&f.source, "source", "",
+		"the CloudEvents source of every event, a `URI` or path (default /outbox/<database>)")
+	flags.Func("webhook-header",
+		"an additional `header`, such as 'X-Api-Key: …'. 'X-Api-Key: @FILE' takes the value from a file. Repeat it for several",
+		func(s string) error {
+			return addHeaders(&f.webhook, s)
+		})
+	flags.Func("webhook-token-file",
+		"a `file` with a bearer token. It is read for each request, so a new token works at once",
+		func(name string) error {
+			return setTokenFile(&f.webhook, name)
+		})
+	f.format = flagtype.AddChoice(cmd, "webhook-format", "", message.Format.Default, message.Format.Help,
+		message.Formats...)
+	flags.StringArrayVar(&f.webhook.Secrets, "webhook-secret", nil,
+		"sign requests with this `secret` (whsec_…). Repeat it to rotate secrets. "+
+			"Other users of the machine can see flags: a variable or a file is safer")
+	flags.StringArrayVar(&f.secretFiles, "webhook-secret-file", nil,
+		"a `file` with signing secrets, separated by white space. It is read for each request")
+	flags.Func("webhook-permanent",
+		"HTTP `statuses` that make a dead letter at once, such as 400,410,422, or none (default 410,413,422)",
+		func(s string) (err error) {
+			f.webhook.Permanent, err = parseStatuses(s)
+			return err
+		})
 }
 
 // LogWarnings logs flag values that are valid but probably not intended.

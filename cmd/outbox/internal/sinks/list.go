@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 )
 
+// NewCommand returns `outbox sinks`.
 func NewCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "sinks",

@@ -29,6 +29,16 @@ type Named struct {
 // BrokerSchemes lists the URL schemes of the brokers that are linked into the CLI.
 var BrokerSchemes = []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}
 
+// webhookFlags are the common flags that need at least one webhook sink.
+var webhookFlags = []string{
+	"webhook-header",
+	"webhook-token-file",
+	"webhook-format",
+	"webhook-secret",
+	"webhook-secret-file",
+	"webhook-permanent",
+}
+
 // WorkerSettings are the settings of the worker that also apply to its sinks.
 type WorkerSettings struct {
 	Database       string // the database's name, for the default CloudEvents source
@@ -48,6 +58,7 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]
 	reject := func(flag, format string, args ...any) {
 		errs = append(errs, cli.UsageErrorf("%s"+format, append([]any{app.FlagSource(flag)}, args...)...))
 	}
+
 	var sinks []Named
 	var hasWebhook, usesSource, hasStdout, afterInvalidURL bool
 	taken := make(map[string]bool)
@@ -65,16 +76,19 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]
 			}
 			continue
 		}
+
 		if name == "" {
 			name = parsed.Subscriber()
 		}
 		switch {
 		case taken[name]:
-			reject("sink", ": two sinks are called %s. Give each a name of its own, such as --sink receipts=https://…", name)
+			reject("sink", ": two sinks are called %s. Give each a name of its own, such as --sink receipts=https://…",
+				name)
 		case len(name) > 200:
 			reject("sink", ": a name can have at most 200 bytes")
 		}
 		taken[name] = true
+
 		switch parsed.(type) {
 		case *sink.Webhook:
 			hasWebhook = true
@@ -88,19 +102,24 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]
 			hasStdout = true
 			usesSource = true
 		}
-		sinks = append(sinks, Named{name, parsed, len(sinkOptions.Webhook.Secrets)+len(sinkOptions.Webhook.SecretFiles) > 0})
+		signed := len(sinkOptions.Webhook.Secrets)+len(sinkOptions.Webhook.SecretFiles) > 0
+		sinks = append(sinks, Named{Name: name, Sink: parsed, signed: signed})
 	}
+
 	if len(sinks) < len(f.specs) {
 		return nil, errors.Join(errs...)
 	}
+
+	// Reject flags that none of these sinks would use.
 	f.overrides.check(sinks, reject)
 	list := Describe(sinks)
-	for _, flag := range []string{"webhook-header", "webhook-token-file", "webhook-format", "webhook-secret", "webhook-secret-file", "webhook-permanent"} {
+	for _, flag := range webhookFlags {
 		// Ignoring the flag would let the user believe that requests are signed.
 		if !hasWebhook && cmd.Flags().Changed(flag) {
 			reject(flag, " is only for an http:// or https:// sink, and %s is %s", app.FlagSource("sink"), list)
 		}
 	}
+
 	if !usesSource && f.source != "" {
 		reject("source", " is only for a sink that sends it, and %s is %s", app.FlagSource("sink"), list)
 	}
@@ -125,6 +144,7 @@ func commonOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options,
 		DryRun:  worker.DryRun,
 		Log:     worker.Log,
 	}
+
 	if f.source != "" {
 		if err := cloudevent.CheckSource(f.source); err != nil {
 			reject("source", ": %w", err)
@@ -132,6 +152,7 @@ func commonOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options,
 			o.Source = f.source
 		}
 	}
+
 	for _, secret := range f.webhook.Secrets {
 		if strings.TrimSpace(secret) == "" { // Requests would silently go unsigned.
 			reject("webhook-secret", " is empty")
@@ -142,6 +163,7 @@ func commonOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options,
 			reject("webhook-secret-file", ": %w", err)
 		}
 	}
+
 	o.Webhook.Log = o.Log
 	o.Webhook.Version = cli.Version()
 	o.Webhook.Structured = f.format.Value == "structured"

@@ -55,55 +55,86 @@ var (
 
 var overrideFlags = []overrideFlag{
 	{
-		name: "sink-types", noun: "types", example: "receipts=InvoicePaid,InvoiceVoided", separator: betweenNames,
+		name:      "sink-types",
+		noun:      "types",
+		example:   "receipts=InvoicePaid,InvoiceVoided",
+		separator: betweenNames,
 		usage: "limit a sink to these event `types`: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
 			"Without it a sink gets all types, but no events that were received from other services",
 		set: (*overrides).addTypes,
 	},
 	{
-		name: "sink-rate", noun: "rate", example: "receipts=20/s",
-		usage: "a sink's `rate` limit, per replica: receipts=20/s, 600/m or 5/10s",
-		set:   func(s *overrides, value string) error { return s.rate.Set(value) },
+		name:    "sink-rate",
+		noun:    "rate",
+		example: "receipts=20/s",
+		usage:   "a sink's `rate` limit, per replica: receipts=20/s, 600/m or 5/10s",
+		set:     func(s *overrides, value string) error { return s.rate.Set(value) },
 	},
 	{
-		name: "sink-concurrency", noun: "concurrency", example: "receipts=4",
-		usage: "a `number` that overrides --concurrency for one sink: receipts=4",
-		set:   func(s *overrides, value string) error { return s.concurrency.Set(value) },
+		name:    "sink-concurrency",
+		noun:    "concurrency",
+		example: "receipts=4",
+		usage:   "a `number` that overrides --concurrency for one sink: receipts=4",
+		set:     func(s *overrides, value string) error { return s.concurrency.Set(value) },
 	},
 	{
-		name: "sink-aggregate-key", noun: "setting", example: "receipts=false",
+		name:    "sink-aggregate-key",
+		noun:    "setting",
+		example: "receipts=false",
 		usage: "a `setting` for whether a sink sends the aggregate key, as it does by default. " +
 			"For keys that are personal data: receipts=false",
 		set: (*overrides).setAggregateKey,
 	},
 	{
-		name: "sink-secret", noun: "secret", example: "receipts=whsec_…", webhookOnly: true, secret: true,
-		usage: "a `secret` that replaces the common secrets for one webhook: receipts=whsec_…, or receipts=none",
+		name:        "sink-secret",
+		noun:        "secret",
+		example:     "receipts=whsec_…",
+		webhookOnly: true,
+		secret:      true,
+		usage:       "a `secret` that replaces the common secrets for one webhook: receipts=whsec_…, or receipts=none",
 		set: func(s *overrides, value string) error {
 			s.webhook.Secrets = append(s.webhook.Secrets, value)
 			return nil
 		},
 	},
 	{
-		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhookOnly: true, secret: true, separator: betweenNames,
-		usage: "a `file` with the secrets of one webhook: receipts=/run/secrets/receipts",
+		name:        "sink-secret-file",
+		noun:        "file",
+		example:     "receipts=/run/secrets/receipts",
+		webhookOnly: true,
+		secret:      true,
+		separator:   betweenNames,
+		usage:       "a `file` with the secrets of one webhook: receipts=/run/secrets/receipts",
 		set: func(s *overrides, value string) error {
 			return AddSecretFile(&s.webhook.SecretFiles, &s.webhook.Secrets, value)
 		},
 	},
 	{
-		name: "sink-token-file", noun: "file", example: "receipts=/run/secrets/token", webhookOnly: true, secret: true, separator: betweenNames,
-		usage: "a `file` that overrides --webhook-token-file for one webhook: receipts=/run/secrets/token, or receipts=none",
-		set:   func(s *overrides, value string) error { return setTokenFile(&s.webhook, value) },
+		name:        "sink-token-file",
+		noun:        "file",
+		example:     "receipts=/run/secrets/token",
+		webhookOnly: true,
+		secret:      true,
+		separator:   betweenNames,
+		usage:       "a `file` that overrides --webhook-token-file for one webhook: receipts=/run/secrets/token, or receipts=none",
+		set:         func(s *overrides, value string) error { return setTokenFile(&s.webhook, value) },
 	},
 	{
-		name: "sink-header", noun: "header", example: "'receipts=X-Api-Key: …'", webhookOnly: true, secret: true, separator: betweenHeaders,
-		usage: "a `header` that replaces every --webhook-header for one webhook: 'receipts=X-Api-Key: @FILE', or receipts=none",
-		set:   func(s *overrides, value string) error { return addHeaders(&s.webhook, value) },
+		name:        "sink-header",
+		noun:        "header",
+		example:     "'receipts=X-Api-Key: …'",
+		webhookOnly: true,
+		secret:      true,
+		separator:   betweenHeaders,
+		usage:       "a `header` that replaces every --webhook-header for one webhook: 'receipts=X-Api-Key: @FILE', or receipts=none",
+		set:         func(s *overrides, value string) error { return addHeaders(&s.webhook, value) },
 	},
 	{
-		name: "sink-format", noun: "format", example: "receipts=structured", webhookOnly: true,
-		usage: "a `format` that overrides --webhook-format for one webhook: receipts=structured. For a broker, add ?format= to its URL",
+		name:        "sink-format",
+		noun:        "format",
+		example:     "receipts=structured",
+		webhookOnly: true,
+		usage:       "a `format` that overrides --webhook-format for one webhook: receipts=structured. For a broker, add ?format= to its URL",
 		set: func(s *overrides, value string) error {
 			format := flagtype.Choice{Options: message.Formats}
 			err := format.Set(value)
@@ -171,7 +202,8 @@ func (p overridesBySink) set(f overrideFlag, text string) error {
 	for _, spec := range f.split(text) {
 		name, value, _ := strings.Cut(spec, "=")
 		if name == "" || value == "" {
-			return fmt.Errorf("%s is not the name of a sink and its %s, such as %s", f.quote(spec, "the value"), f.noun, f.example)
+			return fmt.Errorf("%s is not the name of a sink and its %s, such as %s",
+				f.quote(spec, "the value"), f.noun, f.example)
 		}
 		s := p[name]
 		if !f.secret || value != "none" {
@@ -202,7 +234,8 @@ func (p overridesBySink) check(sinks []Named, reject func(flag, format string, a
 				continue
 			}
 			if i := slices.Index(names, name); i < 0 {
-				reject(f.name, ": there is no sink %s, only %s", f.quote(name, "of that name"), strings.Join(names, ", "))
+				reject(f.name, ": there is no sink %s, only %s",
+					f.quote(name, "of that name"), strings.Join(names, ", "))
 			} else if _, webhook := sinks[i].Sink.(*sink.Webhook); f.webhookOnly && !webhook {
 				reject(f.name, " is only for an http:// or https:// sink, and %s is not one", name)
 			}
@@ -261,6 +294,7 @@ func (s overrides) subscribe(worker *outbox.Worker, to Named, timeout time.Durat
 	if s.isSet("sink-concurrency") {
 		options = append(options, outbox.WithConcurrency(int(s.concurrency)))
 	}
+
 	handler := to.Sink
 	if s.omitKey {
 		handler = sink.WithoutAggregateKey(handler)

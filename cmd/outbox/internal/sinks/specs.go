@@ -48,7 +48,9 @@ func splitAtCommas(field string) []string {
 	parts := strings.Split(field, ",")
 	specs := []string{parts[0]}
 	for _, part := range parts[1:] {
-		if last := &specs[len(specs)-1]; isKeywordSpec(*last) || specStart.MatchString(part) && strings.Count(*last, "://") == 1 {
+		last := &specs[len(specs)-1]
+		isPlainURL := strings.Count(*last, "://") == 1
+		if isKeywordSpec(*last) || isPlainURL && specStart.MatchString(part) {
 			specs = append(specs, part)
 		} else {
 			*last += "," + part

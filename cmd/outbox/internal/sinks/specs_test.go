@@ -78,7 +78,9 @@ func TestWithoutPasswords(t *testing.T) {
 		{[]string{"x=https://h/1", "y=stdout"}, []string{"y=stdout", "x=https://h/1"}, true},
 		{[]string{"x=https://h/?t=1"}, []string{"x=https://h/?t=2"}, false},
 	} {
-		if a, b := withoutPasswords(tt.a), withoutPasswords(tt.b); (a == b) != tt.same || strings.Contains(a, "old") {
+		a := withoutPasswords(tt.a)
+		b := withoutPasswords(tt.b)
+		if (a == b) != tt.same || strings.Contains(a, "old") {
 			t.Errorf("%s and %s", a, b)
 		}
 	}

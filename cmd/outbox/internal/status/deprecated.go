@@ -28,7 +28,13 @@ type DeprecatedJSON struct {
 // read fills in s from the overview and further queries.
 func (s *DeprecatedJSON) read(ctx context.Context, conn *pgx.Conn, o *admin.Overview) error {
 	w := o.Workers
-	*s = DeprecatedJSON{BlockedBy: w.BlockedBy, Standbys: w.Standbys, Listeners: w.Listeners, AtLeast: []string{}}
+	*s = DeprecatedJSON{
+		BlockedBy: w.BlockedBy,
+		Standbys:  w.Standbys,
+		Listeners: w.Listeners,
+		AtLeast:   []string{},
+	}
+
 	for _, owner := range w.Owners {
 		if s.Owner == nil || owner.Keeper {
 			s.Owner = &owner.Session

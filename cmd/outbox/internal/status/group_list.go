@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
+// NewGroupListCommand returns `outbox group list`.
 func NewGroupListCommand(app *cli.App) *cobra.Command {
 	return view.Command(app, &cobra.Command{
 		Use:   "list",
@@ -24,10 +25,15 @@ func NewGroupListCommand(app *cli.App) *cobra.Command {
 the age of the oldest. HOLDS BACK says what waits for the group. A count with a + is a lower bound.`,
 		Example: `  outbox group list
   outbox group list -o json | jq -r '.groups[].name'`,
-	}, view.Options{Wide: true, Watch: true, ReportsLocks: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-		o, err := admin.Look(ctx, conn)
-		return groupList{o}, err
-	}})
+	}, view.Options{
+		Wide:         true,
+		Watch:        true,
+		ReportsLocks: true,
+		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+			o, err := admin.Look(ctx, conn)
+			return groupList{o}, err
+		},
+	})
 }
 
 // groupList is the output of `outbox group list`.
@@ -62,6 +68,7 @@ func groupTable(o *admin.Overview) screen.Table {
 		{Title: "DEAD", AlignRight: true},
 		{Title: "HOLDS BACK", MinWidth: 12, DropPriority: 2},
 	}}
+
 	for _, g := range o.Groups {
 		state, verdict := g.State()
 		oldest := ""
@@ -102,8 +109,18 @@ func groupsJSON(o *admin.Overview) []GroupJSON {
 	all := []GroupJSON{}
 	for _, g := range o.Groups {
 		j := GroupJSON{
-			Name: g.Name, Workers: len(g.Owners), Standbys: g.Standbys, Partitions: g.Partitions(), Subscribers: []string{},
-			Lacks: g.Lacks.N, LacksAtLeast: g.Lacks.AtLeast, OldestAt: g.OldestAt, Dead: g.Dead.N, DeadAtLeast: g.Dead.AtLeast, Stamps: g.Stamps, HoldsBack: g.HoldsBack(),
+			Name:         g.Name,
+			Workers:      len(g.Owners),
+			Standbys:     g.Standbys,
+			Partitions:   g.Partitions(),
+			Subscribers:  []string{},
+			Lacks:        g.Lacks.N,
+			LacksAtLeast: g.Lacks.AtLeast,
+			OldestAt:     g.OldestAt,
+			Dead:         g.Dead.N,
+			DeadAtLeast:  g.Dead.AtLeast,
+			Stamps:       g.Stamps,
+			HoldsBack:    g.HoldsBack(),
 		}
 		j.State, _ = g.State()
 		for _, s := range g.Subscribers {

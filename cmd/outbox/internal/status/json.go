@@ -27,55 +27,101 @@ func (s *statusReport) problemsJSON() []ProblemJSON {
 	for _, p := range s.Problems {
 		remedies := s.remedies(p)
 		problems = append(problems, ProblemJSON{
-			Kind: p.Kind, Title: p.Title, Text: p.Text, Group: p.Group, Subscriber: p.Subscriber,
-			Events: p.Events, Holds: p.Holds, HoldsAtLeast: p.HoldsAtLeast,
-			Do: remedies[0].Command, Remedies: remedies,
+			Kind:         p.Kind,
+			Title:        p.Title,
+			Text:         p.Text,
+			Group:        p.Group,
+			Subscriber:   p.Subscriber,
+			Events:       p.Events,
+			Holds:        p.Holds,
+			HoldsAtLeast: p.HoldsAtLeast,
+			Do:           remedies[0].Command,
+			Remedies:     remedies,
 		})
 	}
 	return problems
 }
 
+// reportJSON is the top level of the JSON output.
+type reportJSON struct {
+	Verdict       admin.Verdict `json:"verdict"`
+	Headline      string        `json:"headline"`
+	Summary       string        `json:"summary"`
+	Problems      []ProblemJSON `json:"problems"`
+	Pending       int64         `json:"pending"`
+	Held          int64         `json:"held"`
+	Retrying      int64         `json:"retrying"`
+	Dead          int64         `json:"dead"`
+	OldestAt      *time.Time    `json:"oldest_at"`
+	NextRetryAt   *time.Time    `json:"next_retry_at"`
+	Published     float64       `json:"published_a_minute"`
+	Subscribers   []object      `json:"subscribers"`
+	Groups        []GroupJSON   `json:"groups"`
+	Workers       admin.Workers `json:"workers"`
+	Server        string        `json:"server"`
+	Database      string        `json:"database"`
+	Standby       bool          `json:"standby"`
+	SchemaVersion int           `json:"schema_version"`
+	SchemaNeeded  int           `json:"schema_needed"`
+	Notify        string        `json:"notify"`
+	Scheduled     int64         `json:"scheduled"`
+	Overdue       int64         `json:"scheduled_overdue"`
+	DeprecatedJSON
+}
+
+// object is a JSON object, which is written with sorted keys.
+type object map[string]any
+
 // MarshalJSON returns the output of `outbox status -o json`. Scripts depend on its field names.
 func (s *statusReport) MarshalJSON() ([]byte, error) {
-	type object map[string]any
 	subscribers := []object{}
 	for _, sub := range s.Subscribers {
 		state, _ := sub.State(s.At)
 		// Scripts match the text "away since".
 		state = strings.Replace(state, "unavailable since", "away since", 1)
 		subscribers = append(subscribers, object{
-			"group": sub.Group, "state": state, "lacks": sub.Lacks.N, "lacks_at_least": sub.Lacks.AtLeast, "missing": sub.Missing, "started": sub.Started,
-			"name": sub.Name, "paused_at": sub.PausedAt, "away_since": sub.AwaySince, "failing": sub.Failing, "dead": sub.Dead, "waiting": sub.Waiting, "behind_since": sub.BehindSince,
-			"calls_a_minute": sub.Calls.All.Now(), "failed_a_minute": sub.Calls.Failed.Now(), "p95_ms": float64(sub.Took95) / float64(time.Millisecond),
+			"group":           sub.Group,
+			"state":           state,
+			"lacks":           sub.Lacks.N,
+			"lacks_at_least":  sub.Lacks.AtLeast,
+			"missing":         sub.Missing,
+			"started":         sub.Started,
+			"name":            sub.Name,
+			"paused_at":       sub.PausedAt,
+			"away_since":      sub.AwaySince,
+			"failing":         sub.Failing,
+			"dead":            sub.Dead,
+			"waiting":         sub.Waiting,
+			"behind_since":    sub.BehindSince,
+			"calls_a_minute":  sub.Calls.All.Now(),
+			"failed_a_minute": sub.Calls.Failed.Now(),
+			"p95_ms":          float64(sub.Took95) / float64(time.Millisecond),
 		})
 	}
-	return json.Marshal(struct {
-		Verdict       admin.Verdict `json:"verdict"`
-		Headline      string        `json:"headline"`
-		Summary       string        `json:"summary"`
-		Problems      []ProblemJSON `json:"problems"`
-		Pending       int64         `json:"pending"`
-		Held          int64         `json:"held"`
-		Retrying      int64         `json:"retrying"`
-		Dead          int64         `json:"dead"`
-		OldestAt      *time.Time    `json:"oldest_at"`
-		NextRetryAt   *time.Time    `json:"next_retry_at"`
-		Published     float64       `json:"published_a_minute"`
-		Subscribers   []object      `json:"subscribers"`
-		Groups        []GroupJSON   `json:"groups"`
-		Workers       admin.Workers `json:"workers"`
-		Server        string        `json:"server"`
-		Database      string        `json:"database"`
-		Standby       bool          `json:"standby"`
-		SchemaVersion int           `json:"schema_version"`
-		SchemaNeeded  int           `json:"schema_needed"`
-		Notify        string        `json:"notify"`
-		Scheduled     int64         `json:"scheduled"`
-		Overdue       int64         `json:"scheduled_overdue"`
-		DeprecatedJSON
-	}{
-		s.Verdict, s.Headline, s.Summary, s.problemsJSON(), s.Pending, s.Held, s.Retrying, s.Dead, s.OldestAt, s.NextRetry, s.Rates.Published.Now(),
-		subscribers, groupsJSON(s.Overview), s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify,
-		s.Scheduled.Events.N, s.Scheduled.Overdue.N, s.deprecated,
+
+	return json.Marshal(reportJSON{
+		Verdict:        s.Verdict,
+		Headline:       s.Headline,
+		Summary:        s.Summary,
+		Problems:       s.problemsJSON(),
+		Pending:        s.Pending,
+		Held:           s.Held,
+		Retrying:       s.Retrying,
+		Dead:           s.Dead,
+		OldestAt:       s.OldestAt,
+		NextRetryAt:    s.NextRetry,
+		Published:      s.Rates.Published.Now(),
+		Subscribers:    subscribers,
+		Groups:         groupsJSON(s.Overview),
+		Workers:        s.Workers,
+		Server:         s.server,
+		Database:       s.Database,
+		Standby:        s.Standby,
+		SchemaVersion:  s.SchemaVersion,
+		SchemaNeeded:   s.SchemaNeeded,
+		Notify:         s.Notify,
+		Scheduled:      s.Scheduled.Events.N,
+		Overdue:        s.Scheduled.Overdue.N,
+		DeprecatedJSON: s.deprecated,
 	})
 }

@@ -27,7 +27,10 @@ func eventsRemedy(p admin.Problem) admin.Remedy {
 	case p.Kind == admin.ProblemDead:
 		return admin.Remedy{Command: "outbox dead list"}
 	case failing && p.Exact && !p.Uncounted:
-		return admin.Remedy{When: "Once the cause is fixed", Command: "outbox events retry" + filterFlags(p.Filter)}
+		return admin.Remedy{
+			When:    "Once the cause is fixed",
+			Command: "outbox events retry" + filterFlags(p.Filter),
+		}
 	}
 	return admin.Remedy{Command: "outbox events list" + filterFlags(p.Filter)}
 }

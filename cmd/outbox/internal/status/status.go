@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
+// NewCommand returns `outbox status`.
 func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -27,7 +28,7 @@ func NewCommand(app *cli.App) *cobra.Command {
 blocks and a command that helps. They are followed by the undelivered events, the groups, the
 subscribers, and the workers.
 
-  pending   waiting for delivery
+  pending   waits for delivery
   held      waits for an earlier event of its aggregate, which failed
   retrying  failed, and will be tried again
   dead      failed permanently, and stays until an operator acts
@@ -39,17 +40,22 @@ locked against reads, the command names the holder and exits with 1.`,
   outbox status --watch
   outbox status -o json | jq .pending`,
 	}
-	return view.Command(app, cmd, view.Options{Watch: true, ReportsLocks: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-		o, err := admin.Look(ctx, conn)
-		if lock, locked := admin.ProblemOf(err); locked {
-			return newLockedStatus(lock), nil
-		}
-		s := &statusReport{Overview: o, server: errtext.Server(&conn.Config().Config)}
-		if err == nil && cmd.Flag("output").Value.String() == "json" {
-			err = s.deprecated.read(ctx, conn, o)
-		}
-		return s, err
-	}})
+
+	return view.Command(app, cmd, view.Options{
+		Watch:        true,
+		ReportsLocks: true,
+		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+			o, err := admin.Look(ctx, conn)
+			if lock, locked := admin.ProblemOf(err); locked {
+				return newLockedStatus(lock), nil
+			}
+			s := &statusReport{Overview: o, server: errtext.Server(&conn.Config().Config)}
+			if err == nil && cmd.Flag("output").Value.String() == "json" {
+				err = s.deprecated.read(ctx, conn, o)
+			}
+			return s, err
+		},
+	})
 }
 
 // statusReport is the output of `outbox status`.
@@ -59,7 +65,11 @@ type statusReport struct {
 	deprecated DeprecatedJSON
 }
 
-var verdictTones = map[admin.Verdict]screen.Tone{admin.Well: screen.Good, admin.Warn: screen.Warning, admin.Bad: screen.Bad}
+var verdictTones = map[admin.Verdict]screen.Tone{
+	admin.Well: screen.Good,
+	admin.Warn: screen.Warning,
+	admin.Bad:  screen.Bad,
+}
 
 func (s *statusReport) Text(display screen.Screen) string {
 	var b strings.Builder
@@ -68,7 +78,8 @@ func (s *statusReport) Text(display screen.Screen) string {
 	b.WriteString("\n" + display.Table(s.countTable()))
 	if scheduled := s.Scheduled; scheduled.Events.N > 0 {
 		b.WriteString("\n")
-		paragraph(0, scheduled.Events.Of("event")+" scheduled; the first is due "+screen.Until(s.At, &scheduled.FirstDue)+".")
+		due := screen.Until(s.At, &scheduled.FirstDue)
+		paragraph(0, scheduled.Events.Of("event")+" scheduled; the first is due "+due+".")
 	}
 	if s.Grouped() {
 		b.WriteString("\n" + display.Table(groupTable(s.Overview)))
@@ -79,6 +90,7 @@ func (s *statusReport) Text(display screen.Screen) string {
 	if len(s.Workers.Owners)+len(s.Workers.StandingBy) > 0 {
 		b.WriteString("\n" + display.Table(s.workerTable()))
 	}
+
 	b.WriteString("\n")
 	paragraph(0, s.footer())
 	paragraph(0, admin.Unchecked)
@@ -96,6 +108,7 @@ func (s *statusReport) verdictText(display screen.Screen) string {
 	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" {
 		b.WriteString("    " + display.Paint(screen.Bold, "outbox run --sink URL") + "\n")
 	}
+
 	for _, p := range s.Problems {
 		b.WriteString("\n" + display.Paint(screen.Bold, screen.Cut(words.Clean(p.Title), width, true)) + "\n")
 		paragraph(2, p.Text)
@@ -137,10 +150,21 @@ func (s *statusReport) countTable() screen.Table {
 	if s.OldestAt != nil {
 		oldest = screen.Duration(max(0, s.At.Sub(*s.OldestAt)))
 	}
+
 	return screen.Table{
-		Columns: []screen.Column{{Title: "PENDING"}, {Title: "HELD"}, {Title: "RETRYING"}, {Title: "NEXT"}, {Title: "DEAD"}, {Title: "OLDEST"}, {Title: "PUBLISHED/MIN"}},
+		Columns: []screen.Column{
+			{Title: "PENDING"},
+			{Title: "HELD"},
+			{Title: "RETRYING"},
+			{Title: "NEXT"},
+			{Title: "DEAD"},
+			{Title: "OLDEST"},
+			{Title: "PUBLISHED/MIN"},
+		},
 		Rows: [][]screen.Cell{{
-			countCell(s.Number(admin.Pending), screen.Plain), countCell(s.Number(admin.Held), screen.Warning), countCell(s.Number(admin.Retrying), screen.Warning),
+			countCell(s.Number(admin.Pending), screen.Plain),
+			countCell(s.Number(admin.Held), screen.Warning),
+			countCell(s.Number(admin.Retrying), screen.Warning),
 			{Text: next},
 			countCell(s.Number(admin.Dead), screen.Bad),
 			{Text: oldest},
@@ -159,8 +183,14 @@ func countCell(n admin.Number, tone screen.Tone) screen.Cell {
 
 func (s *statusReport) subscriberTable() screen.Table {
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "SUBSCRIBER", MinWidth: 12, CutMiddle: true}, {Title: "STATE"}, {Title: "LAG", AlignRight: true}, {Title: "CALLS/MIN", AlignRight: true, DropPriority: 1}, {Title: "FAILED/MIN", AlignRight: true, DropPriority: 2}, {Title: "P95", AlignRight: true, DropPriority: 3},
+		{Title: "SUBSCRIBER", MinWidth: 12, CutMiddle: true},
+		{Title: "STATE"},
+		{Title: "LAG", AlignRight: true},
+		{Title: "CALLS/MIN", AlignRight: true, DropPriority: 1},
+		{Title: "FAILED/MIN", AlignRight: true, DropPriority: 2},
+		{Title: "P95", AlignRight: true, DropPriority: 3},
 	}}
+
 	for _, sub := range s.Subscribers {
 		state, verdict := sub.State(s.At)
 		took := ""
@@ -168,7 +198,12 @@ func (s *statusReport) subscriberTable() screen.Table {
 			took = screen.Duration(sub.Took95)
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: sub.Name}, {Text: state, Tone: verdictTones[verdict]}, {Text: sub.Lacks.String()}, {Text: words.Count(int64(sub.Calls.All.Now()))}, {Text: words.Count(int64(sub.Calls.Failed.Now()))}, {Text: took},
+			{Text: sub.Name},
+			{Text: state, Tone: verdictTones[verdict]},
+			{Text: sub.Lacks.String()},
+			{Text: words.Count(int64(sub.Calls.All.Now()))},
+			{Text: words.Count(int64(sub.Calls.Failed.Now()))},
+			{Text: took},
 		})
 	}
 	return t
@@ -179,9 +214,11 @@ func (s *statusReport) footer() string {
 	parts := []string{s.Database + " at " + s.server, "notifications " + s.Notify}
 	switch {
 	case s.SchemaVersion < s.SchemaNeeded:
-		parts = append(parts, fmt.Sprintf("schema %d, and this build needs %d: run `outbox migrate up`", s.SchemaVersion, s.SchemaNeeded))
+		parts = append(parts, fmt.Sprintf("schema %d, and this build needs %d: run `outbox migrate up`",
+			s.SchemaVersion, s.SchemaNeeded))
 	case s.SchemaVersion > s.SchemaNeeded:
-		parts = append(parts, fmt.Sprintf("schema %d, and this build knows %d: use a newer outbox", s.SchemaVersion, s.SchemaNeeded))
+		parts = append(parts, fmt.Sprintf("schema %d, and this build knows %d: use a newer outbox",
+			s.SchemaVersion, s.SchemaNeeded))
 	default:
 		parts = append(parts, fmt.Sprintf("schema %d", s.SchemaVersion))
 	}

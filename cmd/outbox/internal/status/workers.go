@@ -22,6 +22,7 @@ func (s *statusReport) workerTable() screen.Table {
 		{Title: "PARTITIONS", DropPriority: 1},
 		{Title: "STATE"},
 	}}
+
 	for _, g := range s.Groups {
 		for _, r := range g.Replicas() {
 			sinks := strings.Join(r.Subscribers, ", ")

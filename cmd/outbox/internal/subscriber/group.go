@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
+// NewGroupCommand returns `outbox group`.
 func NewGroupCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "group",
@@ -27,7 +28,8 @@ program with its replicas. A program without --group is the unnamed group, which
 		Example: `  outbox group list
   outbox group rename '' billing
   outbox group forget search`,
-	}, status.NewGroupListCommand(app), newGroupRenameCommand(app), newGroupForgetCommand(app), newForgetStandbyCommand(app))
+	}, status.NewGroupListCommand(app), newGroupRenameCommand(app), newGroupForgetCommand(app),
+		newForgetStandbyCommand(app))
 }
 
 func newGroupRenameCommand(app *cli.App) *cobra.Command {
@@ -48,7 +50,8 @@ group is written ''.`,
 		if names[1] == "" {
 			how = "without --group"
 		}
-		return app.Printf("the subscribers are now %s\nstart their workers %s\n", words.Clean(strings.Join(subscribers, ", ")), how)
+		return app.Printf("the subscribers are now %s\nstart their workers %s\n",
+			words.Clean(strings.Join(subscribers, ", ")), how)
 	})
 }
 
@@ -68,7 +71,8 @@ group is written ''.`,
 			return err
 		}
 		for _, g := range all {
-			onlyPoller := g.HasPoller && len(g.Subscribers) == 1 // Retiring a poller loses no event.
+			// Retiring a poller loses no event.
+			onlyPoller := g.HasPoller && len(g.Subscribers) == 1
 			if g.Name == names[0] && !yes && !onlyPoller {
 				if confirmed, err := confirmLoss(ctx, app, conn, label, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !confirmed {
 					return err
@@ -115,13 +119,18 @@ running. The unnamed group is written ''.`,
 }
 
 // groupCommand makes cmd take one group name for each placeholder in cmd.Use, and call do.
-func groupCommand(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, names []string) error) *cobra.Command {
+func groupCommand(
+	app *cli.App,
+	cmd *cobra.Command,
+	do func(ctx context.Context, conn *pgx.Conn, names []string) error,
+) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = complete.FirstArgument(app, complete.Groups)
 	var names []string
 	check := func(cmd *cobra.Command, args []string) error {
 		if wanted := strings.Fields(cmd.Use)[1:]; len(args) != len(wanted) {
-			return cli.UsageErrorf("give %s, with '' for the unnamed group: see `%s --help`", strings.Join(wanted, " and "), cmd.CommandPath())
+			return cli.UsageErrorf("give %s, with '' for the unnamed group: see `%s --help`",
+				strings.Join(wanted, " and "), cmd.CommandPath())
 		}
 		for _, name := range args {
 			if cli.MayBeSecret(name) {
@@ -134,7 +143,10 @@ func groupCommand(app *cli.App, cmd *cobra.Command, do func(ctx context.Context,
 		names = args
 		return nil
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return do(ctx, conn, names) })
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+			return do(ctx, conn, names)
+		})
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
+// NewPauseCommand returns `outbox pause`.
 func NewPauseCommand(app *cli.App) *cobra.Command {
 	return subscriberCommand(app, &cobra.Command{
 		Use:   "pause SUBSCRIBER",
@@ -35,10 +36,12 @@ replicas, and survives restarts.`,
 		if err != nil {
 			return err
 		}
-		return app.Printf("%s has been paused since %s. To end the pause: `%s`\n", words.Clean(name), screen.DateTime(&since), status.ResumeCommandLine(name))
+		return app.Printf("%s has been paused since %s. To end the pause: `%s`\n",
+			words.Clean(name), screen.DateTime(&since), status.ResumeCommandLine(name))
 	})
 }
 
+// NewResumeCommand returns `outbox resume`.
 func NewResumeCommand(app *cli.App) *cobra.Command {
 	return subscriberCommand(app, &cobra.Command{
 		Use:   "resume SUBSCRIBER",
@@ -54,6 +57,7 @@ immediately, including failed events that are waiting for their next attempt.`,
 	})
 }
 
+// NewCommand returns `outbox subscriber`.
 func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "subscriber",
@@ -83,7 +87,8 @@ delivered again.`,
   outbox subscriber replay analytics --since 7d
   outbox subscriber replay analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		done, err := replay(ctx, app, conn, name, admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()})
+		done, err := replay(ctx, app, conn, name,
+			admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()})
 		if err != nil && done.Events == 0 {
 			return err
 		}
@@ -91,15 +96,19 @@ delivered again.`,
 		if dryRun {
 			verb = "would get"
 		}
-		return errors.Join(err, app.Printf("%s %s %s of %s again\n", name, verb, screen.Count(done.Events, "event"), screen.Count(done.Aggregates, "aggregate")))
+		return errors.Join(err, app.Printf("%s %s %s of %s again\n",
+			name, verb, screen.Count(done.Events, "event"), screen.Count(done.Aggregates, "aggregate")))
 	})
+
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if since.IsZero() {
 			return cli.UsageErrorf("a start time is required: --since 7d, or --since 2026-12-01")
 		}
 		return nil
 	}
-	cmd.Flags().Var(&since, "since", "where to start: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
+
+	cmd.Flags().Var(&since, "since",
+		"where to start: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events")
 	cli.MarkFlagOnly(cmd.Flags(), "since", "dry-run")
 	return cmd
@@ -114,7 +123,8 @@ func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o ad
 	fmt.Fprint(app.Stderr, "looking for the events")
 	defer fmt.Fprint(app.Stderr, clearLine)
 	return admin.ReplayWithProgress(ctx, conn, name, o, func(done, all admin.Replayed) {
-		fmt.Fprintf(app.Stderr, "%squeued %d %% of %s", clearLine, 100*done.Events/all.Events, screen.Count(all.Events, "event"))
+		fmt.Fprintf(app.Stderr, "%squeued %d %% of %s",
+			clearLine, 100*done.Events/all.Events, screen.Count(all.Events, "event"))
 	})
 }
 
@@ -188,7 +198,8 @@ func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, label string
 	if err != nil || lost.Events+lost.Dead == 0 {
 		return err == nil, err
 	}
-	loss := fmt.Sprintf("%s has not received %s, and has %s", label, screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
+	loss := fmt.Sprintf("%s has not received %s, and has %s",
+		label, screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
 	if !screen.IsTerminal(app.Stdin) {
 		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
 	}
@@ -198,9 +209,13 @@ func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, label string
 	return true, nil
 }
 
-// subscriberCommand makes cmd take a subscriber's name and call do. If cmd.Use contains NEW-NAME, the
-// command takes a second name.
-func subscriberCommand(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, name, second string) error) *cobra.Command {
+// subscriberCommand makes cmd take a subscriber's name and call do. If cmd.Use contains NEW-NAME,
+// the command takes a second name.
+func subscriberCommand(
+	app *cli.App,
+	cmd *cobra.Command,
+	do func(ctx context.Context, conn *pgx.Conn, name, second string) error,
+) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = complete.FirstArgument(app, complete.Subscribers)
 	names := []string{"", ""}

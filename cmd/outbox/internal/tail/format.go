@@ -56,6 +56,7 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	if display.Width > 0 {
 		clock = at.UTC().Format("15:04:05")
 	}
+
 	switch {
 	case s.row.OccurredAt.IsZero():
 		clock = "infinity"
@@ -64,6 +65,7 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	case s.row.State == admin.Retrying && display.Width > 0:
 		took = screen.Until(time.Now(), s.row.NextRetryAt)
 	}
+
 	if took == "" && display.Width == 0 {
 		took = "-"
 	}
@@ -79,6 +81,7 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	case s.event != nil:
 		detail = string(s.event.Data)
 	}
+
 	if names := s.subscriberNames(); names != "" {
 		detail = strings.TrimSuffix(names+": "+detail, ": ")
 	}
@@ -87,7 +90,7 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 		const minDetailWidth = 40
 		available := display.Width - screen.Width(prefix+state+rest) - 2
 		if left := available - screen.Width(aggregate); left >= min(minDetailWidth, screen.Width(detail)) {
-			rest = rest + aggregate
+			rest += aggregate
 			available = left
 		}
 		detail = screen.Cut(detail, available, false)

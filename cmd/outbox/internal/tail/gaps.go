@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// unseenIDs is the set of ids that `outbox tail` has not seen: the gaps, and all ids above the highest
-// one.
+// unseenIDs is the set of ids that `outbox tail` has not seen: the gaps, and all ids above the
+// highest one.
 //
 // An event can still appear in a gap, because its id is allocated before its transaction commits.
 // After a rollback, the gap stays forever. A role that may only SELECT cannot distinguish the two,
@@ -59,7 +59,7 @@ func (u *unseenIDs) markSeen(ids []int64) {
 				left = append(left, span{s.first, id - 1})
 			}
 			if id == s.last { // id + 1 could overflow
-				s = span{1, 0}
+				s = span{1, 0} // an empty span
 				break
 			}
 			s.first = id + 1
@@ -71,7 +71,8 @@ func (u *unseenIDs) markSeen(ids []int64) {
 	u.spans = left[max(0, len(left)-maxGaps):]
 }
 
-// nextRanges returns the id ranges for the next poll, in ascending order, and advances the rotation.
+// nextRanges returns the id ranges for the next poll, in ascending order, and advances the
+// rotation.
 func (u *unseenIDs) nextRanges() (first, last []int64) {
 	newest := max(0, len(u.spans)-gapsPerPoll)
 	if u.nextOlder >= newest {

@@ -9,8 +9,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// takePending dequeues pending lines and attaches their payloads, up to pageBytes. It drops events that
-// have been deleted in the meantime.
+// takePending dequeues pending lines and attaches their payloads, up to pageBytes. It drops events
+// that have been deleted in the meantime.
 func (t *tail) takePending(ctx context.Context) (lines []stateLine, err error) {
 	var ids []int64
 	for _, s := range t.pending {
@@ -18,6 +18,7 @@ func (t *tail) takePending(ctx context.Context) (lines []stateLine, err error) {
 			ids = append(ids, s.row.ID)
 		}
 	}
+
 	events := make(map[int64]*event.Event)
 	firstOmitted := int64(math.MaxInt64) // the first event whose data did not fit
 	if len(ids) > 0 {
@@ -33,6 +34,7 @@ func (t *tail) takePending(ctx context.Context) (lines []stateLine, err error) {
 			events[r.ID] = eventOf(r)
 		}
 	}
+
 	pending := t.pending
 	t.pending = nil
 	for i, s := range pending {
@@ -58,8 +60,11 @@ func readPayloads(ctx context.Context, q *eventsdb.Queries, ids []int64) ([]even
 	if !pgsession.Unsendable(err) {
 		return rows, err
 	}
+
+	// Read the payloads one by one, to isolate the one that cannot be sent.
 	rows, err = q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids})
-	for i, size := 0, 0; err == nil && i < len(rows) && size < pageBytes; i++ {
+	size := 0
+	for i := 0; err == nil && i < len(rows) && size < pageBytes; i++ {
 		rows[i].Payload, err = q.ReadPayload(ctx, rows[i].ID)
 		if pgsession.Unsendable(err) {
 			rows[i].Payload = []byte("null")
@@ -78,7 +83,14 @@ func eventOf(r eventsdb.ShownEventsRow) *event.Event {
 	}
 	at := r.OccurredAt.Time.UTC()
 	return &event.Event{
-		ID: r.ID, PublicID: event.PublicID(r.Namespace, r.ID, at), AggregateType: r.AggregateType, AggregateID: r.AggregateID, Type: r.EventType,
-		OccurredAt: at, Version: envelope.Version, Data: envelope.Data, Metadata: envelope.Metadata,
+		ID:            r.ID,
+		PublicID:      event.PublicID(r.Namespace, r.ID, at),
+		AggregateType: r.AggregateType,
+		AggregateID:   r.AggregateID,
+		Type:          r.EventType,
+		OccurredAt:    at,
+		Version:       envelope.Version,
+		Data:          envelope.Data,
+		Metadata:      envelope.Metadata,
 	}
 }

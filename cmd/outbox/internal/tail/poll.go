@@ -32,10 +32,16 @@ func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 	// Use one snapshot, so that no event is missed between two queries.
 	err := pgsession.Within(ctx, conn, pgsession.Snapshot, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
-		window, err := q.MatchNewest(ctx, eventsdb.MatchNewestParams{After: math.MinInt64, UpTo: math.MaxInt64, State: string(admin.All), PageSize: startupWindow})
+		window, err := q.MatchNewest(ctx, eventsdb.MatchNewestParams{
+			After:    math.MinInt64,
+			UpTo:     math.MaxInt64,
+			State:    string(admin.All),
+			PageSize: startupWindow,
+		})
 		if err != nil {
 			return err
 		}
+
 		t.unseen = unseenAfter(window, startupWindow)
 		if len(window) > 0 {
 			t.highest.id = window[0]
@@ -44,15 +50,19 @@ func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 		if err != nil {
 			return err
 		}
+
 		t.highest.occurredAt = r.KnownOccurredAt
 		t.highest.fileNode = r.File
 		found, err := t.newest(ctx, tx, newest)
 		if err != nil {
 			return err
 		}
+
 		// Other recent events may reach a matching state later. Record their current state, so that
 		// the change is noticed.
-		others := slices.DeleteFunc(window[:min(len(window), maxTracked/2)], func(id int64) bool { return slices.Contains(found, id) })
+		others := slices.DeleteFunc(window[:min(len(window), maxTracked/2)], func(id int64) bool {
+			return slices.Contains(found, id)
+		})
 		rows, err := t.readStates(ctx, tx, others)
 		now := time.Now()
 		t.tracker.add(others, true, now)
@@ -61,7 +71,8 @@ func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 		return err
 	})
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return database.Explainf(err, "found no matching events within %s: add --lines 0 to show only new ones", database.QueryTimeout)
+		return database.Explainf(err,
+			"found no matching events within %s: add --lines 0 to show only new ones", database.QueryTimeout)
 	}
 	return err
 }
@@ -114,11 +125,13 @@ func (t *tail) pollNew(ctx context.Context) error {
 		return err
 	}
 	if t.highest.fileNode != r.File && !sameTime(t.highest.occurredAt, r.KnownOccurredAt) {
+		// The table was truncated, so start over.
 		t.unseen = allUnseen()
 		t.highest = landmark{fileNode: r.File}
 		t.tracker = make(tracker)
 		return t.pollNew(ctx)
 	}
+
 	t.highest.fileNode = r.File
 	t.highest.occurredAt = r.KnownOccurredAt
 	for i, id := range r.Ids {
@@ -127,6 +140,7 @@ func (t *tail) pollNew(ctx context.Context) error {
 			t.highest.occurredAt = r.OccurredAt[i]
 		}
 	}
+
 	slices.Sort(r.Ids)
 	t.unseen.markSeen(r.Ids)
 	t.hasMoreNew = len(r.Ids) == pageSize
@@ -144,6 +158,7 @@ func (t *tail) pollTracked(ctx context.Context) error {
 	if len(ids) == 0 {
 		return nil
 	}
+
 	rows, err := t.readStates(ctx, t.conn, ids)
 	if err != nil {
 		return err
@@ -152,6 +167,7 @@ func (t *tail) pollTracked(ctx context.Context) error {
 	if t.hasMoreNew || t.hasMoreDue { // Do not wait for outcomes while catching up.
 		outcomeWait = 0
 	}
+
 	t.pending = t.tracker.update(ids, rows, now, outcomeWait, t.matches)
 	if t.firstLineOnly {
 		t.pending = slices.DeleteFunc(t.pending, func(s stateLine) bool { return !s.first })

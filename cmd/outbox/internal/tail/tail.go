@@ -42,6 +42,7 @@ const (
 	writeGrace = 250 * time.Millisecond
 )
 
+// NewCommand returns `outbox tail`.
 func NewCommand(app *cli.App) *cobra.Command {
 	t := &tail{app: app, tracker: make(tracker)}
 	newest := flagtype.NonNegativeInt(10)
@@ -63,11 +64,14 @@ unavailable, it reconnects and catches up. -o json prints events as sinks delive
   outbox tail --aggregate invoice/018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 --lines 100
   outbox tail -o json --follow=false > newest.ndjson`,
 	}
+
 	flags := cmd.Flags()
 	flags.BoolVar(&failed, "failed", false, "only retrying events and dead letters")
-	state := events.AddStateFlag(cmd, "", "only events that are in this state, or reach it", admin.Pending, admin.Retrying, admin.Dead, admin.Published)
+	state := events.AddStateFlag(cmd, "", "only events that are in this state, or reach it",
+		admin.Pending, admin.Retrying, admin.Dead, admin.Published)
 	events.AddTypeAndAggregateFlags(app, cmd, &t.filter)
-	events.AddTextFlag(cmd, &t.filter.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, ignoring case")
+	events.AddTextFlag(cmd, &t.filter.ErrorContains, "error-contains",
+		"only if the last error contains this `TEXT`, ignoring case")
 	flags.VarP(&newest, "lines", "n", "how many of the newest events to show first")
 	flags.BoolVarP(&follow, "follow", "f", true, "keep printing new events")
 	cli.MarkFlagOnly(flags, "lines", "follow", "failed", "error-contains")
@@ -83,6 +87,7 @@ unavailable, it reconnects and catches up. -o json prints events as sinks delive
 		}
 		return events.CheckFilter(t.filter)
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		t.target = target
 		t.format = (&textFormat{screen: app.Screen}).format
@@ -97,7 +102,10 @@ unavailable, it reconnects and catches up. -o json prints events as sinks delive
 				t.outcomeWait = 0
 			}
 		}
-		err := target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return t.start(ctx, conn, int(newest)) })
+
+		err := target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+			return t.start(ctx, conn, int(newest))
+		})
 		if err == nil {
 			err = t.run(ctx, follow)
 		}
@@ -196,6 +204,7 @@ func (t *tail) next(ctx context.Context, follow bool) (lines []stateLine, err er
 			return nil, err
 		}
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, pollTimeout, fmt.Errorf("no answer within %s", pollTimeout))
 	defer cancel()
 	if len(t.pending) == 0 {
@@ -226,12 +235,14 @@ func (t *tail) write(ctx context.Context, lines []stateLine) error {
 		}
 		return nil
 	}
+
 	text := t.format(lines)
 	written := make(chan error, 1)
 	go func() {
 		_, err := t.app.Stdout.Write(text)
 		written <- err
 	}()
+
 	select {
 	case err := <-written:
 		return cli.OutputError(err)

@@ -43,8 +43,8 @@ type trackedEvent struct {
 	// lastState is the most recently seen state, by subscriber.
 	lastState map[string]string
 	printed   bool
-	// completesLate is set if a subscriber may receive the event after published_at, which is then not the
-	// time of completion.
+	// completesLate is set if a subscriber may receive the event after published_at, which is then
+	// not the time of completion.
 	completesLate bool
 }
 
@@ -52,7 +52,12 @@ type trackedEvent struct {
 func (t tracker) add(ids []int64, preexisting bool, now time.Time) {
 	for _, id := range ids {
 		if t[id] == nil {
-			t[id] = &trackedEvent{since: now, due: now, preexisting: preexisting, lastState: make(map[string]string)}
+			t[id] = &trackedEvent{
+				since:       now,
+				due:         now,
+				preexisting: preexisting,
+				lastState:   make(map[string]string),
+			}
 		}
 	}
 }
@@ -89,7 +94,13 @@ func (t tracker) evict() {
 // update records rows as the current state of ids, and returns the changes that pass matches. A new
 // event without an outcome is delayed by up to outcomeWait. An id without a row was deleted or
 // filtered out, and is dropped.
-func (t tracker) update(ids []int64, rows []admin.Event, now time.Time, outcomeWait time.Duration, matches func(stateLine) bool) (lines []stateLine) {
+func (t tracker) update(
+	ids []int64,
+	rows []admin.Event,
+	now time.Time,
+	outcomeWait time.Duration,
+	matches func(stateLine) bool,
+) (lines []stateLine) {
 	for _, id := range ids {
 		i := slices.IndexFunc(rows, func(r admin.Event) bool { return r.ID == id })
 		if i < 0 {
@@ -108,6 +119,7 @@ func (t tracker) update(ids []int64, rows []admin.Event, now time.Time, outcomeW
 			e.printed = true
 			lines = append(lines, s)
 		}
+		// The longer an event is tracked, the less often it is checked.
 		e.due = now.Add(min(max(now.Sub(e.since)/4, pollInterval), maxCheckInterval))
 		if rows[i].State == admin.Published {
 			delete(t, id)
@@ -135,7 +147,10 @@ func (e *trackedEvent) changes(row admin.Event, now time.Time, outcomeWait time.
 		}
 		e.lastState[s.subscriber] = state
 	}
-	e.completesLate = e.completesLate || len(row.LackedBy) > 0 && (row.PublishedAt != nil || lines[0].subscriber != "")
+
+	if len(row.LackedBy) > 0 && (row.PublishedAt != nil || lines[0].subscriber != "") {
+		e.completesLate = true
+	}
 	maps.DeleteFunc(e.lastState, func(subscriber, _ string) bool {
 		return !slices.ContainsFunc(lines, func(s stateLine) bool { return s.subscriber == subscriber })
 	})

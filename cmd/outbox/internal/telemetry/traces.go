@@ -54,12 +54,14 @@ func ReadConfig(app *cli.App) (Config, error) {
 		}
 		return name, env(name)
 	}
+
 	var errs []error
 	check := func(name, value, pattern, expected string) {
 		if value != "" && !regexp.MustCompile("^(?:"+pattern+")$").MatchString(value) {
 			errs = append(errs, cli.UsageErrorf("%s: %s is not %s", name, cli.Quote(value), expected))
 		}
 	}
+
 	disabled := strings.ToLower(env("OTEL_SDK_DISABLED"))
 	exporter := env("OTEL_TRACES_EXPORTER")
 	check("OTEL_SDK_DISABLED", disabled, "true|false", "one of true, false")
@@ -74,6 +76,7 @@ func ReadConfig(app *cli.App) (Config, error) {
 	} else if err := redact.CheckAddress(endpoint); err != nil {
 		errs = append(errs, cli.UsageErrorf("%s: %w", endpointName, err))
 	}
+
 	protocolName, protocol := otlp("PROTOCOL")
 	check(protocolName, protocol, "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
 	name, value := otlp("COMPRESSION")
@@ -83,6 +86,7 @@ func ReadConfig(app *cli.App) (Config, error) {
 	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_EXPORT_TIMEOUT"} {
 		check(name, env(name), `\d{1,8}`, "a whole number of milliseconds")
 	}
+
 	for _, name := range []string{"OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"} {
 		// The upper bound matters, because the SDK preallocates memory for that many spans.
 		check(name, env(name), `[1-9]\d{0,5}`, "a whole number from 1 to 999999")
@@ -112,11 +116,16 @@ func Open(ctx context.Context, config Config, notify func(change string, err err
 	attributes, resourceErr := resource.New(ctx,
 		resource.WithAttributes(semconv.ServiceName("outbox"), semconv.ServiceVersion(cli.Version())),
 		resource.WithTelemetrySDK(), resource.WithHost(), resource.WithFromEnv())
+
 	if err := errors.Join(exporterErr, resourceErr); err != nil {
 		return nil, cli.UsageErrorf("OTEL_* variables: %w", secrets.HideError(err))
 	}
-	t := &Traces{report: report, provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes),
-		sdktrace.WithBatcher(&watchedExporter{SpanExporter: exporter, report: report}))}
+	t := &Traces{
+		report: report,
+		provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes),
+			sdktrace.WithBatcher(&watchedExporter{SpanExporter: exporter, report: report})),
+	}
+
 	if err := errorSink.finishSetup(report); err != nil {
 		t.Close()
 		return nil, cli.UsageErrorf("OTEL_* variables: %w", secrets.HideError(err))
@@ -152,9 +161,9 @@ func (c Config) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
 	return otlptracehttp.New(ctx, otlptracehttp.WithProxy(rejectForeignRedirect))
 }
 
-// rejectForeignRedirect rejects a redirect to another server, which would receive the collector's headers and
-// path. It is a proxy function, because a custom http.Client would ignore the exporter's TLS
-// variables.
+// rejectForeignRedirect rejects a redirect to another server, which would receive the collector's
+// headers and path. It is a proxy function, because a custom http.Client would ignore the
+// exporter's TLS variables.
 func rejectForeignRedirect(r *http.Request) (*url.URL, error) {
 	if r.Response != nil {
 		if from := r.Response.Request.URL; from.Host != r.URL.Host || from.Scheme == "https" && r.URL.Scheme != "https" {
@@ -172,8 +181,8 @@ func (t *Traces) Middleware() outbox.Middleware {
 	return tracing.Middleware(tracing.WithTracerProvider(t.provider))
 }
 
-// PublishContext returns a context that traces published events, within the trace of TRACEPARENT and
-// TRACESTATE. Build tools, for example, set these for the programs that they run.
+// PublishContext returns a context that traces published events, within the trace of TRACEPARENT
+// and TRACESTATE. Build tools, for example, set these for the programs that they run.
 // https://opentelemetry.io/docs/specs/otel/context/env-carriers/
 func (t *Traces) PublishContext(ctx context.Context, environment map[string]string) context.Context {
 	if caller := spans.Parse(environment["TRACEPARENT"], environment["TRACESTATE"]); caller.IsValid() {

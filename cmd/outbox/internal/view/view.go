@@ -50,6 +50,7 @@ func Command(app *cli.App, cmd *cobra.Command, options Options) *cobra.Command {
 		cmd.Flags().BoolVarP(&watching, "watch", "w", false, "refresh the output until Ctrl-C")
 		cli.MarkFlagOnly(cmd.Flags(), "watch")
 	}
+
 	check := func(cmd *cobra.Command, args []string) (err error) {
 		if options.Check != nil {
 			err = options.Check(cmd, args)
@@ -62,13 +63,16 @@ func Command(app *cli.App, cmd *cobra.Command, options Options) *cobra.Command {
 		}
 		return err
 	}
+
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		target.SessionTimeout = cmp.Or(target.SessionTimeout, max(database.QueryTimeout, target.Config.ConnConfig.ConnectTimeout))
+		target.SessionTimeout = cmp.Or(target.SessionTimeout,
+			max(database.QueryTimeout, target.Config.ConnConfig.ConnectTimeout))
 		client := &database.Client{Target: target}
 		if !watching && !options.ReportsLocks {
 			client.OnLockWait = func(lock *incident.Incident) { app.Warn("waiting for a lock", lock) }
 		}
 		defer client.Close(ctx)
+
 		read := func() (r Report, err error) {
 			err = client.Do(ctx, database.QueryTimeout, func(ctx context.Context, conn *pgx.Conn) (err error) {
 				r, err = options.Read(ctx, conn)
@@ -76,6 +80,7 @@ func Command(app *cli.App, cmd *cobra.Command, options Options) *cobra.Command {
 			})
 			return r, err
 		}
+
 		if watching {
 			return watch(ctx, app, output.Value, read)
 		}

@@ -35,6 +35,7 @@ func watch(ctx context.Context, app *cli.App, format string, read func() (Report
 		}
 		return head + "\n\n" + render(last, display, format), display, nil
 	})
+
 	if firstErr != nil {
 		return firstErr
 	}
