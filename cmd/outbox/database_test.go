@@ -26,10 +26,10 @@ func TestServerThatRefuses(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[string]string{
 		"28P01": `wrong password for user "ali" at 127.0.0.1:`,
-		"28000": `does not let user "ali" in (open it yourself): correct the user in DATABASE_URL, or the server's pg_hba.conf`,
+		"28000": `rejects user "ali" (open it yourself): correct the user in DATABASE_URL, or the server's pg_hba.conf`,
 		"42501": `GRANT CONNECT ON DATABASE "cave" TO "ali"`,
 		"53300": "has no connection left (open it yourself): end some, or raise its max_connections",
-		"57P03": "does not take connections now (open it yourself): try again",
+		"57P03": "is not accepting connections (open it yourself): try again",
 		"XX000": "refuses the connection: open it yourself (SQLSTATE XX000); check DATABASE_URL",
 	} {
 		t.Run(code, func(t *testing.T) {

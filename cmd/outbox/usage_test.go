@@ -95,7 +95,7 @@ func TestWrongCommandLine(t *testing.T) {
 			[]string{"OUTBOX_SINK=stdout", "OUTBOX_WEBHOOK_SECRET=sesame"},
 			"OUTBOX_WEBHOOK_SECRET is only for an http:// or https:// sink, and OUTBOX_SINK is stdout",
 		},
-		{"source for a sink that shows none", "run --sink discard --source /billing", nil, "--source is only for a sink that shows it, and --sink is discard"},
+		{"source for a sink that shows none", "run --sink discard --source /billing", nil, "--source is only for a sink that sends it, and --sink is discard"},
 		{"malformed source", "run --sink stdout --source a␣b", nil, "--source: source is not a URI"},
 
 		{"zero", "run --sink stdout --batch-size 0", nil, `--batch-size: "0" is not a whole number between 1 and`},

@@ -81,7 +81,7 @@ func TestResend(t *testing.T) {
 	}
 	outboxOn(t, db, "events", "resend", first, "--subscriber", "none", "--yes").fails(t, cli.ExitFailure, `there is no subscriber "none"; the known ones are analytics, receipts: nothing was changed`)
 	outboxOn(t, db, "events", "resend", "4711", "--yes").fails(t, cli.ExitFailure, "event 4711 does not exist: nothing was changed")
-	outboxOn(t, db, "events", "resend", "--yes").fails(t, cli.ExitUsage, "which ones?")
+	outboxOn(t, db, "events", "resend", "--yes").fails(t, cli.ExitUsage, "no events selected")
 }
 
 func TestPass(t *testing.T) {

@@ -34,9 +34,9 @@ matters to the receiver, fix the cause instead.`,
 			if n == 0 && err != nil {
 				return changeResult{}, err
 			}
-			return changeResult{events: n}, errors.Join(err,
-				app.Printf("gave up %s%s; later events of the same aggregates are unblocked\n",
-					screen.Count(n, "event"), s.skippedNote(n, err)))
+			printErr := app.Printf("gave up %s%s; later events of the same aggregates are unblocked\n",
+				screen.Count(n, "event"), s.skippedNote(n, err))
+			return changeResult{events: n}, errors.Join(err, printErr)
 		},
 	})
 }

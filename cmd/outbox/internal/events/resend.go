@@ -45,8 +45,8 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 			default:
 				return changeResult{}, app.Printf("no subscriber gets these events, or they are already queued: nothing to do\n")
 			}
-			return changeResult{done.Parts, done.Action}, errors.Join(err,
-				app.Printf("sending %s again\n", screen.Count(done.Parts, "event")))
+			printErr := app.Printf("sending %s again\n", screen.Count(done.Parts, "event"))
+			return changeResult{done.Parts, done.Action}, errors.Join(err, printErr)
 		},
 	})
 	cmd.Flag("subscriber").Usage = "send the events only to the subscriber `NAME`"

@@ -20,7 +20,7 @@ func TestUnseen(t *testing.T) {
 		slices.Reverse(table)
 		newest := table[:min(most, len(table))]
 		u := unseenAfter(newest, most)
-		var want []int64 // events that appear later, above the lowest one of the first look
+		var want []int64 // events that appear later, above the lowest id of the first poll
 		for _, id := range ids[before:] {
 			if len(newest) < most || id > newest[most-1] {
 				want = append(want, id)
