@@ -337,11 +337,11 @@ func TestDeadDiscard(t *testing.T) {
 	for name, to := range map[string]string{
 		"not a regular file":    directory,
 		"is not FILE.ndjson":    "public.discarded",
-		"something else":        filepath.Join(t.TempDir(), "diary.ndjson"),
+		"other than events":     filepath.Join(t.TempDir(), "diary.ndjson"),
 		"nothing was changed":   "table:pg_catalog.pg_class",
 		"names of up to 63 byt": "table:public." + strings.Repeat("x", 64),
 	} {
-		if name == "something else" {
+		if name == "other than events" {
 			if err := os.WriteFile(to, []byte("dear diary"), 0o600); err != nil {
 				t.Fatal(err)
 			}
