@@ -62,7 +62,7 @@ func (db *database) checkCapacity(ctx context.Context, group string) error {
 	// Occupy one of the pooler's sessions, as an active worker does, and check that another is
 	// free.
 	return pgsession.Within(ctx, conns[0], pgsession.Owning, func(pgx.Tx) error {
-		return pgsession.CheckRoom(ctx, conns[1])
+		return pgsession.CheckPoolerCapacity(ctx, conns[1])
 	})
 }
 

@@ -143,7 +143,7 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 		archived.Events += batch.Events
 		archived.Withheld += batch.Withheld
 		// After a statement timeout, try the same position again with a smaller batch.
-		shrunk := scan.size.Note(err)
+		shrunk := scan.size.Record(err)
 		if shrunk && ctx.Err() == nil {
 			continue
 		}
@@ -187,7 +187,7 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 	}
 
 	var found eventsdb.ArchiveRangeRow
-	size := s.size.Of(o.BatchSize)
+	size := s.size.Next(o.BatchSize)
 	err = withArchiveLock(ctx, db, o, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		err := sleepInTx(ctx, db, tx, pauseLeft)
 		if err != nil {

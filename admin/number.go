@@ -24,5 +24,5 @@ func (n Number) Of(noun string) string {
 	if n.AtLeast {
 		return n.String() + " " + words.Plural(noun)
 	}
-	return words.Events(n.N, noun)
+	return words.Quantity(n.N, noun)
 }

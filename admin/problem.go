@@ -172,7 +172,7 @@ func (o *Overview) diagnose(f *statusFacts) {
 		o.Headline = "Events may be hidden"
 	case len(o.Problems) > 0:
 		o.Verdict = Warn
-		o.Headline = "Delivering, with " + words.Events(int64(len(o.Problems)), "problem")
+		o.Headline = "Delivering, with " + words.Quantity(int64(len(o.Problems)), "problem")
 		o.Summary = "Nothing is lost."
 		mayMissEvents := func(p Problem) bool {
 			return p.Kind == ProblemDiffering || p.Kind == ProblemMissing && p.Group == ""

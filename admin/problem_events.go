@@ -194,7 +194,7 @@ func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 	}
 	if class.events == 1 {
 		p.Event = class.first.Event
-		p.Title = who + " fails " + words.Events(1, "event")
+		p.Title = who + " fails " + words.Quantity(1, "event")
 		if class.held > 0 && e.aggregateType != "" {
 			p.Title = "One “" + e.aggregateType + "” aggregate is blocked"
 			if class.first.Subscriber != "" {

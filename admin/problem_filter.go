@@ -164,7 +164,7 @@ func (f *statusFacts) sharedPhrases(class *failureClass) []string {
 // Every phrase can pass through a terminal or a web form unchanged.
 func phrases(lastError string) (all []string) {
 	const maxPieces = 8 // Each piece is tested against every failure.
-	text := errtext.Answer(lastError)
+	text := errtext.WithoutBrokerAddress(lastError)
 	status := httpStatus.FindString(text)
 	text = status + variableParts.ReplaceAllString(text[len(status):], "\n")
 	pieces := strings.FieldsFunc(strings.ReplaceAll(text, "  ", "\n"), unprintable)

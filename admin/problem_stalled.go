@@ -186,7 +186,7 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 	// A worker hands over a partition only after recording all its deliveries. While writes fail,
 	// unserved partitions are therefore only a symptom.
 	if g.hasUnservedPartitions() && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.isHalted) {
-		unserved := words.Events(int64(pgnames.Partitions-g.Partitions()), "partition")
+		unserved := words.Quantity(int64(pgnames.Partitions-g.Partitions()), "partition")
 		least := slices.MinFunc(g.Owners, func(a, b Owner) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{
 			Kind:  ProblemStuck,

@@ -125,7 +125,7 @@ func newActionObject(first admin.Event, count int64, subscriber string) actionOb
 		name := fmt.Sprintf("%s %d", first.EventType, first.ID)
 		return actionObject{count: count, name: name, theyAre: "It is", them: "it", subscriber: subscriber}
 	}
-	return actionObject{count: count, name: words.Events(count, "event"), theyAre: "They are", them: "them", subscriber: subscriber}
+	return actionObject{count: count, name: words.Quantity(count, "event"), theyAre: "They are", them: "them", subscriber: subscriber}
 }
 
 // phrase names the events and the subscriber, if there is one: "3 events for mail".
@@ -138,7 +138,7 @@ func (o actionObject) phrase(preposition string) string {
 
 func (p *confirmPage) askRetry(o actionObject) {
 	p.Question = "Retry " + o.phrase("for") + " now?"
-	p.Button = "Retry " + words.Events(o.count, "event")
+	p.Button = "Retry " + words.Quantity(o.count, "event")
 	p.Effects = []string{
 		"Each is sent at once, and uses up one attempt.",
 		"Those of one aggregate go out in their order. Later events that wait for them follow.",
@@ -147,7 +147,7 @@ func (p *confirmPage) askRetry(o actionObject) {
 
 func (p *confirmPage) askDiscard(o actionObject) {
 	p.Question = "Discard " + o.phrase("for") + "?"
-	p.Button = "Discard " + words.Events(o.count, "event")
+	p.Button = "Discard " + words.Quantity(o.count, "event")
 	p.Danger = true
 	p.BackText = "Keep " + o.them
 	p.Lead += o.theyAre + " discarded permanently, and never delivered to " + cmp.Or(o.subscriber, "the subscribers that failed") + "."
@@ -162,7 +162,7 @@ func (p *confirmPage) askDiscard(o actionObject) {
 
 func (p *confirmPage) askPass(o actionObject) {
 	p.Question = "Dead-letter " + o.phrase("for") + "?"
-	p.Button = "Dead-letter " + words.Events(o.count, "event")
+	p.Button = "Dead-letter " + words.Quantity(o.count, "event")
 	p.Lead += o.theyAre + " no longer retried, and later events of the same aggregate pass " + o.them + "."
 	p.Warnings = append(p.Warnings, "This breaks the order: "+cmp.Or(o.subscriber, "a subscriber")+" gets the later events without "+o.them+".")
 	p.Effects = []string{

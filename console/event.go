@@ -224,7 +224,7 @@ func unrecordedFailures(d *admin.Detail) (steps []timelineStep) {
 		}
 		title := "Failed"
 		if l.Attempts > 0 {
-			title = words.Events(int64(l.Attempts), "attempt") + " failed"
+			title = words.Quantity(int64(l.Attempts), "attempt") + " failed"
 		}
 		steps = append(steps, timelineStep{Kind: "fail", Title: title, Subscribers: []attempt{{State: "bad", Name: l.Subscriber, Error: l.LastError}}})
 	}
@@ -358,7 +358,7 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 func formatSize(bytes int) string {
 	switch {
 	case bytes < 10_000:
-		return words.Events(int64(bytes), "byte")
+		return words.Quantity(int64(bytes), "byte")
 	case bytes < 10_000_000:
 		return words.Count(int64(bytes/1000)) + " kB"
 	}

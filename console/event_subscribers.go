@@ -94,7 +94,7 @@ func (p *eventPage) progressOf(o admin.Outcome) string {
 	var notes []string
 	l := o.Outstanding
 	if o.Failed() && l.Attempts > 0 {
-		notes = append(notes, words.Events(int64(l.Attempts), "attempt")+" failed")
+		notes = append(notes, words.Quantity(int64(l.Attempts), "attempt")+" failed")
 	}
 	if l.Behind != 0 {
 		notes = append(notes, fmt.Sprintf("behind event %d", l.Behind))

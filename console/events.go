@@ -132,7 +132,7 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 	}
 	p.fillMenus(o)
 	if n, err := strconv.ParseInt(v.Get("discarded"), 10, 64); err == nil {
-		p.Notice = words.Events(n, "dead letter") + " discarded. The copies are in the table events.outbox_discarded."
+		p.Notice = words.Quantity(n, "dead letter") + " discarded. The copies are in the table events.outbox_discarded."
 	}
 	if err := cmp.Or(filterErr, search.Validate()); err != nil {
 		p.FilterError = err.Error()
@@ -304,7 +304,7 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool)
 	parts, err := admin.FindOldest(r.Context(), c.cfg.DB, p.Filter, n)
 	if len(parts) > n {
 		p.Tabs[selected].Count = words.Count(int64(len(parts)))
-		p.Match += ", with " + words.Events(int64(len(parts)), noun) + " among the subscribers"
+		p.Match += ", with " + words.Quantity(int64(len(parts)), noun) + " among the subscribers"
 	}
 	return err
 }

@@ -332,7 +332,7 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
 	case verdict != admin.Well:
 		v.Note = state
 	case len(s.Types) > 0:
-		v.Note = words.Events(int64(len(s.Types)), "type")
+		v.Note = words.Quantity(int64(len(s.Types)), "type")
 	}
 
 	label := fmt.Sprintf("%s: %s attempts a minute, %s failed", s.Name, v.Rate, v.Failed)
@@ -341,7 +341,7 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
 }
 
 func factsOf(o *admin.Overview) []fact {
-	delivering := fact{Name: "Delivering", Value: words.Events(int64(len(o.Workers.Owners)), "worker")}
+	delivering := fact{Name: "Delivering", Value: words.Quantity(int64(len(o.Workers.Owners)), "worker")}
 	standbys := fact{Name: "Standing by", Value: words.Count(o.Workers.Standbys)}
 	switch {
 	case o.Standby:

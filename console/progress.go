@@ -56,7 +56,7 @@ func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 }
 
 func progressTitle(progress admin.Progress) string {
-	events := words.Events(progress.Events, "event")
+	events := words.Quantity(progress.Events, "event")
 	running := progress.Left > 0
 	switch {
 	case progress.Verb == admin.VerbRetry && running:

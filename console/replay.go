@@ -78,11 +78,11 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		return nil
 	}
 
-	events := words.Events(size.Events, "event")
+	events := words.Quantity(size.Events, "event")
 	p.Question = "Replay " + events + " to " + s.Name + "?"
 	p.Button = "Replay " + events
 	p.Lead = s.Name + " gets the events of its types that have occurred " + period + ": " +
-		events + " of " + words.Events(int64(size.Aggregates), "aggregate") + "."
+		events + " of " + words.Quantity(int64(size.Aggregates), "aggregate") + "."
 	p.Warnings = []string{"Its handler does its work again, such as sending a mail. A replay cannot be undone."}
 	p.Effects = []string{
 		"The events of each aggregate come in order. New events of that aggregate wait behind them.",
@@ -123,7 +123,7 @@ func (c *Console) replay(ctx context.Context, s submission) (actionResult, error
 			text:   nothingChanged + " Use outbox subscriber replay.",
 		}
 	case err != nil && queued.Events > 0:
-		text := "It had queued " + words.Events(queued.Events, "event") + ", which a second replay would repeat: " + errtext.OneLine(err.Error())
+		text := "It had queued " + words.Quantity(queued.Events, "event") + ", which a second replay would repeat: " + errtext.OneLine(err.Error())
 		return result, &pageError{http.StatusServiceUnavailable, "The replay was interrupted", text}
 	}
 	return result, err

@@ -121,7 +121,7 @@ func (p *eventsPage) describeStep(found admin.SearchResult, continued bool, star
 		p.EmptyTitle = "No older event matches"
 		p.Steps = append(p.Steps, button{Text: "Back to the newest", Href: start})
 	}
-	p.Shown = "Searched " + words.Events(found.Searched, noun)
+	p.Shown = "Searched " + words.Quantity(found.Searched, noun)
 	if found.Reached != nil {
 		p.Shown += ", back to " + found.Reached.Format("2 Jan 2006, 15:04:05")
 	}

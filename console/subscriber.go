@@ -53,7 +53,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 		ChartStart: o.Rates.Since.Format("15:04"),
 	}
 	if replayed, err := strconv.ParseInt(v.Get("replayed"), 10, 64); err == nil {
-		p.Notice = "Queued " + words.Events(replayed, "event") + " for the replay. The lag shows what is left."
+		p.Notice = "Queued " + words.Quantity(replayed, "event") + " for the replay. The lag shows what is left."
 	}
 
 	// Show the overall verdict in the cases where its cause may not be listed as a problem.

@@ -50,7 +50,7 @@ func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) 
 			table.Rows = append(table.Rows, row)
 		}
 		if rarer := len(classes) - maxErrorClasses; rarer > 0 {
-			table.Note = "And " + words.Events(int64(rarer), "other error") + ". "
+			table.Note = "And " + words.Quantity(int64(rarer), "other error") + ". "
 		}
 		if !complete {
 			table.Note += onlyNewestFailures
@@ -120,7 +120,7 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 
-	count := words.Events(int64(len(class.Parts)), "event")
+	count := words.Quantity(int64(len(class.Parts)), "event")
 	p := &failuresPage{
 		layout:     layout{Title: count + " with this error", Section: "Overview"},
 		Subscriber: v.Get("subscriber"),

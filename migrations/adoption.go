@@ -80,7 +80,7 @@ func convertDeadLetters(ctx context.Context, db *sql.DB, tries int, report repor
 	}
 	if exhausted > 0 {
 		report.adoption(fmt.Sprintf("changed next_retry_at to infinity for %s with 10 or more attempts, which marks a dead letter",
-			words.Events(exhausted, "event")))
+			words.Quantity(exhausted, "event")))
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func reportAdoption(ctx context.Context, db *sql.DB, report func(string)) error 
 	}
 
 	report(fmt.Sprintf("adopted events.outbox with %s: %s published, %s pending, %s in retry, %s",
-		words.Events(total, "event"), words.Count(published), words.Count(pending), words.Count(retrying), words.Events(dead, "dead letter")))
+		words.Quantity(total, "event"), words.Count(published), words.Count(pending), words.Count(retrying), words.Quantity(dead, "dead letter")))
 	if dead > 0 {
 		report("its dead letters stay dead for every group until you decide: see `outbox dead list`")
 	}

@@ -47,7 +47,7 @@ func (r *repairer) clearSuspectMarks(ctx context.Context) error {
 	}
 	for _, c := range cleared {
 		r.done(fmt.Sprintf("subscriber %q may get %s twice, because ids may have been reused; restart running workers",
-			c.Subscriber, words.Events(c.Events, "event")))
+			c.Subscriber, words.Quantity(c.Events, "event")))
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (r *repairer) restoreUndelivered(ctx context.Context) error {
 		return err
 	})
 	if err == nil && copied > 0 {
-		r.done(fmt.Sprintf("copied %s back from %s, for subscribers that are behind", words.Events(copied, "event"), former.Name))
+		r.done(fmt.Sprintf("copied %s back from %s, for subscribers that are behind", words.Quantity(copied, "event"), former.Name))
 	}
 	return err
 }
@@ -89,7 +89,7 @@ func (r *repairer) deleteOrphanedOwed(ctx context.Context) error {
 	}
 	for _, l := range lost {
 		r.done(fmt.Sprintf("not repaired: subscriber %q will not get %s or more, from id %d on: events.outbox has lost them",
-			l.Subscriber, words.Events(l.Events, "event"), l.FirstID))
+			l.Subscriber, words.Quantity(l.Events, "event"), l.FirstID))
 	}
 	return nil
 }

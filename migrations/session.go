@@ -69,7 +69,7 @@ func withoutPreparedStatements(config *pgx.ConnConfig) *pgx.ConnConfig {
 // workConfig returns the configuration for connections that read or change the schema. It works
 // both directly and through a pooler.
 func workConfig(config *pgx.ConnConfig) *pgx.ConnConfig {
-	return pgsession.Whole(withoutPreparedStatements(config))
+	return pgsession.Dedicated(withoutPreparedStatements(config))
 }
 
 // openDB returns a database/sql handle, which goose requires.

@@ -75,7 +75,7 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) (canFetc
 		return false
 	}
 	a.wakeAt(r.lanes.StartAt())
-	rows, bytes := r.lanes.Room()
+	rows, bytes := r.lanes.Capacity()
 	waiting := r.lanes.WaitingReloads()
 	if waiting > 0 && rows > 0 && bytes > 0 {
 		a.add(schedule.Reloading, r, a.now)
@@ -132,5 +132,5 @@ func (l *fetchLoop) backgroundPageSize(t schedule.Task, rows, sharedRows int) in
 	if len(l.readers) > 1 {
 		rows = min(rows, sharedRows)
 	}
-	return l.sizes[t].Of(rows)
+	return l.sizes[t].Next(rows)
 }

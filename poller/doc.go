@@ -20,7 +20,7 @@
 //
 // Workers:
 //
-//   - A group is a set of workers, its replicas, that run the same subscribers. The default group
+//   - A group is a set of workers, its replicas, that run the same subscribers. The unnamed group
 //     has no name.
 //   - An owner is a worker whose session holds the group's lock, and a term is the time for which
 //     it does. A standby is a worker that waits for the lock.
@@ -49,7 +49,7 @@
 //   - To stamp an event is to set published_at, once all subscribers have marked it.
 //   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
 //   - To redrive an event is to make it due again, as an operator does with a dead letter.
-//   - A lone subscriber is the only subscriber of the default group. Its outcomes go directly into
+//   - A lone subscriber is the only subscriber of the unnamed group. Its outcomes go directly into
 //     the columns of events.outbox, so it needs no bits.
 //
 // # Files

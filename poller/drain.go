@@ -198,7 +198,7 @@ func (d *drain) tryComplete(loop *fetchLoop, now time.Time) bool {
 }
 
 // halted reports whether the subscriber is paused or its receiver is unavailable.
-func (r *reader) halted() bool { return r.paused || !r.lanes.Receiver().AwaySince.IsZero() }
+func (r *reader) halted() bool { return r.paused || !r.lanes.Receiver().UnavailableSince.IsZero() }
 
 // probeWindow is how long a drain keeps probing an unavailable receiver, which may be rejecting
 // only one event type.
@@ -212,7 +212,7 @@ func (r *reader) busy() bool {
 	startable := r.lanes.Startable()
 	inFlight, running := r.lanes.Counts()
 	if r.halted() {
-		probing := !next.IsZero() && next.Sub(r.lanes.Receiver().AwaySince) < probeWindow
+		probing := !next.IsZero() && next.Sub(r.lanes.Receiver().UnavailableSince) < probeWindow
 		return startable+running > 0 || probing
 	}
 	return inFlight > 0 || r.behind || r.backfilling || r.replayRequested

@@ -136,7 +136,7 @@ func (s *simulation) checkDrained(d *drain, r *reader) {
 		switch {
 		case row == nil || row.State == queue.Dead || blocked[e.key]:
 		case row.State == queue.Waiting || d.postpones(r, e.id):
-			blocked[e.key] = s.db.holdBack
+			blocked[e.key] = s.db.blockOnFailure
 			if d.summary().NextDue.IsZero() {
 				s.Fatalf("event %d waits for a retry, and nothing is said to be due", e.id)
 			}

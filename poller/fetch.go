@@ -84,10 +84,10 @@ func (l *fetchLoop) endRound(now time.Time, took time.Duration, events int) {
 // reader with any free capacity accepts the whole page, so that readers of equal speed stay
 // together.
 func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*reader, req fetch.Request, err error) {
-	rows, bytes := first.lanes.Room()
+	rows, bytes := first.lanes.Capacity()
 	req.MaxBytes = min(bytes, l.cfg.MaxBatchBytes)
 	page, _ := first.pageSize()
-	req.Limit = l.sizes[schedule.Fetching].Of(first.rowsThatFit(min(page, rows), req.MaxBytes))
+	req.Limit = l.sizes[schedule.Fetching].Next(first.rowsThatFit(min(page, rows), req.MaxBytes))
 	req.Expected = first.cursor.ExpectedRows(req.Limit)
 	if err := l.loadSpans(ctx, first); err != nil {
 		return nil, req, err
@@ -103,7 +103,7 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 		if !canShare || r == first || r.backfilling {
 			continue
 		}
-		if rows, bytes := r.lanes.Room(); rows <= 0 || bytes <= 0 {
+		if rows, bytes := r.lanes.Capacity(); rows <= 0 || bytes <= 0 {
 			continue
 		}
 		if err := l.loadSpans(ctx, r); err != nil {
@@ -187,7 +187,7 @@ func (l *fetchLoop) fetchAndQueue(
 	for i, e := range page.Rows {
 		ids[i] = e.ID
 	}
-	for i, rows := range queue.ForEach(page.Rows, len(readers)) {
+	for i, rows := range queue.FanOut(page.Rows, len(readers)) {
 		r := readers[i]
 		// A shared page can start below this reader's cursor.
 		skip := 0

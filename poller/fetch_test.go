@@ -31,7 +31,7 @@ func TestReadersSharePages(t *testing.T) {
 	cfg.Audience = simAudience(3)
 	cfg.PollInterval = never
 	cfg.DegradedPollInterval = never
-	db := &rowCountingDB{modelDB: &modelDB{holdBack: true, now: 1}}
+	db := &rowCountingDB{modelDB: &modelDB{blockOnFailure: true, now: 1}}
 	loop := newTestLoop(t, db, cfg)
 	var outcomes []queue.Outcome
 	loop.poller.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
@@ -79,7 +79,7 @@ func TestReadersSharePages(t *testing.T) {
 // that no row is read twice.
 func TestPagesFitALongLane(t *testing.T) {
 	t.Parallel()
-	db := &modelDB{holdBack: true, now: 1}
+	db := &modelDB{blockOnFailure: true, now: 1}
 	loop := newTestLoop(t, db, smallPages)
 	tx := db.begin(aggregateKey(1))
 	for range 100 {

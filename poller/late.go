@@ -27,7 +27,7 @@ func (l *fetchLoop) queueLateCommits(
 	var ids []int64
 	for _, r := range readers {
 		late := r.cursor.LateCommits(page.LateIDs)
-		rows, _ := r.lanes.Room()
+		rows, _ := r.lanes.Capacity()
 		if len(late) > max(0, min(l.cfg.MaxBatchSize, rows)) {
 			r.rewind(late[0] - 1)
 			continue
@@ -47,7 +47,7 @@ func (l *fetchLoop) queueLateCommits(
 	}
 	readers = ready
 	ready = nil
-	for i, rows := range queue.ForEach(found, len(readers)) {
+	for i, rows := range queue.FanOut(found, len(readers)) {
 		r := readers[i]
 		pageUsable := l.offerLate(r, r.cursor.LateCommits(ids), rows)
 		if pageUsable {

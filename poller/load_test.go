@@ -72,7 +72,7 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 		DegradedPollInterval: never,
 	}
 	cfg.TakesBatches = func(int, string) bool { return true }
-	db := &queryCountingDB{modelDB: &modelDB{holdBack: true, now: 1}}
+	db := &queryCountingDB{modelDB: &modelDB{blockOnFailure: true, now: 1}}
 	for n := range events {
 		db.commit(db.beginWithEvent(n % aggregates))
 	}
@@ -126,7 +126,7 @@ func TestLateCommitsComeWithThePage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg := smallPages
-			db := &queryCountingDB{modelDB: &modelDB{holdBack: true, now: 1}}
+			db := &queryCountingDB{modelDB: &modelDB{blockOnFailure: true, now: 1}}
 			mine := arrange(&cfg, db.modelDB)
 			loop := newTestLoop(t, db, cfg)
 			loop.held.locked = mine
@@ -159,14 +159,14 @@ func TestLateCommitsComeWithThePage(t *testing.T) {
 func TestReloadedLateCommitComesOnce(t *testing.T) {
 	t.Parallel()
 	cfg := smallPages
-	db := &modelDB{holdBack: true, now: 1}
+	db := &modelDB{blockOnFailure: true, now: 1}
 	cfg.Group = "group"
 	loop := newTestLoop(t, db, cfg)
 	late := db.beginWithEvent(1)
 	db.commit(db.beginWithEvent(2))
 	fetchOnce(t, loop)
 	db.commit(late)
-	lanesOf(loop).Pass(aggregateKey(1), 1)
+	lanesOf(loop).Defer(aggregateKey(1), 1)
 	err := loop.reloadLanes(t.Context(), loop.readers[0])
 	if err != nil {
 		t.Fatal(err)
@@ -186,7 +186,7 @@ func TestReloadedLateCommitComesOnce(t *testing.T) {
 func TestOnlyALastingGapNeedsTheSequence(t *testing.T) {
 	t.Parallel()
 	for _, rolledBack := range []bool{false, true} {
-		db := &modelDB{holdBack: true, now: 1}
+		db := &modelDB{blockOnFailure: true, now: 1}
 		loop := newTestLoop(t, db, Config{
 			BatchSize:     100,
 			MaxBatchSize:  100,
@@ -244,7 +244,7 @@ func TestRelaysUnderLoad(t *testing.T) {
 	t.Run("a replica that finds many events after a relay polls by itself", func(t *testing.T) {
 		t.Parallel()
 		for events, polls := range map[int]bool{1: false, 5: true} {
-			db := &modelDB{holdBack: true, now: 1}
+			db := &modelDB{blockOnFailure: true, now: 1}
 			loop := newTestLoop(t, db, smallPages)
 			loop.held.shared = true
 			loop.pace = schedule.NewPace(schedule.PaceLimits{OpenAt: 5, OpenWithin: never, KeepWithin: never}, never, never)

@@ -53,7 +53,7 @@ var errEventsLost = errors.New("the database no longer has some of the events th
 // checkMemory verifies that the database behind a new session still has all events in flight. It
 // returns [errEventsLost] if one is missing, or if the server rejects the check.
 func (p *Poller) checkMemory(ctx context.Context, s *session.Session) error {
-	for rows := range slices.Chunk(p.memory().Flying(), p.cfg.MaxBatchSize) {
+	for rows := range slices.Chunk(p.memory().InFlight(), p.cfg.MaxBatchSize) {
 		var lost map[*queue.Row]settle.Loss
 		err := s.Run(ctx, "verify the events in flight", func(ctx context.Context) (err error) {
 			lost, err = settle.FindLost(ctx, s.Queries, rows)
@@ -81,7 +81,7 @@ func (p *Poller) replaceMemory(ctx context.Context) {
 	defer cancel()
 	for {
 		_, running := p.memory().Counts()
-		if running+p.settler.Left() == 0 {
+		if running+p.settler.Unsettled() == 0 {
 			break
 		}
 		if err := pause.For(ctx, replaceTimeout/200); err != nil {

@@ -68,7 +68,7 @@ func cloneAll[T any](list []*T) (copied []*T) {
 func (s *simulation) reconnect() {
 	s.loop.memory.Discard()
 	m := s.loop.poller.currentMemory.Load()
-	if slices.ContainsFunc(m.Flying(), func(r *queue.Row) bool { return s.db.lossOf(r) != 0 }) {
+	if slices.ContainsFunc(m.InFlight(), func(r *queue.Row) bool { return s.db.lossOf(r) != 0 }) {
 		s.retireWorker()
 		s.loop.poller.resetMemory()
 	}

@@ -87,7 +87,7 @@ func (db *modelDB) Unmarked(
 			continue
 		}
 		passed := max(after, open.First-1)
-		useBits := db.named() // The default group ignores bits before the first unpublished event.
+		useBits := db.named() // The unnamed group ignores bits before the first unpublished event.
 		for _, r := range db.records {
 			if r.id <= passed || r.id > open.Last {
 				continue

@@ -33,7 +33,7 @@ type modelDB struct {
 	opened          int // number of transactions begun so far
 	failovers       int64
 	erasures        int64
-	holdBack        bool // a failed event blocks its aggregate
+	blockOnFailure  bool // a failed event blocks its aggregate
 	notifiesRetries bool // workers are notified when a dead letter is retried
 	redrives        int  // how many dead letters have become retries
 	program         roster.Program
@@ -171,7 +171,7 @@ func (db *modelDB) state(r *record) queue.State {
 
 // blocked reports whether an event of the aggregate before id awaits a retry or a replay.
 func (db *modelDB) blocked(subscriber string, key queue.Aggregate, id int64) bool {
-	return db.holdBack && slices.ContainsFunc(db.records, func(b *record) bool {
+	return db.blockOnFailure && slices.ContainsFunc(db.records, func(b *record) bool {
 		s := db.state(b)
 		return b.key == key && b.id < id && (db.findOwed(b.id, subscriber).live() || (s == queue.Due || s == queue.Waiting) && !db.marked(b, subscriber))
 	})
@@ -179,10 +179,10 @@ func (db *modelDB) blocked(subscriber string, key queue.Aggregate, id int64) boo
 
 // mustWait reports whether a fetch must flag r as blocked, so that only a reload delivers it.
 func (db *modelDB) mustWait(subscriber string, r *record) bool {
-	return db.blocked(subscriber, r.key, r.id) || db.holdBack && db.findOwed(r.id, subscriber).live()
+	return db.blocked(subscriber, r.key, r.id) || db.blockOnFailure && db.findOwed(r.id, subscriber).live()
 }
 
-// visible returns the rows in spans that the group reads. The default group skips published rows.
+// visible returns the rows in spans that the group reads. The unnamed group skips published rows.
 func (db *modelDB) visible(spans ...cursor.Span) (list []*record) {
 	for _, s := range spans {
 		for _, r := range db.records {
@@ -209,7 +209,7 @@ func (db *modelDB) read(r *record, blockable ...string) *queue.Row {
 		found.PublishedAt = queue.MomentOf(timestamp(0))
 	}
 	if db.inOtherPartition(r.key) {
-		found.State = queue.Others
+		found.State = queue.Excluded
 	}
 	for _, name := range blockable {
 		if found.State == queue.Pending && db.mustWait(name, r) {
@@ -303,7 +303,7 @@ func (db *modelDB) Reload(
 				results[i].Rows = append(results[i].Rows, &queue.Row{
 					ID:        db.resumeID(s.Name, r, watermark),
 					Aggregate: l.Key,
-					State:     queue.Further,
+					State:     queue.Continuation,
 				})
 				break
 			}
@@ -324,7 +324,7 @@ func (db *modelDB) lastToReload(subscriber string, l queue.Reload) int64 {
 			return r.key == l.Key && (db.state(r) == queue.Due || db.state(r) == queue.Waiting) && !db.marked(r, subscriber)
 		})
 	}
-	if !db.holdBack || first < 0 || db.records[first].id < l.From || db.undelivered(subscriber, db.records[first]).State == queue.Pending {
+	if !db.blockOnFailure || first < 0 || db.records[first].id < l.From || db.undelivered(subscriber, db.records[first]).State == queue.Pending {
 		return math.MaxInt64
 	}
 	return db.records[first].id
@@ -475,7 +475,7 @@ func (db *modelDB) settle(batch []queue.Outcome) []queue.Settlement {
 	for _, o := range batch {
 		lost[o.Row] = db.lossOf(o.Row)
 	}
-	m := settle.SortOut(batch, settle.Rules{
+	m := settle.PlanWrites(batch, settle.Rules{
 		Subscribers: append(db.program.Names(), "only"),
 		Columns:     db.program.Lone(),
 		Lost:        lost,

@@ -42,12 +42,12 @@ func (l *fetchLoop) prepare(ctx context.Context, r *reader) error {
 // aggregates.
 func (l *fetchLoop) expandReplays(ctx context.Context, r *reader) (progressed bool, err error) {
 	limit := l.backgroundPageSize(schedule.Preparing, prepareRows, sharedReplayRows)
-	heads, err := l.source.Expand(ctx, r.Name, r.lanes.Busy(), limit)
+	heads, err := l.source.Expand(ctx, r.Name, r.lanes.BusyAggregates(), limit)
 	if !r.backfilling { // After a backfill, the reader restarts and finds these rows anyway.
 		for _, h := range heads {
 			r.retries.RecordFailures(true)
 			r.reloadUnread(h)
-			r.lanes.PassRange(h.Aggregate, h.ID, math.MaxInt64)
+			r.lanes.DeferRange(h.Aggregate, h.ID, math.MaxInt64)
 		}
 	}
 	return len(heads) > 0, err

@@ -65,7 +65,7 @@ func (r *reader) rewind(id int64) {
 // hasCapacity reports whether a fetch is worth its round trip, given the free capacity in rows and
 // bytes. Either half a page must fit, or the handlers must be about to run out of work.
 func (r *reader) hasCapacity(rows, bytes int) bool {
-	return rows > 0 && bytes > 0 && (rows >= r.cursor.PageSize()/2 || r.lanes.Hungry())
+	return rows > 0 && bytes > 0 && (rows >= r.cursor.PageSize()/2 || r.lanes.NeedsWork())
 }
 
 // crowdedTimeout is how long a reader with a backlog waits for handlers to shorten crowded lanes.
@@ -75,7 +75,7 @@ const crowdedTimeout = 25 * time.Millisecond
 // cannot take even half a page, they are crowded, and pageSize returns the full page size.
 func (r *reader) pageSize() (rows int, crowded bool) {
 	page := r.cursor.PageSize()
-	spare := r.lanes.Spare()
+	spare := r.lanes.LaneCapacity()
 	if spare < page/2 {
 		return page, true
 	}
@@ -123,7 +123,7 @@ func (r *reader) rowsThatFit(rows, bytes int) int {
 // recordRetries records whether any of rows shows that the subscriber has retries or dead letters.
 func (r *reader) recordRetries(rows []*queue.Row) {
 	r.retries.RecordFailures(slices.ContainsFunc(rows, func(e *queue.Row) bool {
-		failed := e.State != queue.Pending && e.State != queue.Others
+		failed := e.State != queue.Pending && e.State != queue.Excluded
 		return e.Owed || failed || slices.Contains(e.BlockedFor, r.Name)
 	}))
 }
@@ -164,7 +164,7 @@ func (l *fetchLoop) assign(r *reader, rows []*queue.Row) {
 			e.Payload = noPayload
 		}
 		if e.PublishedAt.Before(r.since) {
-			e.State = queue.Others
+			e.State = queue.Excluded
 		}
 		if e.State == queue.Pending && !l.lone {
 			e.RetryCount = 0 // The retry_count column counts another subscriber's attempts.
@@ -179,8 +179,8 @@ var noPayload = []byte("null")
 // as fit while a quarter of the capacity stays free for new events, but at least one.
 func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	limits := r.lanes.Limits()
-	freeRows, bytes := r.lanes.Room()
-	maxRows := l.sizes[schedule.Reloading].Of(limits.Rows)
+	freeRows, bytes := r.lanes.Capacity()
+	maxRows := l.sizes[schedule.Reloading].Next(limits.Rows)
 	if r.replaying || r.replayRequested {
 		maxRows = l.backgroundPageSize(schedule.Reloading, limits.Rows, sharedReplayRows)
 	}
@@ -188,7 +188,7 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	perLane := min(maxRows, limits.PerLane(limits.Rows-freeRows, r.lanes.WaitingReloads())+1)
 	bytes = min(bytes, l.cfg.MaxBatchBytes)
 	rowBudget := min(maxRows, freeRows-limits.Rows/4)
-	lanes := r.lanes.Reloadable(r.rowsThatFit(rowBudget/perLane, bytes))
+	lanes := r.lanes.TakeReloads(r.rowsThatFit(rowBudget/perLane, bytes))
 	if len(lanes) == 0 { // A failure has just blocked the waiting lane.
 		return nil
 	}
@@ -206,7 +206,7 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 		r.retries.RecordFailures(result.Blocked)
 		r.recordRetries(result.Rows)
 		l.assign(r, result.Rows)
-		r.lanes.Reloaded(lane, result.Rows, perLane, result.Blocked)
+		r.lanes.ApplyReload(lane, result.Rows, perLane, result.Blocked)
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 	if r.resumed {
 		return l.makeDue(ctx, r)
 	}
-	limit := l.sizes[schedule.ScanningRetries].Of(l.cfg.MaxBatchSize)
+	limit := l.sizes[schedule.ScanningRetries].Next(l.cfg.MaxBatchSize)
 	found, err := l.source.Due(ctx, r.Name, &r.retries, limit)
 	if err != nil {
 		return err
@@ -237,7 +237,7 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 			continue
 		}
 		r.reloadUnread(d)
-		r.lanes.Pass(d.Aggregate, d.ID)
+		r.lanes.Defer(d.Aggregate, d.ID)
 	}
 	r.retries.RecordScan(time.Now(), found, len(found.Rows) == limit)
 	return nil
@@ -247,13 +247,13 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 // aggregate. Those can be unread, because an event can become due without having been tried.
 func (r *reader) reloadUnread(d schedule.Due) {
 	if at := r.cursor.Position(); d.ID > at {
-		r.lanes.PassRange(d.Aggregate, min(at, r.cursor.SafeWatermark())+1, math.MaxInt64)
+		r.lanes.DeferRange(d.Aggregate, min(at, r.cursor.SafeWatermark())+1, math.MaxInt64)
 	}
 }
 
 // makeDue makes one page of a resumed subscriber's retries due immediately.
 func (l *fetchLoop) makeDue(ctx context.Context, r *reader) error {
-	limit := l.sizes[schedule.ScanningRetries].Of(l.cfg.MaxBatchSize)
+	limit := l.sizes[schedule.ScanningRetries].Next(l.cfg.MaxBatchSize)
 	n, err := l.source.MakeDue(ctx, r.Name, limit)
 	if err != nil {
 		return err

@@ -82,7 +82,7 @@ func (l *fetchLoop) needsRebalance(now time.Time) (ready bool, next time.Time) {
 
 // applyPartitions passes the current partitions to the queues, the queries and the statistics.
 func (l *fetchLoop) applyPartitions() {
-	l.memory.Share(l.held.active())
+	l.memory.SetPartitions(l.held.active())
 	l.source.SetPartitions(l.held.active())
 	l.stats.partitions.Store(int64(l.held.locked.Count()))
 }
@@ -226,7 +226,7 @@ func (p *Poller) handOver(ctx context.Context, replica *member.Replica, held *he
 	heartbeatDue := true
 	for !p.handlersDone.Load() {
 		for _, list := range p.mailbox.take().settled {
-			p.memory().Settled(list)
+			p.memory().ApplySettlements(list)
 		}
 		idle := p.memory().Idle(remaining)
 		if idle != 0 || heartbeatDue {

@@ -206,7 +206,7 @@ func (s *simulation) describe() string {
 	var text strings.Builder
 	for _, r := range s.loop.readers {
 		fmt.Fprintf(&text, "\n%s: %+v %+v, in flight:", r.Name, r.cursor, r.retries)
-		for _, e := range r.lanes.Flying() {
+		for _, e := range r.lanes.InFlight() {
 			fmt.Fprintf(&text, " %d", e.ID)
 		}
 	}

@@ -92,7 +92,7 @@ func simAudience(subscribers int) func(string) []int {
 func newSimulation(t *rapid.T, ordering Ordering, subscribers int) *simulation {
 	s := &simulation{
 		T:           t,
-		db:          &modelDB{holdBack: ordering == PerAggregate, notifiesRetries: rapid.Bool().Draw(t, "notifies retries")},
+		db:          &modelDB{blockOnFailure: ordering == PerAggregate, notifiesRetries: rapid.Bool().Draw(t, "notifies retries")},
 		lastOutcome: map[deliveryKey]dispatch.Kind{},
 		finished:    map[deliveryKey]bool{},
 		rejected:    map[int64]bool{},
@@ -273,7 +273,7 @@ func (s *simulation) forceTask(t schedule.Task) {
 	if t == schedule.Sweeping {
 		r = cmp.Or(loop.sweeping, r)
 	}
-	rows, bytes := r.lanes.Room()
+	rows, bytes := r.lanes.Capacity()
 	switch {
 	case r.backfilling:
 		t = schedule.Preparing
@@ -309,7 +309,7 @@ func (s *simulation) sweepAll() {
 }
 
 // stamp sets published_at on fully processed events. If this worker's group is named, it also
-// publishes a random event, as a worker of the default group could.
+// publishes a random event, as a worker of the unnamed group could.
 func (s *simulation) stamp() {
 	if r := pick(s, s.db.records); r != nil && s.db.named() {
 		r.published = true
@@ -483,7 +483,7 @@ func (s *simulation) checkStart(r *queue.Row) {
 			continue
 		}
 		outcome, ended := s.lastOutcome[deliveryKey{name, earlier.id}]
-		unordered := !s.db.holdBack && (ended || r.Owed || s.db.marked(earlier, name) || s.absentee == name)
+		unordered := !s.db.blockOnFailure && (ended || r.Owed || s.db.marked(earlier, name) || s.absentee == name)
 		if !unordered && (!ended || outcome == dispatch.Retry) {
 			s.Fatalf("event %d was started for %s before %d of its aggregate (%s): %s", r.ID, name, earlier.id, outcome, s.describe())
 		}

@@ -44,7 +44,7 @@ func TestTableMeansTheStatements(t *testing.T) {
 		t.Fatal(err)
 	}
 	sess := session.New(conn, int32(conn.PgConn().PID()), d.Pool, func(error) {})
-	from := &queue.Origin{Server: tuned.ServerStarted.Time}
+	from := &queue.Origin{ServerStart: tuned.ServerStarted.Time}
 	defer sess.StartWatchdog(t.Context())()
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := randomConfig(t, Ordering(uniform(2).Draw(t, "ordering")), 1+uniform(3).Draw(t, "subscribers"))
@@ -68,10 +68,10 @@ const hour = int64(time.Hour / time.Microsecond)
 
 func randomModel(t *rapid.T, cfg Config) *modelDB {
 	db := &modelDB{
-		program:     *cfg.program(),
-		holdBack:    cfg.Ordering == PerAggregate,
-		largeLimits: true,
-		now:         time.Now().UnixMicro(),
+		program:        *cfg.program(),
+		blockOnFailure: cfg.Ordering == PerAggregate,
+		largeLimits:    true,
+		now:            time.Now().UnixMicro(),
 	}
 	oneIn := func(n int) bool { return uniform(n).Draw(t, "one in") == n-1 }
 	at := func() int64 {
@@ -202,7 +202,7 @@ func (c *comparison) compareReads() {
 		req.Spans = []cursor.Span{{First: after + 1, Last: math.MaxInt64}}
 	}
 	req.Gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}[:uniform(3).Draw(c.T, "gaps")]
-	if c.model.holdBack && rapid.Bool().Draw(c.T, "blockable") {
+	if c.model.blockOnFailure && rapid.Bool().Draw(c.T, "blockable") {
 		req.Blockable = c.model.program.Names()
 	}
 	c.requireSame("fetch", func(s statements) (string, error) {
@@ -381,7 +381,7 @@ func TestLargeBatchMarksOnlyItsEvents(t *testing.T) {
 				r := &queue.Row{
 					ID:         id,
 					OccurredAt: timestamp(946_684_800_000_000),
-					Origin:     &queue.Origin{Server: server.Time},
+					Origin:     &queue.Origin{ServerStart: server.Time},
 				}
 				batch = append(batch, queue.Outcome{Row: r, Result: queue.Delivered})
 			}

@@ -87,7 +87,7 @@ func (p *Poller) Stats() Stats {
 		Owner:         p.Owner(),
 		Partitions:    int(p.stats.partitions.Load()),
 		Keeper:        p.Keeper(),
-		Unsettled:     p.settler.Left(),
+		Unsettled:     p.settler.Unsettled(),
 		SettleCause:   cmp.Or(p.settler.Err(), p.stamper.Err()),
 		FetchCause:    p.fetchHealth.Err(),
 		OldestPending: time.Duration(p.stats.oldestUS.Load()) * time.Microsecond,
@@ -115,8 +115,8 @@ func (p *Poller) Stats() Stats {
 			break
 		}
 		r := Receiver{Subscriber: name}
-		if status := m.subscribers[i].lanes.Receiver(); !status.AwaySince.IsZero() {
-			r.AwaySince = status.AwaySince
+		if status := m.subscribers[i].lanes.Receiver(); !status.UnavailableSince.IsZero() {
+			r.AwaySince = status.UnavailableSince
 			r.Reason = status.Reason
 		}
 		s.Receivers = append(s.Receivers, r)

@@ -37,9 +37,9 @@ func (l *fetchLoop) watchReceivers() {
 		previous := s.receiver
 		current := s.lanes.Receiver()
 		s.receiver = current
-		s.recalls = append(s.recalls, s.lanes.Recalls()...)
+		s.recalls = append(s.recalls, s.lanes.TakeRecalls()...)
 		// An outage can begin and end between two calls, so compare the recovery counts too.
-		recovered := current.Returns != previous.Returns || !previous.AwaySince.IsZero() && current.AwaySince.IsZero()
+		recovered := current.Recoveries != previous.Recoveries || !previous.UnavailableSince.IsZero() && current.UnavailableSince.IsZero()
 		if recovered {
 			l.log.Info().Str("subscriber", s.Name).Msg("receiver_back")
 		}
@@ -49,7 +49,7 @@ func (l *fetchLoop) watchReceivers() {
 		case previous.Throttled && !current.Throttled:
 			l.log.Info().Str("subscriber", s.Name).Msg("receiver_throttling_ended")
 		}
-		if !current.AwaySince.IsZero() && (recovered || previous.AwaySince.IsZero()) {
+		if !current.UnavailableSince.IsZero() && (recovered || previous.UnavailableSince.IsZero()) {
 			l.log.Warn().Str("subscriber", s.Name).Str("error", current.Reason).Msg("receiver_away")
 		}
 	}

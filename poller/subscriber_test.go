@@ -31,7 +31,7 @@ func TestReceiverAwayForAMoment(t *testing.T) {
 	}
 	for id := 1; id <= 2; id++ { // These events fail twice, and the second failure counts.
 		call(id, failure)
-		ls.Settled(written[len(written)-1:])
+		ls.ApplySettlements(written[len(written)-1:])
 		written = written[:len(written)-1]
 		ls.Discard() // Let the queue accept the same event again.
 		call(id, failure)
@@ -42,10 +42,10 @@ func TestReceiverAwayForAMoment(t *testing.T) {
 	call(13, queue.Delivered)
 	r := o.readers[0]
 	o.watchReceivers()
-	if r.receiver != (flow.Status{Returns: 1}) || len(r.recalls) > 0 {
+	if r.receiver != (flow.Status{Recoveries: 1}) || len(r.recalls) > 0 {
 		t.Errorf("before the commit: %+v", r.subscriber)
 	}
-	ls.Settled(written)
+	ls.ApplySettlements(written)
 	o.watchReceivers()
 	if r.resumed || len(r.recalls) != 2 {
 		t.Errorf("after the commit: %+v", r.subscriber)

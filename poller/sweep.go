@@ -30,7 +30,7 @@ const (
 // sweepSlice runs one sweep statement for r, and rescues the missed events that it finds.
 func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) error {
 	watermark := r.cursor.SafeWatermark()
-	limit := l.sizes[schedule.Sweeping].Of(sweepRows)
+	limit := l.sizes[schedule.Sweeping].Next(sweepRows)
 	slice, err := l.source.Sweep(ctx, r.Name, r.swept, watermark, limit)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (l *fetchLoop) rescue(ctx context.Context, r *reader, events []fetch.Unmark
 		if e.Retry && (!r.lanes.WantsRetries() || l.drain.postpones(r, e.ID)) {
 			continue
 		}
-		r.lanes.Pass(e.Aggregate, e.ID)
+		r.lanes.Defer(e.Aggregate, e.ID)
 		r.retries.RecordFailures(e.Retry)
 		audience := l.cfg.Audience(e.Type)
 		if !e.Retry && (len(audience) == 0 || slices.Contains(audience, r.index)) {

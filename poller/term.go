@@ -120,8 +120,8 @@ func (p *Poller) runTerm(
 	g := p.newGate()
 	replica := p.elector.NewReplica(ownership, s)
 	origin := &queue.Origin{
-		Server:   ownership.ServerStarted,
-		Handling: pgsession.WithServer(p.handlerCtx, ownership.ServerStarted),
+		ServerStart:    ownership.ServerStarted,
+		HandlerContext: pgsession.WithServer(p.handlerCtx, ownership.ServerStarted),
 	}
 	t := term{
 		source:       fetch.New(s, p.cfg.sourceConfig(origin)),
@@ -267,7 +267,7 @@ func (p *Poller) onIdle(ctx context.Context, s *session.Session, loop *fetchLoop
 
 // fetchFailed records a failed or slow statement for [Stats], and logs the start of the failure.
 func (p *Poller) fetchFailed(err error) {
-	changed := p.fetchHealth.Note(err)
+	changed := p.fetchHealth.Record(err)
 	if changed {
 		p.log.Warn().Err(err).Msg("fetch_failing")
 	}
@@ -275,7 +275,7 @@ func (p *Poller) fetchFailed(err error) {
 
 // fetchSucceeded clears the failure that fetchFailed recorded, and logs the recovery.
 func (p *Poller) fetchSucceeded() {
-	changed := p.fetchHealth.Note(nil)
+	changed := p.fetchHealth.Record(nil)
 	if changed {
 		p.log.Info().Msg("fetch_recovered")
 	}

@@ -34,8 +34,8 @@ func AtMost(n, bound int64) string {
 	return Count(n)
 }
 
-// Events formats n with the singular or plural of noun, as in "1 event" or "1,284 events".
-func Events(n int64, noun string) string {
+// Quantity formats n with the singular or plural of noun, as in "1 event" or "1,284 events".
+func Quantity(n int64, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

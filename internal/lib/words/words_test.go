@@ -22,11 +22,11 @@ func TestCount(t *testing.T) {
 func TestEvents(t *testing.T) {
 	t.Parallel()
 	for noun, want := range map[string]string{"order": "2 orders", "category": "2 categories", "key": "2 keys", "box": "2 boxes"} {
-		if got := words.Events(2, noun); got != want {
+		if got := words.Quantity(2, noun); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if got := words.Events(1, "category"); got != "1 category" {
+	if got := words.Quantity(1, "category"); got != "1 category" {
 		t.Error(got)
 	}
 }

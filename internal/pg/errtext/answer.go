@@ -6,7 +6,9 @@ import "regexp"
 // operation, and the broker's address.
 var brokerPrefix = regexp.MustCompile(`^(\S+: )??(?:produce|publish|add|connect) to \S+: `)
 
-// Answer removes the operation and the broker's address from an event's last error,
+// WithoutBrokerAddress removes the operation and the broker's address from an event's last error,
 // so that the text begins with the cause. Lists are narrow, and the address is the same on every
 // line.
-func Answer(lastError string) string { return brokerPrefix.ReplaceAllString(lastError, "$1") }
+func WithoutBrokerAddress(lastError string) string {
+	return brokerPrefix.ReplaceAllString(lastError, "$1")
+}

@@ -11,7 +11,7 @@ func TestAnswer(t *testing.T) {
 		"publish to the ledger: closed":                                    "publish to the ledger: closed",
 		"":                                                                 "",
 	} {
-		if got := Answer(lastError); got != want {
+		if got := WithoutBrokerAddress(lastError); got != want {
 			t.Errorf("%q: %q, want %q", lastError, got, want)
 		}
 	}

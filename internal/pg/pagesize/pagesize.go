@@ -26,9 +26,9 @@ type Limit struct {
 	successes int // the number of consecutive full pages that succeeded
 }
 
-// Of returns the size of the next page, which is at most wanted. Pass the statement's result to
+// Next returns the size of the next page, which is at most wanted. Pass the statement's result to
 // [Limit.Record] afterwards.
-func (l *Limit) Of(wanted int) int {
+func (l *Limit) Next(wanted int) int {
 	l.last = l.Cap(wanted)
 	return l.last
 }
@@ -42,9 +42,9 @@ func (l *Limit) Cap(wanted int) int {
 	return min(wanted, l.limit)
 }
 
-// Note adjusts the limit to the result of the most recent page. It reports whether the statement
+// Record adjusts the limit to the result of the most recent page. It reports whether the statement
 // timed out and the next page will be smaller.
-func (l *Limit) Note(err error) (shrunk bool) {
+func (l *Limit) Record(err error) (shrunk bool) {
 	if TimedOut(err) && l.last > 0 {
 		l.limit = max(1, l.last/shrinkBy)
 		l.successes = 0

@@ -21,9 +21,9 @@ func TestOnlyTimeoutsShrinkAPage(t *testing.T) {
 		fmt.Errorf("write: %w", context.DeadlineExceeded): 250,
 	} {
 		var limit Limit
-		limit.Of(1000)
-		shrunk := limit.Note(err)
-		got := limit.Of(1000)
+		limit.Next(1000)
+		shrunk := limit.Record(err)
+		got := limit.Next(1000)
 		if got != want || shrunk != (want < 1000) {
 			t.Errorf("after %v the page has %d rows, want %d; shrunk: %t", err, got, want, shrunk)
 		}
@@ -38,12 +38,12 @@ func TestPagesFollowTheServer(t *testing.T) {
 	run := func(pages, manages int) (timeouts, last int) {
 		for range pages {
 			var err error
-			last = limit.Of(10_000)
+			last = limit.Next(10_000)
 			if last > manages {
 				err = context.DeadlineExceeded
 				timeouts++
 			}
-			limit.Note(err)
+			limit.Record(err)
 		}
 		return timeouts, last
 	}

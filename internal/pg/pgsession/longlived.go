@@ -50,7 +50,7 @@ type setting struct{ Name, Value string }
 // The settings are applied after connecting, because a pooler rejects unknown startup parameters
 // and may change application_name. The hooks of base still run.
 func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
-	cfg := Whole(base)
+	cfg := Dedicated(base)
 	name := applicationName(role, cfg.RuntimeParams["application_name"])
 	cfg.RuntimeParams["application_name"] = name
 

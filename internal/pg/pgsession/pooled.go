@@ -53,7 +53,7 @@ func ConnectPooled(ctx context.Context, base *pgx.ConnConfig) (*pgx.Conn, error)
 	cfg.DescriptionCacheCapacity = max(cfg.DescriptionCacheCapacity, 128)
 	conn, err := pgx.ConnectConfig(ctx, cfg)
 	if err == nil {
-		KeepToServer(conn, pgtype.Timestamptz{})
+		PinToServer(conn, pgtype.Timestamptz{})
 	}
 	return conn, err
 }
@@ -61,16 +61,16 @@ func ConnectPooled(ctx context.Context, base *pgx.ConnConfig) (*pgx.Conn, error)
 // IsPooled reports whether conn comes from [ConnectPooled].
 func IsPooled(conn *pgx.Conn) bool { return conn.PgConn().CustomData()[pooledKey] != nil }
 
-// KeepToServer makes the statements of a pooled connection fail on any server whose start time
+// PinToServer makes the statements of a pooled connection fail on any server whose start time
 // differs from started. A NULL value allows every server.
-func KeepToServer(conn *pgx.Conn, started pgtype.Timestamptz) {
+func PinToServer(conn *pgx.Conn, started pgtype.Timestamptz) {
 	conn.PgConn().CustomData()[pooledKey] = started
 }
 
-// OfOwner wraps conn to run an owner's statements. For an ordinary connection it returns
+// OwnerStatements wraps conn to run an owner's statements. For an ordinary connection it returns
 // [Pinned]. On a pooled connection, each statement gets its own transaction with the owner's
 // settings. The whole transaction is sent as one batch, so a frozen worker cannot leave it open.
-func OfOwner(conn *pgx.Conn) eventsdb.DBTX {
+func OwnerStatements(conn *pgx.Conn) eventsdb.DBTX {
 	if !IsPooled(conn) {
 		return Pinned(conn)
 	}
@@ -109,9 +109,9 @@ func OfOwner(conn *pgx.Conn) eventsdb.DBTX {
 // poolerCapacityTimeout is how long a pooler may take to provide a second session.
 const poolerCapacityTimeout = 5 * time.Second
 
-// CheckRoom returns [ErrSmallPool] if the pooler has no session for conn. Call it while
+// CheckPoolerCapacity returns [ErrSmallPool] if the pooler has no session for conn. Call it while
 // the worker's other connection occupies a session.
-func CheckRoom(ctx context.Context, conn *pgx.Conn) error {
+func CheckPoolerCapacity(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, poolerCapacityTimeout)
 	defer cancel()
 	_, err := backendPID(ctx, conn.PgConn())

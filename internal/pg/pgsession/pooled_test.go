@@ -26,7 +26,7 @@ func TestPooledStatements(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close(ctx)
-	pooled := pgsession.OfOwner(conn)
+	pooled := pgsession.OwnerStatements(conn)
 	direct := db.Connect(t)
 	if _, err := pooled.Exec(ctx, "SELECT sqrt($1::int)", -1); err == nil || conn.PgConn().TxStatus() != 'I' {
 		t.Fatalf("a refused statement: %v, transaction status %c", err, conn.PgConn().TxStatus())
@@ -35,7 +35,7 @@ func TestPooledStatements(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pgsession.KeepToServer(conn, tuned.ServerStarted)
+	pgsession.PinToServer(conn, tuned.ServerStarted)
 	planner := func(on eventsdb.DBTX) (settings string) {
 		const sql = "SELECT string_agg(name || '=' || setting, ' ' ORDER BY name) FROM pg_settings WHERE category LIKE 'Query Tuning%'"
 		if err := on.QueryRow(ctx, sql).Scan(&settings); err != nil {
@@ -46,7 +46,7 @@ func TestPooledStatements(t *testing.T) {
 	if got, want := planner(pooled), planner(direct); got != want {
 		t.Errorf("TunePooled gives\n%s\nand TuneSession\n%s", got, want)
 	}
-	pgsession.KeepToServer(conn, pgtype.Timestamptz{Time: time.Unix(0, 0), Valid: true})
+	pgsession.PinToServer(conn, pgtype.Timestamptz{Time: time.Unix(0, 0), Valid: true})
 	if _, err := pooled.Exec(ctx, "SELECT 1"); err == nil || !strings.Contains(err.Error(), "another server") {
 		t.Errorf("on another server: %v", err)
 	}

@@ -46,10 +46,10 @@ var (
 	transactionSettings = fmt.Sprintf(requiredSettings, true)
 )
 
-// Whole returns a copy of base whose connections have the required settings for their entire
+// Dedicated returns a copy of base whose connections have the required settings for their entire
 // lifetime, even behind a proxy or a session pooler. Behind a transaction pooler the connections
 // still work, but do not get the settings.
-func Whole(base *pgx.ConnConfig) *pgx.ConnConfig {
+func Dedicated(base *pgx.ConnConfig) *pgx.ConnConfig {
 	cfg := base.Copy()
 	installSettings(cfg, func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, base) })
 	return cfg

@@ -149,7 +149,7 @@ func TestPlannerDefaults(t *testing.T) {
 	} {
 		db := pgtest.EmptyDatabase(t)
 		db.SetDefaults(t, "jit = on", setting)
-		own := connect(t, pgsession.Whole(parse(t, db.URL)))
+		own := connect(t, pgsession.Dedicated(parse(t, db.URL)))
 		shared := pgsession.Statements(db.Connect(t))
 		for _, on := range []eventsdb.DBTX{own, shared} {
 			var got string

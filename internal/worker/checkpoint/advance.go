@@ -108,9 +108,9 @@ func (a *Advancer) advance(ctx context.Context, q *eventsdb.Queries, anchor even
 func (a *Advancer) advanceSlice(ctx context.Context, q *eventsdb.Queries, p eventsdb.AdvanceCheckpointParams) (eventsdb.AdvanceCheckpointRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	p.Most = int32(a.size.Of(sliceRows))
+	p.Most = int32(a.size.Next(sliceRows))
 	slice, err := a.Horizon.advance(ctx, q, p)
-	a.size.Note(err)
+	a.size.Record(err)
 	return slice, err
 }
 

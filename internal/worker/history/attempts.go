@@ -59,7 +59,7 @@ func (r *Recorder) Failed(f dispatch.Failure) {
 // writeAttempts writes the oldest failed attempts. They stay queued until a write succeeds.
 func (r *Recorder) writeAttempts(ctx context.Context) error {
 	r.mu.Lock()
-	batch := r.attempts[:r.attemptsSize.Of(len(r.attempts))]
+	batch := r.attempts[:r.attemptsSize.Next(len(r.attempts))]
 	dropped := r.dropped
 	r.dropped = 0
 	r.mu.Unlock()
@@ -76,7 +76,7 @@ func (r *Recorder) writeAttempts(ctx context.Context) error {
 		pgsession.Escape(columns.Errors, columns.Stacks)
 		err = eventsdb.New(r.cfg.DB).RecordAttempts(ctx, columns)
 	}
-	r.attemptsSize.Note(err)
+	r.attemptsSize.Record(err)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -268,9 +268,9 @@ func (r *Recorder) writeCounts(ctx context.Context, q *eventsdb.Queries) error {
 // pruneReceived deletes one batch of expired rows from events.outbox_received, which the inbox uses
 // to detect duplicates.
 func (r *Recorder) pruneReceived(ctx context.Context) error {
-	size := r.pruneSize.Of(pruneBatchSize)
+	size := r.pruneSize.Next(pruneBatchSize)
 	n, err := eventsdb.New(r.cfg.DB).ForgetReceived(ctx, int32(size))
-	smaller := r.pruneSize.Note(err)
+	smaller := r.pruneSize.Record(err)
 	r.needsPruning = smaller || n >= int64(size)
 	if err != nil {
 		return fmt.Errorf("prune received events: %w", err)

@@ -31,7 +31,7 @@ func (r *Registrar) repeat(ctx context.Context, step func(context.Context) (more
 			err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
 		}
 		cancel(nil)
-		r.pageSize.Note(err)
+		r.pageSize.Record(err)
 		if !more || err != nil {
 			return err
 		}
@@ -41,7 +41,7 @@ func (r *Registrar) repeat(ctx context.Context, step func(context.Context) (more
 // beginPage restarts the timeout of the current [Registrar.repeat] step, and returns the page size.
 func (r *Registrar) beginPage() int64 {
 	r.deadline.Reset(stepTimeout)
-	return int64(r.pageSize.Of(pageRows))
+	return int64(r.pageSize.Next(pageRows))
 }
 
 // failureCursor pages through failed events in the order of (next_retry_at, id). It reads either a

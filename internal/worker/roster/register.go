@@ -61,7 +61,7 @@ type progress struct {
 // conn must hold the ownership lock of the group with the given number. If Register fails, the
 // worker must not read events.
 func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) error {
-	q := eventsdb.New(pgsession.OfOwner(conn))
+	q := eventsdb.New(pgsession.OwnerStatements(conn))
 	r.advancer.Horizon.Sequence = r.Sequence
 	progress := &progress{
 		searches:  make(map[periodKey]*periods.Search),

@@ -29,7 +29,7 @@ func (r *Registrar) StandBy(ctx context.Context, conn *pgx.Conn) error {
 }
 
 func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) error {
-	q := eventsdb.New(pgsession.OfOwner(conn))
+	q := eventsdb.New(pgsession.OwnerStatements(conn))
 	s, err := readSnapshot(ctx, q, r.Group)
 	if err != nil {
 		return err

@@ -62,7 +62,7 @@ func (m *Mover) MoveDue(ctx context.Context) (Result, error) {
 	r := Result{sleep: pollInterval}
 	for {
 		batch, err := m.moveBatch(ctx)
-		smaller := m.size.Note(err)
+		smaller := m.size.Record(err)
 		// Retry with a smaller batch only if the server reported the timeout. Without a response,
 		// the server may be down.
 		if smaller && ctx.Err() == nil && errtext.SQLState(err) != "" {
@@ -91,7 +91,7 @@ func (m *Mover) MoveDue(ctx context.Context) (Result, error) {
 func (m *Mover) moveBatch(ctx context.Context) (eventsdb.MoveDueRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
-	batch, err := eventsdb.New(pgsession.Statements(m.DB)).MoveDue(ctx, int32(m.size.Of(batchSize)))
+	batch, err := eventsdb.New(pgsession.Statements(m.DB)).MoveDue(ctx, int32(m.size.Next(batchSize)))
 	if err != nil {
 		return batch, err
 	}

@@ -38,7 +38,7 @@ func (h *Runner) deliverBatch(first *queue.Row) {
 	if len(events) == 0 {
 		return
 	}
-	h.cfg.DeliverBatch(origin.Handling, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
+	h.cfg.DeliverBatch(origin.HandlerContext, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
 		for _, run := range runs {
 			h.finishRun(run, events[:len(run)], outcomes[:len(run)])
 			events = events[len(run):]

@@ -115,7 +115,7 @@ func (h *Runner) deliverOne(r *queue.Row) {
 		return
 	}
 
-	h.cfg.Deliver(r.Origin.Handling, r.Subscriber, e, func(o dispatch.Outcome) {
+	h.cfg.Deliver(r.Origin.HandlerContext, r.Subscriber, e, func(o dispatch.Outcome) {
 		if o.Kind == dispatch.Delivered && !o.Receipt {
 			h.finish(r, queue.Delivered) // the shared result avoids an allocation
 			return

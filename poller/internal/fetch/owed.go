@@ -50,7 +50,7 @@ func (s *Source) Due(
 }
 
 // MakeDue makes a page of the subscriber's waiting retries due immediately, and returns their
-// number. The default group can have retries in events.outbox as well as in events.outbox_owed.
+// number. The unnamed group can have retries in events.outbox as well as in events.outbox_owed.
 func (s *Source) MakeDue(ctx context.Context, subscriber string, limit int) (n int64, err error) {
 	err = s.session.RunWrite(ctx, "make retries due", func(ctx context.Context) (err error) {
 		n, err = s.session.Queries.HurryOwed(ctx, eventsdb.HurryOwedParams{

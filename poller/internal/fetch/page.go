@@ -65,7 +65,7 @@ func TailPage(rows []*queue.Row, after int64) (p Page) {
 	for len(rows) > 0 && rows[0].ID <= after {
 		late := rows[0]
 		rows = rows[1:]
-		if late.State == queue.Others {
+		if late.State == queue.Excluded {
 			p.OtherLateIDs = append(p.OtherLateIDs, late.ID)
 			continue
 		}

@@ -52,7 +52,7 @@ func (s *Source) ByID(
 		Ids:      ids,
 		Named:    s.Named,
 		Patterns: patternsOf(readers),
-		HoldBack: s.HoldBack,
+		HoldBack: s.BlockOnFailure,
 	}
 	for _, r := range readers {
 		params.Subscribers = append(params.Subscribers, r.Name)
@@ -103,7 +103,7 @@ func (s *Source) Reload(
 		Named:      s.Named,
 		Sure:       watermark,
 		PerLane:    int64(perLane),
-		HoldBack:   s.HoldBack,
+		HoldBack:   s.BlockOnFailure,
 	}
 	for _, l := range lanes {
 		params.AggregateTypes = append(params.AggregateTypes, l.Key.Type)

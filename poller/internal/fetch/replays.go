@@ -33,7 +33,7 @@ func (s *Source) tagReplays(ctx context.Context, subscriber string, rows []*queu
 		for _, f := range found {
 			if s.replays[f.Action] == nil {
 				origin := *s.Origin
-				origin.Handling = replays.With(origin.Handling, f.Action.String())
+				origin.HandlerContext = replays.With(origin.HandlerContext, f.Action.String())
 				s.replays[f.Action] = &origin
 			}
 			rows[f.Position-1].Origin = s.replays[f.Action]

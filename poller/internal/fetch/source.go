@@ -26,11 +26,11 @@ type Source struct {
 
 // Config describes the group that a [Source] reads for.
 type Config struct {
-	Origin      *queue.Origin // attached to each row that the source returns
-	IDSequence  string        // qualified name of the sequence of events.outbox.id
-	HoldBack    bool          // an event that awaits a retry blocks its aggregate
-	Named       bool          // false for the default group
-	Subscribers []string      // names as stored in events.outbox_subscriber
+	Origin         *queue.Origin // attached to each row that the source returns
+	IDSequence     string        // qualified name of the sequence of events.outbox.id
+	BlockOnFailure bool          // an event that awaits a retry blocks its aggregate
+	Named          bool          // false for the unnamed group
+	Subscribers    []string      // names as stored in events.outbox_subscriber
 }
 
 // New returns a source that reads all partitions.

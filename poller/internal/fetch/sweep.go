@@ -18,7 +18,7 @@ const (
 	// History covers all other ids, which takes a long time in a large table.
 	History
 	// Unpublished covers only the unpublished events of History, and so finds them sooner. The
-	// default group does not need this pass, because it reads only unpublished events anyway.
+	// unnamed group does not need this pass, because it reads only unpublished events anyway.
 	Unpublished
 )
 
@@ -52,7 +52,7 @@ func (s *Source) Sweep(ctx context.Context, subscriber string, after Passes, upT
 			Subscriber: subscriber,
 			Named:      s.Named,
 			Others:     int64(s.others),
-			HoldBack:   s.HoldBack,
+			HoldBack:   s.BlockOnFailure,
 			AfterIds:   after[:],
 			UpTo:       upTo,
 			Most:       int32(limit),

@@ -242,8 +242,8 @@ func (c *Control) TryJoin(now time.Time) bool {
 	return takeToken(c.limit, now)
 }
 
-// Recalls returns the pending recalls and clears them.
-func (c *Control) Recalls() []Recall {
+// TakeRecalls returns the pending recalls and clears them.
+func (c *Control) TakeRecalls() []Recall {
 	recalls := c.recalls
 	c.recalls = nil
 	return recalls
@@ -276,29 +276,29 @@ func (c *Control) Resume() { c.throttle = throttle{} }
 
 // Status is the state of a receiver, for operators.
 type Status struct {
-	// AwaySince is the time since which the receiver has accepted no event. It is zero while the
-	// receiver is available.
-	AwaySince time.Time
+	// UnavailableSince is the time since which the receiver has accepted no event. It is zero while
+	// the receiver is available.
+	UnavailableSince time.Time
 	// Until is the end of the pause that an unavailable receiver has requested.
 	Until time.Time
 	// Throttled is true while the adaptive rate limit is in effect.
 	Throttled bool
 	// Reason is the latest error of a receiver that is unavailable or throttling.
 	Reason string
-	// Returns counts the outages from which the receiver has recovered.
-	Returns int
+	// Recoveries counts the outages from which the receiver has recovered.
+	Recoveries int
 }
 
 // Status returns the state of the receiver.
 func (c *Control) Status() Status {
-	s := Status{Throttled: !c.throttle.unlimited(), Reason: c.throttle.reason, Returns: c.breaker.recoveries}
+	s := Status{Throttled: !c.throttle.unlimited(), Reason: c.throttle.reason, Recoveries: c.breaker.recoveries}
 	switch {
 	case c.breaker.open:
-		s.AwaySince = c.breaker.openedAt
+		s.UnavailableSince = c.breaker.openedAt
 		s.Until = c.breaker.until
 		s.Reason = c.breaker.reason
 	case !c.throttle.unavailableSince.IsZero():
-		s.AwaySince = c.throttle.unavailableSince
+		s.UnavailableSince = c.throttle.unavailableSince
 		s.Until = c.throttle.pausedUntil
 	}
 	return s

@@ -35,7 +35,7 @@ func TestAnyReceiver(t *testing.T) {
 		}
 		w.respond = func(Event) dispatch.Outcome { return ok }
 		w.run(3 * time.Hour)
-		if len(w.delivered) != int(w.lastID) || !w.Status().AwaySince.IsZero() {
+		if len(w.delivered) != int(w.lastID) || !w.Status().UnavailableSince.IsZero() {
 			t.Fatalf("%d of %d delivered, %+v", len(w.delivered), w.lastID, w.Status())
 		}
 	})
@@ -51,7 +51,7 @@ func TestOutageUsesNoAttempts(t *testing.T) {
 			w.publish(250, "A")
 			w.publish(250, "B")
 			w.run(time.Minute)
-			if w.requests > most || w.Status().AwaySince.IsZero() {
+			if w.requests > most || w.Status().UnavailableSince.IsZero() {
 				t.Fatalf("%+v: %d requests, %+v", answer, w.requests, w.Status())
 			}
 			w.respond = func(Event) dispatch.Outcome { return ok }

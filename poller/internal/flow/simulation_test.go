@@ -243,7 +243,7 @@ func (w *simulation) end(c timedEvent) {
 	default:
 		w.store(e, o, stored)
 	}
-	for _, r := range w.Recalls() {
+	for _, r := range w.TakeRecalls() {
 		w.recall(r)
 	}
 }

@@ -160,7 +160,7 @@ func TestThrottlingEnds(t *testing.T) {
 		w.respond = func(Event) dispatch.Outcome { return tooMany(pause) }
 		w.publish(5000, "A")
 		w.run(2 * time.Minute)
-		if w.Status().AwaySince.IsZero() || w.requests > 200 {
+		if w.Status().UnavailableSince.IsZero() || w.requests > 200 {
 			t.Errorf("pause %s: %d requests, %+v", pause, w.requests, w.Status())
 		}
 		w.respond = func(Event) dispatch.Outcome { return ok }
@@ -364,7 +364,7 @@ func TestClosureAfterATenant(t *testing.T) {
 	w.requests = 0
 	w.publish(5000, "A")
 	w.run(50 * time.Second)
-	if w.requests > longStreak+w.slots+60 || w.Status().AwaySince.IsZero() {
+	if w.requests > longStreak+w.slots+60 || w.Status().UnavailableSince.IsZero() {
 		t.Errorf("%d requests, %+v", w.requests, w.Status())
 	}
 }

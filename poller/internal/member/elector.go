@@ -198,7 +198,7 @@ func (e *Elector) await(
 // introduce looks up the group's number, derives the lock keys from it, and makes the worker
 // visible to operators as a standby. It returns the number.
 func (e *Elector) introduce(ctx context.Context, conn *pgx.Conn) (int16, error) {
-	queries := eventsdb.New(pgsession.OfOwner(conn))
+	queries := eventsdb.New(pgsession.OwnerStatements(conn))
 	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
 	defer cancel()
 	number, err := roster.Number(ctx, queries, e.Group)
@@ -315,7 +315,7 @@ func (e *Elector) Release(ctx context.Context, held *Ownership) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	defer session.Close(ctx, held.Conn) // This releases the lock even if the statements fail.
-	queries := eventsdb.New(pgsession.OfOwner(held.Conn))
+	queries := eventsdb.New(pgsession.OwnerStatements(held.Conn))
 	if held.Hold != nil {
 		held.Hold.End()
 	} else if err := queries.ReleaseAll(ctx); err != nil {

@@ -68,10 +68,10 @@ func (e *Elector) tryHold(ctx context.Context, conns session.HoldConns) (*Owners
 	if err := queries.HoldInTransaction(ctx, locks); err != nil {
 		return nil, fmt.Errorf("lock the subscribers: %w", err)
 	}
-	if err := pgsession.CheckRoom(ctx, conns.Work); err != nil {
+	if err := pgsession.CheckPoolerCapacity(ctx, conns.Work); err != nil {
 		return nil, err
 	}
-	pgsession.KeepToServer(conns.Work, result.ServerStarted)
+	pgsession.PinToServer(conns.Work, result.ServerStarted)
 	hold := session.NewHold(ctx, conns, locks)
 	return &Ownership{Conn: conns.Work, Hold: hold, PID: result.Pid, ServerStarted: result.ServerStarted.Time}, nil
 }

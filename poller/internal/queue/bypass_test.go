@@ -16,7 +16,7 @@ import (
 func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1, 0)
-	limits := Limits{Concurrency: 4, LaneCap: 10, Rows: 100, Bytes: 1 << 20, HoldBack: true, Now: func() time.Time { return now }}
+	limits := Limits{Concurrency: 4, LaneCap: 10, Rows: 100, Bytes: 1 << 20, BlockOnFailure: true, Now: func() time.Time { return now }}
 	ls := New(limits, func(Outcome) {})
 	var id int64
 	offer := func(aggregates ...byte) {

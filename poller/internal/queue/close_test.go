@@ -8,7 +8,7 @@ func TestClosedLanesIgnoreLateRows(t *testing.T) {
 	t.Parallel()
 	arrivals := map[string]func(*Lanes, []*Row){
 		"a fetch":  func(ls *Lanes, rows []*Row) { ls.OfferPage(rows) },
-		"a reload": func(ls *Lanes, rows []*Row) { ls.Reloaded(Reload{Key: rows[0].Aggregate}, rows, 10, false) },
+		"a reload": func(ls *Lanes, rows []*Row) { ls.ApplyReload(Reload{Key: rows[0].Aggregate}, rows, 10, false) },
 	}
 	for name, arrive := range arrivals {
 		t.Run(name, func(t *testing.T) {

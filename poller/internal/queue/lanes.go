@@ -84,9 +84,9 @@ type Limits struct {
 	Rate float64
 	// Now returns the current time.
 	Now func() time.Time
-	// HoldBack makes a failed event block the later events of its aggregate (head-of-line
+	// BlockOnFailure makes a failed event block the later events of its aggregate (head-of-line
 	// blocking). It is set for the ordering PerAggregate.
-	HoldBack bool
+	BlockOnFailure bool
 	// Unsettled applies backpressure from the settler. No handler starts while this many expensive
 	// outcomes (see [Outcome.WritesRow]) are unsettled, so that a shutdown can write them all in
 	// time. Zero means no limit.
@@ -148,7 +148,7 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 			ls.skip(r)
 			continue
 		}
-		if r.Blocked && ls.limits.HoldBack {
+		if r.Blocked && ls.limits.BlockOnFailure {
 			ls.blocked.add(r.Aggregate, r.ID)
 			continue
 		}
@@ -178,8 +178,8 @@ func (l *lane) covers(id int64) bool {
 	return l.held != nil || l.owed > 0 || l.deferred.contains(id)
 }
 
-// Flying returns the events that are fetched but not yet settled.
-func (ls *Lanes) Flying() []*Row {
+// InFlight returns the events that are fetched but not yet settled.
+func (ls *Lanes) InFlight() []*Row {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return slices.Collect(maps.Values(ls.inFlight))
@@ -199,9 +199,9 @@ func (ls *Lanes) Oldest() (oldest time.Time) {
 	return oldest
 }
 
-// Busy returns the aggregate id of each event in flight, except for skipped events.
-func (ls *Lanes) Busy() (ids []uuid.UUID) {
-	for _, r := range ls.Flying() {
+// BusyAggregates returns the aggregate id of each event in flight, except for skipped events.
+func (ls *Lanes) BusyAggregates() (ids []uuid.UUID) {
+	for _, r := range ls.InFlight() {
 		if !r.skipped() {
 			ids = append(ids, r.Aggregate.ID)
 		}
@@ -221,13 +221,13 @@ func (ls *Lanes) Covers(key Aggregate, id int64) bool {
 	return ok && l.covers(id)
 }
 
-// Room returns how many more rows and bytes may be fetched. This is the backpressure on the fetch
-// loop.
+// Capacity returns how many more rows and bytes may be fetched. This is the backpressure on the
+// fetch loop.
 //
 // If a slot is free and no lane is ready, a few long queues must not prevent the fetch of other
 // aggregates. The longest lanes then defer their tails to free memory. Each lane in a batch counts
 // as a busy slot here. Otherwise a fast batch handler would cause most events to be read twice.
-func (ls *Lanes) Room() (rows, bytes int) {
+func (ls *Lanes) Capacity() (rows, bytes int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	hasFreeSlot := ls.running+ls.joined < ls.limits.Concurrency
@@ -239,9 +239,9 @@ func (ls *Lanes) Room() (rows, bytes int) {
 	return ls.limits.Rows - len(ls.inFlight), ls.limits.Bytes - ls.bytes
 }
 
-// Spare estimates how many more events the existing lanes can queue before they start to defer. It
-// assumes that events spread evenly over the lanes, and is derived from [Limits.PerLane].
-func (ls *Lanes) Spare() int {
+// LaneCapacity estimates how many more events the existing lanes can queue before they start to
+// defer. It assumes that events spread evenly over the lanes, and is derived from [Limits.PerLane].
+func (ls *Lanes) LaneCapacity() int {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	n := max(1, len(ls.byKey))
@@ -251,17 +251,17 @@ func (ls *Lanes) Spare() int {
 	return ls.limits.Rows*n/(n+1) - ls.queued
 }
 
-// Hungry reports whether the handlers are about to run out of work.
-func (ls *Lanes) Hungry() bool {
+// NeedsWork reports whether the handlers are about to run out of work.
+func (ls *Lanes) NeedsWork() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return ls.fresh.len()+ls.retries.len() < ls.limits.Concurrency
 }
 
-// Settled removes events from memory after their outcomes were committed. It ignores the
+// ApplySettlements removes events from memory after their outcomes were committed. It ignores the
 // settlements of other subscribers. Only the fetch loop may call it, and only between two
 // statements.
-func (ls *Lanes) Settled(settlements []Settlement) {
+func (ls *Lanes) ApplySettlements(settlements []Settlement) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for i := range settlements {
@@ -279,9 +279,9 @@ func (ls *Lanes) Discard() {
 	ls.discardPartitions(partition.All)
 }
 
-// Share sets the partitions that this worker handles, and drops the queued events of the partitions
-// that it has lost.
-func (ls *Lanes) Share(partitions partition.Set) {
+// SetPartitions sets the partitions that this worker handles, and drops the queued events of the
+// partitions that it has lost.
+func (ls *Lanes) SetPartitions(partitions partition.Set) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.closed {
@@ -395,7 +395,7 @@ func (ls *Lanes) insert(l *lane, r *Row) {
 	l.queue = slices.Insert(l.queue, at, r)
 	r.lanes = ls
 	r.lane = l
-	if r.Owed && ls.limits.HoldBack {
+	if r.Owed && ls.limits.BlockOnFailure {
 		l.owed++
 	}
 	ls.countQueued(1, r)
@@ -407,7 +407,7 @@ func (ls *Lanes) insert(l *lane, r *Row) {
 // head-of-line blocking the range is unbounded, because the ids that the event has blocked are
 // unknown.
 func (l Limits) deferredUpTo(id int64) int64 {
-	if l.HoldBack {
+	if l.BlockOnFailure {
 		return math.MaxInt64
 	}
 	return id
@@ -425,7 +425,7 @@ func (ls *Lanes) forget(r *Row) {
 	if !wasInFlight {
 		return
 	}
-	if r.Owed && ls.limits.HoldBack {
+	if r.Owed && ls.limits.BlockOnFailure {
 		r.lane.owed--
 	}
 	if r.countsAsUnsettled {
@@ -444,7 +444,7 @@ func (ls *Lanes) skip(r *Row) {
 func (ls *Lanes) settle(s *Settlement) {
 	r := s.Row
 	ls.forget(r)
-	if l := r.lane; l != nil && (l.held == r || (r.Owed && ls.limits.HoldBack)) {
+	if l := r.lane; l != nil && (l.held == r || (r.Owed && ls.limits.BlockOnFailure)) {
 		ls.release(l, s)
 	}
 	// A write has no effect if another worker settled the event, or if an earlier write succeeded

@@ -24,7 +24,7 @@ func BenchmarkLanes(b *testing.B) {
 			}
 			rows := make([]Row, page)
 			settlements := make([]Settlement, page)
-			ls := New(Limits{Concurrency: 64, LaneCap: page, Rows: 2128, Bytes: 16 << 20, HoldBack: true}, ignore)
+			ls := New(Limits{Concurrency: 64, LaneCap: page, Rows: 2128, Bytes: 16 << 20, BlockOnFailure: true}, ignore)
 			b.ReportAllocs()
 			b.ResetTimer()
 			for begin := 0; begin < b.N; begin += page {
@@ -36,7 +36,7 @@ func BenchmarkLanes(b *testing.B) {
 				for r := ls.Next(); r != nil; r = ls.Next() {
 					ls.finish(r, false)
 				}
-				ls.Settled(settlements)
+				ls.ApplySettlements(settlements)
 			}
 			b.StopTimer()
 			if inFlight, running := ls.Counts(); inFlight+running+len(ls.byKey) != 0 {

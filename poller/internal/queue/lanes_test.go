@@ -26,7 +26,7 @@ type lanesFixture struct {
 }
 
 func newLanesFixture(t *testing.T, adjust ...func(*Limits)) *lanesFixture {
-	l := Limits{Concurrency: 4, LaneCap: 3, Rows: 6, Bytes: math.MaxInt, HoldBack: true, Now: time.Now}
+	l := Limits{Concurrency: 4, LaneCap: 3, Rows: 6, Bytes: math.MaxInt, BlockOnFailure: true, Now: time.Now}
 	for _, a := range adjust {
 		a(&l)
 	}
@@ -61,7 +61,7 @@ func (b *lanesFixture) end(id int64, kind dispatch.Kind) {
 }
 
 func (b *lanesFixture) settleAs(id int64, kind dispatch.Kind, applied bool) {
-	b.Settled([]Settlement{{Outcome: Outcome{Row: b.taken[id], Result: &dispatch.Outcome{Kind: kind}}, Applied: applied}})
+	b.ApplySettlements([]Settlement{{Outcome: Outcome{Row: b.taken[id], Result: &dispatch.Outcome{Kind: kind}}, Applied: applied}})
 }
 
 // expectReloads takes and returns all reload requests, and checks that their first ids equal want.
@@ -70,7 +70,7 @@ func (b *lanesFixture) expectReloads(want ...int64) (requests []Reload) {
 	if n := b.WaitingReloads(); n != len(want) {
 		b.t.Fatalf("%d reloads wait, want %v", n, want)
 	}
-	requests = b.Reloadable(math.MaxInt)
+	requests = b.TakeReloads(math.MaxInt)
 	slices.SortFunc(requests, func(a, b Reload) int { return int(a.From - b.From) })
 	for i, r := range requests {
 		if r.From != want[i] || r.Key != testKey(int(r.From/100)) {
@@ -193,7 +193,7 @@ func TestLanes(t *testing.T) {
 			b.finish(b.Next(), false)
 		}
 		request := b.expectReloads(103)[0]
-		b.Reloaded(request, []*Row{testRow(103, Pending)}, 4, false)
+		b.ApplyReload(request, []*Row{testRow(103, Pending)}, 4, false)
 		b.offerAll(103, 104)
 		b.expectStarts(103)
 		b.end(103, dispatch.Delivered)
@@ -236,10 +236,10 @@ func TestLanes(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offerAll(100)
 		b.expectStarts(100)
-		b.Pass(testKey(1), 101)
+		b.Defer(testKey(1), 101)
 		request := b.expectReloads(101)[0]
 		b.end(100, dispatch.Retry)
-		b.Reloaded(request, []*Row{testRow(101, Pending), testRow(102, Pending)}, 4, false)
+		b.ApplyReload(request, []*Row{testRow(101, Pending), testRow(102, Pending)}, 4, false)
 		b.expectStarts()
 		b.expectReloads()
 		b.settleAs(100, dispatch.Retry, true)
@@ -262,16 +262,16 @@ func TestLanes(t *testing.T) {
 		b.expectStarts(101)
 	})
 	run("without head-of-line blocking later events overtake a failure", func(t *testing.T) {
-		b := newLanesFixture(t, func(l *Limits) { l.HoldBack = false })
+		b := newLanesFixture(t, func(l *Limits) { l.BlockOnFailure = false })
 		b.offerAll(100, 101, 102)
 		b.expectStarts(100)
 		b.end(100, dispatch.Retry)
 		b.expectStarts(101)
 		b.settleAs(100, dispatch.Retry, true)
-		b.Pass(testKey(1), 100)
+		b.Defer(testKey(1), 100)
 		b.end(101, dispatch.Delivered)
 		request := b.expectReloads(100)[0]
-		b.Reloaded(request, []*Row{testRow(100, Due), testRow(103, Waiting), testRow(104, Pending)}, 4, false)
+		b.ApplyReload(request, []*Row{testRow(100, Due), testRow(103, Waiting), testRow(104, Pending)}, 4, false)
 		b.expectStarts(100)
 		b.end(100, dispatch.Delivered)
 		b.expectStarts(102)
@@ -281,12 +281,12 @@ func TestLanes(t *testing.T) {
 
 	run("without head-of-line blocking a retry needs only one reload", func(t *testing.T) {
 		for name, rows := range map[string][]*Row{
-			"many published events": {testRow(100, Due), testRow(150, Further)},
+			"many published events": {testRow(100, Due), testRow(150, Continuation)},
 			"many dead letters":     {testRow(100, Due), testRow(101, Dead), testRow(102, Dead)},
 		} {
-			b := newLanesFixture(t, func(l *Limits) { l.HoldBack = false })
-			b.Pass(testKey(1), 100)
-			b.Reloaded(b.expectReloads(100)[0], rows, len(rows), false)
+			b := newLanesFixture(t, func(l *Limits) { l.BlockOnFailure = false })
+			b.Defer(testKey(1), 100)
+			b.ApplyReload(b.expectReloads(100)[0], rows, len(rows), false)
 			b.expectStarts(100)
 			if n := b.WaitingReloads(); n > 0 {
 				t.Errorf("%s: %d reloads", name, n)
@@ -297,8 +297,8 @@ func TestLanes(t *testing.T) {
 	for _, kind := range []dispatch.Kind{dispatch.Delivered, dispatch.Dead} {
 		run(fmt.Sprintf("a retry that is %s holds its lane until that is committed, and then the blocked events are reloaded", kind), func(t *testing.T) {
 			b := newLanesFixture(t)
-			b.Pass(testKey(1), 100)
-			b.Reloaded(b.expectReloads(100)[0], []*Row{testRow(100, Due), testRow(101, Pending)}, 4, false)
+			b.Defer(testKey(1), 100)
+			b.ApplyReload(b.expectReloads(100)[0], []*Row{testRow(100, Due), testRow(101, Pending)}, 4, false)
 			b.expectStarts(100)
 			b.end(100, kind)
 			// A fetch that runs after the commit, but before the settlement is applied, sees 102 as
@@ -314,8 +314,8 @@ func TestLanes(t *testing.T) {
 	}
 	run("a retry that fails again leaves the rest to the database", func(t *testing.T) {
 		b := newLanesFixture(t)
-		b.Pass(testKey(1), 100)
-		b.Reloaded(b.expectReloads(100)[0], []*Row{testRow(100, Due)}, 4, false)
+		b.Defer(testKey(1), 100)
+		b.ApplyReload(b.expectReloads(100)[0], []*Row{testRow(100, Due)}, 4, false)
 		b.expectStarts(100)
 		b.end(100, dispatch.Retry)
 		b.settleAs(100, dispatch.Retry, true)
@@ -324,7 +324,7 @@ func TestLanes(t *testing.T) {
 	run("an event that is deferred while in flight is reloaded once it is settled", func(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offerAll(100)
-		b.Pass(testKey(1), 100)
+		b.Defer(testKey(1), 100)
 		b.expectStarts(100)
 		b.end(100, dispatch.Delivered)
 		b.expectReloads()
@@ -335,8 +335,8 @@ func TestLanes(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offerAll(102, 103)
 		b.expectStarts(102)
-		b.Pass(testKey(1), 100)
-		b.Reloaded(b.expectReloads(100)[0], []*Row{testRow(100, Due), testRow(103, Pending)}, 4, false)
+		b.Defer(testKey(1), 100)
+		b.ApplyReload(b.expectReloads(100)[0], []*Row{testRow(100, Due), testRow(103, Pending)}, 4, false)
 		b.end(102, dispatch.Delivered)
 		b.expectStarts(100)
 	})
@@ -355,19 +355,19 @@ func TestLanes(t *testing.T) {
 			"ends before a retry that waits":            {rows: []*Row{testRow(100, Pending), testRow(101, Waiting), testRow(102, Pending)}, starts: []int64{100}},
 			"ends with a retry that is due":             {rows: []*Row{testRow(100, Pending), testRow(101, Due), testRow(102, Pending)}, starts: []int64{100, 101}},
 			"resumes where a payload is missing":        {rows: []*Row{testRow(100, Pending), {ID: 101, Aggregate: testKey(1)}, testRow(102, Pending)}, starts: []int64{100}, reload: []int64{101}},
-			"resumes at a placeholder":                  {rows: []*Row{testRow(100, Pending), testRow(150, Further)}, starts: []int64{100}, reload: []int64{150}},
+			"resumes at a placeholder":                  {rows: []*Row{testRow(100, Pending), testRow(150, Continuation)}, starts: []int64{100}, reload: []int64{150}},
 			"resumes after a full page":                 {rows: []*Row{testRow(100, Pending), testRow(101, Pending)}, limit: 2, starts: []int64{100, 101}, reload: []int64{102}},
 			"resumes after a full page of dead letters": {rows: []*Row{testRow(100, Dead), testRow(101, Dead)}, limit: 2, reload: []int64{102}},
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				b := newLanesFixture(t)
-				b.Pass(testKey(1), 100)
+				b.Defer(testKey(1), 100)
 				limit := tc.limit
 				if limit == 0 {
 					limit = 4
 				}
-				b.Reloaded(b.expectReloads(100)[0], tc.rows, limit, tc.blocked)
+				b.ApplyReload(b.expectReloads(100)[0], tc.rows, limit, tc.blocked)
 				for _, id := range tc.starts {
 					b.expectStarts(id)
 					b.end(id, dispatch.Delivered)
@@ -386,10 +386,10 @@ func TestLanes(t *testing.T) {
 	run("no more lanes are reloaded than asked for", func(t *testing.T) {
 		b := newLanesFixture(t)
 		for n := range 5 {
-			b.Pass(testKey(n+1), int64(n+1)*100)
+			b.Defer(testKey(n+1), int64(n+1)*100)
 		}
-		first := b.Reloadable(2)
-		rest := b.Reloadable(10)
+		first := b.TakeReloads(2)
+		rest := b.TakeReloads(10)
 		if len(first) != 2 || len(rest) != 3 {
 			t.Errorf("%d and %d", len(first), len(rest))
 		}
@@ -453,11 +453,11 @@ func TestLanes(t *testing.T) {
 		})
 		b.offerAll(100, 101, 102, 103, 104, 105, 106, 107)
 		b.offerAll(200, 201)
-		if rows, _ := b.Room(); rows != 0 {
+		if rows, _ := b.Capacity(); rows != 0 {
 			t.Errorf("capacity for %d before anything runs", rows)
 		}
 		b.expectStarts(100, 200)
-		rows, _ := b.Room()
+		rows, _ := b.Capacity()
 		if rows < 4 {
 			t.Errorf("capacity for %d", rows)
 		}
@@ -478,7 +478,7 @@ func TestLanes(t *testing.T) {
 		b.offer(&Row{ID: 100, Aggregate: testKey(1), Payload: make([]byte, 9000)})
 		b.offerAll(101)
 		b.expectStarts(100)
-		b.Room()
+		b.Capacity()
 		if b.WaitingReloads() != 0 { // 101 would be dropped and reloaded in a loop
 			t.Error("the queued event was deferred")
 		}
@@ -491,7 +491,7 @@ func TestLanes(t *testing.T) {
 		})
 		b.offerAll(100, 101, 102, 103, 104, 105, 106, 107)
 		b.expectStarts(100)
-		if rows, _ := b.Room(); rows != 0 {
+		if rows, _ := b.Capacity(); rows != 0 {
 			t.Errorf("capacity for %d", rows)
 		}
 	})
@@ -501,11 +501,11 @@ func TestLanes(t *testing.T) {
 		b.expectStarts(100, 200)
 		b.end(100, dispatch.Delivered)
 		b.end(200, dispatch.Delivered)
-		if rows, _ := b.Room(); rows != 0 {
+		if rows, _ := b.Capacity(); rows != 0 {
 			t.Errorf("capacity for %d", rows)
 		}
 		b.settleAs(100, dispatch.Delivered, true)
-		if rows, _ := b.Room(); rows != 1 {
+		if rows, _ := b.Capacity(); rows != 1 {
 			t.Errorf("capacity for %d", rows)
 		}
 	})
@@ -514,7 +514,7 @@ func TestLanes(t *testing.T) {
 		size := testRow(100, Pending).size()
 		left := func(want int) {
 			t.Helper()
-			if _, bytes := b.Room(); bytes != want {
+			if _, bytes := b.Capacity(); bytes != want {
 				t.Errorf("capacity for %d bytes, want %d", bytes, want)
 			}
 		}
@@ -529,12 +529,12 @@ func TestLanes(t *testing.T) {
 	run("more work is needed while fewer lanes are ready than there are slots", func(t *testing.T) {
 		b := newLanesFixture(t)
 		for n := range int64(4) {
-			if !b.Hungry() {
+			if !b.NeedsWork() {
 				t.Errorf("needs no work with %d ready lanes", n)
 			}
 			b.offerAll((n + 1) * 100)
 		}
-		if b.Hungry() {
+		if b.NeedsWork() {
 			t.Error("needs work with 4 ready lanes")
 		}
 	})
@@ -542,7 +542,7 @@ func TestLanes(t *testing.T) {
 	run("when ownership is lost only started events stay in flight", func(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offerAll(100, 101, 200, 201, 300, 301, 400, 401)
-		b.Pass(testKey(5), 500)
+		b.Defer(testKey(5), 500)
 		b.expectStarts(100, 200, 300, 400)
 		b.end(200, dispatch.Retry)
 		b.end(300, dispatch.Delivered)
@@ -633,7 +633,7 @@ func TestLanesStarveNobody(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		concurrency := rapid.SampledFrom([]int{1, 2, 3, 4, 8, 16}).Draw(t, "concurrency")
-		ls := New(Limits{Concurrency: concurrency, LaneCap: 1, Rows: 1000, Bytes: math.MaxInt, HoldBack: true, Now: time.Now}, ignore)
+		ls := New(Limits{Concurrency: concurrency, LaneCap: 1, Rows: 1000, Bytes: math.MaxInt, BlockOnFailure: true, Now: time.Now}, ignore)
 		var running []*Row
 		var id int64
 		var freshStreak, retryStreak int // consecutive picks of each kind
@@ -720,7 +720,7 @@ func checkLanes(t *testing.T, ls *Lanes, running, unsettled []*Row) {
 func TestSettlerGetsALaneInOrder(t *testing.T) {
 	t.Parallel()
 	const events = 5000
-	l := Limits{Concurrency: 8, LaneCap: events, Rows: 2 * events, Bytes: math.MaxInt, HoldBack: true, Now: time.Now}
+	l := Limits{Concurrency: 8, LaneCap: events, Rows: 2 * events, Bytes: math.MaxInt, BlockOnFailure: true, Now: time.Now}
 	var settled []int64
 	ls := New(l, func(o Outcome) {
 		runtime.Gosched() // let others go first

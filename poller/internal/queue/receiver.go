@@ -28,12 +28,13 @@ func (ls *Lanes) StartAt() (at time.Time) {
 	return at
 }
 
-// Recalls removes and returns the events whose retries must be made due early: see [flow.Recall]. A
-// recall is withheld while its event is in flight, because the failure may not be committed yet.
-func (ls *Lanes) Recalls() (ready []flow.Recall) {
+// TakeRecalls removes and returns the events whose retries must be made due early: see
+// [flow.Recall]. A recall is withheld while its event is in flight, because the failure may not be
+// committed yet.
+func (ls *Lanes) TakeRecalls() (ready []flow.Recall) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.recalls = append(ls.recalls, ls.flow.Recalls()...)
+	ls.recalls = append(ls.recalls, ls.flow.TakeRecalls()...)
 	withheld := ls.recalls[:0]
 	for _, r := range ls.recalls {
 		if ls.isInFlight(r.ID) {

@@ -6,10 +6,10 @@ import "github.com/outbox/outbox/poller/internal/partition"
 // leaving it in the database and remembering only a range of ids. The fetch loop reloads that range
 // when the lane needs it.
 
-// Pass records that an event waits in the database, so that its lane reloads it in id order. If the
-// event is in flight, it is reloaded after it is settled, because another delivery may have been
-// requested in the meantime.
-func (ls *Lanes) Pass(key Aggregate, id int64) {
+// Defer records that an event waits in the database, so that its lane reloads it in id order. If
+// the event is in flight, it is reloaded after it is settled, because another delivery may have
+// been requested in the meantime.
+func (ls *Lanes) Defer(key Aggregate, id int64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if r := ls.inFlight[id]; r != nil {
@@ -19,8 +19,8 @@ func (ls *Lanes) Pass(key Aggregate, id int64) {
 	ls.deferEvent(ls.laneFor(key), id)
 }
 
-// PassRange makes the aggregate's lane reload its events with ids from first to last, inclusive.
-func (ls *Lanes) PassRange(key Aggregate, first, last int64) {
+// DeferRange makes the aggregate's lane reload its events with ids from first to last, inclusive.
+func (ls *Lanes) DeferRange(key Aggregate, first, last int64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.deferAfter(ls.laneFor(key), first-1, last)
@@ -49,8 +49,8 @@ func (ls *Lanes) WaitingReloads() int {
 	return len(ls.reloads)
 }
 
-// Reloadable removes and returns the reload requests of up to n lanes.
-func (ls *Lanes) Reloadable(n int) []Reload {
+// TakeReloads removes and returns the reload requests of up to n lanes.
+func (ls *Lanes) TakeReloads(n int) []Reload {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	list := ls.reloads.take(n)
@@ -63,9 +63,9 @@ func (ls *Lanes) Reloadable(n int) []Reload {
 	return list
 }
 
-// Reloaded applies the result of the request req. rows is in id order, and limit is the row limit
-// of the query. blocked is true if an event before the requested range blocks the aggregate.
-func (ls *Lanes) Reloaded(req Reload, rows []*Row, limit int, blocked bool) {
+// ApplyReload applies the result of the request req. rows is in id order, and limit is the row
+// limit of the query. blocked is true if an event before the requested range blocks the aggregate.
+func (ls *Lanes) ApplyReload(req Reload, rows []*Row, limit int, blocked bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l := ls.laneFor(req.Key)
@@ -73,17 +73,17 @@ func (ls *Lanes) Reloaded(req Reload, rows []*Row, limit int, blocked bool) {
 	if ls.closed {
 		return
 	}
-	if blocked && ls.limits.HoldBack {
+	if blocked && ls.limits.BlockOnFailure {
 		ls.blocked.add(req.Key, req.From)
 		return // the lane reloads again when the blocking event is settled
 	}
 
 	for _, r := range rows {
 		switch {
-		case r.State == Further:
+		case r.State == Continuation:
 			ls.deferAfter(l, r.ID-1, req.to)
 			return
-		case ls.isInFlight(r.ID) && ls.limits.HoldBack && (r.State == Due || r.State == Waiting):
+		case ls.isInFlight(r.ID) && ls.limits.BlockOnFailure && (r.State == Due || r.State == Waiting):
 			// The result may end at this retry, so reload again once the retry is settled.
 			ls.inFlight[r.ID].reloadAfterSettle = true
 			return
@@ -92,7 +92,7 @@ func (ls *Lanes) Reloaded(req Reload, rows []*Row, limit int, blocked bool) {
 		case r.skipped():
 			ls.skip(r)
 			continue
-		case r.State == Waiting && ls.limits.HoldBack:
+		case r.State == Waiting && ls.limits.BlockOnFailure:
 			ls.blocked.add(req.Key, r.ID)
 			return // the retry blocks the remaining rows
 		case r.State == Waiting:
@@ -102,7 +102,7 @@ func (ls *Lanes) Reloaded(req Reload, rows []*Row, limit int, blocked bool) {
 			return
 		}
 		ls.queueOrDefer(l, r)
-		if r.State == Due && ls.limits.HoldBack {
+		if r.State == Due && ls.limits.BlockOnFailure {
 			return // the retry blocks the remaining rows until it is settled
 		}
 	}

@@ -36,12 +36,12 @@ const (
 	Waiting
 	// Dead means that the event is a dead letter.
 	Dead
-	// Further denotes a placeholder instead of an event. A reload has reached its limit of already
-	// handled rows, and the next reload resumes at the placeholder's id.
-	Further
-	// Others means that the event is not handled here. Either another worker holds its partition,
+	// Continuation denotes a placeholder instead of an event. A reload has reached its limit of
+	// already handled rows, and the next reload resumes at the placeholder's id.
+	Continuation
+	// Excluded means that the event is not handled here. Either another worker holds its partition,
 	// or it was published before the subscription began.
-	Others
+	Excluded
 )
 
 // Row is an event as it was fetched. It is decoded only just before delivery, so that a malformed
@@ -126,15 +126,16 @@ func (m Moment) Before(other Moment) bool { return m > other }
 
 // Origin describes the server from which rows were fetched. Many rows share one Origin.
 type Origin struct {
-	// Server is the server's start time. It distinguishes a promoted standby from the old primary.
-	Server time.Time
-	// Handling is the context for the handlers of these rows.
-	Handling context.Context
+	// ServerStart is the server's start time. It distinguishes a promoted standby from the old
+	// primary.
+	ServerStart time.Time
+	// HandlerContext is the context for the handlers of these rows.
+	HandlerContext context.Context
 }
 
-// ForEach returns one list of rows for each of n subscribers. The first list is rows itself, and
+// FanOut returns one list of rows for each of n subscribers. The first list is rows itself, and
 // the others are copies. All copies of a row share the decoded event.
-func ForEach(rows []*Row, n int) [][]*Row {
+func FanOut(rows []*Row, n int) [][]*Row {
 	lists := append(make([][]*Row, 0, n), rows)
 	if n > 1 {
 		caches := make([]decoded, len(rows))
@@ -251,8 +252,8 @@ type Settlement struct {
 	RetryAt pgtype.Timestamptz
 	// DueAt approximates RetryAt on this process's clock.
 	DueAt time.Time
-	// Bit is true if the write has set the subscriber's bit in events.outbox_mark.
-	Bit bool
+	// Marked is true if the write has set the subscriber's bit in events.outbox_mark.
+	Marked bool
 	// Orphaned is true if the event became a dead letter because its type has no subscriber.
 	Orphaned bool
 }

@@ -18,8 +18,10 @@ func (s *Set) Add(ls *Lanes) { s.all = append(s.all, ls) }
 // Close drops the queued events. Rows that arrive afterwards are ignored.
 func (s *Set) Close() { s.each((*Lanes).Close) }
 
-// Share sets the partitions that this worker handles.
-func (s *Set) Share(partitions partition.Set) { s.each(func(ls *Lanes) { ls.Share(partitions) }) }
+// SetPartitions sets the partitions that this worker handles.
+func (s *Set) SetPartitions(partitions partition.Set) {
+	s.each(func(ls *Lanes) { ls.SetPartitions(partitions) })
+}
 
 func (s *Set) each(do func(*Lanes)) {
 	for _, ls := range s.all {
@@ -53,8 +55,10 @@ func (s *Set) Startable() (n int) {
 	return n
 }
 
-// Settled removes events from memory after their outcomes were committed.
-func (s *Set) Settled(list []Settlement) { s.each(func(ls *Lanes) { ls.Settled(list) }) }
+// ApplySettlements removes events from memory after their outcomes were committed.
+func (s *Set) ApplySettlements(list []Settlement) {
+	s.each(func(ls *Lanes) { ls.ApplySettlements(list) })
+}
 
 // Idle returns the subset of partitions in which no subscriber has an event in flight.
 func (s *Set) Idle(partitions partition.Set) partition.Set {
@@ -73,8 +77,8 @@ func (s *Set) Counts() (inFlight, running int) {
 	return inFlight, running
 }
 
-// Flying returns the events of all subscribers that are fetched but not yet settled.
-func (s *Set) Flying() (rows []*Row) {
-	s.each(func(ls *Lanes) { rows = append(rows, ls.Flying()...) })
+// InFlight returns the events of all subscribers that are fetched but not yet settled.
+func (s *Set) InFlight() (rows []*Row) {
+	s.each(func(ls *Lanes) { rows = append(rows, ls.InFlight()...) })
 	return rows
 }

@@ -259,7 +259,7 @@ func (ls *Lanes) freeSlot(r *Row) *lane {
 // blocking, a failed or retried row holds its lane until the row is settled.
 func (ls *Lanes) finish(r *Row, failed bool) (reload bool) {
 	l := ls.freeSlot(r)
-	if ls.limits.HoldBack && (failed || r.State == Due) {
+	if ls.limits.BlockOnFailure && (failed || r.State == Due) {
 		l.held = r
 		ls.deferTail(l, 0)
 	}

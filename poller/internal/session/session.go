@@ -25,7 +25,7 @@ type Session struct {
 	// PID identifies the PostgreSQL backend that holds the lock.
 	PID int32
 	// Pinned runs statements on the connection. Unless the connection is pooled, they fail if a
-	// proxy has moved it to another backend. See [pgsession.OfOwner].
+	// proxy has moved it to another backend. See [pgsession.OwnerStatements].
 	Pinned eventsdb.DBTX
 	// Queries runs on Pinned.
 	Queries *eventsdb.Queries
@@ -69,7 +69,7 @@ var epoch = time.Now()
 // New wraps conn, whose backend has the given pid. The watchdog inspects that backend through pool,
 // and calls onSlow while a statement is overdue.
 func New(conn *pgx.Conn, pid int32, pool *pgxpool.Pool, onSlow func(error)) *Session {
-	pinned := pgsession.OfOwner(conn)
+	pinned := pgsession.OwnerStatements(conn)
 	s := &Session{
 		conn:     conn,
 		PID:      pid,

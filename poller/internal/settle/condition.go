@@ -8,9 +8,9 @@ type Condition struct {
 	lastErr atomic.Pointer[error]
 }
 
-// Note records the result of an attempt. It reports whether the operation has just begun to fail or
-// has just recovered.
-func (c *Condition) Note(err error) (changed bool) {
+// Record records the result of an attempt. It reports whether the operation has just begun to fail
+// or has just recovered.
+func (c *Condition) Record(err error) (changed bool) {
 	var current *error
 	if err != nil {
 		current = new(err)

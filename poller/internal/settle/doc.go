@@ -8,6 +8,6 @@
 //   - A block is a range of 1,024 ids. One row holds a subscriber's bits for one block.
 //   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
 //   - To stamp an event is to set its published_at, once all of its subscribers have marked it.
-//   - A lone subscriber is the only subscriber of the default group. It needs no bits, and writes
+//   - A lone subscriber is the only subscriber of the unnamed group. It needs no bits, and writes
 //     its outcomes directly to the columns of events.outbox.
 package settle

@@ -36,7 +36,7 @@ func FindLost(ctx context.Context, q *eventsdb.Queries, rows []*queue.Row) (map[
 		p.Ids = append(p.Ids, r.ID)
 		p.OccurredAts = append(p.OccurredAts, r.OccurredAt)
 		p.AggregateIds = append(p.AggregateIds, r.Aggregate.ID[:]...)
-		p.Servers = append(p.Servers, r.Origin.Server.UnixMicro())
+		p.Servers = append(p.Servers, r.Origin.ServerStart.UnixMicro())
 		p.WithPayloads = append(p.WithPayloads, !r.Unwanted && r.Unreadable == nil)
 	}
 	doubtful, err := q.DoubtfulEvents(ctx, p)
@@ -76,7 +76,7 @@ func identify(batch []queue.Outcome, lost map[*queue.Row]Loss) identities {
 	events := identities{
 		ids:          make([]int64, 0, len(batch)),
 		fingerprints: make([]byte, 0, fingerprintSize*len(batch)),
-		server:       pgtype.Timestamptz{Time: batch[0].Row.Origin.Server, Valid: true},
+		server:       pgtype.Timestamptz{Time: batch[0].Row.Origin.ServerStart, Valid: true},
 	}
 	var previous *queue.Row
 	for _, o := range batch {
@@ -86,7 +86,7 @@ func identify(batch []queue.Outcome, lost map[*queue.Row]Loss) identities {
 		}
 		// An event appears once for each of its subscribers.
 		duplicate := previous != nil && previous.ID == r.ID
-		if !r.Origin.Server.Equal(events.server.Time) || (duplicate && !sameFingerprint(previous, r)) {
+		if !r.Origin.ServerStart.Equal(events.server.Time) || (duplicate && !sameFingerprint(previous, r)) {
 			events.server.Time = time.Time{}
 		}
 		previous = r

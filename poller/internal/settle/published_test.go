@@ -23,7 +23,7 @@ func largeBatch(t *testing.T, db *pgtest.DB) []queue.Outcome {
 		RETURNING id, aggregate_id, occurred_at, pg_postmaster_start_time()`, minSplitBatch, uuid.New())
 	batch, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (queue.Outcome, error) {
 		r := &queue.Row{Origin: &queue.Origin{}}
-		return queue.Outcome{Row: r, Result: queue.Delivered}, row.Scan(&r.ID, &r.Aggregate.ID, &r.OccurredAt, &r.Origin.Server)
+		return queue.Outcome{Row: r, Result: queue.Delivered}, row.Scan(&r.ID, &r.Aggregate.ID, &r.OccurredAt, &r.Origin.ServerStart)
 	})
 	if err != nil {
 		t.Fatal(err)

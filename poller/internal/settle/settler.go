@@ -97,8 +97,8 @@ func (s *Settler) isFull() bool {
 	return s.pending.outcomes >= s.flushAt.Outcomes || s.pending.bytes >= s.flushAt.Bytes
 }
 
-// Left returns the number of outcomes that are not committed yet.
-func (s *Settler) Left() int {
+// Unsettled returns the number of outcomes that are not committed yet.
+func (s *Settler) Unsettled() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.pending.outcomes + s.writing
@@ -112,7 +112,7 @@ func (s *Settler) Run(ctx context.Context, drain <-chan struct{}) {
 		case <-s.wake:
 			s.gather(ctx, drain)
 		case <-drain:
-			if s.Left() == 0 {
+			if s.Unsettled() == 0 {
 				return
 			}
 		case <-ctx.Done():
@@ -151,7 +151,7 @@ func (s *Settler) take() []queue.Outcome {
 	}
 
 	full := s.isFull()
-	cost := s.size.Of(min(s.pending.cost, maxWriteCost))
+	cost := s.size.Next(min(s.pending.cost, maxWriteCost))
 	batch := s.pending.take(s.spare, cost, maxBytesFactor*s.flushAt.Bytes)
 	s.spare = nil
 	s.writing = len(batch)
@@ -202,7 +202,7 @@ func (s *Settler) settle(ctx context.Context, batch []queue.Outcome) {
 	)
 	for {
 		done, rest, err := s.attempt(ctx, batch)
-		s.size.Note(err)
+		s.size.Record(err)
 		s.finishWrite(batch, rest, err)
 		if len(done) > 0 {
 			s.settled(done)
@@ -290,7 +290,7 @@ func (s *Settler) writeAsRetry(ctx context.Context, o queue.Outcome, cause error
 
 // report records the result of a write. It logs only when writes begin to fail or recover.
 func (s *Settler) report(err error, waiting int) {
-	changed := s.Note(err)
+	changed := s.Record(err)
 	if !changed {
 		return
 	}

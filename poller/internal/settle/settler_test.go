@@ -40,7 +40,7 @@ type columns struct {
 type fakeTable map[int64]*columns
 
 func (db fakeTable) settle(batch []queue.Outcome) []queue.Settlement {
-	w := SortOut(batch, Rules{Subscribers: []string{"only"}, Columns: true})
+	w := PlanWrites(batch, Rules{Subscribers: []string{"only"}, Columns: true})
 	for _, id := range w.Published {
 		db[id].published = true
 	}
@@ -248,8 +248,8 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 				}
 			}
 			b.checkResults()
-			if b.Left() != events-len(b.results) {
-				t.Errorf("%d are left of %d, %d are settled", b.Left(), events, len(b.results))
+			if b.Unsettled() != events-len(b.results) {
+				t.Errorf("%d are left of %d, %d are settled", b.Unsettled(), events, len(b.results))
 			}
 			for _, o := range b.takeUnwritten() {
 				if _, settled := b.results[o.Row.ID]; settled || o.Result.Kind != b.added[o.Row.ID].Result.Kind {
@@ -292,7 +292,7 @@ func TestSettler(t *testing.T) {
 			b.handle(id+1, dispatch.Delivered)
 			time.Sleep(minLinger)
 			synctest.Wait()
-			if b.Left() != 0 {
+			if b.Unsettled() != 0 {
 				t.Errorf("event %d waits longer", id+1)
 			}
 		}
@@ -320,8 +320,8 @@ func TestSettler(t *testing.T) {
 			began := time.Now()
 			add(b)
 			synctest.Wait()
-			if b.Left() != 0 || time.Since(began) != 0 {
-				t.Errorf("%d are left after %s", b.Left(), time.Since(began))
+			if b.Unsettled() != 0 || time.Since(began) != 0 {
+				t.Errorf("%d are left after %s", b.Unsettled(), time.Since(began))
 			}
 			b.drainAndWait()
 		})
@@ -331,12 +331,12 @@ func TestSettler(t *testing.T) {
 		b.start()
 		b.handle(1, dispatch.Delivered)
 		synctest.Wait()
-		if b.Left() != 1 {
-			t.Errorf("left %d", b.Left())
+		if b.Unsettled() != 1 {
+			t.Errorf("left %d", b.Unsettled())
 		}
 		b.drainAndWait()
-		if b.Left() != 0 {
-			t.Errorf("left %d in the end", b.Left())
+		if b.Unsettled() != 0 {
+			t.Errorf("left %d in the end", b.Unsettled())
 		}
 	})
 	run("an outage and its recovery are each logged once", func(t *testing.T, b *settlerFixture) {
@@ -359,8 +359,8 @@ func TestSettler(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 		b.handle(1, dispatch.Delivered)
-		if b.Left() != 2 {
-			t.Errorf("left %d", b.Left())
+		if b.Unsettled() != 2 {
+			t.Errorf("left %d", b.Unsettled())
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -401,8 +401,8 @@ func TestSettler(t *testing.T) {
 		if log := b.log.String(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "settle_failing") || !strings.Contains(log, "event 1:") {
 			t.Error(log)
 		}
-		if b.Left() != 1 {
-			t.Errorf("left %d", b.Left())
+		if b.Unsettled() != 1 {
+			t.Errorf("left %d", b.Unsettled())
 		}
 	})
 	run("an outcome that the hook rejects stays pending, and delays no other", func(t *testing.T, b *settlerFixture) {
@@ -414,8 +414,8 @@ func TestSettler(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if r := b.db[7]; len(b.results) != 9 || r.published || r.retryCount != 0 || b.Left() != 1 || !strings.Contains(b.Failure(), "invalid byte sequence") {
-			t.Errorf("%d are settled, %d left, event 7 is %+v, failing: %s", len(b.results), b.Left(), r, b.Failure())
+		if r := b.db[7]; len(b.results) != 9 || r.published || r.retryCount != 0 || b.Unsettled() != 1 || !strings.Contains(b.Failure(), "invalid byte sequence") {
+			t.Errorf("%d are settled, %d left, event 7 is %+v, failing: %s", len(b.results), b.Unsettled(), r, b.Failure())
 		}
 		b.hookFailsFor.Store(0)
 		b.drainAndWait()
@@ -439,8 +439,8 @@ func TestSettler(t *testing.T) {
 			t.Errorf("the failure does not name the hook: %s", b.Failure())
 		}
 		b.cancelAndWait()
-		if b.writes != 1 || b.Left() != 10 {
-			t.Errorf("%d writes, %d left", b.writes, b.Left())
+		if b.writes != 1 || b.Unsettled() != 10 {
+			t.Errorf("%d writes, %d left", b.writes, b.Unsettled())
 		}
 	})
 	run("unwritten outcomes stay pending after cancellation", func(t *testing.T, b *settlerFixture) {

@@ -248,9 +248,9 @@ func (s *Stamper) nextBlock(ctx context.Context) (int64, error) {
 		FromID:    s.reviewFrom,
 		GroupName: s.Group,
 		Hooked:    s.OnPublished != nil,
-		PageSize:  int64(s.reviewSize.Of(reviewRows)),
+		PageSize:  int64(s.reviewSize.Next(reviewRows)),
 	})
-	s.reviewSize.Note(err)
+	s.reviewSize.Record(err)
 	return block, err
 }
 
@@ -259,10 +259,10 @@ func (s *Stamper) nextBlock(ctx context.Context) (int64, error) {
 func (s *Stamper) stampBlock(ctx context.Context, block int64) (stamped int, failure error) {
 	const blockSize = 1 << blockBits
 	for offset := 0; offset < blockSize && (failure == nil || isEventRejected(failure)); {
-		size := min(s.stampSize.Of(blockSize), blockSize-offset)
+		size := min(s.stampSize.Next(blockSize), blockSize-offset)
 		from := block<<blockBits + int64(offset)
 		n, err := s.stampRange(ctx, from, from+int64(size-1))
-		s.stampSize.Note(err)
+		s.stampSize.Record(err)
 		stamped += n
 		offset += size
 		failure = cmp.Or(err, failure)
@@ -347,7 +347,7 @@ func (s *Stamper) report(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
-	changed := s.Note(err)
+	changed := s.Record(err)
 	if !changed {
 		return
 	}

@@ -19,11 +19,11 @@ import (
 // Target configures where and how the [Store] and the [Stamper] write.
 type Target struct {
 	Pool *pgxpool.Pool
-	// Group is the name of the subscribers' group. It is empty for the default group.
+	// Group is the name of the subscribers' group. It is empty for the unnamed group.
 	Group string
 	// Subscribers holds the subscribers' names as stored in the database, by subscriber index.
 	Subscribers []string
-	// Lone is true for the only subscriber of the default group. Its outcomes go to the columns of
+	// Lone is true for the only subscriber of the unnamed group. Its outcomes go to the columns of
 	// events.outbox, instead of to bits in events.outbox_mark.
 	Lone bool
 	// Durable makes the commit of successes wait for fsync. Failures always wait for it.
@@ -181,7 +181,7 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 	// plan also sets the result w, so that commit returns the last plan that was tried.
 	plan := func(lost map[*queue.Row]Loss) *Writes {
 		rules.Lost = lost
-		w = SortOut(batch, rules)
+		w = PlanWrites(batch, rules)
 		if escape {
 			pgsession.Escape(w.Retries.LastErrors, w.Dead.LastErrors, w.Settle.Errors)
 		}
@@ -200,7 +200,7 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 		if !errors.Is(err, errSuperseded) {
 			return w, err
 		}
-		// Another service has taken over the default group. Setting published_at would hide the
+		// Another service has taken over the unnamed group. Setting published_at would hide the
 		// events from its subscribers, so fall back to bits.
 		rules.Columns = false
 	}

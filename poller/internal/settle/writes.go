@@ -60,8 +60,8 @@ const (
 	blockMask = 1<<blockBits - 1
 )
 
-// SortOut converts a batch, which must be in id order, into query parameters.
-func SortOut(batch []queue.Outcome, rules Rules) *Writes {
+// PlanWrites converts a batch, which must be in id order, into query parameters.
+func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
 	w := &Writes{rules: rules, batch: batch}
 	var lastOrphan *queue.Row
 	for _, o := range batch {
@@ -211,7 +211,7 @@ func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 		s := queue.Settlement{
 			Outcome:  o,
 			Applied:  true,
-			Bit:      !w.rules.Columns,
+			Marked:   !w.rules.Columns,
 			Reissued: w.rules.Lost[o.Row] == Reissued,
 		}
 		switch {
@@ -219,7 +219,7 @@ func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 			s.RetryAt = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}]
 			s.DueAt = began.Add(retryDelay(o))
 			s.Applied = s.RetryAt.Valid
-		case o.Result.Kind == dispatch.Dead && (o.Row.Owed || s.Bit):
+		case o.Result.Kind == dispatch.Dead && (o.Row.Owed || s.Marked):
 			s.Applied = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}].Valid
 		case o.Row.Unclaimed:
 			s.Orphaned = dueAt[key{id: o.Row.ID}].Valid

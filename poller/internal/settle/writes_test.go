@@ -21,7 +21,7 @@ func TestSortOut(t *testing.T) {
 	}
 	t.Run("each kind goes to its statement", func(t *testing.T) {
 		t.Parallel()
-		m := SortOut([]queue.Outcome{
+		m := PlanWrites([]queue.Outcome{
 			newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Delivered}),
 			newOutcome(2, 3, &dispatch.Outcome{Kind: dispatch.Retry, Error: "no", Delay: time.Minute}),
 			newOutcome(3, 9, &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}),
@@ -43,7 +43,7 @@ func TestSortOut(t *testing.T) {
 		for delay, want := range map[time.Duration]int64{
 			-time.Second: 0, 0: 0, time.Microsecond: 1, maxDelay: maxDelay.Microseconds(), math.MaxInt64: maxDelay.Microseconds(),
 		} {
-			m := SortOut([]queue.Outcome{newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})}, Rules{Subscribers: []string{"only"}, Columns: true})
+			m := PlanWrites([]queue.Outcome{newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})}, Rules{Subscribers: []string{"only"}, Columns: true})
 			if got := m.Retries.DelaysUs[0]; got != want {
 				t.Errorf("%s becomes %d µs, want %d", delay, got, want)
 			}
@@ -62,7 +62,7 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 			o := &dispatch.Outcome{Kind: k, Delay: time.Duration(i) * time.Second}
 			batch = append(batch, queue.Outcome{Row: &queue.Row{ID: int64(i + 1), RetryCount: int32(i)}, Result: o})
 		}
-		m := SortOut(batch, Rules{Subscribers: []string{"only"}, Columns: true})
+		m := PlanWrites(batch, Rules{Subscribers: []string{"only"}, Columns: true})
 		ids := slices.Concat(m.Published, m.Retries.Ids, m.Dead.Ids)
 		for _, list := range [][]int64{m.Published, m.Retries.Ids, m.Dead.Ids} {
 			if !slices.IsSorted(list) {

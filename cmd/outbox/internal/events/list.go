@@ -196,7 +196,7 @@ func (p *Page) Text(display screen.Screen) string {
 				{Text: next(p.now, l.NextRetryAt)},
 				{Text: attemptsText(l.Attempts)},
 				{Text: aggregateLabel(display, e)},
-				{Text: errtext.Answer(l.LastError)},
+				{Text: errtext.WithoutBrokerAddress(l.LastError)},
 			})
 		}
 	}

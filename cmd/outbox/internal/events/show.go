@@ -108,7 +108,7 @@ func (d eventDetail) history() (facts []screen.Fact) {
 			continue
 		}
 		ofSubscriber := ""
-		reason := errtext.Answer(f.Error)
+		reason := errtext.WithoutBrokerAddress(f.Error)
 		if len(d.LackedBy) > 0 || len(d.Outcomes) > 1 {
 			ofSubscriber = " of " + SubscriberLabel(f.Subscriber)
 		}
@@ -167,7 +167,7 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 	if len(d.LackedBy) == 0 {
 		delivery := admin.Lack{State: d.State, Attempts: d.Attempts, NextRetryAt: d.NextRetryAt}
 		add("state", d.stateText(delivery), StateTone(d.State))
-		add("error", errtext.Answer(d.LastError), screen.Plain)
+		add("error", errtext.WithoutBrokerAddress(d.LastError), screen.Plain)
 	}
 
 	facts = append(facts, d.subscribers()...)

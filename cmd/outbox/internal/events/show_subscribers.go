@@ -53,7 +53,7 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 // failureFacts returns one subscriber's error, the number of blocked events, and the remedies.
 func (d eventDetail) failureFacts(l admin.Lack) (facts []screen.Fact) {
 	if l.LastError != "" {
-		facts = append(facts, screen.Fact{Name: "error", Text: errtext.Answer(l.LastError)})
+		facts = append(facts, screen.Fact{Name: "error", Text: errtext.WithoutBrokerAddress(l.LastError)})
 	}
 	if l.LaterWaiting > 0 {
 		facts = append(facts, screen.Fact{

@@ -73,10 +73,10 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 		}
 		switch {
 		case p.Failed > 0:
-			return errors.New(words.Events(p.Failed, "event") + " failed again")
+			return errors.New(words.Quantity(p.Failed, "event") + " failed again")
 		case timedOut:
 			return cli.WithExitCode(cli.ExitWaitTimeout, fmt.Errorf("%s still wait after %s",
-				words.Events(p.Left, "event"), (*flagtype.Duration)(&timeout)))
+				words.Quantity(p.Left, "event"), (*flagtype.Duration)(&timeout)))
 		}
 		return nil
 	}
@@ -103,10 +103,10 @@ func failureLines(p admin.Progress) string {
 		text := e.LastError
 		for _, l := range e.LackedBy {
 			if l.LastError != "" {
-				text = SubscriberLabel(l.Subscriber) + ": " + errtext.Answer(l.LastError)
+				text = SubscriberLabel(l.Subscriber) + ": " + errtext.WithoutBrokerAddress(l.LastError)
 			}
 		}
-		fmt.Fprintf(&b, "  %d %s: %s\n", e.ID, words.Clean(e.EventType), words.Clean(errtext.Answer(text)))
+		fmt.Fprintf(&b, "  %d %s: %s\n", e.ID, words.Clean(e.EventType), words.Clean(errtext.WithoutBrokerAddress(text)))
 	}
 	return b.String()
 }

@@ -141,7 +141,7 @@ func newCancelCommand(app *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			done := "cancelled " + words.Events(int64(len(cancelled)), "event")
+			done := "cancelled " + words.Quantity(int64(len(cancelled)), "event")
 			keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(cancelled, key) })
 			if len(keys) > 0 {
 				return fmt.Errorf("%s; unknown, or published already: %s", done, words.Clean(strings.Join(keys, ", ")))

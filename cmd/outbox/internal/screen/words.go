@@ -7,7 +7,7 @@ import (
 )
 
 // Count returns n with its noun, such as "1 event" or "2 events".
-func Count[N int | int64](n N, noun string) string { return words.Events(int64(n), noun) }
+func Count[N int | int64](n N, noun string) string { return words.Quantity(int64(n), noun) }
 
 // MinTextWidth is the narrowest column that text is wrapped to.
 const MinTextWidth = 20

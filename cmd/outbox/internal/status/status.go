@@ -117,7 +117,7 @@ func (s *statusReport) verdictText(display screen.Screen) string {
 			if len(p.Errors) > 1 {
 				times = words.Count(e.Events) + " × "
 			}
-			b.WriteString(screen.Cut("  "+times+words.Clean(errtext.Answer(e.Text)), width, false) + "\n")
+			b.WriteString(screen.Cut("  "+times+words.Clean(errtext.WithoutBrokerAddress(e.Text)), width, false) + "\n")
 		}
 		if p.Holds > 0 || p.HoldsAtLeast {
 			paragraph(2, "Holds up "+p.HoldsNumber().String()+" "+p.HoldsWhat+".")
@@ -229,7 +229,7 @@ func (s *statusReport) footer() string {
 		parts = append(parts, "pooled workers poll")
 	}
 	if s.Workers.Standbys > 0 {
-		parts = append(parts, words.Events(s.Workers.Standbys, "worker")+" standing by")
+		parts = append(parts, words.Quantity(s.Workers.Standbys, "worker")+" standing by")
 	}
 	return strings.Join(parts, "; ")
 }

@@ -77,7 +77,7 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	detail := ""
 	switch {
 	case s.row.State == admin.Retrying || s.row.State == admin.Dead:
-		detail = errtext.Answer(s.row.LastError)
+		detail = errtext.WithoutBrokerAddress(s.row.LastError)
 	case s.event != nil:
 		detail = string(s.event.Data)
 	}
