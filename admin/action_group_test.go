@@ -60,11 +60,11 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 		`forget group "relay": a worker of the group is running`: admin.ForgetGroup(ctx, db.Pool, "relay"),
 		"the known ones are '', relay, search":                   admin.ForgetGroup(ctx, db.Pool, "serch"),
 		"a group with the new name exists":                       rename("search", ""),
-		"no name for a group":                                    rename("search", "Find"),
+		"invalid group name":                                     rename("search", "Find"),
 		`has a subscriber "find/index"`:                          rename("search", "find"),
 		`has a subscriber "search/old"`:                          admin.Rename(ctx, db.Pool, "search/index", "search/old"),
 		`must begin with "search/"`:                              admin.Rename(ctx, db.Pool, "search/index", "relay/index"),
-		"a subscriber of the new name has yet to get events":     admin.Rename(ctx, db.Pool, "search/paid", "search/index"),
+		"a subscriber with the new name has undelivered events":  admin.Rename(ctx, db.Pool, "search/paid", "search/index"),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

@@ -128,7 +128,7 @@ func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 
 // ErrNameTaken is returned by [Rename] if the new name belongs to a subscriber that has undelivered
 // events.
-var ErrNameTaken = errors.New("a subscriber of the new name has yet to get events")
+var ErrNameTaken = errors.New("a subscriber with the new name has undelivered events")
 
 // Rename renames a subscriber, which keeps its progress, dead letters and paused state. No running
 // worker may serve either name. The subscriber stays in its group, so in a named group both names

@@ -115,7 +115,7 @@ func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 }
 
 // ErrArchiving is returned by [Archive] while another archive run is active on the same outbox.
-var ErrArchiving = errors.New("another archive is at work")
+var ErrArchiving = errors.New("another archive is running")
 
 // Archive deletes the events that were published longer ago than the retention. It never deletes
 // pending, retrying or dead events, nor events that a named group has yet to receive.

@@ -165,7 +165,7 @@ func (o *Overview) awaitedProblems(g *Group) []Problem {
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
 			Title:      title,
-			Text: fmt.Sprintf("A replica stood by at %s that subscribes it to %s, and no such replica has taken over. "+
+			Text: fmt.Sprintf("At %s a standby subscribed it to %s, but no such replica has taken over. "+
 				"The events hold up neither published_at nor the archive.",
 				words.Clock(awaited.Since, o.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{

@@ -109,7 +109,7 @@ func TestDownAll(t *testing.T) {
 		}
 	})
 
-	t.Run("says that there is nothing to take back", func(t *testing.T) {
+	t.Run("says that there is nothing to roll back", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		if err := migrations.DownAll(t.Context(), config(t, db)); !errors.Is(err, migrations.ErrNotMigrated) {

@@ -20,7 +20,7 @@ var ErrForeignTool = errors.New("the outbox schema was applied by another migrat
 var ErrNewer = schema.ErrNewer
 
 // ErrNotMigrated is returned by [Down] and [DownAll] if there is nothing to roll back.
-var ErrNotMigrated = errors.New("there is no outbox schema: nothing to take back")
+var ErrNotMigrated = errors.New("there is no outbox schema: nothing to roll back")
 
 // ErrDifferentTable means that an existing events.outbox table cannot be adopted, because its
 // definition differs from the specified one. The error that wraps it names the differences.

@@ -18,7 +18,7 @@ import (
 const BusyAfter = 5 * time.Second
 
 // ErrBusy is returned by [Poller.Drain] if another worker holds the group's lock for [BusyAfter].
-var ErrBusy = fmt.Errorf("another worker of this group is at work, and has not stopped within %s", BusyAfter)
+var ErrBusy = fmt.Errorf("another worker of this group is running, and has not stopped within %s", BusyAfter)
 
 // errDrained is the shutdown cause of a completed drain.
 var errDrained = errors.New("drained")

@@ -39,7 +39,7 @@ address=
 while [ -z "$address" ]; do
 	sleep 1
 	require_demo
-	address=$(sed -n 's/.* page is at //p' "$work/output")
+	address=$(sed -n 's/.* console is at //p' "$work/output")
 done
 echo "The demo runs for $seconds s at $address"
 sleep "$seconds"

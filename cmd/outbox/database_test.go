@@ -28,7 +28,7 @@ func TestServerThatRefuses(t *testing.T) {
 		"28P01": `wrong password for user "ali" at 127.0.0.1:`,
 		"28000": `rejects user "ali" (open it yourself): correct the user in DATABASE_URL, or the server's pg_hba.conf`,
 		"42501": `GRANT CONNECT ON DATABASE "cave" TO "ali"`,
-		"53300": "has no connection left (open it yourself): end some, or raise its max_connections",
+		"53300": "has no connection left (open it yourself): close some, or raise its max_connections",
 		"57P03": "is not accepting connections (open it yourself): try again",
 		"XX000": "refuses the connection: open it yourself (SQLSTATE XX000); check DATABASE_URL",
 	} {
@@ -143,7 +143,7 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 		for _, line := range databaseCommands {
 			outboxOn(t, db, strings.Fields(line)...).fails(t, cli.ExitFailure, "`outbox migrate up`")
 		}
-		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "nothing to take back")
+		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "nothing to roll back")
 	})
 	t.Run("newer", func(t *testing.T) {
 		t.Parallel()

@@ -29,7 +29,7 @@ func TestGroupRenameAndForget(t *testing.T) {
 	do("migrate up").succeeds(t)
 	do("group forget billing").fails(t, cli.ExitFailure, "no worker has run yet")
 	do("group rename billing").fails(t, cli.ExitUsage, "give GROUP and NEW-NAME")
-	do("group rename '' Billing").fails(t, cli.ExitUsage, `"Billing" is no name for a group`)
+	do("group rename '' Billing").fails(t, cli.ExitUsage, `invalid group name "Billing"`)
 	worker := startWorker(t, db, "--sink", "out=stdout")
 	insert(t, db, 1)
 	worker.stdout.waitFor(t, lines(1))

@@ -55,7 +55,7 @@ func TestWrongCommandLine(t *testing.T) {
 		{"flag that is not an id", "dead list --after x", nil, `--after: "x" is not the id of an event, which is a whole number`},
 		{"address for an id", "events list --after postgres://ali:sesame@cave/db", nil, "--after: (not shown) is not the id of an event"},
 
-		{"address for a group", "run --sink stdout --group postgres://ali:sesame@cave/db", nil, "--group: an address is no name for a group"},
+		{"address for a group", "run --sink stdout --group postgres://ali:sesame@cave/db", nil, "--group: invalid group name: it looks like a URL or connection string"},
 		{"no sink", "run", nil, "run needs --sink: stdout, discard, an"},
 		{"unknown sink", "run --sink kafka", nil, `--sink: unknown sink "kafka"`},
 		{"address for a sink", "run --sink postgres://ali:sesame@cave/db", nil, "unknown sink"},

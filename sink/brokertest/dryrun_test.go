@@ -146,7 +146,7 @@ func TestRedisDryRun(t *testing.T) {
 	wantReady(t, sender+"/1?stream=outbox.event.all")
 
 	awaitAnswer(t, b, "OK", "set", "text", "a")
-	wantNotReady(t, b.Address+"?stream=text", "the key text is no stream")
+	wantNotReady(t, b.Address+"?stream=text", "the key text is not a stream")
 	awaitAnswer(t, b, "OK", "config", "set", "min-replicas-to-write", "1")
 	wantNotReady(t, b.Address, "NOREPLICAS")
 	awaitAnswer(t, b, "OK", "config", "set", "min-replicas-to-write", "0")

@@ -168,7 +168,7 @@ func missingForOneType(t *testing.T, name string, b *Broker) {
 		"kafka":    "topic outbox.event.order does not exist: create it",
 		"nats":     "no stream takes the subject outbox.event.order.*: create one",
 		"rabbitmq": "no queue gets messages with the key order.Changed",
-		"redis":    "the key outbox.event.order is no stream",
+		"redis":    "the key outbox.event.order is not a stream",
 	}[name]
 	db := pgtest.Database(t)
 	b.Allow(t, "customer")

@@ -247,7 +247,7 @@ func forbiddenStream(name string, reason error) error {
 }
 
 func notAStream(name string, reason error) error {
-	return fmt.Errorf("the key %s is no stream: rename it, or choose another name by the option stream: %w", name, reason)
+	return fmt.Errorf("the key %s is not a stream: rename it, or choose another name by the option stream: %w", name, reason)
 }
 
 // classify wraps err to tell the worker whether it concerns the event, its stream or the whole

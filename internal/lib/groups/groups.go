@@ -22,9 +22,9 @@ func CheckName(group string) error {
 		return nil
 	}
 	if strings.ContainsAny(group, ":@=") { // Do not quote it: it may be a URL with a password.
-		return errors.New("an address is no name for a group")
+		return errors.New("invalid group name: it looks like a URL or connection string")
 	}
-	return fmt.Errorf("%.60q is no name for a group: use up to 40 of a-z, 0-9, _ and -, and begin with a letter or digit", group)
+	return fmt.Errorf("invalid group name %.60q: use up to 40 characters from a-z, 0-9, _ and -, and begin with a letter or digit", group)
 }
 
 // Stored returns a subscriber's name as the database stores it and operators see it. In a named

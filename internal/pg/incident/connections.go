@@ -15,7 +15,7 @@ import (
 
 // NoConnectionAdvice is the advice to print when a connection limit keeps the caller itself from
 // connecting.
-const NoConnectionAdvice = "end some, or raise its max_connections or the CONNECTION LIMIT. " +
+const NoConnectionAdvice = "close some, or raise its max_connections or the CONNECTION LIMIT. " +
 	"To see which program holds them, run `outbox doctor` as a superuser, who may still connect"
 
 // spareConnections is how many connections a remedy frees: enough for a worker and an operator.

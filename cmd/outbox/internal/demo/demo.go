@@ -125,5 +125,5 @@ func serveConsole(ctx context.Context, app *cli.App, pool *pgxpool.Pool) error {
 		return fmt.Errorf("--console: %w", err)
 	}
 	context.AfterFunc(ctx, stop)
-	return app.Printf("The operators' page is at http://%s/\n", bound)
+	return app.Printf("The console is at http://%s/\n", bound)
 }
