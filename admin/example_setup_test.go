@@ -1,13 +1,9 @@
 package admin_test
 
 import (
-	"context"
-	"log"
-	"slices"
-	"testing"
-
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/testrig/exampletest"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -31,28 +27,8 @@ const exampleData = `
 // exampleOutbox returns a pool on a temporary database that holds exampleData. In your own code,
 // use pgxpool.New instead.
 func exampleOutbox() (pool *pgxpool.Pool, cleanup func()) {
-	t := &exampleTB{}
+	t := exampletest.New()
 	db := pgtest.Database(t)
 	db.Exec(t, exampleData)
-	return db.Pool, t.runCleanups
-}
-
-// exampleTB implements the methods of testing.TB that pgtest calls, because examples have no
-// *testing.T.
-type exampleTB struct {
-	testing.TB
-	cleanups []func()
-}
-
-func (t *exampleTB) Helper()                           {}
-func (t *exampleTB) Context() context.Context          { return context.Background() }
-func (t *exampleTB) Cleanup(f func())                  { t.cleanups = append(t.cleanups, f) }
-func (t *exampleTB) Logf(format string, args ...any)   { log.Printf(format, args...) }
-func (t *exampleTB) Errorf(format string, args ...any) { log.Panicf(format, args...) }
-func (t *exampleTB) Fatalf(format string, args ...any) { log.Panicf(format, args...) }
-
-func (t *exampleTB) runCleanups() {
-	for _, cleanup := range slices.Backward(t.cleanups) {
-		cleanup()
-	}
+	return db.Pool, t.Close
 }
