@@ -36,13 +36,13 @@ type Violation struct {
 // String returns one line.
 func (v Violation) String() string { return fmt.Sprintf("%s: %s: %s", v.Kind, v.Subscriber, v.Text) }
 
-// Check returns the violations of a run that has come to rest.
+// Check returns the violations of a finished run, in which no delivery is pending.
 func (h *History) Check() []Violation { return h.check(true) }
 
-// CheckSoFar returns the violations that no later delivery can mend.
+// CheckSoFar returns the violations of an unfinished run that no later delivery can undo.
 func (h *History) CheckSoFar() []Violation { return h.check(false) }
 
-func (h *History) check(atRest bool) (all []Violation) {
+func (h *History) check(finished bool) (all []Violation) {
 	aggregates := make(map[int][]int)
 	for n, e := range h.Events {
 		aggregates[e.Aggregate] = append(aggregates[e.Aggregate], n)
@@ -51,11 +51,11 @@ func (h *History) check(atRest bool) (all []Violation) {
 		c := &checker{History: h, Subscriber: h.Subscribers[name], subscriber: name}
 		calls := c.callsByAggregate()
 		for _, aggregate := range slices.Sorted(maps.Keys(calls)) {
-			c.checkOrder(aggregates[aggregate], calls[aggregate], atRest)
+			c.checkOrder(aggregates[aggregate], calls[aggregate], finished)
 		}
 		c.checkArchive()
 		c.checkStatus()
-		if atRest {
+		if finished {
 			c.checkOutcomes()
 			c.checkEffects()
 		}
@@ -79,7 +79,8 @@ func (c *checker) report(kind Kind, event int, text string) {
 	c.found = append(c.found, Violation{kind, c.subscriber, event, text})
 }
 
-// callsByAggregate reports the calls that must not exist, and returns those that have an order.
+// callsByAggregate returns the calls whose order must be checked, grouped by aggregate. It reports
+// calls for rolled-back events and unsubscribed types as phantoms.
 func (c *checker) callsByAggregate() map[int][]Call {
 	calls := make(map[int][]Call)
 	for _, call := range c.Calls {
@@ -96,8 +97,8 @@ func (c *checker) callsByAggregate() map[int][]Call {
 	return calls
 }
 
-// checkArchive demands that an event stays in the table until the subscriber has it. A worker can
-// still deliver a deleted event from its memory, which hides the loss.
+// checkArchive checks that each event stayed in the table until the subscriber accepted it. A
+// worker can still deliver a deleted event from memory, which would otherwise hide the loss.
 func (c *checker) checkArchive() {
 	had := make(map[int]bool)
 	for _, call := range c.Calls {
@@ -120,7 +121,7 @@ func (c *checker) checkStatus() {
 	}
 }
 
-// answered returns the events that got an answer.
+// answered returns the set of events that got the given answer at least once.
 func (c *checker) answered(answer Answer) map[int]bool {
 	events := make(map[int]bool)
 	for _, call := range c.Calls {
@@ -131,7 +132,7 @@ func (c *checker) answered(answer Answer) map[int]bool {
 	return events
 }
 
-// checkOutcomes demands that each event has arrived, or is a dead letter for a reason.
+// checkOutcomes checks that each due event was accepted or is a justified dead letter.
 func (c *checker) checkOutcomes() {
 	accepted := c.answered(Accepted)
 	refused := c.answered(Refused)
@@ -150,8 +151,8 @@ func (c *checker) checkOutcomes() {
 	}
 }
 
-// checkEffects demands one committed transaction for each accepted event, whatever the faults.
-// Only a replay allows another.
+// checkEffects checks that a transactional subscriber committed exactly one transaction for each
+// accepted event, regardless of faults. Only a replay allows another.
 func (c *checker) checkEffects() {
 	if !c.Transactional {
 		return
@@ -188,8 +189,9 @@ func (c *checker) checkEffects() {
 	}
 }
 
-// replaysReaching counts the replays that can send an event again: it was in the table, or it came
-// before the replayed events of its aggregate.
+// replaysReaching counts the replays that can redeliver an event. A replay can do so if it selected
+// the event, or if it redelivered an earlier event of the same aggregate after this event was
+// published.
 func (c *checker) replaysReaching(event int) (n int) {
 	e := c.Events[event]
 	for _, r := range c.Replays {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// told makes the history of one subscriber in one aggregate of four events. A word takes a second:
+// parseHistory builds the history of one subscriber in one aggregate of four events. Each word
+// describes one second:
 //
 //	a2      worker a sends event 2, which is accepted
 //	a2! a2x it fails; it is refused
@@ -17,7 +18,7 @@ import (
 //	+3      one more event of the last batch
 //	marked  the database is seen to have marked all calls so far
 //	kill, cut (both of worker a), crash, replay, wait (a minute)
-func told(words string) *History {
+func parseHistory(words string) *History {
 	s := &Subscriber{Wants: map[string]Span{"A": {0, Never}}}
 	h := &History{Subscribers: map[string]*Subscriber{"s": s}}
 	for n := range 4 {
@@ -140,7 +141,7 @@ func TestCheck(t *testing.T) {
 		{"healthy while stuck", "a0 a1 a2 a3", func(_ *History, s *Subscriber) { s.Stuck = []Status{{}, {Healthy: true}} }, []Kind{FalseHealth}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := told(c.words)
+			h := parseHistory(c.words)
 			if c.change != nil {
 				c.change(h, h.Subscribers["s"])
 			}
@@ -152,7 +153,7 @@ func TestCheck(t *testing.T) {
 }
 
 func TestRunThatGoesOn(t *testing.T) {
-	h := told("a0 a1 a2 marked replay a0")
+	h := parseHistory("a0 a1 a2 marked replay a0")
 	if got := h.CheckSoFar(); got != nil {
 		t.Errorf("violations: %q", got)
 	}
@@ -165,7 +166,7 @@ func TestRunThatGoesOn(t *testing.T) {
 }
 
 func TestStory(t *testing.T) {
-	h := told("a0 marked kill b1!")
+	h := parseHistory("a0 marked kill b1!")
 	h.Events[2].Aggregate = 1
 	h.Events[3].Type = "B"
 	const want = `s in aggregate 0:

@@ -19,14 +19,15 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// Each test here sets up one combination that TestChaos meets only by chance.
+// Each test here sets up one combination that TestChaos reaches only by chance.
 
 var (
 	errFailed = errors.New("500 Internal Server Error")
 	errAway   = outbox.Unavailable(errors.New("connection refused"))
 )
 
-// overtake lets a subscriber fail, and then pass one that is stalled.
+// overtake makes the subscriber fast fail, recover, and then get ahead of the stalled subscriber
+// slow.
 func overtake(s scene, aggregates, steps int) (w worker, fast, slow *subscriber, release func()) {
 	fast = subscribe("fast", "*")
 	slow = subscribe("slow", "*")
@@ -175,7 +176,8 @@ func TestSlowSubscriberDelaysNoOther(t *testing.T) {
 			s.startPaused(fast, slow)
 			s.publish("A", 10, 1, 600)
 			s.publish("A", 11, 601, 601)
-			s.awaitCalls(slow, 11) // the worker has read to the last event, and has kept all that fit
+			// The worker has now fetched the last event, and has buffered as many events as fit.
+			s.awaitCalls(slow, 11)
 			s.resume(fast)
 			s.expect(fast, 10, upTo(601)...)
 		})
@@ -300,7 +302,7 @@ func TestReplayForSubscriberThatIsBehind(t *testing.T) {
 			release := s.stall(b)
 			replay(s, a, b)
 			release()
-			// Until the worker learns of the replay, it goes on with 6, 7 and 8.
+			// Until the worker learns of the replay, it continues with 6, 7 and 8.
 			for aggregate := range aggregates {
 				var before int
 				s.await("the replay", func() bool {
@@ -324,7 +326,8 @@ func TestNewSubscriberInheritsNoFailure(t *testing.T) {
 		s.publish("A", 10, 1, 2)
 		s.awaitCalls(a, 10)
 		w.stop()
-		var first int // a named group publishes a failed event, so that it is the past for b
+		// A named group sets published_at on a failed event, so b starts after that event.
+		var first int
 		s.must(s.db.Pool.QueryRow(s.Context(), "SELECT min((payload->'data'->>'N')::int) FROM events.outbox WHERE published_at IS NULL").Scan(&first))
 
 		s.start(outbox.Config{}, a, b)

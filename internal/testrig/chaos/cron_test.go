@@ -11,8 +11,8 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// drain is the work of a process that delivers once, as `outbox run --once` does. The process then
-// stays, so that the run can end it like any other.
+// drain delivers the backlog once, as `outbox run --once` does. It then waits for ctx, so that the
+// run can stop this process like any other.
 func drain(ctx context.Context, w *outbox.Worker) error {
 	fmt.Println(saysReady)
 	err := outbox.ErrBusy
@@ -34,12 +34,12 @@ func cron(name string) episode {
 		g.replicas = nil
 		once := g.program
 		once.Once = true
-		r.sleep(while)
+		r.sleep(disturbanceTime)
 		doomed := r.start(once)
 		r.awaitCall(doomed)
 		r.kill(doomed)
 		for _, atOnce := range []int{2, 1} {
-			r.sleep(while)
+			r.sleep(disturbanceTime)
 			began := r.now()
 			var jobs []*process
 			for range atOnce {
@@ -53,7 +53,7 @@ func cron(name string) episode {
 	}}
 }
 
-// publishBesideDrain is how long the publishers go on while jobs drain.
+// publishBesideDrain is how long the publishers continue while jobs drain.
 const publishBesideDrain = 10 * time.Second
 
 // awaitDrained waits until jobs have drained. A Drain ends only at an empty fetch, and on a busy

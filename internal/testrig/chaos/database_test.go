@@ -16,6 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/tempdb/aged"
 
 	"github.com/outbox/outbox/admin"
@@ -27,19 +29,19 @@ import (
 // database is a primary and its standby, behind one address.
 type database struct {
 	primary, standby *temppg.Server
-	route            string // a link to the folder of the primary's socket
+	route            string // a symlink to the folder of the primary's socket
 	pool             *pgxpool.Pool
 
 	up         sync.RWMutex // locked while the server is down
-	committing sync.RWMutex // shared from a COMMIT until the history has its result
-	deleting   sync.Mutex   // locked to delete events, or to rely on those in the table
+	committing sync.RWMutex // read-locked from a COMMIT until its result is in the history
+	deleting   sync.Mutex   // held to delete events, or to prevent their deletion
 }
 
-// oldEvents is the size of the history of an old outbox.
+// oldEvents is the number of published events that an old outbox starts with.
 const oldEvents = 20_000
 
-// newDatabase starts a primary and its standby. An old outbox has the published events of package
-// aged, which no subscriber of a run may get.
+// newDatabase starts a primary and its standby. If old is set, package aged fills the outbox with
+// published events, which no subscriber of the run may receive.
 func newDatabase(t *testing.T, old bool) *database {
 	replicating := func(o *temppg.Options) {
 		o.Settings = map[string]string{"wal_keep_size": "256MB", "wal_retrieve_retry_interval": "200ms", "log_line_prefix": "%m [%p] %a "}
@@ -85,13 +87,13 @@ func (r *run) exec(sql string, args ...any) {
 }
 
 func column[T any](r *run, pool *pgxpool.Pool, sql string, args ...any) []T {
-	rows, _ := pool.Query(r.ctx, sql, args...) // the rows have the error
+	rows, _ := pool.Query(r.ctx, sql, args...) // CollectRows returns the error.
 	values, err := pgx.CollectRows(rows, pgx.RowTo[T])
 	r.must(err)
 	return values
 }
 
-// whileUp keeps crashes away from an operator's command.
+// whileUp calls do, and prevents a database crash or failover until it returns.
 func (r *run) whileUp(do func()) {
 	r.db.up.RLock()
 	defer r.db.up.RUnlock()
@@ -101,9 +103,9 @@ func (r *run) whileUp(do func()) {
 const (
 	selectEvents = `SELECT (e.payload->'data'->>'N')::int FROM events.outbox e `
 
-	// lackedSQL returns the positions, from 0, of the pairs of a subscriber and an id that the
-	// database has not marked.
-	lackedSQL = `
+	// unmarkedSQL takes parallel arrays of subscribers and event ids. It returns the zero-based
+	// positions of the pairs that the database has not recorded as delivered.
+	unmarkedSQL = `
 		SELECT c.i - 1 FROM unnest($1::text[], $2::bigint[]) WITH ORDINALITY c (name, id, i)
 		JOIN events.outbox e USING (id) JOIN events.outbox_subscriber s USING (name)
 		WHERE COALESCE(e.published_at, 'infinity') >= s.since AND NOT EXISTS (
@@ -120,8 +122,8 @@ const (
 		   OR e.published_at IS NULL AND e.next_retry_at = 'infinity' AND $1 = 'all'`
 )
 
-// noteMarks sets [Call.Marked] where the database has marked the event. A later fault cannot excuse
-// a repeat of those. It returns how many accepted calls are left.
+// noteMarks sets [Call.Marked] on the calls whose event the database has marked. A later fault
+// cannot excuse a repeat of those events. It returns the number of accepted calls still unmarked.
 func (r *run) noteMarks() (left int) {
 	r.db.up.RLock()
 	defer r.db.up.RUnlock()
@@ -140,11 +142,12 @@ func (r *run) noteMarks() (left int) {
 			}
 		}
 	})
-	lacked := column[int](r, r.db.pool, lackedSQL, names, ids)
-	r.exec("INSERT INTO flush DEFAULT VALUES") // this commit writes the marks' log to the disk too
+	unmarked := column[int](r, r.db.pool, unmarkedSQL, names, ids)
+	r.exec("INSERT INTO flush DEFAULT VALUES") // This commit also flushes the marks' WAL.
 	r.locked(func() {
 		for i, name := range names {
-			if c := &r.history.Subscribers[name].Calls[calls[i]]; !slices.Contains(lacked, i) {
+			c := &r.history.Subscribers[name].Calls[calls[i]]
+			if !slices.Contains(unmarked, i) {
 				c.Marked = min(c.Marked, r.now())
 			} else if c.Answer == Accepted {
 				left++
@@ -154,7 +157,8 @@ func (r *run) noteMarks() (left int) {
 	return left
 }
 
-// noteFates compares the history with a server that has just come up.
+// noteFates updates the events' fates from a server that has just started. ofMissing returns the
+// new fate of an event that the server does not have.
 func (r *run) noteFates(pool *pgxpool.Pool, ofMissing func(Fate) Fate) {
 	r.db.committing.Lock()
 	defer r.db.committing.Unlock()
@@ -171,8 +175,8 @@ func (r *run) noteFates(pool *pgxpool.Pool, ofMissing func(Fate) Fate) {
 	})
 }
 
-// archive deletes all that it can: by the product's archive, and by a plain DELETE. Where all
-// groups have names, that statement aims at unpublished events too.
+// archive deletes as many events as it can, first with admin.Archive and then with a plain DELETE.
+// If all groups are named, the DELETE also targets unpublished events.
 func (r *run) archive() {
 	r.db.deleting.Lock()
 	defer r.db.deleting.Unlock()
@@ -200,7 +204,7 @@ func (r *run) archive() {
 func (r *run) despiteLocks(command func() error) {
 	r.await("locks", func() bool {
 		err := command()
-		if failure, ok := errors.AsType[*pgconn.PgError](err); ok && (failure.Code == "40P01" || failure.Code == "55P03") {
+		if failure, ok := errors.AsType[*pgconn.PgError](err); ok && (failure.Code == errtext.DeadlockDetected || failure.Code == errtext.LockNotAvailable) {
 			r.note("again after: %v", err)
 			return false
 		}
@@ -221,9 +225,10 @@ func (r *run) crash() {
 	r.noteFates(r.db.pool, func(f Fate) Fate { return f })
 }
 
-// failover promotes a standby that lacks the last events, and gives their ids to new events before
-// the workers find it. All subscribers have marked some of the lost events. The busy ones are in a
-// call with others, which returns while the database is away or, if late, after that.
+// failover promotes a standby that has not received the latest events, and reuses their ids for new
+// events before the workers reconnect. All subscribers have marked some of the lost events. The
+// subscribers in busy are still handling other lost events. Those calls return while the database
+// is unavailable or, if late is set, after it is back.
 func (r *run) failover(busy []string, late bool) {
 	promoted, err := pgxpool.New(r.ctx, r.db.standby.URL("postgres"))
 	r.must(err)
@@ -236,7 +241,8 @@ func (r *run) failover(busy []string, late bool) {
 	promoted.Reset()
 	r.must(r.db.standby.Halt(r.ctx, temppg.Fast))
 
-	r.must(r.begin(r.db.pool).add(ofFailover, 60).end(Committed)) // the standby's sequence is up to 32 ahead
+	// The standby's sequence is up to 32 ids ahead.
+	r.must(r.begin(r.db.pool).add(ofFailover, 60).end(Committed))
 	r.catchUp(r.subscribers()...)
 	var held []func()
 	for _, name := range busy {

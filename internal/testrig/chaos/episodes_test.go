@@ -18,14 +18,15 @@ type episode struct {
 	play func(*run)
 }
 
-// while is how long a disturbance lasts, so that events pile up.
-const while = 1200 * time.Millisecond
+// disturbanceTime is how long a disturbance lasts, so that events pile up.
+const disturbanceTime = 1200 * time.Millisecond
 
 func rest(d time.Duration) episode {
 	return episode{fmt.Sprint("rest ", d), func(r *run) { r.sleep(d) }}
 }
 
-// onReplica disturbs the last replica of a group while it delivers. The first one can grow old.
+// onReplica disturbs the last replica of a group while it delivers. The first replica is spared, so
+// that the run also covers a long-lived process.
 func onReplica(verb, name string, disturb func(r *run, g *group, last *process)) episode {
 	return episode{fmt.Sprintf("%s a replica of %q", verb, name), func(r *run) {
 		g := r.groups[name]
@@ -37,7 +38,7 @@ func onReplica(verb, name string, disturb func(r *run, g *group, last *process))
 }
 
 func (r *run) replaceLast(g *group) {
-	r.sleep(r.upTo(while))
+	r.sleep(r.upTo(disturbanceTime))
 	g.replicas[len(g.replicas)-1] = r.start(g.program)
 }
 
@@ -76,7 +77,7 @@ func cutOff(name string) episode {
 func freeze(name string) episode {
 	return onReplica("briefly freeze", name, func(r *run, _ *group, last *process) {
 		r.signal(last, syscall.SIGSTOP)
-		r.sleep(while)
+		r.sleep(disturbanceTime)
 		r.signal(last, syscall.SIGCONT)
 	})
 }
@@ -85,7 +86,8 @@ func freeze(name string) episode {
 // need not catch up meanwhile: the frozen handlers' transactions are still open.
 func freezeOut(name string) episode {
 	return onReplica("freeze, until it is replaced,", name, func(r *run, g *group, last *process) {
-		r.await("a call of "+last.name, func() bool { return r.awaitCall(last) }) // so it has partitions
+		// A call proves that the replica holds partitions.
+		r.await("a call of "+last.name, func() bool { return r.awaitCall(last) })
 		end := r.fault(LostSession, last.name)
 		r.signal(last, syscall.SIGSTOP)
 		r.must(r.begin(r.db.pool).add(ofFreeze, 20).end(Committed))
@@ -105,26 +107,27 @@ func down(name string) episode {
 		g := r.groups[name]
 		r.stop(g.replicas...)
 		g.replicas = nil
-		r.sleep(while)
+		r.sleep(disturbanceTime)
 		r.noteStuck(g.subscribers()[0])
 		r.archive()
 		r.deploy(g.program, 2)
 	}}
 }
 
-// others returns the subscribers of a program but one.
+// others returns the program's subscribers except the given one.
 func (p program) others(subscriber string) []string {
 	return slices.DeleteFunc(p.subscribers(), func(name string) bool { return name == subscriber })
 }
 
-// paused plays an episode while a subscriber is paused. The program's others must go on.
+// paused plays an episode while a subscriber is paused. The program's other subscribers must keep
+// receiving events.
 func paused(p program, subscriber string, meanwhile episode) episode {
 	return episode{fmt.Sprintf("pause %s, %s, resume", subscriber, meanwhile.text), func(r *run) {
 		r.whileUp(func() {
 			_, err := admin.Pause(r.ctx, r.db.pool, subscriber, admin.Order{})
 			r.must(err)
 		})
-		r.sleep(while)
+		r.sleep(disturbanceTime)
 		r.catchUp(p.others(subscriber)...)
 		r.noteStuck(subscriber)
 		meanwhile.play(r)
@@ -132,11 +135,12 @@ func paused(p program, subscriber string, meanwhile episode) episode {
 	}}
 }
 
-// away plays an episode while a subscriber's receiver is away. The program's others must go on.
+// away plays an episode while a subscriber's receiver is unavailable. The program's other
+// subscribers must keep receiving events.
 func away(p program, subscriber string, meanwhile episode) episode {
 	return episode{fmt.Sprintf("%s is away, %s, it is back", subscriber, meanwhile.text), func(r *run) {
 		r.locked(func() { r.receivers[subscriber].away = true })
-		r.sleep(while)
+		r.sleep(disturbanceTime)
 		r.catchUp(p.others(subscriber)...)
 		meanwhile.play(r)
 		r.locked(func() { r.receivers[subscriber].away = false })
@@ -148,7 +152,7 @@ func throttle(subscriber string) episode {
 		limit := 3
 		swap := func() { r.receivers[subscriber].PerSecond, limit = limit, r.receivers[subscriber].PerSecond }
 		r.locked(swap)
-		r.sleep(2 * while)
+		r.sleep(2 * disturbanceTime)
 		r.locked(swap)
 	}}
 }
@@ -181,8 +185,8 @@ func release(p program, replicas int) episode {
 	}}
 }
 
-// detour runs another program in a group for a while, and then the right one again. The subscribers
-// that only the other program had are forgotten.
+// detour temporarily replaces the program right by other. Afterwards it removes the subscribers
+// that only other had.
 func detour(right, other program, meanwhile episode) episode {
 	only := func(a, b program) []string {
 		return slices.DeleteFunc(a.subscribers(), func(name string) bool { return slices.Contains(b.subscribers(), name) })
@@ -191,12 +195,13 @@ func detour(right, other program, meanwhile episode) episode {
 		from := r.now()
 		missing := only(right, other)
 		r.deploy(other, 1)
-		r.sleep(while)
+		r.sleep(disturbanceTime)
 		r.noteStuck(missing...)
 		meanwhile.play(r)
-		r.db.deleting.Lock() // until a subscriber that returns has found what it lacks
+		// Do not archive until the returning subscribers have found their undelivered events.
+		r.db.deleting.Lock()
 		defer r.db.deleting.Unlock()
-		if right.Group == "" { // its missing subscribers do not hold up the archive
+		if right.Group == "" { // In the unnamed group, absent subscribers do not block the archive.
 			r.unprotect(missing, from)
 		}
 		r.deploy(right, 2)
@@ -215,7 +220,7 @@ func (r *run) unprotect(subscribers []string, from time.Duration) {
 	})
 }
 
-// joinLate starts a new group, which asks for all that the table still has.
+// joinLate starts a new group that requests all of the run's events still in the table.
 func joinLate(p program) episode {
 	return episode{fmt.Sprintf("deploy %s, since the beginning", p), func(r *run) {
 		r.db.deleting.Lock()
@@ -232,7 +237,7 @@ func besideOpenTransaction(a act) episode {
 	return episode{"beside an open transaction:" + strings.ReplaceAll(a.String(), "\n", "\n    "), func(r *run) {
 		open := r.begin(r.db.pool).add(ofOpen, 3)
 		defer open.end(RolledBack)
-		r.sleep(while)
+		r.sleep(disturbanceTime)
 		r.perform(a)
 		r.catchUp(r.subscribers()...)
 		r.must(open.add(ofOpen, 3).end(Committed))

@@ -1,6 +1,11 @@
-// Package chaos checks the history of a disturbed outbox against docs/guarantees.md. The checker
-// has no I/O and no clock. The package's tests make the histories: `make chaos` runs worker
-// processes on a temporary PostgreSQL, by a schedule that follows from a seed.
+// Package chaos injects faults into a running outbox and checks the recorded history against
+// docs/guarantees.md. The checker has no I/O and no clock. The package's tests produce the
+// histories: `make chaos` runs worker processes on a temporary PostgreSQL server, following a
+// schedule that is derived from a seed.
+//
+// A receiver is the simulated service behind a subscriber's handler, and a call is one delivery
+// attempt as the receiver saw it. An event is marked once the database has recorded its delivery to
+// the subscriber.
 package chaos
 
 import (
@@ -13,15 +18,15 @@ import (
 // Never is the time of something that has not happened. All times count from the start of the run.
 const Never time.Duration = math.MaxInt64
 
-// Span is a period. The zero value overlaps nothing.
+// Span is a time interval. The zero value overlaps nothing.
 type Span struct{ From, To time.Duration }
 
 func (s Span) overlaps(o Span) bool { return s.From < o.To && o.From < s.To }
 
-// History is all that publishers, receivers and operators saw in a run.
+// History records everything that publishers, receivers and operators observed in a run.
 type History struct {
-	// Events are known by their index here, because a failover gives ids again. The events of an
-	// aggregate are in the order of their commits.
+	// Events are identified by their index in this slice, because ids are reused after a failover.
+	// The events of an aggregate are in commit order.
 	Events      []Event
 	Subscribers map[string]*Subscriber // by stored name
 	Faults      []Fault
@@ -45,29 +50,31 @@ type Event struct {
 	Aggregate int
 	Type      string
 	Fate      Fate
-	Archived  Span // the archive that deleted it
+	Archived  Span // the archive run that deleted the event, if any
 	// CommitSent is when the publisher sent COMMIT. It is zero if that time is unknown.
 	CommitSent time.Duration
 }
 
 // Subscriber is the history of one subscriber, in all replicas.
 type Subscriber struct {
-	// Wants says, by event type, when the subscription certainly held. An event that committed
-	// within that span must arrive. Other events of the type may. A subscription begins when its
-	// first replica is ready, even if that replica stands by.
+	// Wants maps each event type to the span in which the subscription was certainly active. An
+	// event that committed within that span must arrive. Other events of the type may arrive. A
+	// subscription begins when its first replica is ready, even if that replica is a standby.
 	Wants map[string]Span
-	// Added has, by event type, the rolling deploy that added the type to a running subscriber. The
-	// old release skips events of the type during that span.
+	// Added maps an event type to the span of the rolling deploy that added it to a running
+	// subscriber. The old release skips events of the type during that span.
 	Added map[string]Span
-	// Unprotected are the periods in which the archive may delete events that the subscriber lacks.
+	// Unprotected lists the spans in which the archive may delete events that the subscriber has
+	// not received.
 	Unprotected []Span
 	Calls       []Call // in the order in which they began
 	Replays     []Replay
 	Dead        []int // the events that are its dead letters at the end
-	// Effects are the events of a Transactional subscriber's committed transactions, in order.
+	// Transactional is set for a TypedTx subscriber. Effects then lists the events of its committed
+	// transactions, in order.
 	Transactional bool
 	Effects       []int
-	// Stuck has the answers of `status` at moments when the subscriber could not get its events.
+	// Stuck holds the status reports taken while the subscriber could not receive its events.
 	Stuck []Status
 }
 
@@ -81,7 +88,7 @@ const (
 	Failed     Answer = "failed"
 	Away       Answer = "away"
 	Throttled  Answer = "throttled"
-	Refused    Answer = "refused" // for good: the event must become a dead letter
+	Refused    Answer = "refused" // a permanent failure: the event must become a dead letter
 )
 
 // Call is one attempt at one event, as the receiver saw it.
@@ -89,20 +96,20 @@ type Call struct {
 	Span
 	Event   int
 	Worker  string
-	Request int // the events of a batch share it
+	Request int // the request's number, shared by the events of a batch
 	Answer  Answer
-	// Marked is the first time after the call at which the database was seen to know, durably, that
-	// the subscriber has the event.
+	// Marked is the first time after the call at which the run saw the delivery durably recorded in
+	// the database. It is Never until then.
 	Marked time.Duration
 }
 
-// Replay is one `subscriber replay`.
+// Replay is one run of `outbox subscriber replay`.
 type Replay struct {
 	Span
-	Events []int // that were in the table, and not too old
+	Events []int // the events in the table that were within the replay's time range
 }
 
-// Status is one answer of `outbox status`.
+// Status is one report of `outbox status`.
 type Status struct {
 	At      time.Duration
 	Healthy bool
@@ -120,11 +127,12 @@ const (
 	Failover    FaultKind = "failover" // begins when the standby stops following
 )
 
-// Fault is one fault. At the end of its span the process or the sessions are certainly gone.
+// Fault is one failure during a run. By the end of its span, the affected process or sessions have
+// certainly ended.
 type Fault struct {
 	Span
 	Kind   FaultKind
-	Worker string // empty: all
+	Worker string // the affected worker, or empty for all workers
 }
 
 // due reports whether the subscriber must be called with an event.
@@ -149,15 +157,15 @@ func (s *Subscriber) skippable(e Event) bool {
 // awaitsTakeover reports whether the deploy that adds the event's type is still in progress.
 func (s *Subscriber) awaitsTakeover(e Event) bool { return s.Added[e.Type].To == Never }
 
-// dropped reports whether a deploy has taken the event's type from the subscriber. An event that
-// it lacked then may become its dead letter.
+// dropped reports whether a deploy has unsubscribed the subscriber from the event's type. An event
+// that was undelivered at that time may become a dead letter.
 func (s *Subscriber) dropped(e Event) bool {
 	wanted, ok := s.Wants[e.Type]
 	return ok && wanted.To != Never
 }
 
-// Awaited returns the events, committed before a time, that still have to reach a subscriber. It
-// leaves out a type while the deploy that adds it is in progress.
+// Awaited returns the events that committed before the given time and must still reach the
+// subscriber. It omits a type while the deploy that adds it is in progress.
 func (h *History) Awaited(subscriber string, before time.Duration) (events []int) {
 	s := h.Subscribers[subscriber]
 	last := make(map[int]Call)

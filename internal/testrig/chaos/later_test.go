@@ -12,12 +12,14 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// A scheduled event is undecided in the history until a worker has moved it. From then on the
-// checker treats it like any other. Each has an aggregate of its own, from this number on.
+// firstScheduled is the lowest aggregate number of scheduled events. Each has its own aggregate. A
+// scheduled event is Undecided until a worker moves it into the outbox. From then on the checker
+// treats it like any other event.
 const firstScheduled = 1000
 
-// The table "promised" follows each scheduled event in the transactions that schedule, cancel and
-// move it. So it stays true through crashes and failovers.
+// promisedSchema creates the table "promised", which tracks each scheduled event. It is written in
+// the transactions that schedule, cancel and move the event, so it stays accurate through crashes
+// and failovers.
 const promisedSchema = `
 	CREATE TABLE promised (event int PRIMARY KEY, due_at timestamptz, cancels int DEFAULT 0, moves int DEFAULT 0, id bigint, moved_at timestamptz);
 	CREATE FUNCTION note_move() RETURNS trigger LANGUAGE plpgsql SET search_path = public AS $$
@@ -38,8 +40,8 @@ func (r *run) promise(eventType string) (n int) {
 	return n
 }
 
-// scheduleAndCancel schedules an event, and tries to cancel every third at about its time. Errors
-// do not count: the database can be down.
+// scheduleAndCancel schedules an event. One time in three, it tries to cancel the event just as it
+// becomes due. Errors are ignored, because the database can be down.
 func (r *run) scheduleAndCancel() {
 	r.sleep(r.upTo(300 * time.Millisecond))
 	types := r.publishedTypes()
@@ -66,7 +68,7 @@ func (r *run) scheduleAndCancel() {
 	})
 }
 
-// noteMoves commits the moved events in the history. The database must be up.
+// noteMoves records the moved events as committed. The database must be up.
 func (r *run) noteMoves() {
 	moved := column[[]int64](r, r.db.pool, "SELECT ARRAY[event, id] FROM promised WHERE moves > 0")
 	r.locked(func() {
@@ -79,8 +81,8 @@ func (r *run) noteMoves() {
 	})
 }
 
-// promiseAgain gives new numbers to the events that wait on a promoted standby. The old primary may
-// have moved them, and a second move makes another event.
+// promiseAgain gives new history indexes to the events that are still scheduled on a promoted
+// standby. The old primary may have moved them, and a second move creates a different event.
 func (r *run) promiseAgain(promoted *pgxpool.Pool) {
 	for _, old := range column[int](r, promoted, "SELECT key::int FROM events.outbox_scheduled") {
 		var eventType string
@@ -91,8 +93,8 @@ func (r *run) promiseAgain(promoted *pgxpool.Pool) {
 	}
 }
 
-// checkPromises demands that each scheduled event was either cancelled, or moved once and not
-// early.
+// checkPromises checks that each scheduled event was either cancelled, or moved exactly once and
+// not early.
 func (r *run) checkPromises() {
 	r.await("the last scheduled event", func() bool {
 		return len(column[string](r, r.db.pool, "SELECT key FROM events.outbox_scheduled")) == 0

@@ -6,21 +6,22 @@ import (
 	"time"
 )
 
-// unaware bounds how long a worker that has lost its session still starts handlers. The worker
-// promises 5 s. The rest is for the way to the receiver on a busy machine.
-const unaware = 15 * time.Second
+// sessionLossGrace is how long a worker may still start handlers after it has lost its session. The
+// worker guarantees 5 s. The remainder allows for slow requests on a busy machine.
+const sessionLossGrace = 15 * time.Second
 
-// lane follows one subscriber through one aggregate. The rules:
+// lane checks the order of one subscriber's calls within one aggregate. A step back is an accepted
+// call whose event is not later than that of the previous accepted call. The rules are:
 //
 //  1. No call begins before all earlier events have been accepted or refused, or are ahead of it
-//     in its batch. No fault excuses that.
-//  2. A step back needs a cause: a replay, or a fault that met the event before it was marked. Each
+//     in its batch. No fault excuses a violation.
+//  2. A step back needs a cause: a replay, or a fault that hit the event before it was marked. Each
 //     cause counts once.
-//  3. After a step back all later events come again, so that the subscriber ends on the last one.
+//  3. After a step back all later events are redelivered, so the subscriber ends on the last one.
 //  4. Calls do not overlap, except within a batch.
 //
-// A worker that has lost its session works beside its successor. Rules 3 and 4 do not hold for the
-// events that it had.
+// A worker that has lost its session briefly runs concurrently with its successor. Rules 3 and 4 do
+// not apply to the events that it had in flight.
 //
 // An event that an old release may have skipped can come after later events of other types. So rule
 // 1 lets those pass it, and rules 2 and 3 apply to each [strand] separately.
@@ -47,7 +48,7 @@ type rewind struct {
 }
 
 // checkOrder reports the first violation in an aggregate. Later ones mostly follow from it.
-func (c *checker) checkOrder(events []int, calls []Call, atRest bool) {
+func (c *checker) checkOrder(events []int, calls []Call, finished bool) {
 	l := lane{
 		checker: c,
 		events:  events,
@@ -74,7 +75,7 @@ func (c *checker) checkOrder(events []int, calls []Call, atRest bool) {
 			l.outcome[call.Event] = call.Answer
 		}
 	}
-	if atRest {
+	if finished {
 		l.checkEnd()
 	}
 }
@@ -129,7 +130,7 @@ func (l *lane) checkTurn(call Call, earlier []Call) {
 // checkStepBack checks rule 2.
 func (l *lane) checkStepBack(s strand, last, call Call) {
 	for i, f := range l.Faults {
-		if cause := (repetition{i, call.Event, s}); !l.faults[cause] && l.met(f, call.Event, call.From) {
+		if cause := (repetition{i, call.Event, s}); !l.faults[cause] && l.hitInFlight(f, call.Event, call.From) {
 			l.faults[cause] = true
 			return
 		}
@@ -148,7 +149,8 @@ func (l *lane) checkStepBack(s strand, last, call Call) {
 	}
 }
 
-// leftOut returns an event of a strand between two calls that rule 3 misses, or NoEvent.
+// leftOut returns an event of strand s that rule 3 requires to be redelivered between the calls
+// last and next, or NoEvent if there is none.
 func (l *lane) leftOut(s strand, last, next Call) int {
 	for _, n := range l.events {
 		e := l.Events[n]
@@ -160,13 +162,14 @@ func (l *lane) leftOut(s strand, last, next Call) int {
 	return NoEvent
 }
 
-// met reports whether a fault has met a worker at an event, up to a time.
-func (l *lane) met(f Fault, event int, until time.Duration) bool {
+// hitInFlight reports whether f hit a worker that was delivering the event and had not yet marked
+// it. It ignores faults and calls that began after until.
+func (l *lane) hitInFlight(f Fault, event int, until time.Duration) bool {
 	if until < f.From || l.Events[event].From > f.To || l.doneBefore(f, event) {
 		return false
 	}
 	return slices.ContainsFunc(l.calls, func(c Call) bool {
-		return c.Event == event && (f.Worker == "" || f.Worker == c.Worker) && c.From <= until && c.Marked > f.From && c.From-unaware < f.To
+		return c.Event == event && (f.Worker == "" || f.Worker == c.Worker) && c.From <= until && c.Marked > f.From && c.From-sessionLossGrace < f.To
 	})
 }
 
@@ -181,7 +184,8 @@ func (l *lane) doneBefore(f Fault, event int) bool {
 	return false
 }
 
-// contested reports whether a worker without a session has had an event, up to a time.
+// contested reports whether, by the time until, a worker that lost its session had the event in
+// flight. Its successor may then deliver the event concurrently.
 func (l *lane) contested(event int, until time.Duration) bool {
-	return slices.ContainsFunc(l.Faults, func(f Fault) bool { return f.Kind != Kill && l.met(f, event, until) })
+	return slices.ContainsFunc(l.Faults, func(f Fault) bool { return f.Kind != Kill && l.hitInFlight(f, event, until) })
 }

@@ -25,10 +25,10 @@ type process struct {
 	command                        *exec.Cmd
 	ready, working, drained, ended chan struct{}
 	result                         error       // set before ended is closed
-	told                           atomic.Bool // to end
+	exitExpected                   atomic.Bool // set once the run has stopped or killed the process
 
 	// The run's mutex guards these.
-	gone     bool // killed: requests that are still on their way do not count
+	gone     bool // The process was killed, so its late requests are ignored.
 	cutOff   bool // a fault in the history explains its next lost session
 	lastCall time.Duration
 }
@@ -39,7 +39,7 @@ type group struct {
 	replicas []*process
 }
 
-// start starts a replica, and returns when it works or stands by.
+// start starts a replica, and waits until it is ready, as an owner or as a standby.
 func (r *run) start(of program) *process {
 	r.db.up.RLock() // a worker does not start without its database
 	defer r.db.up.RUnlock()
@@ -51,7 +51,8 @@ func (r *run) start(of program) *process {
 	r.must(err)
 	p.command = exec.CommandContext(r.ctx, self)
 	p.command.Env = append(os.Environ(), jobVariable+"="+string(encoded), "GORACE=atexit_sleep_ms=0 halt_on_error=1")
-	p.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the kernel ends a frozen orphan only in a group of its own
+	// The kernel terminates a frozen orphan only if it has its own process group.
+	p.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	_, err = p.command.StdinPipe()
 	r.must(err)
 	output, err := p.command.StdoutPipe()
@@ -84,7 +85,7 @@ func (r *run) follow(p *process, output io.Reader) {
 		case strings.Contains(line, `"owner_lost`):
 			r.locked(func() {
 				if !p.cutOff { // a worker that was frozen or starved may give up its session
-					r.history.Faults = append(r.history.Faults, Fault{Span{r.now() - unaware, r.now()}, LostSession, p.name})
+					r.history.Faults = append(r.history.Faults, Fault{Span{r.now() - sessionLossGrace, r.now()}, LostSession, p.name})
 				}
 				p.cutOff = false
 			})
@@ -94,7 +95,7 @@ func (r *run) follow(p *process, output io.Reader) {
 		p.result = fmt.Errorf("%s: %w: %s", p.name, err, line)
 	}
 	close(p.ended)
-	if !p.told.Load() {
+	if !p.exitExpected.Load() {
 		r.fail("%s has ended by itself: %v", p.name, p.result)
 	}
 }
@@ -104,12 +105,12 @@ func (r *run) signal(p *process, s syscall.Signal) {
 	r.must(p.command.Process.Signal(s))
 }
 
-// stop stops replicas in order. Each must exit with 0.
+// stop shuts replicas down gracefully. Each must exit with status 0.
 func (r *run) stop(replicas ...*process) {
 	r.db.up.RLock() // without its database a worker cannot write its last outcomes
 	defer r.db.up.RUnlock()
 	for _, p := range replicas {
-		p.told.Store(true)
+		p.exitExpected.Store(true)
 		r.signal(p, syscall.SIGTERM)
 	}
 	for _, p := range replicas {
@@ -120,7 +121,7 @@ func (r *run) stop(replicas ...*process) {
 
 func (r *run) kill(p *process) {
 	defer r.fault(Kill, p.name)()
-	p.told.Store(true)
+	p.exitExpected.Store(true)
 	r.locked(func() {
 		r.signal(p, syscall.SIGKILL)
 		p.gone = true
@@ -135,7 +136,7 @@ func (r *run) kill(p *process) {
 	r.awaitClosed(p.name+" to die", p.ended)
 }
 
-// endSessions ends all database sessions of a process. The database must be up.
+// endSessions terminates all database sessions of a process. The database must be up.
 func (r *run) endSessions(p *process) {
 	pids := column[int](r, r.db.pool, "SELECT pid FROM pg_stat_activity WHERE application_name ~ $1", p.name+`\M`)
 	r.exec("SELECT pg_terminate_backend(unnest($1::int[]))", pids)
@@ -144,7 +145,8 @@ func (r *run) endSessions(p *process) {
 	})
 }
 
-// fault writes the beginning of a fault into the history, for one worker or for all.
+// fault records the start of a fault, and returns a function that records its end. An empty worker
+// means all workers.
 func (r *run) fault(kind FaultKind, worker string) (end func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -204,7 +206,7 @@ func (s subscription) eventTypes() []string {
 	return strings.Split(s.Types, "")
 }
 
-// expect makes the events from a time on due for the subscribers of a program.
+// expect requires the subscribers of p to receive the events committed since from.
 func (r *run) expect(p program, from time.Duration) {
 	r.locked(func() {
 		for _, name := range p.subscribers() {
@@ -232,7 +234,7 @@ func (r *run) deploy(p program, replicas int) {
 	}
 }
 
-// subscribers returns the stored names.
+// subscribers returns the names of the program's subscribers as the database stores them.
 func (p program) subscribers() (names []string) {
 	for _, s := range p.Subscriptions {
 		names = append(names, groups.Stored(p.Group, s.Name))

@@ -35,7 +35,8 @@ var (
 	ofAcrossStart  = aggregates{75, 2}
 	ofAcrossDeploy = aggregates{80, 2}
 	ofOverlap      = aggregates{85, 3}
-	// These reach all partitions. A replica that joins gets the idle ones, and needs events too.
+	// These ranges cover all partitions. A joining replica gets the idle partitions, and must
+	// receive events too.
 	ofMany   = aggregates{100, 200}
 	ofFreeze = aggregates{300, 200}
 )
@@ -97,8 +98,8 @@ func (p *publication) addOf(types string, in aggregates, count int) *publication
 	return p
 }
 
-// end ends the transaction, with the wanted fate if the database lets it. A second call does
-// nothing.
+// end commits or rolls back the transaction as fate requests, and records the actual outcome. A
+// second call does nothing.
 func (p *publication) end(fate Fate) error {
 	if p.tx == nil {
 		return p.err
@@ -107,16 +108,20 @@ func (p *publication) end(fate Fate) error {
 	defer p.db.committing.RUnlock()
 	sent := p.now()
 	if p.err != nil || fate == RolledBack {
-		// a lost session rolls back too
+		// The error does not matter: a lost session rolls back too.
 		_ = p.tx.Rollback(p.ctx)
 		fate = RolledBack
-	} else if p.err = p.tx.Commit(p.ctx); p.err != nil {
-		fate = Undecided
+	} else {
+		p.err = p.tx.Commit(p.ctx)
+		if p.err != nil {
+			fate = Undecided
+		}
 	}
 	p.tx = nil
 	p.locked(func() {
 		for _, n := range p.events {
-			p.history.Events[n].Fate, p.history.Events[n].To = fate, p.now()
+			p.history.Events[n].Fate = fate
+			p.history.Events[n].To = p.now()
 			p.history.Events[n].CommitSent = sent
 		}
 	})
@@ -147,7 +152,7 @@ func (r *run) awaitPublishing() {
 		if !paused {
 			return
 		}
-		r.sleep(lookEvery)
+		r.sleep(pollInterval)
 	}
 }
 

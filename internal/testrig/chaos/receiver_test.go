@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// receiver is what the handlers of one subscriber call. The run's mutex guards it.
+// receiver simulates the service that one subscriber's handlers call. The run's mutex guards it.
 type receiver struct {
 	subscription
 	away     bool
 	hold     map[int]chan struct{} // by aggregate: calls wait until it is closed
-	failures map[int]int           // by event
-	second   time.Duration         // of the last request
-	requests int                   // in that second
+	failures map[int]int           // the number of failures so far, by event
+	second   time.Duration         // the second in which the last request arrived
+	requests int                   // the number of requests in that second
 }
 
-// receive answers a request with one event or a batch. A call is in the history before it takes
-// time, and has its answer there before the worker gets it.
+// receive answers a request that carries one event or a batch. It records each call before the
+// simulated delay, and records the answer before the worker can see it.
 func (r *run) receive(w http.ResponseWriter, request *http.Request) {
 	var events []int
 	for body := json.NewDecoder(request.Body); body.More(); {
@@ -39,7 +39,8 @@ func (r *run) receive(w http.ResponseWriter, request *http.Request) {
 	if r.processes[worker].gone || len(events) == 0 {
 		return
 	}
-	r.lastCall, r.processes[worker].lastCall = r.now(), r.now()
+	r.lastCall = r.now()
+	r.processes[worker].lastCall = r.now()
 	to := r.receivers[name]
 	s := r.history.Subscribers[name]
 	first := len(s.Calls)
@@ -107,7 +108,7 @@ func (to *receiver) answer(seed uint64, event int, now time.Duration) Answer {
 	return Accepted
 }
 
-// hold makes a subscriber's calls in some aggregates wait for release.
+// hold blocks the subscriber's calls in the given aggregates until release is called.
 func (r *run) hold(subscriber string, in aggregates) (release func()) {
 	released := make(chan struct{})
 	set := func(hold chan struct{}) {
@@ -122,7 +123,7 @@ func (r *run) hold(subscriber string, in aggregates) (release func()) {
 	}
 }
 
-// awaitHeld returns when a subscriber has a call without an answer in some aggregates.
+// awaitHeld waits until the subscriber has an unanswered call in the given aggregates.
 func (r *run) awaitHeld(subscriber string, in aggregates) {
 	r.await("a call of "+subscriber, func() (held bool) {
 		r.locked(func() {
@@ -134,8 +135,8 @@ func (r *run) awaitHeld(subscriber string, in aggregates) {
 	})
 }
 
-// awaitCall returns just after the next call of a process, or of any if p is nil. A fault then
-// meets events in flight. It gives up after a second.
+// awaitCall waits up to a second for the next call from p, or from any process if p is nil. A fault
+// that is injected right afterwards hits events in flight.
 func (r *run) awaitCall(p *process) (called bool) {
 	for from := r.now(); !called && r.now() < from+time.Second; {
 		r.sleep(2 * time.Millisecond)

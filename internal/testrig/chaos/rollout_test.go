@@ -74,8 +74,8 @@ func (d *rollout) play(r *run) {
 	d.finish(r, began)
 }
 
-// startNewReplicas starts two replicas of the new release. A transaction draws its ids before the
-// first one starts, and commits after that replica is ready. A later id commits in between.
+// startNewReplicas starts two replicas of the new release. A transaction allocates its ids before
+// the first replica starts, and commits after that replica is ready. A later id commits in between.
 func (d *rollout) startNewReplicas(r *run) {
 	late := r.begin(r.db.pool).addOf(d.eventType, ofAcrossStart, 3)
 	defer late.end(RolledBack)

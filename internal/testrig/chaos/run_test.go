@@ -29,11 +29,11 @@ import (
 )
 
 const (
-	// patience is how long a run waits without any progress. Replicas end the session of a frozen
-	// one after 35 s.
-	patience    = 55 * time.Second
-	lookEvery   = 25 * time.Millisecond
-	clockFormat = "15:04:05.000"
+	// progressTimeout is how long a run waits without any progress. It must exceed the 35 s after
+	// which replicas terminate the session of a frozen replica.
+	progressTimeout = 55 * time.Second
+	pollInterval    = 25 * time.Millisecond
+	clockFormat     = "15:04:05.000"
 )
 
 // run plays one schedule. Sleeps only shape the load: no verdict depends on their length.
@@ -46,19 +46,19 @@ type run struct {
 	db         *database
 	server     *httptest.Server
 	groups     map[string]*group
-	started    atomic.Int64 // processes
+	started    atomic.Int64 // the number of processes started
 	background sync.WaitGroup
 	promises   string // how the scheduled events ended
 
 	mu        sync.Mutex
 	dice      *rand.Rand
 	history   History
-	types     string // that publishers use, a letter for each
+	types     string // the event types being published, one letter each
 	lastCall  time.Duration
 	receivers map[string]*receiver
 	processes map[string]*process
 
-	// publishUntil is when the background publishers pause. It needs mu.
+	// publishUntil is when the background publishers pause. It is guarded by mu.
 	publishUntil time.Duration
 }
 
@@ -102,7 +102,8 @@ func play(t *testing.T, s *schedule) {
 	}
 }
 
-// direct is the course of a run. After each act, all subscribers must catch up by themselves.
+// direct plays the schedule and checks the history. After each act, all subscribers must catch up
+// without intervention.
 func (r *run) direct() {
 	r.perform(r.schedule.opening)
 	var over atomic.Bool
@@ -199,12 +200,14 @@ func (r *run) judge(violations []Violation) {
 	r.fail("violations: %d\n%s", len(violations), &text)
 }
 
-// catchUp waits until subscribers have all events that are committed now, except for those that
-// their receivers hold up. It fails if they make no progress.
+// catchUp waits until the subscribers have received all events committed so far, except in
+// aggregates that [run.hold] blocks. It fails the run if they make no progress.
 func (r *run) catchUp(subscribers ...string) {
 	before := r.now()
 	for _, name := range subscribers {
-		for fewest, since := math.MaxInt, r.now(); ; r.sleep(4 * lookEvery) {
+		fewest := math.MaxInt
+		since := r.now()
+		for {
 			var awaited []int
 			r.locked(func() {
 				awaited = slices.DeleteFunc(r.history.Awaited(name, before), func(n int) bool {
@@ -218,19 +221,20 @@ func (r *run) catchUp(subscribers ...string) {
 				fewest = len(awaited)
 				since = r.now()
 			}
-			if r.now()-since > patience {
+			if r.now()-since > progressTimeout {
 				status := r.status(name)
 				r.locked(func() {
-					text := fmt.Sprintf("none of %d events has come for %s. Status says: %s", len(awaited), patience, status.Text)
+					text := fmt.Sprintf("none of %d events has come for %s. Status says: %s", len(awaited), progressTimeout, status.Text)
 					r.judge(append([]Violation{{"no progress", name, awaited[0], text}}, r.history.CheckSoFar()...))
 				})
 			}
+			r.sleep(4 * pollInterval)
 		}
 	}
 }
 
-// status asks what `outbox status` says. Dead letters and the problems of other subscribers do not
-// count: they would hide that it overlooks this one.
+// status returns the report of `outbox status` for a subscriber. It ignores dead letters and other
+// subscribers' problems, which would mask that the report overlooks this subscriber.
 func (r *run) status(subscriber string) Status {
 	r.db.up.RLock()
 	defer r.db.up.RUnlock()
@@ -247,8 +251,8 @@ func (r *run) status(subscriber string) Status {
 	return s
 }
 
-// noteStuck writes down what status says about subscribers that cannot get their events. The server
-// needs a moment to end the sessions of a worker that has stopped.
+// noteStuck records the status of subscribers that cannot receive their events. It retries a
+// healthy report, because the server needs a moment to close a stopped worker's sessions.
 func (r *run) noteStuck(subscribers ...string) {
 	deadline := r.now() + 10*time.Second
 	for _, name := range subscribers {
@@ -261,7 +265,7 @@ func (r *run) noteStuck(subscribers ...string) {
 	}
 }
 
-// subscribers returns those of all running programs. No other track may deploy meanwhile.
+// subscribers returns the subscribers of all running programs. No other track may deploy meanwhile.
 func (r *run) subscribers() (names []string) {
 	for _, g := range r.groups {
 		names = append(names, g.subscribers()...)
@@ -270,10 +274,12 @@ func (r *run) subscribers() (names []string) {
 }
 
 func (r *run) await(what string, done func() bool) {
-	for deadline := r.now() + patience; !done(); r.sleep(lookEvery) {
+	deadline := r.now() + progressTimeout
+	for !done() {
 		if r.now() > deadline {
-			r.fail("no progress: waited %s for %s", patience, what)
+			r.fail("no progress: waited %s for %s", progressTimeout, what)
 		}
+		r.sleep(pollInterval)
 	}
 }
 
@@ -282,8 +288,8 @@ func (r *run) awaitClosed(what string, c <-chan struct{}) {
 	case <-c:
 	case <-r.ctx.Done():
 		runtime.Goexit()
-	case <-time.After(patience):
-		r.fail("no progress: waited %s for %s", patience, what)
+	case <-time.After(progressTimeout):
+		r.fail("no progress: waited %s for %s", progressTimeout, what)
 	}
 }
 

@@ -49,7 +49,7 @@ func (s scene) must(err error) {
 // step is the data of an event: the Nth of its aggregate.
 type step struct{ Aggregate, N int }
 
-// publish publishes the steps from first to last in each of the first so many aggregates.
+// publish publishes the steps first to last in each aggregate from 0 to aggregates-1.
 func (s scene) publish(eventType string, aggregates, first, last int) {
 	s.Helper()
 	s.db.Exec(s, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -60,11 +60,11 @@ func (s scene) publish(eventType string, aggregates, first, last int) {
 // subscriber remembers the steps that it has accepted, across workers.
 type subscriber struct {
 	name  string
-	types string // a letter for each, or "*"
+	types string // one letter for each event type, or "*"
 
 	mu     sync.Mutex
-	answer func(context.Context, *outbox.Event) error // nil: it accepts
-	calls  int                                        // since the answer was set
+	answer func(context.Context, *outbox.Event) error // nil accepts every event
+	calls  int                                        // the number of calls since answer was set
 	got    map[int][]int                              // by aggregate
 }
 
@@ -99,7 +99,7 @@ func (u *subscriber) fails(err error) {
 	u.answers(func(context.Context, *outbox.Event) error { return err })
 }
 
-// stall makes a subscriber as slow as can be: its calls wait for release.
+// stall blocks the subscriber's calls until release is called.
 func (s scene) stall(u *subscriber) (release func()) {
 	stalled, release := context.WithCancel(s.Context())
 	u.answers(func(ctx context.Context, _ *outbox.Event) error {
@@ -115,7 +115,7 @@ func (s scene) stall(u *subscriber) (release func()) {
 type worker struct {
 	*outbox.Worker
 	interrupt func() // begins a clean stop, and returns once no handler can start
-	stop      func() // and waits for its end
+	stop      func() // begins a clean stop, and waits until Run returns
 }
 
 // start runs a worker. By default, a failed event is tried again only if an operator asks.
@@ -198,7 +198,8 @@ func (s scene) awaitStatus(what string, passes func(*admin.Overview) bool) (o *a
 	return o
 }
 
-// expect waits until a subscriber has got exactly these steps in the first so many aggregates.
+// expect waits until u has accepted exactly the steps in want, in each aggregate from 0 to
+// aggregates-1.
 func (s scene) expect(u *subscriber, aggregates int, want ...int) {
 	s.Helper()
 	for a := range aggregates {

@@ -9,18 +9,19 @@ import (
 	"time"
 )
 
-// schedule is what a run does. The seed decides all of it. The machine decides how the tracks of an
-// act interleave, so a failure can need several runs to come again.
+// schedule is the plan of a run: a sequence of acts, each made of concurrent tracks of episodes.
+// The seed determines the plan, but not how the tracks interleave, so reproducing a failure can
+// take several runs.
 type schedule struct {
 	seed     uint64
-	old      bool       // the outbox is in its third year
-	programs []*program // as the episodes that are planned so far leave them
-	opening  act        // before the first event
+	old      bool       // whether the outbox starts with years of history
+	programs []*program // the programs after the episodes planned so far
+	opening  act        // played before the first event is published
 	acts     []act
 
 	dice   *rand.Rand
-	added  int // subscribers
-	rolled int // rolling deploys
+	added  int // the number of subscribers added so far
+	rolled int // the number of rolling deploys planned so far
 }
 
 type (
@@ -46,7 +47,7 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 	relay := &program{Group: "relay", Subscriptions: []subscription{{Name: "broker", Kind: plain, Types: "*"}}}
 	search := &program{Group: "search", Subscriptions: []subscription{{Name: "index", Kind: batch, Types: "B"}}}
 	switch {
-	case seed%3 == 2: // a lone subscriber, which keeps the columns of the row
+	case seed%3 == 2: // A lone subscriber keeps its state in the event's own row.
 		all.Kind = pick(s, plain, batch, transactional)
 		shop.Subscriptions = []subscription{all}
 	case unnamedOnly:
@@ -164,7 +165,7 @@ func (s *schedule) newSubscription() subscription {
 	return subscription{Name: fmt.Sprint("new", s.added), Kind: pick(s, plain, batch, transactional), Types: pick(s, "AB", "BC"), Flaky: true}
 }
 
-// narrow takes a type from a subscriber that is behind. The first subscriber keeps all types.
+// narrow unsubscribes a lagging subscriber from one type. The first subscriber keeps all types.
 func (s *schedule) narrow(p *program) episode {
 	last := len(p.Subscriptions) - 1
 	if last == 0 || len(p.Subscriptions[last].Types) == 1 {
@@ -175,7 +176,8 @@ func (s *schedule) narrow(p *program) episode {
 	return pick(s, paused, away)(*p, p.subscribers()[last], release(*p, 2))
 }
 
-// rollback runs the first subscriber alone for a while. One that is alone gets company instead.
+// rollback temporarily deploys a program with only the first subscriber. If that is already the
+// only subscriber, it temporarily adds a second one instead.
 func (s *schedule) rollback(p *program) episode {
 	other := program{Group: p.Group, Subscriptions: p.Subscriptions[:1:1]}
 	if len(p.Subscriptions) == 1 {
@@ -186,7 +188,7 @@ func (s *schedule) rollback(p *program) episode {
 
 // stray lets a program take over that has none of the group's subscribers.
 func (s *schedule) stray(p *program) episode {
-	return detour(*p, program{Group: p.Group, Subscriptions: []subscription{{Name: "debug", Kind: plain, Types: "*"}}}, pick(s, archive, rest(while)))
+	return detour(*p, program{Group: p.Group, Subscriptions: []subscription{{Name: "debug", Kind: plain, Types: "*"}}}, pick(s, archive, rest(disturbanceTime)))
 }
 
 func (s *schedule) String() string {

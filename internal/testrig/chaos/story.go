@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Story tells what happened to a subscriber in the aggregate of an event, one line for each step.
-// An arrow marks the lines of that event. Events that are far from it are left out.
+// Story formats a timeline of the event's aggregate as the subscriber saw it, one line for each
+// step. An arrow marks the lines of the given event. Only nearby events are included.
 func (h *History) Story(subscriber string, event int) string {
 	const around = 8
 	s := h.Subscribers[subscriber]

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// toldWithAddedType is like [told], but a deploy adds the type of events 1 and 3. The new replica
-// is ready before their publication, and takes over after it.
-func toldWithAddedType(words string) *History {
-	h := told(words)
+// parseHistoryWithAddedType is like [parseHistory], but a deploy adds the type of events 1 and 3.
+// The new replica is ready before they are published, and takes over afterwards.
+func parseHistoryWithAddedType(words string) *History {
+	h := parseHistory(words)
 	h.Events[1].Type = "D"
 	h.Events[3].Type = "D"
 	s := h.Subscribers["s"]
@@ -75,7 +75,7 @@ func TestCheckAddedType(t *testing.T) {
 		{"two effects of a skipped event", "a0 a2 b1 b3", effects(0, 2, 1, 1, 3), []Kind{WrongEffect}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := toldWithAddedType(c.words)
+			h := parseHistoryWithAddedType(c.words)
 			if c.change != nil {
 				c.change(h, h.Subscribers["s"])
 			}
@@ -88,7 +88,7 @@ func TestCheckAddedType(t *testing.T) {
 }
 
 func TestAddedTypeIsAwaitedAfterTakeover(t *testing.T) {
-	h := toldWithAddedType("a0")
+	h := parseHistoryWithAddedType("a0")
 	got := h.Awaited("s", Never)
 	if !slices.Equal(got, []int{1, 2, 3}) {
 		t.Errorf("awaited after the takeover: %v", got)

@@ -25,7 +25,8 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// jobVariable makes the test program a worker. It holds a job, as JSON.
+// jobVariable names the environment variable that makes the test binary run as a worker. It holds a
+// job as JSON.
 const jobVariable = "OUTBOX_CHAOS_JOB"
 
 // The worker prints these lines beside its log.
@@ -60,7 +61,7 @@ const (
 type subscription struct {
 	Name  string
 	Kind  handlerKind
-	Types string // a letter for each, or "*"
+	Types string // one letter for each event type, or "*"
 	// These describe the receiver.
 	Takes      time.Duration
 	Flaky      bool // fails some events at first, and refuses a few
@@ -77,7 +78,7 @@ func work(encoded string) error {
 	if err := json.Unmarshal([]byte(encoded), &j); err != nil {
 		return err
 	}
-	go func() { // the input ends when the test dies
+	go func() { // Standard input closes when the parent test process dies.
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		os.Exit(2)
 	}()
@@ -116,7 +117,7 @@ func work(encoded string) error {
 		<-w.Ready()
 		fmt.Println(saysReady)
 		for w.Health().Partitions == 0 {
-			time.Sleep(lookEvery)
+			time.Sleep(pollInterval)
 		}
 		fmt.Println(saysWorking)
 	}()
@@ -131,7 +132,8 @@ func (j job) handler(s subscription, pool *pgxpool.Pool) (outbox.Handler, error)
 		return f, nil
 	case webhook:
 		hook, err := sink.NewWebhook(sink.WebhookConfig{URL: f.url, Source: "/chaos", Timeout: time.Hour})
-		// The address names the replica. Without its String method, the sink is the same in all.
+		// The URL differs between replicas. Hide the sink's String method, so that their setups
+		// still count as equal.
 		return struct{ outbox.Handler }{hook}, err
 	case transactional:
 		return outbox.TypedTx(pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, p payload) error {

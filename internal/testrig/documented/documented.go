@@ -1,4 +1,4 @@
-// Package documented runs the code that the documentation shows in other languages.
+// Package documented runs the documentation's code samples, in Go and other languages.
 package documented
 
 import (
@@ -22,7 +22,7 @@ var (
 
 var block = regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```")
 
-// Code returns the code of a page by the heading above it and its language.
+// Code returns the code blocks of a Markdown page, keyed by section heading and then by language.
 func Code(t *testing.T, page string) map[string]map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -41,8 +41,7 @@ func Code(t *testing.T, page string) map[string]map[string]string {
 	return code
 }
 
-// Require ends the test unless a language is installed with its driver for PostgreSQL: see
-// [installed.Missing].
+// Require calls [installed.Missing] unless the language and its PostgreSQL driver are installed.
 func Require(t *testing.T, language string) {
 	t.Helper()
 	switch language {
@@ -64,10 +63,11 @@ func Require(t *testing.T, language string) {
 	}
 }
 
-// unpackaged are the libraries that Debian and conda-forge lack, so .ci/install leaves them out.
+// unpackaged lists the libraries that neither Debian nor conda-forge provides. .ci/install omits
+// them, so their tests are skipped even in CI.
 var unpackaged = []string{"standardwebhooks", "nats"}
 
-// RequireLibrary ends the test unless Python, Ruby or PHP can load a library.
+// RequireLibrary skips or fails the test unless Python, Ruby or PHP can load the library.
 func RequireLibrary(t *testing.T, language, library string) {
 	t.Helper()
 	load := map[string][]string{
@@ -84,7 +84,7 @@ func RequireLibrary(t *testing.T, language, library string) {
 	installed.Missing(t, library+" for "+load[0])
 }
 
-// Command returns the command that runs a program. Call [Require] first.
+// Command returns a command that runs the source code in program. Call [Require] first.
 func Command(t *testing.T, language, program string) *exec.Cmd {
 	t.Helper()
 	folder := t.TempDir()
@@ -96,7 +96,8 @@ func Command(t *testing.T, language, program string) *exec.Cmd {
 		}
 		return exec.Command(built)
 	case "js":
-		return exec.Command("node", write(t, installed.File(t, "node"), "*.mjs", program)) // Node.js looks for node_modules beside it
+		// Node.js looks for node_modules next to the script.
+		return exec.Command("node", write(t, installed.File(t, "node"), "*.mjs", program))
 	case "python":
 		return exec.Command(python, "-u", write(t, folder, "*.py", program))
 	case "ruby":
@@ -126,7 +127,7 @@ func Command(t *testing.T, language, program string) *exec.Cmd {
 	return nil
 }
 
-// write writes a file whose name no other has, and removes it when the test ends.
+// write writes text to a uniquely named file in folder, and removes it when the test ends.
 func write(t *testing.T, folder, pattern, text string) (name string) {
 	t.Helper()
 	file, err := os.CreateTemp(folder, pattern)

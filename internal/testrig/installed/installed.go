@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Missing ends a test that lacks a program. It skips the test on a laptop, and fails it in CI.
+// Missing skips the test because a dependency is not installed. If the environment variable CI is
+// set, it fails the test instead.
 func Missing(t testing.TB, what string) {
 	t.Helper()
 	end := t.Skipf
@@ -30,8 +31,8 @@ func Program(t testing.TB, name string, others ...string) string {
 	return ""
 }
 
-// File returns the path of a file or folder, or calls [Missing]. A relative name is one in the
-// folder that .ci/install fills.
+// File returns the path of a file or folder, or calls [Missing] if it does not exist. A relative
+// name is resolved against the cache folder that .ci/install fills.
 func File(t testing.TB, name string) string {
 	t.Helper()
 	if !filepath.IsAbs(name) {

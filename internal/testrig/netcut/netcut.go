@@ -1,5 +1,5 @@
-// Package netcut is a TCP proxy for tests that break a connection: it can cut it, so that both ends
-// see it close, or turn it into a black hole, so that neither end sees anything.
+// Package netcut is a TCP proxy that simulates network failures in tests. It can cut a connection,
+// so that both ends see it close, or blackhole it, so that neither end sees anything.
 package netcut
 
 import (
@@ -22,19 +22,19 @@ type Proxy struct {
 	target  string
 	state   state
 	changed chan struct{}   // closed when the state changes
-	links   context.Context // ends when all connections are cut
+	links   context.Context // cancelled to cut all current connections
 	cutAll  context.CancelFunc
-	rate    int // bytes a second in one direction of one connection; 0: unlimited
+	rate    int // bytes a second, per connection and direction; 0 is unlimited
 	delay   time.Duration
 }
 
 type state int
 
 const (
-	open   state = iota
-	cut          // connections are closed as soon as they are accepted
-	black        // connections are accepted and kept, nothing moves
-	closed       // like cut, for good
+	open       state = iota
+	cut              // connections are closed as soon as they are accepted
+	blackholed       // connections stay open, but no bytes are forwarded
+	closed           // like cut, but permanent
 )
 
 // New starts a proxy to a target, such as ("tcp", "127.0.0.1:5432") or ("unix",
@@ -59,19 +59,19 @@ func New(t testing.TB, network, target string) *Proxy {
 // Addr returns the proxy's host:port.
 func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 
-// Cut closes all connections, and every new one at once, until Heal.
+// Cut closes all open connections. Until Heal, new connections are closed immediately.
 func (p *Proxy) Cut() { p.set(cut) }
 
-// Blackhole stops all bytes, and the news of closed connections, in both directions until Heal. New
-// connections are accepted and get no answer. The proxy still acknowledges what it is sent, like a
-// load balancer in front of a dead server, so TCP's own timeouts do not notice.
-func (p *Proxy) Blackhole() { p.set(black) }
+// Blackhole stops forwarding data and connection closes in both directions until Heal. New
+// connections are accepted and get no response. The proxy still acknowledges packets, like a load
+// balancer in front of a dead server, so TCP's own timeouts do not fire.
+func (p *Proxy) Blackhole() { p.set(blackholed) }
 
-// Heal lets new connections through, and those from the black hole go on where they were.
+// Heal forwards new connections again, and resumes those that Blackhole stalled.
 func (p *Proxy) Heal() { p.set(open) }
 
-// Redirect sends new connections to another target, as a changed name in the DNS does. Open
-// connections stay where they are.
+// Redirect sends new connections to another target, like a DNS change. Open connections keep their
+// target.
 func (p *Proxy) Redirect(network, target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -79,16 +79,15 @@ func (p *Proxy) Redirect(network, target string) {
 	p.target = target
 }
 
-// Throttle limits each direction of each new connection to so many bytes a second. The proxy takes
-// what is sent faster and keeps it, as the buffers of a slow network do: the sender is done long
-// before the receiver.
+// Throttle limits each direction of each new connection to bytesPerSecond. The proxy buffers the
+// excess, as a slow network does, so the sender finishes long before the receiver.
 func (p *Proxy) Throttle(bytesPerSecond int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rate = bytesPerSecond
 }
 
-// Delay makes each byte take so long in each direction of each new connection, as a distance does.
+// Delay adds a latency of d to each direction of each new connection.
 func (p *Proxy) Delay(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -132,7 +131,7 @@ func (p *Proxy) serve(links context.Context, client net.Conn, rate int, delay ti
 	ctx, end := context.WithCancel(links)
 	defer end()
 	context.AfterFunc(ctx, func() { _ = client.Close() })
-	if !p.pass(ctx) {
+	if !p.awaitForwarding(ctx) {
 		return
 	}
 	p.mu.Lock()
@@ -150,14 +149,15 @@ func (p *Proxy) serve(links context.Context, client net.Conn, rate int, delay ti
 	up.Wait()
 }
 
-// pass waits for the end of a black hole. It reports whether the connection is still there.
-func (p *Proxy) pass(ctx context.Context) bool {
+// awaitForwarding blocks while the proxy is a black hole. It reports whether the connection is
+// still open.
+func (p *Proxy) awaitForwarding(ctx context.Context) bool {
 	for {
 		p.mu.Lock()
 		s := p.state
 		changed := p.changed
 		p.mu.Unlock()
-		if s != black || ctx.Err() != nil {
+		if s != blackholed || ctx.Err() != nil {
 			return ctx.Err() == nil
 		}
 		select {
@@ -167,7 +167,8 @@ func (p *Proxy) pass(ctx context.Context) bool {
 	}
 }
 
-// pump moves bytes one way, and then passes their end on. A failed write ends both directions.
+// pump copies bytes in one direction, and then half-closes the destination. A failed write ends
+// both directions.
 func (p *Proxy) pump(ctx context.Context, end func(), to, from net.Conn, rate int, delay time.Duration) {
 	type chunk struct {
 		bytes []byte
@@ -196,7 +197,7 @@ func (p *Proxy) pump(ctx context.Context, end func(), to, from net.Conn, rate in
 		if early := delay - time.Since(c.at); delay > 0 && early > 0 {
 			pause.Exactly(early)
 		}
-		if !p.pass(ctx) {
+		if !p.awaitForwarding(ctx) {
 			return
 		}
 		if _, err := to.Write(c.bytes); err != nil {
@@ -204,7 +205,7 @@ func (p *Proxy) pump(ctx context.Context, end func(), to, from net.Conn, rate in
 			return
 		}
 	}
-	if half, ok := to.(interface{ CloseWrite() error }); ok && p.pass(ctx) {
+	if half, ok := to.(interface{ CloseWrite() error }); ok && p.awaitForwarding(ctx) {
 		_ = half.CloseWrite()
 	}
 }

@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	// patience is the deadline of what must happen.
-	patience = 30 * time.Second
-	// glance is how long a test looks for what must not happen.
-	glance = 50 * time.Millisecond
+	// waitTimeout is how long a test waits for something that must happen.
+	waitTimeout = 30 * time.Second
+	// quietPeriod is how long a test watches for something that must not happen.
+	quietPeriod = 50 * time.Millisecond
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// echo is a server that sends back what it gets.
+// echo starts an echo server, and returns its address.
 func echo(t *testing.T, network, address string) string {
 	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), network, address)
@@ -49,7 +49,7 @@ func echo(t *testing.T, network, address string) string {
 	})
 	t.Cleanup(func() {
 		_ = listener.Close()
-		running.Wait() // every connection's end has got here
+		running.Wait() // This returns once every connection's close has reached the server.
 	})
 	return listener.Addr().String()
 }
@@ -61,7 +61,7 @@ func newProxy(t *testing.T) *netcut.Proxy {
 
 func dial(t *testing.T, p *netcut.Proxy) *net.TCPConn {
 	t.Helper()
-	conn, err := (&net.Dialer{Timeout: patience}).DialContext(t.Context(), "tcp", p.Addr())
+	conn, err := (&net.Dialer{Timeout: waitTimeout}).DialContext(t.Context(), "tcp", p.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func send(t *testing.T, conn net.Conn, text string) {
 // receives checks that exactly these bytes come next.
 func receives(t *testing.T, conn net.Conn, want string) {
 	t.Helper()
-	if err := conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	got := make([]byte, len(want))
@@ -88,10 +88,10 @@ func receives(t *testing.T, conn net.Conn, want string) {
 	}
 }
 
-// sees nothing: neither bytes nor the end.
+// seesNothing checks that conn receives no data and stays open for quietPeriod.
 func seesNothing(t *testing.T, conn net.Conn) {
 	t.Helper()
-	if err := conn.SetReadDeadline(time.Now().Add(glance)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(quietPeriod)); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := conn.Read(make([]byte, 100)); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -99,10 +99,10 @@ func seesNothing(t *testing.T, conn net.Conn) {
 	}
 }
 
-// seesEnd checks that the connection is closed, in order or not.
+// seesEnd checks that the connection is closed, either gracefully or by a reset.
 func seesEnd(t *testing.T, conn net.Conn) {
 	t.Helper()
-	if err := conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := conn.Read(make([]byte, 100)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -152,7 +152,7 @@ func TestOpen(t *testing.T) {
 			_, _ = conn.Write(sent)
 			_ = conn.CloseWrite()
 		}()
-		if err := conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
+		if err := conn.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := io.ReadAll(conn); err != nil || !bytes.Equal(got, sent) {

@@ -1,4 +1,5 @@
-// Package saved writes a text in the forms in which editors, shells and Windows save it.
+// Package saved produces the variants in which editors, shells and Windows save a text file:
+// different encodings, line endings and white space.
 package saved
 
 import (
@@ -10,7 +11,7 @@ import (
 	"unicode/utf16"
 )
 
-// Forms returns the forms of a text whose lines end with LF, by name.
+// Forms returns the variants of text, keyed by description. The lines of text must end with LF.
 func Forms(text string) map[string]string {
 	ends := func(end string) string { return strings.ReplaceAll(text, "\n", end) }
 	return map[string]string{
