@@ -75,7 +75,8 @@ func TestAdoptedDeadLettersStayDead(t *testing.T) {
 	if err != nil || replayed.Events != 0 {
 		t.Fatalf("replayed %+v, error %v", replayed, err)
 	}
-	p.publishType("Paid", 1) // of the same aggregate, so a dead letter would come first
+	// This event has the same aggregate, so a redelivered dead letter would arrive before it.
+	p.publishType("Paid", 1)
 	p.rows(1, "id = 5 AND published_at IS NOT NULL")
 	p.wait(t, "search", 1)
 	p.exactly("billing", 1)
@@ -138,7 +139,8 @@ func TestUnnamedWorkerRetiresThePoller(t *testing.T) {
 	p.exactly("billing", 1)
 	p.rows(3, untouchedDead)
 
-	// Naming the program leaves all of them dead, also the one that it does not subscribe to.
+	// Naming the group leaves all dead letters dead, including the one whose type it does not
+	// subscribe to.
 	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "billing")
 	if err != nil {
 		t.Fatal(err)

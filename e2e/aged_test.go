@@ -17,7 +17,7 @@ var (
 	agedIdle   = flag.Duration("aged.idle", time.Minute, "how long its workers are idle")
 )
 
-// agedScenario is something that must cost an old outbox no more than a young one.
+// agedScenario is an operation whose cost must not grow with the outbox's history.
 type agedScenario struct {
 	name   string
 	starts int64 // how often it starts the groups of the fixture
@@ -28,7 +28,7 @@ type agedScenario struct {
 var agedScenarios = []agedScenario{
 	{"idle", 1, func(o *oldOutbox) {
 		o.startAll()
-		time.Sleep(*agedIdle) // the time is the scenario
+		time.Sleep(*agedIdle) // Idling is the scenario being measured.
 	}},
 	{"start", 1, func(o *oldOutbox) {
 		id := o.publish(aged.Placed)
@@ -89,7 +89,8 @@ var agedScenarios = []agedScenario{
 	}},
 }
 
-// retype starts group search with another type for its subscriber trends, which then gets an event.
+// retype starts the group "search" with a different event type for its subscriber "trends", which
+// must then receive an event.
 func retype(o *oldOutbox, subscription, eventType string) {
 	subscribers := slices.Clone(aged.Subscribers)
 	subscribers[slices.IndexFunc(subscribers, func(s aged.Subscriber) bool { return s.Name == "trends" })].Type = subscription
@@ -138,22 +139,23 @@ func TestCostDoesNotGrowWithHistory(t *testing.T) {
 	}
 }
 
-// A start reads one slice of the history for each subscriber. That slice has many rows among the
-// recent events, and many buffers in the holes of the archive. These are the most for all groups.
+// A start scans one slice of the history for each subscriber. A slice costs many rows among recent
+// events, and many buffers where the archive has left holes. These are the upper bounds for all
+// groups together.
 const (
 	startRows    = 40_000
 	startBuffers = 4000
 )
 
-// readsDeadLetters reports whether a scenario has to: status counts them up to its bound, and new
-// types claim those of nobody.
+// readsDeadLetters reports whether a scenario has to read dead letters. Status counts them up to a
+// limit, and a newly subscribed type claims those that belong to no subscriber.
 func readsDeadLetters(scenario string) bool {
 	return slices.Contains([]string{"status", "a wider type", "a dropped type", "a new group", "a subscriber that a deploy adds"}, scenario)
 }
 
-// allowance returns what a scenario may cost on the larger history. Indexes are deeper there.
-// Timers go on while a scenario runs, so one that took longer on a
-// busy machine may cost that many idle seconds more.
+// allowance returns the maximum cost of a scenario on the larger history, where indexes are deeper.
+// Timers keep firing during a scenario, so if it took longer on a busy machine, the idle cost of
+// the extra time is added.
 func allowance(small, large, idle cost) cost {
 	longer := (max(0, large.took-small.took) + 2*time.Second).Seconds() / idle.took.Seconds()
 	allow := func(small, idle int64) int64 { return small*5/4 + int64(longer*float64(idle)) }

@@ -16,18 +16,18 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// oldOutbox is the fixture of package aged behind a round trip of 2 ms. It counts what its clients
-// cost the server.
+// oldOutbox is an outbox with the long history of package aged, behind a proxy that adds a round
+// trip of 2 ms. It measures the load that its clients put on the server.
 type oldOutbox struct {
 	t          *testing.T
 	db         *pgtest.DB
-	far        string // the address with the delay
+	far        string // the connection URL through the proxy
 	statements atomic.Int64
 	pools      []*pgxpool.Pool
 	workers    []*running
 
 	mu  sync.Mutex
-	got map[delivery]int // how often
+	got map[delivery]int // the number of times each delivery happened
 }
 
 type delivery struct {
@@ -38,7 +38,8 @@ type delivery struct {
 func newOldOutbox(t *testing.T, events int) *oldOutbox {
 	o := &oldOutbox{t: t, db: pgtest.Database(t), got: make(map[delivery]int)}
 	for _, table := range []string{"outbox", "outbox_owed", "outbox_mark", "outbox_subscriber"} {
-		o.db.Exec(t, "ALTER TABLE events."+table+" SET (autovacuum_enabled = off)") // it would be counted
+		// Autovacuum would distort the counters.
+		o.db.Exec(t, "ALTER TABLE events."+table+" SET (autovacuum_enabled = off)")
 	}
 	err := aged.Fill(t.Context(), o.db.Pool, events, aged.Subscribers)
 	if err != nil {
@@ -66,7 +67,7 @@ func (o *oldOutbox) must(err error) {
 	}
 }
 
-// connect returns a pool whose statements are counted, as are those of a worker that gets it.
+// connect returns a pool whose statements are counted, including those of a worker that uses it.
 func (o *oldOutbox) connect() *pgxpool.Pool {
 	config, err := pgxpool.ParseConfig(o.far)
 	o.must(err)
@@ -77,7 +78,7 @@ func (o *oldOutbox) connect() *pgxpool.Pool {
 	return pool
 }
 
-// subscribe returns a function that gives a worker those of some subscribers that are in a group.
+// subscribe returns a function that registers the subscribers that belong to group.
 func (o *oldOutbox) subscribe(group string, subscribers []aged.Subscriber) func(*outbox.Worker) {
 	return func(w *outbox.Worker) {
 		for _, s := range subscribers {
@@ -108,7 +109,7 @@ func (o *oldOutbox) startAll() {
 
 // drainAll is `outbox run --once` for each group.
 func (o *oldOutbox) drainAll() {
-	ctx, cancel := context.WithTimeout(o.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(o.t.Context(), waitTimeout)
 	defer cancel()
 	for _, group := range aged.Groups {
 		w := newDrainer(o.t, outbox.Config{Pool: o.connect(), Group: group}, nil)
@@ -122,7 +123,7 @@ func (o *oldOutbox) publish(eventType string) int64 {
 	return publish1(o.t, o.connect(), newMessage(eventType))
 }
 
-// await waits until a subscriber has got an event so many times.
+// await waits until delivery d has happened exactly the given number of times.
 func (o *oldOutbox) await(d delivery, times int) {
 	o.t.Helper()
 	pgtest.Eventually(o.t, func() error {
@@ -135,7 +136,7 @@ func (o *oldOutbox) await(d delivery, times int) {
 	})
 }
 
-// awaitAll waits until each group has got a new event.
+// awaitAll waits until each group has received the event with the given id.
 func (o *oldOutbox) awaitAll(id int64) {
 	o.t.Helper()
 	for _, d := range []delivery{{"", "mail", id}, {"billing", "invoices", id}, {"search", "index", id}} {
@@ -161,7 +162,7 @@ func (o *oldOutbox) disconnect() {
 	o.pools = nil
 }
 
-// cost is what the server has done. Rows and buffers are those of the outbox's tables and indexes.
+// cost is the work that the server did. rows and buffers cover the outbox's tables and indexes.
 type cost struct {
 	statements, rows, buffers int64
 	took                      time.Duration

@@ -36,8 +36,8 @@ func (p *programs) emit(types ...string) {
 	}
 }
 
-// runOnce drains the outbox with subscriptions such as "mail=Paid". With a "!" at its end, a
-// subscription makes dead letters. With a "~", it skips received events.
+// runOnce drains the outbox with subscriptions such as "mail=Paid". The suffix "!" makes a
+// subscription turn its events into dead letters. The suffix "~" makes it skip received events.
 func (p *programs) runOnce(group string, subscriptions ...string) {
 	p.t.Helper()
 	w, err := outbox.NewWorker(outbox.Config{Pool: p.db.Pool, Group: group})
@@ -116,7 +116,7 @@ func (p *programs) resend(subscriber string, ids ...int64) {
 	p.must(err)
 }
 
-// replayFrom replays the events from an id on.
+// replayFrom replays the events starting at id.
 func (p *programs) replayFrom(subscriber string, id int64) {
 	p.t.Helper()
 	var since time.Time
@@ -158,7 +158,8 @@ func TestAnswersAcrossDeploys(t *testing.T) {
 			run("mail=P*")
 			p.answers(mail, "D-DDDDD")
 
-			p.db.Exec(t, "DELETE FROM events.outbox_action WHERE replayed_since IS NOT NULL") // as an earlier release
+			// Simulate an earlier release, which did not record replays.
+			p.db.Exec(t, "DELETE FROM events.outbox_action WHERE replayed_since IS NOT NULL")
 			p.answers(mail, "D?DD?D?")
 			p.resend(mail, 2)
 			run("mail=P*")
@@ -197,7 +198,8 @@ func TestAnswersAfterARollingDeploy(t *testing.T) {
 
 func TestAnswersForDeadLettersInRows(t *testing.T) {
 	p := newPrograms(t)
-	p.runOnce("relay", "relay=*") // it is behind, so deleted dead letters become published
+	// The relay lags behind, so deleted dead letters become published.
+	p.runOnce("relay", "relay=*")
 	p.emit("Paid", "Paid", "Paid", "Paid")
 	p.runOnce("", "mail=Paid!")
 	p.discard(admin.Part{Event: 1})

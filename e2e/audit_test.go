@@ -16,8 +16,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// TestWorkerAudits looks at every moment that it can for an event that is published without a copy,
-// or copied without being published.
+// TestWorkerAudits checks continuously that no event is published without an audit copy, or copied
+// without being published.
 func TestWorkerAudits(t *testing.T) {
 	t.Parallel()
 
@@ -30,7 +30,7 @@ func TestWorkerAudits(t *testing.T) {
 		var joined atomic.Int64
 		cfg := outbox.Config{DatabaseURL: db.URL, Audit: true, OnPublished: func(_ context.Context, _ pgx.Tx, ids []int64) error {
 			if joined.Add(1)%3 == 0 {
-				return errors.New("not now") // what was copied is taken back
+				return errors.New("not now") // This rolls back the audit copy.
 			}
 			return nil
 		}}

@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// batches is a handler that takes batches.
+// batches adapts a function to a batch handler.
 type batches func(ctx context.Context, events []*outbox.Event) error
 
 func (h batches) Handle(ctx context.Context, e *outbox.Event) error {
@@ -28,8 +28,8 @@ func (h batches) HandleBatch(ctx context.Context, events []*outbox.Event) error 
 	return h(ctx, events)
 }
 
-// A broker takes many events as fast as one. One event that it refuses takes no others with it, and
-// each aggregate keeps its order.
+// The simulated broker accepts a batch as fast as a single event. A rejected event does not fail
+// the others, and each aggregate keeps its order.
 func TestBatches(t *testing.T) {
 	t.Parallel()
 	const (
@@ -45,10 +45,11 @@ func TestBatches(t *testing.T) {
 					var g got
 					var mu sync.Mutex
 					largest := 0
-					var spoilt atomic.Int64 // calls in which other events were with the refused one
+					var spoilt atomic.Int64 // batches that mixed the rejected event with others
 					startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond), MaxAttempts: 3}, func(w *outbox.Worker) {
 						w.Subscribe("Happened", "broker", batches(func(_ context.Context, list []*outbox.Event) error {
-							time.Sleep(time.Millisecond) // until its acknowledgement
+							// The wait for the broker's acknowledgement.
+							time.Sleep(time.Millisecond)
 							mu.Lock()
 							largest = max(largest, len(list))
 							mu.Unlock()
@@ -85,7 +86,9 @@ func TestBatches(t *testing.T) {
 					if g.again > 0 {
 						t.Errorf("%d events came again", g.again)
 					}
-					if n := spoilt.Load(); n > 3 { // an event that is read again after a suspected outage may join another
+					// An event that is fetched again after a suspected outage may join another
+					// batch.
+					if n := spoilt.Load(); n > 3 {
 						t.Errorf("the refused event was in %d batches, and each cost its aggregate a retry", n)
 					}
 					if largest < 10 {
@@ -114,7 +117,7 @@ func TestNamedTypesShareBatches(t *testing.T) {
 	}
 }
 
-// An eighth of Config.Concurrency batches are handled at once, also with several types.
+// At most Config.Concurrency/8 batches are handled concurrently, even with several event types.
 func TestBatchesAtOnce(t *testing.T) {
 	t.Parallel()
 	const events = 200

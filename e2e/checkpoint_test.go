@@ -21,7 +21,8 @@ func (p *programs) once(group, subscriber string) {
 	drain(p.t, newDrainer(p.t, cfg, map[string]outbox.HandlerFunc{subscriber: take}))
 }
 
-// checkpointsEndAt fails unless the checkpoints of all subscribers have left out all ids up to one.
+// checkpointsEndAt fails the test unless every subscriber's checkpoint leaves exactly the ids above
+// id to be scanned.
 func (p *programs) checkpointsEndAt(id int64) {
 	p.t.Helper()
 	var all bool
@@ -78,7 +79,8 @@ func TestLostCheckpointRepeatsNothing(t *testing.T) {
 	p := newPrograms(t)
 	p.publish(2000)
 	p.once("", "first")
-	p.once("late", "late") // it begins with a checkpoint, and has no bits for the history
+	// The new group starts with a checkpoint, and has no marks for the history.
+	p.once("late", "late")
 	p.publish(10)
 	p.once("late", "late")
 	p.db.Exec(t, "UPDATE events.outbox_subscriber SET anchor_id = NULL")

@@ -42,7 +42,8 @@ func poolAt(t *testing.T, address string) *pgxpool.Pool {
 	return pool
 }
 
-// A service's own pool, in each of pgx's modes, on a database with other defaults.
+// TestPoolOfAService uses a service's own pool, in each of pgx's query modes, on a database with
+// unusual defaults.
 func TestPoolOfAService(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"cache_statement", "cache_describe", "describe_exec", "exec&statement_cache_capacity=0&description_cache_capacity=0", "simple_protocol"} {

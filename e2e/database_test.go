@@ -31,7 +31,7 @@ func pgbouncer(t *testing.T, db *pgtest.DB) string {
 	return db.PgBouncer(t, "pool_mode = transaction").URL
 }
 
-// testPooler tests what a worker does about a pooler that leads to a database.
+// testPooler tests a worker that connects through a pooler. through returns the pooler's URL.
 func testPooler(t *testing.T, through func(*testing.T, *pgtest.DB) string) {
 	refused := func(t *testing.T, cfg outbox.Config) {
 		t.Helper()
@@ -39,7 +39,8 @@ func testPooler(t *testing.T, through func(*testing.T, *pgtest.DB) string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience) // one that is not refused goes on
+		// Run would block if the worker did not reject the pooler.
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		if err := w.Run(ctx); !errors.Is(err, outbox.ErrPooled) || !strings.Contains(err.Error(), "--listen-url") || strings.Contains(err.Error(), "\n") {
 			t.Fatalf("error %v, want ErrPooled with what to do on one line", err)
@@ -73,7 +74,7 @@ func testPooler(t *testing.T, through func(*testing.T, *pgtest.DB) string) {
 	})
 }
 
-// unprepared returns an address for a pool that keeps no prepared statements.
+// unprepared returns a connection URL for a pool that keeps no prepared statements.
 func unprepared(address string) string {
 	const setting = "default_query_exec_mode=exec"
 	if strings.Contains(address, "://") {
@@ -82,8 +83,8 @@ func unprepared(address string) string {
 	return address + " " + setting
 }
 
-// A replica that is moved while a newer build is rolled out, or after that was taken back, has to
-// start.
+// A replica must be able to start on a newer schema, because it can be rescheduled during the
+// rollout of a newer build or after its rollback.
 func TestNewerSchema(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -131,7 +132,8 @@ func TestDirectSessionThatIsEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pg.Exec(t, "SELECT pg_terminate_backend($1, 10000)", int32(conn.PgConn().PID())) // returns once it is gone
+	// This waits until the session has ended.
+	pg.Exec(t, "SELECT pg_terminate_backend($1, 10000)", int32(conn.PgConn().PID()))
 	if err := pgsession.CheckDirect(t.Context(), pg.Pool, conn); err == nil || errors.Is(err, outbox.ErrOtherDatabase) || !conn.IsClosed() {
 		t.Errorf("error %v, want that of a lost connection", err)
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// failInPart leaves n events as a worker of schema 10 does. state is their retry_count and
-// next_retry_at, and deliveries are rows of a subscriber and whether it has failed for good.
+// failInPart inserts n partly delivered events, as a worker of schema 10 leaves them. state is the
+// SQL for retry_count and next_retry_at. deliveries is a VALUES list of (subscriber, permanently
+// failed) pairs.
 func failInPart(t *testing.T, db *pgtest.DB, n int, state, deliveries string) {
 	t.Helper()
 	_, err := db.Pool.Exec(t.Context(), `WITH failed AS (
@@ -28,8 +29,9 @@ func failInPart(t *testing.T, db *pgtest.DB, n int, state, deliveries string) {
 const (
 	inRetry = "3, now() + interval '1 hour'"
 	givenUp = "10, 'infinity'"
-	// whoLacks describes the events: "*" stands for an event's own row.
-	whoLacks = `SELECT COALESCE(string_agg(DISTINCT concat(subscriber, CASE WHEN isfinite(next_retry_at) THEN ' retries ' ELSE ' dead ' END, retry_count), ', '), '')
+	// undeliveredSQL summarises retries and dead letters by subscriber. "*" stands for the event's
+	// own row.
+	undeliveredSQL = `SELECT COALESCE(string_agg(DISTINCT concat(subscriber, CASE WHEN isfinite(next_retry_at) THEN ' retries ' ELSE ' dead ' END, retry_count), ', '), '')
 		FROM (SELECT subscriber, next_retry_at, retry_count FROM events.outbox_owed JOIN events.outbox_subscriber ON name = subscriber
 		      UNION ALL SELECT '*', next_retry_at, retry_count FROM events.outbox WHERE published_at IS NULL) l`
 )
@@ -42,15 +44,15 @@ func subscribeByName(names ...string) func(*outbox.Worker) {
 	}
 }
 
-func assertLacks(t *testing.T, db *pgtest.DB, want string) {
+func assertUndelivered(t *testing.T, db *pgtest.DB, want string) {
 	t.Helper()
 	var got string
-	if err := db.Pool.QueryRow(t.Context(), whoLacks).Scan(&got); err != nil || got != want {
+	if err := db.Pool.QueryRow(t.Context(), undeliveredSQL).Scan(&got); err != nil || got != want {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
 
-// TestReleases has the common cases.
+// TestDeliveriesOfSchema10 covers the rare cases. TestReleases covers the common ones.
 func TestDeliveriesOfSchema10(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -71,7 +73,7 @@ func TestDeliveriesOfSchema10(t *testing.T) {
 			db := pgtest.Database(t)
 			failInPart(t, db, c.events, c.state, c.deliveries)
 			startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: true}, subscribeByName(strings.Fields(c.subscribers)...))
-			assertLacks(t, db, c.want)
+			assertUndelivered(t, db, c.want)
 		})
 	}
 }
@@ -101,7 +103,7 @@ func TestWorkerOfSchema10StillRuns(t *testing.T) {
 		failInPart(t, db, 1, inRetry, "('a', false)")
 		lock("pg_advisory_unlock")
 		eventually(t, db.Pool, 0, "published_at IS NULL")
-		assertLacks(t, db, "b retries 3")
+		assertUndelivered(t, db, "b retries 3")
 		if lock("pg_try_advisory_lock") {
 			t.Error("a standby of schema 10 can take over")
 		}

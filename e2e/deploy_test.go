@@ -43,7 +43,7 @@ func (p *programs) problems(kind admin.ProblemKind) []admin.Problem {
 type deployed struct {
 	group    string
 	old, new []string
-	gains    string // the subscriber that gets Paid from the new release on
+	gains    string // the subscriber that the new release subscribes to Paid
 }
 
 var deploys = map[string]deployed{
@@ -84,7 +84,7 @@ func TestRollingDeploy(t *testing.T) {
 	eachDeploy(t, func(t *testing.T, p *programs, d deployed) {
 		cfg := outbox.Config{Group: d.group}
 		old := p.start(cfg, d.old...)
-		p.publishType("Paid", 3) // nobody in this program has asked for these
+		p.publishType("Paid", 3) // No subscriber of this program wants these yet.
 		p.allPublished()
 		standby := p.start(cfg, d.new...)
 		p.publishType("Paid", 20)
@@ -260,7 +260,9 @@ func TestNewSubscriberInheritsNoDeadLetter(t *testing.T) {
 			p.rows(2, "next_retry_at = 'infinity' OR published_at IS NOT NULL")
 			p.stop(lone)
 			w := p.start(outbox.Config{Group: program.group}, program.new...)
-			p.publishType("Other", 1) // of the same aggregate, so the dead letter would come first
+			// This event has the same aggregate, so a redelivered dead letter would arrive before
+			// it.
+			p.publishType("Other", 1)
 			p.rows(1, "event_type = 'Other' AND EXISTS (SELECT FROM events.outbox_mark m WHERE m.subscriber LIKE '%ledger' AND get_bit(m.bits, id::int) = 1)")
 			p.stop(w)
 			p.exactly("ledger", 1)

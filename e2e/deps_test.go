@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestDependencies has what only some users want, such as a broker's client, stay out of what every
-// service links.
+// TestDependencies checks that optional dependencies, such as broker clients, stay out of the
+// packages that every service links.
 func TestDependencies(t *testing.T) {
 	t.Parallel()
 	brokers := []string{"hibiken/asynq", "redis", "franz-go", "nats-io", "amqp091", "watermill"}
@@ -16,11 +16,11 @@ func TestDependencies(t *testing.T) {
 		name     string
 		packages []string
 		linked   string
-		not      []string // parts of import paths
+		not      []string // substrings of forbidden import paths
 	}{
 		{"the program", []string{"./cmd/outbox"}, "go.opentelemetry.io/otel/sdk/trace", []string{"hibiken/asynq", "kfake"}},
 		{"a service that feeds NATS", []string{".", "./sink/nats"}, "github.com/nats-io/nats.go", []string{"redis", "franz-go", "nats-server"}},
-		// Of OpenTelemetry the API alone: where spans go is the service's choice.
+		// Only OpenTelemetry's API is linked, because the service chooses the exporter.
 		{
 			"a service",
 			[]string{".", "./tracing", "./sink", "./admin", "./audit", "./inbox"},

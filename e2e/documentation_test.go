@@ -16,8 +16,8 @@ import (
 	"testing"
 )
 
-// fragment is the program around a piece of Go in the documentation that is none by itself. It
-// declares what such a piece takes for granted.
+// fragment is the template that wraps a Go snippet from the documentation in a complete file. It
+// declares the names that snippets assume.
 const fragment = `package fragment
 
 import (
@@ -70,8 +70,8 @@ func _(
 }
 `
 
-// TestDocumentedCode compiles every piece of Go in README.md and docs/. What a piece declares and
-// does not use is no fault. TestPage in outboxtest runs those of docs/testing.md.
+// TestDocumentedCode type-checks every Go snippet in README.md and docs/. Unused declarations are
+// allowed. TestPage in outboxtest runs the snippets of docs/testing.md.
 func TestDocumentedCode(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../docs/*.md")
@@ -89,11 +89,15 @@ func TestDocumentedCode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		before, rest, found := strings.Cut(string(text), "\n```go\n")
+		rest := string(text)
 		line := 1
-		for ; found; before, rest, found = strings.Cut(rest, "\n```go\n") {
+		for {
+			before, block, found := strings.Cut(rest, "\n```go\n")
+			if !found {
+				break
+			}
 			line += strings.Count(before, "\n") + 2
-			piece, after, _ := strings.Cut(rest, "\n```\n")
+			piece, after, _ := strings.Cut(block, "\n```\n")
 			source := fmt.Sprintf("//line %s:%d\n%s", page, line, piece)
 			if !strings.HasPrefix(piece, "package ") {
 				source = fmt.Sprintf(fragment, page, line, piece)
@@ -112,7 +116,8 @@ func TestDocumentedCode(t *testing.T) {
 					t.Error(err)
 				}
 			}}
-			_, _ = config.Check(page, files, []*ast.File{file}, nil) // Error has been told
+			// Config.Error has already reported the errors.
+			_, _ = config.Check(page, files, []*ast.File{file}, nil)
 		}
 	}
 	if pieces < 10 {

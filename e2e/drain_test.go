@@ -32,7 +32,7 @@ func newDrainer(t *testing.T, cfg outbox.Config, handlers map[string]outbox.Hand
 // drain fails the test unless the worker's Drain ends in time and without an error.
 func drain(t *testing.T, w *outbox.Worker) outbox.Drained {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	got, err := w.Drain(ctx)
 	if err != nil {
@@ -203,7 +203,7 @@ func TestDrainSitsOutShortPauses(t *testing.T) {
 	holdsNow(t, db, "SELECT max(retry_count) = 0 FROM events.outbox")
 }
 
-// Under cron, each run finds the outage anew.
+// Under cron, each run has to detect the outage again.
 func TestDrainsUseNoAttemptsInAnOutage(t *testing.T) {
 	t.Parallel()
 	failure := errors.New("bad gateway")

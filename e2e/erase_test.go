@@ -51,7 +51,8 @@ func eraseUnder(t *testing.T, groups []string) {
 	})
 	expect := func(want ...string) {
 		t.Helper()
-		for want = slices.Repeat(want, subscribers); len(want) > 0; {
+		want = slices.Repeat(want, subscribers)
+		for len(want) > 0 {
 			e := receive(t, calls)
 			i := slices.Index(want, e.Aggregate()+" "+e.Type)
 			if i < 0 {
@@ -86,7 +87,7 @@ func eraseUnder(t *testing.T, groups []string) {
 	db.Exec(t, `UPDATE events.outbox_subscriber SET paused_at = NULL;
 		SELECT events.publish('customer', 'ann', 'Later'), events.publish('customer', 'bob', 'Later'); NOTIFY `+pgnames.RetryChannel)
 	expect("customer/ann Later", "customer/bob Later")
-	for _, w := range workers { // they write their history as they stop
+	for _, w := range workers { // Workers write their history when they stop.
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}

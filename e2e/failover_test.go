@@ -27,18 +27,19 @@ import (
 
 var failovers = flag.Int("failovers", 1, "how many failovers TestFailover makes")
 
-// reissue is a worker whose handlers are at events that the database loses. Other events then get
-// the same ids, times, aggregates and types.
+// reissue is a scenario in which the database loses events while a worker is handling them. New
+// events then reuse the same ids, times, aggregates and types.
 type reissue struct {
 	subscribers []string
 	tx          bool  // the handlers are TypedTx
-	lostWith    error // what handlers return for lost events
+	lostWith    error // the handlers' result for lost events
 
 	worker  *running
 	held    atomic.Int64 // calls with lost events
 	release chan struct{}
 	mu      sync.Mutex
-	got     map[string][]int // by subscriber and aggregate: the new events, as they first came
+	// Got lists the new events in order of first delivery, by subscriber and aggregate.
+	got map[string][]int
 }
 
 func reissues() map[string]*reissue {
@@ -124,7 +125,7 @@ func (r *reissue) hold(t *testing.T, pool *pgxpool.Pool) {
 	})
 }
 
-// check waits until the database says that all is delivered, and compares what came.
+// check waits until the database records all events as delivered, and then verifies the deliveries.
 func (r *reissue) check(t *testing.T, name string, pool *pgxpool.Pool, inOrder bool) {
 	t.Helper()
 	eventually(t, pool, reissueEvents, "published_at IS NOT NULL AND retry_count = 0 AND NOT EXISTS (SELECT FROM events.outbox_owed)")
@@ -150,8 +151,9 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// testFailover promotes a standby that lacks the last transactions. The handlers of lost events
-// return before their worker owns the new primary, or, if late, after that.
+// testFailover promotes a standby that has not received the last transactions. The handlers of lost
+// events return before their worker becomes the owner on the new primary or, if late is set,
+// afterwards.
 func testFailover(t *testing.T, late bool) {
 	primary := pgtest.Cluster(t)
 	cases := reissues()
@@ -165,7 +167,8 @@ func testFailover(t *testing.T, late bool) {
 	if err := standby.Halt(t.Context(), temppg.Fast); err != nil {
 		t.Fatal(err)
 	}
-	route := filepath.Join(filepath.Dir(standby.DataDir()), "route") // leads to the standby once it has new events
+	// Route will point to the standby once the standby has new events.
+	route := filepath.Join(filepath.Dir(standby.DataDir()), "route")
 	for name, r := range cases {
 		r.start(t, fmt.Sprintf("host=%s,%s user=postgres dbname=%s target_session_attrs=read-write", filepath.Dir(primary.DataDir()), route, name))
 		r.hold(t, poolAt(t, primary.URL(name)))
@@ -192,7 +195,7 @@ func testFailover(t *testing.T, late bool) {
 	}
 }
 
-// Ids also come again on the same server, while the worker keeps its session.
+// Ids can also be reused on the same server, while the worker keeps its session.
 func TestIDsThatStartAgain(t *testing.T) {
 	t.Parallel()
 	for name, r := range reissues() {
@@ -201,7 +204,7 @@ func TestIDsThatStartAgain(t *testing.T) {
 			db := pgtest.Database(t)
 			r.start(t, db.URL)
 			r.hold(t, db.Pool)
-			pgtest.Eventually(t, func() error { // it can lose a deadlock to the worker
+			pgtest.Eventually(t, func() error { // TRUNCATE can lose a deadlock with the worker.
 				_, err := db.Pool.Exec(t.Context(), "TRUNCATE events.outbox RESTART IDENTITY CASCADE")
 				return err
 			})

@@ -67,7 +67,7 @@ func startServer(t *testing.T, address net.Addr, config, program string, args ..
 	return dir
 }
 
-// orderedReceiver takes each event, and remembers the ids of each aggregate.
+// orderedReceiver accepts every event, and records the ids of each aggregate.
 type orderedReceiver struct {
 	mu    sync.Mutex
 	ids   map[string][]int
@@ -182,7 +182,8 @@ func TestProxyOutageUsesNoAttempts(t *testing.T) {
 		return &url.URL{Scheme: "http", Host: address.String(), User: url.UserPassword("ann", password)}, nil
 	}
 	db := pgtest.Database(t)
-	publishApart(t, db, 2, "Paid") // too few to show an outage by their number
+	// Two failures are too few to indicate an outage by their number alone.
+	publishApart(t, db, 2, "Paid")
 	r := startWebhookWorker(t, db, sink.WebhookConfig{URL: upstream.URL, Transport: transport})
 	awayFor := func(reason string) {
 		pgtest.Eventually(t, func() error {
@@ -201,10 +202,11 @@ func TestProxyOutageUsesNoAttempts(t *testing.T) {
 	eventually(t, db.Pool, 2, "published_at IS NOT NULL AND retry_count = 0")
 }
 
-// One tenant always gets 429 with Retry-After. The pause must not come back for everybody.
+// One tenant always gets 429 with Retry-After. That must not repeatedly pause delivery for all
+// tenants.
 func TestThrottledTenantStopsNoOthers(t *testing.T) {
 	const others = 500
-	// deliver returns how long the others take.
+	// deliver returns how long the other tenants' events take to arrive.
 	deliver := func(t *testing.T, tenantEvents, pause int) time.Duration {
 		var receiver orderedReceiver
 		var refused atomic.Int64
@@ -249,8 +251,8 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 	}
 }
 
-// The tenant's events pass at its own rate, so only the other events can show that the limit is not
-// one for everybody.
+// The tenant's events succeed at its own rate limit, so only the other events can show that the
+// limit is not global.
 func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
 	t.Parallel()
 	const (

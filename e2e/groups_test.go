@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// programs starts workers on one database, and remembers what their subscribers get.
+// programs starts workers on one database, and records the events that their subscribers receive.
 type programs struct {
 	got
 	t  *testing.T
@@ -54,7 +54,8 @@ func (p *programs) publish(n int) {
 
 func (p *programs) rows(n int, where string) { p.t.Helper(); eventually(p.t, p.db.Pool, n, where) }
 
-// exactly checks a subscriber once no worker runs any more.
+// exactly checks that the subscriber received exactly n events, and that no event was redelivered.
+// Call it after the workers have stopped.
 func (p *programs) exactly(subscriber string, n int) {
 	p.t.Helper()
 	if have, _ := p.total(subscriber); have != n || p.again != 0 {
@@ -84,7 +85,7 @@ func TestGroupThatIsDown(t *testing.T) {
 
 func TestGroupStartsSince(t *testing.T) {
 	p := newPrograms(t)
-	p.publish(12_000) // more than one slice of a walk
+	p.publish(12_000) // more than one slice of a backfill
 	p.db.Exec(t, "UPDATE events.outbox SET published_at = now() - CASE WHEN id <= 11900 THEN 3 ELSE 1 END * interval '1 day' WHERE id <= 11990")
 	now := p.start(outbox.Config{Group: "now"}, "now")
 	p.wait(t, "now", 10)
@@ -164,7 +165,7 @@ func TestGroupsThatCannotWorkTogether(t *testing.T) {
 			}
 			_, h := collect()
 			w.Subscribe(outbox.AnyType, "b", h)
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			if err := w.Run(ctx); err == nil || !strings.Contains(err.Error(), says) {
 				t.Errorf("Run returns %v", err)
@@ -186,7 +187,8 @@ func TestLockedEventDelaysOnlyItsStamp(t *testing.T) {
 	if _, err := lock.Exec(t.Context(), "ROLLBACK"); err != nil {
 		t.Fatal(err)
 	}
-	lone := p.start(outbox.Config{}, "a") // it has the bit, and must not get the event again
+	// The subscriber's mark is set, so it must not receive the event again.
+	lone := p.start(outbox.Config{}, "a")
 	p.rows(20, "published_at IS NOT NULL")
 	p.stop(lone)
 	p.exactly("a", 20)

@@ -15,7 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// refuseCommit lets the next COMMIT of a transaction that changes an order fail.
+// refuseCommit makes the COMMIT of a transaction fail if it has updated an order.
 const refuseCommit = `
 CREATE FUNCTION refuse() RETURNS TRIGGER LANGUAGE plpgsql AS $$ BEGIN RAISE 'refused'; END $$;
 CREATE CONSTRAINT TRIGGER refuse AFTER UPDATE ON orders DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION refuse()`
@@ -86,7 +86,8 @@ func payOrder(t *testing.T, language, program, idType, id string) {
 // runner returns a function that runs a program on a database, as the service "shop".
 func runner(t *testing.T, db *pgtest.DB, language, program string) func() error {
 	t.Helper()
-	address, err := url.Parse(db.Through(t, db.Proxy(t))) // not every client knows sockets
+	// Use TCP, because not every client supports Unix sockets.
+	address, err := url.Parse(db.Through(t, db.Proxy(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// blocker is the body of handlers that keep their connection until the test lets them go.
+// blocker makes handlers hold their connection until the test releases them.
 type blocker struct {
 	running atomic.Int32
 	calls   atomic.Int32
@@ -60,7 +60,7 @@ func (b *blocker) await(t *testing.T, running int32) {
 
 func succeed(context.Context, pgx.Tx, *outbox.Event, any) error { return nil }
 
-// backlog publishes events of a type, each of another aggregate.
+// backlog publishes events of one type, each in a different aggregate.
 func backlog(t *testing.T, db *pgtest.DB, eventType string, events int) {
 	t.Helper()
 	db.Exec(t, "SELECT events.publish($1, g, $1, '{}') FROM generate_series(1, $2::int) g", eventType, events)
@@ -156,7 +156,7 @@ func TestBacklogLeavesHalfOfThePool(t *testing.T) {
 			publish1(t, db.Pool, newMessage("Placed"))
 			receive(t, mails)
 			eventually(t, db.Pool, 1, "published_at IS NOT NULL")
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			if err := w.Check(ctx); err != nil {
 				t.Errorf("Check: %v", err)

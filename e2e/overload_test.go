@@ -57,7 +57,8 @@ func TestManySubscribersFailTogether(t *testing.T) {
 	}
 }
 
-// timeoutAbove makes each statement time out that writes more than 20 rows of a table in one way.
+// timeoutAbove simulates a timeout for each statement that writes more than 20 rows of a table with
+// one kind of operation.
 const timeoutAbove = `
 	CREATE FUNCTION time_out() RETURNS trigger LANGUAGE plpgsql AS $$
 	BEGIN

@@ -36,7 +36,8 @@ func TestPooledGroups(t *testing.T) {
 		}
 		eventually(t, db.Pool, n+1, "published_at IS NOT NULL")
 	}
-	if h, err := mail.Health(), mail.Check(t.Context()); err != nil || !h.Owner || h.Degraded || h.Listening || h.Partitions != 64 {
+	h := mail.Health()
+	if err := mail.Check(t.Context()); err != nil || !h.Owner || h.Degraded || h.Listening || h.Partitions != 64 {
 		t.Errorf("%+v, %v", h, err)
 	}
 	direct := startWorker(t, outbox.Config{Pool: db.Pool, Group: "billing"}, subscribe)
@@ -52,7 +53,7 @@ func TestPooledGroups(t *testing.T) {
 	if err := direct.stop(); err != nil {
 		t.Fatal(err)
 	}
-	// The pooler's sessions keep nothing.
+	// The pooler's sessions retain no state from the workers.
 	eventually(t, db.Pool, 0, `EXISTS (SELECT FROM pg_stat_activity a WHERE datname = current_database()
 		AND (application_name LIKE 'outbox/owner%' OR pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')))`)
 	client := db.At(address).Connect(t)

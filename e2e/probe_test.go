@@ -20,7 +20,7 @@ type readiness struct {
 	Degraded             bool
 }
 
-// probe asks a handler as a probe does.
+// probe sends h a readiness probe, and returns the status code and the decoded body.
 func probe(t *testing.T, h http.Handler) (int, readiness) {
 	t.Helper()
 	recorder := httptest.NewRecorder()
@@ -32,7 +32,7 @@ func probe(t *testing.T, h http.Handler) (int, readiness) {
 	return recorder.Code, body
 }
 
-// While a newer build is rolled out, the replicas of the old one have to go on.
+// Replicas of the old build must stay ready while a newer build is rolled out.
 func TestReadyWhileANewerBuildHasMigrated(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

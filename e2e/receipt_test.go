@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// A worker can write a success late, for example after it was frozen. If the event is given to the
-// subscriber again because of what happened meanwhile, its transaction must not take effect again.
+// A worker can record a success late, for example after it was frozen. If a change in the meantime
+// causes a redelivery, the handler's transaction must not take effect twice.
 func TestLateSuccessKeepsItsReceipt(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ meanwhile, afterwards string }{

@@ -27,13 +27,13 @@ const (
 	otherSecret = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"
 )
 
-// receiver is a webhook's other side: it checks signatures, and something about it can be set up
-// wrong.
+// receiver is a webhook endpoint that verifies signatures. Tests misconfigure it through its
+// fields.
 type receiver struct {
 	mu       sync.Mutex
 	secret   string
-	clock    time.Duration    // ahead of the worker's
-	instead  http.HandlerFunc // answers everything, while it is set
+	clock    time.Duration    // how far its clock is ahead of the worker's
+	instead  http.HandlerFunc // if set, handles all requests
 	accepted map[uuid.UUID][]int64
 	refused  map[uuid.UUID][]int64
 }
@@ -61,7 +61,7 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// verify does what Standard Webhooks asks of a receiver, by a clock of its own.
+// verify checks a request as Standard Webhooks specifies, using the receiver's own clock.
 func (r *receiver) verify(header http.Header, body []byte) error {
 	webhook, err := standardwebhooks.NewWebhook(r.secret)
 	if err != nil {
@@ -97,8 +97,8 @@ func newReceiver(t *testing.T) (*receiver, *sink.Webhook) {
 	return r, webhook
 }
 
-// A receiver, or the way to it, that is set up wrong costs time and no event: everything arrives in
-// order once that is mended.
+// A misconfigured receiver or route delays events but loses none. They all arrive in order once the
+// configuration is fixed.
 func TestReceiverSetUpWrong(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -137,7 +137,7 @@ func TestReceiverSetUpWrong(t *testing.T) {
 				}
 			}
 			publishEach(before)
-			// So many attempts that none is the last, however slow the test is.
+			// MaxAttempts is high enough never to be reached, however slow the test is.
 			cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000}
 			startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
 			pgtest.Eventually(t, func() error {
@@ -182,7 +182,7 @@ func TestRetryEverythingNow(t *testing.T) {
 	db := pgtest.Database(t)
 	cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}
 	startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
-	const events = 2 // few enough to be failures of events, and not of the receiver
+	const events = 2 // too few failures to open the circuit breaker
 	for range events {
 		publish1(t, db.Pool, newMessage("Placed"))
 	}

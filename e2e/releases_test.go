@@ -23,8 +23,9 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// release is a database that testdata/releases/writer has left. Its table calls has the calls of
-// the release's handlers. Today's handlers add theirs, with the outcome "today".
+// release is a database written by testdata/releases/writer with an earlier release. The table
+// "calls" lists that release's handler calls. The current build's handlers add their calls with the
+// outcome "today".
 type release struct {
 	*testing.T
 	db *pgtest.DB
@@ -54,7 +55,7 @@ func (r release) none(problem, query string) error {
 	return nil
 }
 
-// TestReleases goes on with the database and the files that each release has written.
+// TestReleases runs the current build on the database and files that each release has written.
 func TestReleases(t *testing.T) {
 	t.Parallel()
 	for _, dump := range filesOfReleases(t, "*", "dump.sql") {
@@ -154,7 +155,8 @@ func (r release) startGroups() {
 	}
 }
 
-// deliver checks that each subscriber gets once, and in order, what the release has not given it.
+// deliver checks that each subscriber receives the events that the earlier release left
+// undelivered, once and in order.
 func (r release) deliver() {
 	r.exec(`UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at < 'infinity';
 		UPDATE events.outbox_owed SET next_retry_at = now() WHERE next_retry_at < 'infinity';
@@ -251,7 +253,8 @@ func TestCataloguesOfReleases(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !bytes.Equal(old.JSON(), text) || !bytes.Equal(today.JSON(), text) { // catalogue.Test would fail in every service
+		// A difference would make catalogue.Test fail in every service.
+		if !bytes.Equal(old.JSON(), text) || !bytes.Equal(today.JSON(), text) {
 			t.Errorf("%s is read as\n%s\nand written as\n%s", file, old.JSON(), today.JSON())
 		}
 	}

@@ -45,7 +45,7 @@ func startBusyReplicas(t *testing.T) *busyReplicas {
 			return nil
 		}))
 	}
-	cfg := outbox.Config{DatabaseURL: r.pooler.URL, Pooled: true, PollInterval: time.Second, HandlerTimeout: patience}
+	cfg := outbox.Config{DatabaseURL: r.pooler.URL, Pooled: true, PollInterval: time.Second, HandlerTimeout: waitTimeout}
 	r.owner = startWorker(t, cfg, subscribe)
 	r.standby = startWorker(t, cfg, subscribe)
 	t.Cleanup(r.finish)
@@ -76,7 +76,8 @@ type hold struct {
 	transaction, locks string
 }
 
-// nextHold waits for another transaction than last. It must have no snapshot.
+// nextHold waits until the owner is in a different transaction from last. That transaction must
+// hold no snapshot.
 func nextHold(t *testing.T, db *pgtest.DB, last hold) (next hold) {
 	t.Helper()
 	const sql = `SELECT min(l.virtualtransaction), string_agg(concat_ws(' ', l.classid, l.objid, l.mode), ', ' ORDER BY l.classid, l.objid)
@@ -98,7 +99,7 @@ func nextHold(t *testing.T, db *pgtest.DB, last hold) (next hold) {
 func TestPooledOwnerRenewsItsTransaction(t *testing.T) {
 	t.Parallel()
 	r := startBusyReplicas(t)
-	// A session that waits for the lock would get it in the shortest gap.
+	// A session that waits for the lock would acquire it if the owner released it even briefly.
 	rival := r.db.Connect(t)
 	rivalEnded := make(chan error, 1)
 	go func() {

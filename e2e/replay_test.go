@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// A subscriber gets the past while its worker runs: in order per aggregate, and no other notices.
-// It may be the only one.
+// A replay redelivers past events while the worker runs, in order within each aggregate and without
+// affecting other subscribers. It also works for a lone subscriber.
 func TestReplay(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -53,14 +53,14 @@ func TestReplay(t *testing.T) {
 			if err != nil || done != (admin.Replayed{Events: 101, Aggregates: 4}) {
 				t.Fatalf("%+v, %v", done, err)
 			}
-			g.wait(t, "late", events+1) // what follows comes too
+			g.wait(t, "late", events+1) // The aggregates' later events are redelivered too.
 			eventually(t, db.Pool, 0, "EXISTS (SELECT FROM events.outbox_owed)")
 			if n, _ := g.total("other"); tt.others && n != 1 {
 				t.Errorf("another subscriber got %d events", n)
 			}
 			publish1(t, db.Pool, newMessage("Happened"))
 			g.wait(t, "late", events+2)
-			if g.again != 1 { // the one that it had got
+			if g.again != 1 { // the one event that was delivered before the replay
 				t.Errorf("%d events came twice", g.again)
 			}
 			for name, err := range map[string]error{
@@ -70,13 +70,14 @@ func TestReplay(t *testing.T) {
 					t.Errorf("%s while a worker has it: %v", name, err)
 				}
 			}
-			start() // it gets its part also of workers that have changed their mode
+			// A new replica gets its partitions even from workers that have changed their mode.
+			start()
 			waitEqualParts(t, workers)
 		})
 	}
 }
 
-// A sink can tell each replay and resend from the others, and from a further attempt.
+// A sink can distinguish each replay and resend from the others, and from a retry.
 func TestReplayTokens(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	patience = 60 * time.Second
-	never    = time.Hour // an interval that does not end within a test
+	waitTimeout = 60 * time.Second
+	never       = time.Hour // an interval that does not end within a test
 )
 
-// running is a worker that has been started, with what it delivered.
+// running is a started worker with its log.
 type running struct {
 	*outbox.Worker
 	t    *testing.T
@@ -31,8 +31,8 @@ type running struct {
 	stop func() error
 }
 
-// startWorker runs a worker on a database with the subscriptions that register makes, and waits
-// until it is ready. Its fallback never fires, so what is delivered was woken.
+// startWorker runs a worker with the subscriptions that register adds, and waits until it is ready.
+// Unless cfg sets PollInterval, the fallback poll never fires, so it cannot hide a missed wake-up.
 func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker)) *running {
 	t.Helper()
 	r := &running{t: t, log: &logBuffer{}}
@@ -55,7 +55,7 @@ func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker))
 		select {
 		case err := <-ended:
 			return err
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			return errors.New("Run did not return")
 		}
 	})
@@ -72,13 +72,13 @@ func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker))
 	case err := <-ended:
 		ended <- nil // The cleanup waits for Run too.
 		t.Fatalf("Run returned early: %v", err)
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("not ready")
 	}
 	return r
 }
 
-// collect is a handler that passes events on.
+// collect returns a channel, and a handler that sends each event to it.
 func collect() (chan *outbox.Event, outbox.Handler) {
 	events := make(chan *outbox.Event, 1000)
 	return events, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { events <- e; return nil })
@@ -89,13 +89,13 @@ func receive(t *testing.T, events <-chan *outbox.Event) *outbox.Event {
 	select {
 	case e := <-events:
 		return e
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("waited in vain for an event")
 		return nil
 	}
 }
 
-// eventually waits for a condition of the database.
+// eventually waits until exactly n rows of events.outbox match the condition in where.
 func eventually(t *testing.T, pool *pgxpool.Pool, n int, where string) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {

@@ -30,7 +30,7 @@ func answering(t *testing.T, status func(eventType string, answer http.Header) i
 	return webhook
 }
 
-// publishApart publishes n events, each of an aggregate of its own. Their types take turns.
+// publishApart publishes n events, each in its own aggregate, cycling through types.
 func publishApart(t *testing.T, db *pgtest.DB, n int, types ...string) {
 	t.Helper()
 	const publish = "SELECT events.publish('thing', gen_random_uuid(), ($2::text[])[1 + i % cardinality($2)]) FROM generate_series(1, $1::int) i"
@@ -61,8 +61,8 @@ func (r *running) untilAway(t *testing.T) {
 	})
 }
 
-// aloneAndBeside runs a test for both places of failures: the event's own row, and
-// events.outbox_owed. start runs a worker that retries nothing by the ladder.
+// aloneAndBeside runs a test for both places where failures are stored: the event's own row, and
+// events.outbox_owed. start runs a worker whose retry backoff never expires during the test.
 func aloneAndBeside(t *testing.T, test func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running)) {
 	for others, name := range []string{"alone", "beside another"} {
 		t.Run(name, func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
 		t.Run(http.StatusText(status), func(t *testing.T) {
 			t.Parallel()
 			aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
-				const refused = 500 // more than twice the memory
+				const refused = 500 // more than twice the in-memory capacity
 				publishApart(t, db, refused, "Removed")
 				publishApart(t, db, 10, "Paid")
 				var good atomic.Int64
@@ -129,7 +129,8 @@ func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 		publishApart(t, db, 1, "Bad")
 		eventually(t, db.Pool, 1, usedAttempts)
 		down.Store(true)
-		publishApart(t, db, 1, "Paid") // its second failure counts, since nothing shows the outage yet
+		// This event's second failure uses an attempt, because the outage is not yet detectable.
+		publishApart(t, db, 1, "Paid")
 		eventually(t, db.Pool, 2, usedAttempts)
 		publishApart(t, db, 29, "Paid")
 		r.untilAway(t)

@@ -16,7 +16,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// journal notes what the handlers of all workers do, and what must not happen.
+// journal records the handler calls of all workers, and any violations among them.
 type journal struct {
 	mu       sync.Mutex
 	busy     map[uuid.UUID]bool
@@ -41,7 +41,8 @@ func (j *journal) Handle(_ context.Context, e *outbox.Event) error {
 	j.last[e.AggregateID] = e.ID
 	j.handled[e.ID]++
 	j.mu.Unlock()
-	time.Sleep(rand.N(2 * time.Millisecond)) // so that some are at work whenever a worker stops
+	// Take some time, so that events are in flight whenever a worker stops.
+	time.Sleep(rand.N(2 * time.Millisecond))
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.busy[e.AggregateID] = false
@@ -62,7 +63,7 @@ func waitPartitions(t *testing.T, workers []*running, want string) {
 	})
 }
 
-// waitEqualParts waits until each worker has as much as the others.
+// waitEqualParts waits until the partitions are evenly distributed among the workers.
 func waitEqualParts(t *testing.T, workers []*running) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {

@@ -39,7 +39,7 @@ func newReplicated(t *testing.T) replicated {
 	return replicated{DB: db, primary: primary, standby: standby}
 }
 
-// leadTo makes the new connections of an address go to a server.
+// leadTo redirects the proxy's new connections to server.
 func leadTo(t *testing.T, address *netcut.Proxy, server *temppg.Server) {
 	t.Helper()
 	config, err := pgconn.ParseConfig(server.URL("postgres"))
@@ -49,8 +49,8 @@ func leadTo(t *testing.T, address *netcut.Proxy, server *temppg.Server) {
 	address.Redirect(pgconn.NetworkAddress(config.Host, config.Port))
 }
 
-// strandedPool returns a pool whose address leads to the primary, and whose open connection leads
-// to the standby.
+// strandedPool returns a pool whose URL now points to the primary, but which still has an open
+// connection to the standby.
 func (r replicated) strandedPool(t *testing.T) *pgxpool.Pool {
 	t.Helper()
 	address := r.Proxy(t)

@@ -14,7 +14,7 @@ import (
 )
 
 // A full pipe is back-pressure: no attempt is used up, and nothing is printed twice when the reader
-// goes on.
+// resumes.
 func TestReaderThatPauses(t *testing.T) {
 	t.Parallel()
 	reader, writer, err := os.Pipe()
@@ -30,7 +30,8 @@ func TestReaderThatPauses(t *testing.T) {
 		t.Fatal(err)
 	}
 	db := pgtest.Database(t)
-	cfg := outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 10 * time.Millisecond} // which is over long before the reader goes on
+	// The handler timeout expires long before the reader resumes.
+	cfg := outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 10 * time.Millisecond}
 	w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "printer", stdout) })
 
 	const events = 500 // more than a pipe holds

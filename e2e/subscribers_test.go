@@ -22,10 +22,10 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// got has the events that subscribers took, in their order, by aggregate.
+// got records the events that each subscriber accepted, in order, by aggregate.
 type got struct {
 	mu    sync.Mutex
-	first map[string]map[uuid.UUID][]int64 // each event once
+	first map[string]map[uuid.UUID][]int64 // first deliveries only
 	again int
 }
 
@@ -60,7 +60,7 @@ func (g *got) total(subscriber string) (n int, inOrder bool) {
 
 func (g *got) wait(t *testing.T, subscriber string, n int) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
 		have, inOrder := g.total(subscriber)
 		switch {
@@ -78,8 +78,8 @@ func (g *got) wait(t *testing.T, subscriber string, n int) {
 const insertMany = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 	SELECT 'thing', md5((i % $2::int)::text)::uuid, 'Happened', '{"version": 1, "data": 1}' FROM generate_series(1, $1::int) i`
 
-// One subscriber fails with everything, one hangs: the healthy one gets all events, and the others
-// do when they are well.
+// One subscriber fails every event, and another hangs. The healthy subscriber receives all events,
+// and the other two catch up once they recover.
 func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -132,9 +132,9 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 	}
 }
 
-// A receiver that is away for a while costs no event an attempt, or at most one if an event could
-// be the cause. It gets all of them as soon as it is back: the next attempt by the ladder would be
-// after an hour.
+// A temporarily unavailable receiver uses up no attempts, or at most one if the event could have
+// caused the error. All events must arrive as soon as it recovers, without waiting for the retry
+// backoff of an hour.
 func TestReceiverAway(t *testing.T) {
 	t.Parallel()
 	sure := outbox.Unavailable(errors.New("away"))
@@ -157,7 +157,7 @@ func TestReceiverAway(t *testing.T) {
 			db := pgtest.Database(t)
 			var g got
 			var back atomic.Bool
-			var most atomic.Int64 // attempts
+			var most atomic.Int64 // the highest attempt number seen
 			w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
 				w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 					most.Store(max(most.Load(), int64(e.Attempt)))
@@ -195,7 +195,8 @@ func TestReceiverAway(t *testing.T) {
 			if h := w.Health(); !h.Receivers[0].AwaySince.IsZero() {
 				t.Errorf("%+v", h)
 			}
-			pgtest.Eventually(t, func() error { // the fetch loop notices it by itself
+			// The fetch loop notices the recovery asynchronously.
+			pgtest.Eventually(t, func() error {
 				if !strings.Contains(w.log.String(), `"message":"receiver_back"`) {
 					return errors.New("the log does not say that the receiver is back")
 				}
@@ -205,8 +206,8 @@ func TestReceiverAway(t *testing.T) {
 	}
 }
 
-// A poller of somebody's own works on the same table, with the specification's query. Both can
-// deliver an event, and none is lost.
+// A third-party poller works on the same table with the specification's query. Both it and the
+// worker may deliver an event, but no event is lost.
 func TestPollerOfSomebodyElse(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -242,8 +243,8 @@ func TestPollerOfSomebodyElse(t *testing.T) {
 	}
 }
 
-// A subscriber that an operator has paused gets nothing, also from a worker that starts later. The
-// others go on. When it is resumed it gets everything, in order.
+// A paused subscriber receives nothing, even from a worker that starts later. Other subscribers
+// continue. Once resumed, it receives all events in order.
 func TestPause(t *testing.T) {
 	t.Parallel()
 	for name, others := range map[string]int{"the only subscriber": 0, "one of two": 1} {
@@ -309,7 +310,7 @@ func TestPause(t *testing.T) {
 	}
 }
 
-// Events that always fail get out of the way of others, however many there are.
+// Events that always fail do not block other events, however many of them there are.
 func TestEventsThatAlwaysFail(t *testing.T) {
 	t.Parallel()
 	for name, others := range map[string]int{"alone": 0, "one of two": 1} {
@@ -341,8 +342,8 @@ func TestEventsThatAlwaysFail(t *testing.T) {
 	}
 }
 
-// One event is committed after a later one of its aggregate was published, and then fails. The
-// later one does not come again.
+// An event commits after a later event of its aggregate was delivered, and then fails. The later
+// event is not redelivered.
 func TestLateCommitRepeatsNothing(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -381,9 +382,9 @@ func TestLateCommitRepeatsNothing(t *testing.T) {
 	}
 }
 
-// Two workers, and subscribers that fail, take long and give up, while sessions are ended and
-// workers replaced: everybody gets everything, for the first time in order, and the audit has each
-// event once.
+// Two workers run subscribers that fail, stall and give up, while sessions are terminated and
+// workers replaced. Every subscriber must receive every event, with first deliveries in order. The
+// audit must contain each event once.
 func TestSubscribersUnderFire(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -430,14 +431,15 @@ func TestSubscribersUnderFire(t *testing.T) {
 		var ended sync.WaitGroup
 		ended.Go(func() {
 			for running.Err() == nil {
-				_ = work(running) // a session that ends during the start is an error of it
+				_ = work(running) // This fails if a session is terminated during startup.
 			}
 		})
 		return func() { cancel(); ended.Wait() }
 	}
 	workers := []func(){start(), start()}
 	for range 150 {
-		_, _ = db.Pool.Exec(ctx, insertMany, 1+rand.IntN(60), 12) // its session may be ended too
+		// The publisher's session may be terminated too.
+		_, _ = db.Pool.Exec(ctx, insertMany, 1+rand.IntN(60), 12)
 		time.Sleep(time.Duration(rand.IntN(30)) * time.Millisecond)
 		if rand.IntN(8) == 0 {
 			_, _ = db.Pool.Exec(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -445,7 +447,7 @@ func TestSubscribersUnderFire(t *testing.T) {
 		}
 		if rand.IntN(25) == 0 {
 			i := rand.IntN(2)
-			workers[i]() // what it could not settle is delivered again
+			workers[i]() // Events that the worker could not settle are redelivered.
 			workers[i] = start()
 		}
 	}

@@ -53,10 +53,10 @@ func TestOneImportIsEnough(t *testing.T) {
 	}
 }
 
-// surface walks over the types that the users of a package meet.
+// surface traverses the types that are reachable from a package's public API.
 type surface struct {
 	module string
-	named  map[*types.TypeName]bool // by the package itself, also as an alias
+	named  map[*types.TypeName]bool // the types that the package declares or aliases
 	seen   map[types.Type]bool
 	leaks  []string
 }
@@ -71,7 +71,7 @@ func (s *surface) walk(where string, t types.Type) {
 	case *types.Named:
 		object := t.Origin().Obj()
 		if !object.Exported() || object.Pkg() == nil || !strings.HasPrefix(object.Pkg().Path(), s.module) {
-			return // it cannot be named, or is somebody else's
+			return // The type is unexported, or from outside this module.
 		}
 		if !s.named[object] {
 			s.leaks = append(s.leaks, where+" needs "+object.Pkg().Path()+"."+object.Name())

@@ -18,8 +18,8 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// swap puts a copy in the place of events.outbox, as docs/operations.md has it. Triggers, settings,
-// and what refers to the table stay with the old one.
+// swap replaces events.outbox with a copy, as docs/operations.md describes. Triggers, settings and
+// references stay with the old table.
 func swap(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	text, err := os.ReadFile("../docs/operations.md")
@@ -90,7 +90,7 @@ func swapUnderWorkers(t *testing.T, group string) {
 		defer close(during)
 		publish(100)
 	}()
-	eventually(t, db.Pool, 1, "id = 20") // the publishers are at work
+	eventually(t, db.Pool, 1, "id = 20") // Wait until the publishers are running.
 	swap(t, db)
 	<-during
 	late := startWorker(t, cfg, collect)
@@ -143,7 +143,7 @@ func TestSwappedTableWithoutItsSequence(t *testing.T) {
 	if _, err := db.Pool.Exec(t.Context(), "DROP TABLE events.outbox_old CASCADE"); err != nil {
 		t.Fatal(err)
 	}
-	// An id that somebody chose: no other can be had.
+	// Without the sequence, an INSERT has to supply its own id.
 	if _, err := db.Pool.Exec(t.Context(), "INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES (1000, 'order', gen_random_uuid(), 'Placed', '{}')"); err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestSwappedTableWithoutItsSequence(t *testing.T) {
 	}
 	receiveNew()
 	eventually(t, db.Pool, 0, "published_at IS NULL")
-	// Once it may have been reading the sequence at the moment of the drop.
+	// The owner may lose its session once, if it was reading the sequence during the DROP.
 	if log := first.log.String(); strings.Count(log, "owner_lost") > 1 {
 		t.Errorf("the owner loses its place again and again:\n%s", log)
 	}
@@ -166,7 +166,7 @@ func TestSwappedTableWithoutItsSequence(t *testing.T) {
 	}
 }
 
-// A receipt of an event that is gone must not count for the next event with its id.
+// The receipt of a deleted event must not apply to a new event that reuses its id.
 func TestEmptiedTableWithAReceipt(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -24,9 +24,8 @@ type transfer struct {
 	Amount int `json:"amount"`
 }
 
-// Transfers are booked by handlers that share a transaction with their event, while workers are
-// replaced and sessions ended: the sum is right to the cent. One handler is one of several
-// subscribers, the other is alone.
+// Transactional handlers book transfers while workers are replaced and sessions are terminated. The
+// total must be exact, both for a lone subscriber and for one of several.
 func TestTypedTxBooksOnce(t *testing.T) {
 	t.Parallel()
 	for name, others := range map[string]int{"alone": 0, "one of several": 1} {
@@ -64,7 +63,7 @@ func TestTypedTxBooksOnce(t *testing.T) {
 								return nil
 							}))
 						}
-						_ = w.Run(running) // a session that ends during the start is an error of it
+						_ = w.Run(running) // Run fails if a session is terminated during startup.
 						pool.Close()
 					}
 				})

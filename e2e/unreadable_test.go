@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// A payload that the server cannot send becomes a dead letter, whichever statement meets it.
+// An event whose payload the server cannot send becomes a dead letter, whichever query fetches it.
 func TestPayloadThatCannotBeFetched(t *testing.T) {
 	t.Parallel()
 	const owed = `UPDATE events.outbox SET published_at = now();

@@ -297,7 +297,8 @@ func TestWorkerWithoutItsListener(t *testing.T) {
 		events, handler := collect()
 		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, PollInterval: 20 * time.Millisecond, DegradedPollInterval: 10 * time.Millisecond},
 			func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
-		deadline := time.Now().Add(patience) // a poll can also find an event while it catches up, which proves nothing
+		// Try repeatedly: a poll can also find an event while it catches up, which proves nothing.
+		deadline := time.Now().Add(waitTimeout)
 		for !w.Health().Degraded && time.Now().Before(deadline) {
 			publish1(t, db.Pool, newMessage("Placed"))
 			receive(t, events)
