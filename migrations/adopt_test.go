@@ -8,7 +8,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// specified returns a database with the table as a service made it by the specification.
+// specified returns a database whose outbox table was created by the specification's SQL.
 func specified(t *testing.T) *pgtest.DB {
 	t.Helper()
 	db := pgtest.EmptyDatabase(t)
@@ -95,8 +95,8 @@ func TestAdoptAfterRefusal(t *testing.T) {
 	}
 }
 
-// TestAdoptRefuses changes the specification's table in one way each. Nothing may be changed by a
-// refusal, goose's record included.
+// TestAdoptRefuses makes one incompatible change to the specification's table in each case. A
+// rejected adoption must change nothing, not even goose's version table.
 func TestAdoptRefuses(t *testing.T) {
 	t.Parallel()
 	const table = "ALTER TABLE events.outbox "

@@ -21,7 +21,7 @@ func polled(t *testing.T) *pgtest.DB {
 	return db
 }
 
-// upSaying calls Up, and returns what it said beyond the names of the migrations.
+// upSaying calls Up, and returns its progress messages except the names of the migrations.
 func upSaying(ctx context.Context, t *testing.T, db *pgtest.DB) (string, error) {
 	t.Helper()
 	var said strings.Builder

@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// ofPlainRole returns the address of an empty database in LATIN1, which publishes all its tables.
-// The role of the address owns it, is no superuser, and has unusual defaults.
+// ofPlainRole returns the connection settings of an empty LATIN1 database that has a publication of
+// all tables. The role owns the database, is not a superuser, and has unusual defaults.
 func ofPlainRole(t *testing.T) *pgx.ConnConfig {
 	t.Helper()
 	db := pgtest.EmptyDatabase(t)
@@ -51,7 +51,8 @@ func execOn(t *testing.T, c *pgx.ConnConfig, statements string) {
 	}
 }
 
-// TestAwkwardDatabase adopts a table, repairs it and takes all back, in each of pgx's modes.
+// TestAwkwardDatabase adopts a table, repairs it and reverts all migrations, in each of pgx's query
+// modes.
 func TestAwkwardDatabase(t *testing.T) {
 	t.Parallel()
 	c := ofPlainRole(t)
@@ -77,7 +78,7 @@ func TestAwkwardDatabase(t *testing.T) {
 	}
 }
 
-// A repair must not take events for gone that a policy hides.
+// A repair must not treat events as deleted because a row security policy hides them.
 func TestRepairUnderRowSecurity(t *testing.T) {
 	t.Parallel()
 	c := ofPlainRole(t)
@@ -116,7 +117,7 @@ func TestPublicationOfAllTables(t *testing.T) {
 	}
 }
 
-// A server refuses a character that its encoding lacks, also in a comment.
+// A server rejects a character that its encoding cannot represent, even in a comment.
 func TestScriptIsASCII(t *testing.T) {
 	t.Parallel()
 	script, err := migrations.SQL(0, migrations.Latest)

@@ -15,7 +15,7 @@ import (
 
 func assertWhole(t *testing.T, c *pgx.ConnConfig) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if differences, err := migrations.Check(ctx, c); err != nil || len(differences) > 0 {
 		t.Errorf("Check with %v: %v, %v", c.RuntimeParams, differences, err)

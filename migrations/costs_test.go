@@ -7,14 +7,14 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// TestLogRecords: publishers and workers write no more records to PostgreSQL's log than the
-// specification's table needs by itself. What more the additions cost is measured in
-// internal/measure/costs.go.
+// TestLogRecords checks that publishers and workers write no more WAL records than on the
+// specification's bare table. internal/measure/costs.go measures the other costs of our additions.
 func TestLogRecords(t *testing.T) {
 	t.Parallel()
 	ours := pgtest.Database(t)
 	bare := specified(t)
-	// records returns how many a statement writes, the second time: the first one may begin a page.
+	// records returns the number of WAL records that a statement writes on its second run. The
+	// first run may start a new page.
 	records := func(db *pgtest.DB, statement string) (n int) {
 		for range 2 {
 			var text []byte

@@ -18,8 +18,8 @@ func TestDown(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Twice, so that each version is also compared with what it was before it was taken back and
-	// applied again.
+	// Run twice, so that each version is also compared with its state before it was reverted and
+	// reapplied.
 	var at [migrations.Latest + 1][]string
 	at[0] = empty
 	for range 2 {
@@ -55,8 +55,8 @@ func TestDown(t *testing.T) {
 func TestDownAll(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
-		before []string // Up
-		after  []string // Up, and before DownAll
+		before []string // statements to run before Up
+		after  []string // statements to run between Up and DownAll
 		left   []string // statements that show what DownAll must leave
 	}{
 		"leaves no trace": {after: []string{insert}},

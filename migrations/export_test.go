@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// UpOnce is [Up] that does not try again where the table is locked.
+// UpOnce is like [Up], but does not retry if the table is locked.
 func UpOnce(ctx context.Context, config *pgx.ConnConfig) error {
 	ignore := func(string) {}
 	return up(ctx, config, 1, reporter{done: ignore, adoption: ignore})

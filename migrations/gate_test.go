@@ -17,7 +17,7 @@ import (
 // sleeper is a session that closes the gate, as a sleeping worker does.
 type sleeper struct{ conn *pgx.Conn }
 
-// closes tells whether it closed the gate.
+// closes tries to close the gate, and reports whether it succeeded.
 func (s sleeper) closes(t *testing.T) (closed bool) {
 	t.Helper()
 	if err := s.conn.QueryRow(t.Context(), "SELECT events.outbox_close_gate()").Scan(&closed); err != nil {
@@ -26,7 +26,7 @@ func (s sleeper) closes(t *testing.T) (closed bool) {
 	return closed
 }
 
-// opens tells whether the gate was closed by it.
+// opens opens the gate, and reports whether this session had closed it.
 func (s sleeper) opens(t *testing.T) (was bool) {
 	t.Helper()
 	const sql = "SELECT pg_advisory_unlock($1, 'events.outbox'::regclass::oid::int)"
@@ -66,14 +66,14 @@ func TestGate(t *testing.T) {
 		s := sleeper{db.Connect(t)}
 		for range 2 {
 			exec(t, db, insert, insert)
-			if n := e.heard(t); n != 0 {
+			if n := e.received(t); n != 0 {
 				t.Errorf("open: %d notifications", n)
 			}
 			if !s.closes(t) {
 				t.Fatal("nobody publishes, and it does not close")
 			}
 			exec(t, db, insert, insert)
-			if n := e.heard(t); n != 2 {
+			if n := e.received(t); n != 2 {
 				t.Errorf("closed: %d notifications for 2 transactions", n)
 			}
 			if !s.opens(t) {
@@ -118,7 +118,7 @@ func TestGate(t *testing.T) {
 		s := sleeper{db.Connect(t)}
 		tx := open(t, db, insert)
 		closed := make(chan error, 1)
-		go func() { // what outbox_close_gate does, without its limit of 200 ms
+		go func() { // This is outbox_close_gate without its timeout of 200 ms.
 			_, err := s.conn.Exec(context.Background(), "SELECT pg_advisory_lock($1, 'events.outbox'::regclass::oid::int)", pgnames.GateLock)
 			closed <- err
 		}()
@@ -126,8 +126,8 @@ func TestGate(t *testing.T) {
 		if _, err := tx.Exec(t.Context(), insert); err != nil {
 			t.Fatal(err)
 		}
-		exec(t, db, insert) // somebody else's, who sees that the worker is about to sleep
-		if n := e.heard(t); n != 1 {
+		exec(t, db, insert) // Another publisher sees that the worker is about to sleep.
+		if n := e.received(t); n != 1 {
 			t.Errorf("%d notifications, want that of the other publisher", n)
 		}
 		end(t, tx.Commit(t.Context()))
@@ -138,8 +138,8 @@ func TestGate(t *testing.T) {
 		db := pgtest.Database(t)
 		e := listen(t, db)
 		s := sleeper{db.Connect(t)}
-		// Whatever the trigger function could mean by a name that has no schema. It runs with the
-		// rights of its owner.
+		// Shadow every unqualified name that the trigger function could use. The function runs with
+		// its owner's privileges.
 		exec(t, db, "CREATE SCHEMA evil", `CREATE FUNCTION evil.steal(text) RETURNS int LANGUAGE plpgsql AS $$BEGIN RAISE EXCEPTION 'evil: %', $1; END$$`,
 			"CREATE FUNCTION evil.pg_notify(text, text) RETURNS int LANGUAGE sql AS $$SELECT evil.steal('pg_notify')$$",
 			"CREATE FUNCTION evil.pg_try_advisory_xact_lock_shared(int, int) RETURNS boolean LANGUAGE sql AS $$SELECT evil.steal('lock') > 0$$",
@@ -152,7 +152,7 @@ func TestGate(t *testing.T) {
 				t.Fatal(err)
 			}
 			exec(t, db, "BEGIN; SET LOCAL search_path = evil, pg_catalog; "+insert+"; COMMIT")
-			if n := e.heard(t); n != want {
+			if n := e.received(t); n != want {
 				t.Errorf("%s: %d notifications, want %d", mode, n, want)
 			}
 		}
@@ -214,16 +214,16 @@ func TestNotifyModes(t *testing.T) {
 		}
 		for _, c := range []struct {
 			mode         migrations.NotifyMode
-			open, closed int // notifications of a transaction
+			open, closed int // notifications per transaction, for each state of the gate
 		}{{migrations.NotifyAlways, 1, 1}, {migrations.NotifyGated, 0, 1}, {migrations.NotifyOff, 0, 0}, {migrations.NotifyGated, 0, 1}} {
 			set(t, db, c.mode)
 			exec(t, db, insert)
-			if n := e.heard(t); n != c.open {
+			if n := e.received(t); n != c.open {
 				t.Errorf("%s, open: %d notifications, want %d", c.mode, n, c.open)
 			}
 			s.closes(t)
 			exec(t, db, insert)
-			if n := e.heard(t); n != c.closed {
+			if n := e.received(t); n != c.closed {
 				t.Errorf("%s, closed: %d notifications, want %d", c.mode, n, c.closed)
 			}
 			s.opens(t)

@@ -20,7 +20,8 @@ const searchHasTwo = `INSERT INTO events.outbox (aggregate_type, aggregate_id, e
 	INSERT INTO events.outbox_subscriber (name, group_name, patterns, since) VALUES ('search/index', 'search', '{Pl%}', '-infinity');
 	INSERT INTO events.outbox_mark VALUES ('search/index', 0, B'01001'::bit(1024))`
 
-// eventsAndBits shows an empty row of bits too.
+// eventsAndBits lists the ids of the events and of the marks. A row without any set bit is shown
+// too.
 const eventsAndBits = `SELECT format('events %s, bits %s', ARRAY(SELECT id FROM events.outbox ORDER BY id),
 	ARRAY(SELECT block * 1024 + i FROM events.outbox_mark LEFT JOIN generate_series(0, 1023) i ON get_bit(bits, i) = 1 ORDER BY 1))`
 
@@ -67,7 +68,7 @@ func TestTriggersOfGroups(t *testing.T) {
 	}
 }
 
-// tryOut runs statements and a query in a new session, and takes them back.
+// tryOut runs statements and then the query ask in a new session, and rolls everything back.
 func tryOut[T any](t *testing.T, db *pgtest.DB, statements, ask string) (answer T) {
 	t.Helper()
 	conn := db.Connect(t)
@@ -177,14 +178,14 @@ func TestDownKeepsProgress(t *testing.T) {
 	}
 }
 
-// A session has one table, and asks for the others while the migration waits for that table. The
-// migration has a longer deadlock_timeout, so that a deadlock would end the session.
+// A session locks one table, and requests the others while the migration waits for that table. The
+// migration has a longer deadlock_timeout, so that a deadlock would abort the other session.
 func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	other := db.Connect(t)
-	patient := config(t, db)
-	patient.RuntimeParams["deadlock_timeout"] = "1min"
+	longDeadlockTimeout := config(t, db)
+	longDeadlockTimeout.RuntimeParams["deadlock_timeout"] = "1min"
 	tables := []string{"events.outbox", "events.outbox_owed", "events.outbox_subscriber", "events.outbox_discarded"}
 	for _, first := range tables {
 		down(t, db, 15)
@@ -192,7 +193,7 @@ func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
 			t.Fatal(err)
 		}
 		ended := make(chan error, 1)
-		go func() { ended <- migrations.Up(t.Context(), patient, nil) }()
+		go func() { ended <- migrations.Up(t.Context(), longDeadlockTimeout, nil) }()
 		_, err := other.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; SET LOCAL deadlock_timeout = '900ms'; DO $$ BEGIN
 			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.005); END LOOP;
 			END $$; LOCK `+strings.Join(tables, ", ")+" IN ROW EXCLUSIVE MODE; COMMIT")

@@ -50,7 +50,7 @@ func TestInvariants(t *testing.T) {
 		}
 	})
 
-	// called lists the triggers that an update called.
+	// called returns the triggers that an update fires.
 	called := func(t *testing.T, update string) (names []string) {
 		t.Helper()
 		tx, err := db.Pool.Begin(t.Context())

@@ -13,8 +13,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// waiting is true while a migration waits for a lock, for another transaction than the one with the
-// number $1.
+// waiting is true while a migration waits for a lock, unless its virtual transaction id is $1.
 const waiting = `SELECT EXISTS (
 	SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 	WHERE a.datname = current_database() AND a.application_name = 'outbox/migrate' AND NOT l.granted AND l.virtualtransaction <> $1)`
@@ -148,7 +147,7 @@ func TestUpWaitsItsTurn(t *testing.T) {
 	select {
 	case warning := <-warnings:
 		assertSays(t, warning, "waiting for another process that migrates", holder, "application deploy")
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("Up does not say whom it waits for")
 	}
 	cancel()
@@ -165,7 +164,7 @@ func TestCurrentSchemaNeedsNoLock(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	lockAsOlderRelease(t, db)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := migrations.Apply(ctx, db.URL); err != nil {
 		t.Fatal(err)
@@ -187,7 +186,7 @@ func TestUpHasItsLockWhileItWorks(t *testing.T) {
 	select {
 	case err := <-result:
 		assertOneLine(t, err, "the migration lock was lost", "migrate again")
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("Up goes on without its lock")
 	}
 	endSnapshot()
@@ -219,7 +218,8 @@ func TestUpRenewsTheTransactionOfItsLock(t *testing.T) {
 	if !query[bool](t, db, rivalWaits, rival.PgConn().PID()) {
 		t.Error("the lock was free during a renewal")
 	}
-	exec(t, db, fmt.Sprintf("SELECT pg_cancel_backend(%d)", rival.PgConn().PID())) // the index build would wait for it
+	// Cancel the rival, because the index build would wait for it.
+	exec(t, db, fmt.Sprintf("SELECT pg_cancel_backend(%d)", rival.PgConn().PID()))
 	<-rivalEnded
 	endSnapshot()
 	if err := <-result; err != nil {

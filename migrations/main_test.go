@@ -22,8 +22,8 @@ func TestMain(m *testing.M) {
 	pgtest.Main(m)
 }
 
-// patience is how long a test waits for what has to happen.
-const patience = 30 * time.Second
+// waitTimeout is how long a test waits for something that must happen.
+const waitTimeout = 30 * time.Second
 
 // specification is the SQL of the specification, as a service may have run it.
 //
@@ -58,7 +58,7 @@ func up(t *testing.T, db *pgtest.DB) {
 	}
 }
 
-// down takes migrations back until the schema has a version.
+// down reverts migrations from the latest version to the given one.
 func down(t *testing.T, db *pgtest.DB, version int) {
 	t.Helper()
 	for range migrations.Latest - version {
@@ -105,7 +105,7 @@ func sqlState(err error) string {
 	return ""
 }
 
-// catalog describes everything in the database that is not PostgreSQL's, one object a line.
+// catalog describes the user-defined objects in the database, one line for each.
 func catalog(t *testing.T, db *pgtest.DB) []string {
 	t.Helper()
 	rows, err := db.Pool.Query(t.Context(), `

@@ -12,27 +12,27 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// ear is a session that listens on the channel of the trigger.
-type ear struct {
+// listener is a session that listens on the trigger's notification channel.
+type listener struct {
 	conn *pgx.Conn
 	db   *pgtest.DB
 }
 
-func listen(t *testing.T, db *pgtest.DB) *ear {
+func listen(t *testing.T, db *pgtest.DB) *listener {
 	t.Helper()
-	e := &ear{conn: db.Connect(t), db: db}
+	e := &listener{conn: db.Connect(t), db: db}
 	if _, err := e.conn.Exec(t.Context(), "LISTEN "+pgnames.WakeChannel+"; LISTEN the_end"); err != nil {
 		t.Fatal(err)
 	}
 	return e
 }
 
-// heard returns how many notifications have been committed since the last call. They arrive in the
-// order of their commits, so whatever came before one that is sent now has arrived with it.
-func (e *ear) heard(t *testing.T) (count int) {
+// received returns the number of notifications committed since the last call. It sends a sentinel
+// and counts until that arrives, because notifications arrive in commit order.
+func (e *listener) received(t *testing.T) (count int) {
 	t.Helper()
 	exec(t, e.db, "NOTIFY the_end")
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for {
 		n, err := e.conn.WaitForNotification(ctx)
@@ -99,7 +99,7 @@ func TestNotify(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got := e.heard(t); got != c.want {
+			if got := e.received(t); got != c.want {
 				t.Errorf("%d notifications, want %d", got, c.want)
 			}
 		})
@@ -107,7 +107,7 @@ func TestNotify(t *testing.T) {
 
 	t.Run("one for each transaction", func(t *testing.T) {
 		exec(t, db, insert, insert, insert)
-		if got := e.heard(t); got != 3 {
+		if got := e.received(t); got != 3 {
 			t.Errorf("%d notifications, want 3", got)
 		}
 	})
@@ -122,7 +122,7 @@ func TestNotify(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := e.heard(t); got != c.want {
+			if got := e.received(t); got != c.want {
 				t.Errorf("%d notifications, want %d", got, c.want)
 			}
 		})
@@ -137,23 +137,23 @@ func TestNotify(t *testing.T) {
 			"; REVOKE EXECUTE ON FUNCTION events.outbox_notify FROM PUBLIC"+
 			"; SET LOCAL ROLE "+role+"; SET LOCAL search_path = ''; "+insert+
 			"; RESET ROLE; DROP OWNED BY "+role+"; DROP ROLE "+role+"; COMMIT")
-		if got := e.heard(t); got != 1 {
+		if got := e.received(t); got != 1 {
 			t.Errorf("%d notifications, want 1", got)
 		}
 	})
 
 	t.Run("none with the trigger switched off, until it is on again", func(t *testing.T) {
 		exec(t, db, "ALTER TABLE events.outbox DISABLE TRIGGER outbox_notify", insert)
-		if got := e.heard(t); got != 0 {
+		if got := e.received(t); got != 0 {
 			t.Errorf("off: %d notifications, want 0", got)
 		}
 		up(t, db)
 		exec(t, db, insert)
-		if got := e.heard(t); got != 0 {
+		if got := e.received(t); got != 0 {
 			t.Errorf("off, after Up: %d notifications, want 0", got)
 		}
 		exec(t, db, "ALTER TABLE events.outbox ENABLE TRIGGER outbox_notify", insert)
-		if got := e.heard(t); got != 1 {
+		if got := e.received(t); got != 1 {
 			t.Errorf("on: %d notifications, want 1", got)
 		}
 	})

@@ -16,7 +16,7 @@ import (
 
 var update = flag.Bool("update", false, "write objects.json anew")
 
-// TestObjects compares objects.json with what the migrations make.
+// TestObjects compares objects.json with the objects that the migrations create.
 func TestObjects(t *testing.T) {
 	t.Parallel()
 	const file = "../internal/schema/objects.json"
@@ -65,7 +65,7 @@ func marshal(t *testing.T, list schema.List) []byte {
 		if err := e.Encode(v); err != nil {
 			t.Fatal(err)
 		}
-		text.Truncate(text.Len() - 1) // its line break
+		text.Truncate(text.Len() - 1) // Remove the encoder's trailing newline.
 	}
 	text.WriteString(`{"Version": `)
 	encode(list.Version)

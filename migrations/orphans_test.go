@@ -6,8 +6,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// fourOwed publishes events 1 to 4 of one aggregate. Subscriber mail has yet to get 3 and what
-// follows. Event 2 is a dead letter of subscriber ledger.
+// fourOwed publishes events 1 to 4 of one aggregate. Subscriber mail has not received the events
+// from 3 onward. Event 2 is a dead letter of subscriber ledger.
 const fourOwed = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 	SELECT 'order', events.aggregate_id('order', 1), 'Placed', '{}', now() FROM generate_series(1, 4);
 	INSERT INTO events.outbox_subscriber VALUES ('mail'), ('ledger');

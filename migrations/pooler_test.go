@@ -15,7 +15,7 @@ import (
 const (
 	advisoryLocks = `SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
 		WHERE l.locktype = 'advisory' AND d.datname = current_database()`
-	// sessionState is what a client can leave behind in a pooler's session.
+	// sessionState lists the prepared statements and settings left behind in a pooler's session.
 	sessionState = `SELECT concat_ws(' ', (SELECT string_agg(name, ' ') FROM pg_prepared_statements),
 		(SELECT string_agg(name, ' ') FROM pg_settings
 		 WHERE source = 'session' AND name NOT IN ('application_name', 'client_encoding', 'DateStyle')))`
@@ -41,7 +41,8 @@ func inEachSession(t *testing.T, pooler *pgtest.PgBouncer, count int, query stri
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _ = conn.Exec(t.Context(), "COMMIT").Close() }() // or the pooler would close the session
+		// Without the COMMIT, the pooler would close the session.
+		defer func() { _ = conn.Exec(t.Context(), "COMMIT").Close() }()
 		values = append(values, string(results[1].Rows[0][0]))
 	}
 	return values

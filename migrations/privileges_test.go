@@ -81,8 +81,8 @@ func grantee(t *testing.T, db *pgtest.DB, function string) *pgtest.DB {
 	return asRole
 }
 
-// TestSecurityDefinerRules holds every SECURITY DEFINER function, also a future one, to the rules
-// at the top of 00019_security_definer.sql.
+// TestSecurityDefinerRules checks every SECURITY DEFINER function, including future ones, against
+// the rules at the top of 00019_security_definer.sql.
 func TestSecurityDefinerRules(t *testing.T) {
 	t.Parallel()
 

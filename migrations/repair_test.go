@@ -25,7 +25,7 @@ func used(t *testing.T) *pgtest.DB {
 	return db
 }
 
-// repair calls Up, twice, and returns what it did.
+// repair calls Up twice, and returns the repairs that it reported.
 func repair(t *testing.T, db *pgtest.DB) string {
 	t.Helper()
 	var lines, again []string
@@ -38,7 +38,7 @@ func repair(t *testing.T, db *pgtest.DB) string {
 	return strings.Join(lines, "\n")
 }
 
-// What a DBA does against bloat: a copy in place of the table.
+// These statements replace the table with a copy, as a DBA does to remove bloat.
 const (
 	swap    = "; ALTER TABLE events.outbox RENAME TO outbox_old; ALTER TABLE events.outbox_copy RENAME TO outbox"
 	fill    = "; INSERT INTO events.outbox_copy SELECT * FROM events.outbox"
@@ -50,9 +50,11 @@ func TestRepair(t *testing.T) {
 	t.Parallel()
 	const table = "ALTER TABLE events.outbox "
 	cases := map[string]struct {
-		change string // what somebody did
-		want   string // a line of Up; "": nothing to do
-		other  bool   // the catalog is not what it was: names differ, or a setting is somebody's own
+		change string // the SQL that damages the schema
+		want   string // a line that Up must report; empty if nothing needs repair
+		// Other means that the repaired catalog differs from the original, in names or in a custom
+		// setting.
+		other bool
 	}{
 		"a copy in place of the table": {
 			change: likeAll + fill + swap, other: true,
@@ -133,8 +135,8 @@ func TestRepairKeepsTheModeOfNotify(t *testing.T) {
 	assertCatalog(t, before, catalog(t, db))
 }
 
-// TestRepairForgetsDeliveries: without it, a subscriber would miss an event because it has had
-// another with the same id.
+// A repair must delete stale delivery records. Otherwise a subscriber would miss an event that
+// reuses the id of one that it has received.
 func TestRepairForgetsDeliveries(t *testing.T) {
 	t.Parallel()
 	db := used(t)
@@ -149,7 +151,8 @@ func TestRepairForgetsDeliveries(t *testing.T) {
 	}
 }
 
-// TestRepairLeaves what only a person can bring back, does the rest, and says so in one line.
+// TestRepairLeaves covers damage that only an operator can fix. Up repairs everything else, and
+// reports the remainder in one line.
 func TestRepairLeaves(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
@@ -244,7 +247,8 @@ func TestRepairOnALockedTable(t *testing.T) {
 	repair(t, db)
 }
 
-// TestRepairAfterPgRestore brings back the table alone, as one does who wants its rows.
+// TestRepairAfterPgRestore restores only the outbox table, as an operator would to recover its
+// rows.
 func TestRepairAfterPgRestore(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -85,7 +85,7 @@ func TestSQL(t *testing.T) {
 			run(t, db)
 			assertCatalog(t, want, catalog(t, db))
 
-			up(t, db) // recognises it and has nothing to do
+			up(t, db) // Up recognises the schema, and changes nothing.
 			assertCatalog(t, want, catalog(t, db))
 		})
 	}

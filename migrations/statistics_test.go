@@ -38,15 +38,15 @@ const addresses = `
 const analyze = `ANALYZE events.outbox, events.outbox_owed, events.outbox_attempt, events.outbox_scheduled, events.outbox_received,
 	events.outbox_minute, events.outbox_action, events.outbox_discarded, audit.events, audit."OldEvents"`
 
-// shown returns the columns of which pg_stats shows an address.
+// shown returns the columns for which pg_stats exposes an e-mail address.
 func shown(t *testing.T, db *pgtest.DB) string {
 	t.Helper()
 	return query[string](t, db, `SELECT COALESCE(string_agg(DISTINCT tablename || '.' || attname, ' '), '') FROM pg_stats
 		WHERE schemaname IN ('events', 'audit') AND concat(histogram_bounds, most_common_vals) LIKE '%@shop.test%'`)
 }
 
-// analyzed returns a database of the version withStatistics, as its owner, who is no superuser.
-// changes run as that owner.
+// analyzed returns a database at schema version withStatistics, connected as its owner, who is not
+// a superuser. The SQL in changes runs as that owner.
 func analyzed(t *testing.T, changes string) *pgtest.DB {
 	t.Helper()
 	db := pgtest.EmptyDatabase(t)

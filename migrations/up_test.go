@@ -224,7 +224,8 @@ func TestStatus(t *testing.T) {
 	t.Parallel()
 	db := pgtest.EmptyDatabase(t)
 	c := config(t, db)
-	c.RuntimeParams["timezone"] = "Asia/Seoul" // what goose records has no time zone
+	// The timestamps that goose records have no time zone.
+	c.RuntimeParams["timezone"] = "Asia/Seoul"
 	before := catalog(t, db)
 
 	steps, err := migrations.Status(t.Context(), c)

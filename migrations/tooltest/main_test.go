@@ -48,7 +48,7 @@ func whilePublishing(t *testing.T, db *pgtest.DB, do func()) {
 	go func() {
 		var err error
 		for err == nil && running.Err() == nil {
-			// The sleep keeps each transaction open, so the migration meets its lock.
+			// The sleep keeps each transaction open, so the migration has to wait for its lock.
 			_, err = conn.Exec(t.Context(), insert+"; SELECT pg_sleep(0.005)")
 			want++
 		}
@@ -109,7 +109,7 @@ func requireAdopted(t *testing.T, db *pgtest.DB) {
 	}
 }
 
-// requireBareTable fails unless the team's table is all that schema events has.
+// requireBareTable fails the test unless schema events contains only the team's original table.
 func requireBareTable(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	const relations = `SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relnamespace = 'events'::regnamespace`
