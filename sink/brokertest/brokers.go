@@ -23,43 +23,47 @@ type Message struct {
 	Body    string
 }
 
-// Broker is a running server.
+// Broker is a running message broker, with functions that inspect it and inject faults.
 type Broker struct {
-	// Address is that of a sink.
+	// Address is the URL with which a sink connects to the broker.
 	Address string
 	// Stop kills the server, and Start starts it again with its data.
 	Stop, Start func()
-	// Read returns all messages of the event types that the tests publish, in their order for each
-	// aggregate. It uses nothing of the sink.
+	// Read returns all messages that the tests have published, in order within each aggregate. It
+	// uses the broker's own client, not the sink under test.
 	Read func(t testing.TB) []Message
 
-	// Allow has the server take events of these types of aggregate only, until Allow is called
-	// again. An address without ?create=true shows it.
+	// Allow prepares the server to accept events of the given aggregate types only, until the next
+	// call. The restriction is visible to a sink whose address omits ?create=true.
 	Allow func(t testing.TB, aggregateTypes ...string)
-	// Freeze suspends the server's process, and Thaw lets it go on. Nil: it runs in this one.
+	// Freeze suspends the server's process, and Thaw resumes it. Both are nil for Kafka and NATS,
+	// which normally run in the test's process.
 	Freeze, Thaw func()
-	// Fill leaves the server no room for messages, and Drain gives it back.
+	// Fill makes the server run out of storage for messages, and Drain frees the storage again.
 	Fill, Drain func(t testing.TB)
-	// Password is that of the user "outbox", whom alone the server takes from its next start on.
-	// Empty: it takes everybody. RabbitMQ always wants "guest" instead.
+	// Password is the password of the user "outbox". From its next start, the server accepts only
+	// that user. If Password is empty, the server needs no login. RabbitMQ always requires "guest"
+	// instead.
 	Password string
 
-	secure   *tls.Config // of Kafka or NATS, from the next start on
-	settings string      // in the format of NATS, from its next start on
+	secure   *tls.Config // TLS settings for the next start of Kafka or NATS
+	settings string      // extra configuration for the next start of NATS
 	kafka    *kfake.Cluster
 	nats     *server.Server
 	control  func(t testing.TB, args ...string) // runs rabbitmqctl
 
 	server     string // host:port
-	advertised string // where a Kafka broker says that it is; empty: the same
+	advertised string // the address that Kafka advertises; defaults to server
 }
 
-// Behind puts a proxy in front of the server, which can break the network. It changes the address.
+// Behind puts a proxy in front of the server, so that a test can break the network. It points
+// b.Address at the proxy.
 func (b *Broker) Behind(t testing.TB) *netcut.Proxy {
 	t.Helper()
 	proxy := netcut.New(t, "tcp", b.server)
 	b.Address = strings.Replace(b.Address, b.server, proxy.Addr(), 1)
-	if strings.HasPrefix(b.Address, "kafka") { // else clients would go around it
+	// Kafka clients connect to the advertised address, and would otherwise bypass the proxy.
+	if strings.HasPrefix(b.Address, "kafka") {
 		b.Stop()
 		b.advertised = proxy.Addr()
 		b.Start()
@@ -67,8 +71,8 @@ func (b *Broker) Behind(t testing.TB) *netcut.Proxy {
 	return proxy
 }
 
-// Brokers start each kind of broker, which ends with the test. Without CI in the environment they
-// skip the test if the server is not installed.
+// Brokers maps each kind of broker to a function that runs one until the test ends. If the server
+// is not installed, the function skips the test, or fails it in CI.
 var Brokers = map[string]func(t testing.TB) *Broker{"kafka": startKafka, "nats": startNATS, "rabbitmq": startRabbitMQ, "redis": startRedis}
 
 func must(t testing.TB, err error) {
@@ -88,8 +92,8 @@ func freePort(t testing.TB) int {
 	return int(netip.MustParseAddrPort(address).Port())
 }
 
-// awaitClosed waits until nothing listens at an address whose listener this process has closed. A
-// program that another test is starting has a copy of each socket between its fork and its exec.
+// awaitClosed waits until connections to address are refused. Closing a listener is not enough: a
+// child process that another test is starting holds a copy of each socket between fork and exec.
 func awaitClosed(address string) {
 	for range 1000 {
 		conn, err := net.DialTimeout("tcp", address, time.Second)

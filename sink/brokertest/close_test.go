@@ -22,8 +22,8 @@ import (
 	"github.com/outbox/outbox/sink/kafka"
 )
 
-// closeDuringSilence closes a sink while the broker owes it an answer. The delivery must end
-// because of Close, and not by a timeout. The closed sink must not connect again.
+// closeDuringSilence closes a sink while it waits for the broker's response. The delivery must end
+// because of Close, not because of a timeout. The closed sink must not reconnect.
 func closeDuringSilence(t *testing.T, b *Broker, proxy *netcut.Proxy) {
 	sameAggregate := func() []*event.Event {
 		first := newEvent("customer")
@@ -63,7 +63,7 @@ func closeDuringSilence(t *testing.T, b *Broker, proxy *netcut.Proxy) {
 	}
 }
 
-// stopSourceDuringSilence stops a source while the broker owes it an answer.
+// stopSourceDuringSilence stops a source while it waits for the broker's response.
 func stopSourceDuringSilence(t *testing.T, b *Broker, proxy *netcut.Proxy) {
 	t.Cleanup(proxy.Heal)
 	s := open(t, b.Address)
@@ -147,9 +147,9 @@ func wantClosed(t *testing.T, err error) {
 	}
 }
 
-// withoutLeaks calls do, and waits for the end of all goroutines that it has started, also through
-// a client library. Goroutines inherit pprof labels, so unlike goleak this works beside other
-// tests.
+// withoutLeaks calls do, and waits until all goroutines that do started have exited, including
+// those of client libraries. It finds them by an inherited pprof label, so unlike goleak it works
+// in parallel tests.
 func withoutLeaks(t *testing.T, do func()) {
 	t.Helper()
 	pprof.Do(t.Context(), pprof.Labels("test", t.Name()), func(context.Context) { do() })

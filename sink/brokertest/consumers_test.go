@@ -38,8 +38,8 @@ func readExample(t *testing.T, file string) string {
 	return string(text)
 }
 
-// buildConsumers builds the example in Go, with the broker's address and the service's name from
-// variables. Its argument is the broker.
+// buildConsumers builds the Go example, changed to read the broker's address and the service's name
+// from the environment. The binary's argument selects the broker.
 func buildConsumers(t *testing.T) string {
 	t.Helper()
 	sources := map[string]string{
@@ -113,7 +113,8 @@ func TestConsumers(t *testing.T) {
 						example = importOfHandle.ReplaceAllLiteralString(example, readExample(t, files.handle))
 						cmd = documented.Command(t, language, localhost.ReplaceAllString(example, address))
 					}
-					cmd.Env = append(os.Environ(), "DATABASE_URL="+db.Through(t, db.Proxy(t)), "ADDRESS="+address, "SERVICE="+service) // not every client knows sockets
+					// Connect over TCP, because not every client supports Unix sockets.
+					cmd.Env = append(os.Environ(), "DATABASE_URL="+db.Through(t, db.Proxy(t)), "ADDRESS="+address, "SERVICE="+service)
 					want := []string{fmt.Sprint(first), fmt.Sprint(first + 1), fmt.Sprint(last)}
 					if got := handled(t, db, cmd, len(want), last); !slices.Equal(got, want) {
 						t.Errorf("the example in %s handled the events %s, want %s", language, got, want)
@@ -138,8 +139,8 @@ func makeGroup(t *testing.T, address, call string) {
 	}
 }
 
-// handled runs an example until it has printed n events, and the database knows as many as seen. It
-// returns the numbers of those that were printed.
+// handled runs an example until it has printed n events and the table "seen" has at least seen
+// rows. It returns the numbers of the printed events.
 func handled(t *testing.T, db *pgtest.DB, cmd *exec.Cmd, n, seen int) (events []string) {
 	t.Helper()
 	cmd.Stderr = os.Stderr
@@ -161,7 +162,7 @@ func handled(t *testing.T, db *pgtest.DB, cmd *exec.Cmd, n, seen int) (events []
 			events = append(events, event[1])
 		}
 	}
-	if len(events) == n { // it prints before it commits
+	if len(events) == n { // The example prints before it commits.
 		pgtest.Eventually(t, func() error {
 			var there int
 			err := db.Pool.QueryRow(t.Context(), "SELECT count(*) FROM seen").Scan(&there)

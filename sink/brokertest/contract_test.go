@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 
 var schemes = []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}
 
-// open returns the sink of an address, after its check.
+// open returns the sink for address, after checking it.
 func open(t *testing.T, address string) sink.Sink {
 	t.Helper()
 	s, err := sink.Parse(address, sink.Options{Source: "/outbox/test", Schemes: schemes})
@@ -92,8 +92,8 @@ func waitUntil(t *testing.T, db *pgtest.DB, want int, condition string) {
 	})
 }
 
-// checkArrived checks that all events arrived, and those of an aggregate in their order. Repeats
-// are told by their id.
+// checkArrived checks that all events arrived, in order within each aggregate. It recognises
+// duplicates by their id.
 func checkArrived(t *testing.T, messages []Message, want int) {
 	t.Helper()
 	last := map[string]int{}
@@ -122,8 +122,8 @@ func checkArrived(t *testing.T, messages []Message, want int) {
 	t.Logf("%d repeats", repeats)
 }
 
-// TestContract publishes events, and restarts the broker while they flow. Each arrives, those of an
-// aggregate in their order, and repeats can be told by their id.
+// TestContract restarts the broker during delivery. Every event must arrive, in order within its
+// aggregate, and duplicates must be recognisable by their id.
 func TestContract(t *testing.T) {
 	t.Parallel()
 	for name, start := range Brokers {
@@ -154,11 +154,11 @@ func TestContract(t *testing.T) {
 	}
 }
 
-// TestTooLarge sends a message that the broker never takes between others of its aggregate.
+// TestTooLarge sends an oversized message between other events of its aggregate.
 func TestTooLarge(t *testing.T) {
 	t.Parallel()
 	for name, start := range Brokers {
-		if name == "redis" || name == "rabbitmq" { // they take much more
+		if name == "redis" || name == "rabbitmq" { // Their size limits are much higher.
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -39,7 +39,7 @@ func numbered(n, aggregates int, types ...string) (events []*event.Event) {
 	return events
 }
 
-// sendAll returns the error of each event. A sink that takes batches gets one.
+// sendAll sends the events, as one batch if the sink supports it, and returns each event's error.
 func sendAll(t *testing.T, s sink.Sink, events ...*event.Event) []error {
 	t.Helper()
 	errs := make([]error, len(events))
@@ -61,7 +61,7 @@ func sendAll(t *testing.T, s sink.Sink, events ...*event.Event) []error {
 	return errs
 }
 
-// sendUntilTaken sends events again while one fails, as a worker does.
+// sendUntilTaken resends the events until the broker has accepted all of them.
 func sendUntilTaken(t *testing.T, s sink.Sink, events ...*event.Event) {
 	t.Helper()
 	pgtest.Eventually(t, func() error { return cmp.Or(sendAll(t, s, events...)...) })
@@ -131,7 +131,7 @@ func receiveWith(t *testing.T, address string, schemes ...sink.Scheme) *receiver
 	return r
 }
 
-// await waits until exactly so many events have arrived.
+// await waits until exactly want events have arrived.
 func (r *receiver) await(t *testing.T, want int) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {

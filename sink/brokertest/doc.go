@@ -1,3 +1,3 @@
-// Package brokertest starts brokers, and tests the sinks against them by one contract for all. Only
-// the benchmarks import it.
+// Package brokertest starts message brokers, and tests every broker sink against the same contract.
+// Only the benchmarks import it.
 package brokertest

@@ -50,7 +50,8 @@ func (n *natsStreams) must(err error) {
 }
 
 func (n *natsStreams) stream(name string, subjects ...string) jetstream.Stream {
-	batches := !strings.HasPrefix(n.js.Conn().ConnectedServerVersion(), "2.12.") // it refuses the field
+	// NATS 2.12 rejects the field AllowBatchPublish.
+	batches := !strings.HasPrefix(n.js.Conn().ConnectedServerVersion(), "2.12.")
 	stream, err := n.js.CreateOrUpdateStream(n.Context(), jetstream.StreamConfig{Name: name, Subjects: subjects, AllowBatchPublish: batches})
 	n.must(err)
 	return stream
@@ -94,7 +95,8 @@ func TestNATSTwoSinksOnOneStream(t *testing.T) {
 	n := newNATSStreams(t)
 	subjects := []string{"both.mail", "both.of-{aggregate_type}"}
 	stream := n.stream("BOTH", "both.mail", "both.of-order")
-	for i := range 2 { // the second time as after a crash, with the sinks in another order
+	// The second round simulates a restart after a crash, with the sinks in a different order.
+	for i := range 2 {
 		a := n.sink(subjects[i])
 		b := n.sink(subjects[1-i])
 		n.send(t.Context(), a, b)

@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// slow leaves a test to `make test/faults`.
+// slow skips the test unless it runs under `make test/faults`.
 func slow(t *testing.T) {
 	t.Helper()
 	if *faultsFor == 0 {
@@ -28,8 +28,8 @@ func slow(t *testing.T) {
 
 const underLoadEvents = 10_000
 
-// underLoad publishes for five seconds, with a fault after the first. All events are delivered
-// without a counted attempt, and a source gets them.
+// underLoad publishes for five seconds, and injects a fault after one second. All events must be
+// delivered without using an attempt, and a source must receive them.
 func underLoad(t *testing.T, address string, fault func()) {
 	db := pgtest.Database(t)
 	deliver(t, db, open(t, address))
@@ -49,7 +49,8 @@ func underLoad(t *testing.T, address string, fault func()) {
 	r.end()
 }
 
-// natsNode is a variable of the environment. It makes this program a NATS server with that file.
+// natsNode names the environment variable that makes the test binary run as a NATS server. It holds
+// the path of the configuration file.
 const natsNode = "OUTBOX_TEST_NATS_NODE"
 
 func serveNATSUntilKilled(file string) {
@@ -110,7 +111,7 @@ func TestOutagesNATSLeader(t *testing.T) {
 	checkArrived(t, messages, underLoadEvents)
 }
 
-// Sentinel promotes the replica while the old primary still takes writes, which it then forgets.
+// Sentinel promotes the replica while the old primary still accepts writes, which are then lost.
 func TestOutagesRedisSentinel(t *testing.T) {
 	slow(t)
 	old := startRedisWith(t, "--repl-diskless-sync-delay", "0")

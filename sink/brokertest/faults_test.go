@@ -24,8 +24,8 @@ import (
 
 var faultsFor = flag.Duration("faults", 0, "how long each fault of TestOutages lasts; 0 skips the test")
 
-// publishEvents publishes events of a type of aggregate, each of another aggregate. They have
-// waited for an hour, as after an outage.
+// publishEvents publishes n events of aggregateType, each in a different aggregate. They are
+// backdated by an hour, as after an outage.
 func publishEvents(t *testing.T, db *pgtest.DB, aggregateType string, n int) {
 	t.Helper()
 	if _, err := db.Pool.Exec(t.Context(), `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, occurred_at, payload)
@@ -77,7 +77,7 @@ func (b *logBook) warnings(since time.Time) (list []logLine) {
 	return list
 }
 
-// count returns how many warnings have a name.
+// count returns the number of warnings whose message starts with name.
 func (b *logBook) count(name string) int {
 	return len(slices.DeleteFunc(b.warnings(time.Time{}), func(l logLine) bool { return !strings.HasPrefix(l.Message, name) }))
 }
@@ -92,7 +92,7 @@ func (b *logBook) await(t *testing.T, name string) {
 	})
 }
 
-// TestFaults tries the faults that need no patience.
+// TestFaults covers the faults that need no long wait. TestOutages covers the others.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	for name, start := range Brokers {
@@ -105,7 +105,8 @@ func TestFaults(t *testing.T) {
 			t.Run("a wrong password", func(t *testing.T) { wrongPassword(t, name, b) })
 			t.Run("no place for one type", func(t *testing.T) { missingForOneType(t, name, b) })
 			t.Run("strange names", func(t *testing.T) { strangeNames(t, name, b) })
-			if name == "rabbitmq" { // it is slow to start, so these share one
+			// RabbitMQ is slow to start, so these subtests share one server.
+			if name == "rabbitmq" {
 				t.Run("a message above max-bytes", func(t *testing.T) { aboveMaxBytes(t, b) })
 				t.Run("a lost binding", func(t *testing.T) { lostBinding(t, b) })
 				t.Run("an operator's exchange", func(t *testing.T) { operatorsExchange(t, b) })
@@ -130,14 +131,14 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// wrongPassword starts a worker with a wrong password. The error says so without showing it, and
-// events wait.
+// wrongPassword starts a worker with a wrong password. The error must name the cause without
+// revealing the password, and the events must stay pending.
 func wrongPassword(t *testing.T, name string, b *Broker) {
 	want := map[string]string{"kafka": "refuses the login", "nats": "refuses the login", "rabbitmq": "at the login", "redis": "WRONGPASS"}[name]
 	const password = "tellnobody"
 	b.Allow(t, "customer")
 	ask := func(password string) {
-		if name != "rabbitmq" { // it always wants one
+		if name != "rabbitmq" { // RabbitMQ always requires a password.
 			b.Stop()
 			b.Password = password
 			b.Start()
@@ -161,8 +162,8 @@ func wrongPassword(t *testing.T, name string, b *Broker) {
 	}
 }
 
-// missingForOneType publishes events for which the broker has no topic, stream or queue. Others
-// pass them, and they cost no attempt.
+// missingForOneType publishes events for which the broker has no topic, stream or queue. They must
+// not block other events or use up attempts.
 func missingForOneType(t *testing.T, name string, b *Broker) {
 	lastError := map[string]string{
 		"kafka":    "topic outbox.event.order does not exist: create it",
@@ -190,7 +191,8 @@ func missingForOneType(t *testing.T, name string, b *Broker) {
 	b.Allow(t, "customer", "order")
 	waiting, err := admin.Find(t.Context(), db.Pool, admin.Filter{State: admin.Retrying})
 	if err == nil {
-		_, err = admin.Retry(t.Context(), db.Pool, waiting, admin.Order{}) // else it takes 5 s
+		// Retry now instead of waiting 5 s.
+		_, err = admin.Retry(t.Context(), db.Pool, waiting, admin.Order{})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -200,7 +202,8 @@ func missingForOneType(t *testing.T, name string, b *Broker) {
 	t.Logf("everything had arrived after %s", time.Since(began))
 }
 
-// strangeNames publishes events that no broker can take. They take no other one with them.
+// strangeNames publishes events whose names no broker accepts. Other events must not fail with
+// them.
 func strangeNames(t *testing.T, name string, b *Broker) {
 	db := pgtest.Database(t)
 	if name == "nats" {
@@ -248,8 +251,8 @@ func aboveMaxBytes(t *testing.T, b *Broker) {
 	waitUntil(t, db, 1, "id = 5 AND next_retry_at = 'infinity' AND last_error LIKE '%the message has 2002 bytes, and the option max-bytes allows 1000%'")
 }
 
-// stopDuringSilence stops a worker while the broker owes an answer. The delivery ends for that
-// reason, and not by a timeout.
+// stopDuringSilence stops a worker while it waits for the broker's response. The delivery must end
+// because of the stop, not because of a timeout.
 func stopDuringSilence(t *testing.T, b *Broker, proxy *netcut.Proxy) {
 	db := pgtest.Database(t)
 	s := open(t, b.Address)
@@ -272,7 +275,7 @@ func stopDuringSilence(t *testing.T, b *Broker, proxy *netcut.Proxy) {
 	waitUntil(t, db, 1, "published_at IS NULL AND retry_count = 0")
 }
 
-// outage is a fault that hits every event, and its end.
+// outage starts and ends a fault that affects every event.
 type outage struct {
 	begin, end func(t testing.TB, b *Broker, p *netcut.Proxy)
 }
@@ -296,9 +299,10 @@ var outages = map[string]outage{
 	},
 }
 
-// TestOutages lets each broker fail for a minute: `make test/outages`. One worker has many events
-// then, and another a single one. No attempt is used up, nothing is lost, and soon after the end
-// everything has arrived in order. The log tells how long that took, and what the worker said.
+// TestOutages makes each broker fail for a minute: `make test/outages`. During the outage, one
+// worker has many pending events and another has a single one. No attempt may be used up, and all
+// events must arrive in order soon after recovery. The test logs the recovery time and the workers'
+// warnings.
 func TestOutages(t *testing.T) {
 	if *faultsFor == 0 {
 		t.Skip("it takes minutes: make test/faults")
@@ -342,7 +346,7 @@ func endure(t *testing.T, b *Broker, o outage) {
 	began := time.Now()
 	publishSome(before+1, before+during)
 	publishEvents(t, single, "single", 1)
-	time.Sleep(*faultsFor) // this is the fault
+	time.Sleep(*faultsFor) // the duration of the outage
 	o.end(t, b, proxy)
 	ended := time.Now()
 
@@ -357,7 +361,8 @@ func endure(t *testing.T, b *Broker, o outage) {
 			t.Logf("%s: after %.1f s: %s %s", kind, l.At.Sub(began).Seconds(), l.Message, l.Error)
 		}
 		t.Logf("%s: %d warnings; everything had arrived %.1f s after the end", kind, len(logs[i].warnings(began)), took[i].Seconds())
-		if *faultsFor >= time.Minute && took[i] > 20*time.Second { // pauses have had time to grow
+		// After a minute, the backoff has had time to grow.
+		if *faultsFor >= time.Minute && took[i] > 20*time.Second {
 			t.Errorf("%s: that is long", kind)
 		}
 		var attempts int

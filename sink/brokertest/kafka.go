@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// listener is a listener with the address of a proxy.
+// listener reports the broker's advertised address, if it has one, instead of its own.
 type listener struct {
 	net.Listener
 	b *Broker
@@ -46,7 +46,7 @@ func startKafka(t testing.TB) *Broker {
 	b.Start = func() {
 		awaitClosed(server)
 		opts := []kfake.Opt{kfake.ListenFn(listen), kfake.NumBrokers(1), kfake.Ports(port), kfake.DataDir(dir), kfake.AllowAutoTopicCreation(), kfake.DefaultNumPartitions(4)}
-		_ = os.Remove(filepath.Join(dir, "sasl.json")) // the password of the last start
+		_ = os.Remove(filepath.Join(dir, "sasl.json")) // It holds the previous start's password.
 		if b.Password != "" {
 			opts = append(opts, kfake.EnableSASL(), kfake.Superuser("PLAIN", "outbox", b.Password))
 		}
@@ -67,7 +67,7 @@ func startKafka(t testing.TB) *Broker {
 	b.Fill = func(testing.TB) { full.Store(true) }
 	b.Drain = func(testing.TB) { full.Store(false) }
 	b.Stop = func() { b.kafka.Close() }
-	b.Allow = func(t testing.TB, aggregateTypes ...string) { // what is there stays
+	b.Allow = func(t testing.TB, aggregateTypes ...string) { // Existing topics are kept.
 		t.Helper()
 		client, err := kgo.NewClient(kgo.SeedBrokers(server))
 		if err != nil {
@@ -92,7 +92,7 @@ func startKafka(t testing.TB) *Broker {
 	return b
 }
 
-// refusal answers each batch with an error.
+// refusal returns a response that fails every partition of the request with reason.
 func refusal(request *kmsg.ProduceRequest, reason *kerr.Error) *kmsg.ProduceResponse {
 	answer := request.ResponseKind().(*kmsg.ProduceResponse)
 	for _, t := range request.Topics {
@@ -110,7 +110,7 @@ func refusal(request *kmsg.ProduceRequest, reason *kerr.Error) *kmsg.ProduceResp
 	return answer
 }
 
-// readKafka reads the topics with a prefix up to their ends.
+// readKafka returns all messages of the topics whose names start with prefix.
 func readKafka(t testing.TB, server, prefix string) (list []Message) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -42,7 +42,7 @@ func deleteTopic(t *testing.T, server, name string) {
 	ask(t, server, &kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, TopicNames: []string{name}, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}})
 }
 
-// kafkaAt returns a broker that is running already, with a topic of the test's own and a low limit.
+// kafkaAt returns a Broker for a running server, with a temporary topic that has a low size limit.
 func kafkaAt(t *testing.T, server string) *Broker {
 	topic := "outbox-test-" + uuid.NewString()
 	createTopic(t, server, topic, 2, "20000")
@@ -50,7 +50,8 @@ func kafkaAt(t *testing.T, server string) *Broker {
 	return &Broker{Address: "kafka://" + server + "/" + topic, Stop: func() {}, Start: func() {}, Read: func(t testing.TB) []Message { return readKafka(t, server, topic) }}
 }
 
-// A topic takes only small batches. Their order holds, whether or not the broker tells its limit.
+// The topic accepts only small batches. Order must hold whether or not the broker reports the
+// limit.
 func TestKafkaLowLimit(t *testing.T) {
 	t.Parallel()
 	for _, tells := range []bool{true, false} {
@@ -68,7 +69,7 @@ func TestKafkaLowLimit(t *testing.T) {
 		s := open(t, b.Address)
 		pgtest.Eventually(t, func() error {
 			err := cmp.Or(sendAll(t, s, events...)...)
-			if err != nil { // only a busy machine is an excuse
+			if err != nil { // Only a timeout on a busy machine is acceptable.
 				wantError(t, err, "no broker has confirmed it within")
 			}
 			return err

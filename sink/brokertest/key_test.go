@@ -15,7 +15,7 @@ import (
 
 var keysThroughRabbitMQ = flag.Bool("keys.rabbitmq", false, "run TestKeysReachTheInbox on RabbitMQ too")
 
-// Every event reaches the inbox, whatever its key. It has its key if a header can carry that.
+// Every event reaches the inbox, whatever its key. The key is preserved if a header can carry it.
 func TestKeysReachTheInbox(t *testing.T) {
 	t.Parallel()
 	carried := []string{"42", " a b ", "%41", `"a"`, "Müller€", strings.Repeat("x", 1024)}

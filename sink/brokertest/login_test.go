@@ -20,8 +20,9 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// writeCertificate writes a new certificate for 127.0.0.1 and the user guest, with its key, into a
-// file. It returns the configuration of a server that has it, and wants it of its clients.
+// writeCertificate writes a new certificate for 127.0.0.1 and the user guest, with its key, to
+// file. It returns a server configuration that presents the certificate and requires it from
+// clients.
 func writeCertificate(t *testing.T, file string) *tls.Config {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
@@ -53,7 +54,11 @@ func terminateTLS(t *testing.T, address, server string, config *tls.Config) {
 		_ = to.Close()
 	}
 	go func() {
-		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
 			if behind, err := net.Dial("tcp", server); err == nil {
 				go pump(client, behind)
 				go pump(behind, client)
@@ -62,8 +67,8 @@ func terminateTLS(t *testing.T, address, server string, config *tls.Config) {
 	}()
 }
 
-// renewedFiles replaces the password, the authority and the client's certificate under an open
-// sink.
+// renewedFiles rotates the password, the CA certificate and the client certificate while a sink is
+// open.
 func renewedFiles(t *testing.T, name string, b *Broker) {
 	certificate := filepath.Join(t.TempDir(), "pem")
 	password := filepath.Join(t.TempDir(), "password")
@@ -72,7 +77,8 @@ func renewedFiles(t *testing.T, name string, b *Broker) {
 	front := fmt.Sprint("127.0.0.1:", freePort(t))
 	s := openUnchecked(t, map[string]string{
 		"kafka": "kafkas://outbox@" + b.server, "nats": "tls://outbox@" + b.server, "redis": "rediss://outbox@" + front,
-		"rabbitmq": fmt.Sprintf("amqps://guest@localhost:%d,%s", freePort(t), front), // the first host is away, and has another name
+		// The first host is unavailable, and has a different name.
+		"rabbitmq": fmt.Sprintf("amqps://guest@localhost:%d,%s", freePort(t), front),
 	}[name]+fmt.Sprintf("?ca-file=%s&cert-file=%[1]s&key-file=%[1]s&password-file=%s", certificate, password))
 	briefly, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()

@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-// startNATS runs the server in this process, or else the program OUTBOX_TEST_NATS.
+// startNATS runs the binary that OUTBOX_TEST_NATS names, or an in-process server by default.
 func startNATS(t testing.TB) *Broker {
 	if program := os.Getenv("OUTBOX_TEST_NATS"); program != "" {
 		return startNATSBy(t, func(b *Broker, dir string) func() { return runNATSProgram(t, b, dir, program) })
@@ -53,7 +53,8 @@ func runNATSProgram(t testing.TB, b *Broker, dir, program string) (stop func()) 
 	cmd := exec.Command(installed.Program(t, program), "--config", writeNATSConfig(t, b, dir))
 	must(t, cmd.Start())
 	stop = func() {
-		_ = cmd.Process.Signal(os.Interrupt) // as the server in this process, it writes what it has
+		// Shut down gracefully, like the in-process server, so that the data is flushed.
+		_ = cmd.Process.Signal(os.Interrupt)
 		_ = cmd.Wait()
 	}
 	for range 3000 {
@@ -144,7 +145,7 @@ func startNATSBy(t testing.TB, run func(b *Broker, dir string) (stop func())) *B
 	return b
 }
 
-// readNATS reads the stream OUTBOX up to its end.
+// readNATS returns all messages of the stream OUTBOX.
 func readNATS(ctx context.Context, js jetstream.JetStream) (list []Message, _ error) {
 	stream, err := js.Stream(ctx, "OUTBOX")
 	if err != nil {

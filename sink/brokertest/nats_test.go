@@ -34,7 +34,7 @@ func jetStream(t *testing.T, address string) jetstream.JetStream {
 	return js
 }
 
-// The server starts after the sink. A field is only a part of a word of the subject.
+// The server starts after the sink. A placeholder forms only part of a subject token.
 func TestNATSCreatesItsStreamLater(t *testing.T) {
 	t.Parallel()
 	b := startNATS(t)
@@ -72,7 +72,7 @@ func TestNATSWorkQueue(t *testing.T) {
 	})
 }
 
-// A batch of the stream's has a message that the server refuses. All others arrive.
+// The server rejects one message of a JetStream batch. All others must arrive.
 func TestNATSRefusalInsideOfABatch(t *testing.T) {
 	t.Parallel()
 	large := newEvent("order")
@@ -102,8 +102,8 @@ func TestNATSRefusalInsideOfABatch(t *testing.T) {
 	}
 }
 
-// repeatUntilBatched sends events until they come as a batch of the stream's. A new sink sends no
-// such batches. The stream then holds only the last round.
+// repeatUntilBatched resends events until the sink sends them as a JetStream batch, which a new
+// sink does not do. Afterwards the stream holds only the last round.
 func repeatUntilBatched(t *testing.T, b *Broker, s sink.Sink, events []*event.Event) {
 	t.Helper()
 	js := jetStream(t, b.server)
@@ -140,7 +140,7 @@ func TestNATSOwnStreamHasOtherSubjects(t *testing.T) {
 	}
 }
 
-// A plain subscriber, such as `nats sub`, keeps the server from saying that no stream is there.
+// A plain subscriber, such as `nats sub`, prevents the server from reporting a missing stream.
 func TestNATSSubscriberHidesAMissingStream(t *testing.T) {
 	t.Parallel()
 	b := startNATS(t)

@@ -27,15 +27,16 @@ func documentedUsers(t *testing.T, language string) string {
 	return block
 }
 
-// sendAndReceive sends events to an inbox, whose database fails halfway. Its successor gets exactly
-// the events that it has not stored. Nobody logs a warning about the broker.
+// sendAndReceive sends events to an inbox whose database fails halfway. A second inbox must receive
+// exactly the events that the first did not store. No warning about the broker may be logged.
 func sendAndReceive(t *testing.T, sender, inbox string) {
 	t.Helper()
 	const half = 50
 	events := numbered(2*half, 5, "order")
 	s, sent := openWith(t, sender, schemes...)
 	first := receive(t, inbox)
-	sendUntilTaken(t, s, events[0]) // RabbitMQ takes it once the inbox has bound its queue
+	// RabbitMQ accepts the event once the inbox has bound its queue.
+	sendUntilTaken(t, s, events[0])
 	must(t, s.(sink.Checker).Check(t.Context()))
 	must(t, cmp.Or(sendAll(t, s, events[1:half]...)...))
 	first.await(t, half)
@@ -156,7 +157,7 @@ func TestRedisPrivileges(t *testing.T) {
 }
 
 // startRabbitMQWithUsers runs a broker with two more virtual hosts. The documented users work in
-// "least", which has the exchange outbox. In "quorum", that is the default type of queues.
+// "least", which has the exchange outbox. In "quorum", queues are quorum queues by default.
 func startRabbitMQWithUsers(t *testing.T) *Broker {
 	type object = map[string]string
 	users := []object{{"name": "guest", "password": "guest", "tags": ""}}
@@ -207,7 +208,7 @@ func rabbitMQPrivileges(t *testing.T, b *Broker) {
 	}
 }
 
-// declareBilling makes the queue billing anew, and binds it to the exchange outbox.
+// declareBilling recreates the queue billing, and binds it to the exchange outbox.
 func declareBilling(t *testing.T, operator *amqp.Channel, args amqp.Table) {
 	t.Helper()
 	_, err := operator.QueueDelete("billing", false, false, false)

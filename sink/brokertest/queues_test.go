@@ -78,7 +78,7 @@ func copyWithCC(t *testing.T, b *Broker) {
 	awaitQueue(t, b, "", "cc", 0, 1)
 	must(t, publishConfirmed(amqpChannel(t, b), "", "nobody", amqp.Publishing{Headers: amqp.Table{"CC": []any{"cc"}}}))
 	r.log.await(t, "message_skipped")
-	for n := range 2 { // the second one is behind anything that has come back
+	for n := range 2 { // The second event is queued behind any copy that has come back.
 		sendUntilTaken(t, open(t, address), newEvent("order"))
 		r.await(t, n+1)
 	}
@@ -152,8 +152,8 @@ func quorumByDefault(t *testing.T, b *Broker) {
 	}
 }
 
-// sharedQueue starts two replicas on queues that are there already. All of them work, and the log
-// warns of those that give events to both.
+// sharedQueue starts two replicas on existing queues. Every queue must work, and the log must warn
+// about a queue that delivers to both replicas.
 func sharedQueue(t *testing.T, b *Broker) {
 	operator := amqpChannelIn(t, b, "least")
 	address := "amqp://" + b.server + "/least?group=billing"

@@ -55,7 +55,8 @@ func publishConfirmed(channel *amqp.Channel, exchange, key string, m amqp.Publis
 	return err
 }
 
-// fullQueue sends to a queue that refuses messages. Its neighbour does not get a copy each time.
+// fullQueue sends to a queue that rejects messages. Another queue on the same exchange must not get
+// a duplicate for each retry.
 func fullQueue(t *testing.T, b *Broker) {
 	s := open(t, "amqp://"+b.server+"?exchange=two&create=exchange")
 	channel := amqpChannel(t, b)
@@ -75,7 +76,8 @@ func fullQueue(t *testing.T, b *Broker) {
 	sendUntilTaken(t, s, newEvent("order"))
 }
 
-// catchAllQueue receives from the queue of ?create=true, whichever end has made it.
+// catchAllQueue receives from the queue that ?create=true declares, whether the sink or the source
+// created it.
 func catchAllQueue(t *testing.T, b *Broker) {
 	channel := amqpChannel(t, b)
 	address := b.Address + "&group=outbox"
@@ -112,7 +114,7 @@ func keysAndPrefixes(t *testing.T, b *Broker) {
 	r.await(t, 12)
 }
 
-// operatorsExchange uses ?create=exchange where the exchange is there, with arguments of its own.
+// operatorsExchange uses ?create=exchange when the exchange already exists with custom arguments.
 func operatorsExchange(t *testing.T, b *Broker) {
 	must(t, amqpChannel(t, b).ExchangeDeclare("theirs", "topic", true, false, false, false, amqp.Table{"alternate-exchange": "none"}))
 	address := "amqp://" + b.server + "?exchange=theirs&group=theirs&create="

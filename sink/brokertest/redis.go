@@ -18,7 +18,8 @@ import (
 
 func startRedis(t testing.TB) *Broker { return startRedisWith(t) }
 
-// startRedisWith runs Debian's Redis, or the program OUTBOX_TEST_REDIS.
+// startRedisWith runs the binary that OUTBOX_TEST_REDIS names, or redis-server by default. The
+// arguments in first precede the standard ones.
 func startRedisWith(t testing.TB, first ...string) *Broker {
 	program := installed.Program(t, cmp.Or(os.Getenv("OUTBOX_TEST_REDIS"), "redis-server"))
 	dir := t.TempDir()
@@ -59,7 +60,8 @@ func startRedisWith(t testing.TB, first ...string) *Broker {
 	}
 	b.Fill = func(t testing.TB) { limit(t, "1") }
 	b.Drain = func(t testing.TB) { limit(t, "0") }
-	b.Allow = func(t testing.TB, aggregateTypes ...string) { // a key of another kind stands in the way of the others
+	// A string at the key of the stream for "order" makes writes fail until that type is allowed.
+	b.Allow = func(t testing.TB, aggregateTypes ...string) {
 		t.Helper()
 		if err := client.Set(t.Context(), "outbox.event.order", "no stream", 0).Err(); err != nil {
 			t.Fatal(err)

@@ -25,7 +25,7 @@ func redisClient(t *testing.T, b *Broker) *redisclient.Client {
 
 func (b *Broker) port() string { return strings.TrimPrefix(b.server, "127.0.0.1:") }
 
-// awaitAnswer repeats a command until its answer has a text.
+// awaitAnswer repeats a command until its reply contains want.
 func awaitAnswer(t *testing.T, b *Broker, want string, command ...any) {
 	t.Helper()
 	client := redisClient(t, b)
@@ -37,7 +37,7 @@ func awaitAnswer(t *testing.T, b *Broker, want string, command ...any) {
 	})
 }
 
-// startNode starts a node of a cluster, which meets another one.
+// startNode starts a cluster node. If other is not nil, the two nodes join one cluster.
 func startNode(t *testing.T, other *Broker) *Broker {
 	bus := fmt.Sprint(freePort(t))
 	b := startRedisWith(t, "--cluster-enabled", "yes", "--cluster-port", bus, "--repl-diskless-sync-delay", "0")
@@ -82,7 +82,7 @@ func TestRedisCluster(t *testing.T) {
 	wantNotReady(t, "redis://"+first.server+"/1", reason)
 }
 
-// The address leads to a new primary, and the old one lives on as its replica.
+// The address now points to a new primary, and the old primary keeps running as its replica.
 func TestRedisFollowsItsAddress(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t)
@@ -166,7 +166,7 @@ func TestRedisSourcePassesAForbiddenStream(t *testing.T) {
 	r.await(t, 10)
 }
 
-// A connection has a name if the server has the command CLIENT, and works in any case.
+// The sink names its connection if the server supports CLIENT, and also works without that command.
 func TestRedisWithoutOptionalCommands(t *testing.T) {
 	t.Parallel()
 	b := startRedis(t)
@@ -181,7 +181,7 @@ func TestRedisWithoutOptionalCommands(t *testing.T) {
 	sendAndReceive(t, b.Address, b.Address+"?group=billing&stream=outbox.event.order")
 }
 
-// A full server refuses XGROUP CREATE, also for a group that is there.
+// A server that is out of memory rejects XGROUP CREATE, even for an existing group.
 func TestRedisInboxReadsAFullServer(t *testing.T) {
 	t.Parallel()
 	b := startRedis(t)

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// rewriter is a dialer whose connections replace texts in what the client writes, by others of the
-// same length. So a real server refuses a request for the same reason as another version would.
+// rewriter is a dialer whose connections replace strings in the client's requests with others of
+// the same length. It makes a real server reject a request the way another version would.
 type rewriter struct{ *strings.Replacer }
 
 func (r rewriter) Dial(network, address string) (net.Conn, error) {

@@ -36,9 +36,9 @@ import (
 type scoped struct {
 	sink.Sink
 	stop func()
-	// These are the server's words for each failure. Empty: the server has no such failure.
+	// These hold the server's error text for each failure, or are empty if it has no such failure.
 	largeBody, largeHeader, forbidden, throttled string
-	// overload returns the sink once the server wants fewer messages.
+	// overload makes the server throttle, and returns the sink to use.
 	overload func() sink.Sink
 }
 

@@ -33,8 +33,8 @@ import (
 )
 
 const (
-	// receiveFrom and receiveInto are variables of the environment. They make this program a
-	// service that receives.
+	// receiveFrom and receiveInto name the environment variables that make the test binary run as a
+	// receiving service.
 	receiveFrom = "OUTBOX_TEST_RECEIVE_FROM"
 	receiveInto = "OUTBOX_TEST_RECEIVE_INTO"
 
@@ -80,8 +80,8 @@ func receiveUntilKilled(address string) {
 	}))
 }
 
-// awaitReceiver waits until RabbitMQ has a queue for the receiver, which gets no event from before
-// that.
+// awaitReceiver waits until RabbitMQ has a queue for the receiver. Events sent earlier would not
+// reach the receiver.
 func awaitReceiver(t *testing.T, b *Broker) {
 	t.Helper()
 	if !strings.HasPrefix(b.Address, "amqp") {
@@ -99,16 +99,15 @@ func awaitReceiver(t *testing.T, b *Broker) {
 		}
 		defer channel.Close()
 		queue, err := channel.QueueDeclarePassive("outbox-test", true, false, false, false, nil)
-		if err == nil && queue.Consumers == 0 { // it is bound before somebody reads it
+		if err == nil && queue.Consumers == 0 { // A consumer proves that the queue is bound.
 			err = errors.New("nobody reads the queue")
 		}
 		return err
 	})
 }
 
-// TestSources receives what a sink writes, in two replicas. They are killed again and again, their
-// store fails, and the broker restarts. Everything arrives, and the events of an aggregate do in
-// their order.
+// TestSources receives a sink's messages in two replicas. The replicas are killed repeatedly, their
+// store fails, and the broker restarts. Every event must arrive, in order within its aggregate.
 func TestSources(t *testing.T) {
 	t.Parallel()
 	for name, start := range Brokers {
@@ -180,7 +179,8 @@ func TestSources(t *testing.T) {
 	}
 }
 
-// write sends a message to where those of orders go. Attributes get the prefix of the binding.
+// write sends a raw message to each broker's destination for orders. Attribute names get the prefix
+// of the broker's CloudEvents binding.
 var write = map[string]func(ctx context.Context, b *Broker, attributes map[string]string, body string) error{
 	"kafka": func(ctx context.Context, b *Broker, attributes map[string]string, body string) error {
 		client, err := kgo.NewClient(kgo.SeedBrokers(b.server), kgo.AllowAutoTopicCreation())
@@ -237,8 +237,8 @@ var write = map[string]func(ctx context.Context, b *Broker, attributes map[strin
 	},
 }
 
-// TestSourceSkips receives events with a message among them that is none. The log says where it is.
-// What store did not take comes again after a restart.
+// TestSourceSkips mixes a message that is not an event with valid events. The log must give its
+// position. Events that the store did not accept are redelivered after a restart.
 func TestSourceSkips(t *testing.T) {
 	t.Parallel()
 	for name, start := range Brokers {
@@ -298,7 +298,7 @@ func TestSourceSkips(t *testing.T) {
 				}
 				return nil
 			})
-			book.await(t, "message_skipped") // in Kafka it can be the last of all
+			book.await(t, "message_skipped") // In Kafka, the skipped message can arrive last.
 			end()
 			t.Run("an inbox keeps refused messages", func(t *testing.T) { testKept(t, name, b) })
 		})
@@ -310,7 +310,8 @@ func consume(t *testing.T, b *Broker, db outbox.Querier) (end func()) {
 	t.Helper()
 	address := b.Address
 	if strings.HasPrefix(address, "kafka") || strings.HasPrefix(address, "nats") {
-		// They take seconds to hand a group over. A new one gets all messages again at once.
+		// These brokers take seconds to hand a consumer group over. A new group receives all
+		// messages again immediately.
 		address += "&group=" + uuid.NewString()
 	}
 	source, err := openSource(address, zerolog.Nop())
@@ -345,8 +346,9 @@ func (db answerless) QueryRow(ctx context.Context, sql string, args ...any) pgx.
 	return db.Pool.QueryRow(ctx, "SELECT 0 WHERE NOT EXISTS (SELECT FROM events.outbox WHERE "+db.condition+")")
 }
 
-// testKept sends a message that is no event, and an event that cannot be stored. Each becomes one
-// dead letter that has the whole message, although the first is stored and then comes again.
+// testKept sends a message that is not an event, and an event that cannot be stored. Each must
+// become one dead letter that contains the whole message, even though the first is redelivered
+// after it was stored.
 func testKept(t *testing.T, name string, b *Broker) {
 	db := pgtest.Database(t)
 	send := func(attributes map[string]string, body string) {
@@ -421,8 +423,8 @@ func TestWrongSource(t *testing.T) {
 	}
 }
 
-// BenchmarkSources measures how many events a source reads in a second, of 1,000 aggregates, if
-// store does nothing. The time begins with the first events, so that it has no connecting in it.
+// BenchmarkSources measures how many events a source reads per second, across 1,000 aggregates,
+// with a no-op store. Timing starts at the first events, to exclude connection setup.
 func BenchmarkSources(b *testing.B) {
 	for name, start := range Brokers {
 		b.Run(name, func(b *testing.B) {
@@ -479,7 +481,8 @@ func BenchmarkSources(b *testing.B) {
 				}
 			}
 			done := make(chan struct{})
-			go func() { run(1); close(done) }() // RabbitMQ keeps events for the queues that are there
+			// Start the source first, because RabbitMQ keeps events only for existing queues.
+			go func() { run(1); close(done) }()
 			for waiting := true; waiting; {
 				send(1)
 				select {
