@@ -21,29 +21,33 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// bank is a service with a database and a process of its own. It sends money to another bank.
+// bank is one of the two services of [RunBanks]. Each has its own database and process, and sends
+// money to the other as events. The process receives this struct as JSON on standard input.
 type bank struct {
-	Name, Other      string
-	Server, Database string // the server's address, and the name of the database
-	Listen, SendTo   string // the addresses of its inbox, and of the other one's
+	Name     string
+	Other    string // the other bank's name
+	Server   string // the PostgreSQL connection URL
+	Database string // the name of this bank's database
+	Listen   string // the host:port of this bank's inbox
+	SendTo   string // the host:port of the other bank's inbox
 }
 
-// transfer is the data of an event. An account counts its transfers: so one that is lost, repeated
-// or out of order is found out.
+// transfer is the data of a bank's events. Each account numbers its outgoing transfers, so the
+// receiver can detect a lost, duplicated or reordered transfer.
 type transfer struct{ Number, To, Amount int }
 
-// sentBy defines the events of a bank.
+// sentBy returns the definition of the event type that the named bank publishes.
 func sentBy(name string) *outbox.Definition[transfer] {
 	return outbox.Define[transfer]("MoneySentBy"+name, "account")
 }
 
 const (
-	accounts = 100  // of each bank
-	deposit  = 1000 // in each account at the start
+	accounts = 100  // the number of accounts per bank
+	deposit  = 1000 // the initial balance of each account
 )
 
-// open makes the bank's tables.
-func (b *bank) open(ctx context.Context, db *pgxpool.Pool) error {
+// createTables creates the bank's tables and its accounts.
+func (b *bank) createTables(ctx context.Context, db *pgxpool.Pool) error {
 	_, err := db.Exec(ctx, fmt.Sprintf(`
 		CREATE TABLE accounts (id INT PRIMARY KEY, balance BIGINT NOT NULL, sent INT NOT NULL DEFAULT 0);
 		INSERT INTO accounts (id, balance) SELECT i, %d FROM generate_series(1, %d) i;
@@ -53,7 +57,7 @@ func (b *bank) open(ctx context.Context, db *pgxpool.Pool) error {
 	return err
 }
 
-// send takes money from an account, and publishes that.
+// send debits an account and publishes the transfer, in one transaction.
 func (b *bank) send(ctx context.Context, db *pgxpool.Pool, from int, t transfer) error {
 	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 		err := tx.QueryRow(ctx, "UPDATE accounts SET balance = balance - $2, sent = sent + 1 WHERE id = $1 RETURNING sent", from, t.Amount).Scan(&t.Number)
@@ -64,8 +68,9 @@ func (b *bank) send(ctx context.Context, db *pgxpool.Pool, from int, t transfer)
 	})
 }
 
-// take books money that the other bank has sent.
-func take(ctx context.Context, tx pgx.Tx, e *outbox.Event, t transfer) error {
+// receiveTransfer credits a transfer from the other bank. It records a fault if the transfer is not
+// the next one in the sending account's sequence.
+func receiveTransfer(ctx context.Context, tx pgx.Tx, e *outbox.Event, t transfer) error {
 	next, err := tx.Exec(ctx, "UPDATE senders SET last = $2 WHERE id = $1 AND last = $2 - 1", e.AggregateID, t.Number)
 	if err == nil && next.RowsAffected() == 0 {
 		_, err = tx.Exec(ctx, "INSERT INTO faults SELECT 'after transfer ' || last || ' of an account came ' || $2::int FROM senders WHERE id = $1", e.AggregateID, t.Number)
@@ -76,10 +81,12 @@ func take(ctx context.Context, tx pgx.Tx, e *outbox.Event, t transfer) error {
 	return err
 }
 
-// BankVariable is set in the environment of a process that is to call [ServeBank].
+// BankVariable is the environment variable that marks a child process as a bank. Such a process
+// must call [ServeBank].
 const BankVariable = "OUTBOX_DEMO_BANK"
 
-// ServeBank runs a bank until its parent process ends. in comes from there, and says which bank.
+// ServeBank runs a bank until its parent process exits. It reads the bank's settings from in, which
+// is a pipe from the parent.
 func ServeBank(ctx context.Context, in io.Reader) error {
 	var b bank
 	if err := json.NewDecoder(in).Decode(&b); err != nil {
@@ -89,11 +96,13 @@ func ServeBank(ctx context.Context, in io.Reader) error {
 	defer stop()
 	go func() {
 		defer stop()
-		_, _ = io.Copy(io.Discard, in) // ends with the parent
+		_, _ = io.Copy(io.Discard, in) // returns when the parent exits
 	}()
-	// A worker fails if its connections are cut while it starts. A service manager would restart it.
+	// A worker fails if its connections are terminated during startup. Restart it, as a service
+	// manager would.
 	for {
-		if err := b.serve(ctx); pause.For(ctx, restartAfter) != nil {
+		err := b.serve(ctx)
+		if canceled := pause.For(ctx, restartAfter); canceled != nil {
 			return err
 		}
 	}
@@ -101,7 +110,8 @@ func ServeBank(ctx context.Context, in io.Reader) error {
 
 const restartAfter = 100 * time.Millisecond
 
-// serve runs the bank's inbox, and a worker that sends its events and handles those of the other.
+// serve runs the bank's inbox and its worker. The worker sends this bank's events to the other
+// bank, and handles the events that arrive in the inbox.
 func (b *bank) serve(ctx context.Context) error {
 	config, err := pgsession.ParseAddress(b.Server)
 	if err != nil {
@@ -127,7 +137,7 @@ func (b *bank) serve(ctx context.Context) error {
 		return err
 	}
 	_ = worker.Subscribe(outbox.AnyType, "other bank", to) // Run returns the errors
-	_ = sentBy(b.Other).SubscribeTx(worker, "accounts", pool, take)
+	_ = sentBy(b.Other).SubscribeTx(worker, "accounts", pool, receiveTransfer)
 
 	var listening net.ListenConfig
 	listener, err := listening.Listen(ctx, "tcp", b.Listen)
@@ -145,5 +155,5 @@ func (b *bank) serve(ctx context.Context) error {
 	return err
 }
 
-// IsBank reports whether this process is to call [ServeBank].
+// IsBank reports whether this process was started as a bank, and must call [ServeBank].
 func IsBank() bool { return os.Getenv(BankVariable) != "" }

@@ -21,9 +21,10 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// RunBanks has two services send each other money as events, each with a database of its own. All
-// the while it kills their processes and connections at random. In the end it counts the money. It
-// goes on for a while, and until there were so many transfers.
+// RunBanks demonstrates that events survive crashes. Two services with separate databases send each
+// other money as events, while their processes and connections are killed at random. Once length
+// has passed and atLeast transfers have committed, RunBanks verifies that no money was lost or
+// duplicated.
 func RunBanks(ctx context.Context, out io.Writer, length time.Duration, atLeast int, server *pgxpool.Config) (err error) {
 	database, remove, err := makeDatabase(ctx, out, server)
 	if err != nil {
@@ -44,28 +45,30 @@ func RunBanks(ctx context.Context, out io.Writer, length time.Duration, atLeast 
 	if err := run.trade(ctx, length, int64(atLeast)); err != nil {
 		return err
 	}
-	return run.count(context.WithoutCancel(ctx)) // also after Ctrl-C
+	return run.verifyBalances(context.WithoutCancel(ctx)) // also after Ctrl-C
 }
 
-// banks are the two banks, and what happens to them.
+// banks is the state of one call of [RunBanks].
 type banks struct {
-	out   io.Writer
-	admin *pgxpool.Pool
-	began time.Time
-	of    [2]*branch
+	out      io.Writer
+	admin    *pgxpool.Pool
+	began    time.Time
+	branches [2]*branch
 
-	transfers      atomic.Int64
-	killed, cutOff int64
+	transfers  atomic.Int64 // committed transfers
+	killed     int64        // killed processes
+	terminated int64        // terminated connections
 }
 
-// branch is a bank as its customers see it, and its process.
+// branch is the parent's handle on a bank: its child process, and the pool that customers use.
 type branch struct {
 	bank
 	db   *pgxpool.Pool
 	drop func() error
-	kill func() error // nil: it does not run
+	kill func() error // nil while the process is not running
 }
 
+// open creates a database for each bank and starts both processes.
 func (b *banks) open(ctx context.Context, database *pgxpool.Config) error {
 	host := measure.NewServer(database)
 	var ports [2]string
@@ -77,30 +80,35 @@ func (b *banks) open(ctx context.Context, database *pgxpool.Config) error {
 		}
 	}
 	names := [2]string{"North", "South"}
-	for i := range b.of {
+	for i := range b.branches {
 		made, err := host.CreateDatabase(ctx)
 		if err != nil {
 			return err
 		}
 		config := made.Config()
-		of := &branch{
+		br := &branch{
 			bank: bank{
-				Name: names[i], Other: names[1-i], Server: database.ConnString(), Database: config.ConnConfig.Database, Listen: ports[i], SendTo: ports[1-i],
+				Name:     names[i],
+				Other:    names[1-i],
+				Server:   database.ConnString(),
+				Database: config.ConnConfig.Database,
+				Listen:   ports[i],
+				SendTo:   ports[1-i],
 			},
 			drop: made.Drop,
 		}
-		b.of[i] = of
+		b.branches[i] = br
 		if err := migrations.Up(ctx, config.ConnConfig, nil); err != nil {
 			return err
 		}
-		of.db, err = pgxpool.NewWithConfig(ctx, config)
+		br.db, err = pgxpool.NewWithConfig(ctx, config)
 		if err != nil {
 			return err
 		}
-		if err := of.bank.open(ctx, of.db); err != nil {
+		if err := br.bank.createTables(ctx, br.db); err != nil {
 			return err
 		}
-		if err := of.start(); err != nil {
+		if err := br.start(); err != nil {
 			return err
 		}
 	}
@@ -108,23 +116,24 @@ func (b *banks) open(ctx context.Context, database *pgxpool.Config) error {
 }
 
 func (b *banks) close() (err error) {
-	for _, of := range b.of {
-		if of == nil {
+	for _, br := range b.branches {
+		if br == nil {
 			continue
 		}
-		if of.kill != nil {
-			err = errors.Join(err, of.kill())
+		if br.kill != nil {
+			err = errors.Join(err, br.kill())
 		}
-		if of.db != nil {
-			of.db.Close()
+		if br.db != nil {
+			br.db.Close()
 		}
-		err = errors.Join(err, of.drop())
+		err = errors.Join(err, br.drop())
 	}
 	return err
 }
 
-// start starts the process of a bank. It ends with this one, because its standard input does.
-func (o *branch) start() error {
+// start starts the bank's process. The child exits when its standard input closes, so it cannot
+// outlive the parent.
+func (br *branch) start() error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -138,41 +147,42 @@ func (o *branch) start() error {
 	if err := process.Start(); err != nil {
 		return err
 	}
-	o.kill = func() error {
-		o.kill = nil
+	br.kill = func() error {
+		br.kill = nil
 		err := process.Process.Kill()
-		_ = process.Wait() // says that it was killed
+		_ = process.Wait() // The error only reports the kill.
 		return err
 	}
-	return json.NewEncoder(in).Encode(o.bank)
+	return json.NewEncoder(in).Encode(br.bank)
 }
 
-// trade lets customers send money, and kills what it can.
+// trade sends random transfers and injects faults at random intervals. It stops when ctx is
+// canceled, or when length has passed and atLeast transfers have committed.
 func (b *banks) trade(ctx context.Context, length time.Duration, atLeast int64) error {
-	open, closeBanks := context.WithCancel(ctx)
+	tradeCtx, closeBanks := context.WithCancel(ctx)
 	defer closeBanks()
 	const customers = 8
 	var busy sync.WaitGroup
 	for i := range customers {
 		busy.Go(func() {
-			of := b.of[i%2]
-			for open.Err() == nil {
+			sender := b.branches[i%2]
+			for tradeCtx.Err() == nil {
 				t := transfer{To: 1 + rand.IntN(accounts), Amount: 1 + rand.IntN(10)}
-				if of.send(open, of.db, 1+rand.IntN(accounts), t) == nil {
+				if err := sender.send(tradeCtx, sender.db, 1+rand.IntN(accounts), t); err == nil {
 					b.transfers.Add(1)
 				} else {
-					time.Sleep(10 * time.Millisecond) // its connection was cut
+					time.Sleep(10 * time.Millisecond) // The connection was terminated.
 				}
 			}
 		})
 	}
 	defer busy.Wait()
 	defer closeBanks()
-	for open.Err() == nil && (time.Since(b.began) < length || b.transfers.Load() < atLeast) {
+	for tradeCtx.Err() == nil && (time.Since(b.began) < length || b.transfers.Load() < atLeast) {
 		select {
-		case <-open.Done():
+		case <-tradeCtx.Done():
 		case <-time.After(200*time.Millisecond + rand.N(600*time.Millisecond)):
-			if err := b.disturb(open); err != nil && open.Err() == nil {
+			if err := b.injectFault(tradeCtx); err != nil && tradeCtx.Err() == nil {
 				return err
 			}
 		}
@@ -180,36 +190,41 @@ func (b *banks) trade(ctx context.Context, length time.Duration, atLeast int64) 
 	return nil
 }
 
-// disturb kills the process of a bank, or all connections to its database.
-func (b *banks) disturb(ctx context.Context) error {
-	of := b.of[rand.IntN(2)]
+// injectFault picks a random bank. It either kills and restarts the bank's process, or terminates
+// all connections to its database.
+func (b *banks) injectFault(ctx context.Context) error {
+	victim := b.branches[rand.IntN(2)]
 	if rand.IntN(2) == 0 {
-		if err := of.kill(); err != nil {
+		if err := victim.kill(); err != nil {
 			return err
 		}
 		b.killed++
-		b.say("the process of %s was killed, and starts again", of.Name)
-		return of.start()
+		b.logf("the process of %s was killed, and starts again", victim.Name)
+		return victim.start()
 	}
 	var n int64
-	err := b.admin.QueryRow(ctx, "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = $1", of.Database).Scan(&n)
-	b.cutOff += n
-	b.say("%s lost its %d connections to the database", of.Name, n)
+	err := b.admin.QueryRow(ctx, "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = $1", victim.Database).Scan(&n)
+	b.terminated += n
+	b.logf("%s lost its %d connections to the database", victim.Name, n)
 	return err
 }
 
-func (b *banks) say(format string, args ...any) {
+func (b *banks) logf(format string, args ...any) {
 	fmt.Fprintf(b.out, "%5.1f s  %7s transfers  %s\n", time.Since(b.began).Seconds(), words.Count(b.transfers.Load()), fmt.Sprintf(format, args...))
 }
 
-// count waits until no money is on its way, and counts it.
-func (b *banks) count(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 4*patience)
+// verifyBalances waits until all transfers are delivered. It then checks that the total is
+// unchanged and that neither bank recorded a fault.
+func (b *banks) verifyBalances(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 4*drainTimeout)
 	defer cancel()
-	for quiet := 0; quiet < 2; { // what one bank has sent is in the other's table before it counts as published
+
+	// Two passes in a row must find nothing pending, because an event can move to the other bank
+	// between two queries. It is in the receiver's table before the sender marks it as published.
+	for quiet := 0; quiet < 2; {
 		var left int64
-		for _, of := range b.of {
-			n, err := value(ctx, of.db, `SELECT (SELECT count(*) FROM events.outbox WHERE published_at IS NULL) + (SELECT count(*) FROM events.outbox_owed)`)
+		for _, br := range b.branches {
+			n, err := queryInt(ctx, br.db, `SELECT (SELECT count(*) FROM events.outbox WHERE published_at IS NULL) + (SELECT count(*) FROM events.outbox_owed)`)
 			if err != nil {
 				return fmt.Errorf("wait for the transfers that are under way: %w", err)
 			}
@@ -223,13 +238,13 @@ func (b *banks) count(ctx context.Context) error {
 	}
 	var money [2]int64
 	var faults int64
-	for i, of := range b.of {
+	for i, br := range b.branches {
 		var err error
-		money[i], err = value(ctx, of.db, "SELECT sum(balance)::bigint FROM accounts")
+		money[i], err = queryInt(ctx, br.db, "SELECT sum(balance)::bigint FROM accounts")
 		if err != nil {
 			return err
 		}
-		n, err := value(ctx, of.db, "SELECT count(*) FROM faults")
+		n, err := queryInt(ctx, br.db, "SELECT count(*) FROM faults")
 		faults += n
 		if err != nil {
 			return err
@@ -237,7 +252,7 @@ func (b *banks) count(ctx context.Context) error {
 	}
 	sum := money[0] + money[1]
 	fmt.Fprintf(b.out, "\n%s transfers. %d processes were killed, and %s connections cut.\nNorth has %s, and South has %s: together %s.\n",
-		words.Count(b.transfers.Load()), b.killed, words.Count(b.cutOff), words.Count(money[0]), words.Count(money[1]), words.Count(sum))
+		words.Count(b.transfers.Load()), b.killed, words.Count(b.terminated), words.Count(money[0]), words.Count(money[1]), words.Count(sum))
 	if sum != 2*accounts*deposit || faults > 0 {
 		return fmt.Errorf("there were %s at the start, and %d transfers were lost, repeated or out of order", words.Count(2*accounts*deposit), faults)
 	}
@@ -245,8 +260,9 @@ func (b *banks) count(ctx context.Context) error {
 	return nil
 }
 
-// value asks again if its connection was one of those that were cut.
-func value(ctx context.Context, db *pgxpool.Pool, query string) (n int64, err error) {
+// queryInt runs a query that returns one integer. It retries after an error, because the pool may
+// still hold terminated connections.
+func queryInt(ctx context.Context, db *pgxpool.Pool, query string) (n int64, err error) {
 	for range 100 {
 		err = db.QueryRow(ctx, query).Scan(&n)
 		if err == nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
-// makeDatabase makes a database on the given server, or starts one. The function that it returns
-// removes what it made.
+// makeDatabase creates a temporary database on server, or starts a temporary PostgreSQL if server
+// is nil. The returned function removes the database or the server.
 func makeDatabase(ctx context.Context, out io.Writer, server *pgxpool.Config) (*pgxpool.Config, func() error, error) {
 	if server != nil {
 		given := measure.NewServer(server)
@@ -30,7 +30,7 @@ func makeDatabase(ctx context.Context, out io.Writer, server *pgxpool.Config) (*
 		return nil, nil, err
 	}
 	private, err := temppg.Start(ctx, temppg.Options{
-		Durable:        true, // a commit waits for the disk, as in earnest
+		Durable:        true, // Commits wait for fsync, as in production.
 		RemoveDownload: true,
 		Instead:        "--database-url",
 		Progress:       func(step string) { fmt.Fprintln(out, step) },

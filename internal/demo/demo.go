@@ -1,8 +1,9 @@
-// Package demo is the program behind `outbox demo`. A shop changes its invoices, and publishes an
-// event in each transaction. A worker gives every event to a handler, or to a broker.
+// Package demo implements `outbox demo`. A shop updates its invoices, and publishes an event in
+// each transaction. A worker delivers every event to a handler or to a broker.
 //
-// Read demo.go first, which starts the worker. shop.go publishes and handles the events. story.go
-// has the texts. database.go makes the temporary database. office.go adds failures for the console.
+// Read demo.go first, which starts the worker. shop.go publishes and handles the events, story.go
+// formats the output, and database.go creates the temporary database. office.go adds failures for
+// the console to show. banks.go and bank.go are a second demo, about crashes.
 package demo
 
 import (
@@ -19,39 +20,42 @@ import (
 )
 
 const (
-	// retryAfter is short, so that a visitor sees the retry. By default it is a minute.
+	// retryAfter is the first retry delay. It is much shorter than the default of a minute, so that
+	// the user sees the retry.
 	retryAfter = 1500 * time.Millisecond
-	// patience is how long the start of the worker and the last events may take.
-	patience = 30 * time.Second
+	// drainTimeout is the time allowed, beyond the length of the demo, for starting the worker and
+	// delivering the last events.
+	drainTimeout = 30 * time.Second
 )
 
 // Broker is a running broker with a consumer. The demo stops it once, and starts it again.
 type Broker interface {
 	// Handler publishes an event, and returns when the broker has acknowledged it.
 	outbox.Handler
-	// Consume starts the consumer. It calls got with the type and the data of each event, one after
-	// another.
+	// Consume starts the consumer, which calls got with the type and data of each event. The calls
+	// are sequential.
 	Consume(ctx context.Context, got func(eventType string, data []byte)) error
 	// Stop stops the broker, which keeps its messages.
 	Stop()
-	// Start starts it again, and returns when it takes events.
+	// Start restarts the broker, and returns once it accepts events.
 	Start(ctx context.Context) error
 }
 
-// Run publishes events for a while, or until ctx ends, and prints each one when its handler has it.
-// It works in a temporary database on the given server; nil starts a temporary server. With a
-// broker, the worker publishes the events there, and the broker's consumer gets them. opened
-// starts a console on the database, and may be nil. With a console, the demo has more subscribers.
-func Run(ctx context.Context, out io.Writer, length time.Duration, server *pgxpool.Config, broker Broker, opened func(*pgxpool.Pool) error) error {
+// Run publishes events until length has passed or ctx is canceled, and prints each delivery.
+//
+// It uses a temporary database on server, or a temporary PostgreSQL if server is nil. If broker is
+// not nil, the events travel through the broker to its consumer. If startConsole is not nil, Run
+// calls it with the database's pool, and adds more subscribers for the console to show.
+func Run(ctx context.Context, out io.Writer, length time.Duration, server *pgxpool.Config, broker Broker, startConsole func(*pgxpool.Pool) error) error {
 	database, remove, err := makeDatabase(ctx, out, server)
 	if err != nil {
 		return err
 	}
-	return errors.Join(runShop(ctx, out, length, database, broker, opened), remove())
+	return errors.Join(runShop(ctx, out, length, database, broker, startConsole), remove())
 }
 
-func runShop(ctx context.Context, out io.Writer, length time.Duration, database *pgxpool.Config, broker Broker, opened func(*pgxpool.Pool) error) error {
-	if err := migrations.Up(ctx, database.ConnConfig, nil); err != nil { // makes the table events.outbox
+func runShop(ctx context.Context, out io.Writer, length time.Duration, database *pgxpool.Config, broker Broker, startConsole func(*pgxpool.Pool) error) error {
+	if err := migrations.Up(ctx, database.ConnConfig, nil); err != nil { // creates events.outbox
 		return err
 	}
 	pool, err := pgxpool.NewWithConfig(ctx, database)
@@ -64,9 +68,9 @@ func runShop(ctx context.Context, out io.Writer, length time.Duration, database 
 	}
 
 	retry := outbox.Ladder(retryAfter)
-	if opened != nil {
+	if startConsole != nil {
 		retry = outbox.Ladder(retryAfter, officeRetryAfter)
-		if err := opened(pool); err != nil {
+		if err := startConsole(pool); err != nil {
 			return err
 		}
 	}
@@ -83,28 +87,28 @@ func runShop(ctx context.Context, out io.Writer, length time.Duration, database 
 	if err := worker.Subscribe(outbox.AnyType, "demo", outbox.Typed(s.handle)); err != nil {
 		return err
 	}
-	if opened != nil {
+	if startConsole != nil {
 		s.hasConsole = true
 		if err := openOffice(ctx, pool, worker); err != nil {
 			return err
 		}
 	}
 
-	// Ctrl-C ends ctx and closes the shop. The worker goes on until the last event is handled.
-	working, stopWorker := context.WithTimeout(context.WithoutCancel(ctx), length+patience)
+	// Ctrl-C cancels ctx and closes the shop. The worker continues until the last event is handled.
+	workerCtx, stopWorker := context.WithTimeout(context.WithoutCancel(ctx), length+drainTimeout)
 	defer stopWorker()
-	both, working := errgroup.WithContext(working)
-	both.Go(func() error { return worker.Run(working) })
+	both, workerCtx := errgroup.WithContext(workerCtx)
+	both.Go(func() error { return worker.Run(workerCtx) })
 	both.Go(func() error {
 		defer stopWorker()
 		select {
 		case <-worker.Ready():
-		case <-working.Done():
-			return working.Err()
+		case <-workerCtx.Done():
+			return workerCtx.Err()
 		}
-		opening, closeShop := context.WithTimeout(ctx, length)
+		shopCtx, closeShop := context.WithTimeout(ctx, length)
 		defer closeShop()
-		return s.open(working, opening.Done())
+		return s.open(workerCtx, shopCtx.Done())
 	})
 	return both.Wait()
 }

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	pgtest.Main(m)
 }
 
-// output is what was printed. It calls seen, and returns its error, once it contains a text.
+// output captures the demo's output. Once it contains text, Write calls seen and returns its error.
 type output struct {
 	bytes.Buffer
 	text string
@@ -45,7 +45,7 @@ func (o *output) Write(p []byte) (int, error) {
 
 var lines = regexp.MustCompile(`(?m)^invoice (\d+) +(\w+) +(?:<?[\d.]+ ms)?(?: +(.+))?$`)
 
-// TestPromises stops the demo in the middle, as Ctrl-C does, and reads what it has printed.
+// TestPromises interrupts the demo, as Ctrl-C does, and checks the guarantees against its output.
 func TestPromises(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
@@ -89,7 +89,7 @@ func TestPromises(t *testing.T) {
 	}
 }
 
-// TestGivenServer runs on a server of the user's, where no database may be left.
+// TestGivenServer checks that the demo leaves no database behind on the user's server.
 func TestGivenServer(t *testing.T) {
 	t.Parallel()
 	server, err := pgxpool.ParseConfig(pgtest.Cluster(t).URL("postgres"))

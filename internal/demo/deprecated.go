@@ -12,10 +12,10 @@ func WithPause(ctx context.Context, d time.Duration) context.Context {
 	return context.WithValue(ctx, pauseKey{}, d)
 }
 
-// pauseOf returns the time between two events.
-func pauseOf(ctx context.Context) time.Duration {
+// eventInterval returns the time between two events: the value from [WithPause], or the default.
+func eventInterval(ctx context.Context) time.Duration {
 	if d, ok := ctx.Value(pauseKey{}).(time.Duration); ok {
 		return d
 	}
-	return eventGap
+	return defaultEventInterval
 }

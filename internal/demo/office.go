@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// officeRetryAfter is the delay before a third attempt. It leaves a visitor of the console the time
-// to find a failure and to retry it.
+// officeRetryAfter is the delay before a third attempt. It is long, so that the user has time to
+// find a failure in the console and retry it.
 const officeRetryAfter = 30 * time.Minute
 
 // openOffice gives the console something to show: three more subscribers, and scheduled events.
@@ -27,7 +27,7 @@ func openOffice(ctx context.Context, pool *pgxpool.Pool, worker *outbox.Worker) 
 	)
 }
 
-// book fails the first event of one invoice, which holds up its later events.
+// book fails the first event of one invoice, which blocks the later events of that invoice.
 func book(_ context.Context, e *outbox.Event, i invoice) error {
 	if i.Number == 1 && e.Type == "InvoiceWritten" && e.Attempt <= 2 {
 		return errors.New("the accounting period is closed")
@@ -35,7 +35,7 @@ func book(_ context.Context, e *outbox.Event, i invoice) error {
 	return nil
 }
 
-// mail makes two dead letters.
+// mail rejects two events permanently, so that they become dead letters.
 func mail(_ context.Context, e *outbox.Event, i invoice) error {
 	if (i.Number == 2 || i.Number == 17) && e.Attempt == 1 {
 		return outbox.Undeliverable(errors.New("the customer has no e-mail address"))
@@ -51,7 +51,7 @@ func ship(_ context.Context, e *outbox.Event, i invoice) error {
 	return nil
 }
 
-// scheduleSurveys asks three customers for their opinion, in two weeks.
+// scheduleSurveys schedules three events that are due in two weeks.
 func scheduleSurveys(ctx context.Context, tx pgx.Tx) error {
 	for number := 1; number <= 3; number++ {
 		i := invoice{Number: number}

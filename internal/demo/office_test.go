@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// A visitor of the console finds failures, ends them by a retry, replays events, and leaves the
-// demo's own subscriber paused. The demo survives all that, and stops when it is told to.
+// A console user retries failures, replays events, and leaves the demo's own subscriber paused. The
+// demo must keep running, and still stop when it is canceled.
 func TestVisitorOfTheConsole(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(WithPause(t.Context(), 50*time.Millisecond))

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// eventGap is the time between two events: lively, but long enough to read a line.
-	eventGap = 400 * time.Millisecond
-	// outage is how long the broker stays down after an event did not reach it.
+	// defaultEventInterval leaves just enough time between two events to read a line.
+	defaultEventInterval = 400 * time.Millisecond
+	// outage is how long the broker stays down after the first failed delivery.
 	outage = time.Second
 )
 
@@ -26,49 +26,55 @@ type invoice struct {
 	Number int `json:"number"`
 }
 
-// id names the invoice as an aggregate: its events are handled in order.
+// id returns the invoice's aggregate id. Events with the same aggregate id are handled in order.
 func (i invoice) id() uuid.UUID { return uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i.Number)) }
 
-// change is what happened to an invoice. It happens once, so that it identifies the event.
+// change identifies an event. Each event type occurs at most once per invoice.
 type change struct {
 	invoice   invoice
 	eventType string
 }
 
-// shop publishes events, and prints them when they have arrived.
+// shop publishes the demo's events, and prints a line for each delivery.
 type shop struct {
 	*story
-	out       io.Writer
-	pool      *pgxpool.Pool
-	broker    Broker               // nil: the events go to a handler
-	arrivals  chan arrival         // to open, which alone uses the other fields
-	underway  map[change]*delivery // what is committed and has not arrived
-	latencies [][]time.Duration    // of what has arrived, for each step
-	repair    <-chan time.Time     // when to start the broker again
-	// hasConsole says that a visitor can send events again, and keep them from arriving.
+	out    io.Writer
+	pool   *pgxpool.Pool
+	broker Broker // nil if the events go straight to a handler
+
+	// arrivals carries reports from the handler and the consumer to the goroutine that runs open.
+	// Only that goroutine uses the fields below.
+	arrivals chan arrival
+	// pending holds the committed events that have not reached every step yet.
+	pending map[change]*delivery
+	// latencies holds the latencies of all delivered events, indexed by step.
+	latencies [][]time.Duration
+	// brokerRestart fires when it is time to restart the broker.
+	brokerRestart <-chan time.Time
+	// hasConsole is true if the user can replay events and pause subscribers in a console.
 	hasConsole bool
 }
 
-// delivery is the way of one event.
+// delivery tracks one event from its commit through the steps of the story.
 type delivery struct {
 	committed time.Time
-	latencies []time.Duration // at each step
-	reached   int             // steps
-	note      string          // on its last line
+	latencies []time.Duration // the time from the commit to each step
+	reached   int             // the number of steps reached
+	note      string          // a remark for the event's last line of output
 }
 
-// arrival is an event that has reached a step of the story.
+// arrival reports that an event reached a step of the story, or failed to reach it.
 type arrival struct {
 	change
 	at   time.Time
 	step int
-	err  error // it has not: the worker tries again
+	err  error // the failure, if any, which the worker retries
 }
 
 func newShop(out io.Writer, pool *pgxpool.Pool, broker Broker) *shop {
 	s := &shop{
 		story: &toHandler, out: out, pool: pool, broker: broker,
-		arrivals: make(chan arrival), underway: make(map[change]*delivery),
+		arrivals: make(chan arrival), pending: make(map[change]*delivery),
 	}
 	if broker != nil {
 		s.story = &toBroker
@@ -77,7 +83,7 @@ func newShop(out io.Writer, pool *pgxpool.Pool, broker Broker) *shop {
 	return s
 }
 
-// open publishes events until closing, and then waits for those that have not arrived yet.
+// open publishes events until the closing channel is closed, and then waits for the pending events.
 func (s *shop) open(ctx context.Context, closing <-chan struct{}) error {
 	if s.broker != nil {
 		if err := s.broker.Consume(ctx, func(eventType string, data []byte) { s.consume(ctx, eventType, data) }); err != nil {
@@ -87,18 +93,18 @@ func (s *shop) open(ctx context.Context, closing <-chan struct{}) error {
 	if _, err := io.WriteString(s.out, s.intro); err != nil {
 		return err
 	}
-	ticker := time.NewTicker(pauseOf(ctx))
+	ticker := time.NewTicker(eventInterval(ctx))
 	defer ticker.Stop()
 	ticks := ticker.C
-	for n := 0; ticks != nil || len(s.underway) > 0; {
+	for n := 0; ticks != nil || len(s.pending) > 0; {
 		var err error
 		select {
 		case <-ticks:
-			err = s.work(ctx, n)
+			err = s.playScript(ctx, n)
 			n++
 		case a := <-s.arrivals:
 			err = s.show(a)
-		case <-s.repair:
+		case <-s.brokerRestart:
 			err = s.broker.Start(ctx)
 			if err == nil {
 				err = s.print(brokerBack)
@@ -107,21 +113,22 @@ func (s *shop) open(ctx context.Context, closing <-chan struct{}) error {
 			ticks = nil
 			closing = nil
 			if s.hasConsole {
-				clear(s.underway) // They never arrive if the visitor has paused the subscriber.
+				clear(s.pending) // They would never arrive if the user has paused the subscriber.
 			}
 		case <-ctx.Done():
-			err = fmt.Errorf("%d events have not arrived: %w", len(s.underway), ctx.Err())
+			err = fmt.Errorf("%d events have not arrived: %w", len(s.pending), ctx.Err())
 		}
 		if err != nil {
 			return err
 		}
 	}
-	_, err := io.WriteString(s.out, s.sum(s.latencies))
+	_, err := io.WriteString(s.out, s.summary(s.latencies))
 	return err
 }
 
-// work publishes event n. Of two invoices, one goes on while the other waits for a retry.
-func (s *shop) work(ctx context.Context, n int) error {
+// playScript publishes event n of the demo. Events alternate between two invoices, to show that one
+// invoice continues while the other waits for a retry.
+func (s *shop) playScript(ctx context.Context, n int) error {
 	i := invoice{Number: n/6*2 + n%2 + 1}
 	if n == 3 {
 		if err := s.publish(ctx, change{i, "InvoiceCancelled"}); err != nil {
@@ -161,16 +168,17 @@ func (s *shop) publish(ctx context.Context, c change) error {
 		return err
 	}
 	d := &delivery{committed: time.Now(), latencies: make([]time.Duration, len(s.steps))}
-	for earlier, other := range s.underway {
+	for earlier, other := range s.pending {
 		if earlier.invoice == c.invoice && other.note != "" {
 			d.note = "had to wait"
 		}
 	}
-	s.underway[c] = d
+	s.pending[c] = d
 	return nil
 }
 
-// handle is the handler of all events. It passes them on to the broker. Without one it fails once.
+// handle forwards every event to the broker. Without a broker, it fails one delivery to demonstrate
+// a retry.
 func (s *shop) handle(ctx context.Context, e *outbox.Event, i invoice) error {
 	a := arrival{change: change{i, e.Type}}
 	if s.broker != nil {
@@ -187,33 +195,35 @@ func (s *shop) handle(ctx context.Context, e *outbox.Event, i invoice) error {
 	}
 }
 
-// consume takes an event from the broker's consumer.
+// consume reports an event that the broker's consumer received.
 func (s *shop) consume(ctx context.Context, eventType string, data []byte) {
 	a := arrival{change: change{eventType: eventType}, at: time.Now(), step: 1}
-	_ = json.Unmarshal(data, &a.invoice) // show refuses an event that it does not know
+	_ = json.Unmarshal(data, &a.invoice) // Invalid data reaches show as an unknown event.
 	select {
 	case s.arrivals <- a:
 	case <-ctx.Done():
 	}
 }
 
-// show prints an event that has arrived, or failed to.
+// show records an arrival. It prints a line if the event failed or has now reached every step.
 func (s *shop) show(a arrival) error {
-	d := s.underway[a.change]
+	d := s.pending[a.change]
 	if d == nil && s.hasConsole {
 		return s.print(s.line(a.change, nil, "sent again from the console"))
 	}
 	if d == nil {
 		return fmt.Errorf("%s of invoice %d was rolled back, or has come before", a.eventType, a.invoice.Number)
 	}
-	latency := max(0, a.at.Sub(d.committed)) // the event can be faster than the answer to the publisher
+
+	// The event can arrive before the publisher sees the acknowledgement of its commit.
+	latency := max(0, a.at.Sub(d.committed))
 	if a.err != nil {
 		d.note = s.again
 		if s.broker == nil {
 			return s.print(s.line(a.change, []time.Duration{latency}, s.failed))
 		}
-		if s.repair == nil {
-			s.repair = time.After(outage)
+		if s.brokerRestart == nil {
+			s.brokerRestart = time.After(outage)
 		}
 		return s.print(s.line(a.change, nil, s.failed))
 	}
@@ -222,7 +232,7 @@ func (s *shop) show(a arrival) error {
 	if d.reached < len(s.steps) {
 		return nil
 	}
-	delete(s.underway, a.change)
+	delete(s.pending, a.change)
 	for i := range s.steps {
 		s.latencies[i] = append(s.latencies[i], d.latencies[i])
 	}

@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// story is what the demo tells about one way of the events.
+// story holds the texts for one variant of the demo: delivery to a handler, or through a broker.
 type story struct {
 	intro  string
-	steps  []string // what an event reaches after its commit
-	failed string   // notes on an event whose delivery failed,
-	again  string   // and on its next delivery
+	steps  []string // the stages that an event reaches after its commit
+	failed string   // the note for a failed delivery
+	again  string   // the note for the successful retry
 }
 
 var toHandler = story{
@@ -49,7 +49,7 @@ Use it in your service:     go get github.com/outbox/outbox
 Begin with this program:    https://github.com/outbox/outbox#use-it-in-go
 `
 
-// line describes an event, with its latency at each step.
+// line formats an event with its latency at each step.
 func (s *story) line(c change, latencies []time.Duration, note string) string {
 	text := fmt.Sprintf("invoice %-3d %-16s", c.invoice.Number, c.eventType)
 	for i := range s.steps {
@@ -62,8 +62,9 @@ func (s *story) line(c change, latencies []time.Duration, note string) string {
 	return strings.TrimRight(text+" "+note, " ")
 }
 
-// sum returns the last lines. It gets the latencies of all events at each step.
-func (s *story) sum(latencies [][]time.Duration) string {
+// summary returns the closing lines, with the median latency of each step. latencies is indexed by
+// step, and is sorted in place.
+func (s *story) summary(latencies [][]time.Duration) string {
 	n := len(latencies[0])
 	if n == 0 {
 		return nextSteps
