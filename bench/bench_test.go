@@ -35,7 +35,7 @@ func BenchmarkSnapshot(b *testing.B) {
 	b.Run("group=named", func(b *testing.B) { runOn(b, &vacuumed, measure.Snapshot("named", 1000)) })
 }
 
-// plan is that of package measure, and the options of a worker, which other modules provide.
+// plan is measure.Plan plus the workloads for worker options, which depend on other modules.
 var plan = append(
 	measure.Plan(),
 	measure.DrainWith("audit", func(ctx context.Context, c *outbox.Config) error {
@@ -53,8 +53,8 @@ var plan = append(
 func run(b *testing.B, group string) {
 	b.Helper()
 	for _, w := range plan {
-		switch of, name, found := strings.Cut(w.Name, "/"); {
-		case of != group:
+		switch prefix, name, found := strings.Cut(w.Name, "/"); {
+		case prefix != group:
 		case found:
 			b.Run(name, func(b *testing.B) { runOne(b, w) })
 		default:
@@ -68,7 +68,8 @@ func runOne(b *testing.B, w measure.Workload) {
 	runOn(b, &shared, w)
 }
 
-// runOn reports the median of each figure. The duration of a run says nothing.
+// runOn runs a workload on the given server and reports the median of each figure. The duration of
+// the run itself is meaningless.
 func runOn(b *testing.B, on *server, w measure.Workload) {
 	b.Helper()
 	server := on.open(b)

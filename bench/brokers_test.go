@@ -27,17 +27,17 @@ import (
 	"github.com/outbox/outbox/sink/redis"
 )
 
-// distance is how long a byte takes to the broker, and back.
-const distance = time.Millisecond
+// oneWayDelay is the simulated network delay to the broker, in each direction.
+const oneWayDelay = time.Millisecond
 
-// BenchmarkBrokers measures the sinks of brokers that are a round trip of 2 ms away.
+// BenchmarkBrokers measures each sink with a round-trip time of 2 ms to its broker.
 func BenchmarkBrokers(b *testing.B) {
 	for _, name := range []string{"webhook", "kafka", "nats", "redis", "rabbitmq"} {
 		b.Run(name, func(b *testing.B) {
 			open := func() (*measure.Route, error) { return route(b, name) }
 			for _, aggregates := range []int{1000, 1} {
 				if name == "webhook" && aggregates == 1 {
-					continue // that is one request for each round trip
+					continue // This would only measure one request per round trip.
 				}
 				w := measure.DrainTo(name, aggregates, 30_000, open)
 				b.Run(w.Name[strings.LastIndex(w.Name, "/")+1:], func(b *testing.B) { runOne(b, w) })
@@ -57,7 +57,7 @@ func route(b *testing.B, name string) (*measure.Route, error) {
 	}
 	broker := brokertest.Brokers[name](b)
 	far := broker.Behind(b)
-	far.Delay(distance)
+	far.Delay(oneWayDelay)
 	to, err := sink.Parse(broker.Address, sink.Options{Source: "/bench", Schemes: []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}})
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func route(b *testing.B, name string) (*measure.Route, error) {
 	return r, err
 }
 
-// sample is what the clients send: as large as what the sinks do.
+// sample returns the message that the direct clients send. It is as large as a sink's message.
 func sample(prefix string) ([]message.Header, []byte) {
 	data, _ := json.Marshal(strings.Repeat("x", 298))
 	e := &outbox.Event{ID: 4711, PublicID: uuid.New(), AggregateType: "order", AggregateID: uuid.New(), Type: "OrderPlaced", Version: 1, OccurredAt: time.Now()}
@@ -89,7 +89,7 @@ func sample(prefix string) ([]message.Header, []byte) {
 	return form.Render(context.Background(), e)
 }
 
-// clients connect the broker's own client, as somebody would who has no outbox.
+// clients holds a function for each broker that connects its client directly, without an outbox.
 var clients = map[string]func(r *measure.Route, host string) (end func(), err error){
 	"kafka": func(r *measure.Route, host string) (func(), error) {
 		client, err := kgo.NewClient(kgo.SeedBrokers(host), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowAutoTopicCreation())
@@ -106,7 +106,7 @@ var clients = map[string]func(r *measure.Route, host string) (end func(), err er
 			for n := range messages {
 				client.Produce(ctx, &kgo.Record{Topic: "direct", Key: []byte(strconv.Itoa(n % 1000)), Value: data, Headers: list}, func(_ *kgo.Record, err error) { failed <- err })
 			}
-			return all(failed, messages)
+			return collectErrors(failed, messages)
 		}
 		return client.Close, nil
 	},
@@ -192,7 +192,7 @@ var clients = map[string]func(r *measure.Route, host string) (end func(), err er
 					failed <- errors.Join(errs...)
 				}()
 			}
-			return all(failed, senders)
+			return collectErrors(failed, senders)
 		}
 		return func() { _ = client.Close() }, nil
 	},
@@ -233,8 +233,8 @@ var clients = map[string]func(r *measure.Route, host string) (end func(), err er
 	},
 }
 
-// all returns the errors of so many answers.
-func all(answers <-chan error, n int) error {
+// collectErrors receives n results from answers and joins their errors.
+func collectErrors(answers <-chan error, n int) error {
 	var errs []error
 	for range n {
 		errs = append(errs, <-answers)

@@ -23,8 +23,8 @@ const today = `
 			'items', jsonb_build_array(jsonb_build_object('sku', 'A'), jsonb_build_object('sku', 'B'))))
 	FROM generate_series(1, 100000) n`
 
-// incident follows once the workers have stopped: retries of mail, a backlog and scheduled events.
-// Some payloads grow only now, which spares the workers from reading them.
+// incident runs after the workers have stopped. It adds retries for mail, a backlog and scheduled
+// events. The large payloads are only written here, so that the workers need not read them.
 const incident = `
 	-- Payloads of 1 MB that take 12 kB on disk. They are compressed once, and then copied.
 	CREATE TEMPORARY TABLE large ON COMMIT DROP AS

@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/console"
 )
 
-// consoleRequest is a page, and a text that proves that it is the expected one.
+// consoleRequest is a page to request, and a text that the response must contain.
 type consoleRequest struct{ name, path, want string }
 
 func consoleRequests(b *testing.B, pool *pgxpool.Pool) []consoleRequest {
@@ -144,7 +144,7 @@ func newConsole(b *testing.B, pool *pgxpool.Pool) *console.Console {
 	return c
 }
 
-// getPage returns a page, which must contain a text, and how long it took.
+// getPage requests a page, checks that it contains want, and returns its body and response time.
 func getPage(b *testing.B, c *console.Console, path, want string) (string, time.Duration) {
 	b.Helper()
 	response := httptest.NewRecorder()

@@ -1,4 +1,4 @@
-// Package bench measures the outbox beside what PostgreSQL itself can do.
+// Package bench compares the outbox's performance with the limits of PostgreSQL itself.
 //
 //	make bench/table ROWS='idle drain'              # medians, for rows of docs/performance.md
 //	make bench/report ROWS='idle drain'             # the same, written into that page
@@ -19,10 +19,10 @@
 //
 // # Floor and ratio
 //
-// Absolute figures depend on the machine, its disk and its other work. So most benchmarks also run
-// a floor: a bare program with the same effect. Both take turns in the same run. The floor's
-// figures begin with floor-, and ratio is the outbox ÷ the floor. Only ratios hold on other
-// machines.
+// Absolute figures depend on the machine, its disk and its load. Most benchmarks therefore also run
+// a baseline, called the floor: a minimal program with the same effect. The two alternate in the
+// same run. The floor's units begin with floor-, and ratio is the outbox ÷ the floor. Only ratios
+// carry over to other machines.
 //
 // # Latency
 //
@@ -35,16 +35,16 @@
 //	steady=N   eight sessions publish N events a second, at irregular times
 //	polling    the same with 50 events a second and without NOTIFY
 //
-// In the last two, an event counts from the time that it was due. If the server is slow and
-// publishers fall behind, their delay is part of the latency. commit-p50-us is measured from the
-// commit. unsent counts events that the server had no time for. floor-missed counts events that the
-// floor never saw, because they committed after a higher id.
+// In the last two, latency is measured from the time at which an event was due. It includes the
+// delay of publishers that fall behind on a slow server. commit-p50-us is measured from the commit.
+// unsent counts events that were skipped because the server was too slow. floor-missed counts
+// events that the floor never saw, because they committed after a higher id.
 //
 // # Drain
 //
-// events/s is the rate at which a worker works off a backlog, until the last event is marked as
+// events/s is the rate at which a worker drains a backlog, until the last event is marked as
 // published. The handler does nothing. The floor reads pages of 1,000 rows, and two connections
-// mark them. It has no order, no retries and no limit on memory.
+// mark them. It has no ordering, retries or memory limit.
 //
 // With published=1000000 the table also has a million published events, and another session keeps a
 // transaction open: PostgreSQL cannot clean up the indexes. free-events/s is the rate after that
@@ -52,8 +52,8 @@
 //
 // # Options
 //
-// The same, by a worker that copies events to the audit table, or has metrics. The floor is a
-// worker without them.
+// Drain, with a worker that copies events to the audit table or records metrics. The floor is a
+// worker without those options.
 //
 // # Subscribers
 //
@@ -108,9 +108,9 @@
 // commits wait for each other, because NOTIFY takes a lock of the whole server. p50-us is the time
 // of a COMMIT.
 //
-// With sessions=1/apart the worker has a process of its own, on the same cores. If its ratio is
-// better than that of sessions=1, the difference is what it costs to share a process with a busy
-// worker. The trigger costs no more than what is left.
+// With sessions=1/apart the worker runs in a separate process, on the same cores. If that ratio is
+// better than the ratio of sessions=1, the difference is the cost of sharing a process with a busy
+// worker. The remaining overhead is an upper bound on the cost of the trigger.
 //
 // # PublishBatch
 //
@@ -118,11 +118,12 @@
 //
 // # Brokers
 //
-// events/s is the rate at which a worker works off 30,000 events into a broker that is a round trip
-// of 2 ms away. The floor is the slower one of worker-events/s, the same worker with a handler that
-// does nothing, and client-events/s, the broker's own client without a worker. Here all of them
-// share the cores. both-events/s is the rate if those two ran one after the other. cpu-events/s is
-// the rate at which their CPU time would fill all cores. It counts every process of the machine.
+// events/s is the rate at which a worker drains 30,000 events into a broker with a round-trip time
+// of 2 ms. The floor is the lower of two rates: worker-events/s, the same worker with a handler
+// that does nothing, and client-events/s, the broker's own client without a worker. All of them
+// share the same cores. both-events/s is the rate if those two ran one after the other.
+// cpu-events/s is the rate at which their CPU time would saturate all cores. It counts every
+// process on the machine.
 //
 // Kafka is franz-go's kfake. The webhook's receiver answers after 2 ms, to 64 requests at a time.
 //
@@ -131,9 +132,9 @@
 //
 // # Costs
 //
-// What the server pays to insert an event, and to mark it as published: bytes of WAL (log-B) and
-// microseconds of CPU time. The floor of Costs/all is the specification's table. That of the others
-// is the outbox's table without the named index, trigger or foreign key. The role must be a
+// The server's cost of inserting an event, and of marking it as published: bytes of WAL (log-B) and
+// microseconds of CPU time. The floor of Costs/all is the specification's table. The floor of the
+// others is the outbox's table without the named index, trigger or foreign key. The role must be a
 // superuser.
 //
 // # Idle
@@ -147,8 +148,8 @@
 //
 // # Silent
 //
-// max-us is the longest wait of an event, of 50 a second, after Config.ListenURL has gone silent
-// for open and new connections. The main address keeps working.
+// max-us is the maximum latency, at 50 events a second, after Config.ListenURL has stopped
+// responding on existing and new connections. The pool's connections keep working.
 //
 // # Snapshot
 //
@@ -157,7 +158,7 @@
 //
 // # Memory
 //
-// The resident size of a worker in a process of its own: blocked-MiB while its handlers block, and
-// peak-MiB, the most until some seconds later, while it works off the backlog. The backlog of
-// compressible is 150 events of 10 MB, which PostgreSQL stores in a hundredth of that.
+// The resident set size of a worker in a separate process. blocked-MiB is the size while its
+// handlers block. peak-MiB is the maximum after it has then drained the backlog for some seconds.
+// The backlog of compressible is 150 events of 10 MB, which PostgreSQL compresses to about 1%.
 package bench

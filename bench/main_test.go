@@ -15,14 +15,15 @@ import (
 	"github.com/outbox/outbox/internal/measure/benchserver"
 )
 
-// patience bounds the start of a server.
-const patience = 5 * time.Minute
+// startTimeout is the time that a server may take to start.
+const startTimeout = 5 * time.Minute
 
-// shared is the server of all benchmarks. Autovacuum would slow down one side of a comparison only.
-var shared = server{Server: benchserver.Server{Name: "bench", Patience: patience, Settings: map[string]string{"autovacuum": "off"}}}
+// shared is the default server. Autovacuum is off, because it would slow down only one side of a
+// comparison.
+var shared = server{Server: benchserver.Server{Name: "bench", Patience: startTimeout, Settings: map[string]string{"autovacuum": "off"}}}
 
-// vacuumed is the server of long runs, which have no floor.
-var vacuumed = server{Server: benchserver.Server{Name: "bench", Patience: patience}}
+// vacuumed is the server for long runs, which have no baseline. Autovacuum is on.
+var vacuumed = server{Server: benchserver.Server{Name: "bench", Patience: startTimeout}}
 
 var budget = flag.Duration("for", -1, "how long to measure each workload; 0: each side drains one whole backlog; negative: the workload's own time")
 

@@ -1,6 +1,6 @@
 package bench
 
-// tools/bench-compare.sh copies this file into commits that lack it.
+// tools/bench-compare.sh copies this file into older commits that do not have it.
 
 import (
 	"os"

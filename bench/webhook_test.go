@@ -18,7 +18,7 @@ func webhookRoute() (*measure.Route, error) {
 	const senders = sink.DefaultWebhookConcurrency
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // the sender sees any error
-		time.Sleep(2 * distance)
+		time.Sleep(2 * oneWayDelay)
 		w.WriteHeader(http.StatusNoContent)
 	}))
 	webhook, err := sink.NewWebhook(sink.WebhookConfig{URL: receiver.URL, Source: "/bench"})
@@ -56,7 +56,7 @@ func webhookRoute() (*measure.Route, error) {
 				failed <- err
 			}()
 		}
-		return all(failed, senders)
+		return collectErrors(failed, senders)
 	}
 	return &measure.Route{Sink: webhook, Direct: direct, Close: func() {
 		webhook.CloseIdleConnections()

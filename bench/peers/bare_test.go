@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// bareTable and bareIndexes are those of the specification.
+	// bareTable and bareIndexes are the schema from the specification.
 	bareTable = `CREATE TABLE IF NOT EXISTS outbox (
 		id BIGSERIAL PRIMARY KEY, aggregate_type TEXT NOT NULL, aggregate_id UUID NOT NULL, event_type TEXT NOT NULL,
 		payload JSONB NOT NULL, occurred_at TIMESTAMPTZ NOT NULL DEFAULT now(), published_at TIMESTAMPTZ,
@@ -22,13 +22,13 @@ const (
 		CREATE INDEX IF NOT EXISTS retry_due ON outbox (next_retry_at) WHERE published_at IS NULL AND next_retry_at IS NOT NULL;
 		CREATE INDEX IF NOT EXISTS aggregate ON outbox (aggregate_type, aggregate_id, id);
 		CREATE INDEX IF NOT EXISTS type_occurred ON outbox (event_type, occurred_at);`
-	// The bare poller reads rarely and in large pages, which leaves the most to publishers.
+	// The bare poller reads rarely and in large pages, to take few resources from the publishers.
 	barePage     = 1000
 	bareInterval = 100 * time.Millisecond
 )
 
-// bareSystem is the floor of publishers: a plain INSERT, and one session that reads and marks. It
-// misses an event that commits after a higher id was read.
+// bareSystem is the baseline for publishers: a plain INSERT, and one session that reads events and
+// marks them as published. It misses an event that commits after a higher id was read.
 type bareSystem struct{ address string }
 
 func openBare(schema string) opener {
@@ -82,8 +82,8 @@ func (s bareSystem) start(ctx context.Context, handle handler) (stop func() erro
 
 func pollBarely(running context.Context, conn *pgx.Conn, handle handler) error {
 	ctx := context.WithoutCancel(running)
-	// Plans made for the empty table must not scan all of it later. Like Outbox, the poller does
-	// not wait for the fsync of its marks.
+	// Disable full scans, which a plan cached for the empty table would keep using. Like Outbox,
+	// the poller does not wait for fsync when it marks events as published.
 	_, err := conn.Exec(ctx, "SET enable_seqscan = off; SET enable_bitmapscan = off; SET synchronous_commit = off")
 	var e outbox.Event
 	for err == nil && running.Err() == nil {
@@ -100,7 +100,7 @@ func pollBarely(running context.Context, conn *pgx.Conn, handle handler) error {
 			_, err = conn.Exec(ctx, "UPDATE outbox SET published_at = now() WHERE id = ANY ($1)", ids)
 		}
 		if len(ids) < barePage {
-			_ = pause.For(running, bareInterval) // the loop's condition sees the end
+			_ = pause.For(running, bareInterval) // The loop condition handles cancellation.
 		}
 	}
 	return err

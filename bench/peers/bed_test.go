@@ -10,13 +10,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// bed is a candidate in its database.
+// bed is a test bed: the system under measurement and its database.
 type bed struct {
 	system
 	*database
 }
 
-// newBed opens a candidate in a fresh database. close ends both; so does the end of the test.
+// newBed opens a candidate in a fresh database. Both are cleaned up when the test ends.
 func newBed(tb testing.TB, c candidate) *bed {
 	tb.Helper()
 	db := newDatabase(tb)
@@ -77,7 +77,7 @@ func (d *bed) commitBatched(ctx context.Context, conn *pgx.Conn, n int) error {
 	return conn.SendBatch(ctx, &batch).Close()
 }
 
-// rollBack publishes an event and takes it back, which leaves a gap among the ids.
+// rollBack publishes an event and rolls the transaction back, which leaves a gap in the ids.
 func (d *bed) rollBack(ctx context.Context, conn *pgx.Conn, n int) error {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
@@ -87,7 +87,7 @@ func (d *bed) rollBack(ctx context.Context, conn *pgx.Conn, n int) error {
 	return errors.Join(err, tx.Rollback(ctx))
 }
 
-// waitNone blocks until a query such as anyPending returns false, or the deadline.
+// waitNone polls a query such as anyPending, and reports whether it returned false by the deadline.
 func (d *bed) waitNone(tb testing.TB, query string, deadline time.Time) bool {
 	tb.Helper()
 	for {

@@ -19,29 +19,29 @@ var (
 	length    = flag.Duration("for", 10*time.Second, "how long one round of Latency, Steady and Publishers measures")
 )
 
-// handler is what every consumer calls with the data of an event, first thing. The data is what
-// payload made.
+// handler is called by a consumer as soon as it receives an event. data was created by payload.
 type handler func(data string)
 
-// system is a way for an event to get from a transaction to a handler, in a database of its own.
+// system adapts a library that delivers events from a transaction to a handler. Each system has its
+// own database.
 type system interface {
 	// publish adds an event to the transaction.
 	publish(ctx context.Context, tx pgx.Tx, data string) error
-	// publishMany adds events to the transaction in the way that the library offers for many.
+	// publishMany adds events to the transaction with the library's bulk API.
 	publishMany(ctx context.Context, tx pgx.Tx, data []string) error
 	// start runs a consumer with handle, until stop has returned.
 	start(ctx context.Context, handle handler) (stop func() error, err error)
-	// anyPending is a query for whether an event has no durable outcome yet. It is cheap.
+	// anyPending returns a cheap query that reports whether any event has no stored outcome yet.
 	anyPending() string
-	// close frees what the system holds. Its consumer has been stopped.
+	// close releases the system's resources. The consumer must be stopped first.
 	close()
 }
 
 // candidate is a system with its settings.
 type candidate struct {
 	peer, settings string
-	// timer is what the consumer lets pass between two looks at the database. Idle is one that has
-	// had this time to itself.
+	// timer is the consumer's interval between two fetches. A consumer counts as idle after this
+	// much time without events.
 	timer time.Duration
 	// groups is how many consumers get each event.
 	groups int
@@ -49,16 +49,16 @@ type candidate struct {
 	scene  scene
 }
 
-// scene is what surrounds a consumer under load. The zero value is one process next to an empty
-// table, with publishers that always commit.
+// scene describes the conditions of a benchmark under load. The zero value means one consumer
+// process, no network delay, an empty table, and no rollbacks.
 type scene struct {
-	replicas  int           // processes that share the events; 0: one
-	roundTrip time.Duration // between the consumer and the database
-	worn      bool          // the table has dead letters, and some transactions roll back
-	batched   bool          // the event travels with its COMMIT: see [queuer]
+	replicas  int           // the number of consumer processes; 0 means one
+	roundTrip time.Duration // the added delay between the consumer and the database
+	worn      bool          // The table has dead letters, and some transactions roll back.
+	batched   bool          // The event and its COMMIT share a round trip. See [queuer].
 }
 
-// in returns the candidate in a scene, under another name.
+// in returns a copy of c with the scene s and a new name for its settings.
 func (c candidate) in(settings string, s scene) candidate {
 	c.settings = settings
 	c.scene = s
@@ -70,10 +70,10 @@ type queuer interface {
 	queue(ctx context.Context, batch *pgx.Batch, data string) error
 }
 
-// opener makes a system's schema by its own migrations, unless the database has it.
+// opener opens a system. If the schema is missing, it runs the library's own migrations.
 type opener func(ctx context.Context, address string) (system, error)
 
-// candidates take part in every benchmark of one consumer.
+// candidates returns the candidates for every benchmark with a single consumer.
 func candidates() []candidate {
 	tuned := []candidate{loneSubscriber, tunedRiver, tunedWatermill}
 	if *onlyTuned {
@@ -117,7 +117,7 @@ var (
 	}
 )
 
-// everySystem has each library and each of its settings once.
+// everySystem returns one candidate for each combination of library and settings.
 func everySystem() []candidate {
 	return append(slices.Concat(candidates(), threeGroups, bareTables), namedGroup)
 }
@@ -147,7 +147,7 @@ func (c candidate) String() string { return fmt.Sprintf("peer=%s/settings=%s", c
 func takeTurns(b *testing.B, all []candidate, measure func(b *testing.B, c candidate)) {
 	warmServer(b)
 	for round := range *rounds {
-		first := round % len(all) // so that no place in a round favours one candidate
+		first := round % len(all) // Rotate, so that the order favours no candidate.
 		for _, c := range slices.Concat(all[first:], all[:first]) {
 			b.Run(fmt.Sprintf("round=%d/%s", round+1, c), func(b *testing.B) {
 				for b.Loop() {
@@ -158,14 +158,14 @@ func takeTurns(b *testing.B, all []candidate, measure func(b *testing.B, c candi
 	}
 }
 
-// payload is the data of event n: as JSON text it has 20 bytes.
+// payload returns the data of event n, which is 20 bytes long as JSON.
 func payload(n int) string { return fmt.Sprintf("%018d", n) }
 
 // number is the inverse of payload.
 func number(data string) int {
 	n, err := strconv.Atoi(data)
 	if err != nil {
-		panic(err) // an event that nobody here has published
+		panic(err) // The benchmark did not publish this event.
 	}
 	return n
 }

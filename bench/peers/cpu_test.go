@@ -19,15 +19,16 @@ const (
 	publisherSessionCPU = "cpu-publisher-sessions"
 )
 
-// cpuReading is the CPU time that the parts of a load have used so far. It needs Linux, and has the
-// server's sessions only if those are on this machine.
+// cpuReading is a snapshot of the CPU time of all processes in a load. It needs Linux, and includes
+// the server's sessions only if the server is local.
 type cpuReading struct {
-	used    map[int]time.Duration // by process
-	unit    map[int]string        // that a process counts for
+	used    map[int]time.Duration // CPU time by pid
+	unit    map[int]string        // the unit that each pid is reported under
 	machine cputime.Ticks
 }
 
-// readCPU counts all sessions of the database for the consumer, except those of the publishers.
+// readCPU takes a reading. It attributes every database session to the consumer, except the
+// publishers' sessions.
 func (l *load) readCPU(tb testing.TB) cpuReading {
 	tb.Helper()
 	r := cpuReading{used: map[int]time.Duration{}, unit: map[int]string{os.Getpid(): publisherCPU}}
@@ -58,7 +59,7 @@ func (l *load) readCPU(tb testing.TB) cpuReading {
 	return r
 }
 
-// addCPU adds the CPU time between two readings, and the share of the machine that its host took.
+// addCPU adds the CPU time per event between two readings, and the hypervisor's steal time.
 func (f figures) addCPU(before, after cpuReading, events int) {
 	if after.machine.All <= before.machine.All {
 		return

@@ -8,8 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// TestDelivery keeps the benchmarks from rotting: every candidate hands committed events to the
-// handler, and no others.
+// TestDelivery checks that every candidate delivers committed events, and no rolled-back events.
 func TestDelivery(t *testing.T) {
 	t.Parallel()
 	const events = 20
@@ -43,7 +42,8 @@ func TestDelivery(t *testing.T) {
 				t.Fatal(err)
 			}
 			seen := map[int]int{}
-			for deadline, complete := time.After(patience), 0; complete < events; {
+			deadline := time.After(patience)
+			for complete := 0; complete < events; {
 				select {
 				case n := <-handled:
 					seen[n]++

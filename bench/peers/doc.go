@@ -1,6 +1,6 @@
-// Package peers measures Outbox beside other Go libraries that bring an event from a PostgreSQL
+// Package peers compares Outbox with other Go libraries that deliver an event from a PostgreSQL
 // transaction to a handler: River (a job queue) and watermill-sql (a publish/subscribe library). It
-// is a module of its own, so that nothing of them enters the product.
+// is a separate module, so that they do not become dependencies of Outbox.
 //
 // Run it with
 //
@@ -19,16 +19,16 @@
 //
 //	benchstat -ignore /round -col /peer,/settings peers.txt
 //
-// For more rounds use -rounds; -count repeats each line on the spot, and then the turns are lost.
-// The ns/op column is the duration of a whole measurement and says nothing. Percentiles that fewer
-// than one sample lies beyond are left out.
+// For more rounds, use -rounds. -count repeats each line consecutively, so the peers no longer
+// alternate. Ignore the ns/op column, which is the duration of a whole measurement. A percentile is
+// omitted if there are too few samples for any to lie above it.
 //
 //	Latency        one event at a time, from the acknowledgement of its commit to its handler
 //	Steady         events at a fixed rate from eight connections, from the time that each was due
 //	Replicas       Steady at 3,000 events a second, with three processes that share them
 //	Far            Steady at 1,000 events a second, with 2 ms between consumer and database
 //	Drain          a backlog of 50,000 events, from the first handler to the last durable outcome;
-//	               for named groups, published/s goes on to the last published_at
+//	               for named groups, published/s runs until the last published_at
 //	GroupsLatency  Latency of three consumer groups; the delivery to each one counts
 //	GroupsDrain    Drain until each of three consumer groups has all events
 //	Publishers     commits of 16 sessions with one event each, beside a consumer

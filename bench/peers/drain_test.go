@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// drainEvents is the backlog.
+	// drainEvents is the size of the backlog.
 	drainEvents = 50_000
-	// drainBatch is how many of its events one transaction publishes.
+	// drainBatch is the number of events per transaction when the backlog is published.
 	drainBatch = 1000
-	// drainFor bounds a measurement: whoever is not done by then has the rate of what is handled.
+	// drainFor limits a measurement. A slower candidate is rated by the events handled until then.
 	drainFor = 15 * time.Second
 )
 
-// BenchmarkDrain measures how fast a backlog is worked off: see the package's documentation.
+// BenchmarkDrain measures how fast a backlog is drained. See the package documentation.
 func BenchmarkDrain(b *testing.B) { takeTurns(b, append(candidates(), namedGroup), measureDrain) }
 
 func BenchmarkGroupsDrain(b *testing.B) { takeTurns(b, threeGroups, measureDrain) }
@@ -26,7 +26,7 @@ func measureDrain(b *testing.B, c candidate) {
 	bed := newBed(b, c)
 	bed.preload(b)
 	var handled atomic.Int64
-	// Consumers start one after another. The handlers of several wait until all are ready.
+	// Consumers start one after another. With several groups, handlers wait until all have started.
 	ready := make(chan struct{})
 	began := make(chan time.Time, 1)
 	stop := bed.consume(b, func(string) {
@@ -53,7 +53,8 @@ func measureDrain(b *testing.B, c candidate) {
 		done = handled.Load() / int64(c.groups)
 	}
 	ours, isOurs := bed.system.(outboxSystem)
-	if isOurs { // its marks do not wait for fsync, but this commit does, and flushes them too
+	if isOurs {
+		// Outbox writes outcomes without waiting for fsync. This commit flushes them.
 		if _, err := bed.pool.Exec(b.Context(), "SELECT pg_logical_emit_message(true, 'flush', '')"); err != nil {
 			b.Fatal(err)
 		}
@@ -68,8 +69,8 @@ func measureDrain(b *testing.B, c candidate) {
 	stop()
 }
 
-// preload publishes the backlog, and leaves the tables as a server in use would have them:
-// statistics and hint bits are fresh, and the pages of the log have been written out.
+// preload publishes the backlog, and leaves the tables as on a server in regular use: statistics
+// and hint bits are up to date, and the WAL is flushed.
 func (d *bed) preload(b *testing.B) {
 	b.Helper()
 	for n := 0; n < drainEvents; n += drainBatch {

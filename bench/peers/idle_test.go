@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// idleAfter is when a consumer has come to rest, and idleFor how long it is watched.
+	// idleAfter is the time allowed for a consumer to become idle. idleFor is the time measured.
 	idleAfter = 2 * time.Second
 	idleFor   = 5 * time.Second
 )
@@ -27,8 +27,8 @@ func measureIdle(b *testing.B, c candidate) {
 	b.ReportMetric((logAfter-log)/idleFor.Seconds(), "WAL-B/s")
 }
 
-// activity returns how many transactions the database has seen, and the end of the server's log in
-// bytes. The statistics of a session that is at work can be a second old.
+// activity returns the database's transaction count and the server's WAL position in bytes. The
+// statistics of a busy session can be a second old.
 func (d *bed) activity(b *testing.B) (transactions, log float64) {
 	b.Helper()
 	err := d.pool.QueryRow(b.Context(), `

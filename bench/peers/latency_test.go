@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// latencyWarmUp events come first, unmeasured, for at most latencyWarmUpFor: plans and caches
-	// are made.
+	// The warm-up prepares query plans and fills caches. It ends after latencyWarmUp events or
+	// after latencyWarmUpFor, whichever comes first.
 	latencyWarmUp    = 50
 	latencyWarmUpFor = 3 * time.Second
 	// latencyPause is the shortest time between two events.
 	latencyPause = 3 * time.Millisecond
 )
 
-// arrival is the start of a handler.
+// arrival records when the handler of event n started.
 type arrival struct {
 	n  int
 	at time.Time
@@ -36,9 +36,8 @@ func measureLatency(b *testing.B, c candidate) {
 	})
 	publisher := bed.connect(b)
 	n := 0
-	// next publishes an event and waits until it has arrived. Then it pauses for as long as the
-	// consumer needs to come to rest, and up to twice that, so that the next event meets its timer
-	// anywhere.
+	// next publishes an event and waits for it to arrive. It then sleeps until the consumer is
+	// idle, plus jitter, so that the next event falls at a random point in the fetch interval.
 	next := func(l latencies) {
 		n++
 		if err := bed.commit(b.Context(), publisher, n); err != nil {
@@ -51,8 +50,10 @@ func measureLatency(b *testing.B, c candidate) {
 		pause := max(c.timer, latencyPause)
 		time.Sleep(pause + rand.N(pause))
 	}
-	for began, unused := time.Now(), newLatencies(); n < latencyWarmUp && time.Since(began) < latencyWarmUpFor; {
-		next(unused)
+
+	discarded := newLatencies()
+	for began := time.Now(); n < latencyWarmUp && time.Since(began) < latencyWarmUpFor; {
+		next(discarded)
 	}
 	l := newLatencies()
 	// The 99th percentile needs a hundred samples. Untuned peers would take minutes for them.
@@ -65,7 +66,7 @@ func measureLatency(b *testing.B, c candidate) {
 	f.report(b)
 }
 
-// await returns when event n was next handled.
+// await waits for the next delivery of event n, and returns its time.
 func await(b *testing.B, arrivals <-chan arrival, n int) time.Time {
 	b.Helper()
 	deadline := time.NewTimer(patience)

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// loadWarmUp passes under load before the measurement.
+	// loadWarmUp is how long the load runs before the measurement starts.
 	loadWarmUp = 500 * time.Millisecond
-	// rollBackEvery is how many events are committed for each rollback, in a worn scene.
+	// rollBackEvery is the number of commits per rollback, if scene.worn is set.
 	rollBackEvery = 50
 )
 
-// load is publishers in this process, and a candidate's consumers in processes of their own.
+// load runs publishers in this process, and a candidate's consumers in child processes.
 type load struct {
 	*bed
 	scene      scene
@@ -92,7 +92,7 @@ func (l *load) run(tb testing.TB, length time.Duration, next schedule) ([]sent, 
 	return events, f
 }
 
-// send commits an event as the scene wants it, and returns when the commit was acknowledged.
+// send commits an event as the scene specifies, and returns the time of the acknowledgement.
 func (l *load) send(ctx context.Context, conn *pgx.Conn, event int) (committed time.Time, err error) {
 	if l.scene.batched {
 		err = l.commitBatched(ctx, conn, event)
@@ -106,7 +106,7 @@ func (l *load) send(ctx context.Context, conn *pgx.Conn, event int) (committed t
 	return committed, err
 }
 
-// await waits until all events have been handled, or for limit. It returns those that have.
+// await waits up to limit for all events to be handled, and returns the handled events.
 func (l *load) await(tb testing.TB, events []sent, limit time.Duration) []sent {
 	tb.Helper()
 	deadline := time.Now().Add(limit)
@@ -130,7 +130,7 @@ func (l *load) note(calls []call) {
 	}
 }
 
-// TestScenes keeps the benchmarks under load from rotting.
+// TestScenes checks that the benchmarks under load still run in every scene.
 func TestScenes(t *testing.T) {
 	t.Parallel()
 	for _, c := range everyScene() {

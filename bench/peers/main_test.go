@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 
 func run(m *testing.M) (code int) {
 	func() {
-		// Also when m.Run panics; the panic goes on afterwards.
+		// Deferred, so that the server also stops if m.Run panics.
 		defer func() {
 			if err := shared.Close(); err != nil {
 				fmt.Fprintf(os.Stderr, "peers: %v\n", err)

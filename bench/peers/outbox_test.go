@@ -14,13 +14,13 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// aggregates is to how many aggregates the events belong, taking turns.
+// aggregates is the number of aggregates over which the events are spread, round-robin.
 const aggregates = 1000
 
-// outboxSystem is the product as it comes: its defaults are its best settings.
+// outboxSystem is Outbox with its default settings, which need no tuning.
 type outboxSystem struct {
 	address string
-	groups  []string // the unnamed one alone, or named ones
+	groups  []string // either only the unnamed (default) group, or named groups
 }
 
 func openOutbox(groups ...string) opener {
@@ -29,7 +29,7 @@ func openOutbox(groups ...string) opener {
 		if err := migrations.Apply(ctx, address); err != nil || !s.named() {
 			return s, err
 		}
-		// A group gets the events from its first start on.
+		// Register the groups now: a group only receives events published after its first start.
 		stop, err := s.start(ctx, func(string) {})
 		if err != nil {
 			return nil, err
@@ -43,7 +43,7 @@ func (s outboxSystem) named() bool { return s.groups[0] != "" }
 func (outboxSystem) close() {}
 
 func outboxMessage(data string) outbox.Message {
-	id := uuid.UUID{15: 1} // the nil UUID is refused
+	id := uuid.UUID{15: 1} // Publish rejects the nil UUID.
 	binary.BigEndian.PutUint16(id[:], uint16(number(data)%aggregates))
 	return outbox.Message{AggregateType: "order", AggregateID: id, EventType: "OrderPlaced", Data: data}
 }
@@ -104,10 +104,10 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 	}
 }
 
-// anyUnpublished looks from the end: there it finds an unpublished event at once.
+// anyUnpublished uses max(id) to scan backwards, where it finds an unpublished event immediately.
 const anyUnpublished = "SELECT max(id) IS NOT NULL FROM events.outbox WHERE published_at IS NULL"
 
-// anyPending looks at the bits of named groups: published_at follows later.
+// anyPending checks events.outbox_mark for named groups, because published_at is only set later.
 func (s outboxSystem) anyPending() string {
 	if !s.named() {
 		return anyUnpublished

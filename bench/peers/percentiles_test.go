@@ -10,7 +10,7 @@ import (
 // latencies is a distribution of durations, to three significant digits.
 type latencies struct{ h *hdrhistogram.Histogram }
 
-// newLatencies holds durations from a microsecond to ten minutes.
+// newLatencies returns a histogram for durations from a microsecond to ten minutes.
 func newLatencies() latencies {
 	return latencies{hdrhistogram.New(int64(time.Microsecond), int64(10*time.Minute), 3)}
 }
@@ -31,8 +31,8 @@ func (f figures) report(b *testing.B) {
 	}
 }
 
-// addPercentiles adds percentiles in microseconds, with a prefix to their names. One that less than
-// one sample lies beyond is left out: it would be the greatest sample by another name.
+// addPercentiles adds percentiles in microseconds, with prefix before their names. It omits a
+// percentile if there are so few samples that it would equal the maximum.
 func (f figures) addPercentiles(prefix string, l latencies) {
 	for _, p := range []struct {
 		name    string

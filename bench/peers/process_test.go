@@ -23,21 +23,21 @@ import (
 )
 
 const (
-	// consumerVariable makes this program the consumer of the candidate with that name.
+	// consumerVariable names a candidate. If it is set, the test binary runs as its consumer.
 	consumerVariable = "OUTBOX_PEERS_CONSUMER"
-	// addressVariable holds the address of its database.
+	// addressVariable holds the consumer's connection URL.
 	addressVariable = "OUTBOX_PEERS_ADDRESS"
-	// profileVariable may name a file for its CPU profile.
+	// profileVariable optionally names a file for the consumer's CPU profile.
 	profileVariable = "OUTBOX_PEERS_PROFILE"
 )
 
-// call is the start of a handler in a consumer's process.
+// call records when a handler started in a consumer's process.
 type call struct {
 	Event    int
 	UnixNano int64 // processes have only the wall clock in common
 }
 
-// consumerProcess is a consumer in a process of its own, so that its CPU time can be told apart.
+// consumerProcess is a consumer in a child process, so that its CPU time is measured separately.
 type consumerProcess struct {
 	pid     int
 	input   io.Writer
@@ -75,7 +75,7 @@ func (d *bed) startConsumer(tb testing.TB, c candidate) *consumerProcess {
 	return p
 }
 
-// addressAt returns an address of the database whose round trips take so much longer.
+// addressAt returns a connection URL for the database that adds roundTrip to every round trip.
 func (d *database) addressAt(tb testing.TB, roundTrip time.Duration) string {
 	tb.Helper()
 	if roundTrip == 0 {
@@ -97,7 +97,7 @@ func (d *database) addressAt(tb testing.TB, roundTrip time.Duration) string {
 	return address.String()
 }
 
-// newCalls returns the handler calls since it was last asked.
+// newCalls returns the handler calls that it has not returned before.
 func (p *consumerProcess) newCalls(tb testing.TB) (calls []call) {
 	tb.Helper()
 	_, err := fmt.Fprintln(p.input)

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// publishers is how many sessions publish, each one transaction after another.
+	// publishers is the number of sessions that publish concurrently.
 	publishers = 16
 	// catchUp is how long a consumer has for the last events, after the publishers have stopped.
 	catchUp = 300 * time.Millisecond
@@ -19,7 +19,7 @@ func BenchmarkPublishers(b *testing.B) {
 	takeTurns(b, slices.Concat(bareTables, candidates()), measurePublishers)
 }
 
-// BenchmarkBatched is BenchmarkPublishers for events that travel with their COMMIT.
+// BenchmarkBatched is BenchmarkPublishers with each event and its COMMIT in one round trip.
 func BenchmarkBatched(b *testing.B) { takeTurns(b, batched, measurePublishers) }
 
 func measurePublishers(b *testing.B, c candidate) { publishFlatOut(b, c, *length).report(b) }

@@ -14,18 +14,18 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 )
 
-// riverSettings are what decides River's speed.
+// riverSettings holds the settings that affect River's speed.
 type riverSettings struct {
 	fetchCooldown, fetchPollInterval time.Duration // 0: the default
 	maxWorkers                       int
-	connections                      int32         // of the client's pool; 0: the pool's default
-	timer                            time.Duration // of the candidate
+	connections                      int32         // the pool size; 0: the default
+	timer                            time.Duration // see candidate.timer
 }
 
 var (
-	// riverDefaults have the number of workers, which has no default, from the first example of the
-	// documentation: https://riverqueue.com/docs. The cooldown is then 100 ms and the poll interval
-	// 1 s: https://pkg.go.dev/github.com/riverqueue/river#Config.
+	// riverDefaults sets only the number of workers, which has no default. The value is from the
+	// first example at https://riverqueue.com/docs. The default cooldown is 100 ms, and the poll
+	// interval is 1 s: https://pkg.go.dev/github.com/riverqueue/river#Config.
 	riverDefaults = riverSettings{maxWorkers: 100, timer: river.FetchCooldownDefault}
 
 	// riverTuned are the settings with which River's authors measure it:
@@ -41,9 +41,8 @@ var (
 		timer:             2 * time.Millisecond,
 	}
 
-	// riverTuned5ms fetches less often than its authors' benchmark. The cooldown also bounds how
-	// many transactions notify, and a commit with a notification keeps others waiting: under a
-	// steady load this one can do better.
+	// riverTuned5ms fetches less often than riverTuned, and can be faster under steady load. The
+	// cooldown also limits how many transactions notify, and a commit with NOTIFY blocks others.
 	riverTuned5ms = riverSettings{
 		fetchCooldown:     5 * time.Millisecond,
 		fetchPollInterval: 20 * time.Millisecond,
@@ -107,7 +106,7 @@ func (s riverSettings) migrate(ctx context.Context, pool *pgxpool.Pool) (*riverS
 		FetchPollInterval: s.fetchPollInterval,
 		Queues:            map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: s.maxWorkers}},
 		Workers:           workers,
-		// Its default is the standard output, between the results.
+		// By default River logs to standard output, which would mix with the results.
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	return &riverSystem{pool, worker, client}, err
@@ -138,13 +137,13 @@ func (s *riverSystem) start(ctx context.Context, handle handler) (stop func() er
 	return func() error { return s.client.Stop(ctx) }, nil
 }
 
-// anyPending lists the states so that the index for fetching serves it.
+// anyPending lists the states explicitly, so that the query can use River's fetch index.
 func (s *riverSystem) anyPending() string {
 	return `SELECT EXISTS (SELECT FROM river_job
 		WHERE state IN ('available', 'pending', 'retryable', 'running', 'scheduled', 'cancelled', 'discarded'))`
 }
 
-// newPool opens a pool with so many connections at most, or with the pool's default.
+// newPool opens a pool of the given size. A size of 0 selects the default.
 func newPool(ctx context.Context, address string, connections int32) (*pgxpool.Pool, error) {
 	config, err := pgxpool.ParseConfig(address)
 	if err != nil {

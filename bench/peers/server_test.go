@@ -17,11 +17,11 @@ import (
 	"github.com/outbox/outbox/internal/measure/benchserver"
 )
 
-// patience bounds every step that is not measured, and any wait for a consumer.
+// patience is the timeout for every unmeasured step, and for any wait for a consumer.
 const patience = 2 * time.Minute
 
-// shared is where databases are made. Autovacuum stays on: consumers that delete rows or write them
-// anew may rely on it.
+// shared is the server for all databases. Autovacuum stays on, because consumers that delete or
+// update rows may rely on it.
 var shared = benchserver.Server{Name: "peers", Patience: patience}
 
 // warmServer prepares the server for measurements, once.
@@ -38,7 +38,7 @@ func warmServer(b *testing.B) {
 
 var warmedUp sync.Once
 
-// admin returns the address of the server.
+// admin returns the server's connection URL.
 func admin() (*url.URL, error) {
 	address, err := shared.Address()
 	if err != nil {
@@ -51,7 +51,7 @@ func admin() (*url.URL, error) {
 	return admin, nil
 }
 
-// database is an empty database, with a pool for what the measurement itself asks.
+// database is a temporary database, with a pool for the benchmark's own queries.
 type database struct {
 	url  string
 	pool *pgxpool.Pool
@@ -77,7 +77,7 @@ func newDatabase(tb testing.TB) *database {
 	return &database{address.String(), pool}
 }
 
-// execAt runs one statement in a session of its own, also while the test is being cleaned up.
+// execAt runs one statement on a new connection. It also works during test cleanup.
 func execAt(tb testing.TB, address, sql string) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -92,7 +92,7 @@ func execAt(tb testing.TB, address, sql string) {
 	}
 }
 
-// connect opens a session of its own, closed when the test ends.
+// connect opens a new connection, which is closed when the test ends.
 func (d *database) connect(tb testing.TB) *pgx.Conn {
 	tb.Helper()
 	conn, err := pgx.Connect(tb.Context(), d.url)

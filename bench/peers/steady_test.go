@@ -9,8 +9,7 @@ import (
 // steadyPublishers is how many connections take turns in publishing.
 const steadyPublishers = 8
 
-// BenchmarkSteady measures latency under a load that does not wait for anyone: see the package's
-// documentation.
+// BenchmarkSteady measures latency at a fixed publishing rate. See the package documentation.
 func BenchmarkSteady(b *testing.B) {
 	for _, rate := range []int{100, 1000, 3000} {
 		b.Run(fmt.Sprint("rate=", rate), func(b *testing.B) {
@@ -27,7 +26,7 @@ func takeTurnsAt(b *testing.B, rate int, all []candidate) {
 	takeTurns(b, all, func(b *testing.B, c candidate) { publishSteadily(b, c, rate, *length).report(b) })
 }
 
-// publishSteadily publishes so many events a second, at even intervals.
+// publishSteadily publishes rate events per second, at even intervals.
 func publishSteadily(tb testing.TB, c candidate, rate int, length time.Duration) figures {
 	tb.Helper()
 	l := newLoad(tb, c, steadyPublishers)

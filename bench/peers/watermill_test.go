@@ -19,28 +19,27 @@ import (
 // topic is where the events are published.
 const topic = "events"
 
-// watermillSettings are what decides the speed of watermill-sql.
+// watermillSettings holds the settings that affect the speed of watermill-sql.
 type watermillSettings struct {
 	pollInterval time.Duration  // 0: the default
 	ackDeadline  *time.Duration // nil: the default
 	batchSize    int            // 0: the default
-	queue        bool           // instead of offsets
-	timer        time.Duration  // of the candidate
+	queue        bool           // whether to use the queue schema instead of offsets
+	timer        time.Duration  // see candidate.timer
 }
 
 var (
-	// watermillDefaults are one look a second, batches of 100 and an acknowledgement deadline of 30
-	// s for each message:
+	// watermillDefaults polls once a second, reads batches of 100, and allows 30 s to acknowledge
+	// each message:
 	// https://pkg.go.dev/github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql#SubscriberConfig and
 	// #DefaultPostgreSQLSchema.
 	watermillDefaults = watermillSettings{timer: time.Second}
 
-	// watermillTuned follows what the same pages say of each setting. PollInterval decides the
-	// latency; 1 ms is what the library's own tests use (pkg/sql/pubsub_test.go). Of
-	// SubscribeBatchSize they say that a small one "may have a negative impact on performance" and
-	// a large one has more delivered again after a crash: 5,000 is what River completes at once.
-	// AckDeadline 0 saves a timer for each message, and is safe with a handler that always
-	// acknowledges.
+	// watermillTuned follows the advice on the same pages. PollInterval determines the latency, and
+	// the library's own tests use 1 ms (pkg/sql/pubsub_test.go). A small SubscribeBatchSize "may
+	// have a negative impact on performance", and a large one redelivers more after a crash. 5,000
+	// matches River's completion batch. AckDeadline 0 saves a timer per message, and is safe with a
+	// handler that always acknowledges.
 	watermillTuned = watermillSettings{
 		pollInterval: time.Millisecond,
 		ackDeadline:  new(time.Duration),
@@ -48,8 +47,8 @@ var (
 		timer:        time.Millisecond,
 	}
 
-	// watermillTunedQueue is the same with rows that are settled one by one, as in a queue, and
-	// deleted, without which each look walks over all that are settled:
+	// watermillTunedQueue is watermillTuned with the queue schema, which acknowledges each row. It
+	// deletes acknowledged rows, because every poll would otherwise scan them:
 	// https://pkg.go.dev/github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql#PostgreSQLQueueSchema
 	// and #PostgreSQLQueueOffsetsAdapter.
 	watermillTunedQueue = watermillSettings{

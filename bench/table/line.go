@@ -9,19 +9,20 @@ import (
 	"github.com/outbox/outbox/internal/measure/report"
 )
 
-// line is a line of a table in the page. Its row's name and its label identify it.
+// line is one line of a Markdown table in docs/performance.md. The name of its row and its label
+// together identify it.
 type line struct {
 	label    string
-	cells    []cell // nil stays empty
-	optional bool   // a figure that was not measured becomes a dash
+	cells    []cell // A nil cell is left empty.
+	optional bool   // If true, a missing figure is shown as a dash instead of failing.
 }
 
 func newLine(label string, cells ...cell) line { return line{label: label, cells: cells} }
 
-// cell computes a figure.
+// cell computes the value of one table cell.
 type cell func(results) float64
 
-// median shows microseconds as milliseconds.
+// median returns a cell with the median of all rounds. It converts microseconds to milliseconds.
 func median(key string) cell {
 	if strings.Contains(key, "-us") {
 		return func(r results) float64 { return r.median(key) / 1000 }
@@ -29,12 +30,13 @@ func median(key string) cell {
 	return func(r results) float64 { return r.median(key) }
 }
 
-// worst is the highest round, in milliseconds.
+// worst returns a cell with the maximum of all rounds, in milliseconds.
 func worst(key string) cell {
 	return func(r results) float64 { return slices.Max(append([]float64{r.median(key)}, r[key]...)) / 1000 }
 }
 
-// besideFloor has a figure, its floor, and the ratio of both medians.
+// besideFloor returns a line with a figure's median, the median of its floor (baseline), and their
+// ratio.
 func besideFloor(label, key, floor string) line {
 	return newLine(label, median(key), median(floor), func(r results) float64 { return r.median(key) / r.median(floor) })
 }
@@ -62,5 +64,5 @@ func (row row) fill(r results) (lines []string, err error) {
 	return lines, nil
 }
 
-// head is the first cell of a line.
+// head returns the first cell of l in Markdown.
 func (row row) head(l line) string { return fmt.Sprintf("|`%s` %s|", row.name, l.label) }

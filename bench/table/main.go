@@ -3,7 +3,7 @@
 //
 //	go run ./bench/table [-write] [-rounds 5] [-profile cpu.prof] [ROW...]
 //
-// The name steady selects steady-100, steady-1000 and steady-3000. No name selects all rows.
+// The name steady selects steady-100, steady-1000 and steady-3000. Without names, all rows run.
 package main
 
 import (
@@ -61,9 +61,11 @@ func run(o options, names []string) (err error) {
 	}
 	var failed []string
 	for _, row := range rows {
-		if err := show(ctx, r, row); ctx.Err() != nil {
+		err := show(ctx, r, row)
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
-		} else if err != nil {
+		}
+		if err != nil {
 			fmt.Fprintf(os.Stderr, "%s: %v\n", row.name, err)
 			failed = append(failed, row.name)
 		}
@@ -74,7 +76,7 @@ func run(o options, names []string) (err error) {
 	return nil
 }
 
-// show measures a row, prints it, and writes it if that was asked for.
+// show measures a row and prints it. With -write, it also updates the page.
 func show(ctx context.Context, r *runner, row row) error {
 	fmt.Printf("\n== %s\n", row.name)
 	began := time.Now()

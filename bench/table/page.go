@@ -13,9 +13,9 @@ import (
 const (
 	pageFile  = "docs/performance.md"
 	chartFile = "docs/performance.svg"
-	// machineHead begins the line about the hardware.
+	// machineHead is the prefix of the line that describes the hardware.
 	machineHead = "Last run: "
-	// peersHead is the head of the table that the chart shows.
+	// peersHead is the header of the table that the chart shows.
 	peersHead = "|row|Outbox|River|watermill-sql|"
 )
 
@@ -31,7 +31,8 @@ func writePage(lines []string, machine string) error {
 	return errors.Join(os.WriteFile(pageFile, []byte(page), 0o644), os.WriteFile(chartFile, []byte(chart(page)), 0o644))
 }
 
-// update replaces the line about the hardware, and the lines of tables with the same first cells.
+// update returns page with a new description of the hardware. Each of lines replaces the table line
+// that has the same first cell.
 func update(page string, lines []string, machine string) (string, error) {
 	byHead := map[string]string{machineHead: machineHead + machine}
 	for _, line := range lines {
@@ -50,7 +51,7 @@ func update(page string, lines []string, machine string) (string, error) {
 
 func cellsOf(line string) []string { return strings.Split(strings.Trim(line, "|\r\n"), "|") }
 
-// chart draws each line of the peers' table that compares figures.
+// chart returns an SVG of the peers' table. It omits lines with fewer than two figures.
 func chart(page string) string {
 	_, table, _ := strings.Cut(page, peersHead)
 	table, _, _ = strings.Cut(table, "\n\n")

@@ -13,11 +13,12 @@ import (
 	"github.com/outbox/outbox/internal/measure/report"
 )
 
-// results has the value of each round of one benchmark. A key is a unit, such as "p50-us". Beside
-// the peers the candidate follows: "p50-us river/tuned".
+// results holds a benchmark's values, one per round. A key is a unit, such as "p50-us". For
+// bench/peers, the library and its settings follow the unit: "p50-us river/tuned".
 type results map[string][]float64
 
-// candidate leaves out the number of cores, which go test appends to a name.
+// candidate extracts the library and its settings from a benchmark name. It ignores the GOMAXPROCS
+// suffix that go test appends.
 var candidate = regexp.MustCompile(`/peer=([^/]+)/settings=(.+?)(-\d+)?$`)
 
 // parseResults reads the output of go test -bench.
@@ -28,20 +29,20 @@ func parseResults(output string) results {
 			continue
 		}
 		fields := strings.Fields(line)
-		of := ""
+		suffix := ""
 		if m := candidate.FindStringSubmatch(fields[0]); m != nil {
-			of = " " + m[1] + "/" + m[2]
+			suffix = " " + m[1] + "/" + m[2]
 		}
 		for i := 3; i < len(fields); i += 2 {
 			if value, err := strconv.ParseFloat(fields[i-1], 64); err == nil && fields[i] != "ns/op" {
-				r[fields[i]+of] = append(r[fields[i]+of], value)
+				r[fields[i]+suffix] = append(r[fields[i]+suffix], value)
 			}
 		}
 	}
 	return r
 }
 
-// median is NaN for a figure that was not measured.
+// median returns the median of all rounds, or NaN if the figure was not measured.
 func (r results) median(key string) float64 {
 	if len(r[key]) == 0 {
 		return math.NaN()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// module is the folder of a program with benchmarks.
+// module is the directory of a package with benchmarks.
 type module string
 
 const (
@@ -20,13 +20,13 @@ type row struct {
 	name       string
 	module     module
 	benchmark  string
-	length     time.Duration // of a round; 0: one whole backlog
-	once       bool          // it has one long round
-	autovacuum bool          // as the peers always have
+	length     time.Duration // the duration of a round; 0 means until the backlog is drained
+	once       bool          // whether to run a single round, regardless of -rounds
+	autovacuum bool          // whether autovacuum is on; for bench/peers it always is
 	lines      []line
 }
 
-// Candidates of bench/peers, as they follow a unit.
+// These suffixes follow the unit in a key of results, and select a candidate of bench/peers.
 const (
 	ours       = " outbox/defaults"
 	named      = " outbox/named-group"
@@ -37,7 +37,8 @@ const (
 	keyOnly    = " bare/primary-key"
 )
 
-// underLoad is the length of a round under load. A shorter one makes a p99 of two or three stalls.
+// underLoad is the duration of a round under load. In a shorter round, two or three stalls would
+// determine the p99.
 const underLoad = 10 * time.Second
 
 var allRows = []row{
@@ -111,7 +112,8 @@ func steady(rate int, more ...line) row {
 	return row{name: fmt.Sprint("steady-", rate), module: peers, benchmark: fmt.Sprint("Steady/rate=", rate), length: underLoad, lines: append(lines, more...)}
 }
 
-// cpuLines need Linux, and a server on this machine.
+// cpuLines returns the lines for CPU time. They are optional, because they need Linux and a local
+// server.
 func cpuLines() []line {
 	lines := []line{
 		besidePeers("worker", "cpu-worker"),
@@ -150,13 +152,15 @@ func byMinute(label, unit string) line {
 	return l
 }
 
-// shareOfIndexes compares times for a commit, because times add up and rates do not.
+// shareOfIndexes returns the percentage of the difference to watermill-sql that the indexes
+// explain. It compares times per commit, because times add up and rates do not.
 func shareOfIndexes(r results) float64 {
 	took := func(candidate string) float64 { return 1 / r.median("commits/s"+candidate) }
 	return 100 * (took(bare) - took(keyOnly)) / (took(ours) - took(watermill))
 }
 
-// selectRows takes whole names, and names up to a hyphen.
+// selectRows returns the rows that match names, or all rows if there are no names. A name matches a
+// row's full name, or a prefix that ends before a hyphen.
 func selectRows(names []string) (selected []row, err error) {
 	if len(names) == 0 {
 		return allRows, nil

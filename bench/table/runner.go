@@ -17,21 +17,21 @@ import (
 	"github.com/outbox/outbox/internal/measure/benchserver"
 )
 
-// runner builds the benchmarks once, and keeps the servers between rows.
+// runner runs the benchmarks. It builds them once, and reuses the servers for all rows.
 type runner struct {
 	options
-	folder             string // of the programs
-	commit             string // that they are built from
+	folder             string // the temporary directory for the test binaries
+	commit             string // the commit that the binaries are built from
 	vacuumed, noVacuum benchserver.Server
 }
 
 func newRunner(o options) (*runner, error) {
-	const patience = 5 * time.Minute
+	const startTimeout = 5 * time.Minute
 	folder, err := os.MkdirTemp("", "outbox-table-")
 	return &runner{
 		options: o, folder: folder,
-		vacuumed: benchserver.Server{Name: "table", Patience: patience},
-		noVacuum: benchserver.Server{Name: "table", Patience: patience, Settings: map[string]string{"autovacuum": "off"}},
+		vacuumed: benchserver.Server{Name: "table", Patience: startTimeout},
+		noVacuum: benchserver.Server{Name: "table", Patience: startTimeout, Settings: map[string]string{"autovacuum": "off"}},
 	}, err
 }
 
@@ -66,7 +66,7 @@ func (r *runner) build(ctx context.Context, rows []row) error {
 	return nil
 }
 
-// address leads to a server like the one that the row's benchmark would start.
+// address returns the connection URL of a server with the settings that the row's benchmark needs.
 func (r *runner) address(ctx context.Context, row row) (string, error) {
 	server := &r.noVacuum
 	if row.module == peers || row.autovacuum {
@@ -105,7 +105,7 @@ func (r *runner) measure(ctx context.Context, row row) (results, error) {
 	return parseResults(string(output)), nil
 }
 
-// describe says when and where a row was measured.
+// describe returns the date, commit, machine and PostgreSQL version of a row's measurement.
 func (r *runner) describe(ctx context.Context, row row) (string, error) {
 	address, err := r.address(ctx, row)
 	if err != nil {

@@ -13,15 +13,16 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// agedRounds is how many measurements a median has.
+// agedRounds is the number of measurements from which a median is taken.
 const agedRounds = 5
 
-// Aged returns the workload of an outbox in its third year, with a history of so many events.
+// Aged returns a workload that measures an outbox in its third year of use. events is the number of
+// events in its history.
 func Aged(events int) Workload {
 	return Workload{Name: fmt.Sprint("Aged/events=", events), Budget: 30 * time.Second, run: history(events).run}
 }
 
-// history is the number of events in the fixture of package aged.
+// history implements [Aged]. Its value is the number of events in the fixture of package aged.
 type history int
 
 func (h history) run(ctx context.Context, t *trial) ([]Figure, error) {
@@ -80,11 +81,12 @@ func (h history) run(ctx context.Context, t *trial) ([]Figure, error) {
 	return append(figures, Figure{Unit: "first-us", Value: float64(first.Microseconds())}, idle, drained), err
 }
 
-// newcomer is the subscriber of a group that the fixture does not know.
+// newcomer belongs to a group that is not in the fixture, so its first start can be measured.
 var newcomer = aged.Subscriber{Group: "reports", Name: "daily", Type: aged.Placed}
 
-// agedProgram returns a function that subscribes the subscribers of a group. The handler is that
-// of the group's first subscriber, which wants every event of the measurements.
+// agedProgram returns a function that registers a group's subscribers on a worker. Only the group's
+// first subscriber calls handle. That subscriber receives every event that the measurements
+// publish.
 func agedProgram(group string, handle func(*outbox.Event)) func(*outbox.Worker) error {
 	return func(w *outbox.Worker) error {
 		var errs []error
@@ -104,8 +106,8 @@ func agedProgram(group string, handle func(*outbox.Event)) func(*outbox.Worker) 
 	}
 }
 
-// timeStart publishes an event and starts a group. It returns the time until a handler has the
-// event. The other groups then catch up.
+// timeStart publishes an event, starts a group, and returns the time until the event reaches a
+// handler. Before it returns, it lets the other groups catch up.
 func timeStart(ctx context.Context, db *Database, group string) (time.Duration, error) {
 	var id int64
 	err := db.pool.QueryRow(ctx, "SELECT events.publish('order', 1, $1)", aged.Placed).Scan(&id)
@@ -177,7 +179,7 @@ func (all agedWorkers) awaitSettled(ctx context.Context) error {
 	return all.each(func(w *worker) error { return w.waitUntil(ctx, w.settled) })
 }
 
-// compareIdle returns the latency of single events in two outboxes, in which all groups run.
+// compareIdle compares the latency of single events in two outboxes, with all groups running.
 func compareIdle(ctx context.Context, t *trial, arms [2]*latencyArm, dbs [2]*Database) (f Figure, err error) {
 	for i, a := range arms {
 		a.others = []*arrivals{newArrivals(), newArrivals()}
@@ -197,7 +199,7 @@ func compareIdle(ctx context.Context, t *trial, arms [2]*latencyArm, dbs [2]*Dat
 	return compare("p50-us", arms[0].fromCommit.at(50), arms[1].fromCommit.at(50)), err
 }
 
-// compareDrains returns the rates at which all groups work off a backlog in two outboxes.
+// compareDrains compares the rates at which all groups drain a backlog in two outboxes.
 func compareDrains(ctx context.Context, t *trial, dbs [2]*Database, events int) (Figure, error) {
 	var rates [2][]float64
 	for range agedRounds {
@@ -212,15 +214,17 @@ func compareDrains(ctx context.Context, t *trial, dbs [2]*Database, events int) 
 	return compare("events/s", Median(rates[0]), Median(rates[1])), nil
 }
 
-// timeDrain makes a backlog. It returns the time from the first delivery until all groups have
-// settled the backlog.
+// timeDrain inserts a backlog. It returns the time from the first delivery until all groups have
+// settled the backlog, that is, written the outcome of every event.
 func timeDrain(ctx context.Context, db *Database, events int) (time.Duration, error) {
 	_, err := db.preload(ctx, drain{bytes: 20, aggregates: 100_000, events: events}, 0)
 	if err != nil {
 		return 0, err
 	}
 	var calls tally
-	workers, err := startAgedWorkers(ctx, db, func(_ int, e *outbox.Event) { _ = calls.Handle(ctx, e) }) // it never fails
+	workers, err := startAgedWorkers(ctx, db, func(_ int, e *outbox.Event) {
+		_ = calls.Handle(ctx, e) // never fails
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -231,7 +235,9 @@ func timeDrain(ctx context.Context, db *Database, events int) (time.Duration, er
 	err = workers.awaitSettled(ctx)
 	took := time.Since(*calls.began.Load())
 	err = errors.Join(err, workers.stop())
-	for _, group := range aged.Groups { // the next round begins with nothing left over
+
+	// Finish any remaining work, so that it does not slow down the next round.
+	for _, group := range aged.Groups {
 		if err == nil {
 			_, err = timeOnce(ctx, db, group)
 		}

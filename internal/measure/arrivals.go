@@ -9,15 +9,16 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 )
 
-// arrivals notes when each event reached a handler. One goroutine may wait.
+// arrivals records when each event first reached a handler. It is safe for concurrent use, but only
+// one goroutine at a time may call wait.
 type arrivals struct {
-	mu   sync.Mutex
-	at   map[int64]time.Time // by id
-	news chan struct{}       // holds a token after an arrival
+	mu    sync.Mutex
+	at    map[int64]time.Time // arrival times by event id
+	added chan struct{}       // signaled after each arrival
 }
 
 func newArrivals() *arrivals {
-	return &arrivals{at: make(map[int64]time.Time), news: make(chan struct{}, 1)}
+	return &arrivals{at: make(map[int64]time.Time), added: make(chan struct{}, 1)}
 }
 
 func (a *arrivals) add(id int64) {
@@ -27,26 +28,26 @@ func (a *arrivals) add(id int64) {
 		a.at[id] = now
 	}
 	a.mu.Unlock()
-	pause.Signal(a.news)
+	pause.Signal(a.added)
 }
 
-func (a *arrivals) of(id int64) (at time.Time, arrived bool) {
+func (a *arrivals) lookup(id int64) (at time.Time, arrived bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	at, arrived = a.at[id]
 	return at, arrived
 }
 
-// wait waits for an event, and returns when it arrived.
+// wait blocks until the event has arrived, and returns its arrival time.
 func (a *arrivals) wait(ctx context.Context, id int64) (time.Time, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("event %d has not arrived within %s", id, patience))
 	defer cancel()
 	for {
-		if at, arrived := a.of(id); arrived {
+		if at, arrived := a.lookup(id); arrived {
 			return at, nil
 		}
 		select {
-		case <-a.news:
+		case <-a.added:
 		case <-ctx.Done():
 			return time.Time{}, context.Cause(ctx)
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// additions are what the outbox adds to the specification's table.
+// additions lists the triggers, indexes and foreign keys that Outbox adds to the table in the
+// specification, each with the statement that drops it.
 var additions = []struct{ name, reason, drop string }{
 	{"outbox_announce_retry", "tells workers that a dead letter has become a retry", "DROP TRIGGER outbox_announce_retry ON events.outbox"},
 	{
@@ -39,8 +40,9 @@ var additions = []struct{ name, reason, drop string }{
 	{"outbox_retry_aggregate_idx", "finds an earlier failed event of the same aggregate", "DROP INDEX events.outbox_retry_aggregate_idx"},
 }
 
-// costs measures what the server pays for an insert and for a mark. The floor is the same table
-// after these statements, which drop additions.
+// costs measures the WAL and CPU time that the server spends to insert an event and to mark it as
+// published. Its elements are statements that drop additions. The floor is the same table after
+// those statements.
 type costs []string
 
 func costWorkloads() []Workload {
@@ -63,9 +65,11 @@ func (c costs) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	for began, first := time.Now(), true; first || time.Since(began) < t.budget; first = false {
+
+	began := time.Now()
+	for first := true; first || time.Since(began) < t.budget; first = false {
 		for _, table := range []*costTable{outbox, floor} {
-			if err := table.slice(ctx); err != nil {
+			if err := table.runSlice(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -78,14 +82,14 @@ func (c costs) run(ctx context.Context, t *trial) ([]Figure, error) {
 	}, nil
 }
 
-// costTable is an outbox in a database of its own.
+// costTable is one side of the comparison: an outbox in its own database, and its samples.
 type costTable struct {
 	conn         *pgx.Conn
-	usage        string // the server's last report about a statement
+	usage        string // the latest output of log_statement_stats
 	insert, mark cost
 }
 
-// cost is what one event costs the server, by slice: bytes of WAL, and microseconds of CPU.
+// cost holds one sample per slice of the cost of one event: WAL bytes and CPU microseconds.
 type cost struct{ log, cpu []float64 }
 
 func openCostTable(ctx context.Context, t *trial, drops []string) (*costTable, error) {
@@ -111,8 +115,9 @@ func openCostTable(ctx context.Context, t *trial, drops []string) (*costTable, e
 	return table, err
 }
 
-// slice inserts a thousand events, one a transaction, and marks them in hundreds as a worker does.
-func (t *costTable) slice(ctx context.Context) error {
+// runSlice inserts 1,000 events, one per transaction. It then marks them as published in batches of
+// 100, as a worker does.
+func (t *costTable) runSlice(ctx context.Context) error {
 	err := t.run(ctx, &t.insert, `DO $$ BEGIN
 		FOR i IN 1..1000 LOOP
 			INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -139,7 +144,7 @@ func (t *costTable) slice(ctx context.Context) error {
 	return nil
 }
 
-// run adds what a statement for a thousand events costs.
+// run executes a statement that processes 1,000 events, and appends the cost per event to c.
 func (t *costTable) run(ctx context.Context, c *cost, statement string) error {
 	const position = "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint"
 	var before, after int64

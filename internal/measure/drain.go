@@ -14,20 +14,20 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// drain measures how fast a worker works off a backlog, with a handler that does nothing.
+// drain measures how fast a worker drains a backlog, with a handler that does nothing.
 type drain struct {
-	bytes      int // of each event's data
+	bytes      int // the size of each event's data
 	aggregates int
 	events     int
 }
 
-// workload returns the drain with its budget and its share of `outbox bench`.
+// workload returns d as a [Workload] with the given Budget and Share.
 func (d drain) workload(budget time.Duration, share float64) Workload {
 	name := fmt.Sprintf("Drain/bytes=%d/aggregates=%d/events=%d", d.bytes, d.aggregates, d.events)
 	return Workload{Name: name, Budget: budget, Share: share, run: d.run}
 }
 
-// DrainWith compares a worker that has an option with one that has none.
+// DrainWith returns a workload that compares a worker's drain rate with and without option.
 func DrainWith(name string, option Option) Workload {
 	d := drain{bytes: 20, aggregates: 100_000, events: 100_000}
 	return Workload{Name: "Options/" + name, Budget: 30 * time.Second, run: func(ctx context.Context, t *trial) ([]Figure, error) {
@@ -35,14 +35,15 @@ func DrainWith(name string, option Option) Workload {
 	}}
 }
 
-// drainer works off a backlog and returns how long that took. It stops after the limit, if any.
+// drainer drains a backlog and returns the elapsed time. It stops early after limit, unless limit
+// is 0.
 type drainer func(ctx context.Context, db *Database, events int, limit time.Duration) (took time.Duration, err error)
 
 func (d drain) run(ctx context.Context, t *trial) ([]Figure, error) {
 	return d.compare(ctx, t, drainByWorker(nil), drainBarely)
 }
 
-// compare lets the worker and its floor take turns until the budget is spent.
+// compare measures worker and floor alternately, until another round would exceed the budget.
 func (d drain) compare(ctx context.Context, t *trial, worker, floor drainer) ([]Figure, error) {
 	db, err := t.database(ctx, migrations.NotifyGated)
 	if err != nil {
@@ -50,9 +51,10 @@ func (d drain) compare(ctx context.Context, t *trial, worker, floor drainer) ([]
 	}
 	var rates [2][]float64
 	backlog := d.events
-	// Each arm makes a backlog and works it off: four steps.
+	// A round has four steps: each of the two arms inserts a backlog and drains it.
 	limit := t.budget / 4
-	for began, rounds := time.Now(), time.Duration(1); ; rounds++ {
+	began := time.Now()
+	for rounds := time.Duration(1); ; rounds++ {
 		for _, i := range t.server.nextOrder() {
 			arm := []drainer{worker, floor}[i]
 			if err := db.exec(ctx, "TRUNCATE events.outbox CASCADE"); err != nil {
@@ -75,7 +77,7 @@ func (d drain) compare(ctx context.Context, t *trial, worker, floor drainer) ([]
 	}, nil
 }
 
-// once makes a backlog and works it off. It returns the rate, and the length of the backlog.
+// once inserts a backlog and drains it. It returns the events per second and the backlog's size.
 func (d drain) once(ctx context.Context, db *Database, drain drainer, limit time.Duration) (rate float64, events int, err error) {
 	events, err = db.preload(ctx, d, limit)
 	if err != nil {
@@ -95,10 +97,10 @@ func (d drain) once(ctx context.Context, db *Database, drain drainer, limit time
 	return ratio(float64(events-left), took.Seconds()), events, nil
 }
 
-// tally counts the events that a handler takes.
+// tally is a handler that counts the events it receives.
 type tally struct {
 	handled atomic.Int64
-	began   atomic.Pointer[time.Time] // when the first was on its way
+	began   atomic.Pointer[time.Time] // the start of the first delivery
 }
 
 func (t *tally) begin() {
@@ -114,7 +116,8 @@ func (t *tally) Handle(context.Context, *outbox.Event) error {
 	return nil
 }
 
-// drainByWorker measures from the first event handled until the last one is published.
+// drainByWorker returns a drainer that uses a real worker. It measures from the first delivery
+// until the last event is marked as published.
 func drainByWorker(option Option) drainer {
 	return func(ctx context.Context, db *Database, events int, limit time.Duration) (took time.Duration, err error) {
 		t := &tally{}
@@ -122,7 +125,7 @@ func drainByWorker(option Option) drainer {
 	}
 }
 
-// drain lets a worker deliver a backlog to a handler that keeps the tally.
+// drain runs a worker that delivers a backlog to h. The handler must count its events in t.
 func (t *tally) drain(ctx context.Context, db *Database, h outbox.Handler, events int, limit time.Duration, option Option) (took time.Duration, err error) {
 	var published atomic.Int64
 	w, err := startWorker(ctx, db, h, func(ctx context.Context, c *outbox.Config) (err error) {
@@ -154,7 +157,8 @@ func (t *tally) drain(ctx context.Context, db *Database, h outbox.Handler, event
 	took = time.Since(*t.began.Load())
 	err = w.stop()
 	switch n := t.handled.Load(); {
-	case n < int64(events): // the stop has settled the rest of what was handled
+	case n < int64(events):
+		// The limit cut the run short. Include the shutdown, which settled the last events.
 		took = time.Since(*t.began.Load())
 	case n > int64(events) && err == nil:
 		err = fmt.Errorf("%d events were handled %d times", events, n)
@@ -165,11 +169,13 @@ func (t *tally) drain(ctx context.Context, db *Database, h outbox.Handler, event
 // preloadChunk is how many events one statement inserts.
 const preloadChunk = 10_000
 
-// preload inserts a backlog, and stops early after the limit, unless that is 0.
+// preload inserts the backlog that b describes, and returns the number of events inserted. It stops
+// early after limit, unless limit is 0.
 func (d *Database) preload(ctx context.Context, b drain, limit time.Duration) (events int, err error) {
+	// The data is random, so that PostgreSQL cannot compress it.
 	random := make([]byte, b.bytes)
-	_, _ = rand.Read(random)                                                 // never fails
-	data := base64.RawURLEncoding.EncodeToString(random)[:max(b.bytes-2, 1)] // PostgreSQL cannot compress it
+	_, _ = rand.Read(random) // never fails
+	data := base64.RawURLEncoding.EncodeToString(random)[:max(b.bytes-2, 1)]
 	for began := time.Now(); events < b.events && (events == 0 || limit == 0 || time.Since(began) < limit); {
 		chunk := min(preloadChunk, b.events-events)
 		_, err := d.pool.Exec(ctx, `
@@ -184,7 +190,8 @@ func (d *Database) preload(ctx context.Context, b drain, limit time.Duration) (e
 	return events, d.vacuum(ctx)
 }
 
-// vacuum cleans up and makes a checkpoint. PostgreSQL would do that later, and slow down one arm.
+// vacuum runs VACUUM and, if the role may, CHECKPOINT. Otherwise PostgreSQL would run them later,
+// and slow down only one arm.
 func (d *Database) vacuum(ctx context.Context) error {
 	if err := d.exec(ctx, "VACUUM (ANALYZE) events.outbox"); err != nil {
 		return err
@@ -196,8 +203,8 @@ func (d *Database) vacuum(ctx context.Context) error {
 	return err
 }
 
-// hindered is a drain of a table with many published events, while another session has a
-// transaction open. That transaction keeps PostgreSQL from removing their index entries.
+// hindered measures a drain of a table with many published events, while another session keeps a
+// transaction open. That transaction prevents PostgreSQL from removing their dead index entries.
 type hindered struct {
 	published int
 	hindrance []string // the statements of the other session
@@ -208,7 +215,8 @@ var (
 	openWriter   = []string{"CREATE TABLE unrelated (n int)", "BEGIN", "INSERT INTO unrelated VALUES (1)"}
 )
 
-// run measures the worker and the floor with the hindrance, and then the worker without it.
+// run measures the worker and the floor while the transaction is open, and then the worker again
+// after it has ended.
 func (h hindered) run(ctx context.Context, t *trial) ([]Figure, error) {
 	db, err := t.database(ctx, migrations.NotifyGated)
 	if err != nil {

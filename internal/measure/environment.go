@@ -13,14 +13,14 @@ import (
 	"github.com/outbox/outbox/internal/measure/cputime"
 )
 
-// Fact is something that the figures depend on.
+// Fact is a property of the environment that affects the results, such as the PostgreSQL version.
 type Fact struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 }
 
-// Environment describes the server and this machine. It names no host and no path. version is that
-// of the outbox.
+// Environment describes the server and this machine, without host names or paths. version is the
+// version of Outbox.
 func (s *Server) Environment(ctx context.Context, version string) (facts []Fact, err error) {
 	var postgres, settings string
 	var roundTrips []float64
@@ -51,7 +51,7 @@ func (s *Server) Environment(ctx context.Context, version string) (facts []Fact,
 	}, nil
 }
 
-// machine describes this machine. Only Linux tells the processor and the memory.
+// machine describes this machine. The CPU model and the memory size are only available on Linux.
 func machine() string {
 	text := fmt.Sprintf("%s/%s; %d cores", runtime.GOOS, runtime.GOARCH, runtime.GOMAXPROCS(0))
 	if cpu, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -65,10 +65,11 @@ func machine() string {
 	return text
 }
 
-// machineTime returns the seconds that the average core has been busy, or 0 without Linux.
+// machineTime returns the busy time since boot in seconds, averaged over all cores. It returns 0 on
+// systems other than Linux.
 func machineTime() float64 { return cputime.Machine().Busy / 100 / float64(runtime.NumCPU()) }
 
-// field returns the value of the first line "name: value".
+// field returns the value from the first line of text that has the form "name: value".
 func field(text, name string) string {
 	for line := range strings.Lines(text) {
 		key, value, found := strings.Cut(line, ":")

@@ -20,8 +20,8 @@ const (
 	floorMarkers = 2
 )
 
-// waiter returns a function that waits until a floor should look for events.
-func (w wakes) waiter(ctx context.Context, conn *pgx.Conn, commits <-chan struct{}) (wait func(context.Context) error, err error) {
+// waiter returns a function that blocks until the floor should fetch again.
+func (w wakeMode) waiter(ctx context.Context, conn *pgx.Conn, commits <-chan struct{}) (wait func(context.Context) error, err error) {
 	var ticks <-chan time.Time
 	switch w {
 	case notified:
@@ -65,7 +65,7 @@ func fetchNew(ctx context.Context, conn *pgx.Conn, wait func(context.Context) er
 	}
 }
 
-// fetchPage reads unpublished events after an id, and returns their ids.
+// fetchPage reads up to limit unpublished events with ids above after, and returns their ids.
 func fetchPage(ctx context.Context, conn querier, after int64, limit int) (ids []int64, err error) {
 	rows, err := conn.Query(ctx, `
 		SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at FROM events.outbox
@@ -81,13 +81,13 @@ func fetchPage(ctx context.Context, conn querier, after int64, limit int) (ids [
 	return ids, err
 }
 
-// querier is a session or a pool.
+// querier is a connection or a pool.
 type querier interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
 }
 
-// drainBarely is the floor of Drain: one goroutine reads pages, two others mark them as published.
-// It measures from the first page to the last mark.
+// drainBarely is the floor of Drain: one goroutine reads pages of events, and two others mark them
+// as published. It measures from the arrival of the first page until the last UPDATE has finished.
 func drainBarely(ctx context.Context, db *Database, _ int, limit time.Duration) (took time.Duration, err error) {
 	pages := make(chan []int64, floorMarkers)
 	all, ctx := errgroup.WithContext(ctx)

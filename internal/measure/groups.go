@@ -17,7 +17,8 @@ func inGroup(name string) Option {
 	}
 }
 
-// idleGroups compares the latency of three groups with that of one. Every delivery counts.
+// idleGroups compares the latency of three groups with the latency of a single group. Each delivery
+// to a group is one sample.
 func idleGroups(ctx context.Context, t *trial) ([]Figure, error) {
 	var arms []*latencyArm
 	for _, groups := range [][]string{{"a", "b", "c"}, {"a"}} {
@@ -34,7 +35,7 @@ func idleGroups(ctx context.Context, t *trial) ([]Figure, error) {
 	return percentiles(arms[0].fromCommit, arms[1].fromCommit), err
 }
 
-// startGroups starts a worker for each group. The arrivals of ids up to a backlog are not noted.
+// startGroups starts a worker for each group. Arrivals are only recorded for ids above backlog.
 func (a *latencyArm) startGroups(ctx context.Context, t *trial, db *Database, backlog int, groups ...string) error {
 	for n, group := range groups {
 		arrived := a.arrivals
@@ -61,11 +62,13 @@ func (a *latencyArm) startGroups(ctx context.Context, t *trial, db *Database, ba
 	return nil
 }
 
-// Down returns the workload of a group that is stopped while this many events pass.
+// Down returns a workload in which one group is stopped while another handles the given number of
+// events. It measures the running group's latency, and then how fast the stopped group catches up.
 func Down(events int) Workload {
 	return Workload{Name: fmt.Sprint("Down/events=", events), Budget: 12 * time.Second, run: down(events).run}
 }
 
+// down implements [Down]. Its value is the number of events in the backlog.
 type down int
 
 func (d down) run(ctx context.Context, t *trial) ([]Figure, error) {
@@ -80,18 +83,18 @@ func (d down) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The first event of the warm-up waits for the backlog.
+	// The first warm-up event also waits until the running group has drained the backlog.
 	if err := oneByOne(ctx, t.budget, running, floor); err != nil {
 		return nil, err
 	}
-	var rows, lacked int
+	var rows, undelivered int
 	err = db.pool.QueryRow(ctx, `SELECT
 		(SELECT count(*) FROM events.outbox_owed) + (SELECT count(*) FROM events.outbox_mark WHERE subscriber LIKE 'stopped/%'),
-		(SELECT count(*) FROM events.outbox)`).Scan(&rows, &lacked)
+		(SELECT count(*) FROM events.outbox)`).Scan(&rows, &undelivered)
 	if err != nil {
 		return nil, fmt.Errorf("count rows: %w", err)
 	}
-	caughtUp, err := catchUp(ctx, t, db, lacked)
+	caughtUp, err := catchUp(ctx, t, db, undelivered)
 	return append([]Figure{
 		compare("p50-us", running.fromCommit.at(50), floor.fromCommit.at(50)),
 		compare("p99-us", running.fromCommit.at(99), floor.fromCommit.at(99)),
@@ -99,7 +102,7 @@ func (d down) run(ctx context.Context, t *trial) ([]Figure, error) {
 	}, caughtUp...), err
 }
 
-// startFloor starts the only group of an outbox that has as many events, all published.
+// startFloor starts a single group on an outbox with the same number of events, all published.
 func (d down) startFloor(ctx context.Context, t *trial) (*latencyArm, error) {
 	a, db, err := latency{}.newArm(ctx, t, migrations.NotifyGated)
 	if err != nil {
@@ -111,7 +114,8 @@ func (d down) startFloor(ctx context.Context, t *trial) (*latencyArm, error) {
 	return a, a.startGroups(ctx, t, db, int(d), "running")
 }
 
-// startBesideStopped registers a group and stops it. Then it starts another one on a backlog.
+// startBesideStopped registers one group and stops it, inserts the backlog, and starts a second
+// group.
 func (d down) startBesideStopped(ctx context.Context, t *trial) (*latencyArm, *Database, error) {
 	a, db, err := latency{}.newArm(ctx, t, migrations.NotifyGated)
 	if err != nil {
@@ -130,7 +134,8 @@ func (d down) startBesideStopped(ctx context.Context, t *trial) (*latencyArm, *D
 	return a, db, a.startGroups(ctx, t, db, int(d), "running")
 }
 
-// catchUp starts the stopped group in a process of its own, until all events are published.
+// catchUp runs the stopped group in a child process, and measures it until all events are marked as
+// published.
 func catchUp(ctx context.Context, t *trial, db *Database, events int) ([]Figure, error) {
 	p, err := t.process(ctx, db, processGroup+"=stopped", fmt.Sprint(processEvents, "=", events))
 	if err != nil {

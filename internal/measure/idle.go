@@ -9,7 +9,8 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// idle measures what a worker costs that has nothing to do. Nothing else may run in this process.
+// idle measures the queries and CPU time of an idle worker. The CPU time covers the whole process,
+// so nothing else may run in it.
 func idle(ctx context.Context, t *trial) ([]Figure, error) {
 	db, err := t.database(ctx, migrations.NotifyGated)
 	if err != nil {
@@ -19,7 +20,7 @@ func idle(ctx context.Context, t *trial) ([]Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	debug.FreeOSMemory() // or the garbage of earlier workloads would cost time below
+	debug.FreeOSMemory() // Keep the garbage of earlier workloads out of the measurement.
 	if err := wait(ctx, t.budget/4); err != nil {
 		return nil, err
 	}

@@ -13,13 +13,13 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// wakes is how a worker and its floor learn of new events.
-type wakes int
+// wakeMode selects how a worker and its floor learn of new events.
+type wakeMode int
 
 const (
-	notified wakes = iota // by NOTIFY
-	woken                 // the publisher calls Worker.Wake after its commit; there is no NOTIFY
-	polling               // they only poll
+	notified wakeMode = iota // by NOTIFY
+	woken                    // by a call of Worker.Wake after each commit, without NOTIFY
+	polling                  // by polling only
 )
 
 // warmUp is how many single events are published before the measurement.
@@ -27,9 +27,9 @@ const warmUp = 50
 
 // latency measures the time from a publisher to the handler.
 type latency struct {
-	wakes wakes
-	// rate is how many events a second are due. With 0 each event waits until the last one is
-	// settled.
+	wakes wakeMode
+	// rate is the number of events to publish per second. If it is 0, each event is published only
+	// after the previous one is settled.
 	rate float64
 }
 
@@ -37,17 +37,19 @@ type latency struct {
 type latencyArm struct {
 	publishers []*pgx.Conn
 	arrivals   *arrivals
-	others     []*arrivals                 // of further groups
+	others     []*arrivals                 // the arrivals of any additional groups
 	wake       func()                      // called after each commit
-	settled    func(context.Context) error // waits until all that arrived is settled
-	complete   bool                        // every event must arrive
+	settled    func(context.Context) error // waits until all delivered events are settled
+	complete   bool                        // false for the floor, which may miss events
 
-	fromDue, fromCommit *durations
-	unsent, missed      int
+	fromDue    *durations // latencies from the time at which each event was due
+	fromCommit *durations // latencies from the acknowledgement of each commit
+	unsent     int        // events skipped because the publishers fell too far behind
+	missed     int        // committed events that never arrived
 }
 
-// forget drops what was measured so far.
-func (a *latencyArm) forget() {
+// reset discards the samples collected so far.
+func (a *latencyArm) reset() {
 	a.fromDue = &durations{}
 	a.fromCommit = &durations{}
 	a.unsent = 0
@@ -100,7 +102,7 @@ func (l latency) startWorker(ctx context.Context, t *trial, option Option) (*lat
 	return a, db, w.waitReady(ctx)
 }
 
-// startFloor starts a session that is woken the same way and reads new events.
+// startFloor starts a session that only reads new events. It is woken the same way as the worker.
 func (l latency) startFloor(ctx context.Context, t *trial) (*latencyArm, error) {
 	a, db, err := l.newArm(ctx, t, migrations.NotifyAlways)
 	if err != nil {
@@ -134,7 +136,8 @@ func (l latency) startFloor(ctx context.Context, t *trial) (*latencyArm, error) 
 	return a, nil
 }
 
-// newArm opens the publishers of an arm. They only notify if that is measured.
+// newArm creates an arm's database and connects its publishers. mode only applies if the workload
+// measures NOTIFY. Otherwise notifications are off.
 func (l latency) newArm(ctx context.Context, t *trial, mode migrations.NotifyMode) (*latencyArm, *Database, error) {
 	if l.wakes != notified {
 		mode = migrations.NotifyOff
@@ -148,7 +151,7 @@ func (l latency) newArm(ctx context.Context, t *trial, mode migrations.NotifyMod
 		wake:     func() {},
 		settled:  func(context.Context) error { return nil },
 	}
-	a.forget()
+	a.reset()
 	a.publishers, err = t.connect(ctx, db, steadyPublishers)
 	if err != nil {
 		return nil, nil, err
@@ -156,7 +159,7 @@ func (l latency) newArm(ctx context.Context, t *trial, mode migrations.NotifyMod
 	return a, db, prepare(ctx, a.publishers, publishSmall)
 }
 
-// oneByOne publishes single events to both arms in turn, and measures from commit to handler.
+// oneByOne publishes single events to each arm in turn, and measures from commit to handler.
 func oneByOne(ctx context.Context, budget time.Duration, arms ...*latencyArm) error {
 	began := time.Now()
 	for n := 0; n <= warmUp || time.Since(began) < budget; n++ {
@@ -165,12 +168,12 @@ func oneByOne(ctx context.Context, budget time.Duration, arms ...*latencyArm) er
 		}
 		for _, a := range arms {
 			if n == warmUp {
-				a.forget()
+				a.reset()
 			}
 			if err := a.publishAndWait(ctx); err != nil {
 				return err
 			}
-			// The pause is irregular, so that no timer of the worker keeps step with it.
+			// Jitter keeps the events from synchronizing with one of the worker's timers.
 			time.Sleep(time.Millisecond + rand.N(2*time.Millisecond))
 		}
 	}
@@ -194,7 +197,7 @@ func (a *latencyArm) publishAndWait(ctx context.Context) error {
 	return a.settled(ctx)
 }
 
-// steady publishes by a schedule. The arms take turns. The first slice of each warms up.
+// steady publishes at l.rate, to each arm in turn. The first slice of each arm is a warm-up.
 func (l latency) steady(ctx context.Context, budget time.Duration, arms ...*latencyArm) error {
 	const slices = 3
 	length := budget / 10
@@ -202,7 +205,7 @@ func (l latency) steady(ctx context.Context, budget time.Duration, arms ...*late
 		dues := schedule(l.rate, length, uint64(slice))
 		for _, a := range arms {
 			if slice == 1 {
-				a.forget()
+				a.reset()
 			}
 			if err := a.publishBySchedule(ctx, dues); err != nil {
 				return err
@@ -213,8 +216,9 @@ func (l latency) steady(ctx context.Context, budget time.Duration, arms ...*late
 	return nil
 }
 
-// publishBySchedule publishes one slice, and waits until all of it has arrived. An event counts
-// from the time that it was due: if a publisher is late, its delay is part of the latency.
+// publishBySchedule publishes an event at each offset in dues, and waits for the events to arrive.
+// Latency is measured from the time at which an event was due, so it includes the delay of a late
+// publisher.
 func (a *latencyArm) publishBySchedule(ctx context.Context, dues []time.Duration) error {
 	start := time.Now()
 	events, err := a.publishAll(ctx, start, dues)
@@ -222,13 +226,14 @@ func (a *latencyArm) publishBySchedule(ctx context.Context, dues []time.Duration
 		return err
 	}
 	ended := time.Now()
-	// This event commits last and has the highest id. A floor never sees an earlier one after it.
+	// This sentinel event commits last and has the highest id. Once it has arrived, the floor will
+	// never read an earlier event.
 	if err := a.publishAndWait(ctx); err != nil {
 		return err
 	}
 	for i, event := range events {
 		due := start.Add(dues[i])
-		at, arrived := a.arrivals.of(event.id)
+		at, arrived := a.arrivals.lookup(event.id)
 		if !arrived && event.id != 0 && a.complete {
 			at, err = a.arrivals.wait(ctx, event.id)
 			if err != nil {
@@ -250,14 +255,18 @@ func (a *latencyArm) publishBySchedule(ctx context.Context, dues []time.Duration
 	return nil
 }
 
-// publishAll publishes each event when it is due. It gives up what a slow server has no time for:
-// such an event has no id.
+// publishAll publishes each event when it is due. If the server falls too far behind, the remaining
+// events are skipped, and their id is 0 in the result.
 func (a *latencyArm) publishAll(ctx context.Context, start time.Time, dues []time.Duration) ([]published, error) {
-	events := make([]published, len(dues)) // each is written by one publisher
+	events := make([]published, len(dues)) // Each element has a single writer.
 	giveUp := start.Add(2*dues[len(dues)-1] + 200*time.Millisecond)
 	var next atomic.Int64
-	return events, inAll(ctx, a.publishers, func(ctx context.Context, conn *pgx.Conn) (err error) {
-		for i := next.Add(1) - 1; i < int64(len(dues)) && time.Now().Before(giveUp); i = next.Add(1) - 1 {
+	return events, onEachConn(ctx, a.publishers, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		for {
+			i := next.Add(1) - 1
+			if i >= int64(len(dues)) || !time.Now().Before(giveUp) {
+				return nil
+			}
 			if early := dues[i] - time.Since(start); early > 0 {
 				pause.Exactly(early)
 			}
@@ -267,12 +276,11 @@ func (a *latencyArm) publishAll(ctx context.Context, start time.Time, dues []tim
 			}
 			a.wake()
 		}
-		return nil
 	})
 }
 
-// schedule returns when events are due. They are as irregular as those of many independent sources:
-// a Poisson process. The same seed returns the same schedule.
+// schedule returns the offsets at which events are due. They follow a Poisson process, like the
+// events of many independent publishers. The same seed returns the same schedule.
 func schedule(rate float64, length time.Duration, seed uint64) (dues []time.Duration) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	for due := time.Duration(0); ; {

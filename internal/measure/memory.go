@@ -9,11 +9,11 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// memory measures the resident size of a worker with a backlog, in a process of its own.
+// memory measures the resident set size of a worker with a backlog, in a child process.
 type memory struct {
 	events, aggregates int
-	// repeated, unless 0, makes the data of each event one letter, so many times. PostgreSQL stores
-	// that in about a hundredth of its size. The worker must deliver all of these events.
+	// If repeated is not 0, each event's data is one letter repeated that many times. PostgreSQL
+	// compresses it to about 1% of its size. The run then lasts until all events are delivered.
 	repeated int
 }
 
@@ -22,7 +22,7 @@ func (m memory) preload(ctx context.Context, db *Database) error {
 		_, err := db.preload(ctx, drain{events: m.events, aggregates: m.aggregates, bytes: 20}, 0)
 		return err
 	}
-	// The copies of the first row need no compressing.
+	// Copy the first row, so that PostgreSQL compresses the payload only once.
 	const insert = "INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) "
 	return db.exec(ctx,
 		fmt.Sprintf(insert+`VALUES ('order', md5('0')::uuid, 'order.placed', jsonb_build_object('version', 1, 'data', repeat('x', %d)))`, m.repeated),
@@ -67,7 +67,7 @@ func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	return []Figure{{Unit: "blocked-MiB", Value: blocked}, {Unit: "peak-MiB", Value: peak}}, err
 }
 
-// checkProc returns an error where mebibytes cannot work.
+// checkProc returns an error if /proc is unavailable, because mebibytes depends on it.
 func checkProc() error {
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		return fmt.Errorf("%w here: it needs Linux", errors.ErrUnsupported)
@@ -75,7 +75,7 @@ func checkProc() error {
 	return nil
 }
 
-// mebibytes reads a size of the process: proc(5).
+// mebibytes returns a field of /proc/PID/status, such as VmRSS, in MiB. See proc(5).
 func (p *process) mebibytes(name string) (size float64, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Process.Pid))
 	if err != nil {

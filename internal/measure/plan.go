@@ -1,7 +1,12 @@
-// Package measure is the plan of workloads that `go test -bench` and `outbox bench` run.
+// Package measure implements the workloads that `go test -bench` and `outbox bench` run.
+// bench/doc.go explains each figure that they report. The package uses these terms:
 //
-// Most workloads compare the outbox with a floor: a bare program with the same effect. Both take
-// turns in one run, so their ratio holds on any machine. bench/doc.go explains each figure.
+//   - A floor is a baseline: a minimal program with the same effect as the outbox. The two
+//     alternate within one run, so their ratio is comparable between machines.
+//   - An arm is one side of such a comparison.
+//   - A slice is one turn of an arm.
+//   - A trial is one run of a workload, and its budget is the time that it spends measuring.
+//   - An event is settled once the worker has written its outcome to the database.
 package measure
 
 import (
@@ -13,28 +18,29 @@ import (
 )
 
 const (
-	// workerSessions is how many sessions a worker, its floor and the measurement itself need at
-	// most.
+	// workerSessions is the maximum number of sessions for a worker, its floor and the measuring
+	// code together.
 	workerSessions = 24
-	// steadyPublishers is how many sessions share the events of Latency.
+	// steadyPublishers is the number of publishing sessions in the Latency workloads.
 	steadyPublishers = 8
 )
 
 // Workload is one measurement.
 type Workload struct {
-	// Name is that of the benchmark, such as Publish/sessions=16.
+	// Name is the benchmark's name, such as Publish/sessions=16.
 	Name string
-	// Budget is how long the benchmark measures. Setting up comes on top.
+	// Budget is how long the benchmark measures, excluding setup.
 	Budget time.Duration
-	// Share of the time of `outbox bench`. It skips a workload without a share.
+	// Share is the workload's weight when `outbox bench` divides its time. If it is 0, that command
+	// skips the workload.
 	Share float64
 
 	note       string // see Result.Note
-	publishers int    // sessions, if more than steadyPublishers
+	publishers int    // the number of publishing sessions, if above steadyPublishers
 	run        func(context.Context, *trial) ([]Figure, error)
 }
 
-// Plan returns the workloads of a fixed size, in order.
+// Plan returns the workloads that take no parameters, in the order in which they run.
 func Plan() []Workload {
 	const second = time.Second
 	plan := []Workload{
@@ -80,7 +86,7 @@ func Plan() []Workload {
 	return append(plan, costWorkloads()...)
 }
 
-// Run measures for about the given time. Setting up comes on top.
+// Run runs the workload. It measures for approximately budget, excluding setup.
 func (w Workload) Run(ctx context.Context, s *Server, budget time.Duration) (r Result, err error) {
 	t := &trial{server: s, budget: budget}
 	defer func() { err = errors.Join(err, t.end()) }()
@@ -91,8 +97,8 @@ func (w Workload) Run(ctx context.Context, s *Server, budget time.Duration) (r R
 	return Result{Name: w.Name, Note: w.note, Figures: figures}, nil
 }
 
-// RunQuick runs the workloads of `outbox bench`, and shares the budget out among them. It calls
-// progress before each one, with the part of the time that has gone by, from 0 to 1.
+// RunQuick runs the workloads of `outbox bench`, and divides budget among them by their Share.
+// Before each workload it calls progress with the fraction completed, from 0 to 1.
 func RunQuick(ctx context.Context, s *Server, budget time.Duration, progress func(name string, done float64)) ([]Result, error) {
 	free, err := s.freeConnections(ctx)
 	if err != nil {
@@ -119,7 +125,7 @@ func RunQuick(ctx context.Context, s *Server, budget time.Duration, progress fun
 	return results, nil
 }
 
-// quickPlan leaves out what needs more connections than the server has free.
+// quickPlan returns the workloads of `outbox bench` that fit into the server's free connections.
 func quickPlan(free int) ([]Workload, error) {
 	if least := workerSessions + steadyPublishers; free < least {
 		return nil, fmt.Errorf("the server has room for %d more connections, and bench needs %d: end some, or raise max_connections", free, least)

@@ -17,25 +17,28 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
+// These environment variables configure a worker in a child process.
 const (
-	// processAddress makes a program that calls ServeProcess a worker on that server.
+	// processAddress holds the server's connection URL. If it is set, ServeProcess runs a worker.
 	processAddress = "OUTBOX_BENCH_WORKER_ADDRESS"
-	// processDatabase names its database.
+	// processDatabase holds the name of the database.
 	processDatabase = "OUTBOX_BENCH_WORKER_DATABASE"
-	// processGroup may name its group.
+	// processGroup optionally holds the worker's group.
 	processGroup = "OUTBOX_BENCH_WORKER_GROUP"
-	// processEvents may hold a number of events. The worker prints a line when it has handled them.
+	// processEvents optionally holds a count. The worker prints a line once it has handled that
+	// many events.
 	processEvents = "OUTBOX_BENCH_WORKER_EVENTS"
 )
 
-// process is a worker in a process of its own. Its handlers wait until release is called.
+// process is a worker in a child process. Its handlers block until release is called.
 type process struct {
 	*exec.Cmd
 	input  io.WriteCloser
 	output *bufio.Scanner
 }
 
-// process starts this program again, as a worker, and waits until it is ready.
+// process starts the current executable as a worker, and waits until it is ready. variables are
+// additional environment entries, in the form NAME=value.
 func (t *trial) process(ctx context.Context, db *Database, variables ...string) (*process, error) {
 	executable, err := os.Executable()
 	if err != nil {
@@ -69,8 +72,9 @@ func (p *process) release() error {
 	return err
 }
 
-// ServeProcess returns at once, unless a workload has started this program as a worker. Then it
-// works until standard input ends, and exits. A program that runs such workloads calls it first.
+// ServeProcess returns immediately, unless a workload started this process as a worker. In that
+// case it runs the worker until standard input closes, and exits. An executable that runs such
+// workloads must call it first.
 func ServeProcess() {
 	address := os.Getenv(processAddress)
 	if address == "" {
@@ -117,6 +121,6 @@ func serveProcess(ctx context.Context, address string) error {
 		}
 		fmt.Println("handled")
 	}
-	_, _ = input.ReadByte() // the end, also if the other process has died
+	_, _ = input.ReadByte() // Block until the parent closes the pipe or dies.
 	return w.stop()
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// publisher publishes in a transaction.
+// publisher publishes one or more events in tx.
 type publisher func(ctx context.Context, tx pgx.Tx) error
 
-// smallMessage is an event with 20 bytes of data, of an aggregate of its own.
+// smallMessage returns an event with 20 bytes of data and a new aggregate id.
 func smallMessage() outbox.Message {
 	return outbox.Message{AggregateType: "order", AggregateID: uuid.New(), EventType: "order.placed", Data: "xxxxxxxxxxxxxxxxxx"}
 }
@@ -28,8 +28,8 @@ func publishSmall(ctx context.Context, tx pgx.Tx) error {
 	return err
 }
 
-// inAll calls do for all sessions at once.
-func inAll(ctx context.Context, conns []*pgx.Conn, do func(context.Context, *pgx.Conn) error) error {
+// onEachConn calls do concurrently for every connection, and returns the first error.
+func onEachConn(ctx context.Context, conns []*pgx.Conn, do func(context.Context, *pgx.Conn) error) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for _, conn := range conns {
 		all.Go(func() error { return do(ctx, conn) })
@@ -39,7 +39,7 @@ func inAll(ctx context.Context, conns []*pgx.Conn, do func(context.Context, *pgx
 
 // prepare publishes and rolls back, so that each session has its statements prepared.
 func prepare(ctx context.Context, conns []*pgx.Conn, publish publisher) error {
-	return inAll(ctx, conns, func(ctx context.Context, conn *pgx.Conn) error {
+	return onEachConn(ctx, conns, func(ctx context.Context, conn *pgx.Conn) error {
 		tx, err := conn.Begin(ctx)
 		if err != nil {
 			return err
@@ -48,7 +48,8 @@ func prepare(ctx context.Context, conns []*pgx.Conn, publish publisher) error {
 	})
 }
 
-// commit publishes in a transaction. It returns when COMMIT was sent, and when it was acknowledged.
+// commit runs publish in a transaction. It returns the times at which COMMIT was sent and
+// acknowledged.
 func commit(ctx context.Context, conn *pgx.Conn, publish publisher) (sent, acked time.Time, err error) {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
@@ -78,22 +79,22 @@ func publishOne(ctx context.Context, conn *pgx.Conn) (p published, err error) {
 	return p, err
 }
 
-// publishArm is one way to publish.
+// publishArm is one of the compared ways to publish, with its samples.
 type publishArm struct {
 	mode    migrations.NotifyMode
 	publish publisher
-	events  int // of each transaction
+	events  int // events per transaction
 
-	rates   []float64 // events a second, of each slice
+	rates   []float64 // events per second, one sample per slice
 	commits durations
 }
 
 func (a *publishArm) rate() float64 { return Median(a.rates) }
 
-// publish measures what the outbox costs sessions that publish one event in each transaction.
+// publish measures the outbox's overhead for sessions that publish one event per transaction.
 type publish struct {
 	sessions int
-	apart    bool // the worker has a process of its own
+	apart    bool // whether the worker runs in a child process
 }
 
 func (p publish) run(ctx context.Context, t *trial) ([]Figure, error) {
@@ -119,8 +120,8 @@ func (p publish) run(ctx context.Context, t *trial) ([]Figure, error) {
 	), nil
 }
 
-// publishBatch measures one session that calls PublishBatch with so many events. The floor is one
-// INSERT of the same rows, which has nothing to check or to encode.
+// publishBatch measures one session that calls PublishBatch. Its value is the batch size. The floor
+// is a single INSERT of the same rows, without validation or encoding.
 type publishBatch int
 
 func (size publishBatch) run(ctx context.Context, t *trial) ([]Figure, error) {
@@ -152,7 +153,7 @@ func (size publishBatch) insert(ctx context.Context, tx pgx.Tx) error {
 	return err
 }
 
-// takeTurns measures the arms in slices, with the same sessions.
+// takeTurns measures the arms alternately, on the same sessions.
 func takeTurns(ctx context.Context, t *trial, p publish, arms ...*publishArm) error {
 	const slices = 3
 	db, err := t.database(ctx, migrations.NotifyGated)
@@ -166,7 +167,7 @@ func takeTurns(ctx context.Context, t *trial, p publish, arms ...*publishArm) er
 	length := t.budget / time.Duration(slices*len(arms))
 	for range slices {
 		for _, a := range arms {
-			if err := a.slice(ctx, &trial{server: t.server, budget: length}, db, conns, p.apart); err != nil {
+			if err := a.runSlice(ctx, &trial{server: t.server, budget: length}, db, conns, p.apart); err != nil {
 				return err
 			}
 		}
@@ -174,8 +175,8 @@ func takeTurns(ctx context.Context, t *trial, p publish, arms ...*publishArm) er
 	return nil
 }
 
-// slice publishes in all sessions as fast as possible, while a worker delivers the events.
-func (a *publishArm) slice(ctx context.Context, t *trial, db *Database, conns []*pgx.Conn, apart bool) (err error) {
+// runSlice publishes in all sessions as fast as possible, while a worker delivers the events.
+func (a *publishArm) runSlice(ctx context.Context, t *trial, db *Database, conns []*pgx.Conn, apart bool) (err error) {
 	defer func() { err = errors.Join(err, t.end()) }()
 	if err := db.setNotify(ctx, a.mode); err != nil {
 		return err
@@ -197,7 +198,7 @@ func (a *publishArm) slice(ctx context.Context, t *trial, db *Database, conns []
 	}
 	var events atomic.Int64
 	began := time.Now()
-	err = inAll(ctx, conns, func(ctx context.Context, conn *pgx.Conn) error {
+	err = onEachConn(ctx, conns, func(ctx context.Context, conn *pgx.Conn) error {
 		for first := true; first || time.Since(began) < t.budget; first = false {
 			sent, acked, err := commit(ctx, conn, a.publish)
 			if err != nil {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// rest measures what the server does for a worker that has delivered one event and is left alone.
-// The WAL is that of the whole server, so nothing else may use it.
+// rest measures the server load of a worker that has delivered one event and is then idle. WAL is
+// counted for the whole server, so nothing else may use the server.
 func rest(ctx context.Context, t *trial) ([]Figure, error) {
 	a, db, err := latency{}.startWorker(ctx, t, nil)
 	if err != nil {
@@ -21,8 +21,8 @@ func rest(ctx context.Context, t *trial) ([]Figure, error) {
 	if err := a.publishAndWait(ctx); err != nil {
 		return nil, err
 	}
-	// The first half is for settling: sessions report their statistics up to 10 s late, and the
-	// background writer logs a record up to 15 s after the last write.
+	// Only the second half of the budget is measured. Sessions report their statistics up to 10 s
+	// late, and the background writer logs a record up to 15 s after the last write.
 	var transactions, wal, ids [2]float64
 	var at [2]time.Time
 	for i := range at {

@@ -13,20 +13,23 @@ import (
 // Route is a sink and the broker behind it.
 type Route struct {
 	Sink outbox.Handler
-	// Direct sends so many messages without a database, as fast as the broker's client can.
+	// Direct sends the given number of messages as fast as the broker's client can, without a
+	// database.
 	Direct func(ctx context.Context, messages int) error
-	// RoundTrip asks the broker something that costs it nothing.
+	// RoundTrip sends a trivial request to the broker and waits for the reply.
 	RoundTrip func(ctx context.Context) error
-	// Consume calls arrived with the id of each event that comes out of the broker, until ctx ends.
+	// Consume calls arrived with the id of each event that the broker delivers, until ctx is
+	// canceled.
 	Consume func(ctx context.Context, arrived func(id int64)) error
 	Close   func()
 }
 
-// Opener starts a broker at a distance, and its sink.
+// Opener starts a broker with simulated network latency, and connects a sink to it.
 type Opener func() (*Route, error)
 
-// DrainTo measures how fast a worker works off a backlog into a broker. The floor is the slower one
-// of the same worker without a sink, and of the broker's client without a worker.
+// DrainTo returns a workload that measures how fast a worker drains a backlog into a broker. The
+// floor is the lower of two rates: the worker without a sink, and the broker's client without a
+// worker.
 func DrainTo(name string, aggregates, events int, open Opener) Workload {
 	d := drain{bytes: 300, aggregates: aggregates, events: events}
 	return Workload{Name: fmt.Sprintf("Brokers/%s/aggregates=%d", name, aggregates), Budget: 10 * time.Second, run: func(ctx context.Context, t *trial) ([]Figure, error) {
@@ -43,32 +46,36 @@ func DrainTo(name string, aggregates, events int, open Opener) Workload {
 	}}
 }
 
-// drain is a drainer into the sink.
+// drain is a [drainer] that delivers the backlog to r.Sink.
 func (r *Route) drain(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
-	s := &counted{sink: r.Sink}
+	s := &countingSink{sink: r.Sink}
 	if batches, ok := r.Sink.(outbox.BatchHandler); ok {
-		return s.drain(ctx, db, countedBatches{s, batches}, events, limit, nil)
+		return s.drain(ctx, db, countingBatchSink{s, batches}, events, limit, nil)
 	}
 	return s.drain(ctx, db, s, events, limit, nil)
 }
 
-// compare lets the sink and its two floors take turns until the budget is spent.
+// compare measures the sink and its two floors alternately, until another round would exceed the
+// budget.
 func (r *Route) compare(ctx context.Context, t *trial, db *Database, d drain) ([]Figure, error) {
-	few := d // opens connections and creates topics
+	// A small warm-up opens the connections and creates the topics.
+	few := d
 	few.events = min(d.events, 200)
 	_, _, err := few.once(ctx, db, r.drain, 0)
 	if err := errors.Join(err, r.Direct(ctx, few.events)); err != nil {
 		return nil, fmt.Errorf("warm up: %w", err)
 	}
-	var spent float64 // by both floors in this round, in seconds of the whole machine
+
+	var spent float64 // the machineTime that the worker without a sink used in this round
 	alone := func(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
 		before := machineTime()
 		defer func() { spent = machineTime() - before }()
 		return drainByWorker(nil)(ctx, db, events, limit)
 	}
 	var rates [2][]float64
-	var direct, allowed []float64
-	for began, rounds := time.Now(), time.Duration(1); ; rounds++ {
+	var direct, cpuBoundRates []float64
+	began := time.Now()
+	for rounds := time.Duration(1); ; rounds++ {
 		for _, i := range t.server.nextOrder() {
 			arm := []drainer{r.drain, alone}[i]
 			if err := db.exec(ctx, "TRUNCATE events.outbox CASCADE"); err != nil {
@@ -86,7 +93,7 @@ func (r *Route) compare(ctx context.Context, t *trial, db *Database, d drain) ([
 			return nil, fmt.Errorf("send without a worker: %w", err)
 		}
 		direct = append(direct, ratio(float64(d.events), time.Since(start).Seconds()))
-		allowed = append(allowed, ratio(float64(d.events), spent+machineTime()-before))
+		cpuBoundRates = append(cpuBoundRates, ratio(float64(d.events), spent+machineTime()-before))
 		if took := time.Since(began); took+took/rounds > t.budget {
 			break
 		}
@@ -99,12 +106,12 @@ func (r *Route) compare(ctx context.Context, t *trial, db *Database, d drain) ([
 		{Unit: "worker-events/s", Value: worker},
 		{Unit: "client-events/s", Value: client},
 		{Unit: "both-events/s", Value: ratio(1, ratio(1, worker)+ratio(1, client))},
-		{Unit: "cpu-events/s", Value: Median(allowed)},
+		{Unit: "cpu-events/s", Value: Median(cpuBoundRates)},
 	}, nil
 }
 
-// LatencyTo measures one event at a time from the acknowledgement of its commit to a consumer
-// behind the broker. The floor is the time to a handler, and one round trip of the broker.
+// LatencyTo returns a workload that times single events from the acknowledgement of their commit to
+// the broker's consumer. The floor is the latency to a handler plus one round trip to the broker.
 func LatencyTo(name string, open Opener) Workload {
 	return Workload{Name: "Brokers/" + name + "/latency", Budget: 10 * time.Second, run: func(ctx context.Context, t *trial) ([]Figure, error) {
 		route, err := open()
@@ -148,13 +155,13 @@ func LatencyTo(name string, open Opener) Workload {
 	}}
 }
 
-// counted is a sink with a tally.
-type counted struct {
+// countingSink wraps a sink and counts its successful deliveries.
+type countingSink struct {
 	tally
 	sink outbox.Handler
 }
 
-func (c *counted) Handle(ctx context.Context, e *outbox.Event) error {
+func (c *countingSink) Handle(ctx context.Context, e *outbox.Event) error {
 	c.begin()
 	err := c.sink.Handle(ctx, e)
 	if err == nil {
@@ -163,13 +170,13 @@ func (c *counted) Handle(ctx context.Context, e *outbox.Event) error {
 	return err
 }
 
-// countedBatches is a sink with a tally that takes batches.
-type countedBatches struct {
-	*counted
+// countingBatchSink is a countingSink for a sink that accepts batches.
+type countingBatchSink struct {
+	*countingSink
 	batches outbox.BatchHandler
 }
 
-func (c countedBatches) HandleBatch(ctx context.Context, events []*outbox.Event) error {
+func (c countingBatchSink) HandleBatch(ctx context.Context, events []*outbox.Event) error {
 	c.begin()
 	err := c.batches.HandleBatch(ctx, events)
 	switch some, partly := errors.AsType[*outbox.BatchError](err); {

@@ -11,9 +11,10 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// Scheduled returns two workloads beside so many events that are scheduled for later days. One
-// measures the latency of ordinary events; its floor is a worker without scheduled events. The
-// other measures how late scheduled events reach their handler.
+// Scheduled returns two workloads for an outbox with many events scheduled for later days. waiting
+// is the number of those events. The first workload measures the latency of ordinary events,
+// against an outbox without scheduled events. The second measures how late scheduled events reach
+// their handler.
 func Scheduled(waiting int) []Workload {
 	s := scheduled(waiting)
 	return []Workload{
@@ -22,6 +23,7 @@ func Scheduled(waiting int) []Workload {
 	}
 }
 
+// scheduled implements [Scheduled]. Its value is the number of events scheduled for later days.
 type scheduled int
 
 func (s scheduled) preload(ctx context.Context, db *Database) error {
@@ -52,8 +54,8 @@ func (s scheduled) idle(ctx context.Context, t *trial) ([]Figure, error) {
 	return percentiles(with.fromCommit, without.fromCommit), nil
 }
 
-// lateness schedules bursts of events two seconds ahead. Between two bursts the worker knows of no
-// near event, so it has to find the next by its poll. The server must share this machine's clock.
+// lateness schedules bursts of events two seconds ahead. Between bursts no event is due soon, so
+// the worker must discover the next burst by polling. The server must share this machine's clock.
 func (s scheduled) lateness(ctx context.Context, t *trial) ([]Figure, error) {
 	const (
 		burst = 50

@@ -15,13 +15,13 @@ import (
 // Proxy forwards connections to the server.
 type Proxy interface {
 	Addr() string
-	// Blackhole stops all bytes of open and new connections, until Heal.
+	// Blackhole stops all traffic on existing and new connections, until Heal is called.
 	Blackhole()
 	Heal()
 }
 
-// Silent measures the longest wait of an event after Config.ListenURL has gone silent. The main
-// address keeps working.
+// Silent returns a workload that measures the maximum latency after the connections to
+// Config.ListenURL stop responding. The pool's connections keep working.
 func Silent(newProxy func(network, target string) Proxy) Workload {
 	const rate = 50
 	return Workload{Name: "Silent", Budget: 4 * time.Second, run: func(ctx context.Context, t *trial) ([]Figure, error) {
@@ -36,11 +36,11 @@ func Silent(newProxy func(network, target string) Proxy) Workload {
 		if err != nil {
 			return nil, err
 		}
-		// The silence begins anywhere between two polls.
+		// Start the outage at a random point between two polls.
 		if err := a.publishBySchedule(ctx, schedule(rate, rand.N(poller.DefaultPollInterval), 0)); err != nil {
 			return nil, err
 		}
-		a.forget()
+		a.reset()
 		proxy.Blackhole()
 		defer proxy.Heal()
 		if err := a.publishBySchedule(ctx, schedule(rate, t.budget, 1)); err != nil {

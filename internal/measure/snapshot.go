@@ -10,8 +10,9 @@ import (
 // SnapshotSlices is the number of equal periods for which [Snapshot] reports figures.
 const SnapshotSlices = 10
 
-// Snapshot measures a group under steady load while another session holds a snapshot, so that
-// PostgreSQL can remove no old row version. Each unit begins with its period, as in t1-p50-us.
+// Snapshot returns a workload that measures a group under steady load while another session holds a
+// snapshot. PostgreSQL then cannot remove dead row versions. Each unit is prefixed with its period,
+// as in t1-p50-us.
 func Snapshot(group string, rate float64) Workload {
 	name := "Snapshot/group=" + cmp.Or(group, "unnamed")
 	return Workload{Name: name, Budget: 10 * time.Minute, run: func(ctx context.Context, t *trial) (figures []Figure, _ error) {
@@ -25,12 +26,14 @@ func Snapshot(group string, rate float64) Workload {
 		}
 		unsent := 0
 		for slice := 1; slice <= SnapshotSlices; slice++ {
-			a.forget()
+			a.reset()
 			if err := a.publishBySchedule(ctx, schedule(rate, t.budget/SnapshotSlices, uint64(slice))); err != nil {
 				return nil, err
 			}
 			unsent += a.unsent
-			var size float64 // the holder asks, which proves that its transaction is still open
+
+			// Querying on the holder's connection also proves that its transaction is still open.
+			var size float64
 			err := holder.QueryRow(ctx, `SELECT sum(pg_total_relation_size(oid)) / 2 ^ 20 FROM pg_catalog.pg_class
 				WHERE relnamespace = 'events'::regnamespace AND relkind = 'r'`).Scan(&size)
 			if err != nil {

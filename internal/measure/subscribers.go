@@ -1,7 +1,7 @@
 package measure
 
-// tools/bench-compare.sh copies this file into commits that lack it. So it uses only names that
-// the last release has.
+// tools/bench-compare.sh copies this file into older commits, so it may only use identifiers that
+// exist in the last release.
 
 import (
 	"context"
@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// Subscribers returns workloads in which one program delivers a backlog of this many events to one
-// subscriber, and to three. They take as long as the backlog lasts.
+// Subscribers returns workloads in which one worker delivers a backlog of the given size to one
+// subscriber, or to three. They have no budget, and run until the backlog is drained.
 func Subscribers(events int) (plan []Workload) {
 	for _, n := range []int{1, 3} {
 		for _, aggregates := range []int{100_000, 100} {
@@ -69,15 +69,17 @@ func (f fanOut) run(ctx context.Context, t *trial) ([]Figure, error) {
 	}, err
 }
 
-// deliver returns the time from the first call of a handler until every subscriber has every event,
-// and all are published. The worker runs on, so that its sessions can be measured.
+// deliver returns the time from the first handler call until all events are delivered to every
+// subscriber and marked as published. It leaves the worker running, so that the CPU time of its
+// sessions can still be read.
 func (f fanOut) deliver(ctx context.Context, t *trial, db *Database) (time.Duration, error) {
 	var calls tally
 	var published atomic.Int64
 	w, err := startWorker(ctx, db, &calls, func(_ context.Context, c *outbox.Config) error {
 		c.Observer.Attached = func(w *outbox.Worker) {
 			for n := 2; n <= f.subscribers; n++ {
-				_ = w.Subscribe(outbox.AnyType, fmt.Sprint("bench", n), &calls) // Run returns the error
+				// Run returns any error from Subscribe.
+				_ = w.Subscribe(outbox.AnyType, fmt.Sprint("bench", n), &calls)
 			}
 		}
 		c.Observer.Settled = func(b outbox.SettledBatch) {
@@ -93,7 +95,7 @@ func (f fanOut) deliver(ctx context.Context, t *trial, db *Database) (time.Durat
 	t.atEnd(w.stop)
 	want := int64(f.subscribers * f.backlog.events)
 	err = w.waitUntil(ctx, func() bool {
-		time.Sleep(5 * time.Millisecond) // each look counts as CPU time of the worker
+		time.Sleep(5 * time.Millisecond) // Poll rarely: each check counts as the worker's CPU time.
 		return calls.handled.Load() >= want && published.Load() >= int64(f.backlog.events) && w.settled()
 	})
 	if err != nil {
@@ -105,7 +107,8 @@ func (f fanOut) deliver(ctx context.Context, t *trial, db *Database) (time.Durat
 	return time.Since(*calls.began.Load()), nil
 }
 
-// sessionTime returns the CPU time of the database's sessions that began after a time.
+// sessionTime returns the total CPU time of the database's sessions that started after the given
+// time.
 func sessionTime(ctx context.Context, conn *pgx.Conn, after time.Time) (sum time.Duration, err error) {
 	rows, _ := conn.Query(ctx, `SELECT pid FROM pg_catalog.pg_stat_activity
 		WHERE datname = current_database() AND backend_type = 'client backend' AND backend_start > $1`, after)

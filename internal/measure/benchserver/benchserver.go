@@ -1,4 +1,5 @@
-// Package benchserver provides the PostgreSQL of the benchmarks: a private one, or the user's.
+// Package benchserver provides the PostgreSQL server for benchmarks. It starts a private server,
+// unless the user names an existing one.
 package benchserver
 
 import (
@@ -15,10 +16,12 @@ import (
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
-// Variable may hold the address of a server to measure. Otherwise a private one is started.
+// Variable is the environment variable for the connection URL of a server to measure. If it is
+// empty, a private server is started.
 const Variable = "OUTBOX_BENCH_DATABASE_URL"
 
-// settings of a private server avoid checkpoints, which would slow down one side of a comparison.
+// settings configures a private server to avoid checkpoints, which would slow down only one side of
+// a comparison.
 var settings = map[string]string{
 	"shared_buffers":     "512MB",
 	"min_wal_size":       "1GB",
@@ -26,23 +29,23 @@ var settings = map[string]string{
 	"checkpoint_timeout": "1h",
 }
 
-// Server starts when Address is first called.
+// Server is a PostgreSQL server that starts on the first call of Address.
 type Server struct {
-	// Name begins each line about the progress of the start.
+	// Name is the prefix of the progress messages during startup.
 	Name string
-	// Settings are added to those of a private server.
+	// Settings holds additional PostgreSQL parameters for a private server.
 	Settings map[string]string
-	// Patience bounds the start.
+	// Patience is the timeout for starting a private server.
 	Patience time.Duration
 
 	mu      sync.Mutex
 	address string
 	stop    func() error
 	warm    bool
-	err     error // of the only attempt to start
+	err     error // the result of start, which is never retried
 }
 
-// Address returns a connection string: the value of [Variable], or a URL.
+// Address returns the value of [Variable] if it is set, and otherwise the private server's URL.
 func (s *Server) Address() (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,12 +74,12 @@ func (s *Server) start() error {
 	return nil
 }
 
-// warmSegments is how many segments of the log, of 16 MB each, Warm prepares.
+// warmSegments is the number of 16 MB WAL segments that Warm creates.
 const warmSegments = 32
 
-// Warm makes a private server create segments of its log, which a checkpoint then keeps for reuse.
-// A new server stalls all commits for each segment that it creates, so the first side of a
-// comparison would be the slowest. Warm does nothing to the user's server, or a second time.
+// Warm makes a private server create WAL segments, which a checkpoint then keeps for reuse. A new
+// server stalls all commits whenever it creates a segment, so the first side of a comparison would
+// be the slowest. Warm does nothing on the user's server, or when it is called again.
 func (s *Server) Warm(ctx context.Context) error {
 	address, err := s.Address()
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Process adds up the threads of a process: https://docs.kernel.org/scheduler/sched-stats.html.
+// Process returns the total CPU time of a process's threads. See
+// https://docs.kernel.org/scheduler/sched-stats.html.
 func Process(pid int) (sum time.Duration) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 	for _, file := range threads {
@@ -24,23 +25,23 @@ func Process(pid int) (sum time.Duration) {
 	return sum
 }
 
-// IsSession reports whether a process of this machine is a PostgreSQL session in the database. The
-// process id of a server on another machine can belong to anything here.
+// IsSession reports whether pid is a local PostgreSQL backend that is connected to database. A pid
+// that a remote server reports may belong to an unrelated process on this machine.
 func IsSession(pid int, database string) bool {
 	title, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return err == nil && bytes.Contains(title, []byte(database))
 }
 
-// Ticks is the time of all cores together, in hundredths of a second: proc_stat(5).
+// Ticks is the CPU time summed over all cores, in hundredths of a second. See proc_stat(5).
 type Ticks struct {
 	Busy  float64
-	Steal float64 // the host gave it to other machines
+	Steal float64 // time that the hypervisor gave to other virtual machines
 	All   float64
 }
 
 // Machine returns the ticks since the machine started.
 func Machine() Ticks {
-	stat, _ := os.ReadFile("/proc/stat") // without it the scan fails
+	stat, _ := os.ReadFile("/proc/stat") // After an error, Sscanf fails too.
 	var user, nice, system, idle, iowait, irq, softirq, steal float64
 	_, err := fmt.Sscanf(string(stat), "cpu %f %f %f %f %f %f %f %f", &user, &nice, &system, &idle, &iowait, &irq, &softirq, &steal)
 	if err != nil {

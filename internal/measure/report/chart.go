@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// chartHead takes the height and the title. A reader of Markdown sees the chart as an image, so it
-// brings its own colours.
+// chartHead is a format string that takes the height and the title. It includes the styles, because
+// Markdown embeds the chart as an image, which inherits none.
 const chartHead = `<svg xmlns="http://www.w3.org/2000/svg" class="chart" viewBox="0 0 760 %d" role="img">
 <title>%s</title>
 <style>
@@ -30,14 +30,14 @@ type Bar struct {
 	Text   string
 }
 
-// BarGroup has bars of one scale.
+// BarGroup is a set of bars that share a scale.
 type BarGroup struct {
 	Label string
 	Bars  []Bar
 }
 
-// BarChart returns an SVG with up to three series. The longest bar of each group has the same
-// length.
+// BarChart returns an SVG with up to three series. Each group is scaled so that its longest bar has
+// the full width.
 func BarChart(title string, series []string, groups []BarGroup) string {
 	const (
 		left   = 300
@@ -68,7 +68,8 @@ func BarChart(title string, series []string, groups []BarGroup) string {
 	return fmt.Sprintf(chartHead, y, escape(title)) + b.String() + "</svg>\n"
 }
 
-// Chart draws the first figure of each workload above its floor. It is empty if there is no floor.
+// Chart draws the first figure of each workload above its floor (baseline). It returns "" if no
+// workload has a floor.
 func (s *section) Chart() template.HTML {
 	var groups []BarGroup
 	for _, r := range s.results {

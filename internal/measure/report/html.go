@@ -5,7 +5,7 @@ import (
 	"io"
 )
 
-// WriteHTML writes one page that needs no other file.
+// WriteHTML writes the report as a self-contained HTML page.
 func (r Report) WriteHTML(w io.Writer) error {
 	return page.Execute(w, struct {
 		Report

@@ -13,18 +13,18 @@ import (
 	"github.com/outbox/outbox/internal/measure"
 )
 
-// Report is what one command has measured. It is also the JSON of `outbox bench`.
+// Report holds the results of one command. It also defines the JSON output of `outbox bench`.
 type Report struct {
 	Command     string           `json:"command"`
 	Environment []measure.Fact   `json:"environment"`
 	Results     []measure.Result `json:"results"`
 }
 
-// caution comes with every report.
+// caution is printed in every text and HTML report.
 const caution = "Absolute figures depend on the machine, its disk and its other work. The ratio to the floor does not: " +
 	"the floor is a bare program with the same effect, measured in the same run."
 
-// explanations have a title and a text for each group of workloads.
+// explanations maps each group of workloads to its title and description.
 var explanations = map[string][2]string{
 	"Latency": {
 		"From commit to handler",
@@ -64,7 +64,7 @@ func (r Report) sections() (sections []*section) {
 	return sections
 }
 
-// Rows returns the head of a table, and a row for each workload. A unit has up to three columns:
+// Rows returns a header row, followed by a row for each workload. A unit has up to three columns:
 // value, floor and ratio.
 func (s *section) Rows() [][]string {
 	type column struct {
@@ -103,7 +103,7 @@ func (s *section) Rows() [][]string {
 	return rows
 }
 
-// cells returns the value, the floor and the ratio, or an empty text for what a table leaves out.
+// cells formats the value, floor and ratio of f. A cell that tables omit is empty.
 func cells(f measure.Figure) (texts [3]string) {
 	if f.Detail {
 		return texts
@@ -118,13 +118,14 @@ func cells(f measure.Figure) (texts [3]string) {
 	return texts
 }
 
-// label is the name of a workload without its group.
+// label returns the name of a workload without its group.
 func label(r measure.Result) string {
 	_, name, _ := strings.Cut(r.Name, "/")
 	return name
 }
 
-// Number writes microseconds in the unit that fits, and thousands apart.
+// Number formats v with thousands separators. If unit ends in -us, v is in microseconds, and is
+// scaled to µs, ms or s.
 func Number(unit string, v float64) string {
 	if v < 0 {
 		return "-" + Number(unit, -v)

@@ -30,7 +30,7 @@ func example() Report {
 	}
 }
 
-// answers are what every form of the example says.
+// answers lists the texts that the example report must contain in every output format.
 var answers = []string{
 	"420 µs", "400 µs", "1.05 ×", "1.23 s", "2.20 ms", "0.50 ×", "unsent", "1,176", "2.04", "some_idx", "for somebody", "machine",
 }
