@@ -27,7 +27,7 @@ const alertsFile = "../prometheus/alerts.yaml"
 
 var promQL = parser.NewParser(parser.Options{})
 
-// rules are those of alerts.yaml, as Prometheus reads them.
+// rules parses alerts.yaml with Prometheus's own parser.
 func rules(t *testing.T) []rulefmt.Rule {
 	t.Helper()
 	groups, errs := rulefmt.ParseFile(alertsFile, false, model.UTF8Validation, promQL, slog.New(slog.DiscardHandler))
@@ -44,7 +44,7 @@ func rules(t *testing.T) []rulefmt.Rule {
 	return all
 }
 
-// TestAlerts has each alert say how bad it is, since when, and what to do.
+// TestAlerts checks that each alert has a severity, a duration, and instructions for the operator.
 func TestAlerts(t *testing.T) {
 	t.Parallel()
 	runbook, err := os.ReadFile("../../docs/operations.md")
@@ -83,7 +83,8 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("%s: the runbook has no %q; it has %q", r.Alert, r.Annotations["runbook_url"], anchors)
 		}
 		description := r.Annotations["description"]
-		command := description[strings.LastIndex(description, ": ")+1:] // which ends it
+		// The description ends with a command.
+		command := description[strings.LastIndex(description, ": ")+1:]
 		command = strings.TrimSpace(command)
 		name, rest, _ := strings.Cut(command, " ")
 		switch {
@@ -95,7 +96,7 @@ func TestAlerts(t *testing.T) {
 	}
 }
 
-// unitTests is the part of promtool's form of unit tests that alerts_test.yaml uses.
+// unitTests is the subset of promtool's unit test format that alerts_test.yaml uses.
 type unitTests struct {
 	RuleFiles          []string       `yaml:"rule_files"`
 	EvaluationInterval model.Duration `yaml:"evaluation_interval"`
@@ -114,10 +115,10 @@ type unitTests struct {
 	}
 }
 
-// TestUnitTests runs alerts_test.yaml. promtool, which does the same, links the clients of every
-// cloud, and Prometheus's package of rules adds two minutes of processor time to the three that the
-// rest takes to compile. The engine that evaluates is linked by the reader of rules anyway. What it
-// leaves to do is here: to hold samples, and to count how long an alert has been one.
+// TestUnitTests runs alerts_test.yaml without promtool, which links the clients of every cloud. It
+// also avoids Prometheus's rules package, which would raise the compile time from three CPU minutes
+// to five. The rule parser already links the PromQL engine, so this file only has to store samples
+// and track how long each alert has been active.
 func TestUnitTests(t *testing.T) {
 	t.Parallel()
 	const file = "../prometheus/alerts_test.yaml"
@@ -171,7 +172,7 @@ func show(labels, annotations map[string]string) string {
 	return fmt.Sprintf("labels %q annotations %q", labels, annotations) // fmt sorts the keys
 }
 
-// firing evaluates a rule at each interval until a time, and returns which alerts are firing then.
+// firing evaluates rule at each interval up to until, and returns the alerts that are firing then.
 func firing(t *testing.T, rule rulefmt.Rule, series *samples, until, interval time.Duration) []string {
 	t.Helper()
 	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, Parser: promQL})
@@ -265,7 +266,7 @@ func (s *samples) Querier(mint, maxt int64) (storage.Querier, error) {
 	}}, nil
 }
 
-// seriesSet walks over series.
+// seriesSet is a [storage.SeriesSet] over a slice.
 type seriesSet struct {
 	series []promql.Series
 	next   int

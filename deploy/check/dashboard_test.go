@@ -17,7 +17,7 @@ import (
 // notShown are the metrics that the dashboard leaves out.
 var notShown = []string{"outbox_owner"} // deprecated
 
-// panel is what matters here of one of Grafana's.
+// panel holds the fields of a Grafana panel that the tests check.
 type panel struct {
 	ID          int
 	Type        string
@@ -36,7 +36,7 @@ type dashboard struct {
 	}
 }
 
-// interval replaces Grafana's variables by what it may put there.
+// interval replaces Grafana's variables with example values.
 var interval = strings.NewReplacer("$__rate_interval", "1m", "$namespace", ".*", "$job", "billing")
 
 func readDashboard(t *testing.T) dashboard {
@@ -55,7 +55,7 @@ func readDashboard(t *testing.T) dashboard {
 func TestDashboard(t *testing.T) {
 	t.Parallel()
 	d := readDashboard(t)
-	if d.UID != "outbox" || d.SchemaVersion < 39 { // 39 is that of Grafana 11
+	if d.UID != "outbox" || d.SchemaVersion < 39 { // Grafana 11 uses version 39.
 		t.Errorf("uid %q, schemaVersion %d", d.UID, d.SchemaVersion)
 	}
 	var variables []string
@@ -104,7 +104,7 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// described are the metrics of a worker, without the suffixes of histograms.
+// described returns the names of a worker's metrics, without histogram suffixes.
 func described(t *testing.T) []string {
 	t.Helper()
 	to := make(chan *prometheus.Desc, 1000)
@@ -112,7 +112,8 @@ func described(t *testing.T) []string {
 	close(to)
 	var names []string
 	for d := range to {
-		name := regexp.MustCompile(`fqName: "([^"]+)"`).FindStringSubmatch(d.String()) // Desc has no other way to tell
+		// Desc has no accessor for the name.
+		name := regexp.MustCompile(`fqName: "([^"]+)"`).FindStringSubmatch(d.String())
 		if name == nil {
 			t.Fatalf("no name in %s", d)
 		}
@@ -124,12 +125,12 @@ func described(t *testing.T) []string {
 	return names
 }
 
-// metricsOf are the metrics that an expression asks for.
+// metricsOf returns the names of the metrics that a PromQL expression selects.
 func metricsOf(t *testing.T, expr string) []string {
 	t.Helper()
 	parsed, err := promQL.ParseExpr(interval.Replace(expr))
 	if err != nil {
-		return nil // another test says so
+		return nil // Another test reports syntax errors.
 	}
 	var names []string
 	parser.Inspect(parsed, func(n parser.Node, _ []parser.Node) error {
@@ -141,8 +142,8 @@ func metricsOf(t *testing.T, expr string) []string {
 	return names
 }
 
-// TestMetrics has alerts and the dashboard ask for metrics that there are, and the dashboard show
-// all of them.
+// TestMetrics checks that the alerts and the dashboard only use existing metrics, and that the
+// dashboard shows every metric.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	known := described(t)

@@ -1,5 +1,5 @@
-// Package check tests what is in deploy/: that alerts fire when they should, and that metrics,
-// flags and paths exist.
+// Package check tests the files in deploy/. It checks that alerts fire when they should, and that
+// the metrics, flags and paths in those files exist.
 package check
 
 import (
@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// binary is the program, built from this tree by the command of the Dockerfile.
+// binary is the path of the CLI, built from this tree with the Dockerfile's build command.
 var binary string
 
 func TestMain(m *testing.M) {
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		build := exec.Command("sh", "-c", command[1]+binary+command[2])
-		// as in a clone
+		// Build as in a fresh clone: from the root, with the default workspace.
 		build.Dir = "../.."
 		build.Env = append(os.Environ(), "GOWORK=")
 		if out, err := build.CombinedOutput(); err != nil {
@@ -53,8 +53,8 @@ var help = struct {
 	of map[string]string
 }{of: make(map[string]string)}
 
-// helpOf is what the program says of a command; of one that does not exist it says what its parent
-// does.
+// helpOf returns a command's --help output. For an unknown command, the CLI prints the help of its
+// parent.
 func helpOf(t *testing.T, command []string) string {
 	t.Helper()
 	help.Lock()
@@ -70,7 +70,7 @@ func helpOf(t *testing.T, command []string) string {
 	return help.of[name]
 }
 
-// mustKnow fails the test unless the program has such a command with such flags.
+// mustKnow fails the test unless the CLI has the command and the flags in arguments.
 func mustKnow(t *testing.T, arguments []string) {
 	t.Helper()
 	var command []string

@@ -22,11 +22,11 @@ import (
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-// afterGrace is what an orderly shutdown can take once --shutdown-grace is over: 5 s for handlers
-// to notice, 10 s to mark what was delivered, 4 s for requests and traces.
+// afterGrace is the time that a graceful shutdown can take beyond --shutdown-grace: 5 s for
+// canceled handlers to return, 10 s to record deliveries, and 4 s for requests and traces.
 const afterGrace = 20 * time.Second
 
-// settings are the lines name=value of a unit or an environment file, by name.
+// settings parses the name=value lines of a systemd unit or an environment file.
 func settings(t *testing.T, file string) map[string][]string {
 	t.Helper()
 	content, err := os.ReadFile(file)
@@ -36,14 +36,14 @@ func settings(t *testing.T, file string) map[string][]string {
 	found := make(map[string][]string)
 	for line := range strings.Lines(string(content)) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok && !strings.HasPrefix(name, "# ") {
-			name = strings.TrimPrefix(name, "#") // an example that is switched off
+			name = strings.TrimPrefix(name, "#") // Include commented-out examples.
 			found[name] = append(found[name], value)
 		}
 	}
 	return found
 }
 
-// graceOfRun is the default of --shutdown-grace.
+// graceOfRun returns the default of --shutdown-grace.
 func graceOfRun(t *testing.T) time.Duration {
 	t.Helper()
 	found := regexp.MustCompile(`--shutdown-grace duration.*\(default (\w+)\)`).FindStringSubmatch(helpOf(t, []string{"run"}))
@@ -85,7 +85,7 @@ func TestSystemdUnit(t *testing.T) {
 	}
 }
 
-// TestSystemdVerifies asks systemd itself, with a program at the path of ExecStart that is there.
+// TestSystemdVerifies runs systemd-analyze on the unit, with ExecStart set to an existing binary.
 func TestSystemdVerifies(t *testing.T) {
 	t.Parallel()
 	analyze := installed.Program(t, "systemd-analyze")
@@ -98,13 +98,13 @@ func TestSystemdVerifies(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := exec.CommandContext(t.Context(), analyze, "verify", unit).CombinedOutput()
-	// It warns of the machine's other units too.
+	// systemd-analyze also warns about unrelated units on this machine.
 	if err != nil || bytes.Contains(out, []byte("outbox.service")) {
 		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
 	}
 }
 
-// manifest is what matters here of an object of Kubernetes.
+// manifest holds the fields of a Kubernetes object that the tests check.
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name string }
@@ -228,7 +228,7 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// TestImage has the program of the Dockerfile need nothing of the image: no libraries, no zones.
+// TestImage checks that the binary needs no shared libraries or time zone files from the image.
 func TestImage(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "linux" {
@@ -243,8 +243,8 @@ func TestImage(t *testing.T) {
 			}
 		}
 	}
-	// A closed port: a zone that is not known is wrong usage, exit code 2, before the database is
-	// asked.
+	// The database port is closed, so a valid zone leads to exit code 1. An unknown zone is a usage
+	// error, with exit code 2, before any connection attempt.
 	for zone, want := range map[string]int{"Europe/Berlin": 1, "Europe/Nowhere": 2} {
 		run := exec.CommandContext(t.Context(), binary, "run", "--sink=discard", "--database-url=postgres://u@127.0.0.1:1/d", "--archive-at=04:00", "--archive-zone="+zone)
 		run.Env = []string{}

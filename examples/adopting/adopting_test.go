@@ -17,7 +17,7 @@ const (
 	withOutbox   = "3"
 )
 
-// move is a team on its way through the guide.
+// move holds the state of a team that follows docs/adopting.md, step by step.
 type move struct {
 	*team
 	customers *customers
@@ -107,13 +107,13 @@ func (m *move) runPilot() {
 		}
 	}
 
-	// The team's own DELETE goes on beside the pilot.
+	// The team's own DELETE still works while the pilot runs.
 	m.enqueue(asynq.NewTask(ownArchiveTask, nil))
 	m.awaitCount(0, "events.outbox WHERE published_at < now() - interval '30 days 1 hour'")
 	m.deadLetters = append(m.deadLetters, m.letPollerGiveUp())
 }
 
-// abortCutover takes the way back that is open until the poller is retired.
+// abortCutover rolls the cutover back, which is possible until the poller is retired.
 func (m *move) abortCutover() {
 	m.poller.stop()
 	m.worker = m.deploy("worker")
@@ -175,7 +175,7 @@ func (m *move) rollBackCanary() {
 	m.awaitOutput("outbox status", "forget-standby")
 	m.operate("outbox group forget-standby billing")
 
-	// The refund of the second canary is not given up. It waits for the next deploy.
+	// The second canary's refund is not discarded. It waits for the next deploy.
 	canary = m.deploy("worker-refunds")
 	m.publishRefundPastLedger()
 	canary.stop()
@@ -209,8 +209,8 @@ func (m *move) rollBackRelease() {
 	}
 }
 
-// returnToPoller takes the way back after the cutover. The worker leaves events that have
-// published_at although a subscriber lacks them: the poller would never see those.
+// returnToPoller rolls back after the cutover. The worker leaves events that have published_at set
+// although a subscriber has not received them. The poller would never fetch those events.
 func (m *move) returnToPoller() {
 	failed := m.failReceipt()
 	held := m.customers.pay(paymentOf(failed.SubscriptionID))
@@ -274,14 +274,14 @@ func (m *move) checkDeadLetters() {
 	}
 }
 
-// giveUp makes a dead letter of the worker's failed receipt, as ten attempts would in three days.
+// giveUp turns a failed receipt into a dead letter, as ten attempts over three days would.
 func (m *move) giveUp(payment transfer) {
 	m.t.Helper()
 	m.db.Exec(m.t, `UPDATE events.outbox_owed SET retry_count = 10, next_retry_at = 'infinity'
 		WHERE outbox_id = $1`, m.eventID(payment))
 }
 
-// awaitNewPayment proves that somebody delivers.
+// awaitNewPayment makes a payment and waits for it, which proves that events are being delivered.
 func (m *move) awaitNewPayment() {
 	m.t.Helper()
 	payment := m.customers.pay(newPayment())

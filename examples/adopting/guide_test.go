@@ -20,7 +20,7 @@ func readGuide(t *testing.T) string {
 	return string(page)
 }
 
-// requireInGuide ends the test unless the guide shows a command, on a line or within a sentence.
+// requireInGuide fails the test unless the guide shows command, on its own line or inline.
 func requireInGuide(t *testing.T, command string) {
 	t.Helper()
 	page := readGuide(t)

@@ -2,7 +2,7 @@ package main
 
 import "time"
 
-// seedPublished gives the table the events of the last 40 days, which the poller has handled.
+// seedPublished inserts 40 days of events that the poller has already handled.
 func (tm *team) seedPublished(count int) {
 	tm.t.Helper()
 	tm.db.Exec(tm.t, `

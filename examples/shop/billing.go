@@ -13,7 +13,7 @@ import (
 
 const billingSchema = `CREATE TABLE invoices (order_id BIGINT PRIMARY KEY, email TEXT NOT NULL, paid BOOLEAN NOT NULL DEFAULT false);`
 
-// billing issues invoices, takes payments, and notices those that do not come.
+// billing issues invoices, accepts payments, and detects overdue invoices.
 type billing struct {
 	db        *pgxpool.Pool
 	payWithin time.Duration
@@ -53,7 +53,7 @@ func (s billing) pay(ctx context.Context, orderID int64) error {
 	})
 }
 
-// remind looks at the invoice again: a payment can come just too late to cancel the event.
+// remind checks the invoice again, because a payment can arrive just too late to cancel the event.
 func (billing) remind(ctx context.Context, tx pgx.Tx, _ *outbox.Event, o order) error {
 	var paid bool
 	if err := tx.QueryRow(ctx, "SELECT paid FROM invoices WHERE order_id = $1 FOR UPDATE", o.ID).Scan(&paid); err != nil || paid {

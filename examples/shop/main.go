@@ -56,7 +56,7 @@ func migrate(ctx context.Context, databaseURL string) error {
 	return err
 }
 
-// shop has the three services, and the customers' mailbox.
+// shop holds the three services and the customers' mailbox.
 type shop struct {
 	orders  orders
 	billing billing
@@ -103,7 +103,8 @@ func run(ctx context.Context, databaseURL string, payWithin time.Duration, out i
 	return s.playCustomers(ctx, out)
 }
 
-// playCustomers orders, and answers the letters until both orders are shipped.
+// playCustomers simulates two customers. They place orders and react to their mail until both
+// orders are shipped.
 func (s shop) playCustomers(ctx context.Context, out io.Writer) error {
 	paysAfter := map[string]string{"ana@example.com": invoiceSubject, "ben@example.com": reminderSubject}
 	for email := range paysAfter {

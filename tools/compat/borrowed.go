@@ -13,8 +13,9 @@ import (
 type name struct{ path, identifier string }
 
 // borrowedNames returns the names that a library module uses from the internal packages of another
-// module. A service can upgrade one module and keep the other, so these names must stay like public
-// ones. The program is no library: it is built with the versions that its go.mod requires.
+// module. A service can upgrade one module and keep the other, so these names must stay as stable
+// as public ones. The CLI is exempt, because it is built with the versions that its go.mod
+// requires.
 //
 // libraries are the public packages, loaded with their modules and dependencies.
 func borrowedNames(config packages.Config, libraries []*packages.Package) ([]name, error) {
@@ -64,8 +65,8 @@ func borrowedNames(config packages.Config, libraries []*packages.Package) ([]nam
 	return names, errors.Join(errs...)
 }
 
-// internalNames returns the exported names that a baseline has of packages that are not public. A
-// released module goes on using them after today's modules have stopped.
+// internalNames returns the exported names of the baseline's non-public packages. They stay in the
+// baseline, because a released module may use them even if the current code does not.
 func internalNames(promised packageSet) []name {
 	var names []name
 	for path, p := range promised {

@@ -140,7 +140,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// A released module goes on using an internal name after today's modules have stopped.
+// A released module may still use an internal name that the current modules no longer use.
 func TestUpdateKeepsBorrowedNames(t *testing.T) {
 	t.Parallel()
 	baseline, err := checkTree(t, released, nil, true)

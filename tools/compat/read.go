@@ -19,7 +19,8 @@ func baselinePaths(text []byte) []string {
 	return paths
 }
 
-// readBaseline type-checks the text of [writeBaseline]. Other people's packages come from current.
+// readBaseline type-checks the output of [writeBaseline]. Imports that are not in the baseline,
+// such as third-party packages, are resolved from current.
 func readBaseline(text []byte, current packageSet) (packageSet, error) {
 	r := &reader{sources: make(map[string][]byte), checked: make(packageSet), current: current}
 	files := txtar.Parse(text).Files

@@ -18,7 +18,8 @@ const module = "github.com/outbox/outbox"
 // packageSet holds packages by import path.
 type packageSet map[string]*types.Package
 
-// unpromised matches internal packages, generated queries, and the modules that only test others.
+// unpromised matches the packages without a compatibility guarantee: internal packages, generated
+// queries and test-only modules.
 var unpromised = regexp.MustCompile(`/internal/|^/(db/\w+db|bench|console/browsertest|sink/brokertest|tracing/sdktest)/`)
 
 func ours(p *types.Package) bool { return p != nil && strings.HasPrefix(p.Path()+"/", module+"/") }
@@ -29,12 +30,12 @@ func public(p *types.Package) bool {
 
 // workspace is the code of all modules of a go.work file.
 type workspace struct {
-	packages packageSet // the public ones, those of the baseline, and their dependencies
+	packages packageSet // the public packages, the baseline's packages, and their dependencies
 	borrowed []name     // see [borrowedNames]
 }
 
-// loadWorkspace loads a workspace. promised has the import paths of the baseline, which count even
-// if no public package imports them any more.
+// loadWorkspace loads the modules of workFile. promised lists the baseline's import paths. Those
+// packages are loaded even if no public package imports them any more.
 func loadWorkspace(workFile string, promised []string) (workspace, error) {
 	workFile, err := filepath.Abs(workFile)
 	if err != nil {
@@ -58,8 +59,8 @@ func loadWorkspace(workFile string, promised []string) (workspace, error) {
 			roots = append(roots, p)
 		}
 	}
-	// With NeedDeps, every dependency would be checked from source. Asked for by name, each comes
-	// from the build cache.
+	// NeedDeps would type-check every dependency from source. A dependency that is listed
+	// explicitly is loaded from the build cache instead.
 	var paths []string
 	for p := range packages.Postorder(roots) {
 		paths = append(paths, p.PkgPath)

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// writeBaseline returns the public API as Go declarations with empty bodies, a section per package.
-// Unlike the compiler's export data, people and later versions of Go can read that. The
-// internal names are added to it.
+// writeBaseline returns the public API and the given internal names as Go declarations with empty
+// bodies, one section per package. Unlike the compiler's export data, this format is readable by
+// people and by later versions of Go.
 func writeBaseline(current packageSet, internal []name) ([]byte, error) {
 	w := make(writer)
 	for _, path := range slices.Sorted(maps.Keys(current)) {
@@ -74,7 +74,8 @@ func (s *section) source() []byte {
 	return append(text, '\n')
 }
 
-// qualify imports a package under a name that is free.
+// qualify is a [types.Qualifier]. It imports p under a name that conflicts with no other name in
+// the section.
 func (s *section) qualify(p *types.Package) string {
 	if p == s.pkg {
 		return ""
@@ -87,8 +88,8 @@ func (s *section) qualify(p *types.Package) string {
 	return name
 }
 
-// declare adds an object of ours and the types that it mentions. Users can reach those types even
-// if they are unexported or internal.
+// declare adds object and the types that it refers to, unless object belongs to another project.
+// Users can reach those types even if they are unexported or internal.
 func (w writer) declare(object types.Object) {
 	if !ours(object.Pkg()) {
 		return
@@ -153,7 +154,8 @@ func (w writer) definition(s *section, t types.Type) (text string) {
 	return text + strings.Join(methods, "")
 }
 
-// structure leaves out private fields, but keeps their effect on comparability.
+// structure returns a struct type as Go source. It omits private fields, but preserves their effect
+// on comparability.
 func (w writer) structure(s *section, t *types.Struct) string {
 	var fields, private string
 	for f := range t.Fields() {
@@ -175,6 +177,7 @@ func (w writer) spell(s *section, t types.Type) string {
 	return types.TypeString(t, s.qualify)
 }
 
+// mention declares every named type that t refers to.
 func (w writer) mention(t types.Type) {
 	switch t := t.(type) {
 	case interface { // defined types and aliases
