@@ -24,9 +24,8 @@ const OwnPoller = groups.OwnPoller
 var errOwnPoller = errors.New(OwnPoller + " stands for your own poller: stop that, " +
 	"and retire it with `outbox subscriber forget " + OwnPoller + "`")
 
-// afterUnnamedForgotten leaves the remaining events to the named groups, after a subscriber of the
-// unnamed (default) group was removed. It has no effect while the unnamed group has other
-// subscribers.
+// afterUnnamedForgotten runs after a subscriber of the unnamed group is removed. If that was the
+// group's last subscriber, it hands the unpublished events over to the named groups.
 //
 // If the subscriber was [OwnPoller], its pending events that no named group wants become dead
 // letters. Otherwise the failures stored in events.outbox are cleared, so that named groups can set
@@ -39,8 +38,9 @@ func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller b
 }
 
 // handOverFailures extends a retry to the named groups, for events whose failure is stored in
-// events.outbox. Named groups ignore the retry columns of that table. So each subscriber that
-// skipped an adopted dead letter gets a row in events.outbox_owed.
+// events.outbox. Named groups ignore the retry columns of that table, and their subscribers skip
+// the dead letters that the service's own poller left there. So the event is queued in
+// events.outbox_owed for each subscriber that skipped it.
 //
 // It returns the events that the unnamed group will retry. If there are only named groups, it
 // instead returns the deliveries that they will attempt, and the number of events without a

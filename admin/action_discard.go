@@ -17,9 +17,9 @@ import (
 // [File.Copy] are ready-made implementations.
 //
 // It runs inside the deleting transaction tx, while the events are locked. If it returns an error,
-// the batch is not deleted. Writes through tx are committed together with the deletion. Writes
-// elsewhere must be durable when it returns. They can be duplicated, or remain although the
-// deletion was rolled back.
+// the batch is not deleted. Writes through tx are committed together with the deletion. Copies
+// written anywhere else must be durable before the function returns. Such copies remain if the
+// deletion is rolled back, so an event can be copied twice.
 //
 // It may take as long as it needs, because the transaction's idle timeout is lifted meanwhile. But
 // an open transaction delays VACUUM, pg_repack and the pausing of a connection pooler.

@@ -28,7 +28,7 @@ var (
 )
 
 // ForgetGroup removes a group and all its subscribers, as [Forget] does for one subscriber. The
-// group's workers must be stopped. The empty name selects the unnamed (default) group.
+// group's workers must be stopped. The empty name selects the unnamed group.
 func ForgetGroup(ctx context.Context, db DB, group string) (err error) {
 	defer wrapError(&err, "forget "+describeGroup(group))
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
@@ -63,13 +63,14 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 	})
 }
 
-// periodsVersion is the first schema version that records the subscriptions of standbys (periods),
-// and the adopted dead letters that a subscriber has skipped.
+// periodsVersion is the first schema version that records periods: time spans in which a standby
+// subscribes to types that the active workers skip. It also records which dead letters of an
+// adopted table each subscriber has skipped.
 const periodsVersion = 20
 
-// ifSchemaHasPeriods runs change unless the schema is older than periodsVersion. Renaming and
-// forgetting must work on older schemas too, because `outbox migrate down` asks the operator for
-// them on the way to version 15.
+// ifSchemaHasPeriods runs change unless the schema is older than periodsVersion. Older schemas must
+// be supported because `outbox migrate down`, on the way to version 15, asks the operator to rename
+// or forget groups.
 func ifSchemaHasPeriods(ctx context.Context, q *eventsdb.Queries, change func() error) error {
 	version, err := q.SchemaVersion(ctx)
 	if err != nil || version < periodsVersion {
@@ -144,8 +145,9 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	}
 	return ifSchemaHasPeriods(ctx, q, func() error {
 		for _, subscriber := range subscribers {
-			// With the unnamed group gone, every dead letter in events.outbox counts as adopted. So
-			// the subscriber skips all of them, and no cutoff time is needed.
+			// Without an unnamed group, the query treats every dead letter in events.outbox as one
+			// that predates the adoption of the table. A subscriber skips those regardless of their
+			// age, so no cutoff time is needed.
 			all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
 			err := registration.PassDeadLetters(ctx, q, all, func() int64 { return batchSize })
 			if err != nil {
@@ -173,8 +175,9 @@ func lockStoppedGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.Grou
 // groups and subscribers), so that no worker can register meanwhile.
 func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, groupList) error) error {
 	return changeDeliveriesTx(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-		// Foreign keys cascade a rename or a deletion to the subscriber's marks and owed rows. They
-		// need triggers to be enabled.
+		// Foreign keys cascade a rename or a deletion to the subscriber's rows in
+		// events.outbox_mark and events.outbox_owed. Cascading works only while triggers are
+		// enabled.
 		if err := pgsession.CheckTriggers(ctx, tx); err != nil {
 			return err
 		}

@@ -93,8 +93,9 @@ func TestForgetInGroups(t *testing.T) {
 	}
 }
 
-// With triggers disabled, foreign keys do not cascade. A subscriber's marks and owed rows would be
-// orphaned, and the errors of an erased event would remain. So these actions must fail.
+// With triggers disabled, foreign keys do not cascade. A subscriber's rows in events.outbox_mark
+// and events.outbox_owed would be orphaned, and the errors of an erased event would remain. So
+// these actions must fail.
 func TestChangesThatNeedTriggers(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, isPublished)

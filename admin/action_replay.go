@@ -89,7 +89,8 @@ func ReplayWithProgress(
 		return all, nil
 	}
 
-	// Write one row per aggregate. The worker expands it to the aggregate's later events.
+	// Write one row per aggregate to events.outbox_owed, for the first event to replay. The worker
+	// continues from there through the aggregate's later events.
 	action := uuid.New()
 	for batch := range slices.Chunk(starts, batchSize) {
 		p := eventsdb.ReplayFromParams{Subscriber: subscriber}

@@ -58,9 +58,9 @@ func eventsOf(parts []Part) []int64 {
 	return ids
 }
 
-// Resend delivers events again that subscriber has already handled. If subscriber is empty, it
-// sends them to all subscribers of their types. It skips a subscriber that has yet to receive the
-// event, or does not subscribe to its type. Use [FindHandled] to get the ids for a filter.
+// Resend redelivers events that subscriber has already handled. If subscriber is empty, each event
+// goes to all subscribers of its type. Resend skips a subscriber that has yet to receive the event,
+// or does not subscribe to its type. Use [FindHandled] to get the ids for a filter.
 //
 // The events keep their public ids, so a receiver that deduplicates will drop them. They arrive out
 // of order, after later events of their aggregates.

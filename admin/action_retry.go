@@ -18,8 +18,8 @@ type Retried struct {
 	// worker that subscribes to the type delivers them when it becomes active.
 	Unclaimed int
 	// Overtaken holds the events that will arrive out of order. It maps an event's id to the number
-	// of later events of its aggregate that the subscriber has already received, among the next
-	// [LookAhead].
+	// of later events of the same aggregate that the subscriber has already received. Only the next
+	// [LookAhead] events are examined.
 	Overtaken map[int64]int64
 	// Waiting holds the events that are still blocked by an earlier event of their aggregate. It
 	// maps an event's id to the id of the blocking event.
@@ -29,9 +29,9 @@ type Retried struct {
 // LookAhead is how many later events of an aggregate are examined for [Retried].Overtaken.
 const LookAhead = 100
 
-// Retry makes dead letters and retrying deliveries due immediately, in id order. It skips parts
-// that are in neither state. Use [Find] or [Choose] to get the parts. The workers deliver them
-// asynchronously, and [Follow] reports the progress.
+// Retry makes dead letters and retrying deliveries due immediately, in id order, and skips
+// deliveries in any other state. Each [Part] identifies one delivery: use [Find] or [Choose] to get
+// them. The workers deliver asynchronously, and [Follow] reports the progress.
 //
 // A dead letter gets one attempt, and is dead again if that fails. Meanwhile it blocks the later
 // events of its aggregate.
@@ -74,7 +74,7 @@ type retryResult struct {
 // retryBatch makes the failed deliveries in p due. A failure is stored either in events.outbox, for
 // the whole event, or in events.outbox_owed, for one subscriber.
 func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryResult, err error) {
-	// Lock events before owed rows, in the same order as workers do.
+	// Lock rows in events.outbox before those in events.outbox_owed, as workers do.
 	failed, err := lockFailed(ctx, q, p, false)
 	if err != nil {
 		return r, err
@@ -145,8 +145,9 @@ func (r *Retried) add(batch retryResult) {
 	}
 }
 
-// lockFailed locks the whole events in p that are retrying or dead according to events.outbox, and
-// returns their ids. If onlyDead is set, it returns only the dead ones.
+// lockFailed locks the events that are retrying or dead according to events.outbox, and returns
+// their ids. It considers only the parts in p that name no subscriber. If onlyDead is set, it
+// returns only the ids of dead letters.
 func lockFailed(ctx context.Context, q *eventsdb.Queries, p partBatch, onlyDead bool) (ids []int64, err error) {
 	rows, err := q.LockFailed(ctx, wholeEventIDs(p))
 	for _, r := range rows {

@@ -100,7 +100,8 @@ var ErrSubscriberInUse = errors.New("a running worker has this subscriber: stop 
 // dead letters no longer keep events from being archived. Removing the last subscriber of a group
 // also removes the group.
 //
-// Forgetting [OwnPoller] retires the poller of an adopted table. The poller's dead letters stay.
+// Forgetting [OwnPoller] records that the service has retired the poller that it ran before
+// adopting Outbox. That poller's dead letters are kept.
 func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 	defer wrapError(&err, "forget")
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {

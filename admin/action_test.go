@@ -128,8 +128,8 @@ func TestReplayBesideAnArchive(t *testing.T) {
 	assertOwedRows(t, db, "2 mail onward")
 }
 
-// A part without a subscriber belongs to the unnamed group. Failures in a named group must not
-// affect its progress.
+// Retrying a Part that names no subscriber retries the event for the unnamed group. Failures in a
+// named group must not affect the progress that Follow reports.
 func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, isDead, isDead, isDead)

@@ -26,11 +26,12 @@ const (
 	DefaultArchiveTimeout = 30 * time.Second
 )
 
-// maxRecentBatches is how many consecutive batches without an old event end an archive run.
+// maxRecentBatches is how many consecutive batches of recent events end an archive run. A batch
+// with neither old nor recent events does not count, and does not reset the count.
 const maxRecentBatches = 10
 
-// maxSleepPerTx limits how long the archive sleeps within one transaction. pg_repack and a pausing
-// connection pooler have to wait for that transaction to end.
+// maxSleepPerTx limits how long an archive run sleeps within one transaction. pg_repack has to wait
+// for that transaction to end, and so does a connection pooler that is being paused.
 const maxSleepPerTx = time.Second
 
 // ArchiveOptions configures which events [Archive] deletes, and how fast. The zero value uses the
@@ -124,9 +125,9 @@ var ErrArchiving = errors.New("another archive is running")
 // has locked. It can be cancelled at any time, and the next run continues the work. Even after an
 // error, the result counts the events that were deleted.
 //
-// Only one run is active at a time, and others return [ErrArchiving]. The lock is free for a moment
-// between two transactions. If a second run takes it then, the first one stops with ErrArchiving. A
-// dry run needs no lock.
+// An advisory lock allows only one run at a time, and other runs return [ErrArchiving]. The lock is
+// briefly released between transactions. If a second run acquires it then, the first run stops with
+// ErrArchiving. A dry run needs no lock.
 //
 // Archive scans the events in id order. It stops after ten consecutive batches whose published
 // events are all too recent. Old events that must be kept do not stop it.
@@ -170,8 +171,8 @@ type archiveScan struct {
 }
 
 // step archives the next batch in one transaction. It sleeps first if the previous batch deleted
-// events. The sleep happens inside transactions, because only those hold the archive lock. A long
-// sleep is split over several transactions.
+// events. The archive lock is transaction-scoped, so step sleeps inside a transaction to keep other
+// runs out. A long sleep is split over several transactions.
 func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result Archived, err error) {
 	var pauseLeft time.Duration
 	if s.needsPause {

@@ -18,8 +18,8 @@ type Answer string
 const (
 	// AnswerDelivered means that the subscriber's handler or sink accepted the event.
 	AnswerDelivered Answer = "delivered"
-	// AnswerNotSubscribed means that the subscriber was not called, and does not wait for the
-	// event.
+	// AnswerNotSubscribed means that the event was not delivered to the subscriber, and that no
+	// delivery is outstanding.
 	AnswerNotSubscribed Answer = "not_subscribed"
 	// AnswerOutstanding means that the delivery is waiting, held, retrying or dead.
 	AnswerOutstanding Answer = "outstanding"
@@ -90,8 +90,8 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 		case len(outstanding) > 0:
 			o = d.outstanding(outstanding[0])
 		case current.Withheld && current.Wanted && deadInRow:
-			// The event is a dead letter of an adopted table, which this subscriber skipped at its
-			// start.
+			// The event is a dead letter from before Outbox adopted the service's table. The
+			// subscriber skipped it when it first started.
 			o.Answer = AnswerOutstanding
 			o.Outstanding = &Lack{Subscriber: m.Name, State: Waiting}
 			o.Reason = "it gets this adopted dead letter when an operator retries it"

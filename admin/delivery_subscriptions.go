@@ -67,8 +67,8 @@ func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Detail
 		if err != nil {
 			return nil, err
 		}
-		// Replicas share the work even if only some of them accept received events. So a replica
-		// with the previous setting may have read the event.
+		// Replicas share the work even if they disagree on whether to accept events from other
+		// services. So a replica that still had the previous subscription may have read the event.
 		sameTypes := previous.Subscriber == s.Subscriber && slices.Equal(previous.Types, s.Types)
 		if s.Shared && sameTypes && previous.Received != nil {
 			s.onRead = s.onRead.or(previous.onRead, "its replicas differed in whether they take received events")

@@ -7,14 +7,16 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// deliveryVerdict says whether a subscriber received an event that is no longer outstanding for it.
-// Successful deliveries are not recorded, so the verdict is inferred by three rules:
+// deliveryVerdict says whether a subscriber received an event whose delivery is no longer
+// outstanding. Successful deliveries are not recorded, so the verdict is inferred from the
+// subscriber's subscriptions: the time spans in which its name and event types did not change.
+// Three rules apply:
 //
 //  1. The subscriber read the event during the last subscription that began while the event was
 //     still unread. It handled the event if the types matched, and skipped it otherwise.
 //  2. A row in events.outbox_owed is removed only by a success or a discard. So a skipped event was
 //     delivered after all if it got such a row later. That happens when a standby takes over, when
-//     a subscriber claims an event that had none, and when an operator acts.
+//     a new subscriber claims an event that had no subscriber, and when an operator acts.
 //  3. If two histories are possible and their answers differ, the answer is unknown.
 type deliveryVerdict struct {
 	answer Answer
@@ -32,7 +34,8 @@ func (v deliveryVerdict) or(other deliveryVerdict, doubt string) deliveryVerdict
 	return unknownBecause(doubt)
 }
 
-// then returns the verdict after the subscriber has read the event again, with the result next.
+// then returns the verdict after the subscriber has read the event a second time. next is the
+// verdict for that second read alone.
 func (v deliveryVerdict) then(next deliveryVerdict) deliveryVerdict {
 	switch {
 	case next.answer == AnswerNotSubscribed && v.answer == AnswerDelivered:
@@ -113,8 +116,8 @@ func (b *verdictBuilder) applyRead(s subscription) {
 	case !s.Unpublished:
 		// The event was published too early for this subscription to read it.
 	case s.Unread && b.subscriber.Withheld:
-		// Naming the group marked the event as processed, whether or not the subscriber had read
-		// it.
+		// The event was a dead letter when the unnamed group was given a name. That rename marked
+		// it as processed, whether or not the subscriber had read it.
 		skipped := deliveryVerdict{answer: AnswerNotSubscribed}
 		b.verdict = s.onRead.or(skipped, "the event was a dead letter when its group was named")
 	case s.Unread:
@@ -126,7 +129,8 @@ func (b *verdictBuilder) applyRead(s subscription) {
 	}
 }
 
-// applyOwed applies rule 2 of [deliveryVerdict] to the owed rows at the start of s.
+// applyOwed applies rule 2 of [deliveryVerdict] to the rows that events.outbox_owed had when s
+// began.
 func (b *verdictBuilder) applyOwed(s subscription) {
 	readAgain := b.verdict.then(s.onRead)
 	claimed := s.Unclaimed && !b.event.Unclaimed()
@@ -141,8 +145,9 @@ func (b *verdictBuilder) applyOwed(s subscription) {
 	}
 }
 
-// claimContested reports whether something other than s may have removed the dead letter of an
-// event without a subscriber: a claim by another worker program, or a discard.
+// claimContested reports whether it is uncertain that s claimed the event. An event without a
+// subscriber stays a dead letter until a new subscriber claims it. But another worker program may
+// have claimed it first, or an operator may have discarded it.
 func (b *verdictBuilder) claimContested(s subscription) bool {
 	return b.event.GivenUp("") || slices.ContainsFunc(b.subscriptions, func(other subscription) bool {
 		return other.Unclaimed && other.matches && !other.RegisteredAt.Time.Equal(s.RegisteredAt.Time)
@@ -151,7 +156,7 @@ func (b *verdictBuilder) claimContested(s subscription) bool {
 
 // applyDeletion checks whether an apparent success during b.timeline[i] was really a deleted dead
 // letter. While another group still needs the event, a DELETE on events.outbox sets published_at
-// instead, just as a success in the unnamed (default) group does.
+// instead, just as a success in the unnamed group does.
 func (b *verdictBuilder) applyDeletion(i int) {
 	d := b.event
 	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""
@@ -160,8 +165,9 @@ func (b *verdictBuilder) applyDeletion(i int) {
 	}
 	namedSince := slices.ContainsFunc(b.timeline[i:], func(s subscription) bool { return s.GroupName != "" })
 	if b.subscriber.Marked && !namedSince {
-		// The subscriber's mark proves that it processed the event. That does not hold if its group
-		// was named later, because the backfill may have set the mark.
+		// The subscriber's bit in events.outbox_mark proves that it processed the event. That does
+		// not hold if its group was given a name later, because the backfill after the rename may
+		// have set the bit.
 		return
 	}
 

@@ -168,9 +168,9 @@ func RedriveAny(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 	return done, nil
 }
 
-// redrive retries the parts that choose returns, in one transaction. It takes the locks of [Retry]
-// before calling choose. Otherwise Retry would also accept an event that another session has just
-// retried.
+// redrive retries the parts that choose returns, in one transaction. It locks the rows before
+// calling choose. Otherwise another session could retry a chosen dead letter first, and [Retry],
+// which also accepts retrying events, would retry it again.
 func redrive(
 	ctx context.Context, db DB, ids []int64, choose func(context.Context, DB, []int64) ([]Part, error),
 ) (done Redriven, err error) {
@@ -231,9 +231,9 @@ func DiscardAny(ctx context.Context, db DB, ids []int64, keep Keep) (discarded i
 	return discarded, nil
 }
 
-// Delivery describes a subscriber that has finished with an event which failed for some
-// subscribers. The database records only outstanding deliveries, so every other subscriber of the
-// event's type counts as delivered.
+// Delivery is one subscriber's final result for an event that has failed for some subscribers. The
+// database records only outstanding deliveries, so a subscriber of the event's type counts as
+// successful if its delivery is neither outstanding nor discarded.
 //
 // Deprecated: Use [Lack].
 type Delivery struct {

@@ -82,7 +82,7 @@ func TestDeprecatedRedriveInBatches(t *testing.T) {
 	exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}' FROM generate_series(1, 501)`)
 	exec(t, db, "UPDATE events.outbox SET "+isDead)
-	// The constraint makes the second batch fail, which holds only event 501.
+	// The second batch holds only event 501. This constraint makes that batch fail.
 	exec(t, db, "ALTER TABLE events.outbox ADD CHECK (id <> 501 OR next_retry_at = 'infinity')")
 	ids := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox")
 

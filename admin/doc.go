@@ -24,7 +24,7 @@
 //   - A dead letter is a delivery that has failed permanently. It blocks nothing, and stays until
 //     an operator retries or discards it.
 //   - A group is one worker program with its subscribers, which are named "group/name". A worker
-//     without a group name belongs to the unnamed (default) group.
+//     without a group name belongs to the unnamed group.
 //   - The replicas of a group share the aggregates, which are hashed into 64 partitions. An [Owner]
 //     is a replica that delivers events. A standby waits to take over.
 //
@@ -100,8 +100,8 @@
 //
 //   - events.outbox holds the events. Its retry columns apply only to the unnamed group.
 //   - events.outbox_mark holds marks: one bit per subscriber and event. It is set once the
-//     subscriber has handled, skipped or failed the event. The only subscriber of the unnamed
-//     group uses the columns of events.outbox instead.
+//     subscriber has handled, skipped or failed the event. If the unnamed group has only one
+//     subscriber, that subscriber uses the columns of events.outbox instead.
 //   - events.outbox_owed holds owed rows: the retries, dead letters and replays of individual
 //     subscribers. An onward row is an owed row that also covers the aggregate's later events.
 package admin

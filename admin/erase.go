@@ -39,8 +39,8 @@ type Erasure struct {
 type ErasedTable struct {
 	// Name is the schema-qualified name of the table.
 	Name string `json:"name"`
-	// Rows counts the deleted rows. In events.outbox_action and events.outbox_minute, it counts the
-	// rows in which a text was cleared.
+	// Rows counts the deleted rows. Rows of events.outbox_action and events.outbox_minute are not
+	// deleted, so there it counts the rows from which text that may quote an error was removed.
 	Rows int64 `json:"rows"`
 	// Problem says why data may remain in the table, such as a missing privilege. It is empty if no
 	// data remains.
@@ -66,10 +66,10 @@ const maxErasePasses = 5
 // Erase deletes all data of one aggregate, for example to honour a request to delete personal data.
 // name has the form TYPE/KEY or TYPE/ID, such as "customer/42".
 //
-// It deletes the aggregate's events, delivered or not, its scheduled events, and the messages about
-// it that the inbox refused. It also deletes their error texts, and their copies in audit.events
-// and in the tables of [CopyTable]. A row in events.outbox_action records who erased which
-// aggregate id.
+// It deletes the aggregate's events, delivered or not, its scheduled events, and any incoming
+// messages about the aggregate that the inbox refused. It also deletes their error texts, and their
+// copies in audit.events and in tables written by [CopyTable]. A row in events.outbox_action
+// records who erased which aggregate id.
 //
 // Workers drop the queued events within about a second, but running handlers finish. Events that
 // are published after Erase has returned are delivered as usual.
@@ -105,9 +105,9 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 // eraseAll erases the target in one transaction, and repeats that as long as a deleted event may
 // have blocked others.
 //
-// A new event can be committed behind a blocking event during the transaction. Workers skip it, and
-// expect to return to it when the blocker's outcome is written, which now never happens. The next
-// pass erases such events too.
+// During the transaction, a publisher can commit a new event behind a failed one. Workers skip the
+// new event until the failed event's outcome is written, which never happens once that event is
+// deleted. So the next pass erases the new event too.
 func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, error) {
 	total := t.Erasure
 	action := uuid.New()
@@ -120,7 +120,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, 
 	for pass := 0; again && pass < maxErasePasses; pass++ {
 		var done Erasure
 		err := changeDeliveriesTx(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
-			// Foreign keys cascade the deletion to the error texts. They need triggers to be
+			// The error texts are deleted by ON DELETE CASCADE, which works only while triggers are
 			// enabled.
 			if err := pgsession.CheckTriggers(ctx, tx); err != nil {
 				return err
@@ -160,8 +160,8 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done Erasure, b
 	}
 	done.add(scheduledTable, scheduled, "")
 
-	// Make the workers drop their queues. This locks subscribers before events, in the same order
-	// as a worker's backfill.
+	// Make the workers drop the events that they have queued in memory. This locks the subscribers'
+	// rows before the events, as a worker does when it backfills a subscriber.
 	if err := q.AnnounceErasure(ctx); err != nil {
 		return done, false, err
 	}
@@ -240,7 +240,7 @@ func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *E
 	return q.SetErasing(ctx, "off")
 }
 
-// explainPrivilege adds a pointer to the required grants to a permission error.
+// explainPrivilege wraps a permission error with a hint on where the required grants are listed.
 func explainPrivilege(err error) error {
 	if errtext.SQLState(err) == errtext.InsufficientPrivilege {
 		return fmt.Errorf("the role needs the grants under \"Erasing\" in docs/roles.md: %w", err)

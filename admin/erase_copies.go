@@ -26,8 +26,8 @@ type copyTable struct {
 // copyLayout holds the SQL expressions that extract an event's fields from a row of a [copyTable].
 type copyLayout struct {
 	id, aggregateType, aggregateID, eventType, data string
-	// isCopy is a condition that every real copy meets. An unrelated table can have the same
-	// columns as one of [CopyTable], and its rows must not be deleted.
+	// isCopy is a condition that every real copy meets. It protects the rows of an unrelated table
+	// that happens to have the columns that [CopyTable] writes.
 	isCopy string
 }
 

@@ -33,14 +33,15 @@ type eraseTarget struct {
 	refused refusedMessages
 }
 
-// aggregateIDs returns the target's aggregate id, and the aggregate ids of its refused messages.
+// aggregateIDs returns the target's aggregate id, and the aggregate ids under which the inbox
+// stored the messages about the target that it refused.
 func (t *eraseTarget) aggregateIDs() []string {
 	return append([]string{t.id.String()}, t.refused.aggregateIDs...)
 }
 
-// eraseCandidates returns the aggregates that name can refer to. It extends [parseAggregateName]
-// for a key that spells a UUID in braces or without hyphens, because `outbox publish` and
-// PostgreSQL's uuid type read such a key as that UUID.
+// eraseCandidates returns the aggregates that name can refer to. If the key is a UUID in braces or
+// without hyphens, it adds the aggregate with that UUID to the result of [parseAggregateName].
+// `outbox publish` and PostgreSQL's uuid type both accept those spellings.
 func eraseCandidates(name string) []aggregate {
 	all := parseAggregateName(name)
 	typ := all[0].typ
@@ -115,8 +116,8 @@ func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.Era
 	return t.countTexts(ctx, q)
 }
 
-// countFailures adds the events' rows in events.outbox_owed and events.outbox_attempt to e. It
-// returns the number of owed rows.
+// countFailures counts the events' rows in events.outbox_owed and events.outbox_attempt, and adds
+// both counts to e. It returns the count for events.outbox_owed.
 func (e *Erasure) countFailures(ctx context.Context, q *eventsdb.Queries, ids []int64) (owed int64, err error) {
 	n, err := q.CountFailuresOf(ctx, ids)
 	e.add(owedTable, n.Owed, "")

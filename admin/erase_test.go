@@ -235,7 +235,8 @@ func TestEraseNeedsOneAggregate(t *testing.T) {
 	}
 }
 
-// `outbox publish` reads 32 hexadecimal digits as a UUID, and events.publish as a key.
+// `outbox publish` reads 32 hexadecimal digits as a UUID, but the SQL function events.publish reads
+// them as a key. Erase must try both.
 func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -22,8 +22,8 @@ const (
 	// Pending means that the event awaits delivery and has never failed. In a Filter, it includes
 	// Waiting.
 	Pending State = "pending"
-	// Held means that the event has never failed, but is blocked by an earlier event of its
-	// aggregate that has (head-of-line blocking).
+	// Held means that the event has never failed, but is blocked by an earlier, failed event of its
+	// aggregate (head-of-line blocking).
 	Held State = "held"
 	// Waiting means that the event is pending for only some of its subscribers.
 	Waiting State = "waiting"
@@ -71,7 +71,8 @@ type Event struct {
 	RetryCount int `json:"retry_count"`
 	// LastError is the column last_error: the error of the latest failed attempt.
 	LastError string `json:"last_error"`
-	// NextRetryAt is the time of the next attempt. It is nil unless State is [Retrying].
+	// NextRetryAt is the time of the next attempt according to events.outbox, or nil if none is
+	// scheduled there. The retries of individual subscribers are in LackedBy.
 	NextRetryAt *time.Time `json:"next_retry_at"`
 	// BlockedBy is the id of the earlier event of the aggregate that blocks this one, or 0.
 	BlockedBy int64 `json:"blocked_by"`
@@ -79,8 +80,8 @@ type Event struct {
 	// and error. It is empty if the fields above apply to all subscribers. [List] includes only the
 	// entries that match its filter.
 	LackedBy []Lack `json:"lacked_by,omitempty"`
-	// Deliveries lists the subscribers that have finished with an event which failed for some
-	// subscribers. Only [Show] sets it.
+	// Deliveries is set only by [Show], and only if the event has failed for some subscribers. It
+	// lists the subscribers whose delivery has succeeded or failed permanently.
 	//
 	// Deprecated: Use LackedBy.
 	Deliveries []Delivery `json:"deliveries,omitempty"`

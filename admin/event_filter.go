@@ -242,8 +242,8 @@ type Listing struct {
 	Next *int64
 }
 
-// LookAtMost limits how many events [List] examines for one page, so that it returns quickly
-// however large the table is.
+// LookAtMost limits how many events [List] examines in each of the index scans for one page, so
+// that it returns quickly however large the table is.
 const LookAtMost = 50_000
 
 // List returns one page of the events that match f, sorted by id and without payloads. To read all

@@ -85,8 +85,8 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 	return parts, err
 }
 
-// partsOf returns the distinct parts of an event's deliveries, or the whole event if deliveries is
-// empty.
+// partsOf returns the distinct parts that identify an event's deliveries. If deliveries is empty,
+// it returns one part without a subscriber, which stands for the whole event.
 func partsOf(id int64, deliveries []Lack) (parts []Part) {
 	if len(deliveries) == 0 {
 		return []Part{{Event: id}}

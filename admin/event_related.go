@@ -91,7 +91,7 @@ func causationID(payload json.RawMessage) uuid.UUID {
 }
 
 // findByPublicID returns the row id of the event with the given public id, or 0. Public ids are not
-// stored, so it computes them for the newest limit events whose row id is less than below.
+// stored, so it computes them for up to limit events, going backwards from the row id below-1.
 func findByPublicID(ctx context.Context, q *eventsdb.Queries, id uuid.UUID, below, limit int64) (int64, error) {
 	facts, err := q.SchemaFacts(ctx)
 	if err != nil {
@@ -117,7 +117,8 @@ type Place struct {
 
 // Locate resolves an identifier that a person has entered. text can be an event id, the public id
 // of one of the newest 100,000 events, or an aggregate's id or key, with or without the prefix
-// TYPE/. Locate returns [ErrNotFound] if nothing matches.
+// TYPE/. An integer is read as an event id, so a numeric key needs the prefix. Locate returns
+// [ErrNotFound] if nothing matches.
 func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 	defer wrapError(&err, "find an id")
 	text = strings.TrimSpace(text)

@@ -35,8 +35,8 @@ type Detail struct {
 	Has []string `json:"has,omitempty"`
 	// Lacks names the subscribers that have yet to receive the event.
 	Lacks []string `json:"lacks,omitempty"`
-	// KeptFor names the missing subscribers of the unnamed group that will receive the event if
-	// they return. They do not affect its state.
+	// KeptFor names the subscribers that the unnamed group's workers no longer run, and that will
+	// receive the event if they return. They do not affect the event's state.
 	KeptFor []string `json:"kept_for,omitempty"`
 	// Stopped maps each subscriber in Lacks that currently receives no events to the reason: "is
 	// missing", "is paused" or "has no worker".
@@ -72,8 +72,8 @@ const CountAtMost = 100_000
 // ErrNotFound is returned by [Show] and [Locate] if nothing has the given id.
 var ErrNotFound = errors.New("no such event")
 
-// Show returns the details of one event, or [ErrNotFound]. If the server cannot send the payload,
-// Show returns the event without it.
+// Show returns the details of one event, or [ErrNotFound]. It omits a payload that PostgreSQL
+// cannot send, such as one that is corrupt or too large.
 func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 	defer wrapError(&err, fmt.Sprintf("show event %d", id))
 	for _, withPayload := range []bool{true, false} {
@@ -280,10 +280,11 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) err
 // Delivered returns PublishedAt if every subscriber had received the event by that time. It returns
 // nil if a subscriber has not received the event, or may have received it later.
 //
-// With several subscribers, published_at does not wait for the retries of one of them, and the time
-// of a successful retry is not recorded.
+// With several subscribers, published_at is set even while one of them is still retrying, and the
+// time of a successful retry is not recorded.
 func (d *Detail) Delivered() *time.Time {
-	// Failures without a retry_count belong to one of several subscribers.
+	// If attempts failed but the event's retry_count is 0, they were retried for an individual
+	// subscriber, independently of published_at.
 	retriedSeparately := d.RetryCount == 0 && len(d.Failures) > 0
 	severalFailed := slices.ContainsFunc(d.Failures, func(f Failure) bool {
 		return f.Subscriber != d.Failures[0].Subscriber

@@ -71,8 +71,8 @@ func addSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
 	}
 }
 
-// setBits marks the events that meet the SQL condition where as handled by subscriber. The
-// condition's parameters start at $2.
+// setBits marks events as handled by subscriber. The argument where is an SQL condition that
+// selects the events, and its parameters start at $2.
 func setBits(t *testing.T, db *pgtest.DB, subscriber, where string, args ...any) {
 	t.Helper()
 	exec(t, db, `INSERT INTO events.outbox_mark AS m

@@ -26,7 +26,7 @@ type Problem struct {
 	Holds     int64
 	HoldsWhat string
 
-	// Events counts the events that have the problem themselves.
+	// Events counts the directly affected events, as opposed to those blocked behind them.
 	Events int64
 	// Event is the id of the affected event if there is only one, and otherwise 0.
 	Event int64
@@ -43,8 +43,8 @@ type Problem struct {
 	// Uncounted is true if the latest failures did not count towards the retry limit, as after the
 	// HTTP status 429.
 	Uncounted bool
-	// Remedies lists alternative ways to fix a problem of workers or groups. Each one is enough by
-	// itself. The first one never loses events.
+	// Remedies lists ways to fix or investigate a problem of the workers, the groups, the database
+	// or scheduled events. They are alternatives, not steps. The first one never loses events.
 	Remedies []Remedy
 	// Exact is true if Filter selects only the failures of this problem, so that it is safe to use
 	// for a retry. It is set only for [ProblemFailing], and is based on the first [ProblemsAtMost]

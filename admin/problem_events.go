@@ -129,7 +129,8 @@ const maxShownErrors = 3
 func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
 	classes := slices.DeleteFunc(f.classifyFailures(), func(class *failureClass) bool {
 		s := o.statusOf(class.subscriber)
-		// The service's own poller has its own retry schedule and its own alerts.
+		// This subscriber stands for a poller that the service ran before it adopted Outbox. That
+		// poller has its own retry schedule and alerts.
 		if s != nil && s.ownPoller {
 			return true
 		}

@@ -63,8 +63,9 @@ func (d failedDelivery) soleSubscriber() string {
 	return d.subscribers[0]
 }
 
-// filterFor builds a filter that selects all failures of class. The CLI and the console offer it
-// for a retry, which must not touch unrelated events.
+// filterFor builds a filter that selects all failures of class, a set of retrying deliveries with
+// similar errors. The CLI and the console suggest retrying with this filter, so it should match no
+// unrelated events.
 //
 // It tries the phrases that the errors have in common, first alone and then with the event type.
 // exact reports whether the result matches none of the other failures that were counted.
@@ -98,7 +99,8 @@ func (f *statusFacts) filterFor(class *failureClass) (filter Filter, exact bool)
 	return base, false
 }
 
-// countsOfClass returns the narrowest counts that include all failures of class.
+// countsOfClass returns the counts of the class's subscriber, or the totals if the class does not
+// belong to a single subscriber.
 func (f *statusFacts) countsOfClass(class *failureClass) *eventCounts {
 	if class.subscriber == "" {
 		return &f.total

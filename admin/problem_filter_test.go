@@ -25,8 +25,8 @@ func addFailure(t *testing.T, db *pgtest.DB, subscriber, eventType, lastError, n
 	return admin.Part{Event: id, Subscriber: subscriber}
 }
 
-// In each case, the errors first and second form one problem. Its filter must either exclude the
-// event with the error other, or be reported as inexact.
+// In each case, the errors tt.first and tt.second are reported as one problem. The problem's filter
+// must either exclude the event that failed with tt.other, or be reported as inexact.
 func TestProblemFilterFindsOnlyItsEvents(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("very ", 12)
@@ -90,8 +90,9 @@ func TestRareFailuresHaveNoExactFilter(t *testing.T) {
 	}
 }
 
-// Failures in events.outbox come from an adopted table, or from a time with only one subscriber.
-// They must count only for the subscribers that want the event and have not handled it.
+// A failure is stored in events.outbox if it predates the adoption of the table by Outbox, or
+// happened while there was only one subscriber. Such a failure must count only for the subscribers
+// that want the event and have not handled it.
 func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"analytics"}, {"analytics", "crm", "mail", "ship/label"}} {

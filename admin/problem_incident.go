@@ -36,7 +36,7 @@ func incidentProblem(found *incident.Incident) Problem {
 // hang on a locked table. After a timeout it looks for a lasting lock that blocks reads, and
 // returns that as an *incident.Incident. If there is none, it tries again.
 //
-// If db is the caller's transaction, it keeps its own lock timeout, and read runs only once.
+// If db is the caller's transaction, the caller's lock timeout applies, and read runs only once.
 func readUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
 	ownsTx := pgsession.GetsSettings(db)
 	for {
@@ -99,8 +99,8 @@ func (f *statusFacts) incidentProblems() (problems []Problem) {
 	return problems
 }
 
-// writesBlocked reports whether a lock or a read-only default explains why events wait. Advice
-// about the symptoms, such as a restart, would then do harm.
+// writesBlocked reports whether events are waiting because of a lock, or because transactions are
+// read-only by default. Advice on the symptoms, such as restarting a worker, would then do harm.
 func (f *statusFacts) writesBlocked() bool {
 	return slices.ContainsFunc(f.incidents, func(found *incident.Incident) bool {
 		return found.Kind == incident.Locked || found.Kind == incident.ReadOnly

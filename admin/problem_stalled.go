@@ -200,7 +200,8 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 	return problems
 }
 
-// missingProblem reports a registered subscriber that its group's workers no longer have.
+// missingProblem reports a subscriber that is still registered, but that no worker of its group
+// runs any more.
 func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	g := &o.Groups[slices.IndexFunc(o.Groups, func(g Group) bool { return g.Name == s.Group })]
 	text := "No worker has this subscriber"

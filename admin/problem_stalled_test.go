@@ -226,8 +226,8 @@ func TestBesideALongBacklog(t *testing.T) {
 	}
 }
 
-// A newly connected worker gets a grace period before it counts as stuck. A role that cannot see
-// the age of the worker's session reports it at once.
+// A newly connected worker gets a grace period before its subscriber counts as stuck. The test
+// avoids that wait by using a role that cannot see the age of the worker's session.
 func TestStuckSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -14,8 +14,9 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// maxScheduledRetry exceeds the longest backoff that the SQL function events.outbox_move_due gives
-// a rejected event. A scan for overdue events need not look further into the future.
+// maxScheduledRetry is how far into the future a scan for overdue events looks. If events.outbox
+// rejects a due event, the SQL function events.outbox_move_due retries it after a backoff that is
+// always shorter than this.
 const maxScheduledRetry = 6 * time.Minute
 
 // ScheduledPage is a page of scheduled events.

@@ -59,7 +59,7 @@ type stepLimits struct {
 	timeout time.Duration
 }
 
-// maxSearchBatch is how many events a source reads between two checks of the limits.
+// maxSearchBatch is the most events that an [idSource] reads between two checks of [stepLimits].
 const maxSearchBatch = 4000
 
 // Search runs one step of a search for the events that match both f and q, and returns them without
@@ -127,7 +127,8 @@ func (s *searchStep) run(ctx context.Context) error {
 			return err
 		}
 		ids = inScanOrder(pageSpan, sortedUnique(ids))
-		// Allow at least a quarter of the timeout, even if a slow source or network has used it up.
+		// Give the batch at least a quarter of the timeout, even if finding the ids or a slow
+		// network has used up the step's time.
 		searched, err := s.searchBatch(ctx, ids, max(time.Until(deadline), s.limits.timeout/4))
 		if err != nil {
 			return err
@@ -151,9 +152,9 @@ func (s *searchStep) run(ctx context.Context) error {
 
 func (s *searchStep) full() bool { return len(s.result.Events) == s.page.Limit }
 
-// candidates returns the sources of the events to search. The sources get only the conditions that
-// an index supports. With the other conditions, a source could read any number of rows to find one
-// match.
+// candidates returns the index scans that find the ids of the events to search. They apply only the
+// filter conditions that an index supports. With the other conditions, a scan could read any number
+// of rows to find one match.
 func (s *searchStep) candidates(ctx context.Context) ([]idSource, error) {
 	r := s.roster
 	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f Filter) ([]idSource, error) {
@@ -186,8 +187,8 @@ func (s *searchStep) searchBatch(ctx context.Context, ids []int64, timeout time.
 	for _, e := range inScanOrder(s.page.span(), matches) {
 		position := slices.Index(ids, e.ID)
 		if position < 0 {
-			// The server tested this event after the timeout, because its clock jumped back. The
-			// next step finds the event again.
+			// The server's clock jumped back, so it resumed testing payloads after the timeout had
+			// made it skip some. Leave this event to the next step.
 			break
 		}
 		s.result.Events = append(s.result.Events, e)

@@ -207,7 +207,8 @@ func (c *backlogCounter) countsFor(m *member) []*eventCounts {
 	return []*eventCounts{c.subscribers[m.Name], c.groups[m.GroupName], &c.total}
 }
 
-// countUnmarked counts the events that subscribers have not marked as processed yet.
+// countUnmarked counts the events that subscribers have not marked yet. A subscriber marks an event
+// as processed by setting a bit in events.outbox_mark.
 func (c *backlogCounter) countUnmarked(ctx context.Context) error {
 	scans, err := c.planMarkScans(ctx, c.members)
 	if err != nil {
@@ -262,8 +263,9 @@ func (c *backlogCounter) countScan(ctx context.Context, scan markScan) (err erro
 			return err
 		}
 
-		// A scan that starts at an estimated id can meet any number of events that predate its
-		// subscriber. Those never count towards the limit, so bound the scan itself.
+		// A scan that starts at an estimated id can read any number of events that were published
+		// before the subscriber started. Those never count towards the limit, so also limit the
+		// number of scanned events.
 		scannedTooMany := scan.firstID != allIDs.first && scanned > 2*c.limit
 		var remaining []string
 		for _, name := range scan.subscribers {
@@ -280,11 +282,12 @@ func (c *backlogCounter) countScan(ctx context.Context, scan markScan) (err erro
 	return nil
 }
 
-// capSubscriber records that m has more unmarked events than were counted. If m subscribes to none
-// of the counted events, its first unmarked event still shows how far it lags.
+// capSubscriber records that m has more unmarked events than were counted. first is m's first
+// unmarked event of any type. It is used to measure m's lag if m subscribes to none of the counted
+// events.
 func (c *backlogCounter) capSubscriber(m *member, first eventTime) {
 	for i, counts := range c.countsFor(m) {
-		// A former subscriber affects only its own counts, which come first.
+		// A subscriber that has left the unnamed group affects only its own counts, at index 0.
 		counts.capped = counts.capped || i == 0 || !m.isFormer()
 	}
 	if counts := c.subscribers[m.Name]; counts.undelivered == 0 {
@@ -292,8 +295,9 @@ func (c *backlogCounter) capSubscriber(m *member, first eventTime) {
 	}
 }
 
-// withoutDead removes the events that are dead letters according to events.outbox. They can be
-// scattered over a large table, and their index avoids reading one table page for each.
+// withoutDead removes from ids the events that are dead letters according to events.outbox. It uses
+// the index of dead letters, because they can be scattered over a large table, where reading their
+// rows would cost one page each.
 func (c *backlogCounter) withoutDead(ctx context.Context, ids []int64) ([]int64, error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -343,8 +347,7 @@ func (c *backlogCounter) countOwed(ctx context.Context) error {
 	return nil
 }
 
-// countFailedRows counts the failures stored in events.outbox. They belong to the unnamed (default)
-// group.
+// countFailedRows counts the failures stored in events.outbox. They belong to the unnamed group.
 func (c *backlogCounter) countFailedRows(ctx context.Context) error {
 	if c.namedGroupOnly {
 		return nil

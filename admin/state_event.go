@@ -26,8 +26,8 @@ type eventState struct {
 	// outstanding holds the deliveries that have not succeeded yet, sorted by subscriber. An entry
 	// with fromEventRow and an empty Subscriber stands for the event as a whole.
 	outstanding []Lack
-	// keptFor holds the deliveries to former subscribers, which receive the event if they return.
-	// They do not affect the event's state.
+	// keptFor holds the deliveries to subscribers that have left the unnamed group, and that will
+	// receive the event if they return. These deliveries do not affect the event's state.
 	keptFor []Lack
 	// doneBy names the subscribers of the event's type that have no outstanding delivery.
 	doneBy []string
@@ -204,8 +204,9 @@ func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 		s.addSubscriber(m, row.PublishedAt, fromRow, inputs)
 	}
 
-	// An unpublished event is outstanding as a whole if no subscriber accounts for its row. Named
-	// groups ignore the retry columns of that row.
+	// Give an unpublished event an entry without a subscriber if no subscriber waits for it, or if
+	// its row holds a failure that no subscriber's entry shows. Skip this for a roster of one named
+	// group, because named groups ignore the retry columns of events.outbox.
 	if !row.PublishedAt.Valid && !r.namedGroupOnly {
 		s.NextRetryAt = fromRow.NextRetryAt
 		rowListed := slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow })

@@ -171,7 +171,8 @@ func (m *merger) next(ctx context.Context, limit int64) (ids []int64, err error)
 
 	m.unscanned = slowest
 	if slowest.descending {
-		// The slowest source may have a lower bound that the others do not share.
+		// The slowest source may stop at a minimum id. The other sources still have to scan the ids
+		// below it.
 		m.unscanned.first = math.MinInt64
 	}
 	ids = slices.DeleteFunc(slices.Clone(m.buffered), m.unscanned.contains)
@@ -239,8 +240,9 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 
 	members := r.membersWhere(func(m *member) bool { return f.Subscriber == "" || m.Name == f.Subscriber })
 	if f.State == Held && !r.hasRowInRetry {
-		// Only failed owed rows can block events here. Starting from those rows avoids scanning the
-		// whole backlog of a group that is down.
+		// No event is retrying in events.outbox, so only failures in events.outbox_owed can block
+		// events. Starting from those rows avoids scanning the whole backlog of a group that is
+		// down.
 		ids, complete, err := r.idsFromOwed(ctx, members, true, ProblemsAtMost)
 		if err != nil || complete {
 			return []idSource{r.listSource(f, ids)}, err
@@ -270,9 +272,10 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 	return sources, err
 }
 
-// onwardSource returns a source of the events that the onward rows of members cover. An onward row
-// is a row of events.outbox_owed that also stands for all later events of its aggregate. If there
-// are too many such events to list, the source scans everything from the first owed event on.
+// onwardSource returns a source of the events that are queued for members by onward rows. An onward
+// row is a row of events.outbox_owed that queues an event and all later events of its aggregate. If
+// there are too many such events to list, the source scans all events, starting at the first queued
+// one.
 func (r *roster) onwardSource(ctx context.Context, f Filter, members []*member) (idSource, error) {
 	ids, complete, err := r.idsFromOwed(ctx, members, false, ProblemsAtMost)
 	if err != nil || complete {
@@ -289,9 +292,10 @@ func (r *roster) onwardSource(ctx context.Context, f Filter, members []*member) 
 	return r.rowSource(f, All).startingAt(slices.Min(ids)), nil
 }
 
-// idsFromOwed returns the events that have an onward row for one of members, and the later events
-// of their aggregates. If fromFailed is set, it starts from failed owed rows instead. complete is
-// false if a subscriber has more than limit such events.
+// idsFromOwed returns the events that have an onward row (see [roster.onwardSource]) for one of
+// members, and the later events of their aggregates. If fromFailed is set, it starts from the
+// retrying deliveries in events.outbox_owed instead. complete is false if a subscriber has more
+// than limit such events.
 func (r *roster) idsFromOwed(
 	ctx context.Context, members []*member, fromFailed bool, limit int64,
 ) (ids []int64, complete bool, err error) {

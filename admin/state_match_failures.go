@@ -18,9 +18,9 @@ func (r *roster) scanParts(ctx context.Context, f Filter, p Page, scanLimit int6
 // matchingFailures is a [matcher] for the states [Dead] and [Retrying].
 //
 // A failure is stored either in events.outbox or, for a single subscriber, in events.outbox_owed.
-// Only events of the first kind need their full state derived. For the others, the owed rows are
-// enough. That skips the slowest queries, which read the subscribers' marks and the aggregate's
-// earlier events.
+// Only an event with a failure in events.outbox needs its full state derived. For other events, the
+// rows in events.outbox_owed are enough. That avoids the slowest queries, which read each
+// subscriber's progress and the aggregate's earlier events.
 func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([]Event, error) {
 	failedRows, err := r.q.FailedRowsAmong(ctx, ids)
 	if err != nil {
@@ -48,7 +48,8 @@ func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 		}
 		e := &found[len(found)-1]
 		e.LackedBy = append(e.LackedBy, l)
-		// Sort by bytes, as the full derivation does. The database sorts by its collation.
+		// Sort the names bytewise, to agree with [roster.matching]. OwedOf sorts them by the
+		// database's collation.
 		slices.SortFunc(e.LackedBy, func(a, b Lack) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
 	}
 

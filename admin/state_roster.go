@@ -22,20 +22,22 @@ type roster struct {
 	q       *eventsdb.Queries
 	members []*member // sorted by name
 	// hasRowInRetry is true if some event is retrying according to the retry columns of
-	// events.outbox. Only the unnamed (default) group uses those columns.
+	// events.outbox. Only the unnamed group uses those columns.
 	hasRowInRetry bool
 	// namedGroupOnly is true if the roster is restricted to one named group.
 	namedGroupOnly bool
 }
 
 // member is a subscriber in the roster. It is either registered, or its name appears only in
-// events.outbox_owed. There, the empty name owns the events that have no subscriber.
+// events.outbox_owed, the table of each subscriber's retries, dead letters and replays. That table
+// lists events without a subscriber under the empty name.
 type member struct {
 	// In this row, Served means that a running worker serves the subscriber. Owed means that it has
 	// rows in events.outbox_owed other than dead letters, and Onward that one of them also covers
 	// the later events of its aggregate.
 	eventsdb.KnownSubscribersRow
-	// missing is true if the subscriber's group runs without it, or last ran without it.
+	// missing is true if the subscriber is registered, but its group's current or most recent
+	// workers do not run it.
 	missing bool
 	// checkpoint lists the id ranges that can contain events which the subscriber has not
 	// processed, in ascending order. If it is nil, any id can.
@@ -101,8 +103,9 @@ func readRoster(ctx context.Context, q *eventsdb.Queries) (*roster, error) {
 	r := &roster{q: q, hasRowInRetry: len(inRetry) > 0}
 	for _, row := range rows {
 		if row.Served && row.MissingSince.Valid && row.GroupName == "" {
-			// The subscriber has returned in such an old worker, which sets no marks. Only
-			// unpublished events can be outstanding for it.
+			// missing_since was not cleared, so the worker that now serves the subscriber is built
+			// for schema version 15. Such a worker does not record progress in events.outbox_mark,
+			// so only unpublished events count as outstanding.
 			row.Since.InfinityModifier = pgtype.Infinity
 		}
 		r.members = append(r.members, &member{
@@ -144,7 +147,8 @@ func (r *roster) loneSubscriber() string {
 	return ""
 }
 
-// isOnlySubscriber reports whether name is the lone subscriber and there is no named group.
+// isOnlySubscriber reports whether name is the only subscriber of the whole outbox: it is the
+// result of [roster.loneSubscriber], and there is no named group.
 func (r *roster) isOnlySubscriber(name string) bool {
 	inNamedGroup := func(m *member) bool { return m.GroupName != "" }
 	return name != "" && name == r.loneSubscriber() && !slices.ContainsFunc(r.members, inNamedGroup)

@@ -38,7 +38,8 @@ func (s span) after(id int64) span {
 	return s
 }
 
-// inScanOrder returns ascending in the scan order of s. It may reverse the slice in place.
+// inScanOrder puts a slice that is sorted in ascending order into the scan order of s, by reversing
+// it in place if s is descending.
 func inScanOrder[T any](s span, ascending []T) []T {
 	if s.descending {
 		slices.Reverse(ascending)
@@ -150,16 +151,17 @@ func (find idSource) startingAt(id int64) idSource {
 // markScan describes a scan for the events that some subscribers have not marked as processed in
 // events.outbox_mark.
 //
-// Subscribers share a scan because the id of a rolled-back transaction is never marked. Such an id
-// then costs one index lookup in total, instead of one for each subscriber.
+// The id of a rolled-back insert is never marked, so every scan has to look it up in the index.
+// Subscribers share a scan so that such an id costs one lookup in total, instead of one each.
 type markScan struct {
 	subscribers []string
 	state       State // which rows to scan: Unpublished or All
 	firstID     int64 // the lowest id to scan
 }
 
-// planMarkScans returns scans that together find the unmarked events of members. The scans can miss
-// failures that are stored in events.outbox, because those can lie outside a checkpoint.
+// planMarkScans returns scans that together find the unmarked events of members. A scan covers only
+// its subscribers' checkpoints: the id ranges that can still contain unprocessed events. Failures
+// stored in events.outbox can lie outside those ranges, so the scans can miss them.
 func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []markScan, err error) {
 	if err := r.readCheckpoints(ctx); err != nil {
 		return nil, err

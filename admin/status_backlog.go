@@ -8,7 +8,8 @@ import (
 )
 
 // Backlog counts the undelivered events of an outbox, for metrics. Each count stops at
-// [CountAtMost] + 1, so that counting stays cheap.
+// [CountAtMost] + 1, so that counting stays cheap. Dead can be higher, because that limit applies
+// separately to each subscriber's dead letters and to those stored in events.outbox.
 type Backlog struct {
 	// Pending counts the events that have never failed: those that are pending, waiting or held.
 	Pending int64
@@ -55,13 +56,13 @@ type SubscriberBacklog struct {
 	// its age. Both are 0 if there is no such event.
 	Oldest    int64
 	OldestAge time.Duration
-	// Missing is true if the subscriber's group runs without it.
+	// Missing is true if the subscriber is registered, but its group's workers no longer run it.
 	Missing bool
 }
 
 // GroupPresence describes how completely workers serve a group.
 type GroupPresence struct {
-	// Name is the group's name, or "" for the unnamed (default) group.
+	// Name is the group's name, or "" for the unnamed group.
 	Name string
 	// Partitions is how many of the group's 64 partitions have a worker.
 	Partitions int
@@ -105,7 +106,8 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		return b, err
 	}
 	for _, g := range groups {
-		// The service's own poller never has a worker, so it must not be reported as down.
+		// This group stands for a poller that the service ran before it adopted Outbox. It never
+		// has a worker, so it must not be reported as down.
 		if g.OwnPoller {
 			continue
 		}
@@ -116,8 +118,8 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		r = r.forGroup(*group)
 	}
 	for _, m := range r.membersWhere((*member).isFormer) {
-		// Nothing waits for a subscriber that has left the unnamed group. Treating it as
-		// unregistered counts only its rows in events.outbox_owed.
+		// A subscriber that has left the unnamed group delays neither published_at nor the archive.
+		// Treat it as unregistered, so that only its retries, dead letters and replays are counted.
 		m.Registered = false
 	}
 	counter, err := r.countEvents(ctx, b.At, CountAtMost, nil)

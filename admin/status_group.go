@@ -36,8 +36,8 @@ type Group struct {
 	workersUnknown   bool // the server is a PostgreSQL standby, which cannot see workers
 }
 
-// Groups returns the status of each group, sorted by name. It includes the unnamed (default) group
-// if that has a subscriber or a worker. Counts are bounded as in [Look].
+// Groups returns the status of each group, sorted by name. It includes the unnamed group if that
+// has a subscriber or a worker. Counts are bounded as in [Look].
 func Groups(ctx context.Context, db DB) ([]Group, error) {
 	o, err := Look(ctx, db)
 	if err != nil {
@@ -57,8 +57,8 @@ func (r *roster) readGroups(ctx context.Context) ([]Group, Workers, error) {
 		groups = groups[1:]
 	}
 
-	// The unnamed group sets published_at if it has subscribers. Otherwise a group with a hook
-	// does, or all groups if none has a hook.
+	// The unnamed group sets published_at if it has subscribers. Otherwise the group that uses
+	// Audit or OnPublished sets it. If there is no such group either, all groups do.
 	anyHook := slices.ContainsFunc(groups, func(g Group) bool { return g.hasHook })
 	for i := range groups {
 		g := &groups[i]
@@ -127,8 +127,9 @@ func (g *Group) hasUnservedPartitions() bool {
 // rebalanceGrace is how long replicas may take to rebalance the partitions after one has joined.
 const rebalanceGrace = 3 * time.Second
 
-// HoldsBack returns the steps that are waiting for this group: "published_at" and "archive", only
-// "archive", or neither. A failed or resent event delays only the archive.
+// HoldsBack returns what this group is delaying: "published_at" (marking events as published) and
+// "archive" (deleting them), only "archive", or neither. A failed or resent event delays only the
+// archive.
 func (g *Group) HoldsBack() []string {
 	down := len(g.Owners) == 0 && !g.OwnPoller && !g.workersUnknown
 	switch {

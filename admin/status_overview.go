@@ -112,8 +112,8 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 		return nil, err
 	}
 
-	// Look for incidents only after the snapshot has ended. Otherwise its own locks could be the
-	// ones that a migration is waiting for.
+	// Look for incidents, such as lock waits, only after the transaction above has ended. Otherwise
+	// a migration could be waiting for that transaction's own locks.
 	f.incidents, err = o.findIncidents(ctx, queries(db), f)
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 }
 
 // inSnapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
-// transaction, it keeps its own isolation level.
+// transaction, the caller's isolation level applies instead.
 func inSnapshot(ctx context.Context, db DB, fn func(pgx.Tx) error) error {
 	return pgsession.Within(ctx, db, pgsession.Snapshot, fn)
 }
@@ -279,7 +279,8 @@ func (o *Overview) setCounts(f *statusFacts) {
 		Dead:     t.deadCapped,
 	}
 	for _, counts := range f.subscribers {
-		// The uncounted events of a failing subscriber may be held.
+		// Counting stopped at the limit, and the subscriber's failures may block some of the events
+		// beyond it. So the count of held events is a lower bound too.
 		if counts.capped && counts.retrying > 0 {
 			o.capped[Held] = true
 		}

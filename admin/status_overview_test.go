@@ -150,7 +150,7 @@ func TestLook(t *testing.T) {
 			t.Fatalf("%+v", o.Problems)
 		}
 
-		// Passing the first event unblocks the second event of the same order.
+		// Pass makes the first event a dead letter, which unblocks the next event of its aggregate.
 		n, err := admin.Pass(t.Context(), db.Pool, []admin.Part{{Event: first, Subscriber: "mail"}}, admin.Order{})
 		if err != nil || n != 1 {
 			t.Fatalf("got %d, error %v", n, err)

@@ -51,10 +51,12 @@ type Rates struct {
 	openBreakers map[string]history.Away
 	// failsSince holds the result of [Calls.failsSince] for each subscriber.
 	failsSince map[string]time.Time
-	// retryTimeLeft is the most recently reported retry schedule. After n failures, element n-1 is
-	// the time from the next attempt to the final one, in microseconds.
+	// retryTimeLeft is derived from the retry schedule that a worker reported last. For an event
+	// that has failed n times, element n-1 is the time from its next attempt to its final one, in
+	// microseconds.
 	retryTimeLeft []int64
-	// retryTimeLeftBySubscriber holds that schedule for each subscriber, since groups can differ.
+	// retryTimeLeftBySubscriber holds retryTimeLeft for each subscriber, because groups can have
+	// different retry schedules.
 	retryTimeLeftBySubscriber map[string][]int64
 }
 
@@ -159,8 +161,9 @@ func (r *Rates) addRecent(minutes []history.Minute) {
 		r.Took95[subscriber] = took.Quantile(.95)
 	}
 
-	// A group may not have written the current minute yet. So a breaker counts as closed only if a
-	// later minute has calls of its subscriber, and no longer reports it as open.
+	// Some workers may not have written the current minute's statistics yet. So a circuit breaker
+	// that was open in the previous minute counts as closed only if the current minute has calls to
+	// its subscriber and does not list the breaker as open.
 	for _, m := range minutes[len(minutes)-2:] {
 		for _, perSubscriber := range m.Calls {
 			for subscriber := range perSubscriber {

@@ -18,8 +18,8 @@ import (
 // workers do not serve. It appears during a rolling deploy, when the new release subscribes to more
 // event types than the old one.
 //
-// Its events are delivered when a replica with the subscription takes over. Meanwhile they delay
-// neither published_at nor the archive.
+// The matching events are delivered when a replica with the subscription takes over. Until then,
+// the subscription does not keep them from being marked as published or archived.
 type Awaited struct {
 	Subscriber string    // the subscriber's name
 	Types      []string  // the event types that the active workers skip
@@ -111,8 +111,9 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 	return awaited, nil
 }
 
-// renamePeriods moves a subscriber's periods to newName. It deletes the periods that a standby has
-// recorded under newName, because the subscriber received those events under its old name.
+// renamePeriods moves a subscriber's periods (see [countAwaited]) to newName. It deletes any
+// periods that a standby has recorded under newName, because the subscriber received the events of
+// those periods under its old name.
 func renamePeriods(ctx context.Context, q *eventsdb.Queries, group, subscriber, newName string) error {
 	err := q.ForgetPeriods(ctx, newName)
 	if err != nil {

@@ -40,11 +40,12 @@ type SubscriberStatus struct {
 	// Types lists the event types that workers have seen for this subscriber.
 	Types []string
 
-	// Group is the name of the subscriber's group, or "" for the unnamed (default) group.
+	// Group is the name of the subscriber's group, or "" for the unnamed group.
 	Group string
 	// Lacks counts all events that the subscriber has yet to receive, excluding dead letters.
 	Lacks Number
-	// Missing is true if the group runs without this subscriber, or last ran without it.
+	// Missing is true if the subscriber is registered, but the group's current or most recent
+	// workers do not run it.
 	Missing bool
 	// Started is the progress of the subscriber's backfill, from 0 to 1, or nil if none is running.
 	// A backfill scans the table for the subscriber's events before delivery begins: at the first

@@ -52,7 +52,7 @@ type Owner struct {
 	// Keeper is true for the leader among the replicas, which runs shared tasks such as the
 	// archive.
 	Keeper bool `json:"keeper"`
-	// Group is the name of the worker's group, or "" for the unnamed (default) group.
+	// Group is the name of the worker's group, or "" for the unnamed group.
 	Group string `json:"group"`
 
 	partitionMask uint64        // one bit for each partition that the worker holds
@@ -63,8 +63,8 @@ type Owner struct {
 // silent for longer may be hung.
 const SilentAfter = 12 * time.Second
 
-// Workers lists the workers of all groups, based on their database sessions. A PostgreSQL standby
-// cannot see those sessions.
+// Workers lists the workers of all groups, based on their database sessions. Those sessions are
+// visible only on the primary server.
 type Workers struct {
 	// Owners lists the active workers, sorted by PID.
 	Owners []Owner `json:"owners"`
@@ -74,7 +74,8 @@ type Workers struct {
 	Standbys int64 `json:"standbys"`
 	// Listeners counts the sessions on which workers listen for notifications.
 	Listeners int64 `json:"listeners"`
-	// StandingBy lists the standbys, and the workers that cannot open their session.
+	// StandingBy lists the standby workers, and the workers that report that they cannot open their
+	// dedicated database session.
 	StandingBy []Session `json:"standing_by"`
 }
 
@@ -128,7 +129,7 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 
 // GroupWorkers lists the workers of one group.
 type GroupWorkers struct {
-	// Name is the group's name, or "" for the unnamed (default) group.
+	// Name is the group's name, or "" for the unnamed group.
 	Name string
 	// Owners lists the active workers, sorted by PID.
 	Owners []Owner
@@ -136,10 +137,11 @@ type GroupWorkers struct {
 	BlockedBy *Session
 	// Standbys counts the workers that are waiting to take over.
 	Standbys int64
-	// Differing lists the standbys whose configuration differs from that of the owners. They
-	// receive no events.
+	// Differing lists the standbys whose configuration differs from that of the active workers.
+	// These standbys receive no events.
 	Differing []Session
-	// StandingBy lists all standbys, and the workers that cannot open their session.
+	// StandingBy lists all standby workers, and the workers that report that they cannot open their
+	// dedicated database session.
 	StandingBy []Session
 }
 
@@ -215,7 +217,7 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 		exclusive := row.Exclusive[i]
 		switch {
 		case key == keys.Owner && exclusive:
-			// The worker runs without replicas.
+			// A worker that holds the ownership lock exclusively shares no work with replicas.
 			h.isOwner = true
 			h.Keeper = true
 			h.partitionMask = math.MaxUint64

@@ -32,7 +32,7 @@ func reportOf(pid int32, reports []presence.Report) presence.Report {
 }
 
 // addSessionless adds the workers that are known only from their reports: standbys behind a
-// transaction pooler, and workers that cannot open their session.
+// transaction pooler, and workers that cannot open their dedicated database session.
 func (g *GroupWorkers) addSessionless(reports []presence.Report) {
 	for _, report := range reports {
 		if report.Session != 0 || report.Group != g.Name {
@@ -70,7 +70,7 @@ func (s Session) location() string {
 // Replica is one row in the table of workers that `outbox status` and the console display.
 type Replica struct {
 	Session
-	// Group is the name of the worker's group, or "" for the unnamed (default) group.
+	// Group is the name of the worker's group, or "" for the unnamed group.
 	Group string
 	// Partitions is how many of the 64 partitions the worker holds. It is 0 for a standby.
 	Partitions int

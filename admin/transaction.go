@@ -61,8 +61,8 @@ func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Qu
 	return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
 }
 
-// maxDeadlockAttempts is how often a change is tried if it deadlocks. Deadlocks can happen because
-// workers built for schema version 15 lock rows in any order.
+// maxDeadlockAttempts is how many times a change is tried if it deadlocks. Deadlocks can happen
+// because old workers, built for schema version 15, lock rows in no fixed order.
 const maxDeadlockAttempts = 3
 
 // changeDeliveries runs change in a transaction, and notifies the workers so that they pick up the
@@ -122,7 +122,7 @@ func wrapError(err *error, operation string) {
 	}
 }
 
-// queries returns the generated queries on conn. PostgreSQL plans each statement for its actual
-// parameters, which the optional filters in db/queries/events/admin_events.sql need to use an
-// index.
+// queries returns the generated queries on conn, set up so that PostgreSQL plans each statement for
+// its actual parameters. With a generic plan, the optional filters in
+// db/queries/events/admin_events.sql could not use an index.
 func queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }

@@ -8,8 +8,9 @@ import (
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
-// An editor may save an archive with another encoding or other line endings. Each such form must be
-// accepted in full or rejected. None may count as a torn tail, which the next run would cut off.
+// An editor may save an archive with another encoding or other line endings. Each such file must be
+// accepted in full or rejected. No part of it may be mistaken for a torn tail (the remains of an
+// interrupted write), which the next run would cut off.
 func TestArchiveInEveryForm(t *testing.T) {
 	t.Parallel()
 	const event = `{"id": 1, "payload": {}}`
