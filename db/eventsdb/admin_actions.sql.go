@@ -272,13 +272,13 @@ type LockFailedRow struct {
 	Dead bool
 }
 
-// The actions that operators take on events: retry, discard, resend and pass. Package admin runs
-// these queries. To avoid deadlocks they lock in the same order as workers: events, then owed rows,
-// then marks, each by key.
+// The actions that operators take on events: retry, discard, resend and pass (stop retrying).
+// Package admin runs these queries. To avoid deadlocks they lock in the same order as workers:
+// events, then owed rows, then marks, each in key order.
 //
 //	delivery     An event and a subscriber, passed as the parallel arrays `ids` and `subscribers`.
 //	aggregate    The entity that an event is about. Its events are delivered in id order.
-//	group        The subscribers of one worker program. The default group is unnamed ('').
+//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
 //	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	onward row   An owed row that also requests all later events of its aggregate.
 //	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
@@ -286,13 +286,13 @@ type LockFailedRow struct {
 //	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
 //	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	             subscriber has handled the event, skipped it, or been given an owed row for it.
-//	since        A subscriber's start time. Events published before it count as done.
+//	since        A subscriber's start time. Events with an earlier published_at count as done.
 //	missing      A subscriber is missing if its group last started without it.
 //	withheld     The dead letters that a subscriber skipped because they were left by the service's
 //	             previous poller. See admin_adoption.sql.
 //
-// The idioms `= ANY (ARRAY[x])`, `|| ”`, `OFFSET 0`, `COALESCE(published_at, ...) =` and
-// `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
+// The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0`, `COALESCE(published_at, ...) =`
+// and `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
 // explains them.
 // Locks and returns the given events that have a row failure.
 // Index: outbox_pkey.
@@ -630,10 +630,11 @@ type PassOwedRow struct {
 // Indexes: outbox_owed_pkey, outbox_aggregate_idx, outbox_mark_pkey.
 // chosen: the given deliveries that are in retry.
 // passed: turns them into dead letters.
-// next: adds up to two owed rows for each. An onward row moves to the next event that is not
-// pending. The next pending event gets a due row, so that the worker resumes at once. That second
-// row is omitted for a worker of schema version 15 (types IS NULL), which would deliver the event
-// twice.
+// next: adds up to two owed rows for each chosen delivery, on later events of its aggregate:
+//   - If the chosen row was an onward row, the next event that is not pending gets an onward row.
+//   - The next pending event gets a row that is due now, so that the worker resumes at once. This
+//     row is omitted for a worker of schema version 15 (types IS NULL), which would deliver the
+//     event twice.
 func (q *Queries) PassOwed(ctx context.Context, arg PassOwedParams) ([]PassOwedRow, error) {
 	rows, err := q.db.Query(ctx, PassOwed, arg.Ids, arg.Subscribers)
 	if err != nil {
@@ -782,9 +783,9 @@ type RedriveOwedRow struct {
 	BlockedBy  int64
 }
 
-// Like RedriveBatch, for failed owed rows. An event that had no subscriber (subscriber ”) is
-// returned unchanged, because it must wait for one. blocked_by is an earlier event of the aggregate
-// that must be delivered first and is not yet due, or 0. Run LockParts first.
+// Like RedriveBatch, for failed owed rows. A row with an empty subscriber is returned unchanged: no
+// subscriber wanted its event, which must wait until one does. blocked_by is an earlier event of
+// the aggregate that must be delivered first and is not yet due, or 0. Run LockParts first.
 // Indexes: outbox_owed_pkey, outbox_owed_aggregate_idx.
 func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]RedriveOwedRow, error) {
 	rows, err := q.db.Query(ctx, RedriveOwed, arg.Ids, arg.Subscribers)

@@ -46,10 +46,10 @@ type EndPollersAttemptsRow struct {
 
 // Handles the failures in an adopted table: an outbox that a service used to read with a poller of
 // its own. That poller is registered as the subscriber 'own-poller' until an operator retires it.
-// Its dead letters must not be delivered until an operator retries them. The callers are admin and
-// internal/worker/roster. See also migration 00020.
+// That poller's dead letters, the "adopted" ones, must not be delivered until an operator retries
+// them. The callers are admin and internal/worker/roster. See also migration 00020.
 //
-//	group        The subscribers of one worker program. The default group is unnamed ('').
+//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
 //	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
 //	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
@@ -96,7 +96,7 @@ ON CONFLICT (outbox_id, subscriber) DO NOTHING
 `
 
 // Clears the row failures of the given events, so that named groups can set published_at. Events
-// that no subscriber wants become unclaimed. The row count is the number of those events.
+// that no subscriber wants become unclaimed. The row count is the number of newly unclaimed events.
 // Index: outbox_pkey.
 func (q *Queries) EndRowFailures(ctx context.Context, ids []int64) (int64, error) {
 	result, err := q.db.Exec(ctx, EndRowFailures, ids)
@@ -128,9 +128,10 @@ FOR KEY SHARE OF e
 ON CONFLICT (outbox_id, subscriber) DO NOTHING
 `
 
-// Records the retired poller's pending events as unclaimed if no subscriber wants them. The named
-// groups have skipped those events, and would otherwise now set their published_at. It does nothing
-// unless only named groups remain.
+// Records the retired poller's pending events as unclaimed if no subscriber wants them. Otherwise
+// the named groups, which have skipped those events, would set published_at and leave no sign that
+// they were never delivered. The query applies only if all remaining subscribers are in named
+// groups.
 // Index: outbox_unpublished_idx.
 func (q *Queries) KeepPollersEvents(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, KeepPollersEvents)
@@ -268,7 +269,8 @@ type ReleaseWithheldRow struct {
 // Queues withheld dead letters for the subscribers that skipped them, and returns each pair of
 // event and subscriber. Run LockFailed first.
 // Indexes: outbox_pkey, outbox_owed_pkey.
-// released: the given events, with each subscriber that has withheld them and wants their type.
+// released: each given event, paired with the subscribers that want its type and list it as
+// withheld.
 // owed: adds owed rows that are due at once.
 // no_longer_withheld: removes the ids from each subscriber's withheld set.
 func (q *Queries) ReleaseWithheld(ctx context.Context, ids []int64) ([]ReleaseWithheldRow, error) {

@@ -102,8 +102,9 @@ type ArchiveRangeRow struct {
 //	old      Whether any event was published before the cutoff, even one that must be kept.
 //	young    Whether any event both occurred and was published after the cutoff.
 //
-// The caller uses `old` and `young` to decide whether later pages can have expired events. An event
-// that was published late, or has a published_at in the future, is neither.
+// The caller uses `old` and `young` to decide whether later pages can have expired events. The
+// cutoff is now() minus the retention period. An event counts as neither old nor young if it
+// occurred before the cutoff and was published after it, or if its published_at is in the future.
 //
 // OFFSET 0 forces an index lookup for each event, instead of a scan of all of events.outbox_owed.
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.

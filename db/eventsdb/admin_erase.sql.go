@@ -27,9 +27,9 @@ WHERE a.about <> ''
     )
 `
 
-// Returns the operator actions on the given events that record how the events were selected. That
-// text, the column `about`, can quote an error. The query scans the whole table, because the &&
-// operator would take quadratic time on large arrays.
+// Returns the operator actions that affected the given events and have a text in `about`. That text
+// says how the events were selected, and can quote an error. The query scans the whole table,
+// because the && operator would take quadratic time on large arrays.
 func (q *Queries) ActionsQuoting(ctx context.Context, ids []int64) ([]uuid.UUID, error) {
 	rows, err := q.db.Query(ctx, ActionsQuoting, ids)
 	if err != nil {

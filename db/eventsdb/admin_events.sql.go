@@ -981,8 +981,8 @@ type TimesBelowRow struct {
 	OccurredAt pgtype.Timestamptz
 }
 
-// Returns the ids and times of the newest events below an id. Public ids are not stored, so the
-// caller searches for one by computing them from these columns.
+// Returns id and occurred_at of the newest events with ids under `below`. Public ids are not
+// stored, so to find one the caller computes each event's public id from these two columns.
 // Index: outbox_pkey.
 func (q *Queries) TimesBelow(ctx context.Context, arg TimesBelowParams) ([]TimesBelowRow, error) {
 	rows, err := q.db.Query(ctx, TimesBelow, arg.Below, arg.Most)

@@ -80,9 +80,9 @@ type GroupsToChangeRow struct {
 // Renames and removes groups, for `outbox group`. Package admin takes the lock of HoldRoster before
 // it changes a group.
 //
-// A group is the set of subscribers of one worker program. The default group is unnamed (”), and
-// treats a published event as done. A named group tracks its progress only by marks and owed rows.
-// So a group's state must be converted when it gains or loses its name.
+// A group is the set of subscribers of one worker program. The unnamed group, whose name is empty,
+// treats an event as done once published_at is set. A named group tracks its progress only by marks
+// and owed rows. So a group's state must be converted when it gains or loses its name.
 //
 //	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
@@ -91,15 +91,17 @@ type GroupsToChangeRow struct {
 //	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	             subscriber has handled the event, skipped it, or been given an owed row for it.
 //	block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
-//	since        A subscriber's start time. Events published before it count as done.
+//	since        A subscriber's start time. Events with an earlier published_at count as done.
 //	withheld     The dead letters that a subscriber skipped because they were left by the service's
 //	             previous poller. See admin_adoption.sql.
 //
 // Returns every group with its subscribers. The unnamed group is listed if it has a subscriber.
 //
-//	number      The offset of the group's advisory lock keys.
-//	stamps      Whether only this group may set published_at, because it runs a hook then.
-//	has_poller  Whether the group includes the service's own poller, from before the adoption.
+//	number      The number that is added to the keys of the group's advisory locks.
+//	stamps      Whether only this group may set published_at, because it runs a hook (the audit or
+//	            OnPublished) when it sets that column.
+//	has_poller  Whether the group includes the subscriber that stands for the service's previous
+//	            poller.
 func (q *Queries) GroupsToChange(ctx context.Context) ([]GroupsToChangeRow, error) {
 	rows, err := q.db.Query(ctx, GroupsToChange)
 	if err != nil {
@@ -203,15 +205,16 @@ WHERE u.group_name = ''
 `
 
 // Turns the unnamed group into a named one, and converts its row failures into owed rows. A dead
-// letter that none of its subscribers wants remains a row failure, so run PassDeadLetters
-// afterwards.
+// letter that no subscriber of the group wants remains a row failure. Run PassDeadLetters
+// afterwards, so that the subscribers skip such dead letters.
 // Index: outbox_unpublished_idx.
 // failed: locks the row failures to convert.
 // cleared: removes the failures from the events' rows.
 // owed: copies each failure to the subscribers that want the event and have not marked it.
 // marked: sets the marks for the new owed rows.
-// named: registers the group. Its worker may run an audit hook. So the group reserves published_at
-// (stamps) until that worker registers, unless another group already has.
+// named: registers the group. Whether its worker runs an audit hook is unknown until the worker
+// registers. Until then `stamps` reserves published_at for this group, unless another group has
+// reserved it.
 func (q *Queries) NameGroup(ctx context.Context, name string) error {
 	_, err := q.db.Exec(ctx, NameGroup, name)
 	return err

@@ -88,8 +88,8 @@ type AttemptsOfRow struct {
 }
 
 // Returns the failed attempts of an event, oldest first. `free` is true for an attempt that did not
-// count because the receiver was at fault. `stack` and `free` are read through to_jsonb, because
-// those columns do not exist before schema version 25.
+// count towards the retry limit, because the receiving system was at fault. `stack` and `free` are
+// read through to_jsonb, because those columns do not exist before schema version 25.
 // Index: outbox_attempt_pkey.
 func (q *Queries) AttemptsOf(ctx context.Context, id int64) ([]AttemptsOfRow, error) {
 	rows, err := q.db.Query(ctx, AttemptsOf, id)
@@ -149,9 +149,9 @@ type CatalogueTypesRow struct {
 }
 
 // Like EventTypes, but lists the subscribers that want each type now, even if their workers are
-// down. Subscribers that the unnamed (default) group no longer runs are left out. Workers of schema
-// version 15 register no types, so for them it falls back on the names recorded with the event
-// type.
+// down. It omits subscribers that the unnamed group (the worker program without a group name) no
+// longer runs. Workers of schema version 15 register no types, so for their subscribers the query
+// uses the names in events.outbox_type.
 func (q *Queries) CatalogueTypes(ctx context.Context) ([]CatalogueTypesRow, error) {
 	rows, err := q.db.Query(ctx, CatalogueTypes)
 	if err != nil {

@@ -257,9 +257,9 @@ type ReachedConnectionLimitsRow struct {
 	Idle        []int32
 }
 
-// Returns the connection limits that are exhausted. Each comes with the other application that uses
-// the most connections, and the pids of its idle sessions. A limit that only the outbox's sessions
-// fill is assumed to be sized for them, and is omitted.
+// Returns the connection limits that are exhausted. For each limit it names the application, other
+// than the outbox, that uses the most connections, and lists that application's idle pids. A limit
+// that only the outbox's sessions fill is assumed to be sized for them, and is omitted.
 // sessions: the client sessions. This one is left out if it is a superuser's, because superusers
 // have reserved connections.
 // limits: the limits of the server, this database and the workers' roles. A worker's role is
@@ -346,9 +346,9 @@ type ReadOnlyDefaultsRow struct {
 	Database   string
 }
 
-// Returns the settings that make new sessions of the given roles read-only. Pass ” for a role that
-// has no settings of its own. The result gives each setting's scope: a role (” for all), this
-// database, or the server's configuration.
+// Returns the settings that make new sessions of the given roles read-only. An empty name in
+// `roles` stands for any role that has no settings of its own. The result gives each setting's
+// scope: a role (empty for all roles), this database, or the server's configuration.
 // settings: the values of default_transaction_read_only that apply in this database.
 // effective: the value that wins for each role. The ORDER BY follows PostgreSQL's precedence: this
 // session's connection URL, role and database, role, database, all roles, and the server.

@@ -139,10 +139,11 @@ type FirstOwedInRow struct {
 
 // Returns a subscriber's first live owed row in each given aggregate.
 //
-// lacks_after is the id of the aggregate's onward row, after which all events are undelivered. It
-// is the largest bigint if there is no such row. A replay puts its onward row before the other owed
-// rows, and a worker moves it past them, so only the first and last 1,000 rows are searched. Pass
-// onward = false to skip that search for a subscriber without onward rows.
+// lacks_after is the event id of the aggregate's onward row, after which all events are
+// undelivered. It is the largest bigint if there is no such row. Only the aggregate's first and
+// last 1,000 owed rows are searched: a replay puts the onward row before the other owed rows, and a
+// worker then moves it to the end. Pass onward = false to skip that search for a subscriber without
+// onward rows.
 // Index: outbox_owed_aggregate_idx.
 func (q *Queries) FirstOwedIn(ctx context.Context, arg FirstOwedInParams) ([]FirstOwedInRow, error) {
 	rows, err := q.db.Query(ctx, FirstOwedIn,
@@ -382,8 +383,8 @@ type SubscribersOfTypesRow struct {
 }
 
 // Returns the subscribers that want each given event type. Workers of schema version 15 register no
-// types, so their subscribers appear to want all. passed_over is true if such a worker has
-// delivered the type only to other subscribers.
+// types, so their subscribers appear to want every type. For such a subscriber, passed_over is true
+// if events.outbox_type shows that the type was delivered only to other subscribers.
 func (q *Queries) SubscribersOfTypes(ctx context.Context, eventTypes []string) ([]SubscribersOfTypesRow, error) {
 	rows, err := q.db.Query(ctx, SubscribersOfTypes, eventTypes)
 	if err != nil {

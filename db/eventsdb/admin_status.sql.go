@@ -218,8 +218,8 @@ FROM events.outbox_group g
 ORDER BY g.name COLLATE "C"
 `
 
-// Returns the named groups of subscribers. `number` is the offset of a group's advisory lock keys.
-// `stamps` is true if only this group may set published_at.
+// Returns the named groups of subscribers. `number` is added to the keys of a group's advisory
+// locks. `stamps` is true if only this group may set published_at.
 func (q *Queries) KnownGroups(ctx context.Context) ([]OutboxGroup, error) {
 	rows, err := q.db.Query(ctx, KnownGroups)
 	if err != nil {
@@ -392,7 +392,7 @@ type TuneTransactionRow struct {
 // Each scan stops after `bound` rows, so that it is fast however large the backlog or the table is.
 // A count that reaches its bound means "at least this many".
 //
-//	group        The subscribers of one worker program. The default group is unnamed ('').
+//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
 //	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
 //	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed

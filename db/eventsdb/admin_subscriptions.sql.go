@@ -125,8 +125,8 @@ type SubscribersOfEventRow struct {
 }
 
 // Returns, for each registered subscriber, whether it now wants an event's type and has marked the
-// event. `withheld` is true if it skipped the event as an adopted dead letter: see
-// admin_adoption.sql.
+// event. `withheld` is true if the subscriber skipped the event as a dead letter of the service's
+// previous poller: see admin_adoption.sql.
 // Indexes: outbox_pkey, outbox_mark_pkey.
 func (q *Queries) SubscribersOfEvent(ctx context.Context, id int64) ([]SubscribersOfEventRow, error) {
 	rows, err := q.db.Query(ctx, SubscribersOfEvent, id)
@@ -220,7 +220,7 @@ type SubscriptionsOfEventRow struct {
 
 // Returns the whole history, with the state that one event had when each row was recorded.
 //
-//	unpublished  The event was not published before the row's published_from.
+//	unpublished  The event was still unpublished at the history row's cutoff, published_from.
 //	unread       The subscriber had not processed the event.
 //	owed         The subscriber had an outstanding delivery of it in events.outbox_owed.
 //	maybe_*      The state is unknown, because the trigger's bounded scan did not reach the event.

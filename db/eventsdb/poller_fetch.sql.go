@@ -255,8 +255,8 @@ type FetchDueRow struct {
 // The last row has the id 0, and is a summary:
 //
 //	next_in_us  Microseconds until this worker's next retry, at most a year. If the next 100
-//	            retries all belong to other workers, the last of them counts. NULL if no retry is
-//	            waiting.
+//	            retries all belong to other workers, the time until the last of them. NULL if no
+//	            retry is waiting.
 //	dead        Whether the subscriber has dead letters.
 //
 // Indexes: outbox_retry_due_idx, outbox_owed_due_idx.
@@ -788,8 +788,9 @@ type FetchPageRow struct {
 //     gaps, in this worker's partitions.
 //   - The other rows are up to page_size events from the spans, in id order.
 //
-// This statement adds directly to delivery latency, so it computes nothing else. A running sum of
-// bytes cost 60 of 300 microseconds, and reading the sequence cost 45.
+// This statement adds directly to delivery latency, so it computes nothing else. When measured, a
+// running sum of payload sizes took 60 of its 300 microseconds, and reading the id sequence took
+// 45.
 // Index: outbox_unpublished_idx or outbox_pkey.
 func (q *Queries) FetchPage(ctx context.Context, arg FetchPageParams) ([]FetchPageRow, error) {
 	rows, err := q.db.Query(ctx, FetchPage,
@@ -1302,7 +1303,8 @@ type ReloadLanesRow struct {
 
 // Refills lanes, the in-memory FIFO queues that a subscriber has for each aggregate. For each given
 // aggregate it returns up to per_lane undelivered events, starting at its entry in from_ids. If the
-// aggregate's first blocker has failed, the rows end there, because no later event can start.
+// aggregate's first blocker (an event that is owed or in retry) has failed, the rows end at that
+// event, because no later one can be delivered yet.
 //
 //	lane     The aggregate's position in the arrays, from 1.
 //	blocked  Whether an event before from_id blocks the aggregate.
@@ -1314,8 +1316,8 @@ type ReloadLanesRow struct {
 // group resumes at the next id. The unnamed group skips ahead to the next unpublished event of any
 // aggregate, or to the lane's next owed event, within two limits:
 //   - It skips at most 100,000 ids, because published events leave dead entries in the index.
-//   - It skips no id above `sure`, up to which the loop has seen every event. An event of the
-//     aggregate may still commit there, and must not be overtaken.
+//   - It skips no id above `sure`, the id up to which the loop has seen every event. An event of
+//     the aggregate may still commit with a higher id, and must not be overtaken.
 //
 // Indexes: outbox_aggregate_idx, outbox_unpublished_idx, outbox_owed_aggregate_idx,
 // outbox_mark_pkey, outbox_subscriber_pkey.
@@ -1417,7 +1419,7 @@ type UnmarkedSpansRow struct {
 // TERMS
 //
 //	aggregate   The entity that an event is about. Its events are delivered in id order.
-//	group       The subscribers of one worker program. The default group is unnamed ('').
+//	group       The subscribers of one worker program. In the unnamed group, group_name is ''.
 //	mark        A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	            subscriber has handled the event, skipped it, or been given an owed row for it.
 //	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
@@ -1434,7 +1436,8 @@ type UnmarkedSpansRow struct {
 //	           and `NOT named`, only one runs.
 //	others     The partition mask. Aggregates are hashed into 64 partitions, and the mask has a 1
 //	           for each partition that is left to other workers.
-//	patterns   The wanted event types, as LIKE patterns. A named group gets only their payloads.
+//	patterns   The wanted event types, as LIKE patterns. For a named group, events of other types
+//	           are returned without their payloads.
 //	readers    The number of subscribers that share the fetch.
 //	blockable  The subscribers for which to compute the column `blocked`. These lookups are more
 //	           than half of a row's cost, so the loop names only those that may be blocked.
@@ -1471,8 +1474,8 @@ type UnmarkedSpansRow struct {
 //
 // PLANNER HINTS
 // The outbox can grow from empty to huge between two runs of ANALYZE. With stale statistics, the
-// planner takes a partial index for nearly empty and scans all of it for each event. With 30,000
-// retries that cost 3 ms an event. These idioms force the right index:
+// planner assumes that a partial index is nearly empty, and scans all of it for each event. With
+// 30,000 events in retry, each such scan took 3 ms. These idioms force the right index:
 //
 //	ORDER BY the columns of an index
 //	    Sorting is disabled (TuneSession, TuneLookups), so only that index can provide the order.
@@ -1480,8 +1483,8 @@ type UnmarkedSpansRow struct {
 //	    An equality test that keeps the ORDER BY. PostgreSQL drops a sort key that is compared with
 //	    a plain =. BETWEEN x AND x and >= 'infinity' serve the same purpose.
 //	OFFSET 0
-//	    Keeps a subquery from being merged into the outer query. It keeps its ORDER BY, even in
-//	    EXISTS, and its columns are computed once for each row.
+//	    Keeps a subquery from being merged into the outer query. The subquery retains its ORDER BY,
+//	    even in EXISTS, and its columns are computed once for each row.
 //	subscriber || '' = value
 //	    An equality test that cannot use an index on subscriber, so the lookup goes by event.
 //	COALESCE(published_at, 'infinity') = 'infinity'
@@ -1492,9 +1495,10 @@ type UnmarkedSpansRow struct {
 //
 // sqlc strips comments that start in the first column, but indented ones are sent to the server
 // with the statement. So the most frequent queries have no indented comments.
-// Returns up to `most` spans of ids, starting at from_id, in which a subscriber has no marks. It
-// searches only the subscriber's checkpoint: the ranges of ids that may still have work for it. For
-// the unnamed group, all ids of a range before its first unpublished event form one span.
+// Returns up to `most` spans of ids, starting at from_id, that a subscriber has yet to read. It
+// searches only the subscriber's checkpoint: the ranges of ids that may still have unprocessed
+// events. The spans contain no marked ids, with one exception: for the unnamed group, all ids of a
+// range before its first unpublished event form one span, marked or not.
 // Indexes: outbox_unpublished_idx, outbox_mark_pkey.
 func (q *Queries) UnmarkedSpans(ctx context.Context, arg UnmarkedSpansParams) ([]UnmarkedSpansRow, error) {
 	rows, err := q.db.Query(ctx, UnmarkedSpans,

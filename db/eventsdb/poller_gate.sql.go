@@ -14,8 +14,8 @@ const CloseGate = `-- name: CloseGate :one
 SELECT events.outbox_close_gate()::boolean AS closed
 `
 
-// The gate is an advisory lock that lets publishers skip NOTIFY, which serialises their commits,
-// while the worker is polling anyway. poller/internal/gate runs these queries.
+// The gate is an advisory lock that lets publishers skip NOTIFY while the worker is polling anyway.
+// NOTIFY is costly because it serialises their commits. poller/internal/gate runs these queries.
 //
 //	closed  The worker sleeps, and holds the lock exclusively. Publishers send a NOTIFY.
 //	open    The worker polls. Publishers share the lock until they commit, and do not notify.
@@ -75,7 +75,8 @@ WHERE EXISTS (SELECT FROM events.outbox_group)
 `
 
 // Wakes the workers of other groups, if there are any, after this worker has closed the gate. A
-// group that began to wait just as the gate opened has missed the events published since then.
+// worker that went to sleep just as the gate opened was not notified of the events published while
+// the gate was open.
 func (q *Queries) WakeGroups(ctx context.Context, channel string) error {
 	_, err := q.db.Exec(ctx, WakeGroups, channel)
 	return err

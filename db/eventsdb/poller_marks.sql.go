@@ -139,7 +139,7 @@ type SettleRow struct {
 // runs these queries on the connection pool. A worker with only one subscriber in the unnamed group
 // uses poller_settle.sql instead.
 //
-//	group     The subscribers of one worker program. The default group is unnamed ('').
+//	group     The subscribers of one worker program. In the unnamed group, group_name is ''.
 //	owed row  A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	mark      A subscriber's bit for an event, in events.outbox_mark. It is set once the subscriber
 //	          has handled the event, skipped it, or been given an owed row for it.
@@ -273,7 +273,8 @@ type StampParams struct {
 // the same block. An event is finished if:
 //   - all required subscribers (see below) have marked it, or
 //   - at least one has marked it, and the others do not want its type. This does not apply to an
-//     event with a next_retry_at, which blocks its aggregate for those others too.
+//     event with a next_retry_at, which blocks the later events of its aggregate even for
+//     subscribers that do not want its type.
 //
 // A named group never stamps an event whose own row shows 10 or more failures. That is a dead
 // letter of the service's previous poller, and is left to the operator.
@@ -282,9 +283,10 @@ type StampParams struct {
 //	skip_locked  Whether to skip locked events instead of waiting for them.
 //
 // Index: outbox_unpublished_idx.
-// required: the subscribers whose marks count. The unnamed group considers only its own. A named
-// group considers all. It gets no rows, and so stamps nothing, if published_at belongs to the
-// unnamed group or to another worker's hook.
+// required: the subscribers whose marks count. For the unnamed group, these are its own subscribers
+// that are not missing. For a named group, they are the subscribers of all groups. A named group
+// gets no rows, and so stamps nothing, if the unnamed group has a subscriber or if stamping is
+// reserved for another worker's hook.
 // stamped: the finished events. The first branch of the CASE rejects unfinished ones.
 func (q *Queries) Stamp(ctx context.Context, arg StampParams) ([]int64, error) {
 	row := q.db.QueryRow(ctx, Stamp,

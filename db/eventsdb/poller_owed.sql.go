@@ -47,7 +47,7 @@ type ClaimOwedParams struct {
 // Run HoldRoster first, and pass only ids that OfTypes has returned.
 // Index: outbox_owed_pkey.
 // wanted: pairs of a subscriber and one of its type patterns.
-// claimed: deletes the rows of the subscriber ”.
+// claimed: deletes the rows that record the events as unclaimed.
 // owed: adds a row for each subscriber that wants the event.
 func (q *Queries) ClaimOwed(ctx context.Context, arg ClaimOwedParams) (int64, error) {
 	row := q.db.QueryRow(ctx, ClaimOwed, arg.Wanting, arg.WantedTypes, arg.Ids)
@@ -184,12 +184,12 @@ type ExpandOnwardRow struct {
 //	withheld    The dead letters that a subscriber skipped because they were left by the service's
 //	            previous poller. See admin_adoption.sql.
 //
-// The idioms `= ANY (ARRAY[x])`, `|| ”`, `OFFSET 0` and `(SELECT array)` only steer the planner to
-// the right index. The legend in poller_fetch.sql explains them.
+// The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0` and `(SELECT array)` only steer
+// the planner to the right index. The legend in poller_fetch.sql explains them.
 // Expands a batch of a subscriber's onward rows into plain rows, and returns the onward rows that
-// it processed. If an aggregate has more events than fit in the batch, its last new row is onward
-// again. That row may be for an unwanted event, because events of all types count towards the
-// limit.
+// it processed. If an aggregate has more events than fit in the batch, its last new row is an
+// onward row, from which a later batch continues. That row's event may be of a type that the
+// subscriber does not want, because events of all types count towards the limit.
 //
 //	most    The approximate number of rows to write.
 //	busy    Aggregates to skip, because their events in flight are not yet recorded as done.
@@ -198,7 +198,8 @@ type ExpandOnwardRow struct {
 // Indexes: outbox_owed_onward_idx, outbox_owed_aggregate_idx, outbox_owed_pkey,
 // outbox_aggregate_idx, outbox_pkey.
 // subscription: the subscriber's settings.
-// locked: the batch of onward rows. A row stays if it has failed or its event is wanted.
+// locked: the batch of onward rows. `stays` is true for a row to keep: its delivery has failed, or
+// the subscriber wants the event's type.
 // head: the first of those rows in each aggregate, with an equal share of the limit.
 // plain: turns the heads that stay into plain rows.
 // unwanted: deletes the other heads.
@@ -398,7 +399,8 @@ type ReplaysOfRow struct {
 // That is a resend of the event, or a replay made after the event occurred. `position` is the index
 // in `ids`, from 1. Events without such an action are omitted.
 //
-// published_at alone cannot date the event, because it is set only when all subscribers are done.
+// An event's time is the earlier of occurred_at and published_at. published_at alone is not enough,
+// because it is set only when all subscribers are done.
 // Indexes: outbox_action_events_idx, outbox_pkey.
 // asked: the given ids, with their positions.
 // replay: the subscriber's latest replay.

@@ -167,7 +167,7 @@ type LockedEventsParams struct {
 // event, or the subscriber's row for it in events.outbox_owed or events.outbox_mark.
 //
 // A row is locked if a plain SELECT finds it and SKIP LOCKED does not. Only a lone subscriber
-// updates the event's row, so the others test for a weaker lock.
+// updates the event's row, so for other subscribers the query tries just FOR KEY SHARE on that row.
 func (q *Queries) LockedEvents(ctx context.Context, arg LockedEventsParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, LockedEvents, arg.Ids, arg.Subscribers, arg.Lone)
 	if err != nil {
@@ -240,11 +240,13 @@ type MarkPublishedBatchParams struct {
 }
 
 // Writes batches of delivery outcomes to the events' own rows. poller/internal/settle does so for a
-// lone subscriber: the only subscriber of the unnamed (default) group. The outcomes of other
-// subscribers go through poller_marks.sql, but share the checks DoubtfulEvents and LockedEvents.
+// lone subscriber: the only subscriber of the unnamed group (the worker program without a group
+// name). The outcomes of other subscribers go through poller_marks.sql, but share the checks
+// DoubtfulEvents and LockedEvents.
 //
-// Each update applies only while the event is unpublished. A failure also requires the retry_count
-// that was fetched. So a batch can safely be repeated if the result of its commit is unknown.
+// Each update applies only while published_at is NULL. A failure is recorded only if retry_count is
+// also unchanged since the fetch. So a batch can safely be repeated if the result of its commit is
+// unknown.
 //
 // The queries run on the connection pool, whose planner settings the worker does not control. Two
 // idioms keep them on outbox_pkey (poller_fetch.sql lists all such hints):
@@ -355,8 +357,9 @@ type MarkRecognisedRangeParams struct {
 }
 
 // Like MarkRecognised, for a batch that covers most of a range of ids, so that one index scan reads
-// it. `marks` has 24 bytes for every id of the range. For an id outside the batch, they match no
-// event. The CASE repeats the range test because PostgreSQL may evaluate conditions in any order.
+// the batch. `marks` has 24 bytes for every id of the range. Ids outside the batch have filler
+// bytes that match no event. The CASE repeats the range test to guard the offset into `marks`,
+// because PostgreSQL may evaluate conditions in any order.
 func (q *Queries) MarkRecognisedRange(ctx context.Context, arg MarkRecognisedRangeParams) (int64, error) {
 	result, err := q.db.Exec(ctx, MarkRecognisedRange,
 		arg.FirstID,

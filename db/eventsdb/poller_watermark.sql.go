@@ -15,8 +15,8 @@ FROM unnest($1::text[]) AS x(xid)
 WHERE pg_visible_in_snapshot(x.xid::xid8, pg_current_snapshot())
 `
 
-// Returns the given transactions that have ended, as of this statement's snapshot. The events of
-// the others cannot have been visible to any earlier statement.
+// Returns the given transactions that have ended, as of this statement's snapshot. The rest are
+// still open, so no earlier statement can have seen their events.
 func (q *Queries) EndedTransactions(ctx context.Context, xids []string) ([]string, error) {
 	rows, err := q.db.Query(ctx, EndedTransactions, xids)
 	if err != nil {
@@ -137,8 +137,8 @@ type TransactionIDsRow struct {
 }
 
 // Returns the 64-bit transaction id of each given holder. pg_locks shows only 32 bits, so the epoch
-// is derived from the current snapshot. Savepoints have later ids of their own, so the oldest id is
-// chosen. A holder that has written nothing has no id, and is omitted.
+// is derived from the current snapshot. A holder's subtransactions have later ids of their own, so
+// the query takes the oldest id. A holder that has written nothing has no id, and is omitted.
 func (q *Queries) TransactionIDs(ctx context.Context, holders []string) ([]TransactionIDsRow, error) {
 	rows, err := q.db.Query(ctx, TransactionIDs, holders)
 	if err != nil {

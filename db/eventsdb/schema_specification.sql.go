@@ -35,9 +35,9 @@ ORDER BY id ASC
 LIMIT $1::bigint
 `
 
-// The plain queries of the specification, the basic outbox design with which the table stays
-// compatible (see docs/schema.md). They keep their original names. The worker itself uses the
-// queries in poller_*.sql.
+// The queries of the "specification": the basic outbox design with which events.outbox stays
+// compatible (see docs/schema.md). They have the same names as in that design. The worker itself
+// uses the queries in poller_*.sql.
 // Returns the oldest events that are pending or due for a retry. The specification's default batch
 // size is 50.
 // Index: outbox_unpublished_idx.

@@ -51,7 +51,8 @@ type AdvanceCheckpointRow struct {
 }
 
 // Scans about `most` rows between from_id and to_id, and removes the finished ids from a
-// subscriber's checkpoint. It returns no row if to_id was read from another server.
+// subscriber's checkpoint. `server` is the start time of the server from which to_id was read.
+// After a restart or a failover that time differs, and the query returns no row.
 //
 //	ended     Whether the scan got to to_id. Otherwise it stopped at the id `reached`.
 //	advanced  Whether the checkpoint became smaller.
@@ -272,10 +273,11 @@ type PublishersRow struct {
 //	            checkpoint is valid only while that event exists.
 //	unmarked    Not yet recorded as processed by the subscriber.
 //	sweep       A slow background scan for events that the normal fetch has missed.
-//	group       The subscribers of one worker program. The default group is unnamed ('').
+//	group       The subscribers of one worker program. In the unnamed group, group_name is ''.
 //
-// 9223372036854775807 is the largest bigint. A range cannot include it as its upper bound, so
-// NULLIF leaves such a range unbounded. Its negative stands for "before all ids".
+// 9223372036854775807 is the largest bigint. As the inclusive upper bound of a range it would
+// overflow, so NULLIF leaves such a range unbounded. -9223372036854775807 stands for "before all
+// ids".
 // Returns the sequence's last value, and then the open transactions that have allocated an id
 // (holders). ReadSequence in poller_watermark.sql explains the method. `anchor` is the highest
 // anchor of all valid checkpoints, and `server` is the server's start time.
@@ -306,9 +308,9 @@ WHERE s.name IN (
 )
 `
 
-// Adds the missed events that a sweep has found to all checkpoints. Other groups may have missed
-// them too. Once this group has published them, the index of unpublished events no longer shows
-// them.
+// Adds the ids of missed events, which a sweep has found, to the checkpoints of all groups. Other
+// groups may have missed the same events, and cannot find them in the index of unpublished events
+// once this group has set published_at.
 func (q *Queries) ReopenCheckpoints(ctx context.Context, ids []int64) error {
 	_, err := q.db.Exec(ctx, ReopenCheckpoints, ids)
 	return err
@@ -435,9 +437,9 @@ type SweepRow struct {
 // Each pass starts after its entry in after_ids. It returns one row with its number and the id that
 // it has reached, or with `ended` set if it got to up_to.
 //
-// Rows with pass 0 are unmarked events that the subscriber could handle now. The caller checks that
-// it already knows of them. poller_fetch.sql explains `named`, `others`, hold_back and the planner
-// hints.
+// Rows with pass 0 are unmarked events that the subscriber could handle now. The caller treats
+// those that it does not already know as missed. poller_fetch.sql explains `named`, `others`,
+// hold_back and the planner hints.
 // Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
 // slices: for each pass, the unmarked events found and the id reached.
 func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error) {

@@ -110,11 +110,14 @@ type ConvertDeliveriesParams struct {
 // delivery: a row for each event and subscriber. `due` is the time of the next attempt, 'infinity'
 // after a permanent failure, or NULL if the subscriber has received the event. `here` is true for a
 // subscriber in the audience.
-// converted: leaves out an event whose own row is already right for all subscribers. It also leaves
-// out a dead letter that the whole audience has received, because that waits for a subscriber that
-// this worker does not have.
+// converted: the deliveries of the events to convert. Two kinds of event are left out:
+//   - An event whose own next_retry_at is already right for its whole audience.
+//   - A dead letter that its whole audience has received. That event is waiting for a subscriber
+//     that this worker does not run.
+//
 // owed: records the outstanding deliveries.
-// registered: adds unknown subscribers as missing. This worker's own are already registered.
+// registered: adds unknown subscribers as missing (not run by their group's worker). This worker's
+// subscribers are already registered.
 func (q *Queries) ConvertDeliveries(ctx context.Context, arg ConvertDeliveriesParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, ConvertDeliveries, arg.Wanting, arg.WantedTypes, arg.Ids)
 	if err != nil {
@@ -159,8 +162,9 @@ type DeliveryTableRow struct {
 //
 // The idioms `COALESCE(published_at, ...) =` and `(SELECT array)` only steer the planner to the
 // right index. The legend in poller_fetch.sql explains them.
-// Reports whether events.outbox_delivery may have rows, and whether the role can read it. It tests
-// the table's size, which needs no privilege, because newer roles may have none on this table.
+// Reports whether events.outbox_delivery may have rows, and whether the role can read it. Newer
+// roles may have no privileges on this table, so the query tests the table's size, which any role
+// can read.
 func (q *Queries) DeliveryTable(ctx context.Context) (DeliveryTableRow, error) {
 	row := q.db.QueryRow(ctx, DeliveryTable)
 	var i DeliveryTableRow

@@ -180,7 +180,7 @@ type RowSecurityRow struct {
 //
 // guarded: the tables with row-level security, and the commands that a worker runs on each.
 // restricted: the roles to which each table's policies apply. A worker may have used SET ROLE, so
-// every role counts of which its login is a member.
+// the query considers every role that the worker's login role is a member of.
 // allowed: for each table, role and command, whether the policies permit some rows or all rows.
 func (q *Queries) RowSecurity(ctx context.Context, arg RowSecurityParams) ([]RowSecurityRow, error) {
 	rows, err := q.db.Query(ctx, RowSecurity, arg.Workers, arg.Commands)

@@ -244,9 +244,9 @@ SELECT pg_advisory_xact_lock($1::int, 0)
 // Maintains the roster: the registered groups and subscribers. internal/worker/roster runs most of
 // these queries when a worker starts or takes over.
 //
-//	group        The subscribers of one worker program. The default group is unnamed ('').
+//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
 //	patterns     The event types that a subscriber wants, as LIKE patterns.
-//	since        A subscriber's start time. Events published before it count as done.
+//	since        A subscriber's start time. Events with an earlier published_at count as done.
 //	missing      A subscriber is missing if its group last started without it.
 //	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	onward row   An owed row that also requests all later events of its aggregate.
@@ -261,8 +261,8 @@ SELECT pg_advisory_xact_lock($1::int, 0)
 //	walk         A backfill scan that runs before a subscriber reads, if it asks for earlier
 //	             events, was missing, or has dropped types. The column `walked` is its position.
 //
-// The idioms `= ANY (ARRAY[x])`, `|| ”`, `OFFSET 0`, `COALESCE(published_at, ...) =` and
-// `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
+// The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0`, `COALESCE(published_at, ...) =`
+// and `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
 // explains them.
 // Takes the lock that serialises changes to the roster, until the transaction ends.
 func (q *Queries) HoldRoster(ctx context.Context, lockKey int32) error {
@@ -491,8 +491,8 @@ type RosterSubscribersRow struct {
 	HasCheckpoint bool
 }
 
-// Returns the subscribers of all groups. `claims` is true while a subscriber has yet to search the
-// events that had no subscriber for its own types.
+// Returns the subscribers of all groups. `claims` is true until a subscriber has searched the
+// unclaimed events (those that no subscriber wanted) for the types that it wants.
 func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow, error) {
 	rows, err := q.db.Query(ctx, RosterSubscribers)
 	if err != nil {
@@ -611,8 +611,9 @@ WHERE name = ANY ($1::text[])
 `
 
 // Records that the given subscribers are missing. The unnamed group sets published_at without
-// waiting for them, so `since` records from when they must catch up. Their checkpoints are reset
-// too, because row failures can be reassigned while they are missing.
+// waiting for its missing subscribers, so `since` records the time from which they must catch up.
+// In that group their checkpoints are reset too, because AssignFailures can make failed events
+// pending for them in the meantime.
 func (q *Queries) SetMissing(ctx context.Context, names []string) error {
 	_, err := q.db.Exec(ctx, SetMissing, names)
 	return err
@@ -775,10 +776,11 @@ type WalkRow struct {
 //     row.
 //   - In a named group, an event that was published before `since` is marked.
 //
-// A full walk is requested at registration. It reads all events, and stores its position in
-// `walked`. A walk that only narrows the patterns reads just the events that may be unmarked, and
-// resumes at after_id. It must not set `walked`: earlier releases know only full walks, and would
-// assume at its end that all marks have been written.
+// There are two kinds of walk. A full walk, which SaveSubscriber starts, reads all events and
+// stores its position in `walked`. A partial walk, for a subscriber that has only dropped types,
+// reads just the events that may be unmarked, and resumes at after_id. A partial walk must not set
+// `walked`: an earlier release would finish it as a full walk, and then assume that all marks have
+// been written.
 //
 // The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
 // last_id is the highest id in the table. No row is returned if another replica is running the

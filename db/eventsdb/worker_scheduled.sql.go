@@ -34,8 +34,8 @@ type MoveDueRow struct {
 // Publishes scheduled events, which wait in events.outbox_scheduled until they are due. The caller
 // is internal/worker/scheduled. Migration 00017 defines the table and the function, and
 // admin_scheduled.sql has the operators' queries.
-// Moves up to `most` due events into events.outbox. The WHERE clause is always true. It passes that
-// limit to the function as a setting of the transaction.
+// Moves up to `most` due events into events.outbox. The WHERE clause is always true: it only passes
+// `most` to events.outbox_move_due, through a transaction-local setting.
 //
 //	refused  The number of events that a constraint or trigger of events.outbox rejected.
 //	more     Whether due events remain.

@@ -1,9 +1,9 @@
 -- Handles the failures in an adopted table: an outbox that a service used to read with a poller of
 -- its own. That poller is registered as the subscriber 'own-poller' until an operator retires it.
--- Its dead letters must not be delivered until an operator retries them. The callers are admin and
--- internal/worker/roster. See also migration 00020.
+-- That poller's dead letters, the "adopted" ones, must not be delivered until an operator retries
+-- them. The callers are admin and internal/worker/roster. See also migration 00020.
 --
---   group        The subscribers of one worker program. The default group is unnamed ('').
+--   group        The subscribers of one worker program. In the unnamed group, group_name is ''.
 --   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
 --   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 --   row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
@@ -106,7 +106,8 @@ WHERE s.name = sqlc.arg(subscriber)::text
 -- event and subscriber. Run LockFailed first.
 -- Indexes: outbox_pkey, outbox_owed_pkey.
 WITH
--- released: the given events, with each subscriber that has withheld them and wants their type.
+-- released: each given event, paired with the subscribers that want its type and list it as
+-- withheld.
 released AS MATERIALIZED (
     SELECT e.id, s.name, e.aggregate_type, e.aggregate_id, e.retry_count, e.last_error
     FROM events.outbox e
@@ -147,7 +148,7 @@ FROM events.outbox_subscriber s;
 
 -- name: EndRowFailures :execrows
 -- Clears the row failures of the given events, so that named groups can set published_at. Events
--- that no subscriber wants become unclaimed. The row count is the number of those events.
+-- that no subscriber wants become unclaimed. The row count is the number of newly unclaimed events.
 -- Index: outbox_pkey.
 WITH ended AS (
     UPDATE events.outbox e
@@ -169,9 +170,10 @@ ORDER BY d.id
 ON CONFLICT (outbox_id, subscriber) DO NOTHING;
 
 -- name: KeepPollersEvents :exec
--- Records the retired poller's pending events as unclaimed if no subscriber wants them. The named
--- groups have skipped those events, and would otherwise now set their published_at. It does nothing
--- unless only named groups remain.
+-- Records the retired poller's pending events as unclaimed if no subscriber wants them. Otherwise
+-- the named groups, which have skipped those events, would set published_at and leave no sign that
+-- they were never delivered. The query applies only if all remaining subscribers are in named
+-- groups.
 -- Index: outbox_unpublished_idx.
 INSERT INTO events.outbox_owed (
     outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,

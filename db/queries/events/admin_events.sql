@@ -497,8 +497,8 @@ ORDER BY e.id
 LIMIT 20;
 
 -- name: TimesBelow :many
--- Returns the ids and times of the newest events below an id. Public ids are not stored, so the
--- caller searches for one by computing them from these columns.
+-- Returns id and occurred_at of the newest events with ids under `below`. Public ids are not
+-- stored, so to find one the caller computes each event's public id from these two columns.
 -- Index: outbox_pkey.
 SELECT o.id, o.occurred_at
 FROM events.outbox o

@@ -89,9 +89,9 @@ GROUP BY l.pid, l.virtualtransaction
 ORDER BY event_id;
 
 -- name: ReadOnlyDefaults :many
--- Returns the settings that make new sessions of the given roles read-only. Pass '' for a role that
--- has no settings of its own. The result gives each setting's scope: a role ('' for all), this
--- database, or the server's configuration.
+-- Returns the settings that make new sessions of the given roles read-only. An empty name in
+-- `roles` stands for any role that has no settings of its own. The result gives each setting's
+-- scope: a role (empty for all roles), this database, or the server's configuration.
 WITH
 -- settings: the values of default_transaction_read_only that apply in this database.
 settings AS (
@@ -139,9 +139,9 @@ WHERE e.read_only
 ORDER BY role;
 
 -- name: ReachedConnectionLimits :many
--- Returns the connection limits that are exhausted. Each comes with the other application that uses
--- the most connections, and the pids of its idle sessions. A limit that only the outbox's sessions
--- fill is assumed to be sized for them, and is omitted.
+-- Returns the connection limits that are exhausted. For each limit it names the application, other
+-- than the outbox, that uses the most connections, and lists that application's idle pids. A limit
+-- that only the outbox's sessions fill is assumed to be sized for them, and is omitted.
 WITH
 -- sessions: the client sessions. This one is left out if it is a superuser's, because superusers
 -- have reserved connections.

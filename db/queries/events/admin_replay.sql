@@ -6,8 +6,9 @@
 --   - Its type matches the subscriber's patterns.
 --   - The subscriber has processed it (events.outbox_bit), or it was published before the
 --     subscriber's start time (the column `since`).
---   - It is not a dead letter of the subscriber (next_retry_at = 'infinity'), nor one that is
---     withheld from it (see admin_adoption.sql).
+--   - It is not a dead letter of the subscriber (next_retry_at = 'infinity').
+--   - It is not withheld: a dead letter of the service's previous poller that the subscriber has
+--     skipped (see admin_adoption.sql).
 --
 -- The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
 -- right index. The legend in poller_fetch.sql explains them.
@@ -157,9 +158,9 @@ ON CONFLICT (outbox_id, subscriber) DO UPDATE
 SET onward = true;
 
 -- name: RecordReplayEnd :exec
--- Logs that a replay has requested all events since the given time. It logs nothing for a replay
--- that found no events. The row is dated just after the replay's last batch, because ReplaysOf
--- treats events before that date as replayed.
+-- Logs that a replay has queued all events since the given time, by copying the log row of its last
+-- batch. A replay that found no events has no such row, so nothing is logged. The copy's done_at is
+-- one microsecond later, not now(), because ReplaysOf treats all events up to done_at as replayed.
 -- Index: outbox_action_pkey.
 INSERT INTO events.outbox_action (
     id, done_at, verb, operator, about, outbox_ids, subscribers, replayed_since

@@ -96,8 +96,8 @@ ORDER BY n.name COLLATE "C";
 
 -- name: SubscribersOfTypes :many
 -- Returns the subscribers that want each given event type. Workers of schema version 15 register no
--- types, so their subscribers appear to want all. passed_over is true if such a worker has
--- delivered the type only to other subscribers.
+-- types, so their subscribers appear to want every type. For such a subscriber, passed_over is true
+-- if events.outbox_type shows that the type was delivered only to other subscribers.
 SELECT
     t.event_type::text AS event_type,
     s.name,
@@ -148,10 +148,11 @@ CROSS JOIN LATERAL (
 -- name: FirstOwedIn :many
 -- Returns a subscriber's first live owed row in each given aggregate.
 --
--- lacks_after is the id of the aggregate's onward row, after which all events are undelivered. It
--- is the largest bigint if there is no such row. A replay puts its onward row before the other owed
--- rows, and a worker moves it past them, so only the first and last 1,000 rows are searched. Pass
--- onward = false to skip that search for a subscriber without onward rows.
+-- lacks_after is the event id of the aggregate's onward row, after which all events are
+-- undelivered. It is the largest bigint if there is no such row. Only the aggregate's first and
+-- last 1,000 owed rows are searched: a replay puts the onward row before the other owed rows, and a
+-- worker then moves it to the end. Pass onward = false to skip that search for a subscriber without
+-- onward rows.
 -- Index: outbox_owed_aggregate_idx.
 SELECT
     first_owed.aggregate_type, first_owed.aggregate_id, first_owed.outbox_id,

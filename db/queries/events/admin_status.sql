@@ -4,7 +4,7 @@
 -- Each scan stops after `bound` rows, so that it is fast however large the backlog or the table is.
 -- A count that reaches its bound means "at least this many".
 --
---   group        The subscribers of one worker program. The default group is unnamed ('').
+--   group        The subscribers of one worker program. In the unnamed group, group_name is ''.
 --   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 --   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
 --   row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
@@ -201,8 +201,8 @@ FROM (
 GROUP BY o.event_type;
 
 -- name: KnownGroups :many
--- Returns the named groups of subscribers. `number` is the offset of a group's advisory lock keys.
--- `stamps` is true if only this group may set published_at.
+-- Returns the named groups of subscribers. `number` is added to the keys of a group's advisory
+-- locks. `stamps` is true if only this group may set published_at.
 SELECT g.name, g.number, g.stamps
 FROM events.outbox_group g
 ORDER BY g.name COLLATE "C";

@@ -1,8 +1,8 @@
 -- Lists, pauses, renames and removes subscribers, for package admin and the CLI.
 --
---   group        The subscribers of one worker program. The default group is unnamed ('').
+--   group        The subscribers of one worker program. In the unnamed group, group_name is ''.
 --   patterns     The event types that a subscriber wants, as LIKE patterns.
---   since        A subscriber's start time. Events published before it count as done.
+--   since        A subscriber's start time. Events with an earlier published_at count as done.
 --   missing      A subscriber is missing if its group last started without it.
 --   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 --   onward row   An owed row that also requests all later events of its aggregate.
@@ -97,8 +97,8 @@ WHERE a.subscriber = sqlc.arg(name)::text
     );
 
 -- name: LacksMore :one
--- Reports whether replacing a subscriber with `other` would lose events. That is the case if it has
--- owed rows, or pending events of a type that `other` does not want.
+-- Reports whether replacing the subscriber `name` with `other` would lose events. That is the case
+-- if `name` has owed rows, or pending events of a type that `other` does not want.
 SELECT (
     EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
     OR NOT s.patterns <@ other.patterns

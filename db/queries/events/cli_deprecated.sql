@@ -1,8 +1,9 @@
 -- Supports the deprecated fields of `outbox status`, which are kept for compatibility.
 
 -- name: CountPublished :one
--- Counts the events published within the last minute and hour, and before them. It scans the newest
--- `bound` events with ids under `below`. Pass `lowest` as `below` to get the next page.
+-- Counts the events whose published_at is within the last minute or hour (last_*), or is earlier
+-- (before_*). It scans the newest `bound` events with ids under `below`. Pass `lowest` as `below`
+-- to get the next page.
 --
 -- published_at has no index, but events are published roughly in id order. So the before_* counts
 -- tell the caller when it has gone back far enough.

@@ -46,9 +46,9 @@ LIMIT sqlc.arg(page_size)::bigint;
 -- Returns the ids and times of up to page_size events in the given ranges of ids (first_ids,
 -- last_ids).
 --
--- Two more columns let the caller detect that the table was emptied. `file` changes with a
--- TRUNCATE. known_occurred_at is the time now stored for known_id, an event that the caller has
--- already seen.
+-- Two more columns let the caller detect that the table was emptied. `file` is the table's
+-- filenode, which TRUNCATE changes. known_occurred_at is the current occurred_at of known_id, an
+-- event that the caller has already seen.
 --
 -- Run TuneLookups first, or the planner may read and sort every later event.
 -- Index: outbox_pkey.

@@ -1,5 +1,5 @@
--- The gate is an advisory lock that lets publishers skip NOTIFY, which serialises their commits,
--- while the worker is polling anyway. poller/internal/gate runs these queries.
+-- The gate is an advisory lock that lets publishers skip NOTIFY while the worker is polling anyway.
+-- NOTIFY is costly because it serialises their commits. poller/internal/gate runs these queries.
 --
 --   closed  The worker sleeps, and holds the lock exclusively. Publishers send a NOTIFY.
 --   open    The worker polls. Publishers share the lock until they commit, and do not notify.
@@ -36,6 +36,7 @@ SELECT EXISTS (
 
 -- name: WakeGroups :exec
 -- Wakes the workers of other groups, if there are any, after this worker has closed the gate. A
--- group that began to wait just as the gate opened has missed the events published since then.
+-- worker that went to sleep just as the gate opened was not notified of the events published while
+-- the gate was open.
 SELECT pg_notify(sqlc.arg(channel)::text, '')
 WHERE EXISTS (SELECT FROM events.outbox_group);

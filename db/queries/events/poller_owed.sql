@@ -10,14 +10,14 @@
 --   withheld    The dead letters that a subscriber skipped because they were left by the service's
 --               previous poller. See admin_adoption.sql.
 --
--- The idioms `= ANY (ARRAY[x])`, `|| ''`, `OFFSET 0` and `(SELECT array)` only steer the planner to
--- the right index. The legend in poller_fetch.sql explains them.
+-- The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0` and `(SELECT array)` only steer
+-- the planner to the right index. The legend in poller_fetch.sql explains them.
 
 -- name: ExpandOnward :many
 -- Expands a batch of a subscriber's onward rows into plain rows, and returns the onward rows that
--- it processed. If an aggregate has more events than fit in the batch, its last new row is onward
--- again. That row may be for an unwanted event, because events of all types count towards the
--- limit.
+-- it processed. If an aggregate has more events than fit in the batch, its last new row is an
+-- onward row, from which a later batch continues. That row's event may be of a type that the
+-- subscriber does not want, because events of all types count towards the limit.
 --
 --   most    The approximate number of rows to write.
 --   busy    Aggregates to skip, because their events in flight are not yet recorded as done.
@@ -32,7 +32,8 @@ subscription AS MATERIALIZED (
     FROM events.outbox_subscriber s
     WHERE s.name = sqlc.arg(subscriber)::text
 ),
--- locked: the batch of onward rows. A row stays if it has failed or its event is wanted.
+-- locked: the batch of onward rows. `stays` is true for a row to keep: its delivery has failed, or
+-- the subscriber wants the event's type.
 locked AS MATERIALIZED (
     SELECT
         h.outbox_id, h.aggregate_type, h.aggregate_id,
@@ -125,7 +126,8 @@ FROM head h;
 -- That is a resend of the event, or a replay made after the event occurred. `position` is the index
 -- in `ids`, from 1. Events without such an action are omitted.
 --
--- published_at alone cannot date the event, because it is set only when all subscribers are done.
+-- An event's time is the earlier of occurred_at and published_at. published_at alone is not enough,
+-- because it is set only when all subscribers are done.
 -- Indexes: outbox_action_events_idx, outbox_pkey.
 WITH
 -- asked: the given ids, with their positions.
@@ -222,7 +224,7 @@ wanted AS MATERIALIZED (
         unnest(sqlc.arg(wanting)::text[]) AS subscriber,
         unnest(sqlc.arg(wanted_types)::text[]) AS pattern
 ),
--- claimed: deletes the rows of the subscriber ''.
+-- claimed: deletes the rows that record the events as unclaimed.
 claimed AS (
     DELETE FROM events.outbox_owed o
     WHERE o.subscriber || '' = ''

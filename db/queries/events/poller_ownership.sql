@@ -16,8 +16,9 @@
 --   (partition_key, 0..63)  One of the 64 partitions into which events are hashed.
 --   (partition_key, 64)     The "whole" lock, which stands for all partitions.
 --
--- Ownership does not depend on the table's OID, because an administrator can replace the table
--- under a running worker. A second worker could then own the new table.
+-- The ownership lock's key does not include the table's OID, because an administrator can replace
+-- the table under a running worker. If the key changed with the table, a second worker could become
+-- an owner while the first is still running.
 --
 -- A pooled worker connects through a transaction pooler, and holds its locks in an open
 -- transaction.
@@ -107,8 +108,8 @@ SELECT
 
 -- name: TryShare :one
 -- Like TryOwn, for a replica that shares the work. `owned` is false while another worker holds the
--- ownership exclusively. The partition of the sample lets the worker check that the server hashes
--- as it does, which a big-endian server does not.
+-- ownership lock exclusively. `partition` is the partition of the UUID `sample`. The worker
+-- compares it with its own result, because a big-endian server hashes differently.
 SELECT
     pg_is_in_recovery() AS in_recovery,
     pg_backend_pid() AS pid,
@@ -145,8 +146,8 @@ SELECT pg_try_advisory_lock_shared(sqlc.arg(member_key)::int, 0) AS joined;
 
 -- name: Members :one
 -- Returns the process ids of the working replicas, and whether this session is the keeper. The
--- session becomes the keeper if there is none. Set the parameter `keeper` if it already is, so that
--- it does not take the lock twice.
+-- session becomes the keeper if there is none. Pass keeper = true if the session is already the
+-- keeper, so that the lock is not taken twice.
 SELECT
     ARRAY(
         SELECT l.pid::int
@@ -177,8 +178,9 @@ WHERE pg_try_advisory_lock(sqlc.arg(partition_key)::int, p)
 LIMIT sqlc.arg(most)::bigint;
 
 -- name: TryWhole :one
--- Tries to take all partitions with one lock, because every lock that a session holds slows its
--- transactions. It fails while another worker holds the lock through ShareWhole.
+-- Tries to take the "whole" lock exclusively, which replaces 64 partition locks. Every lock that a
+-- session holds slows its transactions. The result is false while another worker holds the "whole"
+-- lock in either mode.
 SELECT pg_try_advisory_lock(sqlc.arg(partition_key)::int, 64) AS locked;
 
 -- name: ShareWhole :one
@@ -340,9 +342,10 @@ SELECT
     pg_postmaster_start_time()::timestamptz AS server_started;
 
 -- name: TunePooled :exec
--- Like TuneSession, for one transaction of a pooled owner. The worker cannot ask SessionState about
--- a pooled statement, so a lock wait must time out before the connection is presumed dead. The
--- query fails with a division by zero if the server's start time differs from server_started.
+-- Like TuneSession, for one transaction of a pooled owner. It also sets lock_timeout: behind a
+-- pooler, SessionState cannot tell a lock wait from a dead connection, so the wait must end before
+-- the worker presumes the connection dead. The query fails with a division by zero if the server's
+-- start time differs from server_started.
 SELECT
     set_config('plan_cache_mode', 'force_generic_plan', true),
     set_config('enable_seqscan', 'off', true),
@@ -353,6 +356,7 @@ SELECT
     1 / (pg_postmaster_start_time() = sqlc.narg(server_started)::timestamptz)::int;
 
 -- name: ForgetPlans :exec
--- Discards the session's cached plans. The owner runs it before statements that write. No ORDER BY
--- forces their indexes, so they must be planned for the current table sizes.
+-- Discards the session's cached plans. The owner runs this before statements that write. Those
+-- statements have no ORDER BY to force an index, so they must be planned for the current table
+-- sizes.
 DISCARD PLANS;

@@ -1,14 +1,14 @@
 -- Makes retries due before their backoff has ended. poller/internal/fetch does so in two cases:
 --
---   recall  A failure has turned out to be the receiver's fault, and not the event's.
+--   recall  A failure has turned out to be the fault of the receiving system, not of the event.
 --   hurry   An operator has resumed a paused subscriber.
 --
--- Each case has two queries, because a retry is stored either in the event's own row or, for one of
--- several subscribers, in events.outbox_owed. All of them skip locked rows, and dead letters
+-- Each case has two queries, because a retry is stored either in the event's own row or, per
+-- subscriber, in events.outbox_owed. All four queries skip locked rows and dead letters
 -- (next_retry_at = 'infinity').
 --
--- COALESCE and || '' keep the planner from using the indexes of due events for a lookup by id. See
--- the planner hints in poller_fetch.sql.
+-- COALESCE, and the empty string appended to `subscriber`, keep the planner from using the indexes
+-- of due events for a lookup by id. See the planner hints in poller_fetch.sql.
 
 -- name: RecallRetries :exec
 -- Makes the given events due now. It changes an event only if it is still waiting, and its

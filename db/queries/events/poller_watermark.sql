@@ -53,8 +53,8 @@ WHERE
 
 -- name: TransactionIDs :many
 -- Returns the 64-bit transaction id of each given holder. pg_locks shows only 32 bits, so the epoch
--- is derived from the current snapshot. Savepoints have later ids of their own, so the oldest id is
--- chosen. A holder that has written nothing has no id, and is omitted.
+-- is derived from the current snapshot. A holder's subtransactions have later ids of their own, so
+-- the query takes the oldest id. A holder that has written nothing has no id, and is omitted.
 SELECT
     l.virtualtransaction::text AS holder,
     (s.xmax - max((s.xmax - l.transactionid::text::bigint) % 4294967296))::text AS xid
@@ -68,8 +68,8 @@ WHERE l.locktype = 'transactionid'
 GROUP BY l.virtualtransaction, s.xmax;
 
 -- name: EndedTransactions :many
--- Returns the given transactions that have ended, as of this statement's snapshot. The events of
--- the others cannot have been visible to any earlier statement.
+-- Returns the given transactions that have ended, as of this statement's snapshot. The rest are
+-- still open, so no earlier statement can have seen their events.
 SELECT x.xid::text
 FROM unnest(sqlc.arg(xids)::text[]) AS x(xid)
 WHERE pg_visible_in_snapshot(x.xid::xid8, pg_current_snapshot());

@@ -25,7 +25,7 @@ SELECT
 -- that the column owns, and then one with the name that BIGSERIAL would give it. It returns no row
 -- if there is none.
 --
---   drawn  Whether the column takes its values from the sequence, by default or as an identity.
+--   drawn  Whether the sequence supplies the column's DEFAULT or identity values.
 --   owned  Whether the sequence is OWNED BY the column.
 --   owner  The table that owns the sequence, or ''.
 SELECT
@@ -77,8 +77,8 @@ SELECT set_config('search_path', '', true);
 --
 -- The pg_get_* functions lock the table that they describe, and fail on some objects. So they must
 -- never appear in a condition, where PostgreSQL could call them for unrelated objects. The final
--- WHERE omits objects that were dropped concurrently, and OFFSET 0 keeps it from being pushed down
--- into the subquery.
+-- WHERE omits objects that were dropped concurrently. It tests the results of those functions, so
+-- OFFSET 0 keeps that test from being pushed down into the subquery.
 WITH
 -- relation: the given tables, or views that have taken their names.
 relation AS MATERIALIZED (

@@ -3,7 +3,7 @@
 -- id: a new event would inherit the state of an old one, and never be delivered.
 --
 --   swap        An administrator has replaced events.outbox with a new table.
---   group       The subscribers of one worker program. The default group is unnamed ('').
+--   group       The subscribers of one worker program. In the unnamed group, group_name is ''.
 --   owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 --   onward row  An owed row that also requests all later events of its aggregate.
 --   mark        A subscriber's bit for an event, in events.outbox_mark. It is set once the
@@ -11,8 +11,8 @@
 --   block       The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
 --   receipt     The record that a transactional handler has committed its work for an event.
 --
--- The idioms `= ANY (ARRAY[x])` and `|| ''` only steer the planner to the right index. The legend
--- in poller_fetch.sql explains them.
+-- The idioms `= ANY (ARRAY[x])` and `subscriber || ...` only steer the planner to the right index.
+-- The legend in poller_fetch.sql explains them.
 
 -- name: MayLookAtRows :one
 -- Reports whether the role can see all the rows that RowFaults and MarkFaults read.
@@ -192,9 +192,9 @@ WHERE (d.outbox_id, d.subscriber) IN (
 );
 
 -- name: RestoreSubscribers :exec
--- Registers the subscribers that appear only in owed rows or marks. A name of the form group/name
--- goes to that group, if the group exists. There, a subscriber that has lost its marks starts with
--- the unpublished events, as a new one does.
+-- Registers the subscribers that appear only in owed rows or marks. A subscriber called group/name
+-- joins that group if it exists, and all others join the unnamed group. In a named group, a
+-- subscriber that has lost its marks starts with the unpublished events, as a new one does.
 INSERT INTO events.outbox_subscriber (name, group_name, since)
 SELECT
     n.subscriber,
@@ -230,10 +230,11 @@ WHERE s.group_name <> ''
 GROUP BY s.group_name;
 
 -- name: BeginNamespace :execrows
--- Recreates the lost row of events.outbox_meta with a new namespace. The events' public UUIDs are
--- derived from the namespace, so it does nothing if any event exists, even a discarded one. It is
--- no longer known who created the table. Recording it as adopted from the service keeps `migrate
--- down` from dropping it.
+-- Recreates the lost row of events.outbox_meta with a new namespace. That would change the events'
+-- public UUIDs, so the query does nothing if any event exists, even a discarded one.
+--
+-- The lost row also recorded whether the service itself had created events.outbox. The new row
+-- assumes so (`adopted`), which keeps `migrate down` from dropping the table.
 INSERT INTO events.outbox_meta (singleton, namespace, adopted)
 SELECT true, gen_random_uuid(), true
 WHERE NOT EXISTS (SELECT FROM events.outbox)

@@ -1,6 +1,6 @@
--- The plain queries of the specification, the basic outbox design with which the table stays
--- compatible (see docs/schema.md). They keep their original names. The worker itself uses the
--- queries in poller_*.sql.
+-- The queries of the "specification": the basic outbox design with which events.outbox stays
+-- compatible (see docs/schema.md). They have the same names as in that design. The worker itself
+-- uses the queries in poller_*.sql.
 
 -- name: FetchUnpublishedBatch :many
 -- Returns the oldest events that are pending or due for a retry. The specification's default batch

@@ -10,8 +10,9 @@
 -- right index. The legend in poller_fetch.sql explains them.
 
 -- name: DeliveryTable :one
--- Reports whether events.outbox_delivery may have rows, and whether the role can read it. It tests
--- the table's size, which needs no privilege, because newer roles may have none on this table.
+-- Reports whether events.outbox_delivery may have rows, and whether the role can read it. Newer
+-- roles may have no privileges on this table, so the query tests the table's size, which any role
+-- can read.
 SELECT
     (pg_relation_size('events.outbox_delivery') > 0)::boolean AS used,
     has_table_privilege('events.outbox_delivery', 'SELECT') AS readable,
@@ -86,9 +87,10 @@ delivery AS (
     FROM failed f
     CROSS JOIN LATERAL (SELECT DISTINCT unnest(f.audience || f.dead) AS subscriber) s
 ),
--- converted: leaves out an event whose own row is already right for all subscribers. It also leaves
--- out a dead letter that the whole audience has received, because that waits for a subscriber that
--- this worker does not have.
+-- converted: the deliveries of the events to convert. Two kinds of event are left out:
+--   - An event whose own next_retry_at is already right for its whole audience.
+--   - A dead letter that its whole audience has received. That event is waiting for a subscriber
+--     that this worker does not run.
 converted AS MATERIALIZED (
     SELECT j.*
     FROM (
@@ -120,7 +122,8 @@ owed AS (
     WHERE c.due IS NOT NULL
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
 ),
--- registered: adds unknown subscribers as missing. This worker's own are already registered.
+-- registered: adds unknown subscribers as missing (not run by their group's worker). This worker's
+-- subscribers are already registered.
 registered AS (
     INSERT INTO events.outbox_subscriber (name, since, missing_since)
     SELECT DISTINCT c.subscriber, now(), now()

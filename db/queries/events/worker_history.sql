@@ -3,14 +3,15 @@
 -- admin_history.sql reads the results. Migration 00014 defines the tables.
 --
 -- Error texts can quote an event's data. So the queries lock the event, to avoid storing such a
--- text while `outbox erase` is deleting it.
+-- text while `outbox erase` is deleting the event.
 
 -- name: RecordAttempts :exec
 -- Inserts failed attempts, given as parallel arrays. A (SELECT) hides each array's length from the
 -- planner, which might otherwise choose a sequential scan.
 --
 -- The query skips duplicates, and attempts whose event no longer exists. `free` is true for an
--- attempt that did not count because the receiver was at fault.
+-- attempt that did not count towards the retry limit, because the receiver (the system that the
+-- subscriber delivers to) was at fault.
 --
 -- FOR KEY SHARE waits for a concurrent erasure. Without it, the foreign key would reject the whole
 -- batch.

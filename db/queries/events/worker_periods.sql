@@ -23,11 +23,12 @@ ORDER BY p.subscriber, p.number;
 -- name: BeginPeriod :exec
 -- Starts a period for a subscriber. from_id is the lowest id that can still be committed.
 --
--- For a new subscriber of a named group, it also stores which events are unpublished. The column
--- `since` is set to a time after this statement's snapshot, so that list misses no existing event
--- that is published later.
+-- For a new subscriber of a named group, it also stores the ids of the unpublished events. `since`
+-- comes from clock_timestamp(), and so is later than this statement's snapshot. The stored ids
+-- therefore include every existing event whose published_at is set after `since`.
 --
--- A range cannot include the largest bigint as its upper bound, so NULLIF leaves it unbounded.
+-- The largest bigint would overflow as the inclusive upper bound of a range, so NULLIF leaves such
+-- a range unbounded.
 -- Indexes: outbox_mark_pkey, outbox_dead_idx, outbox_unpublished_idx.
 WITH
 -- start: the period's first id. If the sequence caches ids, any lower id can still appear.

@@ -48,7 +48,7 @@ guarded AS MATERIALIZED (
         AND c.relname LIKE 'outbox%'
 ),
 -- restricted: the roles to which each table's policies apply. A worker may have used SET ROLE, so
--- every role counts of which its login is a member.
+-- the query considers every role that the worker's login role is a member of.
 restricted AS (
     SELECT
         g.oid, g.name, g.commands,

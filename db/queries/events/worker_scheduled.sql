@@ -3,8 +3,8 @@
 -- admin_scheduled.sql has the operators' queries.
 
 -- name: MoveDue :one
--- Moves up to `most` due events into events.outbox. The WHERE clause is always true. It passes that
--- limit to the function as a setting of the transaction.
+-- Moves up to `most` due events into events.outbox. The WHERE clause is always true: it only passes
+-- `most` to events.outbox_move_due, through a transaction-local setting.
 --
 --   refused  The number of events that a constraint or trigger of events.outbox rejected.
 --   more     Whether due events remain.
