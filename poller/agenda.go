@@ -33,8 +33,9 @@ func (a *agenda) add(t schedule.Task, r *reader, dueAt time.Time) {
 	}
 }
 
-// choose returns the next task, and the reader to run it for. The reader is nil for a task that
-// concerns the whole worker. Tasks take turns, and so do the readers within each task.
+// choose returns the next task, and the reader (one subscriber's fetch state) to run it for. The
+// reader is nil for a task that concerns the whole worker. Tasks take turns, and so do the readers
+// within each task.
 //
 // If nothing is ready, choose returns [schedule.NoTask] and the time at which to try again.
 func (l *fetchLoop) choose() (schedule.Task, *reader, time.Time) {

@@ -174,8 +174,8 @@ func (m *cursorModel) fetch(random bool) (short bool) {
 	return short
 }
 
-// readSequence reads the last value and then the lock holders. As in PostgreSQL, that is not
-// atomic.
+// readSequence reads the last value and then the lock holders. As in PostgreSQL, other sessions can
+// act between the two reads.
 func (m *cursorModel) readSequence(random bool) {
 	lastValue := m.db.lastValue
 	for random && rapid.Bool().Draw(m.T, "meanwhile") {

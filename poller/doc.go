@@ -20,8 +20,8 @@
 //
 // Workers:
 //
-//   - A group is a set of workers, its replicas, that run the same subscribers. The unnamed group
-//     has no name.
+//   - A group is a set of workers, its replicas, that run the same subscribers. Workers that leave
+//     [Config.Group] empty form the unnamed group.
 //   - An owner is a worker whose session holds the group's lock, and a term is the time for which
 //     it does. A standby is a worker that waits for the lock.
 //   - A partition is one of 64 hash buckets of aggregates. With [Config.Share], several replicas

@@ -55,16 +55,17 @@ func (p *Poller) Drain(ctx context.Context, refill func(context.Context) error) 
 	return p.drain.summary(), errors.Join(cause, err)
 }
 
-// drain decides when [Poller.Drain] is complete. Once all readers are idle, a final round reads the
-// subscribers' states, the due retries and the new events. The drain is complete if that round
-// gives the handlers no work. Otherwise another round follows, because handlers can publish events.
+// drain decides when [Poller.Drain] is complete. Once all readers (one per subscriber) are idle, a
+// final round reads the subscribers' states, the due retries and the new events. The drain is
+// complete if that round gives the handlers no work. Otherwise another round follows, because
+// handlers can publish events.
 type drain struct {
 	refill        func(context.Context) error
 	lockBusySince time.Time // the first failed attempt to get the lock
 	failingSince  time.Time // zero while outcomes can be written
 
 	mu         sync.Mutex
-	finalRound *fetchLoop // the loop that is in a final round; any outcome resets it
+	finalRound *fetchLoop // the loop in its final round; nil again after a delivery or failure
 	retries    map[delivery]drainRetry
 	pauses     map[int]bool // subscribers whose receivers have requested a pause
 	result     Drained      // excludes retries, which summary adds
@@ -120,9 +121,9 @@ func (d *drain) count(list []queue.Settlement) {
 	}
 }
 
-// postpones reports whether the event has failed during this drain and is left to the next run.
-// Otherwise retries with short delays would keep the loop busy forever. It returns false if d is
-// nil.
+// postpones reports whether the event has failed during this drain and is left to the next run. If
+// no event were postponed, retries with short delays would keep the loop busy forever. It returns
+// false if d is nil.
 func (d *drain) postpones(r *reader, id int64) bool {
 	if d == nil {
 		return false

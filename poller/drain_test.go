@@ -14,8 +14,9 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// A drain starts after a random history. Transactions stay open and subscribers stay paused, while
-// handlers fail and publish more events. The drain must end, and leave no deliverable event behind.
+// A drain (see [Poller.Drain]) starts after a series of random steps. Transactions stay open and
+// subscribers stay paused, while handlers fail and publish more events. The drain must end, and
+// leave no deliverable event behind.
 func TestDrainEndsWhenNothingCanBeDelivered(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// fetchPage fetches and queues one page of new events for the given reader, and for all other
-// readers at about the same position. It then updates the poll timers.
+// fetchPage fetches and queues one page of new events for the given reader (one subscriber's fetch
+// state), and for all other readers at about the same position. It then updates the poll timers.
 func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 	began := time.Now()
 	from := max(first.cursor.Position(), 0)
@@ -47,7 +47,8 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 	}
 
 	// The choice between polling and notifications depends on the event rate of all replicas and
-	// groups. The cursor's progress measures that rate, unless some ids are above the sequence.
+	// groups. The cursor's progress measures that rate, unless events were inserted with explicit
+	// ids above the id sequence's last value.
 	now := time.Now()
 	events := found.newEvents
 	if !l.warnedAboveSequence {

@@ -44,7 +44,7 @@ func (b *bundle) listen(db *pgtest.DB) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = l.Run(ctx) // nil: ctx ends it
+		_ = l.Run(ctx) // Run returns nil once ctx is cancelled.
 	}()
 	b.t.Cleanup(func() {
 		cancel()
@@ -205,8 +205,8 @@ func TestGate(t *testing.T) {
 		b.terminate("gate")
 		b.wait("the lock to be free", func() bool { return b.gateHolders() == 0 })
 		events := 0
-		// Keep inserting. Only an event that the fallback poll finds raises suspicion, and another
-		// fetch may find the first one.
+		// Keep inserting. The gate tests its session only if the fallback poll finds an event, and
+		// another kind of fetch may find the first event.
 		b.wait("the gate to be lost", func() bool {
 			insert(t, db.Pool, 1)
 			events++

@@ -8,10 +8,10 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// queueLateCommits queues the events that have appeared below the readers' cursors, because their
-// transactions committed out of id order. They must be queued before the page's new rows, which may
-// include later events of the same aggregates. A reader with more late commits than it can queue
-// rewinds its cursor instead.
+// queueLateCommits queues late commits: events that have appeared below the readers' cursors
+// because their transactions committed out of id order. They must be queued before the page's new
+// rows, which may include later events of the same aggregates. A reader (one subscriber's fetch
+// state) with more late commits than it can queue rewinds its cursor instead.
 //
 // It returns the readers that can still use the page's new rows, and the number of late commits.
 func (l *fetchLoop) queueLateCommits(

@@ -109,8 +109,8 @@ func (db *modelDB) Unmarked(
 	return firstOf(spans, most), len(spans) <= most, nil
 }
 
-// limit stands in for a large limit of the real queries. It normally returns small, so that short
-// histories reach the limit too.
+// limit stands in for a large limit of the real queries. Unless db.largeLimits is set, it returns
+// its argument, so that short simulations reach the limit too.
 func (db *modelDB) limit(small int) int {
 	if db.largeLimits {
 		return 100
@@ -246,8 +246,8 @@ func (db *modelDB) settleOwed(p eventsdb.SettleParams) (written []eventsdb.Settl
 	return written
 }
 
-// stamp models the query Stamp for the whole table. It publishes the events that all interested
-// subscribers have processed.
+// stamp models the query Stamp for the whole table. It marks an event as published once all
+// interested subscribers have processed it.
 func (db *modelDB) stamp() {
 	for _, r := range db.records {
 		pendingFor := func(name string) bool {

@@ -39,8 +39,9 @@ type modelDB struct {
 	program         roster.Program
 	owed            []*owedRow // events.outbox_owed, in id order
 	absentee        string     // a subscriber that was absent, and needs a backfill
-	largeLimits     bool       // see limit
-	// closed holds, per subscriber, the id ranges outside its checkpoint, in ascending order.
+	largeLimits     bool       // disables the small limits of modelDB.limit
+	// closed holds, per subscriber, the id ranges that are recorded as fully processed (those
+	// outside its checkpoint), in ascending order.
 	closed map[string][]cursor.Span
 
 	pausedNames []string
@@ -313,9 +314,9 @@ func (db *modelDB) Reload(
 	return results, nil
 }
 
-// lastToReload returns the highest id that a reload may read. That is the aggregate's first
-// blocking event if it has failed, and otherwise unlimited. Rows of events.outbox_owed take
-// precedence.
+// lastToReload returns the highest id that a reload may read. If the first event that blocks the
+// aggregate is a retry, the reload stops there. Otherwise there is no limit. That event is looked
+// up in events.outbox_owed first, and then in events.outbox.
 func (db *modelDB) lastToReload(subscriber string, l queue.Reload) int64 {
 	owed := slices.IndexFunc(db.records, func(r *record) bool { return r.key == l.Key && db.findOwed(r.id, subscriber).live() })
 	first := owed
@@ -353,7 +354,8 @@ func (db *modelDB) undelivered(subscriber string, r *record) *queue.Row {
 	return found
 }
 
-// resumeID returns the id at which a reload continues if it stopped at the record after.
+// resumeID returns the id at which an unfinished reload continues. after is the last record that
+// the reload has scanned.
 func (db *modelDB) resumeID(subscriber string, after *record, watermark int64) int64 {
 	if db.named() {
 		return min(after.id, math.MaxInt64-1) + 1

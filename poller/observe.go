@@ -18,8 +18,8 @@ type Observer struct {
 	Settled func(Batch)
 }
 
-// writeCallback adapts Settled for the settler and the stamper. They run on different goroutines,
-// so the returned function serialises their calls.
+// writeCallback adapts Settled for the settler, which writes outcomes, and the stamper, which sets
+// published_at. They run on different goroutines, so the returned function serialises their calls.
 func (o Observer) writeCallback() func(settle.Written) {
 	var mu sync.Mutex
 	return func(w settle.Written) {

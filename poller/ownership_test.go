@@ -141,7 +141,7 @@ func TestOwnership(t *testing.T) {
 	})
 }
 
-// replaceTable puts a copy in the place of events.outbox, as tools do that rewrite a live table.
+// replaceTable replaces events.outbox with a copy, like the tools that rewrite a table online.
 const replaceTable = `
 	LOCK TABLE events.outbox;
 	CREATE TABLE events.copy (LIKE events.outbox INCLUDING ALL);

@@ -255,7 +255,7 @@ func TestFailures(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
-		insertMany(t, db.Pool, 40, 1) // more than a lane holds
+		insertMany(t, db.Pool, 40, 1) // more than DefaultLaneCap
 		b := start(t, db, func(_ context.Context, e *event.Event) error {
 			if e.ID == first {
 				return dispatch.Permanent(errHandler)

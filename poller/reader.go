@@ -26,7 +26,7 @@ type reader struct {
 
 	behind       bool                   // there may be more rows to fetch
 	crowdedSince time.Time              // zero unless the lanes are crowded; see pageSize
-	swept        fetch.Passes           // where the sweep resumes
+	swept        fetch.Passes           // where the sweep (the scan for missed events) resumes
 	since        queue.Moment           // events published before this time are skipped
 	replaying    bool                   // the last reload returned replayed events
 	payloadBytes int                    // mean payload size in the last read
@@ -85,8 +85,9 @@ func (r *reader) pageSize() (rows int, crowded bool) {
 // nextPageAt returns when a reader with a backlog should fetch its next page.
 //
 // Events that do not fit into crowded lanes must be read again later. So the reader gives the
-// handlers up to crowdedTimeout to catch up. If they are too slow for that, it waits only once. A
-// wake-up ends the wait, because the new event may belong to another aggregate.
+// handlers up to crowdedTimeout to catch up. After that timeout, it fetches without waiting for as
+// long as the lanes stay crowded. A wake-up ends the wait, because the new event may belong to
+// another aggregate.
 func (r *reader) nextPageAt(now time.Time, woken bool) time.Time {
 	if _, crowded := r.pageSize(); !crowded {
 		r.crowdedSince = time.Time{}
@@ -172,7 +173,8 @@ func (l *fetchLoop) assign(r *reader, rows []*queue.Row) {
 	}
 }
 
-// noPayload replaces the payload of an unwanted event. A nil payload would mean "not read yet".
+// noPayload replaces the payload of an event whose type the subscriber does not subscribe to. A nil
+// payload would mean "not read yet".
 var noPayload = []byte("null")
 
 // reloadLanes refills empty lanes that have left events in the database. It reloads as many lanes
@@ -213,8 +215,8 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 
 func isReplayed(e *queue.Row) bool { return e.Owed && e.State == queue.Pending }
 
-// scanRetries finds a page of due retries and replays, and schedules reloads of their lanes.
-// Pending writes that make retries due take precedence over the scan.
+// scanRetries finds a page of due retries and replays, and schedules reloads of their lanes. If
+// retries have to be made due early, after an outage or a pause, it does that instead.
 func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 	if len(r.recalls) > 0 {
 		return l.recallRetries(ctx, r)
@@ -244,7 +246,8 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 }
 
 // reloadUnread keeps a due event above the cursor from overtaking the earlier events of its
-// aggregate. Those can be unread, because an event can become due without having been tried.
+// aggregate. The reader may not have fetched those yet, because an event can become due without
+// ever having been attempted.
 func (r *reader) reloadUnread(d schedule.Due) {
 	if at := r.cursor.Position(); d.ID > at {
 		r.lanes.DeferRange(d.Aggregate, min(at, r.cursor.SafeWatermark())+1, math.MaxInt64)

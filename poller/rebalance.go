@@ -221,8 +221,8 @@ func (p *Poller) handOver(ctx context.Context, replica *member.Replica, held *he
 		return err
 	}
 
-	// The other replicas take a session that stays idle for a frozen process, and terminate it. So
-	// call Release periodically, even with no partitions.
+	// The other replicas assume that an idle session belongs to a frozen process, and terminate it.
+	// So call Release periodically as a heartbeat, even if there is nothing to release.
 	heartbeatDue := true
 	for !p.handlersDone.Load() {
 		for _, list := range p.mailbox.take().settled {

@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Relayed requests a fetch because a relay has arrived.
+// Relayed requests a fetch because the leading replica has relayed a wake-up.
 //
 // Publishers send no NOTIFY while the gate is open (see [GateState]). Only the keeper, the leader
 // among the replicas, knows when that is the case. So the keeper polls, and wakes the other

@@ -14,9 +14,10 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// finish stops the disturbances, and lets the loop schedule itself until three polls find no work.
-// It then checks that no event is left. The sweep, which would hide lost events, is disabled unless
-// the history contains something that only the sweep can find.
+// finish stops the random actions, and lets the loop schedule itself until three polls find no
+// work. It then checks that no event is left. The sweep (the background scan for missed events)
+// would hide lost events, so it is disabled unless the simulation has produced events that only the
+// sweep can find.
 func (s *simulation) finish() {
 	s.Log("finish")
 	s.quiet = true
@@ -120,8 +121,8 @@ func (s *simulation) hasWork() bool { return s.loop.memory.Startable()+len(s.han
 // It fails the test if the loop has set no timer for that retry.
 func (s *simulation) advanceToNextRetry() (moved bool) {
 	advance := func(r *schedule.Retries, d schedule.DuePage) {
-		// Fire a timer even if no retry is waiting. The clock may already have been moved past it
-		// for another reader.
+		// Fire the reader's timer even if no retry is waiting. The model's clock may already have
+		// been moved past this reader's retry on behalf of another reader.
 		if !d.HasWaiting && r.Next.IsZero() {
 			return
 		}
@@ -170,8 +171,9 @@ func (s *simulation) checkInvariants() {
 	}
 }
 
-// checkCursor verifies that r's cursor has skipped nothing. It must still be able to find each
-// uncommitted event, and the queues must know of each deliverable event that it has passed.
+// checkCursor verifies that r's cursor has skipped nothing. A later fetch must still be able to
+// find each uncommitted event, and the queues must know of each deliverable event that the cursor
+// has passed.
 func (s *simulation) checkCursor(r *reader) {
 	if id, passed := s.db.skippedOpenID(&r.cursor); passed {
 		s.Fatalf("%s has passed %d, which is not committed", r.Name, id)

@@ -170,7 +170,8 @@ func (s *simulation) Sweep(
 	return s.view().Sweep(ctx, subscriber, after, upTo, rows)
 }
 
-// Sequence reads the last value and then the lock holders. As in PostgreSQL, that is not atomic.
+// Sequence reads the last value and then the lock holders. As in PostgreSQL, other sessions can act
+// between the two reads.
 func (s *simulation) Sequence(context.Context) (q fetch.Sequence, err error) {
 	if err := s.beginStatement("read the sequence"); err != nil {
 		return fetch.Sequence{}, err

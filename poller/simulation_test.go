@@ -108,7 +108,7 @@ func newSimulation(t *rapid.T, ordering Ordering, subscribers int) *simulation {
 	return s
 }
 
-// seedAbsence creates initial events, some of which were published while the named subscriber was
+// seedAbsence creates initial events, some of which were published while the given subscriber was
 // absent. All other subscribers have received them.
 func (s *simulation) seedAbsence(name string) {
 	s.db.absentee = name
@@ -290,8 +290,8 @@ func (s *simulation) forceTask(t schedule.Task) {
 	s.Logf("task %d for %s, position %d, watermark %d", t, r.Name, r.cursor.Position(), r.cursor.SafeWatermark())
 }
 
-// sweepAll runs a complete sweep for each reader. It also simulates the minute after which the loop
-// restarts its scan for retries.
+// sweepAll runs a complete sweep (the scan for missed events) for each reader. It also pretends
+// that a minute has passed, so that the loop restarts its scan for retries.
 func (s *simulation) sweepAll() {
 	s.loop.readMailbox()
 	s.loop.statesFresh = false
@@ -308,8 +308,8 @@ func (s *simulation) sweepAll() {
 	}
 }
 
-// stamp sets published_at on fully processed events. If this worker's group is named, it also
-// publishes a random event, as a worker of the unnamed group could.
+// stamp sets published_at on fully processed events. If this worker's group is named, stamp also
+// sets it on a random event, as a worker of the unnamed group could.
 func (s *simulation) stamp() {
 	if r := pick(s, s.db.records); r != nil && s.db.named() {
 		r.published = true

@@ -108,8 +108,8 @@ func randomModel(t *rapid.T, cfg Config) *modelDB {
 	for _, name := range db.program.Names() {
 		db.advanceCheckpoint(name)
 	}
-	// Simulate a reused id: the first event is unprocessed, although the checkpoints may exclude
-	// it.
+	// Simulate a reused id: the first event is unprocessed, although the checkpoints (the stored id
+	// ranges that may still hold work) may exclude it.
 	db.records[0].bits = 0
 	db.records[0].predatesGroup = false
 	return db
@@ -246,9 +246,9 @@ func (c *comparison) compareReads() {
 	})
 }
 
-// sweepToEnd runs each pass of the sweep to its end, and returns the events sorted by id. A single
-// slice cannot be compared with the model's, because only the database counts each block of marks
-// against the size of a slice.
+// sweepToEnd runs each pass of the sweep (the scan for missed events) to its end, and returns the
+// events sorted by id. The results of a single Sweep call cannot be compared, because the database
+// counts the rows of events.outbox_mark against the row limit and the model does not.
 func sweepToEnd(
 	ctx context.Context, s statements, subscriber string, after fetch.Passes, upTo int64, rows int,
 ) ([]fetch.Unmarked, error) {

@@ -41,8 +41,9 @@ type Stats struct {
 	Partitions int
 	// Keeper is true while this worker is the leader of its group. See [Poller.Keeper].
 	Keeper bool
-	// InFlight counts fetched events whose outcomes are not yet committed. Handling counts those
-	// that a handler is working on. Unsettled counts outcomes that are waiting to be written.
+	// InFlight counts fetched events whose outcomes are not yet committed, for the subscriber that
+	// has the most. Handling counts the events that handlers are working on; a batch counts once
+	// per aggregate. Unsettled counts outcomes that are waiting to be written.
 	InFlight, Handling, Unsettled int
 	// SettleError explains why outcomes cannot be written. It is empty while writes succeed.
 	SettleError string
@@ -75,7 +76,8 @@ type Stats struct {
 // Receiver describes the availability of the system that a subscriber delivers to.
 type Receiver struct {
 	Subscriber string
-	// AwaySince is when the circuit breaker opened. It is zero while the receiver is available.
+	// AwaySince is when the circuit breaker opened, or when the receiver began a long period of
+	// throttling every call. It is zero while the receiver is available.
 	AwaySince time.Time
 	// Reason is the error that showed the receiver to be unavailable.
 	Reason string

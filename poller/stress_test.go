@@ -14,7 +14,7 @@ import (
 
 // TestStress publishes from many sessions at once. It mixes short and long transactions,
 // rolled-back savepoints and rollbacks, while an unrelated transaction stays open. Publishers lock
-// the aggregate before they insert, so its order is guaranteed.
+// the aggregate before they insert, so each aggregate's events must be delivered in id order.
 //
 // Wake-ups alone must find every event. The fallback poll is disabled, and the test fails if the
 // sweep, the background scan for missed events, finds any.

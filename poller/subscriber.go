@@ -61,7 +61,9 @@ func (l *fetchLoop) recallRetries(ctx context.Context, r *reader) error {
 	recalls := r.recalls
 	r.recalls = nil // If the statement fails, the events simply keep their backoff.
 	if l.drain != nil {
-		return nil // The next drain would not know of the outage, and would count another attempt.
+		// Keep the backoff. The next drain would not know of the outage, and would count an early
+		// retry as another attempt.
+		return nil
 	}
 	r.retries.Restart(time.Now())
 	return l.source.Recall(ctx, r.Name, recalls)
@@ -82,7 +84,8 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 		return err
 	}
 	now := time.Now()
-	pollDue := now.Sub(l.statesPolledAt) >= statesInterval // A replay calls this far more often.
+	// During a replay, readStates runs far more often than once per statesInterval.
+	pollDue := now.Sub(l.statesPolledAt) >= statesInterval
 	var oldest time.Duration
 	for _, r := range l.readers {
 		i := slices.IndexFunc(states, func(s eventsdb.ReaderStatesRow) bool { return s.Name == r.Name })
@@ -135,7 +138,8 @@ func (r *reader) oldestAge(now time.Time) time.Duration {
 func (l *fetchLoop) applyState(r *reader, state eventsdb.ReaderStatesRow) {
 	r.lanes.NoteErasures(state.Erasures)
 	r.since = queue.MomentOf(state.Since)
-	if l.statesPolledAt.IsZero() { // A new loop resumes the sweep at its stored position.
+	// A new loop resumes the sweep (the scan for missed events) at the stored position.
+	if l.statesPolledAt.IsZero() {
 		r.swept[fetch.History] = state.Swept
 	}
 	if state.FirstRetryAt.Valid && r.retries.None() {

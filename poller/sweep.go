@@ -15,9 +15,10 @@ import (
 // resolved the failure that was blocking an event. Normal delivery never waits for the sweep.
 //
 // The sweep makes several passes over different sets of ids; see [fetch.Passes]. Each statement
-// advances every pass by one slice. Readers take turns. A turn ends when the [fetch.Checkpoint]
-// pass is complete, and the other passes resume in the reader's next turn. An idle worker therefore
-// reads a fixed number of rows per second, however large the table is.
+// advances every pass by one slice of rows. The readers, one per subscriber, take turns. A turn
+// ends when the [fetch.Checkpoint] pass is complete, and the other passes resume in the reader's
+// next turn. An idle worker therefore reads a fixed number of rows per second, however large the
+// table is.
 const (
 	// sweepRows is the size of one slice.
 	sweepRows = 1000

@@ -133,7 +133,7 @@ func (p *Poller) runTerm(
 	}
 
 	p.session.Store(s)
-	p.checkpoints.Wake() // An older release or a crashed worker may have left them out of date.
+	p.checkpoints.Wake() // An older release or a crashed worker may have left stale checkpoints.
 	if !p.cfg.Share {
 		switch {
 		case p.drain != nil: // A drain never waits for new events, so it needs no gate.
@@ -184,8 +184,8 @@ func (p *Poller) newGate() *gate.Gate {
 	return gate.New(p.cfg.ConnectGate, wake, onChange, p.log)
 }
 
-// becomeKeeper makes this worker the leader, which operates the gate for all replicas until ctx is
-// done.
+// becomeKeeper makes this worker the keeper until ctx is done. The keeper is the leader among the
+// replicas, and operates the gate for all of them.
 func (p *Poller) becomeKeeper(ctx context.Context, g *gate.Gate) {
 	p.log.Info().Msg("keeper")
 	p.stats.keeper.Store(true)

@@ -4,8 +4,9 @@ package cursor
 // the position that no fetch has returned, where an open transaction can still commit an event.
 //
 // Each fetch reads the rows above the position and, in the same snapshot, any rows in the gaps.
-// Scanning from the start instead would visit the dead index entries of all published rows. A gap
-// is dropped once the [watermark] has passed it.
+// Those rows are called late commits. Scanning from the start instead would visit the dead index
+// entries of all published rows. A gap is dropped once it lies below the [watermark], the id at or
+// below which no more events can appear.
 type Cursor struct {
 	position  int64
 	watermark watermark
@@ -44,8 +45,9 @@ func (c *Cursor) ExpectedRows(limit int) int { return c.page.expected(limit) }
 // SlowHolders returns the transactions that have been delaying the watermark for too long.
 func (c *Cursor) SlowHolders() []string { return c.watermark.slow() }
 
-// Detach stops the watermark from waiting for long-running transactions. xids maps each holder to
-// its transaction id. The caller must then watch them; see [Cursor.Detached].
+// Detach stops the watermark from waiting for long-running transactions. xids maps entries of
+// [Cursor.SlowHolders] to their transaction ids. The caller must then watch for those transactions
+// to end; see [Cursor.Detached].
 func (c *Cursor) Detach(xids map[string]string) { c.watermark.detach(xids) }
 
 // maxFetchGaps is the number of gaps above which a fetch merges them into one. Gaps accumulate when

@@ -30,7 +30,8 @@ type watermark struct {
 	confirming bool                // the proof is in step 3
 	reads      int                 // sequence reads since step 1
 
-	// open maps each lock holder at the latest read to an id below all of its own ids.
+	// open maps each transaction that held the lock at the latest read to an exclusive lower bound
+	// on the event ids that the transaction has allocated.
 	open     map[string]int64
 	detached map[string]detachedTx
 }
@@ -127,7 +128,7 @@ func (w *watermark) slow() (list []string) {
 	return list
 }
 
-// detach stops waiting for the holders that are keys of xids.
+// detach stops waiting for the given lock holders. xids maps each holder to its transaction id.
 func (w *watermark) detach(xids map[string]string) {
 	for tx, xid := range xids {
 		if _, isAwaited := w.awaited[tx]; !isAwaited {
@@ -183,7 +184,8 @@ type gaps []Span
 // maxStoredGaps limits the gaps that accumulate while a detached transaction stays open.
 const maxStoredGaps = 100_000
 
-// addMissing adds the ids between after and the last of ids that are not in ids.
+// addMissing records the gaps that a fetch has left. The fetch started above the id after, and
+// returned ids in ascending order.
 func (g *gaps) addMissing(after int64, ids []int64) {
 	for _, id := range ids {
 		if id > after+1 {

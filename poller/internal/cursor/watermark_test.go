@@ -182,8 +182,8 @@ func TestManyGapsAreOneForAFetch(t *testing.T) {
 	}
 }
 
-// A long-running transaction does not stall the watermark. When it ends, the next fetch rechecks
-// only the gaps that it could have filled.
+// A long-running transaction does not stall the watermark. When the transaction ends, the next
+// fetch rechecks only the gaps in which it could have committed events.
 func TestSlowTransaction(t *testing.T) {
 	t.Parallel()
 	c := Cursor{mergeGaps: true}

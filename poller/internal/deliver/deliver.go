@@ -94,8 +94,8 @@ func (h *Runner) deliver(r *queue.Row) {
 	h.deliverOne(r)
 }
 
-// deliverOne delivers a single event. An unwanted or undecodable event gets its outcome without a
-// handler call.
+// deliverOne delivers a single event. If the event cannot be decoded, or the subscriber does not
+// subscribe to its type, the outcome is recorded without a handler call.
 func (h *Runner) deliverOne(r *queue.Row) {
 	// A retry or replay cannot be delivered if the subscriber no longer subscribes to its type.
 	if r.Unwanted && r.Owed {

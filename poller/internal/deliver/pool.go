@@ -7,8 +7,8 @@ import (
 
 // goroutinePool runs a fixed job concurrently, once for each call of start, and keeps a few idle
 // goroutines for reuse. That lowers latency, because a new goroutine has to grow its stack. On an
-// idle worker with cold caches, growing it costs as much as queueing an event, decoding it and
-// creating its context together.
+// idle worker with cold caches, stack growth takes as long as the combined work of queueing an
+// event, decoding it and creating its context.
 type goroutinePool struct {
 	job        func()
 	goroutines sync.WaitGroup

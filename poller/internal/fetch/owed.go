@@ -91,8 +91,8 @@ func (s *Source) Expand(
 	return heads, err
 }
 
-// Backfill runs one step of a subscriber's one-time scan of past events; see the query Walk. It
-// makes no progress while another replica is running a step.
+// Backfill runs one step of a subscriber's one-time scan of past events; see the query Walk.
+// progressed is false if another replica is running a step.
 func (s *Source) Backfill(
 	ctx context.Context, sub roster.Subscriber, after int64, limit int,
 ) (progress eventsdb.WalkRow, progressed bool, err error) {

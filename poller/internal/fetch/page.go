@@ -59,8 +59,8 @@ type Page struct {
 	OtherLateIDs []int64      // like LateIDs, but in the partitions of other replicas
 }
 
-// TailPage splits the result of a tail request into late commits, with ids up to after, and new
-// rows. rows must be in id order.
+// TailPage splits the result of a tail request into late commits (id <= after) and new rows. rows
+// must be in id order.
 func TailPage(rows []*queue.Row, after int64) (p Page) {
 	for len(rows) > 0 && rows[0].ID <= after {
 		late := rows[0]

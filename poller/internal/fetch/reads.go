@@ -11,8 +11,8 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Unmarked returns up to limit id ranges above after, in which the subscriber may have unprocessed
-// events. complete is true if there are no further ranges.
+// Unmarked returns up to limit id ranges in which the subscriber may have unprocessed events. It
+// considers only ids > after. complete is true if there are no further ranges.
 func (s *Source) Unmarked(
 	ctx context.Context, subscriber string, after int64, limit int,
 ) (spans []cursor.Span, complete bool, err error) {

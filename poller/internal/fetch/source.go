@@ -17,8 +17,8 @@ type Source struct {
 	Config
 	session *session.Session
 	scanner scanner
-	// replays caches one origin per operator action; see tagReplays. It is nil if the database role
-	// may not read those actions.
+	// replays caches one [queue.Origin] per replay, keyed by the id of the operator's action; see
+	// tagReplays. The map is nil if the database role may not read those actions.
 	replays map[uuid.UUID]*queue.Origin
 	// others holds the partitions of other replicas, whose events the queries skip.
 	others partition.Set

@@ -130,8 +130,9 @@ func (b *breaker) scheduleProbe(delay time.Duration, now time.Time) {
 	b.probeAt = now.Add(delay)
 }
 
-// extendStreak adds a failure to the streak, and reports whether the breaker should open. Counted
-// failures of only one or two aggregates never open it, so that bad events can become dead letters.
+// extendStreak adds a failure to the streak, and reports whether the breaker should open. Failures
+// that use up attempts never open the breaker if they affect only one or two aggregates, so that
+// bad events can become dead letters.
 func (b *breaker) extendStreak(e Event, o *dispatch.Outcome) (shouldOpen bool) {
 	b.streak++
 	if !b.down() && !slices.Contains(b.aggregates, e.Aggregate) {

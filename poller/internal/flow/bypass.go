@@ -22,9 +22,10 @@ const (
 	acceptedPerSlot = 4
 	// forgiveAfter is the number of accepted calls after which a refusal causes no cooldown.
 	forgiveAfter = 32
-	// Any other refusal, except the first, suspends the bypass for a cooldown. The cooldown is
-	// measured in accepted rate-limited calls. It doubles each time, so that a receiver with a
-	// limit on all events sees few extra calls.
+	// minCooldown and maxCooldown bound the cooldown, for which the bypass is suspended when a
+	// bypassing call is refused. The first such refusal is exempt; see also forgiveAfter. The
+	// cooldown is measured in accepted rate-limited calls. It doubles each time, so that a receiver
+	// with a limit on all events sees few extra calls.
 	minCooldown = 16
 	maxCooldown = 1024
 )

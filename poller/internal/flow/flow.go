@@ -146,9 +146,9 @@ func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
 // yields the candidates in the order in which they began to wait.
 //
 // A refused event comes first if retesting it can show whether the receiver's limit is shared or
-// per tenant. Otherwise the probe should succeed, so Pick prefers the kind whose last failure is
-// the oldest. Within that kind, probes cycle through four choices: a newly arrived event, a random
-// untried event, a newly arrived event again, and the first retry.
+// per tenant. Otherwise Pick looks for an event that is likely to succeed, and so prefers the kind
+// whose last failure is the oldest. Within that kind, probes cycle through four choices: a newly
+// arrived event, a random untried event, a newly arrived event again, and the first retry.
 func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
 	wantsRetest := !c.breaker.open && c.throttle.shouldRetest(c.probes)
 	index := -1
@@ -242,7 +242,7 @@ func (c *Control) TryJoin(now time.Time) bool {
 	return takeToken(c.limit, now)
 }
 
-// TakeRecalls returns the pending recalls and clears them.
+// TakeRecalls removes and returns the pending requests to retry events early; see [Recall].
 func (c *Control) TakeRecalls() []Recall {
 	recalls := c.recalls
 	c.recalls = nil
@@ -255,8 +255,9 @@ func (c *Control) MayBePartialOutage() bool {
 	return (c.breaker.open && !c.breaker.certain) || c.throttle.mayBePartialOutage()
 }
 
-// parkedError is the error that is stored for a parked event. The receiver's real error is not
-// used, because it can quote another aggregate's data. Erasing that aggregate would miss the copy.
+// parkedError is the error that is stored for an event that [Control.Park] evicts. The receiver's
+// real error is not used, because it can quote another aggregate's data, and that quote would
+// survive an erasure of the other aggregate.
 const parkedError = "not tried: the receiver is away"
 
 // Park returns a free retry with which a full queue can evict e without calling the handler. It

@@ -111,8 +111,8 @@ func (h *history) recordOf(e Event, recoveries int) *record {
 // event had already failed under an earlier worker or for another reason. Without this, short-lived
 // workers such as drains would never identify a bad event.
 //
-// A mayFlap failure after an outage is exempt, because [Control.Park] may have turned the event
-// into a retry without any call.
+// A failure after an outage is exempt if it is typical of a restarting receiver (mayFlap), because
+// [Control.Park] may have turned the event into a retry without any call.
 func (h *history) suspectIfInherited(r *record, mayFlap bool) {
 	if r.inherited && h.lastSuccess > 0 && (r.recoveries == 0 || !mayFlap) {
 		r.suspect = true

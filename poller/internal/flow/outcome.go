@@ -119,9 +119,9 @@ func (c *Control) onRefusal(call Call, e Event, r *record, o *dispatch.Outcome, 
 		return delayAggregate(r, o, now)
 	}
 
-	// An earlier worker may have identified this event as a suspect. A short-lived worker that
-	// paused for it would never reach the other events. If the pause applies to them too, the
-	// receiver will request it again.
+	// Do not pause the subscriber for a retry left by an earlier worker, which may have identified
+	// the event as a suspect. A short-lived worker that paused would never reach the other events.
+	// If the pause applies to them too, the receiver will request it again.
 	inherited := r.inherited && r.failures == 1 && call <= startupCalls && c.throttle.unlimited()
 	if inherited && subscriberPause(o) > 0 {
 		return freeRetry(o, o.Pause, now)
@@ -196,8 +196,8 @@ func (c *Control) outageOutcome(call Call, o *dispatch.Outcome, now time.Time) *
 	}
 }
 
-// countAttempt returns o, so that the attempt counts. The exception is a recalled event that fails
-// before its original due time: it gets a free retry at that time.
+// countAttempt returns o, so that the attempt counts. The exception is an event that was retried
+// early (see [Recall]) and fails before its original due time: it gets a free retry at that time.
 func (c *Control) countAttempt(e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	r := c.history.events[e.ID]
 	if r != nil && r.notBefore.After(now) {

@@ -32,7 +32,7 @@ type pace struct {
 	accepted         int       // calls accepted since the latest refusal
 	refusals         int       // number of consecutive refusals
 	refusedSince     time.Time // start of those refusals
-	unavailableSince time.Time // refusedSince once they span unavailableAfter; zero before
+	unavailableSince time.Time // set to refusedSince once the refusals last for unavailableAfter
 }
 
 const (
@@ -107,8 +107,8 @@ func (p *pace) recordAccepted(call Call, now time.Time) (relevant bool) {
 	case sinceRefusal > liftAfter:
 		*p = pace{}
 	case current > fastPace && p.limiter.TokensAt(now) >= float64(p.limiter.Burst()):
-		// The limit is not the bottleneck. If it rose further, lowering it would take many
-		// refusals.
+		// The limit is not the bottleneck, so do not raise it. A higher limit would take many
+		// refusals to bring down again.
 	case p.searching:
 		p.set(current+min(searchStep, current/4), now)
 	case p.wantsPauses:

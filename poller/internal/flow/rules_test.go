@@ -119,7 +119,8 @@ func (s *scenario) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outc
 	case o.Free: // rules 2, 3 and 4
 		mustNot = true
 	default:
-		// With three failing aggregates the receiver is down, unless suspects are among them.
+		// With three failing aggregates the receiver counts as down. Suspects (events that keep
+		// failing while others succeed) do not count towards the three.
 		must = s.failedBefore[e.ID] && len(s.failing) < downAggregates && !inOutage && !early && stored != nil
 		mustNot = !s.everFailed[e.ID] && !e.Retry || inOutage || early
 	}

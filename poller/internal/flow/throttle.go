@@ -37,8 +37,8 @@ const (
 	// maxRequeues is the number of times that a refused event is requeued in memory before a retry
 	// is written to the database.
 	maxRequeues = 4
-	// conclusiveWaits is the number of individual delays after which an event's refusals can no
-	// longer be coincidence.
+	// conclusiveWaits is how often an event's aggregate must have been delayed (see delayAggregate)
+	// before the event's refusals can no longer be coincidence.
 	conclusiveWaits = 3
 	// maxAggregateDelay caps the backoff of a single aggregate, unless the receiver asks for more.
 	maxAggregateDelay = 32 * time.Second
@@ -58,9 +58,10 @@ const (
 	longStreak = 128
 )
 
-// allowsBypass reports whether the pace has converged on a limit that may still be only one
-// tenant's: see [bypass]. If the receiver requests pauses, a failed bypass is expensive, so it is
-// allowed only at a low pace.
+// allowsBypass reports whether new events may try to skip the rate limit: see [bypass]. They may
+// once the pace has converged on a limit that looks shared but could be a single tenant's. If the
+// receiver requests pauses, a failed bypass is expensive, so bypassing is allowed only at a low
+// pace.
 func (t *throttle) allowsBypass() bool {
 	return t.converged && !t.perTenant && (!t.wantsPauses || t.perSecond() < fastPace/2)
 }
@@ -88,7 +89,8 @@ func (t *throttle) needsProbe() bool {
 // recordAccepted records a call that was not refused. wasRefused is true if the call delivered an
 // event that had been refused before.
 func (t *throttle) recordAccepted(call Call, e Event, wasRefused bool, now time.Time) {
-	// A shared limit also lets isolated calls through, so such a call must not multiply the pace.
+	// Even a shared limit lets an occasional call through, so an isolated success after a streak of
+	// refusals must not multiply the pace.
 	isolated := t.tenantStreak > 2 && !t.stuck(now)
 	t.streakAllowed = true
 	t.justAccepted = true
@@ -159,9 +161,9 @@ func (t *throttle) charge(r *record, lowerPace func()) {
 	r.paceLost += before - t.perSecond()
 }
 
-// recordRepeatedRefusal records the refusal of an event that was already delayed individually. The
-// first few can be coincidence, so they lower the pace. After conclusiveWaits the event is clearly
-// the cause, and the pace regains everything that it lost to the event.
+// recordRepeatedRefusal records the refusal of an event whose aggregate was already delayed. The
+// first few such refusals can be coincidence, so they lower the pace. After conclusiveWaits delays
+// the event is clearly the cause, and all reductions of the pace that it has caused are undone.
 func (t *throttle) recordRepeatedRefusal(call, latest Call, r *record, o *dispatch.Outcome, now time.Time) {
 	switch {
 	case t.perTenant:
@@ -217,8 +219,9 @@ func (t *throttle) addSuspect(call, latest Call, r *record, o *dispatch.Outcome,
 
 // extendTenantStreak records a refusal that is attributed to a tenant without a retest. A long
 // streak of them means either a tenant's backlog or a receiver that now refuses every event. So
-// each success allows one long streak at full speed, which moves that many events out of the way.
-// After the streak, only slow probes are sent.
+// each success allows up to longStreak refusals at full speed. The refused events become delayed
+// retries, which uncovers the events queued behind them. After the streak, only slow probes are
+// sent.
 func (t *throttle) extendTenantStreak(call, latest Call, o *dispatch.Outcome, now time.Time) {
 	if call <= t.staleUpTo {
 		return

@@ -251,7 +251,7 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 					pause = 3 * maxProbeDelay
 				}
 				took := w.now - began
-				// The first call of each of the tenant's aggregates takes a slot like any other.
+				// Each of the tenant's aggregates occupies a handler slot for one call too.
 				unthrottled := time.Duration(others+len(w.behind)) * latency / time.Duration(w.slots)
 				most := 2*unthrottled + 2*pause
 				// A long streak of refusals lowers the rate limit, which needs several round trips
@@ -369,8 +369,9 @@ func TestClosureAfterATenant(t *testing.T) {
 	}
 }
 
-// Each drain is a new worker, and exits at a long pause. A throttled retry from the previous drain
-// must not pause it before it has delivered the other events.
+// Each drain (a run that exits when nothing is deliverable) starts a new worker, and exits if the
+// receiver requests a long pause. A throttled retry left by the previous drain must not pause the
+// new worker before the other events are delivered.
 func TestInheritedRetryPausesNoOthers(t *testing.T) {
 	t.Parallel()
 	w := newSimulation(t)

@@ -32,8 +32,8 @@ const (
 )
 
 // Gate operates the advisory lock that tells publishers whether to send NOTIFY. While the gate is
-// closed, it holds the lock exclusively and publishers notify. Otherwise they commit silently, and
-// the fetch loop must poll.
+// closed, it holds the lock exclusively and publishers notify. Otherwise their transactions are
+// silent (they commit without notifying), and the fetch loop must poll.
 //
 // Closing has to wait for silent transactions to end, so the gate has a session of its own. It
 // starts open, and makes these transitions:
@@ -166,8 +166,8 @@ func (g *Gate) serve(ctx context.Context, conn *pgx.Conn) error {
 		wantOpen, closed, wantReclose := g.takeRequest()
 		switch {
 		case closed && (wantOpen || wantReclose):
-			// For a reclose, the next iteration takes the lock again. Its key contains the table's
-			// OID, which changes if an administrator replaces the table.
+			// After Reclose, the next iteration takes the lock again, possibly with a new key. The
+			// key contains the table's OID, which changes if an administrator replaces the table.
 			g.setState(Open) // The loop must know before publishers stop notifying.
 			g.holdsLock = false
 			err = g.withTimeout(func(ctx context.Context) error {
@@ -220,7 +220,8 @@ func (g *Gate) tryClose(queries *eventsdb.Queries) error {
 		g.setState(Closed)
 		g.wake() // Fetch the events of the last silent transactions.
 
-		// A group that began to wait just as the gate opened has missed those events too.
+		// Wake the other groups too. One that began to wait for the lock just as the gate opened
+		// has also missed those events.
 		if err := queries.WakeGroups(ctx, pgnames.WakeChannel); errtext.SQLState(err) == "" {
 			return err
 		}

@@ -38,7 +38,7 @@ type Elector struct {
 	state            string // owner, standby, owner_lost or owner_unreachable
 	faults           []fault
 	warnedSetup      bool
-	modeDiffers      bool   // only one of the owner and this worker is configured to share
+	modeDiffers      bool   // the owner and this worker disagree on whether to share the outbox
 	otherDestination string // the owner's destination, if it differs from this worker's
 }
 
@@ -261,12 +261,12 @@ func (e *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
 // be any id that reads differently in the two byte orders.
 var hashSample = uuid.MustParse("00010203-0405-0607-0809-0a0b0c0d0e0f")
 
-// tryShare takes the lock in shared mode, unless its holders are configured differently. This
-// worker's subscribers would then miss the events in those workers' partitions.
+// tryShare takes the lock in shared mode, unless its holders are configured differently. Sharing
+// with such workers would make this worker's subscribers miss the events in their partitions.
 //
-// It checks for such workers before it takes the lock, because any holder counts as an owner in
-// `outbox status` and the metrics. It checks again afterwards, so that if two workers try at once,
-// at least the later one sees the other.
+// tryShare checks for such workers before it takes the lock, because any holder counts as an owner
+// in `outbox status` and the metrics. It checks again afterwards, so that if two workers try at
+// once, at least the later one sees the other.
 func (e *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (result eventsdb.TryOwnRow, err error) {
 	setup := eventsdb.OtherSetupsParams{SetupKey: int64(e.keys.Setup), Setup: int64(e.Setup)}
 	e.setupDiffers, err = queries.OtherSetups(ctx, setup)

@@ -31,7 +31,8 @@ type candidate struct {
 	tracer  afterStatement
 }
 
-// newCandidate connects a worker. With a setup of 0 it works alone.
+// newCandidate connects a worker. setup is the checksum of its configuration, or 0 for a worker
+// that does not share the outbox.
 func newCandidate(t *testing.T, db *pgtest.DB, setup int32) *candidate {
 	t.Helper()
 	c := &candidate{elector: NewElector(Config{Program: setup, Setup: setup})}

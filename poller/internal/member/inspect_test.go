@@ -88,7 +88,7 @@ func TestWarnsOnceOfEachSession(t *testing.T) {
 }
 
 // After SET ROLE, PostgreSQL hides the login role's other sessions and forbids terminating them.
-// Workers must still be able to do both.
+// Workers must still be able to see and terminate each other's sessions.
 func TestWorkersSeeEachOtherAfterSetRole(t *testing.T) {
 	t.Parallel()
 	team, db := pgtest.Database(t).AsWorker(t)

@@ -13,8 +13,9 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// campaignPooled is [Elector.campaign] behind a transaction pooler, where a worker needs three
-// connections. It rotates them between attempts, because a pooler may close an idle connection.
+// campaignPooled waits for the group's lock, like [Elector.campaign], but behind a transaction
+// pooler, where a worker needs three connections. The connections swap roles between attempts,
+// because a pooler may close one that stays idle.
 func (e *Elector) campaignPooled(ctx context.Context, conn *pgx.Conn) (held *Ownership, err error) {
 	var extra [2]*pgx.Conn
 	for i := range extra {

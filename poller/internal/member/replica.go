@@ -42,9 +42,9 @@ type Membership struct {
 	Keeper bool // this worker is their leader
 }
 
-// Members counts the replicas, and makes this worker the keeper if there is none. keeper says
-// whether it already has that role. If the worker is alone and holds all partitions, Members also
-// merges its locks.
+// Members counts the replicas, and makes this worker the keeper (their leader) if there is none.
+// keeper says whether it already has that role. If the worker is alone and holds all partitions,
+// Members also merges the partition locks into one.
 func (r *Replica) Members(ctx context.Context, keeper bool) (m Membership, err error) {
 	var found eventsdb.MembersRow
 	err = r.session.Run(ctx, "list the replicas", func(ctx context.Context) (err error) {

@@ -3,9 +3,10 @@ package queue
 // blockedFrom tracks head-of-line blocking. It maps an aggregate to the id from which its events
 // wait in the database behind a failed event.
 //
-// Normally a lane reloads those events when it settles the failed event. But an operator, or the
-// late handler of another worker, can also finish the failed event. The aggregate's next new event
-// is then not reported as blocked, and only this map keeps it from overtaking the waiting ones.
+// Normally the aggregate's lane (its in-memory queue) reloads those events once the failed event's
+// final outcome is committed. But an operator, or a handler that is still running on another
+// worker, can also resolve the failed event. Fetches then no longer report the aggregate's new
+// events as blocked, and only this map keeps them from overtaking the waiting ones.
 type blockedFrom map[Aggregate]int64
 
 // maxBlocked limits the map to about 6 MB. The waiting events of further aggregates are left to the

@@ -9,7 +9,7 @@
 //   - An event is settled when its outcome is committed. The settler (package settle) does that.
 //   - An event is in flight from the time it is queued until it is settled.
 //   - A lane defers an event by leaving it in the database, and reloads it from there later.
-//   - An event is blocked while an earlier event of its aggregate awaits a retry or is owed
+//   - An event is blocked while an earlier event of its aggregate awaits a retry or a replay
 //     (head-of-line blocking).
 //   - An event is owed if it has a row in events.outbox_owed: a retry, dead letter or replay of one
 //     subscriber.

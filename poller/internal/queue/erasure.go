@@ -1,8 +1,8 @@
 package queue
 
-// NoteErasures keeps events that an operator has erased from being delivered out of memory. count
-// is the database's erasure counter. It does not identify the erased aggregate, so after any change
-// every event must be reloaded before it can start.
+// NoteErasures prevents the delivery of in-memory copies of events that an operator has erased.
+// count is the database's erasure counter. The counter does not identify the erased aggregate, so
+// whenever it changes, every event must be reloaded before it can start.
 func (ls *Lanes) NoteErasures(count int64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -27,10 +27,11 @@ import (
 //	running  One event is being handled, and the others wait.
 //	held     The last event failed or was a retry, and its outcome is not committed yet. No event
 //	         starts, and new events are deferred. Only after the commit can the fetch loop know
-//	         whether they are still blocked.
+//	         whether the aggregate is still blocked.
 //
-// An owed event (one with a row in events.outbox_owed) also blocks its successors. So a lane defers
-// new events while it has owed events in flight, and reloads when their outcomes are committed.
+// An owed event (a retry or replay, with a row in events.outbox_owed) also blocks its successors.
+// So a lane defers new events while it has owed events in flight, and reloads when the outcomes of
+// the owed events are committed.
 //
 // An event is in flight from the time it is queued until it is settled, that is, until its outcome
 // is committed. The fetch loop applies settlements only between two statements.
@@ -61,7 +62,7 @@ type Lanes struct {
 	blocked  blockedFrom
 	suspects suspects
 	flow     flow.Control
-	recalls  []flow.Recall // recalls that wait for their events to be settled
+	recalls  []flow.Recall // requests to retry early, withheld until their events are settled
 	erasures int64         // last count passed to [Lanes.NoteErasures]
 	paused   bool
 	closed   bool

@@ -7,8 +7,9 @@ import (
 	"github.com/outbox/outbox/poller/internal/flow"
 )
 
-// This file applies the decisions of package flow (circuit breaker and rate limits) to the lanes.
-// The receiver is the system that a subscriber's handler calls, such as a webhook or a broker.
+// This file applies the decisions of package flow (circuit breaker and rate limits) to the lanes,
+// the per-aggregate queues. The receiver is the system that a subscriber's handler calls, such as a
+// webhook or a broker.
 
 // Receiver returns the state of the subscriber's receiver.
 func (ls *Lanes) Receiver() flow.Status {
@@ -47,9 +48,9 @@ func (ls *Lanes) TakeRecalls() (ready []flow.Recall) {
 	return ready
 }
 
-// WantsRetries reports whether the fetch loop should load due retries. While memory is kept free
-// for new events, retries are loaded only if none is left for a probe. Otherwise the events that
-// [Lanes.park] has evicted would return at once.
+// WantsRetries reports whether the fetch loop should load due retries. During a suspected partial
+// outage, [Lanes.park] evicts events as retries to make room for new ones, and loading retries
+// would undo that. So they are then loaded only if no retry is left to probe the receiver with.
 func (ls *Lanes) WantsRetries() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -114,8 +115,8 @@ func (ls *Lanes) takeProbe() *Row {
 const bypassDepth = 256
 
 // newestToBypass returns the index in ls.fresh.lanes of the newest lane whose head may bypass the
-// adaptive rate limit, or -1. Batch handlers never bypass it, because it limits only their calls
-// and not the number of events in a call.
+// adaptive rate limit, or -1. Batch handlers never bypass the limit, because it restricts only the
+// number of calls, not the number of events in a call.
 func (ls *Lanes) newestToBypass() int {
 	if ls.limits.Batches > 0 || ls.slotsFor(&ls.fresh) <= 0 {
 		return -1
@@ -142,9 +143,9 @@ func (ls *Lanes) takeNewest() *Row {
 	return l.current
 }
 
-// park frees memory for new events while the receiver fails the queued ones. Once the queues fill
-// three quarters of the memory, it stores the heads of ready lanes as retries, without calling the
-// handler, until one quarter is left.
+// park frees memory for new events while the receiver fails the queued ones. Once the queues exceed
+// three quarters of the memory limit, park stores the heads of ready lanes as retries, without
+// calling the handler, until the queues are down to one quarter.
 //
 // The events of batch handlers are never parked. Retries are delivered one by one, so they would be
 // slow to drain.

@@ -84,7 +84,7 @@ func (ls *Lanes) ApplyReload(req Reload, rows []*Row, limit int, blocked bool) {
 			ls.deferAfter(l, r.ID-1, req.to)
 			return
 		case ls.isInFlight(r.ID) && ls.limits.BlockOnFailure && (r.State == Due || r.State == Waiting):
-			// The result may end at this retry, so reload again once the retry is settled.
+			// The query may have stopped at this retry, so reload again once the retry is settled.
 			ls.inFlight[r.ID].reloadAfterSettle = true
 			return
 		case ls.isInFlight(r.ID) || r.State == Dead:

@@ -58,7 +58,7 @@ type Row struct {
 	// PublishedAt is [Never] unless the row was fetched for a named group.
 	PublishedAt Moment
 	// BlockedFor lists the subscribers for which an earlier event of the aggregate awaits a retry
-	// or is owed.
+	// or a replay.
 	BlockedFor []string
 	// MarkedFor lists the subscribers whose bit is already set in events.outbox_mark. It is filled
 	// only for late commits: events that became visible after events with higher ids.
@@ -232,8 +232,9 @@ func (o Outcome) HoldsLane() bool {
 	return o.Result.Kind != dispatch.Delivered || o.Row.State == Due || o.Row.Owed
 }
 
-// WritesRow reports whether the outcome changes an owed row, a receipt or the retry columns. That
-// costs the server far more than marking a plain success.
+// WritesRow reports whether the outcome changes a row of events.outbox_owed, a transactional
+// handler's receipt, or the retry columns of events.outbox. That costs the server far more than
+// marking a plain success.
 func (o Outcome) WritesRow() bool { return o.HoldsLane() || o.Result.Receipt }
 
 // Delivered is the result of a plain success. It is shared to avoid an allocation per event, and

@@ -108,8 +108,8 @@ func (ls *Lanes) addSuspects(run Run) {
 	ls.suspects.add(run)
 }
 
-// endWithinRun passes the success of an event that is not the last of its run to the settler. The
-// lane keeps running. It locks ls.mu.
+// endWithinRun submits a success for r, which is not the last event of its run, so the lane stays
+// in the running state. endWithinRun locks ls.mu.
 func (ls *Lanes) endWithinRun(r *Row) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

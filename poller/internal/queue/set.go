@@ -67,7 +67,7 @@ func (s *Set) Idle(partitions partition.Set) partition.Set {
 }
 
 // Counts returns the largest number of events that any one subscriber has in flight, and the total
-// number of lanes that are being handled.
+// number of lanes (per-aggregate queues) that have a handler running.
 func (s *Set) Counts() (inFlight, running int) {
 	s.each(func(ls *Lanes) {
 		events, lanes := ls.Counts()

@@ -8,8 +8,9 @@ import (
 	"github.com/outbox/outbox/poller/internal/flow"
 )
 
-// This file assigns events to handler slots and records their outcomes. A slot is the right to run
-// one handler call. The head of a lane is the first queued event of an aggregate.
+// This file assigns events to handler slots and passes their outcomes to the settler, which commits
+// them. A slot is the right to run one handler call. A lane is the queue of one aggregate, and its
+// head is the first queued event.
 
 // Startable returns how many handlers could be started now.
 func (ls *Lanes) Startable() int {

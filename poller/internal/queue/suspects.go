@@ -4,11 +4,11 @@ package queue
 // each is delivered alone. Otherwise the bad event would fail the next batch too, and every earlier
 // event of its aggregate would have to wait for a retry.
 //
-// It maps an aggregate to its highest suspect id. The id is not stored in the aggregate's lane,
-// because the lane is deleted while the retry waits.
+// The map holds each aggregate's highest suspect id. The id is not stored in the aggregate's lane
+// (its in-memory queue), because the lane is deleted while the retry waits.
 type suspects map[Aggregate]int64
 
-// maxSuspects limits the size of the map. Forgetting an aggregate only costs it another retry.
+// maxSuspects limits the size of the map. A forgotten aggregate only needs one more retry.
 const maxSuspects = 10_000
 
 func (s suspects) add(run Run) {

@@ -5,9 +5,9 @@ import "time"
 // congestion chooses the interval between polls under load.
 //
 // A short interval lowers latency, and a long one leaves more CPU to the publishers. The latter
-// matters only while the server is saturated. The event rate cannot show that, because it depends
-// on the hardware and on other work. So, like TCP Vegas, congestion treats the fastest round trip
-// as the baseline, and anything above it as queueing delay.
+// matters only while the server is saturated. The event rate does not reveal saturation, because
+// the server's capacity depends on its hardware and its other work. So, like TCP Vegas, congestion
+// treats the fastest round trip as the baseline, and anything above it as queueing delay.
 //
 // The interval grows by a step after a delayed poll, and shrinks by a step after any other. It
 // therefore follows the median poll, and a single stall hardly affects it.
@@ -19,7 +19,8 @@ type congestion struct {
 const (
 	// maxCongestedInterval limits the latency that congestion control adds to an event.
 	maxCongestedInterval = 5 * time.Millisecond
-	// intervalDivisor sets the step to an eighth of the interval. About 25 steps span its range.
+	// intervalDivisor sets the step to an eighth of the interval. About 25 steps lead from the
+	// shortest interval to the longest.
 	intervalDivisor = 8
 	// baselineDivisor lets the baseline rise by 1/256 with each slower poll. A longer network route
 	// or a costlier query thus becomes the new normal within a few hundred polls.

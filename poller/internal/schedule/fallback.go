@@ -10,7 +10,7 @@ import "time"
 type fallback struct {
 	slow, fast time.Duration
 	next       time.Time
-	missed     int // polls that have found events since a notification last did
+	missed     int // polls that found events since the last wake-up that announced any
 }
 
 // interval returns the poll interval that currently applies.

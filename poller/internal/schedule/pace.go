@@ -43,8 +43,9 @@ func (p *Pace) RecordFound(events int, byWake bool) (pollFirst bool) {
 	return p.fallback.recordFound(events, byWake)
 }
 
-// Unannounced reports whether events are arriving without notifications. It takes two in a row,
-// because a single poll can simply win the race against a notification.
+// Unannounced reports whether events are arriving without notifications. That requires the fallback
+// poll to find events first twice in a row, because a single poll can simply win the race against a
+// notification.
 func (p *Pace) Unannounced() bool { return p.fallback.missed > 1 }
 
 // PaceLimits holds the thresholds of a [Pace].
@@ -75,7 +76,7 @@ const (
 	// contendedPublishers is the number of publishers waiting to notify that counts as contention.
 	// Contention opens the gate at any rate, because with a slow fsync the rate never gets high.
 	contendedPublishers = 2
-	// contendedSamples is by how many the samples with contention must outnumber those without.
+	// contendedSamples opens the gate once this many more samples show contention than do not.
 	contendedSamples = 4
 	// frequentWithin is the time between two notifications below which they count as frequent.
 	frequentWithin = 50 * time.Millisecond

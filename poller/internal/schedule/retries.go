@@ -54,8 +54,9 @@ type Stored struct {
 // a next_retry_at that lies before the scan's position.
 const rescanInterval = time.Minute
 
-// Poll schedules a scan if retries may have changed without a notification. The loop calls it every
-// second. idle means that no events are in memory, so few can be due and a restart is cheap.
+// Poll schedules a scan if retries may have changed without a notification. The fetch loop calls it
+// every second. idle means that no events are in memory, so few retries can be due and restarting
+// the scan is cheap.
 func (r *Retries) Poll(now time.Time, stored Stored, idle bool) {
 	switch {
 	case stored.Any != r.mayExist: // Only a scan from the beginning can prove that none is left.

@@ -21,8 +21,9 @@ import (
 //
 //   - pg_repack and CREATE INDEX CONCURRENTLY wait for the transaction to end. So the hold replaces
 //     it every second, without releasing the locks in between. See [Hold.renew].
-//   - A pooler that is pausing waits to get the session back, which a renewal does not do. So the
-//     hold ends when the pooler stops serving other clients. See [Hold.watchPooler].
+//   - A pooler that is pausing (PgBouncer's PAUSE) waits to get the session back, and a renewal
+//     does not return it. So the hold ends when the pooler stops serving other clients. See
+//     [Hold.watchPooler].
 type Hold struct {
 	locks    HoldLocks
 	work     *pgx.Conn
@@ -50,8 +51,8 @@ const (
 	renewInterval = time.Second
 	// holdTimeout limits each round trip in the transaction.
 	holdTimeout = 2 * Lease
-	// noSnapshot is a statement that takes no snapshot. An index build that has seen a snapshot
-	// waits for the end of its transaction.
+	// noSnapshot is a statement that takes no snapshot. If a concurrent index build sees the hold's
+	// transaction with a snapshot, the build waits for that transaction to end.
 	noSnapshot = "SHOW transaction_isolation"
 )
 
@@ -126,7 +127,9 @@ func (h *Hold) renew(ctx context.Context) error {
 	pgsession.QueueNextOwning(&batch)
 	batch.Queue(eventsdb.HoldInTransaction, keys...)
 	batch.Queue(eventsdb.ReleaseInSession, keys...)
-	batch.Queue(noSnapshot) // The extended protocol keeps the last portal and its snapshot open.
+	// End with noSnapshot, because the extended protocol keeps the last statement's portal open,
+	// along with any snapshot.
+	batch.Queue(noSnapshot)
 	return h.conn.SendBatch(ctx, &batch).Close()
 }
 

@@ -17,7 +17,8 @@ const (
 	// probeSlowAfter is how long a probe may wait before the worker stops starting handlers. The
 	// running handlers then have the rest of StallLimit to finish.
 	probeSlowAfter = time.Second
-	// StallLimit is how long a probe may wait before the hold ends.
+	// StallLimit is how long a probe may wait before the [Hold] ends, which releases the worker's
+	// lock.
 	StallLimit = 4 * time.Second
 )
 
@@ -27,10 +28,10 @@ var ErrStalled = fmt.Errorf("the pooler has had no free session for %s, so the w
 // watchPooler periodically checks that the pooler still hands out sessions, and returns the first
 // failure.
 //
-// PgBouncer's PAUSE blocks all clients until every transaction has ended, including the hold's.
-// Clients are not told, so the only symptom is a delay. A delayed fetch proves nothing, because it
-// may be waiting for a table lock. The hold ends without waiting for the handlers, since the pooler
-// may be blocking them too.
+// PgBouncer's PAUSE blocks all clients until every transaction has ended, including the one that
+// holds the worker's lock. Clients are not told, so the only symptom is a delay. A separate probe
+// is needed, because a delayed fetch may just be waiting for a table lock. The hold ends without
+// waiting for the handlers, since the pooler may be blocking them too.
 func (h *Hold) watchPooler(ctx context.Context, conn *pgx.Conn) error {
 	for {
 		if err := pause.For(ctx, probeInterval); err != nil {

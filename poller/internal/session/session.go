@@ -51,8 +51,9 @@ type Session struct {
 
 const (
 	// SilenceTimeout is how long a statement may receive no data before the watchdog checks,
-	// through the pool, whether the server is still running it. If so, the session keeps waiting.
-	// Dropping it would release the lock, and a standby would redeliver the events in progress.
+	// through the pool, whether the server is still running the statement. If so, the session keeps
+	// waiting. Dropping the connection would release the lock, and a standby would redeliver the
+	// events in progress.
 	SilenceTimeout = time.Second
 	// minTransitTime is the allowance for data in transit, even on the fastest network.
 	minTransitTime = 50 * time.Millisecond
@@ -148,8 +149,8 @@ func (s *Session) Run(ctx context.Context, name string, statement func(context.C
 		return fmt.Errorf("%s: %w", name, err)
 	}
 
-	// Start the lease before confirming the lock, because the process could freeze before it reads
-	// the confirmation.
+	// Take the lease's start time before confirming the lock. The process could freeze before it
+	// reads the confirmation, and that delay must not extend the lease.
 	leaseStart := time.Since(epoch)
 	if s.Hold != nil {
 		if err := s.Hold.confirm(ctx); err != nil {
@@ -250,7 +251,7 @@ func (s *Session) handleSilence(ctx context.Context, waited time.Duration, state
 		// If this fails, a standby will terminate the idle backend later.
 		_, _ = AsLogin(ctx, s.pool, (*eventsdb.Queries).TerminateSession, s.PID)
 		s.Abort(ErrSilent)
-	case waited >= Lease: // Handlers have stopped starting, so report the delay.
+	case waited >= Lease: // No new handler may start now, so report the delay.
 		s.onSlow(slowStatementError(waited, state))
 	}
 }

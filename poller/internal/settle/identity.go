@@ -65,8 +65,9 @@ func FindLost(ctx context.Context, q *eventsdb.Queries, rows []*queue.Row) (map[
 type identities struct {
 	ids          []int64 // ascending, without duplicates
 	fingerprints []byte  // fingerprintSize bytes for each id
-	// server is the start time of the server that the rows came from. If the rows contradict each
-	// other, it is the zero time, so that the statement recognises none of them.
+	// server is the start time of the server that the rows came from. If they came from different
+	// servers, or one id has two fingerprints, server is the zero time, so that the statement
+	// recognises none of the rows.
 	server pgtype.Timestamptz
 }
 

@@ -28,7 +28,7 @@ const (
 var errFirstHalfUnmarked = errors.New("the first half of the batch is not marked")
 
 // markPublished sets published_at for a batch of successes, and reports whether all events were
-// marked. An event is not marked if its row is not recognised: see identity.go.
+// marked. An event is not marked if its row no longer matches what was fetched: see identity.go.
 //
 // This update is the bottleneck when a backlog is drained, so a large batch is split across two
 // connections. The second half commits after the first. Otherwise a crash could cause an

@@ -167,9 +167,9 @@ func (s *Settler) take() []queue.Outcome {
 	return batch
 }
 
-// nextLinger doubles the linger time for as long as lingering collects several events. It resets
-// the time after a single event, because its publisher may be waiting for it. It also does so after
-// a full batch, so that the end of a backlog is written promptly.
+// nextLinger doubles the linger time for as long as lingering collects several events. The time
+// drops back to minLinger after a batch of one event, whose publisher may be waiting for the
+// outcome. It also drops back after a full batch, so that the end of a backlog is written promptly.
 func nextLinger(last time.Duration, batch []queue.Outcome, full bool) time.Duration {
 	single := batch[0].Row.ID == batch[len(batch)-1].Row.ID
 	if single || full {

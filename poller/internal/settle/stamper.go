@@ -135,8 +135,8 @@ func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
 }
 
 // yieldToBacklog postpones stamping, for up to maxYield, while a named group works through a
-// backlog. The group's progress is durable without stamps, and they cost the server more than
-// fetching and marking do.
+// backlog. The bits alone make the group's progress durable, and stamping costs the server more
+// than fetching events and setting their bits.
 func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
 	if s.Group == "" {
 		return

@@ -211,8 +211,9 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 // planner plans the writes for a batch, and omits the events in lost.
 type planner func(lost map[*queue.Row]Loss) *Writes
 
-// commitBits writes a batch as bits and owed rows. That takes one statement, unless the database
-// does not recognise an event (see identity.go). It then retries without the lost events.
+// commitBits writes a batch to events.outbox_mark and events.outbox_owed, normally in one
+// statement. If an event was deleted or replaced since the fetch (see identity.go), commitBits
+// looks up the lost events and retries without them.
 func (st *Store) commitBits(ctx context.Context, batch []queue.Outcome, plan planner) error {
 	q := st.queries()
 	if err := writeBitsAndOwed(ctx, q, plan(nil), identify(batch, nil)); !errors.Is(err, errUnrecognised) {
