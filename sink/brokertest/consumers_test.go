@@ -51,7 +51,7 @@ func buildConsumers(t *testing.T) string {
 	}
 	folder := t.TempDir()
 	program := filepath.Join(folder, "consumers")
-	args := []string{"build", "-o", program}
+	args := []string{"build", "-ldflags=-s -w", "-o", program}
 	for name, source := range sources {
 		file := filepath.Join(folder, name)
 		must(t, os.WriteFile(file, []byte(source), 0o600))

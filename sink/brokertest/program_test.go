@@ -17,7 +17,7 @@ var events = flag.Int("events", 4000, "how many events TestKilledProgram publish
 func build(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "outbox")
-	cmd := exec.Command("go", "build", "-o", file, ".")
+	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", file, ".")
 	cmd.Dir = "../../cmd/outbox"
 	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {

@@ -24,16 +24,8 @@ func (h *host) fetch(ctx context.Context, from source, major int) (binaries, err
 	if h.onceFolder != "" {
 		return h.fetchOnce(ctx, from, major)
 	}
-	if h.cacheFolder == "" {
-		return binaries{}, errors.New("no cache folder: set HOME")
-	}
-	if err := os.MkdirAll(h.cacheFolder, 0o755); err != nil {
+	if err := h.makeCacheFolder(); err != nil {
 		return binaries{}, err
-	}
-	if h.account != nil { // root's umask may shut the server's user out
-		if err := os.Chmod(h.cacheFolder, 0o755); err != nil {
-			return binaries{}, err
-		}
 	}
 	release, err := lockFile(filepath.Join(h.cacheFolder, "lock"))
 	if err != nil {

@@ -40,6 +40,8 @@ type binaries struct {
 	version string // "15.18"
 	// download is the folder of a download for one server, which its watchdog removes; else "".
 	download string
+	// initdbCache is the folder that keeps the output of this initdb, or "" to run it each time.
+	initdbCache string
 }
 
 // host is the machine as the search for binaries sees it. Each way to come by them is a method;

@@ -34,6 +34,10 @@ type Options struct {
 	// RemoveDownload removes the programs with the server, if Start had to download them. By
 	// default they stay in the cache folder for the next start.
 	RemoveDownload bool
+	// CacheInitdb keeps the output of initdb in the cache folder, and copies it from there for
+	// later servers. That saves most of the time of a start. The copies share one system
+	// identifier.
+	CacheInitdb bool
 	// Instead is the flag or variable that names a running server, for the error of a machine
 	// without the programs.
 	Instead string
@@ -93,6 +97,9 @@ func prepare(ctx context.Context, o Options) (*Server, error) {
 	bin, err := h.find(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if o.CacheInitdb {
+		bin.initdbCache = h.initdbCache(bin)
 	}
 	w, folder, err := startWatchdog(ctx, as, bin, o.Folder, o.conf())
 	if err != nil {

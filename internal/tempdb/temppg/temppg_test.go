@@ -23,8 +23,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-// patience is the deadline of every condition that a test waits for.
-const patience = time.Minute
+// stepTimeout is the deadline of every condition that a test waits for.
+const stepTimeout = time.Minute
 
 func TestMain(m *testing.M) {
 	if how := os.Getenv(childVariable); how != "" {
@@ -87,7 +87,7 @@ func readPostmasterPID(dataDir string) (int, error) {
 // waitGone waits until neither the process nor the folder is there.
 func waitGone(t *testing.T, pid int, folder string) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(stepTimeout)
 	for {
 		noProcess := !running(pid)
 		noFolder := !exists(folder)
@@ -170,7 +170,7 @@ func TestServer(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for deadline := time.Now().Add(patience); setting(t, conn, "log_min_duration_statement") != "1234ms"; {
+		for deadline := time.Now().Add(stepTimeout); setting(t, conn, "log_min_duration_statement") != "1234ms"; {
 			if time.Now().After(deadline) {
 				t.Fatal("the setting did not change")
 			}

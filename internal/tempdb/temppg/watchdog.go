@@ -19,10 +19,10 @@ import (
 var watchdogScript string
 
 const (
-	// endPatience is how long the watchdog may take to stop the server and remove the folder. Then
+	// endTimeout is how long the watchdog may take to stop the server and remove the folder. Then
 	// it gets a signal, and after the same time again it is killed. The script itself takes at most
 	// 21 seconds.
-	endPatience = 25 * time.Second
+	endTimeout = 25 * time.Second
 	// tailBytes is how much of a log an error quotes.
 	tailBytes = 2048
 )
@@ -47,7 +47,7 @@ type pipe interface {
 
 // startWatchdog starts the process and waits until it has made its folder and the cluster in it.
 func startWatchdog(ctx context.Context, as *account, bin binaries, base, conf string) (*watchdog, string, error) {
-	cmd := exec.Command("/bin/sh", "-c", watchdogScript, "outbox-pg-watchdog", bin.dir, base, conf, bin.download)
+	cmd := exec.Command("/bin/sh", "-c", watchdogScript, "outbox-pg-watchdog", bin.dir, base, conf, bin.download, bin.initdbCache)
 	cmd.Dir = "/"
 	cmd.Env = serverEnv(os.Getenv)
 	cmd.SysProcAttr = ownSession(as)
@@ -117,7 +117,7 @@ func (w *watchdog) end() error {
 		select {
 		case err := <-gone:
 			return err
-		case <-time.After(endPatience):
+		case <-time.After(endTimeout):
 			_ = w.cmd.Process.Signal(signal)
 		}
 	}

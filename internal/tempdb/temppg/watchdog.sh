@@ -1,12 +1,14 @@
-# The parent of a temporary PostgreSQL server. Usage: watchdog.sh BINDIR FOLDER CONF DOWNLOAD
+# The parent of a temporary PostgreSQL server. Usage: watchdog.sh BINDIR FOLDER CONF DOWNLOAD CACHE
 #
 # Makes a folder of its own below FOLDER, and in it a database cluster with CONF at the end of its
 # postgresql.conf. Then it obeys one command a line on standard input. It answers each of these
 # steps with a line on standard output, "done" or "failed"; the first line also has the folder or
 # the reason. When its input ends, it stops the server and removes the folder, and DOWNLOAD too
 # unless that is empty.
+#
+# Unless CACHE is empty, it names a folder that keeps the output of initdb for later servers.
 set -u
-bin=$1 conf=$3 download=$4
+bin=$1 conf=$3 download=$4 cache=$5
 server=
 
 # The reader of our answers may be dead already; that must not kill us before the clean-up.
@@ -70,9 +72,26 @@ ready() {
 		[ "$named" = "$server" ] && grep -q '^ready' data/postmaster.pid
 }
 
-make_cluster() {
+# save_cluster copies the new cluster to the cache. The rename is atomic, so no other watchdog sees
+# a partial copy. It fails, harmlessly, if another watchdog was first.
+save_cluster() {
+	partial=$(mktemp -d "$cache/partial-XXXXXX") || return
+	cp -Rp data "$partial" && mv "$partial/data" "$cache"
+	rm -rf "$partial"
+}
+
+initialize() {
+	if [ -n "$cache" ] && [ -d "$cache/data" ]; then
+		cp -Rp "$cache/data" data
+		return
+	fi
 	"$bin/initdb" --no-sync --auth trust --username postgres --encoding UTF8 --locale C \
-		--pgdata data </dev/null >initdb.log 2>&1 &&
+		--pgdata data || return
+	[ -z "$cache" ] || save_cluster || true
+}
+
+make_cluster() {
+	initialize </dev/null >initdb.log 2>&1 &&
 		printf '%s' "$conf" "unix_socket_directories = '$dir'
 " >>data/postgresql.conf
 }

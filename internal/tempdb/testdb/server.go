@@ -20,9 +20,9 @@ const (
 	adminDatabase = "postgres"
 	// keptSessions is how many sessions to it stay open. Parallel tests can open more.
 	keptSessions = 4
-	// dropPatience is how long a test waits for the server to drop its database. The server can
+	// dropTimeout is how long a test waits for the server to drop its database. The server can
 	// wait for one of its own processes, which says nothing about the test.
-	dropPatience = 10 * time.Second
+	dropTimeout = 10 * time.Second
 )
 
 // Server makes databases on one PostgreSQL server.
@@ -132,7 +132,7 @@ func end(ctx context.Context, c *pgx.Conn, database string) error {
 // register says that databases of this prefix are in use, for as long as this process lives. It
 // drops those of processes that have ended: a process without [Close] leaves its templates.
 func (s *Server) register() error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	config, err := pgx.ParseConfig(s.admin.String())
 	if err != nil {
@@ -159,7 +159,7 @@ func (s *Server) register() error {
 
 // close drops the templates, for a server that goes on.
 func (s *Server) close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -27,14 +27,14 @@ import (
 const urlVariable = "OUTBOX_TEST_DATABASE_URL"
 
 const (
-	// startPatience bounds the start of a server, which may need a download first.
-	startPatience = 5 * time.Minute
-	// patience bounds every other step of setting up and cleaning up, so that a hanging server
+	// startTimeout bounds the start of a server, which may need a download first.
+	startTimeout = 5 * time.Minute
+	// stepTimeout bounds every other step of setting up and cleaning up, so that a hanging server
 	// fails a test and names the step.
-	patience = time.Minute
-	// closePatience is how long closing a pool may take: it waits for connections that the test has
+	stepTimeout = time.Minute
+	// closeTimeout is how long closing a pool may take: it waits for connections that the test has
 	// not given back.
-	closePatience = 5 * time.Second
+	closeTimeout = 5 * time.Second
 )
 
 // DB is a test's own database.
@@ -46,6 +46,10 @@ type DB struct {
 	// Pool connects on demand and is closed when the test ends.
 	Pool *pgxpool.Pool
 }
+
+// CacheInitdb sets [temppg.Options.CacheInitdb] for the server of [Shared]. Set it before the first
+// test runs.
+var CacheInitdb bool
 
 // Shared returns the server that all tests of this binary use.
 var Shared = sync.OnceValues(func() (*Server, error) {
@@ -60,9 +64,9 @@ var Shared = sync.OnceValues(func() (*Server, error) {
 		closeShared = s.close
 		return s, nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	server, err := temppg.Start(ctx, temppg.Options{Progress: Progress, Instead: urlVariable})
+	server, err := temppg.Start(ctx, temppg.Options{Progress: Progress, Instead: urlVariable, CacheInitdb: CacheInitdb})
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +94,7 @@ func Progress(line string) { fmt.Fprintf(os.Stderr, "test database: %s\n", line)
 // is dropped when the test ends. migrate may be nil: see [Server.template].
 func (s *Server) New(t testing.TB, migrate Migrate) *DB {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	template, err := s.template(ctx, migrate)
 	if err != nil {
@@ -102,7 +106,7 @@ func (s *Server) New(t testing.TB, migrate Migrate) *DB {
 // Empty returns a new database without anything in it. It is dropped when the test ends.
 func (s *Server) Empty(t testing.TB) *DB {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	return s.copy(ctx, t, "template0")
 }
@@ -115,7 +119,7 @@ func (s *Server) copy(ctx context.Context, t testing.TB, template string) *DB {
 		t.Fatalf("test database: create it: %v", err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), dropPatience)
+		ctx, cancel := context.WithTimeout(context.Background(), dropTimeout)
 		defer cancel()
 		switch err := s.drop(ctx, name); {
 		case errors.Is(err, context.DeadlineExceeded):
@@ -136,7 +140,7 @@ func (s *Server) copy(ctx context.Context, t testing.TB, template string) *DB {
 		}()
 		select {
 		case <-closed:
-		case <-time.After(closePatience):
+		case <-time.After(closeTimeout):
 			t.Errorf("test database: the pool does not close: %d connections were not released", pool.Stat().AcquiredConns())
 		}
 	})

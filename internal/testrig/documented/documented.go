@@ -91,7 +91,7 @@ func Command(t *testing.T, language, program string) *exec.Cmd {
 	switch language {
 	case "go":
 		built := filepath.Join(folder, "program")
-		if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", built, write(t, folder, "*.go", program)).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", built, write(t, folder, "*.go", program)).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		return exec.Command(built)

@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/netcut"
 )
 
-// closePatience is how long closing a connection may take.
-const closePatience = 5 * time.Second
+// closeTimeout is how long closing a connection may take.
+const closeTimeout = 5 * time.Second
 
 // DB is a test's own database.
 type DB struct{ *testdb.DB }
@@ -27,7 +27,7 @@ func (d *DB) Connect(t testing.TB) *pgx.Conn {
 		t.Fatalf("pgtest: connect: %v", err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 		_ = conn.Close(ctx) // may be broken, on purpose
 	})

@@ -18,13 +18,14 @@ import (
 	"github.com/outbox/outbox/internal/tempdb/testdb"
 )
 
-// startPatience bounds the start of a server, which may need a download first.
-const startPatience = 5 * time.Minute
+// startTimeout bounds the start of a server, which may need a download first.
+const startTimeout = 5 * time.Minute
 
 // Main runs the tests of a package, stops the server that they shared, and exits. If all tests
 // passed it then fails for every goroutine that is still running; opts are for goroutines of other
 // people's packages.
 func Main(m *testing.M, opts ...goleak.Option) {
+	testdb.CacheInitdb = true
 	os.Exit(run(m, opts...))
 }
 
@@ -71,16 +72,16 @@ func EmptyDatabase(t testing.TB) *DB {
 	return &DB{shared(t).Empty(t)}
 }
 
-// Cluster starts a private server for a test that stops, restarts or configures one. It costs a
-// second or two, and ends with the test. It is a temporary server also where
+// Cluster starts a private server for a test that stops, restarts or configures one. The server
+// ends with the test. It is a temporary server also where
 // OUTBOX_TEST_DATABASE_URL is set.
 func Cluster(t testing.TB, opts ...func(*temppg.Options)) *temppg.Server {
 	t.Helper()
-	o := temppg.Options{Progress: testdb.Progress}
+	o := temppg.Options{Progress: testdb.Progress, CacheInitdb: true}
 	for _, opt := range opts {
 		opt(&o)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), startPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	server, err := temppg.Start(ctx, o)
 	if err != nil {
@@ -94,16 +95,17 @@ func Cluster(t testing.TB, opts ...func(*temppg.Options)) *temppg.Server {
 	return server
 }
 
-// Eventually calls condition until it returns nil. After a minute it ends the test with what
-// condition said last.
+// Eventually calls condition until it returns nil. After a minute it fails the test with the
+// last error.
 func Eventually(t testing.TB, condition func() error) {
 	t.Helper()
-	// The pauses grow, to leave the processor to what is waited for.
+	// The poll interval grows, to leave the processor to the code under test.
 	const (
 		shortest = 5 * time.Millisecond
 		longest  = 25 * time.Millisecond
 	)
-	for began := time.Now(); ; time.Sleep(min(shortest+time.Since(began)/20, longest)) {
+	began := time.Now()
+	for {
 		err := condition()
 		if err == nil {
 			return
@@ -111,6 +113,7 @@ func Eventually(t testing.TB, condition func() error) {
 		if time.Since(began) > time.Minute {
 			t.Fatalf("waited in vain: %v", err)
 		}
+		time.Sleep(min(shortest+time.Since(began)/20, longest))
 	}
 }
 

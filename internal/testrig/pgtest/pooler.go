@@ -92,7 +92,7 @@ func serveTransaction(client *pgproto3.Backend, sessions chan *pgconn.HijackedCo
 	}
 	session := <-sessions
 	defer func() { sessions <- session }()
-	for ; err == nil; message, err = client.Receive() {
+	for err == nil {
 		if _, ok := message.(*pgproto3.Terminate); ok {
 			return errors.New("the client said goodbye")
 		}
@@ -103,6 +103,7 @@ func serveTransaction(client *pgproto3.Backend, sessions chan *pgconn.HijackedCo
 				return err
 			}
 		}
+		message, err = client.Receive()
 	}
 	return err
 }

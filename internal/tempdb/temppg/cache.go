@@ -1,0 +1,43 @@
+package temppg
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// makeCacheFolder creates the cache folder, and lets the server's user enter it.
+func (h *host) makeCacheFolder() error {
+	if h.cacheFolder == "" {
+		return errors.New("no cache folder: set HOME")
+	}
+	if err := os.MkdirAll(h.cacheFolder, 0o755); err != nil {
+		return err
+	}
+	if h.account == nil {
+		return nil
+	}
+	return os.Chmod(h.cacheFolder, 0o755) // root's umask may have shut that user out
+}
+
+// initdbCache returns the folder in which the watchdog keeps the output of bin's initdb. The name
+// depends on the programs, on the server's user, and on the script that has initdb's arguments.
+// The cache only saves time, so a failure returns "", which turns it off.
+func (h *host) initdbCache(bin binaries) string {
+	if err := h.makeCacheFolder(); err != nil {
+		return ""
+	}
+	key := sha256.Sum256(fmt.Appendln(nil, bin.dir, bin.version, h.account, watchdogScript))
+	folder := filepath.Join(h.cacheFolder, fmt.Sprintf("initdb-%x", key[:8]))
+	err := os.Mkdir(folder, 0o700)
+	if err == nil {
+		err = h.account.own(folder)
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return ""
+	}
+	return folder
+}
