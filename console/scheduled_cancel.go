@@ -56,7 +56,7 @@ func (c *Console) cancelScheduled(ctx context.Context, s submission) (actionResu
 		err = &pageError{
 			status: http.StatusConflict,
 			title:  "The event is no longer scheduled",
-			text:   nothingChanged + " It was published in the meantime, or someone else has cancelled it.",
+			text:   nothingChanged + " It was published meanwhile, or someone else has cancelled it.",
 		}
 	case errors.Is(err, admin.ErrRescheduled):
 		err = &pageError{
