@@ -1,5 +1,5 @@
 // Effects reports Go statements that have more than one effect, or that hide an effect in the
-// header of an if, switch or for statement. `make lint` runs it.
+// header of an if, switch or for statement.
 //
 // Usage:
 //
