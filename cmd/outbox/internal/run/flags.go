@@ -77,7 +77,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	flags.Var((*flagtype.Duration)(&c.HandlerTimeout), "handler-timeout",
 		"how long one delivery may take; standard output may take longer")
 	flags.Var((*flagtype.Duration)(&c.ShutdownGrace), "shutdown-grace",
-		"how long deliveries may continue after the first signal")
+		"how long deliveries may run after the first signal")
 	flags.Var((*flagtype.PositiveInt)(&c.MaxAttempts), "max-attempts", "how many failures make an event a dead letter")
 	flags.Var((*flagtype.Duration)(&c.PollInterval), "poll-interval", "how often to poll while notifications arrive")
 	flags.Var((*flagtype.Duration)(&c.DegradedPollInterval), "degraded-poll-interval",
