@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -275,10 +276,10 @@ func buildHealth(p poller.Stats, l listener.State, stalled []dispatch.Stalled, n
 	var fault presence.Fault
 	switch {
 	case p.SettleCause != nil:
-		h.degrade("delivered events cannot be marked as published: " + singleLine(p.SettleCause.Error()))
+		h.degrade("delivered events cannot be marked as published: " + words.SingleSpaced(p.SettleCause.Error()))
 		return h, presence.FaultOf(presence.Marks, p.SettleCause)
 	case p.FetchCause != nil:
-		h.degrade("events cannot be fetched: " + singleLine(p.FetchCause.Error()))
+		h.degrade("events cannot be fetched: " + words.SingleSpaced(p.FetchCause.Error()))
 		return h, presence.FaultOf(presence.Fetches, p.FetchCause)
 	case len(stalled) > 0:
 		fault.Kind = presence.Stalled
@@ -286,7 +287,7 @@ func buildHealth(p poller.Stats, l listener.State, stalled []dispatch.Stalled, n
 			stalled[0].Subscriber, stalled[0].Since.UTC().Format(time.RFC3339)))
 	case len(unavailable) > 0:
 		h.degrade(fmt.Sprintf("the receiver of %s is away since %s: events wait, and use up no attempt: %s",
-			unavailable[0].Subscriber, unavailable[0].AwaySince.UTC().Format(time.RFC3339), singleLine(unavailable[0].Reason)))
+			unavailable[0].Subscriber, unavailable[0].AwaySince.UTC().Format(time.RFC3339), words.SingleSpaced(unavailable[0].Reason)))
 	case l.Degraded:
 		fault.Kind = presence.Polling
 	case p.Unannounced:
@@ -303,6 +304,3 @@ func buildHealth(p poller.Stats, l listener.State, stalled []dispatch.Stalled, n
 	}
 	return h, fault
 }
-
-// singleLine collapses each run of white space in text, including line breaks, to one space.
-func singleLine(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -51,7 +51,7 @@ func (o *Overview) unavailableProblems(f *statusFacts) (problems []Problem) {
 		p := f.subscriberProblem(&s, ProblemAway, "is unavailable",
 			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, o.At)+". "+
 				"Its events use up no attempts, and go out as soon as the receiver accepts one.")
-		p.Errors = []ErrorCount{{Text: oneLine(s.Reason)}}
+		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.Reason)}}
 		problems = append(problems, p)
 	}
 	return problems
@@ -91,7 +91,7 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 	for _, part := range slices.SortedFunc(maps.Keys(f.failures), compareParts) {
 		failure := f.failures[part]
 		subscriber := failure.soleSubscriber()
-		text := bySubscriber[string]{subscriber, oneLine(failure.LastError)}
+		text := bySubscriber[string]{subscriber, words.SingleSpaced(failure.LastError)}
 		occurrences[text]++
 		if byText[text] == nil {
 			pattern := bySubscriber[string]{subscriber, errorPattern(text.key)}
@@ -271,7 +271,7 @@ func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 	}
 
 	for _, d := range f.dead {
-		text := oneLine(d.Error)
+		text := words.SingleSpaced(d.Error)
 		if d.Subscriber != "" {
 			text = d.Subscriber + ": " + text
 		}
@@ -299,7 +299,7 @@ var (
 // errorPattern returns a key that is equal for similar errors: the start of text, with its variable
 // parts masked. A leading HTTP status is kept, so that 500 and 503 stay distinct.
 func errorPattern(text string) string {
-	text = oneLine(text)
+	text = words.SingleSpaced(text)
 	status := httpStatus.FindString(text)
 	rest := strings.TrimPrefix(text, status)
 	if len(rest) > 100 {

@@ -186,7 +186,7 @@ func (o *Overview) overdueProblems() []Problem {
 	case s.sampleError != "":
 		p.Text += "A constraint or a trigger of events.outbox refuses events. " +
 			"Workers try those again within five minutes."
-		p.Errors = []ErrorCount{{Text: oneLine(s.sampleError)}}
+		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.sampleError)}}
 	case len(o.Workers.Owners) == 0:
 		p.Text += "The next worker that runs publishes them."
 	default:

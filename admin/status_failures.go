@@ -7,6 +7,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // FailuresAtMost is the maximum number of failed deliveries that [FailuresByError] reads.
@@ -93,7 +95,7 @@ func (c *errorClassifier) classOf(text string) int {
 	if _, seen := c.byPattern[pattern]; !seen {
 		sum := sha256.Sum256([]byte(pattern))
 		c.byPattern[pattern] = len(c.classes)
-		c.classes = append(c.classes, ErrorClass{ID: hex.EncodeToString(sum[:8]), Example: oneLine(text)})
+		c.classes = append(c.classes, ErrorClass{ID: hex.EncodeToString(sum[:8]), Example: words.SingleSpaced(text)})
 	}
 	return c.byPattern[pattern]
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -296,6 +295,3 @@ func (o *Overview) setCounts(f *statusFacts) {
 		}
 	}
 }
-
-// oneLine replaces each run of white space in text, including line breaks, with a single space.
-func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -25,7 +26,7 @@ const directAddressAdvice = "use --listen-url with a direct address of the prima
 // sessionFault classifies an error that ended a session or prevented a connection. It decides by
 // SQLSTATE (PostgreSQL manual, appendix A).
 func sessionFault(err error) fault {
-	reason := oneLine(err)
+	reason := words.SingleSpaced(err.Error())
 	var pgErr *pgconn.PgError
 	if !errors.As(err, &pgErr) {
 		return fault{reason: reason}
@@ -67,10 +68,5 @@ func listenTimeoutFault(timeout time.Duration) fault {
 
 // sendFault describes a probe that could not be sent. The listening session may still work.
 func sendFault(err error) fault {
-	return fault{reason: "probe could not be sent: " + oneLine(err)}
-}
-
-// oneLine returns the error's text without the line breaks that pgx puts before each address.
-func oneLine(err error) string {
-	return strings.Join(strings.Fields(err.Error()), " ")
+	return fault{reason: "probe could not be sent: " + words.SingleSpaced(err.Error())}
 }

@@ -133,3 +133,7 @@ func Clean(text string) string {
 		return r
 	}, text)
 }
+
+// SingleSpaced replaces each run of white space in text, including line breaks, with one space, and
+// trims both ends.
+func SingleSpaced(text string) string { return strings.Join(strings.Fields(text), " ") }
