@@ -30,7 +30,6 @@ var version string
 
 func main() {
 	redis.Quiet()
-	cli.ReleaseVersion = version
 	presence.ReleaseVersion = version
 	colorable.EnableColorsStdout(nil) // Windows shows colours only on request.
 	ctx := signalContext(context.Background(), os.Stderr)
