@@ -125,7 +125,7 @@ bench/peers: ## measure other libraries beside it, in a module of its own (BENCH
 # These tools spend much of their time collecting garbage.
 lint build/checks: export GOGC = 400
 
-lint: ## vet, staticcheck, gofumpt
+lint: ## vet, staticcheck, gofumpt, and one effect per statement
 	go vet $(PACKAGES)
 	$$($(TOOL) -n staticcheck) $(PACKAGES)
 	for example in examples/consumers/go examples/receivers; do go vet $$example/*.go && $$($(TOOL) -n staticcheck) $$example/*.go || exit 1; done
@@ -133,6 +133,8 @@ lint: ## vet, staticcheck, gofumpt
 	cd deploy/check && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
 	cd migrations/tooltest && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
 	cd tools/compat && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../go.mod staticcheck ./...
+	cd tools && export GOWORK=off CGO_ENABLED=0 && go vet ./effects && go tool staticcheck ./effects && go test ./effects
+	GOWORK=off go -C tools run ./effects ..
 	@unformatted=$$($(TOOL) gofumpt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofumpt would change:"; echo "$$unformatted"; exit 1; fi
 

@@ -74,7 +74,7 @@ func waitEqualParts(t *testing.T, workers []*running) {
 			n := w.Health().Partitions
 			least = min(least, n)
 			most = max(most, n)
-			sum = sum + n
+			sum += n
 		}
 		if sum != 64 || most > least+1 {
 			return fmt.Errorf("the workers have %d to %d partitions, and %d together", least, most, sum)

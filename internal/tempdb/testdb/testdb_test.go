@@ -88,12 +88,17 @@ func TestLeftOver(t *testing.T) {
 
 	first, endFirst := begin()
 	second, endSecond := begin()
-	if one, two := databases(first), databases(second); one != 2 || two != 2 {
+	one := databases(first)
+	two := databases(second)
+	if one != 2 || two != 2 {
 		t.Errorf("two processes have %d and %d databases", one, two)
 	}
 	endFirst()
 	third, endThird := begin()
-	if one, two, three := databases(first), databases(second), databases(third); one != 0 || two != 2 || three != 2 {
+	one = databases(first)
+	two = databases(second)
+	three := databases(third)
+	if one != 0 || two != 2 || three != 2 {
 		t.Errorf("after the end of the first: %d, %d and %d databases", one, two, three)
 	}
 	if databases(somebodys) != 1 {

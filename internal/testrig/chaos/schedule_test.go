@@ -203,7 +203,7 @@ func (a act) String() (text string) {
 	for _, t := range a {
 		lead := "\n  - "
 		for _, e := range t {
-			text = text + lead + e.text
+			text += lead + e.text
 			lead = "\n    "
 		}
 	}

@@ -170,7 +170,7 @@ func TestCancelRacesWithDue(t *testing.T) {
 		if cancelled {
 			headStart -= 20 * time.Microsecond
 		} else {
-			headStart = headStart + 20*time.Microsecond
+			headStart += 20 * time.Microsecond
 			late = append(late, n)
 		}
 	}
