@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// server returns the tests' own, and a database of it to look around from.
+// server returns a Server on the shared test server, and an empty database for inspecting it.
 func server(t *testing.T) (*Server, *pgtest.DB) {
 	t.Helper()
 	db := pgtest.EmptyDatabase(t)
@@ -49,7 +49,8 @@ func figures(t *testing.T, budget time.Duration, run workload) map[string]Figure
 	return all
 }
 
-// compared fails the test if the figure or its floor is missing.
+// compared checks that the figure for each unit has a value, a floor (its baseline), and the
+// correct ratio of the two.
 func compared(t *testing.T, all map[string]Figure, units ...string) {
 	t.Helper()
 	for _, unit := range units {
@@ -124,7 +125,8 @@ func TestLatency(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			all := figures(t, 300*time.Millisecond, l.run)
-			// Any percentile can be 0: a handler can start before the publisher has its answer.
+			// Any percentile can be 0, because a handler can start before the publisher's commit
+			// returns.
 			if f := all["samples"]; f.Value == 0 || f.Floor+all["missed"].Floor != f.Value {
 				t.Errorf("worker and floor must measure the same events: %+v", all)
 			}
@@ -190,7 +192,7 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// once drains a whole backlog, once by each side.
+// once returns a workload in which each side of the comparison drains a whole backlog once.
 func once(d drain) workload {
 	return func(ctx context.Context, t *trial) ([]Figure, error) {
 		db, err := t.database(ctx, migrations.NotifyGated)
@@ -220,7 +222,7 @@ func TestPublish(t *testing.T) {
 
 func TestIdle(t *testing.T) {
 	t.Parallel()
-	// Its fallback poll, once a second, is the least that a worker asks.
+	// Even an idle worker runs its fallback poll once a second.
 	if all := figures(t, 4*time.Second, idle); all["queries/s"].Value < 0.5 {
 		t.Errorf("%+v", all)
 	}
@@ -343,7 +345,8 @@ func TestTemporaryDatabases(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		conn, err := pgx.ConnectConfig(t.Context(), db.Config().ConnConfig) // a session that is still open
+		// This session stays open during Drop.
+		conn, err := pgx.ConnectConfig(t.Context(), db.Config().ConnConfig)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -403,7 +406,7 @@ func TestTemporaryDatabases(t *testing.T) {
 	})
 }
 
-// newRole makes a role, dropped with the test.
+// newRole creates a role that is dropped when the test ends.
 func newRole(t *testing.T, db *pgtest.DB, attributes string) (role string) {
 	t.Helper()
 	role = strings.ReplaceAll(db.Name, "outbox_test", "somebody")

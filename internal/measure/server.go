@@ -26,10 +26,10 @@ const (
 // ErrCreateDB means that the role may not create databases.
 var ErrCreateDB = errors.New("the role may not create databases")
 
-// Server creates temporary databases.
+// Server creates the temporary databases in which workloads run.
 type Server struct {
 	config *pgxpool.Config
-	rounds atomic.Int64 // of comparisons
+	rounds atomic.Int64 // the number of comparison rounds so far
 }
 
 // nextOrder returns the order in which the two sides of a comparison run. It changes each time, so
@@ -41,7 +41,8 @@ func (s *Server) nextOrder() [2]int {
 	return [2]int{0, 1}
 }
 
-// NewServer returns the server of an address. It only connects to that database to create others.
+// NewServer returns a Server that connects with config. The database in config is only used for
+// administration, such as creating the temporary databases.
 func NewServer(config *pgxpool.Config) *Server { return &Server{config: config.Copy()} }
 
 // CheckPrivileges fails with [ErrCreateDB] for a role that may not create databases.
@@ -72,7 +73,7 @@ func (s *Server) freeConnections(ctx context.Context) (n int, err error) {
 	return n, nil
 }
 
-// with opens a session in the server's own database.
+// with calls do with a new connection to the configured database, and then closes the connection.
 func (s *Server) with(ctx context.Context, do func(*pgx.Conn) error) error {
 	conn, err := pgx.ConnectConfig(ctx, s.config.ConnConfig.Copy())
 	if err != nil {
@@ -92,7 +93,7 @@ func (s *Server) exec(ctx context.Context, sql string) error {
 	})
 }
 
-// Database is an outbox of its own.
+// Database is a temporary database with the outbox schema.
 type Database struct {
 	Name   string
 	server *Server
@@ -111,7 +112,7 @@ func (s *Server) CreateDatabase(ctx context.Context) (*Database, error) {
 	db.pool = pool
 	err = s.exec(ctx, "CREATE DATABASE "+db.Name)
 	if err == nil {
-		// A role may have limits for its ordinary work. Measurements have long statements and
+		// Disable any timeouts of the role, because measurements run long statements and
 		// transactions.
 		err = s.exec(ctx, fmt.Sprintf(`
 			ALTER ROLE CURRENT_USER IN DATABASE %[1]s SET statement_timeout = 0;
@@ -120,13 +121,14 @@ func (s *Server) CreateDatabase(ctx context.Context) (*Database, error) {
 	if err == nil {
 		err = migrations.Up(ctx, config.ConnConfig, nil)
 	}
-	if err != nil { // the server may have created it all the same
+	if err != nil { // the database may exist despite the error
 		return nil, errors.Join(fmt.Errorf("create a temporary database: %w", err), db.Drop())
 	}
 	return db, nil
 }
 
-// Drop removes the database and ends its sessions. It works after an interrupt, too.
+// Drop terminates the database's sessions and drops it. It uses its own context, so that it works
+// after an interrupt.
 func (d *Database) Drop() error {
 	d.pool.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), cleanUpPatience)
@@ -137,7 +139,7 @@ func (d *Database) Drop() error {
 	return nil
 }
 
-// Config is for pools of the caller's own.
+// Config returns a copy of the pool configuration, for opening further connections.
 func (d *Database) Config() *pgxpool.Config { return d.pool.Config() }
 
 // exec runs statements, each in a transaction of its own.
@@ -150,7 +152,7 @@ func (d *Database) exec(ctx context.Context, statements ...string) error {
 	return nil
 }
 
-// setNotify sets when publishers notify. No worker may run.
+// setNotify sets the publishers' notification mode. No worker may be running.
 func (d *Database) setNotify(ctx context.Context, mode migrations.NotifyMode) error {
 	if err := eventsdb.New(d.pool).SetNotify(ctx, string(mode)); err != nil {
 		return fmt.Errorf("set the mode of notifications: %w", err)
@@ -163,7 +165,9 @@ func (d *Database) waitPublished(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("events are still pending after %s", patience))
 	defer cancel()
 	for {
-		var pending bool // max finds one at once, while EXISTS may read all published events first
+		// max(id) finds a pending event immediately, whereas EXISTS may scan all published events
+		// first.
+		var pending bool
 		if err := d.pool.QueryRow(ctx, "SELECT max(id) IS NOT NULL FROM events.outbox WHERE published_at IS NULL").Scan(&pending); err != nil {
 			return fmt.Errorf("wait for the worker: %w", err)
 		}
@@ -176,9 +180,9 @@ func (d *Database) waitPublished(ctx context.Context) error {
 	}
 }
 
-// closeConn says goodbye to the server, also after an interrupt.
+// closeConn closes conn gracefully, even if ctx is cancelled.
 func closeConn(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpPatience)
 	defer cancel()
-	_ = conn.Close(ctx) // nobody needs the session any more
+	_ = conn.Close(ctx) // the connection is discarded either way
 }

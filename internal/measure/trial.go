@@ -13,14 +13,15 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// trial is one run of a workload. Its end closes and drops all that its methods opened.
+// trial is one run of a workload. It tracks the databases, connections and workers that its methods
+// create, and end releases them.
 type trial struct {
 	server *Server
 	budget time.Duration
 	ends   []func() error
 }
 
-// atEnd registers a function for the end of the trial. The last one registered runs first.
+// atEnd registers a clean-up function. The functions run in reverse order of registration.
 func (t *trial) atEnd(end func() error) { t.ends = append(t.ends, end) }
 
 func (t *trial) end() error {
@@ -41,7 +42,7 @@ func (t *trial) database(ctx context.Context, mode migrations.NotifyMode) (*Data
 	return db, db.setNotify(ctx, mode)
 }
 
-// connect opens sessions.
+// connect opens n connections to db.
 func (t *trial) connect(ctx context.Context, db *Database, n int) (conns []*pgx.Conn, err error) {
 	for range n {
 		conn, err := t.session(ctx, db.Config().ConnConfig)

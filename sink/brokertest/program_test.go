@@ -13,7 +13,7 @@ import (
 
 var events = flag.Int("events", 4000, "how many events TestKilledProgram publishes")
 
-// build returns the command line's program. Its source is in another module.
+// build compiles the CLI, which is in another module, and returns the path of the binary.
 func build(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "outbox")
@@ -26,7 +26,7 @@ func build(t *testing.T) string {
 	return file
 }
 
-// run starts the program with a sink.
+// run starts the CLI with a sink at address.
 func run(t *testing.T, program string, db *pgtest.DB, address string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(program, "run", "--sink", "events="+address, "--database-url", db.URL, "--log-level", "error")
@@ -37,9 +37,9 @@ func run(t *testing.T, program string, db *pgtest.DB, address string) *exec.Cmd 
 	return cmd
 }
 
-// TestKilledProgram publishes events of many aggregates while the program is killed with -9 again
-// and again, connections are cut, and the broker is restarted. A consumer that knows nothing of the
-// program checks what arrived.
+// TestKilledProgram publishes events of many aggregates while the CLI is repeatedly killed with
+// SIGKILL, connections are cut, and the broker is restarted. An independent consumer checks the
+// delivered messages.
 func TestKilledProgram(t *testing.T) {
 	t.Parallel()
 	program := build(t)

@@ -16,7 +16,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-// process is one that starts others.
+// process is a child process that leads its own process group, so that signals also reach its
+// descendants.
 type process struct {
 	group int
 	ended chan struct{}
@@ -27,12 +28,13 @@ func (p process) kill() {
 	<-p.ended
 }
 
-// noSpinning keeps idle threads of Erlang from using the processor.
+// noSpinning holds the Erlang flags that keep idle scheduler threads from busy-waiting.
 const noSpinning = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none"
 
 func startRabbitMQ(t testing.TB) *Broker { return startRabbitMQWith(t, "", "") }
 
-// startRabbitMQWith runs Debian's RabbitMQ, or that in the folder OUTBOX_TEST_RABBITMQ.
+// startRabbitMQWith starts RabbitMQ from the folder in OUTBOX_TEST_RABBITMQ, or by default from
+// Debian's package.
 func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	folder := cmp.Or(os.Getenv("OUTBOX_TEST_RABBITMQ"), "/usr/lib/rabbitmq/bin")
 	program := installed.Program(t, filepath.Join(folder, "rabbitmq-server"))
@@ -51,7 +53,6 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	output := filepath.Join(dir, "output")
 	launch := func(name string, args ...string) process {
 		cmd := exec.Command(name, args...)
-		// it starts others
 		cmd.Env = environ
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		if f, err := os.OpenFile(output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err == nil {
@@ -69,19 +70,20 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 		}()
 		return p
 	}
-	epmd := launch("epmd", "-port", fmt.Sprint(names)) // the server would start one that stays
+	// Start epmd explicitly. The server would otherwise start a daemon that outlives the test.
+	epmd := launch("epmd", "-port", fmt.Sprint(names))
 	url := fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
 	var server process
 	b := &Broker{server: fmt.Sprintf("127.0.0.1:%d", port), Address: url + "?create=true"}
 	b.Start = func() {
 		server = launch(program)
-		for range 4800 { // on a busy machine it can take minutes
+		for range 4800 { // startup can take minutes on a busy machine
 			if conn, err := amqp.Dial(url); err == nil {
 				_ = conn.Close()
 				return
 			}
 			select {
-			case <-server.ended: // what was killed before may still hold the name or a port
+			case <-server.ended: // a killed server may still hold the node name or a port
 				server = launch(program)
 			case <-time.After(100 * time.Millisecond):
 			}
@@ -114,7 +116,8 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 		}
 		return channel, conn.Close
 	}
-	b.Allow = func(t testing.TB, aggregateTypes ...string) { // what is there stays
+	// Allow only adds bindings. Existing bindings remain.
+	b.Allow = func(t testing.TB, aggregateTypes ...string) {
 		t.Helper()
 		channel, end := open(t)
 		defer func() { _ = end() }()

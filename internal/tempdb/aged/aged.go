@@ -1,11 +1,11 @@
-// Package aged fills an empty outbox with the history of one in its third year, for tests and
-// benchmarks. Nothing is pending in it. It has:
+// Package aged fills an empty outbox with over two years of history, for tests and benchmarks. No
+// event is pending. The history contains:
 //
 //   - ids above 2^40, with a jump after each tenth of the events;
 //   - 30% of the ids missing, as after rollbacks;
-//   - holes from the archive: of the first two years, only events with a dead letter are left;
+//   - holes from archiving: only events with a dead letter remain from the first two years;
 //   - dead letters of subscribers, and a few in the events' own rows;
-//   - events that nobody wants, which are dead letters too.
+//   - events that match no subscriber, which are dead letters too.
 //
 // The history is what a release without checkpoints leaves behind, and needs schema 18 or later.
 package aged
@@ -30,7 +30,7 @@ const (
 // Subscriber is a registered subscriber that has handled the whole history.
 type Subscriber struct {
 	Group, Name string
-	Type        string // that it subscribes to
+	Type        string // the event type or pattern that it subscribes to
 }
 
 // Subscribers are ten subscribers in three groups, of which one is the unnamed group.
@@ -53,8 +53,9 @@ var Groups = []string{"", "billing", "search"}
 //go:embed history.sql
 var history string
 
-// Fill writes about so many events, and registers subscribers that have handled them. The outbox
-// must be empty, and no worker may run. It needs about 400 bytes of disk for each event.
+// Fill inserts approximately the given number of events, and registers subscribers as having
+// handled them. The outbox must be empty, and no worker may be running. Each event takes about 400
+// bytes of disk.
 func Fill(ctx context.Context, pool *pgxpool.Pool, events int, subscribers []Subscriber) error {
 	roster, err := json.Marshal(append([]Subscriber{}, subscribers...))
 	if err != nil {

@@ -1,7 +1,8 @@
 DO $$
 DECLARE
     total CONSTANT BIGINT := :events;
-    kept CONSTANT BIGINT := total / 500;   -- by the archive, one of each thousand ids
+    -- Archiving has left this many old events, one per thousand ids.
+    kept CONSTANT BIGINT := total / 500;
     drawn CONSTANT BIGINT := total * 10 / 7;
     base CONSTANT BIGINT := 1::bigint << 40;
     recent CONSTANT BIGINT := base + 1000 * (kept + 1);
@@ -48,7 +49,7 @@ BEGIN
     INSERT INTO events.outbox_group (name, number)
     SELECT s.group_name, row_number() OVER (ORDER BY s.group_name) FROM events.outbox_subscriber s WHERE s.group_name <> '' GROUP BY s.group_name;
 
-    -- The unnamed group has no bits for the dead letters in the events' own rows.
+    -- The unnamed group gets no marks for dead letters that are stored in events.outbox itself.
     WITH blocks AS MATERIALIZED (
         SELECT e.id >> 10 AS block, e.published_at IS NULL AS dead, bit_or(set_bit(0::bit(1024), (e.id & 1023)::int, 1)) AS bits
         FROM events.outbox e GROUP BY 1, 2)

@@ -9,18 +9,17 @@ import (
 )
 
 const (
-	// The system gives the ports above these to whoever asks for any port: every connection, and
-	// servers of other tests. One that it gave, as ":0" does, can be somebody else's after a
-	// restart.
+	// The range lies below the ephemeral ports, which the system assigns to outgoing connections
+	// and to listeners on ":0". Another process could take an ephemeral port during a restart.
 	first = 10_000
 	count = 22_000
-	// each is how many ports a process takes before it comes to those of another one.
+	// each is how many ports a process can use before it reaches the range of the next process id.
 	each = 32
 )
 
 var taken atomic.Int64
 
-// Address returns the address of a free port of this machine, another one each time.
+// Address returns a loopback address with a free port. Each call returns a different port.
 func Address() (string, error) {
 	for tries := 1; ; tries++ {
 		address := fmt.Sprintf("127.0.0.1:%d", first+(int64(os.Getpid())*each+taken.Add(1))%count)

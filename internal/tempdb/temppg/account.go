@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// account is a user that processes are started as.
+// account is an operating system user that child processes run as.
 type account struct {
 	name     string
 	uid, gid uint32
 }
 
-// own makes the account the owner of dir and all that is in it. nil, the current user, owns them
-// already.
+// own makes the account the owner of dir, recursively. It does nothing for a nil account, which
+// stands for the current user.
 func (a *account) own(dir string) error {
 	if a == nil {
 		return nil
@@ -44,8 +44,8 @@ func serverAccount() (*account, error) {
 	return unprivileged(os.Getenv("OUTBOX_PG_USER"), user.Lookup)
 }
 
-// unprivileged chooses the user that a server started by root runs as: the one that was asked for,
-// else the first of [unprivilegedUsers] that exists.
+// unprivileged chooses the user for a server that root starts: the requested user, if any, or else
+// the first of [unprivilegedUsers] that exists.
 func unprivileged(asked string, lookup func(string) (*user.User, error)) (*account, error) {
 	names := unprivilegedUsers
 	if asked != "" {

@@ -56,8 +56,9 @@ type apt struct {
 	config string // the user's APT_CONFIG
 }
 
-// aptSettings keep all that apt writes in one folder, and switch off the system's hooks. The empty
-// status makes every library count as missing, so the download needs none that is installed.
+// aptSettings confines apt's writes to one folder, and disables the system's hooks. The empty
+// status file makes apt treat every library as missing, so the download does not depend on
+// installed libraries.
 const aptSettings = `Dir::State::lists "%[1]s/lists";
 Dir::State::extended_states "%[1]s/extended_states";
 Dir::State::status "/dev/null";
@@ -88,8 +89,8 @@ func (a apt) run(ctx context.Context, program string, args ...string) (string, e
 	return output(cmd)
 }
 
-// offered reads the package lists. It returns major if they have that version, or for 0 their
-// newest one.
+// offered updates the package lists and returns major if that version is available. If major is 0,
+// it returns the newest available version.
 func (a apt) offered(ctx context.Context, major int) (int, error) {
 	// A source that fails matters only if no other has PostgreSQL.
 	_, updateErr := a.run(ctx, "apt-get", "update", "--option", "APT::Update::Error-Mode=any")
@@ -119,12 +120,12 @@ var (
 	dependency   = regexp.MustCompile(`(?m)^ +\|?Depends: (\S+)`) // in apt-cache depends
 	installation = regexp.MustCompile(`(?m)^Inst (\S+)`)          // in apt-get --simulate
 	library      = regexp.MustCompile(`^z?lib`)
-	// The C library must be that of the system's loader. LLVM serves only JIT compilation, and
-	// would double the download.
+	// The C library is excluded because it must match the system's loader. LLVM is only used for
+	// JIT compilation, and would double the download.
 	unwanted = regexp.MustCompile(`^(libc6|libllvm)`)
 )
 
-// libraries returns the packages of all shared libraries that some packages need.
+// libraries returns the shared library packages that packages depend on, directly or indirectly.
 func (a apt) libraries(ctx context.Context, packages []string) ([]string, error) {
 	direct, err := a.run(ctx, "apt-cache", append([]string{"depends"}, packages...)...)
 	if err != nil {
@@ -143,7 +144,8 @@ func librariesIn(text string, line *regexp.Regexp) (names []string) {
 	return names
 }
 
-// extract downloads packages, which apt verifies, and unpacks their files. Their scripts do not run.
+// extract downloads packages and unpacks them into target. Apt verifies the downloads. Installation
+// scripts do not run.
 func (a apt) extract(ctx context.Context, packages []string, target string) error {
 	if _, err := a.run(ctx, "apt-get", append([]string{"download"}, packages...)...); err != nil {
 		return err

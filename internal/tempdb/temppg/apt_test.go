@@ -25,9 +25,8 @@ func mustRun(t *testing.T, program string, args ...string) string {
 	return out
 }
 
-// withApt returns a machine with the real apt, without package lists and time zones. Its source is a
-// folder of small packages that are shaped like those of Debian's PostgreSQL. A second source is
-// broken.
+// withApt returns a machine that has the real apt, but no package lists or time zones. One apt
+// source is a folder of small packages that mimic Debian's PostgreSQL. A second source is broken.
 func withApt(t *testing.T, major string) *machine {
 	t.Helper()
 	aptGet := installed.Program(t, "apt-get")

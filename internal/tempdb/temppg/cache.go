@@ -23,9 +23,9 @@ func (h *host) makeCacheFolder() error {
 	return os.Chmod(h.cacheFolder, 0o755) // root's umask may have shut that user out
 }
 
-// initdbCache returns the folder in which the watchdog keeps the output of bin's initdb. The name
-// depends on the programs, on the server's user, and on the script that has initdb's arguments.
-// The cache only saves time, so a failure returns "", which turns it off.
+// initdbCache returns the folder in which the watchdog caches the output of bin's initdb. The name
+// depends on the binaries, the server's user, and the script that holds initdb's arguments. The
+// cache is optional, so on failure initdbCache returns "", which disables it.
 func (h *host) initdbCache(bin binaries) string {
 	if err := h.makeCacheFolder(); err != nil {
 		return ""

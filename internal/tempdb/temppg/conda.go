@@ -9,7 +9,7 @@ import (
 	"os/exec"
 )
 
-// condaPrograms take the same arguments.
+// condaPrograms lists interchangeable conda clients, in order of preference.
 var condaPrograms = []string{"micromamba", "mamba", "conda"}
 
 // fromConda downloads conda-forge's newest package of a major version.

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// cachedBin is the folder of a downloaded package.
+// cachedBin returns the bin folder of a cached download.
 func (m *machine) cachedBin(major string) string {
 	return filepath.Join(m.cacheFolder, "postgresql-"+major, "bin")
 }
@@ -78,7 +78,8 @@ func TestDownload(t *testing.T) {
 		m.account = as
 		m.conda("micromamba")
 		var err error
-		m.cacheFolder, err = os.MkdirTemp("/tmp", "temppg-test-") // t.TempDir is the current user's alone
+		// Only the current user can access t.TempDir.
+		m.cacheFolder, err = os.MkdirTemp("/tmp", "temppg-test-")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +87,8 @@ func TestDownload(t *testing.T) {
 		if err := os.Chmod(m.cacheFolder, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		m.finds(m.cachedBin("18"), "18.4") // which runs the program as that user
+		// The search runs postgres as the server's user.
+		m.finds(m.cachedBin("18"), "18.4")
 	})
 	t.Run("leaves nothing behind if it fails", func(t *testing.T) {
 		t.Parallel()
@@ -170,7 +172,7 @@ func TestDownload(t *testing.T) {
 	})
 }
 
-// cacheIsEmpty checks that the cache holds no more than its lock.
+// cacheIsEmpty checks that the cache contains nothing but its lock file.
 func (m *machine) cacheIsEmpty() {
 	m.t.Helper()
 	entries, err := os.ReadDir(m.cacheFolder)

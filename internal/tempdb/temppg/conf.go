@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// conf returns the lines that are appended to the postgresql.conf of initdb, in which a later line
-// wins.
+// conf returns the lines to append to the postgresql.conf that initdb wrote. Later lines override
+// earlier ones.
 func (o Options) conf() string {
 	settings := map[string]string{
 		"listen_addresses":  "",

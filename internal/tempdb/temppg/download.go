@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 )
 
-// complete is the name of a file that only a finished download has.
+// complete is the name of the file that marks a download as finished.
 const complete = "outbox-complete"
 
-// source is a package manager that has PostgreSQL.
+// source is a package manager that provides PostgreSQL.
 type source struct {
 	// folder names the download's folder in the cache.
 	folder string
@@ -32,10 +32,12 @@ func (h *host) fetch(ctx context.Context, from source, major int) (binaries, err
 		return binaries{}, err
 	}
 	defer release()
-	if b := h.cached(ctx, major); b.dir != "" { // by the process that held the lock
+	// The previous holder of the lock may have downloaded the binaries.
+	if b := h.cached(ctx, major); b.dir != "" {
 		return b, nil
 	}
-	if err := ctx.Err(); err != nil { // then cached has rejected downloads that work
+	// After a cancellation, cached rejects even working downloads, which must not be replaced.
+	if err := ctx.Err(); err != nil {
 		return binaries{}, err
 	}
 	return h.download(ctx, from, h.cacheFolder, major)
@@ -46,7 +48,8 @@ func (h *host) fetchOnce(ctx context.Context, from source, major int) (binaries,
 	if err != nil {
 		return binaries{}, err
 	}
-	if err := h.account.own(folder); err != nil { // the watchdog removes it
+	// The watchdog runs as this account, and must be able to remove the folder.
+	if err := h.account.own(folder); err != nil {
 		return binaries{}, errors.Join(err, os.RemoveAll(folder))
 	}
 	b, err := h.download(ctx, from, folder, major)
@@ -57,7 +60,7 @@ func (h *host) fetchOnce(ctx context.Context, from source, major int) (binaries,
 	return b, nil
 }
 
-// cached returns the newest binaries that were downloaded before and fit, if there are any.
+// cached returns the newest cached binaries that match major, or the zero value.
 func (h *host) cached(ctx context.Context, major int) binaries {
 	if h.cacheFolder == "" {
 		return binaries{}
@@ -71,12 +74,13 @@ func (h *host) cached(ctx context.Context, major int) binaries {
 	return best
 }
 
-// download puts binaries below a folder. Conda's programs know the folder that they were installed
-// in, so they cannot be moved. The server's user owns them, so that it can read them.
+// download unpacks binaries into a subfolder of folder. Conda's binaries embed their installation
+// path, so they cannot be moved afterwards. The server's user becomes their owner, so that it can
+// read them.
 func (h *host) download(ctx context.Context, from source, folder string, major int) (b binaries, err error) {
 	target := filepath.Join(folder, from.folder)
 	scratch := filepath.Join(folder, "packages")
-	// A killed download may have left them, and a complete one did not work.
+	// Remove the remains of a download that was interrupted, or that finished but is unusable.
 	if err := errors.Join(os.RemoveAll(target), os.RemoveAll(scratch)); err != nil {
 		return binaries{}, err
 	}
@@ -99,7 +103,7 @@ func (h *host) download(ctx context.Context, from source, folder string, major i
 	return b, os.WriteFile(filepath.Join(target, complete), nil, 0o644)
 }
 
-// downloaded takes binaries from the cache, from conda-forge, or from the distribution.
+// downloaded tries the cache, conda-forge and the distribution's packages, in that order.
 func (h *host) downloaded(ctx context.Context, major int) (binaries, error) {
 	if b := h.cached(ctx, major); b.dir != "" {
 		return b, nil

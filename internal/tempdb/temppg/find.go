@@ -23,8 +23,8 @@ const (
 	downloadMajor = 18
 )
 
-// installFolders are the usual places of installations, as patterns: Debian, RHEL, Alpine, Homebrew
-// on both of its prefixes, Postgres.app.
+// installFolders holds glob patterns for the usual installations: Debian, RHEL, Alpine, both
+// Homebrew prefixes, and Postgres.app.
 var installFolders = []string{
 	"/usr/lib/postgresql/*/bin",
 	"/usr/pgsql-*/bin",
@@ -38,25 +38,26 @@ var installFolders = []string{
 type binaries struct {
 	dir     string
 	version string // "15.18"
-	// download is the folder of a download for one server, which its watchdog removes; else "".
+	// download is the folder of a single-use download, which the watchdog removes. It is empty for
+	// installed or cached binaries.
 	download string
 	// initdbCache is the folder that keeps the output of this initdb, or "" to run it each time.
 	initdbCache string
 }
 
-// host is the machine as the search for binaries sees it. Each way to come by them is a method;
-// tests exchange the fields.
+// host finds or downloads PostgreSQL binaries. Its fields describe the machine, so that tests can
+// substitute a fake.
 type host struct {
 	os       string
-	account  *account // that the server will run as
+	account  *account // the user that the server will run as
 	getenv   func(string) string
 	lookPath func(string) (string, error)
 	progress func(string)
 
 	installFolders []string
 	zoneFolder     string // the system's time zones
-	cacheFolder    string // for downloads; "": there is none
-	onceFolder     string // where downloads for one server go; "": into the cache
+	cacheFolder    string // the download cache, or "" if there is none
+	onceFolder     string // the parent of single-use downloads, or "" to use the cache
 	instead        string // see [Options]
 }
 
@@ -69,7 +70,7 @@ func thisHost(as *account, progress func(string)) *host {
 	if dir, err := os.UserCacheDir(); err == nil {
 		h.cacheFolder = filepath.Join(dir, "outbox")
 	}
-	if os.Geteuid() == 0 { // root's own cache is closed to the server's user
+	if os.Geteuid() == 0 { // the server's user cannot access root's cache
 		h.cacheFolder = "/var/cache/outbox"
 	}
 	return h
@@ -120,7 +121,7 @@ func (h *host) askedMajor() (int, error) {
 	return major, nil
 }
 
-// advice says what a person can install.
+// advice returns installation instructions for an error message.
 func (h *host) advice(major int) string {
 	version := fmt.Sprintf("PostgreSQL %d or newer", oldestMajor)
 	if major != 0 {
@@ -136,7 +137,7 @@ func (h *host) advice(major int) string {
 	}
 }
 
-// installed looks for binaries that are there already: on the PATH, and in the usual folders.
+// installed searches the PATH and the usual installation folders for binaries.
 func (h *host) installed(ctx context.Context, major int) (binaries, error) {
 	best, rejected := h.newest(ctx, h.installFoldersHere(), major)
 	if best.dir == "" {
@@ -145,7 +146,8 @@ func (h *host) installed(ctx context.Context, major int) (binaries, error) {
 	return best, nil
 }
 
-// newest returns the newest binaries in some folders that fit, and why others do not.
+// newest returns the newest binaries in dirs that match major, and the reasons why any candidates
+// were rejected.
 func (h *host) newest(ctx context.Context, dirs []string, major int) (best binaries, rejected error) {
 	for _, dir := range dirs {
 		if !hasServer(dir) {
@@ -178,8 +180,8 @@ func (h *host) installFoldersHere() []string {
 	return slices.Compact(dirs)
 }
 
-// hasServer tells whether a folder holds both programs. Client packages have pg_config, and some
-// distributions keep initdb apart.
+// hasServer reports whether dir contains both initdb and postgres. Finding pg_config would not be
+// enough, because client packages include it. Some distributions also install initdb elsewhere.
 func hasServer(dir string) bool {
 	for _, name := range []string{"initdb", "postgres"} {
 		info, err := os.Stat(filepath.Join(dir, name))
@@ -192,8 +194,8 @@ func hasServer(dir string) bool {
 
 var versionPattern = regexp.MustCompile(`^postgres \(PostgreSQL\) ((\d+)\S*)`)
 
-// inspect runs the programs of a folder as the user that the server will run as, and checks their
-// version: major, or any that is supported if that is 0.
+// inspect runs dir's postgres as the server's user, and checks that its version matches major. If
+// major is 0, any supported version matches.
 func (h *host) inspect(ctx context.Context, dir string, major int) (binaries, error) {
 	if !hasServer(dir) {
 		return binaries{}, fmt.Errorf("%s: no initdb and postgres in it", dir)
@@ -223,7 +225,8 @@ func (h *host) inspect(ctx context.Context, dir string, major int) (binaries, er
 
 var number = regexp.MustCompile(`\d+`)
 
-// newer compares versions such as 15.18 and 19beta1 number by number; any is newer than "".
+// newer reports whether version a is newer than b. It compares versions such as 15.18 and 19beta1
+// number by number. Every version is newer than "".
 func newer(a, b string) bool {
 	numbers := func(version string) (ns []int) {
 		for _, s := range number.FindAllString(version, -1) {
@@ -235,7 +238,7 @@ func newer(a, b string) bool {
 	return slices.Compare(numbers(a), numbers(b)) > 0
 }
 
-// outputTail is how much of a failed program's output an error quotes.
+// outputTail is how many bytes of a failed program's stderr an error quotes.
 const outputTail = 400
 
 // output runs a program and returns what it printed on standard output.

@@ -14,13 +14,14 @@ import (
 	"testing"
 )
 
-// machine is a host of temporary folders and fake programs: links into testdata, since a program
-// that a parallel test has just written may be busy when it is run.
+// machine is a host made of temporary folders and fake programs. The programs are links into
+// testdata, because running a freshly written file can fail with "text file busy" in parallel
+// tests.
 type machine struct {
 	*host
 	t    *testing.T
 	bin  string // the only folder on its PATH
-	root string // for installations
+	root string // the root folder of fake installations
 	env  map[string]string
 
 	mu       sync.Mutex
@@ -66,7 +67,7 @@ func (m *machine) write(path, text string) {
 	}
 }
 
-// server puts an installation into a folder.
+// server creates a fake installation in dir.
 func (m *machine) server(dir, version string) string {
 	m.t.Helper()
 	m.link("postgres", filepath.Join(dir, "postgres"))
@@ -75,7 +76,7 @@ func (m *machine) server(dir, version string) string {
 	return dir
 }
 
-// debian is where Debian's package of a major version would be.
+// debian returns the folder in which Debian installs a major version.
 func (m *machine) debian(major string) string {
 	return filepath.Join(m.root, "usr/lib/postgresql", major, "bin")
 }
@@ -86,7 +87,7 @@ func (m *machine) conda(name string) {
 	m.link("micromamba", filepath.Join(m.bin, name))
 }
 
-// calls returns what the fake program was called for.
+// calls returns the subcommands that the fake conda client has received.
 func (m *machine) calls() []string {
 	m.t.Helper()
 	text, err := os.ReadFile(filepath.Join(m.bin, "calls"))
@@ -110,7 +111,7 @@ func (m *machine) finds(dir, version string) {
 	}
 }
 
-// fails checks that nothing is found and that the error says all of this.
+// fails checks that the search fails with an error that contains all the given strings.
 func (m *machine) fails(says ...string) {
 	m.t.Helper()
 	b, err := m.find(m.t.Context())
@@ -224,14 +225,14 @@ func TestInstalled(t *testing.T) {
 	t.Run("a program that the server's user cannot reach does not count", func(t *testing.T) {
 		t.Parallel()
 		as := otherUser(t)
-		m := newMachine(t) // t.TempDir is the current user's alone
+		m := newMachine(t) // only the current user can access its t.TempDir
 		m.account = as
 		m.server(m.debian("18"), "18.1")
 		m.fails(m.debian("18"), "permission denied")
 	})
 }
 
-// otherUser returns the user of servers that root starts.
+// otherUser returns the account that a server runs as when root starts it.
 func otherUser(t *testing.T) *account {
 	t.Helper()
 	as, err := serverAccount()

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Stands in for a program in ROOT/usr/lib/postgresql/N/bin, and starts it with the libraries and time
-# zones below ROOT. The program keeps this file's name, by which PostgreSQL finds its other files.
+# Replaces a program in ROOT/usr/lib/postgresql/N/bin, and starts it with the libraries and time
+# zones under ROOT. argv[0] remains this file's path, from which PostgreSQL locates its other files.
 self=$(/bin/readlink -f "$0")
 root=${self%/usr/lib/postgresql/*}
 shopt -s nullglob

@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// childVariable makes this test binary start a server, tell its process and folder, and end in the
-// way that the variable says.
+// childVariable makes this test binary start a server and print the server's process id and folder.
+// The value selects how the binary exits.
 const childVariable = "TEMPPG_TEST_CHILD"
 
 func child(how string) int {
@@ -50,7 +50,8 @@ func child(how string) int {
 		}
 		fmt.Println("alive", conn.Close(context.Background()), s.Stop())
 	}
-	_, _ = io.Copy(io.Discard, os.Stdin) // until killed, or until the test is gone
+	// Block until this process is killed or the parent test exits.
+	_, _ = io.Copy(io.Discard, os.Stdin)
 	return 0
 }
 
@@ -118,7 +119,8 @@ func TestEndOfTheParent(t *testing.T) {
 	t.Run("Ctrl-C leaves the server running until the parent stops it", func(t *testing.T) {
 		t.Parallel()
 		f := startFamily(t, "interrupt")
-		if err := syscall.Kill(-f.cmd.Process.Pid, syscall.SIGINT); err != nil { // as a terminal does: to the group
+		// Signal the whole process group, as a terminal does.
+		if err := syscall.Kill(-f.cmd.Process.Pid, syscall.SIGINT); err != nil {
 			t.Fatal(err)
 		}
 		if got := f.line(); got != "alive <nil> <nil>" {

@@ -15,15 +15,15 @@ var supported error
 // terminate asks a process to end.
 const terminate = syscall.SIGTERM
 
-// ownSession starts a process outside this process's session and group, as the account if there is
-// one.
+// ownSession is like asAccount, but also puts the process in a new session and process group.
 func ownSession(as *account) *syscall.SysProcAttr {
 	attr := asAccount(as)
 	attr.Setsid = true
 	return attr
 }
 
-// asAccount starts a process as the account; nil means as the current user.
+// asAccount returns the attributes that start a process as the given account. A nil account means
+// the current user.
 func asAccount(as *account) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{}
 	if as != nil {

@@ -17,13 +17,13 @@ const (
 	// systemZones is compiled into Debian's PostgreSQL, and no setting changes it. Without that
 	// folder, as in Ubuntu's container image, the server does not even know UTC.
 	systemZones = "/usr/share/zoneinfo"
-	// unpackedZones is the folder that the launcher opens. It has the length of systemZones, so it
-	// can take that place in a program.
+	// unpackedZones refers to the folder that the launcher opens as descriptor 9. It is padded to
+	// the length of systemZones, so that it can replace that string in a binary.
 	unpackedZones = "/proc/self/fd/././9"
 )
 
-// relocate makes Debian's packages work in the folder that they were unpacked in. Afterwards,
-// root/bin has all programs, and they need no environment.
+// relocate makes Debian's packages work in root, where they were unpacked. Afterwards, root/bin
+// contains all programs, and they need no environment variables.
 func relocate(root string, major int) error {
 	home := fmt.Sprint("usr/lib/postgresql/", major)
 	bin := filepath.Join(root, home, "bin")
@@ -36,7 +36,8 @@ func relocate(root string, major int) error {
 		os.Rename(bin, programs),
 		os.Mkdir(bin, 0o755),
 		os.Symlink(filepath.Join(home, "bin"), filepath.Join(root, "bin")),
-		// The server does without JIT if this file is missing, but fails if only LLVM is.
+		// The server runs without JIT if this file is missing, but fails if the file exists without
+		// LLVM.
 		os.RemoveAll(filepath.Join(root, home, "lib", "llvmjit.so")),
 	)
 	if err != nil {
@@ -61,8 +62,8 @@ func redirectZones(program string) error {
 	return writeProgram(program, bytes.ReplaceAll(code, []byte(systemZones), []byte(unpackedZones)))
 }
 
-// writeProgram keeps other goroutines from forking meanwhile. A child would inherit the open file,
-// and starting the program could fail with "text file busy".
+// writeProgram writes an executable file, and blocks forks while it does. A child would inherit the
+// open file, and starting the program could then fail with "text file busy".
 func writeProgram(path string, code []byte) error {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()

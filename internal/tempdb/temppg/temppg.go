@@ -24,7 +24,7 @@ import (
 
 // Options configures [Start]. The zero value is a server for tests.
 type Options struct {
-	// Settings are lines for postgresql.conf. They win over the defaults of this package.
+	// Settings are written to postgresql.conf. They override the defaults of this package.
 	Settings map[string]string
 	// Durable keeps fsync and full_page_writes on. They are off by default: then a crash of the
 	// machine can damage the data, but a crash of the server cannot.
@@ -38,11 +38,11 @@ type Options struct {
 	// later servers. That saves most of the time of a start. The copies share one system
 	// identifier.
 	CacheInitdb bool
-	// Instead is the flag or variable that names a running server, for the error of a machine
-	// without the programs.
+	// Instead names the flag or variable with which a user can select a running server. The error
+	// suggests it when no binaries are found.
 	Instead string
-	// Folder is where the server's folder is made. It must be short, because the path of a socket
-	// has at most about 100 bytes. Defaults to /tmp.
+	// Folder is the parent of the server's folder. It must be short, because a socket path is
+	// limited to about 100 bytes. Defaults to /tmp.
 	Folder string
 }
 
@@ -50,7 +50,7 @@ type Options struct {
 type Server struct {
 	bin      binaries
 	folder   string
-	port     string // names the socket
+	port     string // part of the socket's file name
 	watchdog *watchdog
 	stop     func() error
 }
@@ -110,8 +110,8 @@ func prepare(ctx context.Context, o Options) (*Server, error) {
 	return s, nil
 }
 
-// URL returns the address of a database of this server over its Unix socket, as superuser. pgx,
-// lib/pq and libpq (psql) take it.
+// URL returns the superuser's connection URL for a database, over the Unix socket. It works with
+// pgx, lib/pq and libpq (psql).
 func (s *Server) URL(database string) string {
 	q := url.Values{"host": {s.folder}, "port": {s.port}, "sslmode": {"disable"}}
 	return (&url.URL{Scheme: "postgres", User: url.User("postgres"), Path: "/" + database, RawQuery: q.Encode()}).String()
@@ -124,13 +124,13 @@ func (s *Server) DataDir() string { return filepath.Join(s.folder, "data") }
 type Mode string
 
 const (
-	// Fast ends all sessions, writes a checkpoint and stops.
+	// Fast terminates all sessions, writes a checkpoint and stops.
 	Fast Mode = "fast"
 	// Immediate stops without a checkpoint: the next start recovers from the log.
 	Immediate Mode = "immediate"
 )
 
-// Halt stops the server process and returns when it is gone. The data stays for [Server.Resume].
+// Halt stops the server process and waits for it to exit. The data is kept for [Server.Resume].
 func (s *Server) Halt(ctx context.Context, mode Mode) error {
 	if err := s.watchdog.ask(ctx, "halt "+string(mode)); err != nil {
 		return fmt.Errorf("halt temporary PostgreSQL: %w", err)
@@ -138,7 +138,7 @@ func (s *Server) Halt(ctx context.Context, mode Mode) error {
 	return nil
 }
 
-// Resume starts a halted server on its old address and returns when it takes connections.
+// Resume starts a halted server on the same address, and waits until it accepts connections.
 func (s *Server) Resume(ctx context.Context) error {
 	if err := s.watchdog.ask(ctx, "start"); err != nil {
 		return fmt.Errorf("start temporary PostgreSQL %s in %s: %w%s", s.bin.version, s.folder, err, tail(filepath.Join(s.folder, "server.log")))
@@ -146,7 +146,7 @@ func (s *Server) Resume(ctx context.Context) error {
 	return nil
 }
 
-// Restart is Halt and Resume.
+// Restart calls [Server.Halt] and then [Server.Resume].
 func (s *Server) Restart(ctx context.Context, mode Mode) error {
 	if err := s.Halt(ctx, mode); err != nil {
 		return err

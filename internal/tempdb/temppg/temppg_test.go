@@ -65,7 +65,7 @@ func setting(t *testing.T, conn *pgx.Conn, name string) (value string) {
 	return value
 }
 
-// postmaster returns the process that serves a folder.
+// postmaster returns the process id of the server that uses dataDir.
 func postmaster(t *testing.T, dataDir string) int {
 	t.Helper()
 	pid, err := readPostmasterPID(dataDir)
@@ -84,7 +84,7 @@ func readPostmasterPID(dataDir string) (int, error) {
 	return strconv.Atoi(first)
 }
 
-// waitGone waits until neither the process nor the folder is there.
+// waitGone waits until the process has exited and the folder has been removed.
 func waitGone(t *testing.T, pid int, folder string) {
 	t.Helper()
 	deadline := time.After(stepTimeout)
@@ -102,8 +102,7 @@ func waitGone(t *testing.T, pid int, folder string) {
 	}
 }
 
-// running tells whether a process is there and more than a zombie that its parent has yet to
-// collect.
+// running reports whether a process exists and is not a zombie.
 func running(pid int) bool {
 	if errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
 		return false
@@ -215,7 +214,8 @@ func TestDurableServer(t *testing.T) {
 
 func TestRestart(t *testing.T) {
 	t.Parallel()
-	s := start(t, Options{}) // restarted again and again, so the subtests run one by one
+	// The subtests restart this server, so they run sequentially.
+	s := start(t, Options{})
 
 	for _, mode := range []Mode{Fast, Immediate} {
 		t.Run(string(mode)+" keeps the address and what was committed", func(t *testing.T) {
@@ -341,7 +341,7 @@ func TestStop(t *testing.T) {
 func TestFailedStart(t *testing.T) {
 	t.Parallel()
 
-	// Each start gets a folder of its own, to see what it leaves there.
+	// Each start gets a separate folder, so that leftover files can be detected.
 	folder := func(t *testing.T) string {
 		t.Helper()
 		dir, err := os.MkdirTemp("/tmp", "temppg-test-")
@@ -385,7 +385,8 @@ func TestFailedStart(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() {
-			for ctx.Err() == nil { // until initdb is at work
+			// Cancel as soon as initdb is running.
+			for ctx.Err() == nil {
 				if found, _ := filepath.Glob(filepath.Join(dir, "outbox-pg-*", "data", "base")); found != nil {
 					cancel()
 				}

@@ -19,27 +19,28 @@ import (
 var watchdogScript string
 
 const (
-	// endTimeout is how long the watchdog may take to stop the server and remove the folder. Then
-	// it gets a signal, and after the same time again it is killed. The script itself takes at most
+	// endTimeout is how long the watchdog may take to stop the server and remove the folder. It
+	// then receives SIGTERM, and after a second endTimeout SIGKILL. The script itself waits at most
 	// 21 seconds.
 	endTimeout = 25 * time.Second
 	// tailBytes is how much of a log an error quotes.
 	tailBytes = 2048
 )
 
-// watchdog is the Go end of the shell process that owns the server. It has no goroutine: tests that
-// look for left-over goroutines may have a server.
+// watchdog controls the shell process that owns the server. It keeps no goroutine running, so that
+// tests can check for goroutine leaks while a server is up.
 type watchdog struct {
 	cmd     *exec.Cmd
 	stdin   io.WriteCloser
 	stdout  pipe
-	answers *bufio.Reader // of stdout
+	answers *bufio.Reader // a buffered reader of stdout
 
-	mu     sync.Mutex
-	broken error // set once nobody waits for an outstanding answer
+	mu sync.Mutex
+	// broken is set when a wait is cancelled, because answers may no longer match their commands.
+	broken error
 }
 
-// pipe is what exec.Cmd.StdoutPipe returns.
+// pipe is the reader from exec.Cmd.StdoutPipe, which supports deadlines.
 type pipe interface {
 	io.Reader
 	SetReadDeadline(t time.Time) error
@@ -110,7 +111,8 @@ func (w *watchdog) end() error {
 	gone := make(chan error, 1)
 	go func() {
 		_ = w.stdout.SetReadDeadline(time.Time{})
-		_, _ = io.Copy(io.Discard, w.answers) // to its end before Wait closes the pipe
+		// Drain the pipe before Wait closes it.
+		_, _ = io.Copy(io.Discard, w.answers)
 		gone <- w.cmd.Wait()
 	}()
 	for _, signal := range []os.Signal{terminate, os.Kill} {
@@ -124,8 +126,8 @@ func (w *watchdog) end() error {
 	return errors.Join(errors.New("the watchdog did not end and was killed"), <-gone)
 }
 
-// serverEnv is the environment of the server: little, so that PGPORT, PGOPTIONS or a locale of the
-// caller do not change how it behaves, and secrets do not reach another user.
+// serverEnv returns a minimal environment for the server. The caller's PGPORT, PGOPTIONS or locale
+// must not affect the server, and secrets must not leak to another user.
 func serverEnv(getenv func(string) string) []string {
 	env := []string{"LC_ALL=C", "TZ=UTC", "PATH=" + getenv("PATH") + ":/usr/bin:/bin"}
 	if path := getenv("LD_LIBRARY_PATH"); path != "" {

@@ -1,17 +1,16 @@
 # The parent of a temporary PostgreSQL server. Usage: watchdog.sh BINDIR FOLDER CONF DOWNLOAD CACHE
 #
-# Makes a folder of its own below FOLDER, and in it a database cluster with CONF at the end of its
-# postgresql.conf. Then it obeys one command a line on standard input. It answers each of these
-# steps with a line on standard output, "done" or "failed"; the first line also has the folder or
-# the reason. When its input ends, it stops the server and removes the folder, and DOWNLOAD too
-# unless that is empty.
+# Creates a private folder under FOLDER, initializes a cluster there, and appends CONF to its
+# postgresql.conf. It then executes one command per line of standard input. After each step it
+# prints "done" or "failed". The first answer also contains the folder or the error. At the end of
+# input, it stops the server and removes the folder, as well as DOWNLOAD if that is set.
 #
 # Unless CACHE is empty, it names a folder that keeps the output of initdb for later servers.
 set -u
 bin=$1 conf=$3 download=$4 cache=$5
 server=
 
-# The reader of our answers may be dead already; that must not kill us before the clean-up.
+# The parent may have exited already. SIGPIPE must not kill this script before the clean-up.
 trap '' PIPE
 
 dir=$(mktemp -d "$2/outbox-pg-XXXXXX" 2>&1) && dir=$(cd "$dir" && pwd -P) || { echo "failed $dir"; exit 0; }
@@ -26,9 +25,9 @@ clean_up() {
 	rm -rf "$dir" ${download:+"$download"}
 }
 
-# postmasters prints the processes that serve the folder: our child, and whoever
-# postmaster.pid names, since others may have restarted the server with pg_ctl. Where
-# /proc exists, it tells a postmaster from a stranger who got the number of a dead one.
+# postmasters prints the ids of the folder's server processes: this script's child, and the process
+# in postmaster.pid, which differs after a restart with pg_ctl. Where /proc exists, it skips
+# unrelated processes that have reused one of these ids.
 postmasters() {
 	named=
 	[ ! -f data/postmaster.pid ] || read -r named <data/postmaster.pid
@@ -53,8 +52,8 @@ halt() {
 	done
 }
 
-# start returns when the server takes connections, or has ended, or after 5 minutes
-# (a crash recovery can take long).
+# start waits until the server accepts connections or exits. It allows 5 minutes, because crash
+# recovery can be slow.
 start() {
 	"$bin/postgres" -D "$dir/data" </dev/null >>server.log 2>&1 &
 	server=$!
@@ -65,8 +64,8 @@ start() {
 	done
 }
 
-# ready reads the first and the eighth line of postmaster.pid: the process that wrote the
-# file, which may be a dead one, and its state.
+# ready checks that postmaster.pid belongs to the current server (line 1), rather than a dead one,
+# and that its state is "ready" (line 8).
 ready() {
 	[ -f data/postmaster.pid ] && read -r named <data/postmaster.pid &&
 		[ "$named" = "$server" ] && grep -q '^ready' data/postmaster.pid

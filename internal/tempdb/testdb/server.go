@@ -16,22 +16,24 @@ import (
 )
 
 const (
-	// adminDatabase is where CREATE DATABASE is sent from; no test works in it.
+	// adminDatabase is the database in which CREATE DATABASE runs. Tests do not use it.
 	adminDatabase = "postgres"
-	// keptSessions is how many sessions to it stay open. Parallel tests can open more.
+	// keptSessions is the maximum number of idle admin sessions. Parallel tests can open more.
 	keptSessions = 4
-	// dropTimeout is how long a test waits for the server to drop its database. The server can
-	// wait for one of its own processes, which says nothing about the test.
+	// dropTimeout is how long a test waits for its database to be dropped. A timeout does not fail
+	// the test, because the server may be waiting for one of its own processes.
 	dropTimeout = 10 * time.Second
 )
 
-// Server makes databases on one PostgreSQL server.
+// Server creates test databases on one PostgreSQL server.
 type Server struct {
 	admin  *url.URL
-	prefix string // of the names of its databases, unlike that of any other test binary
+	prefix string // the prefix of database names, unique to this Server
 	count  atomic.Int64
 	idle   chan *session
-	alive  *pgx.Conn // its application_name says that the databases of this prefix are in use
+	// alive has prefix as its application_name, which shows other processes that the databases are
+	// in use.
+	alive *pgx.Conn
 
 	mu        sync.Mutex
 	templates map[unsafe.Pointer]*template // by the address of [Migrate]
@@ -39,8 +41,8 @@ type Server struct {
 
 const (
 	anyPrefix = "outbox_test_"
-	// mark is the comment of every database that is made here. A server of a developer can have
-	// others with such a name, and those are never dropped.
+	// mark is the COMMENT on every database that this package creates. A developer's server may
+	// have other databases with similar names, and those are never dropped.
 	mark = "a temporary database of outboxtest"
 )
 
@@ -49,7 +51,7 @@ func newPrefix() string { return anyPrefix + strings.ToLower(rand.Text()[:8]) }
 // session is a connection to the admin database.
 type session struct {
 	*pgx.Conn
-	strategy string // of CREATE DATABASE
+	strategy string // the STRATEGY clause for CREATE DATABASE, or ""
 }
 
 // open returns an idle session, or a new one.
@@ -57,7 +59,7 @@ func (s *Server) open(ctx context.Context) (*session, error) {
 	for {
 		select {
 		case c := <-s.idle:
-			if c.Ping(ctx) == nil { // a test can have stopped the server meanwhile
+			if c.Ping(ctx) == nil { // a test may have stopped the server
 				return c, nil
 			}
 			_ = c.Close(ctx)
@@ -67,8 +69,8 @@ func (s *Server) open(ctx context.Context) (*session, error) {
 				return nil, err
 			}
 			c := &session{Conn: conn}
-			// Copying files is twice as fast as writing them to the log, unless the server waits
-			// for the disk: then it takes four times as long.
+			// With fsync off, copying files is twice as fast as copying through the WAL. With fsync
+			// on, it takes four times as long.
 			err = conn.QueryRow(ctx, "SELECT CASE current_setting('fsync') WHEN 'off' THEN ' STRATEGY file_copy' ELSE '' END").Scan(&c.strategy)
 			if err != nil {
 				_ = conn.Close(ctx)
@@ -102,7 +104,7 @@ func (s *Server) create(ctx context.Context, template string) (string, error) {
 	return name, err
 }
 
-// drop removes a database with the sessions that a test left in it.
+// drop terminates the remaining sessions of a database and drops it.
 func (s *Server) drop(ctx context.Context, name string) error {
 	c, err := s.open(ctx)
 	if err != nil {
@@ -116,8 +118,8 @@ func (s *Server) drop(ctx context.Context, name string) error {
 	return err
 }
 
-// end ends the sessions of a database. They need a millisecond or two; CREATE and DROP DATABASE
-// would look again only after 100.
+// end terminates the sessions of a database and waits for them to exit. That takes 1 or 2 ms,
+// whereas CREATE and DROP DATABASE only check every 100 ms.
 func end(ctx context.Context, c *pgx.Conn, database string) error {
 	const query = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = $1"
 	for {
@@ -129,8 +131,8 @@ func end(ctx context.Context, c *pgx.Conn, database string) error {
 	}
 }
 
-// register says that databases of this prefix are in use, for as long as this process lives. It
-// drops those of processes that have ended: a process without [Close] leaves its templates.
+// register marks the databases with s.prefix as in use until this process exits. It also drops the
+// databases of exited processes, which leave their templates behind unless they call [Close].
 func (s *Server) register() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
@@ -151,13 +153,13 @@ func (s *Server) register() error {
 		return err
 	}
 	for _, name := range names {
-		// An error is no problem of this test: perhaps another process drops it too.
+		// Errors are ignored, because another process may be dropping the same database.
 		_, _ = s.alive.Exec(ctx, "DROP DATABASE IF EXISTS "+name)
 	}
 	return nil
 }
 
-// close drops the templates, for a server that goes on.
+// close drops the templates. It is needed when the server outlives this process.
 func (s *Server) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()

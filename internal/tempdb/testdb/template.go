@@ -11,20 +11,20 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// Migrate makes a service's own tables in a database.
+// Migrate creates a service's own tables in a database.
 type Migrate func(ctx context.Context, databaseURL string) error
 
 // template is a database that tests get copies of.
 type template struct {
 	once    sync.Once
-	migrate Migrate // keeps its address from being used again
+	migrate Migrate // a reference that prevents reuse of the function's address
 	name    string
 	err     error
 }
 
-// template returns the name of the template for a function, which is made at the first call. A
-// function that captures variables can do something else each time, and has a new address each
-// time: it gets a new template.
+// template returns the name of the template for migrate, and creates it on first use. Templates are
+// keyed by the function's address. Each instance of a closure that captures variables has its own
+// address, and so its own template, since it may behave differently.
 func (s *Server) template(ctx context.Context, migrate Migrate) (string, error) {
 	address := *(*unsafe.Pointer)(unsafe.Pointer(&migrate))
 	s.mu.Lock()
@@ -35,7 +35,8 @@ func (s *Server) template(ctx context.Context, migrate Migrate) (string, error) 
 	}
 	s.mu.Unlock()
 	made.once.Do(func() {
-		made.err = errMigrateEnded // stays if migrate does not return
+		// This error remains if migrate panics or exits the goroutine.
+		made.err = errMigrateEnded
 		made.name, made.err = s.makeTemplate(ctx, migrate)
 	})
 	return made.name, made.err
@@ -43,8 +44,9 @@ func (s *Server) template(ctx context.Context, migrate Migrate) (string, error) 
 
 var errMigrateEnded = errors.New("the service's migrations panicked or ended the first test that ran them: see that test's failure")
 
-// makeTemplate runs a service's migrations on a database that has the outbox. If they fail there,
-// they may make schema events or the outbox themselves, so they get an empty database.
+// makeTemplate runs a service's migrations on a database that already has the outbox. If they fail,
+// it retries on an empty database, because they may create the events schema or the outbox
+// themselves.
 func (s *Server) makeTemplate(ctx context.Context, migrate Migrate) (string, error) {
 	if migrate == nil {
 		return s.make(ctx, "template0", migrateOutbox)
@@ -88,8 +90,8 @@ func migrateOutbox(ctx context.Context, databaseURL string) error {
 	return migrations.Up(quiet, config.ConnConfig, nil)
 }
 
-// make copies a template, and lets migrate change the copy. Nobody can connect to it afterwards:
-// PostgreSQL copies only databases without sessions.
+// make copies a template and runs migrate on the copy. It then disallows connections, because
+// PostgreSQL can only copy a database that has no sessions.
 func (s *Server) make(ctx context.Context, from string, migrate Migrate) (string, error) {
 	name, err := s.create(ctx, from)
 	if err != nil {

@@ -33,15 +33,15 @@ const (
 	// fails a test and names the step.
 	stepTimeout = time.Minute
 	// closeTimeout is how long closing a pool may take: it waits for connections that the test has
-	// not given back.
+	// not released.
 	closeTimeout = 5 * time.Second
 )
 
 // DB is a test's own database.
 type DB struct {
-	// URL is its address, as the superuser or the role of OUTBOX_TEST_DATABASE_URL.
+	// URL is the connection URL, for the superuser or the role of OUTBOX_TEST_DATABASE_URL.
 	URL string
-	// Name is its name, unlike that of any other database of the server.
+	// Name is the database's name, which is unique on the server.
 	Name string
 	// Pool connects on demand and is closed when the test ends.
 	Pool *pgxpool.Pool
@@ -73,25 +73,26 @@ var Shared = sync.OnceValues(func() (*Server, error) {
 	closeShared = server.Stop
 	s, err := On(server)
 	if err == nil {
-		err = s.register() // a test can give the server to another process
+		err = s.register() // a test may share the server with another process
 	}
 	return s, err
 })
 
-// closeShared ends what Shared began.
+// closeShared releases the resources of Shared.
 var closeShared = func() error { return nil }
 
-// Close ends the shared server. It is optional.
+// Close stops the shared server or, if that server is external, drops the templates. Calling it is
+// optional.
 func Close() error { return closeShared() }
 
-// On returns a private server.
+// On returns a Server that creates databases on the given temporary server.
 func On(server *temppg.Server) (*Server, error) { return newServer(server.URL(adminDatabase)) }
 
-// Progress prints what can take long, such as a download.
+// Progress reports a slow step, such as a download, on stderr.
 func Progress(line string) { fmt.Fprintf(os.Stderr, "test database: %s\n", line) }
 
-// New returns a new database with the schema of the outbox, and with what migrate makes there. It
-// is dropped when the test ends. migrate may be nil: see [Server.template].
+// New returns a new database with the outbox schema and the objects that migrate creates. It is
+// dropped when the test ends. migrate may be nil. Its result is cached: see [Server.template].
 func (s *Server) New(t testing.TB, migrate Migrate) *DB {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
@@ -147,7 +148,7 @@ func (s *Server) copy(ctx context.Context, t testing.TB, template string) *DB {
 	return &DB{URL: s.url(name), Name: name, Pool: pool}
 }
 
-// url returns the address of a database of the server.
+// url returns the connection URL of a database on the server.
 func (s *Server) url(database string) string {
 	u := *s.admin
 	u.Path = "/" + database

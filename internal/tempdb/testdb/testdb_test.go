@@ -20,8 +20,8 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 
 const childVariable = "TESTDB_TEST_CHILD"
 
-// TestChild makes databases on a given server, and ends without a clean-up, as a process that is
-// killed.
+// TestChild creates databases on an external server, and exits without cleaning up, like a killed
+// process.
 func TestChild(t *testing.T) {
 	if os.Getenv(childVariable) == "" {
 		t.Skip("another test runs it as a child process")
@@ -35,8 +35,8 @@ func TestChild(t *testing.T) {
 	os.Exit(0)
 }
 
-// TestLeftOver has processes drop what an earlier one has left on a given server, and nothing of
-// one that still runs or of a person.
+// TestLeftOver checks that a process drops the databases that an exited process left on an external
+// server. The databases of running processes and of developers must remain.
 func TestLeftOver(t *testing.T) {
 	t.Parallel()
 	server := pgtest.Cluster(t)

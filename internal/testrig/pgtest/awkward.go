@@ -16,7 +16,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-// Exec runs SQL as the superuser, and ends the test if that fails.
+// Exec runs SQL as the superuser, and fails the test on an error.
 func (d *DB) Exec(t testing.TB, sql string, args ...any) {
 	t.Helper()
 	if _, err := d.Pool.Exec(context.WithoutCancel(t.Context()), sql, args...); err != nil {
@@ -24,7 +24,7 @@ func (d *DB) Exec(t testing.TB, sql string, args ...any) {
 	}
 }
 
-// SetDefaults gives new sessions of the database settings, such as "lock_timeout = '1s'".
+// SetDefaults applies settings, such as "lock_timeout = '1s'", to future sessions of the database.
 func (d *DB) SetDefaults(t testing.TB, settings ...string) {
 	t.Helper()
 	var sql strings.Builder
@@ -34,8 +34,8 @@ func (d *DB) SetDefaults(t testing.TB, settings ...string) {
 	d.Exec(t, sql.String())
 }
 
-// AsRole makes a role without privileges. It returns the role's name, and the database with that
-// role in its URL. The pool stays the superuser's.
+// AsRole creates a role without privileges. It returns the role's name and a copy of d whose URL
+// uses that role. The pool still connects as the superuser.
 func (d *DB) AsRole(t testing.TB) (role string, as *DB) {
 	t.Helper()
 	role = "role_" + strings.ToLower(rand.Text())
@@ -60,16 +60,17 @@ func (d *DB) AsWorker(t testing.TB) (role string, as *DB) {
 	return role, as
 }
 
-// At returns the database with another URL. The pool stays.
+// At returns a copy of d with a different URL and the same pool.
 func (d *DB) At(address string) *DB {
 	return &DB{&testdb.DB{Name: d.Name, URL: address, Pool: d.Pool}}
 }
 
-// Unsendable is SQL for a JSON value that a database in WIN1252 stores, and cannot send as UTF-8.
-// The server fails at once, where a value of over 1 GB as text would take it seconds.
+// Unsendable is an SQL expression for a JSON value that a WIN1252 database can store but cannot
+// send as UTF-8. Reading it fails immediately, whereas a value of over 1 GB of text takes seconds
+// to fail.
 const Unsendable = `to_jsonb(chr(129))`
 
-// Encoded returns a new database with an encoding, and nothing in it.
+// Encoded returns a new, empty database with the given encoding.
 func Encoded(t testing.TB, encoding string) *DB {
 	t.Helper()
 	d := EmptyDatabase(t)
@@ -84,7 +85,7 @@ func Encoded(t testing.TB, encoding string) *DB {
 	return d
 }
 
-// Client runs a program of the server's version on the database, such as pg_dump.
+// Client runs a client program from the server's installation, such as pg_dump, on the database.
 func (d *DB) Client(t testing.TB, program string, args ...string) {
 	t.Helper()
 	var folder string
@@ -96,7 +97,7 @@ func (d *DB) Client(t testing.TB, program string, args ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// In parts, because pg_repack takes no URL.
+	// Use separate flags, because pg_repack does not accept a URL.
 	address := []string{"--host=" + server.Host, fmt.Sprint("--port=", server.Port), "--username=" + server.User, "--dbname=" + server.Database}
 	command := exec.CommandContext(t.Context(), path, append(address, args...)...)
 	command.Env = append(command.Environ(), "PGPASSWORD="+server.Password)

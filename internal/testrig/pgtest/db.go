@@ -19,7 +19,7 @@ const closeTimeout = 5 * time.Second
 // DB is a test's own database.
 type DB struct{ *testdb.DB }
 
-// Connect returns a session of its own, closed when the test ends.
+// Connect opens a dedicated connection, which is closed when the test ends.
 func (d *DB) Connect(t testing.TB) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), d.URL)
@@ -29,12 +29,12 @@ func (d *DB) Connect(t testing.TB) *pgx.Conn {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
-		_ = conn.Close(ctx) // may be broken, on purpose
+		_ = conn.Close(ctx) // the test may have broken the connection on purpose
 	})
 	return conn
 }
 
-// Proxy returns a proxy to the database's server that can be cut, for [DB.Through].
+// Proxy starts a proxy to the server, with which a test can cut connections. See [DB.Through].
 func (d *DB) Proxy(t testing.TB) *netcut.Proxy {
 	t.Helper()
 	config, err := pgconn.ParseConfig(d.URL)
@@ -45,7 +45,7 @@ func (d *DB) Proxy(t testing.TB) *netcut.Proxy {
 	return netcut.New(t, network, address)
 }
 
-// Through returns the database's URL by way of a proxy.
+// Through returns a URL that connects to the database through p.
 func (d *DB) Through(t testing.TB, p *netcut.Proxy) string {
 	t.Helper()
 	u, err := url.Parse(d.URL)
@@ -60,7 +60,7 @@ func (d *DB) Through(t testing.TB, p *netcut.Proxy) string {
 	return u.String()
 }
 
-// ClockAhead returns the database's URL for sessions that see its clock ahead of the machine's, by
+// ClockAhead returns a URL for sessions whose clock_timestamp() is ahead of the machine's clock by
 // an interval such as "10 minutes".
 func (d *DB) ClockAhead(t testing.TB, by string) string {
 	t.Helper()

@@ -1,5 +1,6 @@
--- Objects of other programs, as a database has them after some years. Their names resemble those of
--- the outbox. No query of the outbox may fail on them, or take them for its own.
+-- Objects of other applications, such as a database accumulates over the years. Their names
+-- resemble the outbox's. Outbox queries must neither fail on them nor mistake them for outbox
+-- objects.
 
 CREATE SCHEMA neighbour;
 CREATE TABLE neighbour.outbox (id SERIAL PRIMARY KEY, retry_count INTEGER CONSTRAINT outbox_retry_nonneg CHECK (retry_count > 0));

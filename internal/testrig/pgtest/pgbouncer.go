@@ -20,15 +20,17 @@ import (
 
 // PgBouncer is a running PgBouncer.
 type PgBouncer struct {
-	URL     string // of the test's database
+	URL     string // the URL of the test's database through PgBouncer
 	console string
 }
 
-// PgBouncer starts a PgBouncer in front of the database, with lines for its section [pgbouncer].
+// PgBouncer starts a PgBouncer in front of the database. Each setting is a line for the [pgbouncer]
+// section of its configuration.
 func (d *DB) PgBouncer(t testing.TB, settings ...string) *PgBouncer {
 	t.Helper()
 	program := installed.Program(t, "pgbouncer", "/usr/sbin/pgbouncer")
-	dir, err := os.MkdirTemp("", "pgbouncer") // unlike t.TempDir, another user's to enter
+	// PgBouncer may run as another user, who could not access t.TempDir.
+	dir, err := os.MkdirTemp("", "pgbouncer")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +60,7 @@ log_disconnections = 0
 		t.Fatal(err)
 	}
 	args := []string{config}
-	if os.Geteuid() == 0 { // which PgBouncer refuses to run as
+	if os.Geteuid() == 0 { // PgBouncer does not run as root
 		args = append(args, "-u", giveAway(t, dir, config))
 	}
 	command := exec.Command(program, args...)
@@ -83,7 +85,7 @@ log_disconnections = 0
 	return &PgBouncer{URL: address(server.Database), console: address("pgbouncer")}
 }
 
-// Tell runs a command of PgBouncer's console.
+// Tell runs a command on PgBouncer's admin console.
 func (b *PgBouncer) Tell(t testing.TB, command string) {
 	t.Helper()
 	conn, err := pgconn.Connect(t.Context(), b.console)
@@ -96,7 +98,7 @@ func (b *PgBouncer) Tell(t testing.TB, command string) {
 	}
 }
 
-// giveAway makes a user without privileges the owner of files, and returns its name.
+// giveAway makes an unprivileged user the owner of files, and returns the user's name.
 func giveAway(t testing.TB, files ...string) (name string) {
 	t.Helper()
 	for _, name := range []string{"postgres", "nobody"} {

@@ -21,9 +21,8 @@ import (
 // startTimeout bounds the start of a server, which may need a download first.
 const startTimeout = 5 * time.Minute
 
-// Main runs the tests of a package, stops the server that they shared, and exits. If all tests
-// passed it then fails for every goroutine that is still running; opts are for goroutines of other
-// people's packages.
+// Main runs the tests of a package, stops their shared server, and exits. If all tests passed, it
+// also checks for leaked goroutines. Use opts to ignore goroutines of third-party packages.
 func Main(m *testing.M, opts ...goleak.Option) {
 	testdb.CacheInitdb = true
 	os.Exit(run(m, opts...))
@@ -31,7 +30,7 @@ func Main(m *testing.M, opts ...goleak.Option) {
 
 func run(m *testing.M, opts ...goleak.Option) (code int) {
 	func() {
-		// Also when m.Run panics; the panic goes on afterwards.
+		// The defer stops the server even if m.Run panics.
 		defer func() {
 			if err := testdb.Close(); err != nil {
 				fmt.Fprintf(os.Stderr, "pgtest: %v\n", err)
@@ -72,9 +71,8 @@ func EmptyDatabase(t testing.TB) *DB {
 	return &DB{shared(t).Empty(t)}
 }
 
-// Cluster starts a private server for a test that stops, restarts or configures one. The server
-// ends with the test. It is a temporary server also where
-// OUTBOX_TEST_DATABASE_URL is set.
+// Cluster starts a private server for a test that needs to stop, restart or configure it. The
+// server stops when the test ends. Cluster ignores OUTBOX_TEST_DATABASE_URL.
 func Cluster(t testing.TB, opts ...func(*temppg.Options)) *temppg.Server {
 	t.Helper()
 	o := temppg.Options{Progress: testdb.Progress, CacheInitdb: true}
@@ -117,7 +115,7 @@ func Eventually(t testing.TB, condition func() error) {
 	}
 }
 
-// DatabaseOn is [Database] on a private server of [Cluster].
+// DatabaseOn is like [Database], but uses a server started by [Cluster].
 func DatabaseOn(t testing.TB, server *temppg.Server) *DB {
 	t.Helper()
 	s, err := testdb.On(server)
@@ -127,7 +125,7 @@ func DatabaseOn(t testing.TB, server *temppg.Server) *DB {
 	return &DB{s.New(t, liveIn)}
 }
 
-// Run runs a worker until the test ends, and returns when it is ready.
+// Run starts a worker and waits until it is ready. The worker stops when the test ends.
 func Run(t testing.TB, worker interface {
 	Run(ctx context.Context) error
 	Ready() <-chan struct{}

@@ -134,7 +134,7 @@ func TestThrough(t *testing.T) {
 	_ = again.Close(t.Context())
 }
 
-// childVariable makes TestChild, run alone in a process of its own, do what it names.
+// childVariable selects the scenario that TestChild runs in a child process.
 const childVariable = "PGTEST_TEST_CHILD"
 
 func TestChild(t *testing.T) {
@@ -164,7 +164,7 @@ func leftOver(never chan struct{}) { <-never }
 // serverFolder finds the folder of a temporary server in a URL.
 var serverFolder = regexp.MustCompile(`%2Ftmp%2Foutbox-pg-\w+`)
 
-// waitGone waits until a server's folder, which goes last, is not there any more.
+// waitGone waits until a server's folder is removed, which is the last step of its clean-up.
 func waitGone(t *testing.T, escaped string) {
 	t.Helper()
 	folder, err := url.QueryUnescape(escaped)
@@ -198,7 +198,7 @@ func TestMainOf(t *testing.T) {
 		name, child string
 		code        int
 		says        string
-		server      bool // the output names its folder
+		server      bool // whether the output names the server's folder
 	}{
 		{"a test that passes exits with 0 and leaves no server", "pass", 0, "PASS", true},
 		{"a test that fails exits with 1 and leaves no server", "fail", 1, "--- FAIL: TestChild", true},
@@ -238,7 +238,7 @@ func TestGivenServer(t *testing.T) {
 			return names
 		}
 		before := databases()
-		// Without usable programs, the child can have its databases only from the given server.
+		// Without usable binaries, the child can only pass by using the given server.
 		out, code := runChild(t, "pass", "OUTBOX_TEST_DATABASE_URL="+server.URL("postgres"), "OUTBOX_PG_BINDIR=/nonexistent")
 		if code != 0 {
 			t.Errorf("exit code %d:\n%s", code, out)

@@ -13,8 +13,9 @@ import (
 	"github.com/outbox/outbox/internal/testrig/netcut"
 )
 
-// Pooled returns the database's URL by way of a transaction pooler: it lets anybody in, announces a
-// process of its own, and runs each transaction in whichever of its two sessions comes next.
+// Pooled returns a URL that connects through a fake transaction pooler. The pooler skips
+// authentication, reports a fake process id, and runs each transaction on the next free one of its
+// two server sessions.
 func (d *DB) Pooled(t testing.TB) string {
 	t.Helper()
 	sessions := make(chan *pgconn.HijackedConn, 2)
@@ -31,11 +32,13 @@ func (d *DB) Pooled(t testing.TB) string {
 		sessions <- session
 	}
 	return d.behind(t, func(client net.Conn) {
-		_ = serve(pgproto3.NewBackend(client, client), sessions) // ends when the client has gone
+		// serve returns when the client disconnects.
+		_ = serve(pgproto3.NewBackend(client, client), sessions)
 	})
 }
 
-// behind returns the database's URL by way of a function that serves each client.
+// behind starts a listener that calls serve for each client, and returns a database URL that points
+// to it.
 func (d *DB) behind(t testing.TB, serve func(client net.Conn)) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -47,7 +50,7 @@ func (d *DB) behind(t testing.TB, serve func(client net.Conn)) string {
 		for {
 			client, err := listener.Accept()
 			if err != nil {
-				return // closed
+				return // the listener was closed
 			}
 			running.Go(func() {
 				defer client.Close()
@@ -63,7 +66,7 @@ func (d *DB) behind(t testing.TB, serve func(client net.Conn)) string {
 	return d.Through(t, netcut.New(t, "tcp", listener.Addr().String())) + "&sslmode=disable"
 }
 
-// serve is one client of the pooler.
+// serve handles one client connection of the pooler.
 func serve(client *pgproto3.Backend, sessions chan *pgconn.HijackedConn) error {
 	if message, err := client.ReceiveStartupMessage(); err != nil {
 		return err
@@ -108,7 +111,8 @@ func serveTransaction(client *pgproto3.Backend, sessions chan *pgconn.HijackedCo
 	return err
 }
 
-// passAnswer passes an answer on. It tells whether that was the end of a transaction.
+// passAnswer forwards the server's response to the client, and reports whether the transaction has
+// ended.
 func passAnswer(client *pgproto3.Backend, session *pgproto3.Frontend) (over bool, err error) {
 	if err := session.Flush(); err != nil {
 		return false, err

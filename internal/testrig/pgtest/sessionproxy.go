@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 )
 
-// LikeNeon returns the database's URL by way of a proxy that gives each client one server session
-// for life, and announces a random process id, as Neon's does.
+// LikeNeon returns a URL that connects through a proxy like Neon's. Each client keeps a dedicated
+// server session, but receives a random process id.
 func (d *DB) LikeNeon(t testing.TB) string {
 	t.Helper()
 	return d.Rewritten(t, func(map[string]string) {})
@@ -64,7 +64,8 @@ func (d *DB) Rewritten(t testing.TB, rewrite func(startup map[string]string)) st
 	})
 }
 
-// passStartup passes a client's first message on. The client sends no more before it has an answer.
+// passStartup rewrites and forwards a client's startup message. No buffered data is lost, because
+// the client sends nothing more until the server responds.
 func passStartup(server, client net.Conn, rewrite func(map[string]string)) error {
 	message, err := pgproto3.NewBackend(client, client).ReceiveStartupMessage()
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
-// Standby returns a private server that streams from a primary of [Cluster]. It restarts the
+// Standby starts a streaming standby of primary, which must come from [Cluster]. It restarts the
 // primary.
 func Standby(t testing.TB, primary *temppg.Server, opts ...func(*temppg.Options)) *temppg.Server {
 	t.Helper()

@@ -11,8 +11,8 @@ import (
 //go:embed foreign.sql
 var foreignObjects string
 
-// liveIn makes a migrated database resemble one in production: it gets objects of other programs,
-// and statistics. The statistics change the plans of catalog queries, and say that the outbox is
+// liveIn makes a migrated database resemble production, by adding other applications' objects and
+// running ANALYZE. The statistics change the plans of catalog queries, and describe the outbox as
 // empty.
 func liveIn(ctx context.Context, databaseURL string) error {
 	conn, err := pgx.Connect(ctx, databaseURL)

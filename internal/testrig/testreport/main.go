@@ -1,4 +1,4 @@
-// Command testreport runs `go test`, prints its results, and ends with the tests that were skipped.
+// Command testreport runs `go test`, prints its results, and then lists the skipped tests.
 //
 // Plain `go test` reports a package as "ok" even if a missing program made it skip most tests. Only
 // its verbose output has the skips, so testreport reads that as JSON and leaves out the rest.
@@ -20,7 +20,7 @@ import (
 )
 
 func main() {
-	// Ctrl-C reaches `go test` too. This process stays to print the results up to that point.
+	// Ctrl-C also reaches `go test`. This process keeps running to print the results so far.
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 
 	err := run(os.Args[1:], os.Stdout, os.Stderr)

@@ -12,8 +12,9 @@ import (
 
 var duration = regexp.MustCompile(`\d+\.\d+s`)
 
-// goTest runs the real `go test` in a module whose only test file has the given functions. It
-// returns the output without durations, and the exit code. A second call may be cached.
+// goTest creates a module whose only test file contains functions. The returned function runs `go
+// test` there, and returns the output without durations, and the exit code. Repeated calls may hit
+// the test cache.
 func goTest(t *testing.T, functions string) func(args ...string) (string, int) {
 	t.Helper()
 	dir := t.TempDir()
@@ -66,7 +67,8 @@ Skipped tests, by reason:
 		{"without skips", "-run=Noisy", "ok  \texample\tTIME\nNo test was skipped.\n"},
 	} {
 		got, code := test(c.flag)
-		if c.name != "from the cache" { // an earlier run of this test may have filled it
+		// An earlier run of this test may have filled the cache.
+		if c.name != "from the cache" {
 			got = strings.Replace(got, "(cached)", "TIME", 1)
 		}
 		if got != c.want || code != 0 {

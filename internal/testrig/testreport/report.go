@@ -29,7 +29,7 @@ type report struct {
 	out     io.Writer
 	running map[string]*transcript         // by package
 	skipped map[string]map[string][]string // the names of tests, by reason and package
-	failed  []string                       // packages
+	failed  []string                       // the names of failed packages
 }
 
 func newReport(out io.Writer) *report {
@@ -124,7 +124,7 @@ func (r *report) printSkips() {
 	}
 }
 
-// shortName returns a package's name as `go test` takes it in the repository's root.
+// shortName returns a package's path relative to the repository root, as `go test` accepts it.
 func shortName(pkg string) string {
 	if rest, ok := strings.CutPrefix(pkg, module); ok {
 		return "." + rest
@@ -140,19 +140,19 @@ var (
 	logStart = regexp.MustCompile(`^ {4}\S+:\d+: `)
 )
 
-// logIndent begins the further lines of such a message.
+// logIndent is the prefix of the continuation lines of a log message.
 const logIndent = "        "
 
 // transcript turns the verbose output of a package into what `go test` prints without -v.
 //
-// It keeps the log of a test only if that test fails. It keeps all that was written directly to
-// stdout or stderr, such as a panic or a race report: the events attribute those lines to whichever
-// test spoke last, which may well pass.
+// It keeps a test's log only if the test fails. It always keeps direct writes to stdout or stderr,
+// such as a panic or a race report, because test2json attributes them to the test that printed
+// last, which may pass.
 type transcript struct {
 	lines   []string
-	logs    map[string][]string // of the running tests
+	logs    map[string][]string // the log lines of each running test
 	reasons map[string]string   // the first line of each test's last message
-	partial string              // test2json splits a long line into several events
+	partial string              // the start of a long line that test2json has split
 	inLog   bool                // the previous line was part of a message
 }
 
