@@ -242,7 +242,8 @@ func (db *database) dial(ctx context.Context, target *pgx.ConnConfig, role strin
 const statementCacheSize = 128
 
 // connectOwner is [database.connectAs] for the owner's session. It records failures for the health
-// checks, because a worker without that session can neither deliver events nor take over.
+// checks, because a worker without that session can neither deliver events nor take over from
+// another replica.
 func (db *database) connectOwner(role string) func(context.Context) (*pgx.Conn, error) {
 	connect := db.connectAs(role)
 	return func(ctx context.Context) (*pgx.Conn, error) {

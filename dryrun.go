@@ -18,6 +18,8 @@ import (
 //
 // DryRun takes none of the workers' locks, calls no handler, and changes nothing in the database.
 // It is safe to call while another worker runs, for example before a deploy.
+//
+// Call [Worker.Subscribe] and [Worker.Use] first: like Run, DryRun ends the registration.
 func (w *Worker) DryRun(ctx context.Context) error {
 	err := w.dryRun(ctx)
 	if err != nil {

@@ -35,7 +35,7 @@ type Handler = dispatch.Handler
 type HandlerFunc = dispatch.HandlerFunc
 
 // BackPressured is a [Handler] that blocks on a slow receiver, such as a pipe. If its BackPressure
-// method returns true, its calls have no timeout.
+// method returns true, its calls have no timeout unless [WithTimeout] sets one.
 type BackPressured = dispatch.BackPressured
 
 // BatchHandler is a [Handler] that can receive many events in one call. See
@@ -56,14 +56,15 @@ type Middleware = dispatch.Middleware
 // [WithReceived] and [Transactional].
 type SubscribeOption = dispatch.SubscribeOption
 
-// AnyType subscribes to every event type. A "*" also works as a wildcard within a type, as in
-// "Order*".
+// AnyType subscribes to every event type except [event.RefusedType]. A "*" also works as a wildcard
+// within a type, as in "Order*".
 const AnyType = dispatch.AnyType
 
 // ErrDecode is wrapped by the error that a [Typed] handler returns if it cannot decode an event.
 var ErrDecode = dispatch.ErrDecode
 
-// WithTimeout overrides [Config.HandlerTimeout] for one subscriber.
+// WithTimeout overrides [Config.HandlerTimeout] for one subscription. It does not affect other
+// subscriptions with the same subscriber name.
 func WithTimeout(d time.Duration) SubscribeOption { return dispatch.WithTimeout(d) }
 
 // WithConcurrency overrides [Config.Concurrency] for one subscriber. All subscriptions with the
@@ -75,7 +76,7 @@ func WithConcurrency(n int) SubscribeOption { return dispatch.WithConcurrency(n)
 // for details.
 func WithRate(events int, per time.Duration) SubscribeOption { return dispatch.WithRate(events, per) }
 
-// WithReceived sets whether a subscriber handles events that package inbox received from another
+// WithReceived sets whether a subscription handles events that package inbox received from another
 // service. The default is true, except for a sink that is subscribed to [AnyType]: two services
 // would otherwise forward the same events to each other in a loop. A received event whose only
 // subscribers are such sinks becomes a dead letter.

@@ -117,7 +117,7 @@ func (w *Worker) healthAndFault() (Health, presence.Fault) {
 		fault = presence.Fault{Kind: presence.Clock, Reason: warning}
 	}
 
-	// Each of the following problems can cause the earlier ones, so it overrides their reason.
+	// Each check below overrides the reason set above it, because it may have found the root cause.
 	if reason := w.obstacle.Load(); reason != nil {
 		h.degrade(*reason)
 	}

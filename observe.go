@@ -20,7 +20,7 @@ import (
 type Observer struct {
 	// Attached is called by [NewWorker] with the new worker.
 	Attached func(*Worker)
-	// Called is called after each call of a handler.
+	// Called is called after each call of a handler, and for each event without a subscriber.
 	Called func(Call)
 	// Fetched is called after each fetch of new events.
 	Fetched func(rows int, took time.Duration)
@@ -43,8 +43,9 @@ type Call struct {
 	Took       time.Duration
 	// Error is the text of the handler's error, or empty after a success.
 	Error string
-	// Free is true if the attempt does not count towards [Config.MaxAttempts], because the receiver
-	// was unavailable or asked for a delay.
+	// Free is true if the handler's error exempts the attempt from [Config.MaxAttempts], as
+	// [Unavailable] and [RetryAfter] do. It is false after a plain network error, even if the
+	// worker then decides not to count the attempt.
 	Free bool
 }
 

@@ -104,8 +104,8 @@ type SQLTx interface {
 // The events of one aggregate are delivered in the order of the Publish calls. If two transactions
 // can write one aggregate at the same time, lock its row (SELECT … FOR UPDATE) before you publish.
 //
-// An invalid message returns an [InvalidMessageError] before anything is sent. Any other error has
-// aborted the transaction: roll it back.
+// An invalid message returns an [InvalidMessageError] before anything is sent. Any other error may
+// have aborted the transaction: roll it back.
 //
 // If OpenTelemetry has a tracer provider, Publish records a span, and the event's deliveries link
 // to it. See package tracing.

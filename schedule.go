@@ -50,10 +50,10 @@ func ScheduleSQL(ctx context.Context, tx SQLTx, key string, at time.Time, m Mess
 	return schedule(ctx, insert.OnSQL(tx), defaultPublisher, key, at, m)
 }
 
-// Cancel deletes the event that was scheduled under key, and reports whether it found one. If so,
-// and you commit tx, the event is never delivered. Otherwise the event is already published, or tx
-// sees no event with that key. Since a cancellation can come too late, handlers should check that
-// their event still applies.
+// Cancel deletes the event that was scheduled under key, and reports whether it found one. If it
+// did, and you commit tx, the event is never delivered. A result of false means that the event is
+// already published, or that tx sees no event with that key. Since a cancellation can come too
+// late, handlers should check that their event still applies.
 //
 // An empty or invalid key returns an [InvalidMessageError].
 func Cancel(ctx context.Context, tx Tx, key string) (bool, error) {

@@ -24,8 +24,8 @@ type Config struct {
 	// MaxAttempts is the number of failed attempts after which an event becomes a dead letter.
 	// Attempts are counted per subscriber. Defaults to [DefaultMaxAttempts].
 	MaxAttempts int
-	// Timeout is how long one handler call may take before its context is cancelled.
-	// [WithTimeout] overrides it for one subscriber. Defaults to [DefaultTimeout].
+	// Timeout is how long one handler call may take before its context is cancelled. [WithTimeout]
+	// overrides it for one subscription. Defaults to [DefaultTimeout].
 	Timeout time.Duration
 	// Called is invoked after each handler call, on the goroutine that delivers the event.
 	// Optional.
@@ -45,8 +45,8 @@ type Config struct {
 }
 
 // Dispatcher delivers events to subscribers. Call [Dispatcher.Subscribe] and [Dispatcher.Use]
-// first, because the first [Dispatcher.Deliver] freezes the registration. Deliver is safe for
-// concurrent use.
+// first, because the first delivery or lookup, such as [Dispatcher.Subscribers], freezes the
+// registration. [Dispatcher.Deliver] is safe for concurrent use.
 type Dispatcher struct {
 	registry
 	retry            RetryPolicy

@@ -26,9 +26,9 @@ func (f HandlerFunc) Handle(ctx context.Context, e *event.Event) error { return 
 // Middleware wraps every subscriber's handler, for example to add logging, tracing or metrics. The
 // handler that it returns runs inside the subscriber's timeout and panic recovery.
 //
-// The function itself is called once per subscription, when the first event is dispatched. Use
-// [SubscriberOf] to get the subscriber's name. Middleware sees batches only if it returns a
-// [BatchWrapper].
+// The function itself is called once per subscription, when the registration is frozen (see
+// [Dispatcher]). Use [SubscriberOf] to get the subscriber's name. Middleware sees batches only if
+// it returns a [BatchWrapper].
 type Middleware func(next Handler) Handler
 
 // SubscriberOf returns the subscriber's name for a handler that was passed to a [Middleware]. It

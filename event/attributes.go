@@ -25,7 +25,7 @@ func (a Attributes) Get(name string) string {
 	return ""
 }
 
-// All yields the name and the JSON value of each attribute.
+// All yields the decoded name and the raw JSON value of each attribute.
 func (a Attributes) All() iter.Seq2[string, json.RawMessage] {
 	return func(yield func(string, json.RawMessage) bool) {
 		for name, value := range members([]byte(a)) {

@@ -31,7 +31,9 @@ type Event struct {
 	Data json.RawMessage
 	// Metadata links the event to its cause, its workflow and its trace.
 	Metadata Metadata
-	// Attempt is 1 for the first delivery, 2 for the first retry, and so on (retry_count + 1).
+	// Attempt is 1 for the first delivery, and increases with each failed attempt that counts
+	// towards the limit (retry_count + 1). A retry after outbox.RetryAfter, for example, repeats
+	// the number.
 	Attempt int
 }
 

@@ -60,8 +60,8 @@ const receiverPrivileges = "the publisher's privileges, and SELECT and INSERT ON
 // were received before, and returns the number of new ones. Once you commit tx, the service's own
 // worker handles them.
 //
-// If an event can never be stored, errors.Is(err, [outbox.ErrInvalidMessage]) is true, and nothing
-// was sent to the database. Any other error has aborted the transaction: roll it back.
+// If an event fails validation, errors.Is(err, [outbox.ErrInvalidMessage]) is true, and nothing was
+// sent to the database. Any other error may have aborted the transaction: roll it back.
 //
 // The role needs the privileges of a publisher, and SELECT and INSERT on events.outbox_received.
 func Receive(ctx context.Context, tx outbox.Tx, events ...*cloudevent.Event) (stored int, err error) {

@@ -5,7 +5,7 @@
 //	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Observer: m.Observer()})
 //
 // A scrape never queries the database. Instead the keeper, the leader among a group's replicas,
-// counts the backlog every 15 seconds. Only the keeper exports the backlog metrics.
+// counts the backlog, by default every 15 seconds. Only the keeper exports the backlog metrics.
 //
 // No label contains an aggregate's id or key. Durations are exported as both native and classic
 // histograms.

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// part is one migration as exported for another tool. It contains a whole step, or a single
-// statement of a step whose statements must commit separately.
+// part is one migration as exported for another tool. It contains a whole step (one embedded goose
+// file), or a single statement of a step whose statements must commit separately.
 type part struct {
 	version       int    // the schema version after the step
 	title         string // the file's name between its number and its extension

@@ -11,9 +11,10 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// A mark is a subscriber's bit in events.outbox_mark, which records that it is done with an event
-// id. If ids are reused after a restore or a table swap, old marks would make new events count as
-// delivered. This file clears such marks.
+// A mark is a bit in events.outbox_mark, which records that a subscriber is done with an event id.
+// Ids can be reused after a restore, or after a table swap, in which an administrator replaces
+// events.outbox with a copy. Old marks would then make new events count as delivered. This file
+// clears such marks.
 
 // selectReusedIDs finds the ids that belonged to different events before a table swap. %s is the
 // former table.

@@ -252,7 +252,8 @@ func (r *repairer) createForeignKey(ctx context.Context, table, add, validate st
 	return r.run(ctx, validate)
 }
 
-// beginNamespace replaces a lost namespace, unless that would change the public id of an event.
+// beginNamespace generates a new namespace, the UUID from which public ids are derived, to replace
+// a lost one. It fails if that would change the public id of an event.
 func (r *repairer) beginNamespace(ctx context.Context) error {
 	err := r.transact(ctx, func(tx pgx.Tx) error {
 		made, err := eventsdb.New(tx).BeginNamespace(ctx)
@@ -347,7 +348,7 @@ func (r *repairer) repairSequence(ctx context.Context) error {
 		steps += "ALTER SEQUENCE " + name + " OWNED BY events.outbox.id;"
 	}
 	steps += fmt.Sprintf("SELECT setval(%s, %d) FROM %s WHERE %s < %[2]d;", literal, highest, name, lastValue)
-	// Discard the checkpoints, because new events may already have reused old ids.
+	// Reset the subscribers' saved read positions, because new events may have reused old ids.
 	return r.run(ctx, steps+eventsdb.ForgetCheckpoints)
 }
 

@@ -12,7 +12,8 @@ type Format string
 
 const (
 	// FormatPlain is for tools that send a file as one query, such as golang-migrate, Rails and
-	// Django. psql runs it too.
+	// Django. psql runs it too. To upgrade an existing schema with such a tool, use [WriteFiles]: a
+	// [Script] from a version above 0 is the same as in FormatPSQL.
 	FormatPlain Format = "plain"
 	// FormatPSQL is for tools that send one statement at a time, such as psql. The script builds
 	// indexes concurrently, so it can adopt a large table while publishers keep running.

@@ -77,11 +77,15 @@ type WebhookConfig struct {
 	Log zerolog.Logger
 
 	// Permanent lists the statuses that make an event a dead letter without retries, because the
-	// receiver will never accept it. Every other status outside 2xx is retried. Nil selects
-	// [DefaultWebhookPermanent], and an empty slice makes no status permanent.
+	// receiver will never accept it. If several events in a row get such a status, all but the
+	// first are retried: see [dispatch.Permanent]. Every other status outside 2xx is retried. Nil
+	// selects [DefaultWebhookPermanent], and an empty slice makes no status permanent.
 	Permanent []int
 
 	// Timeout limits one request, from dialing until the response header arrives. Defaults to 30 s.
+	//
+	// Keep it below the worker's handler timeout. If that expires first, a missing response counts
+	// as a failed attempt of the event, and not as a sign that the receiver is down.
 	Timeout time.Duration
 
 	// Concurrency is the number of idle connections to keep open. Set it to the worker's
@@ -109,9 +113,11 @@ type WebhookConfig struct {
 // Redirects are not followed. An error begins with the status and the receiver's message, such as
 // "422 amount must be positive".
 //
-// 429 and 503 slow the subscriber down: see [dispatch.Throttled]. Retry-After pauses all requests
-// if it comes with 429, and delays only this event if it comes with 408, 425 or 5xx. The delay is
-// capped at 24 hours. None of these failures counts as an attempt, nor does a failure to connect,
+// 429 and 503 slow the subscriber down: see [dispatch.Throttled] and [dispatch.Overloaded].
+// Retry-After pauses all requests if it comes with 429, and delays only this event's retry if it
+// comes with 408, 425 or 5xx. The delay is capped at 24 hours.
+//
+// An attempt does not count after 429, 503 or such a Retry-After, nor after a failure to connect,
 // directly or through a proxy.
 type Webhook struct {
 	target          string         // the URL without credentials

@@ -50,7 +50,7 @@ func WithoutAggregateKey(e *event.Event) *event.Event {
 				continue
 			}
 		}
-		kept = append(kept, `,"`+name+`":`...) // All yields names that are still JSON-escaped
+		kept = append(kept, `,"`+name+`":`...)
 		kept = append(kept, value...)
 	}
 	if kept != nil {

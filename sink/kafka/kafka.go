@@ -88,7 +88,7 @@ func open(a *sink.Address, source string, userOpts []kgo.Opt) (*Sink, error) {
 	compression := a.Choice("compression", "none", "gzip", "snappy", "lz4", "zstd")
 
 	s, err := connect(a, userOpts,
-		// With 64 handlers, lingering reduces the throughput from 53,000 events/s to 5,700.
+		// With 64 handlers, waiting to fill a batch cuts throughput from 53,000 events/s to 5,700.
 		kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(codecs[compression]),
 		kgo.ProducerBatchMaxBytes(int32(max(maxBytes, 1))),

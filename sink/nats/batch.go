@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// minBatchRun is the number of events of one aggregate from which a JetStream batch pays off.
+	// minBatchRun is the minimum number of events of one aggregate for a JetStream batch to pay
+	// off.
 	minBatchRun = 5
 	// A stream deduplicates only messages that are published individually, so batches are disabled
 	// while duplicates are likely. After its start, a worker can repeat the events of a crashed

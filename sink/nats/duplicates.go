@@ -15,9 +15,10 @@ import (
 // messageID returns the Nats-Msg-Id for e, by which a stream detects duplicates. Normally that is
 // the event's public id, which consumers may rely on.
 //
-// A stream drops a message with a known id even if the subject differs. So the id is derived in
-// three cases: in a replay, if several sinks share the stream, and in a named group of workers,
-// which cannot know about the sinks of other processes.
+// A stream drops a message with a known id even if the subject differs. So in three cases the id is
+// a hash that also covers the subject, the replay and the group: in a replay, if several sinks
+// share the stream, and in a named group of workers, which cannot know about the sinks of other
+// processes.
 func messageID(e *event.Event, subject, replay, group string, shared bool) string {
 	if group != "" {
 		return uuid.NewSHA1(e.PublicID, []byte(subject+" "+replay+" "+group)).String()

@@ -54,9 +54,9 @@ func (c *connection) declareExchange() error {
 // type and arguments.
 //
 // The virtual host determines the type of a new queue, and AMQP cannot query it. So the first
-// attempt uses the arguments for a quorum queue, and the second uses classic. A quorum queue needs
-// its own arguments because it ignores exclusive consumers, and because RabbitMQ 4 by default drops
-// its messages after 20 redeliveries.
+// attempt uses the arguments for a quorum queue, and the second uses those in the parameter
+// classic. A quorum queue needs its own arguments because it ignores exclusive consumers, and
+// because RabbitMQ 4 by default drops its messages after 20 redeliveries.
 func (c *connection) declareEventQueue(name string, classic amqp.Table) error {
 	_, err := c.findQueue(name)
 	if !hasCode(err, amqp.NotFound) {

@@ -47,8 +47,8 @@ const (
 	poolSize = 8
 )
 
-// Sink adds each event to a stream, with its headers as fields and its data as the field "data".
-// The events of a batch that go to the same stream are added atomically, in one MULTI.
+// Sink adds each event to a stream, with the message's headers as fields and its body as the field
+// "data". The events of a batch that go to the same stream are added atomically, in one MULTI.
 type Sink struct {
 	connector *connector
 	stream    message.Template
