@@ -198,7 +198,7 @@ func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
 
 // describeOthers explains how an action for one subscriber affects the other subscribers. A failure
 // that is stored in the event's own row, rather than per subscriber, applies to the whole unnamed
-// (default) group. That group may have gained subscribers since the failure.
+// group. That group may have gained subscribers since the failure.
 func (p *confirmPage) describeOthers(o *admin.Overview, verb admin.Verb, parts []admin.Part) {
 	var unnamed []string
 	for _, s := range o.Subscribers {

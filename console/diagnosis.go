@@ -20,9 +20,9 @@ import (
 // watchDatabase lets a page explain a hanging database instead of timing out. It returns a context
 // that is cancelled if the request waits for a locked table, with the lock as its cause.
 //
-// For the overview, the context is also cancelled if the pool is full or the database does not
-// respond. Other pages keep waiting then, so that an operator can still act. Actions are not
-// watched, because they have their own lock timeout.
+// For the overview page, the context is also cancelled if the pool is full or the database does not
+// respond. In those two cases other pages keep waiting, so that an operator can still act. Actions
+// (POST requests) are not watched, because they have their own lock timeout.
 func (c *Console) watchDatabase(ctx context.Context, r *http.Request) (watched context.Context, stop func()) {
 	if r.Method == http.MethodPost {
 		return ctx, func() {}

@@ -27,7 +27,7 @@ type overviewPage struct {
 	Scheduled   admin.Scheduled
 	Vitals      []vital
 	ChartStart  string     // the time at the left edge of the charts
-	Groups      []groupRow // empty if there is only the unnamed (default) group
+	Groups      []groupRow // empty if there is only the unnamed group
 	Subscribers []subscriberRow
 	Facts       []fact
 	Replicas    []replicaRow

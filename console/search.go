@@ -27,8 +27,8 @@ func parseSearch(v url.Values) admin.Query {
 	return q
 }
 
-// searchLink returns the URL of a search's first step. consented is true if the user has agreed
-// that the payload search is logged.
+// searchLink returns the URL that starts a search at the newest event. consented is true if the
+// user has agreed that the payload search is logged.
 func searchLink(f admin.Filter, q admin.Query, consented bool) string {
 	v := filterParams(f)
 	v["data"] = q.Data

@@ -56,7 +56,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 		p.Notice = "Queued " + words.Quantity(replayed, "event") + " for the replay. The lag shows what is left."
 	}
 
-	// Show the overall verdict in the cases where its cause may not be listed as a problem.
+	// Show the health of the whole outbox if the problems on this page may not explain it.
 	if o.Verdict == admin.Bad || o.Standby || o.Verdict == admin.Warn && len(o.Problems) == 0 {
 		p.Warning = o.Headline + ". " + o.Summary
 	}

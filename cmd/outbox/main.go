@@ -43,8 +43,8 @@ const duplicateSignalWindow = 500 * time.Millisecond
 // signalContext returns a context that the first SIGINT, SIGTERM or SIGHUP cancels. A second signal
 // exits the process immediately. Under nohup, SIGHUP stays ignored.
 func signalContext(ctx context.Context, stderr io.Writer) context.Context {
-	// Without this, SIGPIPE kills a Go program that writes to a closed standard output. Now the
-	// write fails instead. signal.Ignore would do too, but child processes inherit it.
+	// Catch SIGPIPE, so that a write to a closed standard output fails instead of killing the
+	// process. signal.Ignore has the same effect, but child processes would ignore the signal too.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 
 	ctx, cancel := context.WithCancel(ctx)

@@ -1,5 +1,5 @@
 // Package groups validates group names and builds qualified subscriber names. A group is one
-// service's worker together with its replicas. The unnamed (default) group has the empty name.
+// service's worker together with its replicas. The unnamed group has the empty name.
 package groups
 
 import (

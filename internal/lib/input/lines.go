@@ -43,8 +43,8 @@ func JSONLines(r io.Reader, limit int) iter.Seq2[Line, error] {
 }
 
 // lineReader splits a stream at each LF, and at each CR outside a JSON object or array. A CR inside
-// one does not end the line, because a script that wraps each line of a Windows file leaves it
-// there.
+// an object or array does not end the line: a script that wraps each line of a CRLF file in JSON
+// leaves the CR before the closing bracket.
 type lineReader struct {
 	src     *bufio.Reader
 	limit   int

@@ -58,8 +58,8 @@ func (k Keys) Sign(header http.Header, id string, at time.Time, body []byte) err
 	return nil
 }
 
-// Verify returns an error unless one of the keys has signed the request in the last 5 minutes.
-// Without keys it accepts everything.
+// Verify returns an error unless one of the keys has signed the request, with a timestamp within 5
+// minutes of now. Without keys it accepts everything.
 func (k Keys) Verify(header http.Header, body []byte) (err error) {
 	for _, webhook := range k {
 		err = webhook.Verify(body, header)

@@ -33,7 +33,7 @@ type Incident struct {
 	// Remedies lists at least one way to resolve the incident. The first has the fewest side
 	// effects.
 	Remedies []Remedy
-	// StopsAll is true if no worker can mark events.
+	// StopsAll is true if no worker can mark events as delivered.
 	StopsAll bool
 	// BlocksReads is true if a lock blocks even the reads of a table in schema events.
 	BlocksReads bool

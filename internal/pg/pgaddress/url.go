@@ -139,7 +139,8 @@ func (q *query) resolveAliases() error {
 var hostAndPort = regexp.MustCompile(`^([\w.-]+)(?:(?::|%3A)(\d+))?$`)
 
 // joinHosts translates SQLAlchemy's host=a:5432&host=b into comma-separated host and port lists.
-// libpq would use only the last host, so a URL that is valid for libpq is left unchanged.
+// foreign is true if the URL's scheme is not libpq's. A URL that is valid for libpq keeps its
+// meaning, which is that only the last host counts.
 func (q *query) joinHosts(foreign bool) {
 	var hosts, ports []string
 	for _, host := range q.all("host") {

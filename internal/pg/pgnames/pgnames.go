@@ -50,8 +50,9 @@ const (
 	ProgramLock int32 = 0x70726f67 // "prog"
 	// RosterLock is held by a transaction that changes the registered groups or subscribers.
 	RosterLock int32 = 0x726f7374 // "rost"
-	// GateLock is the gate. A sleeping owner holds it, and publishers try to take it. The second
-	// key is the OID of events.outbox (migration 00009_gate.sql).
+	// GateLock is the gate. An owner holds it while waiting for new events. Publishers try to take
+	// it in shared mode, and notify only if that fails. The second key is the OID of events.outbox
+	// (migration 00009_gate.sql).
 	GateLock int32 = 0x67617465 // "gate"
 	// ArchiveLock is held while events are archived. The second key is the OID of events.outbox.
 	ArchiveLock int32 = 0x61726368 // "arch"
@@ -77,7 +78,7 @@ const Partitions = 64
 
 // The prefixes of application_name.
 const (
-	// Application identifies any session of a worker.
+	// Application identifies any session of a worker or of a CLI command.
 	Application = "outbox/"
 	// OwnerApplication identifies an owner's session.
 	OwnerApplication = Application + "owner"
@@ -89,7 +90,7 @@ const (
 type Keys struct{ Owner, Setup, Member, Keeper, Partition, Program int32 }
 
 // KeysOf returns a group's lock keys. number is the group's number in events.outbox_group, or 0 for
-// the unnamed (default) group.
+// the unnamed group.
 func KeysOf(number int16) Keys {
 	n := int32(number)
 	return Keys{

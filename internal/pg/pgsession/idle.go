@@ -8,8 +8,10 @@ import (
 
 // idleTimeout is how long a transaction may be idle before the server terminates its session.
 // Without it, the transaction of a frozen process would block VACUUM, pg_repack and a pooler's
-// PAUSE. It must exceed the five seconds for which a pooled worker keeps starting handlers after
-// the server's last response.
+// PAUSE.
+//
+// The timeout must exceed five seconds. A worker behind a transaction pooler holds its locks in a
+// transaction, and keeps starting handlers for that long after the server's last response.
 const idleTimeout = "8s"
 
 const (

@@ -99,8 +99,9 @@ func restoreName(ctx context.Context, conn *pgconn.PgConn, name string) error {
 	return nil
 }
 
-// DropsNotifications reports whether [Config] made cfg for an owner's connection, which discards
-// notifications. On other connections, pgx buffers them until WaitForNotification is called.
+// DropsNotifications reports whether [Config] made cfg for an owner's connection, which holds a
+// worker's locks and discards notifications. On other connections, pgx buffers notifications until
+// WaitForNotification is called.
 func DropsNotifications(cfg *pgx.ConnConfig) bool {
 	return strings.HasPrefix(cfg.RuntimeParams["application_name"], pgnames.OwnerApplication)
 }

@@ -18,8 +18,8 @@ var (
 	// Holding is a transaction that stays open to hold an advisory lock behind a pooler. Its idle
 	// timeout releases the lock if the process freezes.
 	Holding = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
-	// Owning is like Holding, but holds a pooled worker's locks and keeps the shorter
-	// [idleTimeout].
+	// Owning is like Holding, but keeps the shorter [idleTimeout]. It holds the locks of a pooled
+	// worker, which connects only through a transaction pooler.
 	Owning = Writing
 )
 
@@ -44,9 +44,9 @@ var errOtherServer = errors.New("the pooler has sent a statement to another serv
 
 const pooledKey = "outbox/pooled"
 
-// ConnectPooled opens a connection for a pooled worker. The connection leaves no state in a
-// transaction pooler's sessions, except that they keep their last application_name. For that reason
-// it does not use an owner's name.
+// ConnectPooled opens a connection for a pooled worker. The only state that the connection leaves
+// in a transaction pooler's sessions is its application_name. That name therefore differs from the
+// one that identifies an owner, the worker that holds its group's lock.
 func ConnectPooled(ctx context.Context, base *pgx.ConnConfig) (*pgx.Conn, error) {
 	cfg := Config(base, "pooled")
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe

@@ -17,10 +17,12 @@ import (
 //     whole pages of events would fail.
 //   - Timeouts: the callers' contexts limit the time instead. Timeouts that were chosen for web
 //     requests would keep a backlog from draining, or an index from being built.
-//   - Search path: pg_catalog is searched first unless the path names it. So it is replaced by
-//     pg_none, which no schema can be called. Other schemas stay, for users' triggers and hooks.
+//   - Search path: pg_catalog must be searched first, which it is if the path does not name it. So
+//     its entry is replaced by pg_none, a name that no schema can have. Other schemas stay, for
+//     users' triggers and hooks.
 //   - Planner: the queries need index scans and nested loops. Some also need a sort or a sequential
-//     scan of the catalog. Disabling those inflates a plan's cost, and JIT would then take seconds.
+//     scan of the catalog. If the session disables either, JIT is turned off: the inflated cost of
+//     the plan would trigger a compilation that takes seconds.
 const requiredSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VALUES
 	('client_encoding', CASE pg_catalog.current_setting('server_encoding') WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END),
 	('default_transaction_isolation', 'read committed'),
@@ -58,8 +60,9 @@ func Dedicated(base *pgx.ConnConfig) *pgx.ConnConfig {
 // installSettings makes each connection of cfg apply the required settings, provided that it keeps
 // its server session. Otherwise a transaction pooler's next client would inherit them.
 //
-// Behind a proxy, that test needs a second connection from connect. If connect is nil, a proxied
-// connection gets only the startup parameters that poolers track for each client.
+// Behind a proxy, finding out whether a connection keeps its session needs a second connection,
+// which connect opens. If connect is nil, a proxied connection gets only the startup parameters
+// that poolers track for each client.
 func installSettings(cfg *pgx.ConnConfig, connect connector) {
 	if cfg.RuntimeParams == nil {
 		cfg.RuntimeParams = make(map[string]string)
@@ -68,7 +71,8 @@ func installSettings(cfg *pgx.ConnConfig, connect connector) {
 	delete(cfg.RuntimeParams, "datestyle")
 	cfg.RuntimeParams["DateStyle"] = "ISO"
 	if cfg.DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol {
-		// This mode also avoids prepared statements, but no setting affects its quoting.
+		// Exec mode avoids prepared statements too. Unlike the simple protocol, it does not quote
+		// parameters on the client, which depends on session settings.
 		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
 	}
 

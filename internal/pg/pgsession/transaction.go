@@ -35,8 +35,8 @@ func GetsSettings(db Beginner) bool {
 // Kind is a kind of transaction, represented by the SQL that begins it.
 type Kind string
 
-// The kinds of transactions. All except Handler apply the required settings and an idle timeout,
-// which defaults to [idleTimeout].
+// The kinds of transactions. All except Handler apply [requiredSettings] and an idle timeout, which
+// defaults to [idleTimeout].
 var (
 	// Writing uses READ COMMITTED, so that a statement sees the changes that were committed while
 	// the previous statement waited for a lock.

@@ -12,8 +12,8 @@ import (
 // can leave that setting behind.
 var ErrTriggersOff = errors.New("session_replication_role is replica, so the outbox's triggers and foreign keys do nothing")
 
-// CheckTriggers returns [ErrTriggersOff] if triggers do not fire in the session. The required
-// settings cannot correct this, because only privileged roles may change session_replication_role.
+// CheckTriggers returns [ErrTriggersOff] if triggers do not fire in the session. [requiredSettings]
+// cannot correct this, because only privileged roles may change session_replication_role.
 func CheckTriggers(ctx context.Context, on eventsdb.DBTX) error {
 	var role string
 	if err := Statements(on).QueryRow(ctx, "SHOW session_replication_role").Scan(&role); err != nil {

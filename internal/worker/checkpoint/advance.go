@@ -22,8 +22,9 @@ const (
 	publishersTimeout = 100 * time.Millisecond
 )
 
-// Advancer shrinks checkpoints, by removing the ids at which no unmarked event remains. Set
-// Horizon.Sequence before using it.
+// Advancer shrinks checkpoints. A checkpoint is the set of ids at which a subscriber may still have
+// events to handle, and its anchor is the newest event that it accounts for. Set Horizon.Sequence
+// before using an Advancer.
 type Advancer struct {
 	Horizon Horizon
 
@@ -33,8 +34,9 @@ type Advancer struct {
 	resumeAfter map[string]int64
 }
 
-// Round advances the checkpoints of the given subscribers up to the horizon. upToDate is false if
-// open transactions kept the horizon from reaching the sequence's current value.
+// Round advances the checkpoints of the given subscribers up to the horizon, the id up to which no
+// more events can be committed. upToDate is false if open transactions kept the horizon from
+// reaching the sequence's current value.
 func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers []string) (upToDate bool, err error) {
 	timeoutCtx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
@@ -61,8 +63,9 @@ func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers [
 	return upToDate, nil
 }
 
-// advance shrinks one checkpoint in two passes. Each pass stops at the first slice that removes
-// nothing, and resumes in the next round. So a backlog of any length costs two slices per round.
+// advance shrinks one checkpoint in two passes, which scan one slice of events per statement. Each
+// pass stops at the first slice that removes no id, and resumes in the next round. So a backlog of
+// any length costs two slices per round.
 func (a *Advancer) advance(ctx context.Context, q *eventsdb.Queries, anchor eventsdb.AnchorsRow) error {
 	// First pass: scan the new events above the anchor.
 	p := eventsdb.AdvanceCheckpointParams{Subscriber: anchor.Name, FromID: anchor.AnchorID + 1, ToID: a.Horizon.ID()}

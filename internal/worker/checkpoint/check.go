@@ -14,8 +14,9 @@ import (
 // before a worker relies on them. If ids have been reused, as after a restore, it discards the
 // checkpoints of all groups and reports true.
 //
-// Check reads two pages per subscriber. One of them is the sweep's next slice, so the sweep
-// eventually covers the table even if workers only ever run briefly.
+// Check reads two pages of events per subscriber. One page continues the sweep, the slow background
+// scan for events that a checkpoint has missed. So the sweep eventually covers the table even if
+// workers only ever run briefly.
 func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string, pageSize func() int64) (discarded bool, err error) {
 	var moved eventsdb.SaveSweepParams
 	for _, name := range subscribers {

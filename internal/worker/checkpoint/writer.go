@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// interval is the minimum time between two rounds. After a crash, the next worker rereads the
-	// ids since the last round.
+	// interval is the minimum time between two rounds of checkpoint updates. After a crash, the
+	// next worker rereads the events that were handled since the last round.
 	interval = 5 * time.Second
 	// startDelay postpones the first round, because a starting worker has more urgent work.
 	startDelay = time.Second
@@ -51,7 +51,8 @@ func NewWriter(q *eventsdb.Queries, sequence string, subscribers []string, log z
 // Wake requests a round of checkpoint updates. It never blocks.
 func (w *Writer) Wake() { pause.Signal(w.wake) }
 
-// Swept records the id after which a subscriber's sweep resumes. The next round saves it.
+// Swept records the id after which a subscriber's sweep resumes. The sweep is the slow background
+// scan for events that the checkpoint has missed. The next round saves the id.
 func (w *Writer) Swept(subscriber string, id int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

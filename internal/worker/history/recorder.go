@@ -67,7 +67,7 @@ type Recorder struct {
 	dropped     int                // the number of attempts lost to a full queue
 	failures    map[string]Away    // each subscriber's latest failure, with Since unset
 	seen        map[typeUsage]bool // true once the usage has been written
-	storedNames map[string]string  // a cache that saves Called an allocation
+	storedNames map[string]string  // storedName's cache, which avoids an allocation per call
 
 	// The remaining fields belong to the goroutine of Run.
 	minute       time.Time // the start of the current minute

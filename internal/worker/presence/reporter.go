@@ -117,9 +117,9 @@ func (r *Reporter) write(ctx context.Context, report Report) error {
 }
 
 // isStaleReadOnly reports whether the setting that made a session read-only has since been removed.
-// A pooler's sessions can outlive the setting in this way. Operators cannot see that state, so the
-// reporter overrides the session's default to report it. It never overrides a setting that is still
-// in effect.
+// A pooler's sessions can stay read-only in this way, which operators cannot see. So in this case
+// the reporter writes its report in a READ WRITE transaction. It never overrides a setting that is
+// still in effect.
 func isStaleReadOnly(ctx context.Context, conn *pgx.Conn) bool {
 	self := incident.Workers{Roles: []string{conn.Config().User}}
 	setting, err := incident.FindReadOnly(ctx, eventsdb.New(pgsession.Statements(conn)), self)

@@ -20,8 +20,9 @@ func (r *Registrar) withSkippedEvents(s snapshot) []Subscriber {
 	return behind
 }
 
-// oweSkipped queues one page of skipped events for delivery, as owed rows. Those rows also block
-// the later events of their aggregates. It reports whether there was a page left to process.
+// oweSkipped queues one page of skipped events for delivery, as rows of events.outbox_owed. Those
+// rows also block the later events of their aggregates. oweSkipped reports whether there was a page
+// left to process.
 //
 // Events that the old workers have not marked yet are queued too, because those workers' last
 // writes may still be in progress.
@@ -51,8 +52,9 @@ func (r *Registrar) oweSkipped(ctx context.Context, q *eventsdb.Queries, s snaps
 	return false, nil
 }
 
-// markPeriodsServed records that sub's periods contain no more skipped events of its types. It
-// deletes the periods, unless a standby with other types still needs them.
+// markPeriodsServed records that all skipped events of sub's types have been queued. It deletes
+// sub's periods (the times during which events were skipped), unless a standby with other types
+// still needs them.
 func (r *Registrar) markPeriodsServed(ctx context.Context, q *eventsdb.Queries, s snapshot, sub Subscriber) error {
 	needed := false
 	for _, period := range r.periodsOf(s, sub) {

@@ -11,7 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// changes is the difference between a worker's program and the roster in the database.
+// changes is the difference between a worker's configuration (its [Program]) and the roster, the
+// groups and subscribers that are registered in the database.
 type changes struct {
 	// added lists the subscribers that are not registered yet.
 	added []Subscriber
@@ -21,8 +22,9 @@ type changes struct {
 	retyped []Subscriber
 	// missing lists the registered subscribers that the program has newly left out.
 	missing []string
-	// heirs is set when a subscriber joins the unnamed group. Failures in the columns of
-	// events.outbox name no subscriber, so they become owed rows of these earlier subscribers.
+	// heirs lists the unnamed group's existing subscribers if another one is joining. They inherit
+	// the failures in the columns of events.outbox, which name no subscriber, as rows of
+	// events.outbox_owed.
 	heirs []Subscriber
 	// hookChanged is true if the group has gained or lost a hook. See [Program.Hooked].
 	hookChanged bool

@@ -16,9 +16,9 @@ const unclaimedSampleSize = 100
 // claim assigns unclaimed events to the subscribers that now want them. An unclaimed event became a
 // dead letter because its type had no subscriber.
 //
-// There can be millions of them, so claim normally scans them only if typesChanged is true.
-// Otherwise it first samples the newest ones, which a worker may have written before it learned of
-// an earlier change.
+// There can be millions of unclaimed events, so claim normally scans them only if typesChanged is
+// true. Otherwise it samples the newest ones, and scans only if a subscriber wants one of those. A
+// worker may have dead-lettered them before it learned of an earlier change of types.
 func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, typesChanged bool) error {
 	subscriptions := flattenPatterns(r.Subscribers)
 	needed := typesChanged

@@ -35,8 +35,9 @@ func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queri
 	})
 }
 
-// nextDeliveries returns the next page of event ids to convert. It deliberately uses the owner's
-// session, because standbys terminate that session if it stays idle for long.
+// nextDeliveries returns the next page of event ids to convert. It queries through owner, the
+// session that holds the worker's ownership lock, to keep that session busy. Standby workers
+// terminate the session if it stays idle for long.
 func nextDeliveries(ctx context.Context, owner *eventsdb.Queries, after, pageSize int64) ([]int64, error) {
 	table, err := owner.DeliveryTable(ctx)
 	if err != nil || !table.Used {

@@ -32,8 +32,8 @@ func (r *Registrar) addSubscribers(ctx context.Context, q *eventsdb.Queries, s s
 	return nil
 }
 
-// endPollersAttempts turns the events that the service's own poller has given up on into dead
-// letters. It applies only to an adopted table.
+// endPollersAttempts applies to a table that the service's own poller processed before Outbox
+// adopted it. The events that this poller has given up on become dead letters.
 func (r *Registrar) endPollersAttempts(ctx context.Context, q *eventsdb.Queries) error {
 	p := eventsdb.EndPollersAttemptsParams{AfterID: math.MinInt64}
 	for {
@@ -47,8 +47,9 @@ func (r *Registrar) endPollersAttempts(ctx context.Context, q *eventsdb.Queries)
 }
 
 // addToUnnamedGroup adds a subscriber that starts with the unpublished events, except for the dead
-// letters in the columns of events.outbox. The dead letters that are about to become owed rows of
-// heirs would then look pending, so they are marked as done for the new subscriber.
+// letters in the columns of events.outbox. Those dead letters are about to move to
+// events.outbox_owed, as rows of heirs, the group's existing subscribers. The events would then
+// look pending to the new subscriber, so they are marked as done for it.
 func (r *Registrar) addToUnnamedGroup(ctx context.Context, q *eventsdb.Queries, sub Subscriber, heirs []Subscriber) error {
 	err := q.AddSubscriber(ctx, eventsdb.AddSubscriberParams{Name: sub.Name, Types: sub.Types, Patterns: sub.Patterns, Since: infinity})
 	if err != nil || len(heirs) == 0 {
@@ -60,8 +61,9 @@ func (r *Registrar) addToUnnamedGroup(ctx context.Context, q *eventsdb.Queries, 
 // addToNamedGroup adds a subscriber that starts with the events that were unpublished at its start
 // time. That time is now or [Program.Since], unless a standby announced the subscriber earlier.
 //
-// published_at has no index, so an arbitrary start time in the past needs a full table scan. For
-// now and for a standby's start, the events are known and become the subscriber's checkpoint.
+// published_at has no index, so an arbitrary start time in the past needs a full table scan. If the
+// start time is now or that of a standby's announcement, the events are already known. They become
+// the subscriber's checkpoint, the set of ids that it still has to read.
 func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s snapshot, sub Subscriber, beginsNow bool) error {
 	since := pgtype.Timestamptz{Time: r.Since, Valid: true}
 	var standby *periods.Period

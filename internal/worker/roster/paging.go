@@ -45,7 +45,7 @@ func (r *Registrar) beginPage() int64 {
 }
 
 // failureCursor pages through failed events in the order of (next_retry_at, id). It reads either a
-// subscriber's owed rows, or the failures in the columns of events.outbox.
+// subscriber's rows in events.outbox_owed, or the failures in the columns of events.outbox.
 type failureCursor struct {
 	at   pgtype.Timestamptz
 	id   int64

@@ -6,7 +6,7 @@
 // The package uses these terms:
 //
 //   - A program is the configuration that the replicas of one group share. See [Program].
-//   - The unnamed group is the default group, whose name is empty.
+//   - The unnamed group consists of the workers that set no group name.
 //   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
 //   - A lone subscriber is the only subscriber of the unnamed group. Its failures are stored in the
 //     columns of events.outbox instead of in owed rows.

@@ -104,9 +104,12 @@ func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) e
 	return err
 }
 
-// prepareCheckpoints does the checkpoint work that a roster change needs, before the roster lock is
-// taken. A change of types begins a period, which lists the checkpoint's unmarked ids in a single
-// statement, so the checkpoint must be small. A new subscriber's checkpoint needs the horizon.
+// prepareCheckpoints does the work on checkpoints (the ids that each subscriber still has to read)
+// that a roster change needs, before the roster lock is taken.
+//
+// If a subscriber's types change, a single statement copies the unhandled ids of its checkpoint to
+// events.outbox_period, so the checkpoint is shrunk first. A new subscriber's checkpoint needs the
+// horizon, the id up to which no more events can be committed.
 func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries, c changes) error {
 	if len(c.retyped) > 0 {
 		r.deadline.Stop() // Each statement of a round has its own timeout.
@@ -141,7 +144,8 @@ func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Q
 			return false, err
 		}
 	}
-	// Keep the time of the first registration, because a failover can lose that registration.
+	// Remember the time of the first registration. If a failover loses that registration, the next
+	// one must use the same start time.
 	if r.Since.IsZero() {
 		now, err := q.RosterTime(ctx)
 		if err != nil {
@@ -232,8 +236,8 @@ func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s snapshot, 
 	return q.SetGroupStamps(ctx, eventsdb.SetGroupStampsParams{Name: r.Group, Stamps: r.Hooked})
 }
 
-// assignFailures converts the next page of failures in the columns of events.outbox into owed rows
-// of heirs.
+// assignFailures moves the next page of failures from the columns of events.outbox to
+// events.outbox_owed, as rows of heirs, the unnamed group's existing subscribers.
 func (r *Registrar) assignFailures(ctx context.Context, q *eventsdb.Queries, heirs []Subscriber, position *failureCursor) error {
 	ids, err := position.nextRows(ctx, q, r.beginPage())
 	if err != nil || len(ids) == 0 {
@@ -280,8 +284,9 @@ func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries,
 	return nil
 }
 
-// forgetStaleReceipts deletes one page of receipts whose events no longer exist. A stale receipt
-// would make a handler skip a new event that reuses the id.
+// forgetStaleReceipts deletes one page of receipts whose events no longer exist. A receipt records
+// that a transactional handler has processed an event, so a stale one would make the handler skip a
+// new event that reuses the id.
 func (r *Registrar) forgetStaleReceipts(ctx context.Context, q *eventsdb.Queries) (more bool, err error) {
 	size := r.beginPage()
 	deleted, err := q.ForgetStaleReceipts(ctx, size)

@@ -63,7 +63,8 @@ func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) err
 	return nil
 }
 
-// periodChanges lists the periods that a standby still has to write.
+// periodChanges lists the periods that a standby still has to write. A period is a time during
+// which the active workers skip events that the standby subscribes to.
 type periodChanges struct {
 	extend []periods.Period // existing periods with additional awaited types
 	begin  []periods.Period // new periods

@@ -68,7 +68,7 @@ cannot tell.`,
 
 		all := catalogue.Merge(documents...)
 		if len(files) == 0 {
-			all, _ = catalogue.New(target.Database()) // It cannot fail without definitions.
+			all, _ = catalogue.New(target.Database()) // With no definitions, New cannot fail.
 		}
 		if target != nil {
 			if err := addSeen(cmd.Context(), app, target, all); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// FlagOnlyAnnotation marks a flag that no variable can set.
+// FlagOnlyAnnotation marks a flag that no environment variable can set.
 const FlagOnlyAnnotation = "outbox_flag_only"
 
 // MarkFlagOnly prevents variables from setting the named flags. Use it for flags that belong to a
@@ -53,8 +53,9 @@ func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 	return errors.Join(errs...)
 }
 
-// ReadWorkerVariable sets flag from the variable of workerFlag, its counterpart in `outbox run`,
-// unless flag is on the command line. A worker and a cron job often share one environment.
+// ReadWorkerVariable sets flag, unless it is already set, from the environment variable of
+// workerFlag, the equivalent flag of `outbox run`. A worker and a cron job that share one
+// environment then use the same value.
 func (a *App) ReadWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) error {
 	variable := VariableName(workerFlag)
 	if value := a.Env[variable]; value != "" && !flags.Changed(flag) {

@@ -51,7 +51,8 @@ func flagError(cmd *cobra.Command, err error) error {
 // FlagValueError returns the reason why a flag rejected its value, without pflag's copy of the
 // value.
 func FlagValueError(err error) error {
-	// --help fails with a NumError, because cobra adds it after bool flags have been wrapped.
+	// Only --help fails with a NumError. It keeps pflag's own parser, because cobra adds the flag
+	// after flagtype.AcceptBoolWords has replaced the parser of the other bool flags.
 	if e, ok := errors.AsType[*strconv.NumError](err); ok {
 		return fmt.Errorf("%s is not true or false", Quote(e.Num))
 	}

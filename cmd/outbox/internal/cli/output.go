@@ -46,9 +46,9 @@ func OutputError(err error) error {
 	return fmt.Errorf("write to standard output: %w", err)
 }
 
-// IsBrokenPipe reports whether err means only that the reader of standard output has exited, as
-// head does. Most commands then exit silently. A command that treats it as a failure wraps the
-// error, and IsBrokenPipe then returns false.
+// IsBrokenPipe reports whether err means only that the reader of standard output has exited, as in
+// `outbox tail | head`. Most commands then exit silently. To report the broken pipe as a failure, a
+// command wraps err with fmt.Errorf, which makes IsBrokenPipe return false.
 func IsBrokenPipe(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !IsBrokenPipe(part) })
@@ -68,7 +68,8 @@ func WriteJSON(w io.Writer, v any) error {
 
 func marshal(v any) ([]byte, error) {
 	if marshaler, ok := v.(json.Marshaler); ok {
-		return marshaler.MarshalJSON() // An encoder rejects more than 10,000 nesting levels.
+		// Bypass json.Encoder, which rejects more than 10,000 nesting levels.
+		return marshaler.MarshalJSON()
 	}
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)

@@ -20,8 +20,8 @@ import (
 var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH|DEMO)_|UPDATE$)|_SERVICE_(HOST|PORT)|_PORT_\d+_`)
 
 // reportUnknownVariables warns about each OUTBOX_ variable that looks like a misspelling. Other
-// unknown names may belong to the user's service, so only commands with a log mention them. Values
-// are never shown.
+// unknown names may belong to the user's service, so only long-running commands log them, at info
+// level. Values are never shown.
 func (a *App) reportUnknownVariables(cmd *cobra.Command) {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
 		return

@@ -8,8 +8,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// Version returns the release version. Other builds return the tag or commit that the go command
-// recorded, or "devel".
+// Version returns the version of a release build. For any other build it returns the tag or commit
+// that the go command recorded, or "devel".
 func Version() string {
 	info, _ := debug.ReadBuildInfo()
 	return cmp.Or(presence.ReleaseVersion, strings.Trim(info.Main.Version, "()"), "devel")

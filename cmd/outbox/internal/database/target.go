@@ -41,8 +41,8 @@ type Target struct {
 	// stderr receives the warning about row-level security. It is nil if the check is unnecessary
 	// or has already run.
 	stderr io.Writer
-	// SessionTimeout limits the first statement after the login, which a full pooler queues. 0
-	// means no limit.
+	// SessionTimeout limits the wait for the first statement after the login. A pooler without a
+	// free server session accepts the login, but queues that statement. Zero means no limit.
 	SessionTimeout time.Duration
 }
 

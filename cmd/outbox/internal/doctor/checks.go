@@ -79,7 +79,7 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 
 // checkWorkers reports the problems of `outbox status` that are about workers and groups.
 func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
-	// checkSchema reports an old version.
+	// Skip this check if the schema is outdated, which checkSchema reports.
 	if version, err := e.q.SchemaVersion(ctx); err != nil || version < migrations.Latest {
 		return "", err
 	}
@@ -119,7 +119,7 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	}
 
 	stopped := slices.ContainsFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Stops })
-	if stopped || o.Verdict == admin.Bad { // A problem reports the reason.
+	if stopped || o.Verdict == admin.Bad { // The cause gets a finding of its own.
 		return "", nil
 	}
 	if len(o.Groups) == 1 && o.Groups[0].OwnPoller {
@@ -264,7 +264,8 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 		return fmt.Sprintf("role %s has all privileges that a worker needs", e.server.Role), err
 	}
 
-	w, _ := admin.FindWorkers(ctx, e.Conn) // The role may not be allowed to do this either.
+	// Ignore the error: the role may also lack the privileges to list the workers.
+	w, _ := admin.FindWorkers(ctx, e.Conn)
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
 		return fmt.Sprintf("role %s is not the workers' role; they checked their privileges at startup",
 			e.server.Role), nil

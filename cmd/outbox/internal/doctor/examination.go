@@ -83,7 +83,9 @@ func (e *Examination) Count(r Result) (n int) {
 func (e *Examination) Run(ctx context.Context, checks []Check) {
 	conn, err := e.main.Connect(ctx)
 	if errors.Is(err, database.ErrSessionTimeout) && e.direct != e.main {
-		e.lock, _ = e.direct.FindLock(ctx) // The first error is reported below.
+		// A locked table may have filled the pooler, so look for the lock through the direct URL.
+		// If that fails too, only the error of Connect is reported.
+		e.lock, _ = e.direct.FindLock(ctx)
 	}
 	if e.lock != nil {
 		e.addIncident(e.lock)
@@ -198,7 +200,7 @@ func (e *Examination) hasFinding(check string) bool {
 }
 
 func (e *Examination) addIncident(found *incident.Incident) {
-	p, _ := admin.ProblemOf(found) // Every incident has a problem.
+	p, _ := admin.ProblemOf(found) // The conversion succeeds for every incident.
 	e.addProblem(p)
 }
 

@@ -27,8 +27,8 @@ type change struct {
 	supportsWait bool
 	// dryRun runs additional checks for --dry-run. It may be nil.
 	dryRun func(ctx context.Context, conn *pgx.Conn) error
-	// apply performs the action. The changes in its result are committed, even if it also returns
-	// an error.
+	// apply performs the action. It can fail partway: the result then counts the changes that were
+	// already committed.
 	apply func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error)
 }
 
@@ -114,8 +114,8 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	})
 }
 
-// unknownSubscriber returns a non-nil first result if the filter names an unknown subscriber. The
-// second result is the error of the query.
+// unknownSubscriber looks up the filter's subscriber, and returns an UnknownSubscriberError if
+// there is no such subscriber. The second result is non-nil only if the lookup itself fails.
 func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f admin.Filter) (*admin.UnknownSubscriberError, error) {
 	if f.Subscriber == "" {
 		return nil, nil

@@ -2,7 +2,7 @@
 // name, and calls package admin for the SQL.
 //
 // The subcommands that change events share two files: selection.go finds the events, and change.go
-// asks for confirmation.
+// adds the flags and asks for confirmation.
 //
 // An aggregate is the entity that an event is about. Its events are delivered in order, so a
 // retrying event blocks the later ones. A dead letter is an event that has failed permanently. It

@@ -111,7 +111,7 @@ func (s *searchProgress) note(next *int64) string {
 	switch {
 	case next == nil:
 		return text + "; the search is complete"
-	// A terminal would interpret control characters.
+	// Omit the command if it contains control characters, which a terminal would interpret.
 	case words.Clean(s.NextCommand) != s.NextCommand:
 		return fmt.Sprintf("%s; to search further back, add --after %d", text, *next)
 	}

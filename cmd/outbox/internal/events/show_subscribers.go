@@ -42,7 +42,8 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 			Text: SubscriberLabel(o.Subscriber) + ": " + answer,
 			Tone: tone,
 		})
-		// If LackedBy is empty, the event's own state already shows the failure.
+		// LackedBy lists the outstanding deliveries by subscriber. If it is empty, the state
+		// applies to the whole event, and the header already shows the failure.
 		if o.Outstanding != nil && len(d.LackedBy) > 0 {
 			facts = append(facts, d.failureFacts(*o.Outstanding)...)
 		}
@@ -76,7 +77,9 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 
 	switch {
 	case l.Subscriber == "" && len(d.LackedBy) > 0 && slices.ContainsFunc(d.Outcomes, admin.Outcome.Failed):
-		return nil // No flag can select only the failure that has no subscriber.
+		// --subscriber cannot select a failure that has no subscriber. Without that flag, the
+		// command would also change the other subscribers' failures.
+		return nil
 	case l.Subscriber == "" && d.Unclaimed():
 		return []screen.Fact{
 			{Name: "to deliver it", Text: "start a worker that subscribes to its type"},

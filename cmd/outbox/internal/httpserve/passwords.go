@@ -16,7 +16,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
-// Passwords maps the console's user names to their passwords. The empty name holds the token.
+// Passwords maps the console's user names to their passwords. The empty name holds the token, a
+// password that needs no user name.
 type Passwords map[string]consolePassword
 
 type consolePassword struct {

@@ -70,10 +70,12 @@ func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outb
 	return m, invalid
 }
 
-// idOrKey reads an aggregate id. A UUID in braces or without dashes stays a UUID for compatibility,
-// although [event.AggregateID] hashes it as a key.
+// idOrKey parses text as either an aggregate's UUID or its key, such as an order number. For
+// compatibility, a UUID in braces or without dashes counts as a UUID. That causes a warning,
+// because [event.AggregateID] treats those forms as keys and hashes them.
 func idOrKey(text string, warn func(string)) (id uuid.UUID, key string) {
-	if uuid.Validate(text) != nil { // uuid.Parse accepts any two characters as braces.
+	// Validate is stricter than uuid.Parse, which accepts any two characters as the braces.
+	if uuid.Validate(text) != nil {
 		return id, text
 	}
 	id = uuid.MustParse(text)

@@ -47,7 +47,7 @@ func (p *databaseProbe) query(ctx context.Context) error {
 		has_any_column_privilege('events.outbox', 'INSERT') AND has_any_column_privilege('events.outbox_received', 'INSERT')`).Scan(&readOnly,
 		&mayInsert)
 	switch {
-	case err != nil: // The error may name the server, and the response is public.
+	case err != nil: // Hide err: it may name the server, and the response is public.
 		return errors.New("the database does not answer")
 	case readOnly:
 		p.pool.Reset() // A new connection may reach the primary.

@@ -55,7 +55,8 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 		byFlag := flags.Changed("older-than")
 		err := errors.Join(app.ReadWorkerVariable(flags, "older-than", "retention"),
 			app.ReadWorkerVariable(flags, "require-audit", "audit"))
-		// Warn, because the variable may be meant only for a worker.
+		// Warn if OUTBOX_RETENTION shortens the retention, because it may be meant only for a
+		// worker.
 		if err == nil && !byFlag && o.Retention < admin.DefaultRetention {
 			app.Warn(fmt.Sprintf("%s shortens the retention from %s to %s; --older-than overrides it",
 				cli.VariableName("retention"), words.Duration(admin.DefaultRetention), words.Duration(o.Retention)),

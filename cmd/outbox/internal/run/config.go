@@ -39,7 +39,7 @@ func workerConfig(app *cli.App, cmd *cobra.Command, f *runFlags, target *databas
 			app.FlagSource("poll-interval"), c.PollInterval))
 	}
 	if c.ArchiveAt == "" {
-		// OUTBOX_RETENTION may be meant for `outbox archive`.
+		// Reject --retention but not OUTBOX_RETENTION, which may be meant for `outbox archive`.
 		if given("archive-zone") || given("retention") && !app.SetByVariable("retention") {
 			errs = append(errs, cli.UsageErrorf("%s and %s need --archive-at",
 				app.FlagSource("archive-zone"), app.FlagSource("retention")))

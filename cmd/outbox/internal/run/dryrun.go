@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// dryRun checks the remaining steps of a worker's startup. It prints where events would be
-// delivered, and which conditions it could not verify.
+// dryRun checks the startup steps that runWorker skips under --dry-run. It prints where events
+// would be delivered, and which conditions it could not verify.
 func dryRun(
 	ctx context.Context,
 	app *cli.App,

@@ -42,7 +42,8 @@ func supervise(
 	for {
 		select {
 		case err := <-ended:
-			if stdout != nil && stdout.Err() != nil { // It broke during a graceful stop.
+			// Standard output may have broken during a graceful stop.
+			if stdout != nil && stdout.Err() != nil {
 				return errors.Join(stdout.Err(), err)
 			}
 			return err

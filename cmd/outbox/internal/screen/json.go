@@ -10,7 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// indentedLevels bounds the indentation, which would grow with the square of the depth.
+// indentedLevels is the deepest level that is indented. Without a limit, the size of the output
+// would grow with the square of the nesting depth.
 const indentedLevels = 32
 
 var indentation = "\n" + strings.Repeat("  ", indentedLevels)

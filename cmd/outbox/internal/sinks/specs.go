@@ -7,7 +7,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// namedSpec matches a spec with a name, such as receipts=https://example.com/events.
+// namedSpec matches a spec (one sink in a value of --sink) that has a name, such as
+// receipts=https://example.com/events.
 var namedSpec = regexp.MustCompile(`^([\pL\pN][\pL\pN._-]*)=(.*)$`)
 
 // splitName splits a spec into its name, which may be empty, and the rest.

@@ -57,8 +57,9 @@ func (s *DeprecatedJSON) read(ctx context.Context, conn *pgx.Conn, o *admin.Over
 	})
 }
 
-// countPublished counts recently published events among the newest rows. If the backlog starts
-// below those rows, it also counts the rows just below the backlog, which were published last.
+// countPublished counts recently published events among the newest rows. If the oldest pending
+// event precedes those rows, the worker is behind. The rows just before that event were then
+// published most recently, so they are counted too.
 func (s *DeprecatedJSON) countPublished(ctx context.Context, q *eventsdb.Queries, oldestPending int64) error {
 	const bound = admin.CountAtMost + 1
 	var below eventsdb.CountPublishedRow

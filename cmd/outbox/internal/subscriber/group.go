@@ -71,7 +71,8 @@ group is written ''.`,
 			return err
 		}
 		for _, g := range all {
-			// Retiring a poller loses no event.
+			// Do not ask if the only subscriber is the placeholder for the service's own poller,
+			// because removing the placeholder loses no event.
 			onlyPoller := g.HasPoller && len(g.Subscribers) == 1
 			if g.Name == names[0] && !yes && !onlyPoller {
 				if confirmed, err := confirmLoss(ctx, app, conn, label, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !confirmed {

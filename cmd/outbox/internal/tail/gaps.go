@@ -9,8 +9,9 @@ import (
 // highest one.
 //
 // An event can still appear in a gap, because its id is allocated before its transaction commits.
-// After a rollback, the gap stays forever. A role that may only SELECT cannot distinguish the two,
-// so gaps do not time out. Each poll covers the newest gaps, and rotates through the older ones.
+// After a rollback, the gap stays forever. A role that may only SELECT cannot tell an open
+// transaction from a rollback, so gaps do not time out. Each poll covers the newest gaps, and
+// rotates through the older ones.
 type unseenIDs struct {
 	spans     []span // ascending and not adjacent
 	nextOlder int    // the index of the first older gap for the next poll

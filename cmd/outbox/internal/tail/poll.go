@@ -16,9 +16,10 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// landmark identifies the highest event seen, to detect that the table was truncated and its ids
-// restarted, as between test runs. In that case both the table's file node and the event differ.
-// The file node alone proves nothing, because VACUUM FULL changes it too.
+// landmark identifies the event with the highest id seen. It serves to detect that the table was
+// truncated and its ids restarted, as between test runs. In that case the table has a new file node
+// (relfilenode), and the event is gone or has a different time. A new file node alone proves
+// nothing, because VACUUM FULL changes it too.
 type landmark struct {
 	id         int64
 	occurredAt pgtype.Timestamptz

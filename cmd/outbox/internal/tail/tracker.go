@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// defaultOutcomeWait is how long a new event's line is delayed for its outcome, so that most
-	// events need only one line.
+	// defaultOutcomeWait is how long to wait for a new event's outcome before printing the event,
+	// so that most events need only one line.
 	defaultOutcomeWait = 3 * pollInterval
 	// maxTracked limits how many events are rechecked after they were printed. The oldest are
 	// evicted first.

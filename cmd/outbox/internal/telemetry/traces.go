@@ -162,8 +162,8 @@ func (c Config) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
 }
 
 // rejectForeignRedirect rejects a redirect to another server, which would receive the collector's
-// headers and path. It is a proxy function, because a custom http.Client would ignore the
-// exporter's TLS variables.
+// headers and path. The check is installed as the transport's Proxy function, because CheckRedirect
+// needs a custom http.Client, which would ignore the exporter's TLS variables.
 func rejectForeignRedirect(r *http.Request) (*url.URL, error) {
 	if r.Response != nil {
 		if from := r.Response.Request.URL; from.Host != r.URL.Host || from.Scheme == "https" && r.URL.Scheme != "https" {
