@@ -34,8 +34,9 @@ func copyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) erro
 	return nil
 }
 
-// Discard copies dead letters with save, and then deletes them. It skips parts that are no longer
-// dead letters. Use [Find] or [Choose] to get the parts. save must not be nil.
+// Discard copies dead letters with save, and then deletes them. It skips deliveries that are no
+// longer dead letters. Each [Part] identifies one delivery: use [Find] or [Choose] to get them.
+// save must not be nil.
 //
 // If a dead letter belongs to one of several subscribers, only that subscriber's delivery is
 // deleted. The whole event is copied, but it stays in the outbox. An event also stays while a named

@@ -64,8 +64,8 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 }
 
 // periodsVersion is the first schema version that records periods: time spans in which a standby
-// subscribes to types that the active workers skip. It also records which dead letters of an
-// adopted table each subscriber has skipped.
+// subscribes to types that the active workers skip. The same version began to record which
+// pre-existing dead letters each subscriber skipped when Outbox adopted a service's table.
 const periodsVersion = 20
 
 // ifSchemaHasPeriods runs change unless the schema is older than periodsVersion. Older schemas must
@@ -145,9 +145,9 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	}
 	return ifSchemaHasPeriods(ctx, q, func() error {
 		for _, subscriber := range subscribers {
-			// Without an unnamed group, the query treats every dead letter in events.outbox as one
-			// that predates the adoption of the table. A subscriber skips those regardless of their
-			// age, so no cutoff time is needed.
+			// Make the subscriber skip the dead letters that remain in events.outbox. The cutoff
+			// time (Before) can stay unset: now that there is no unnamed group, the query skips
+			// dead letters of any age.
 			all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
 			err := registration.PassDeadLetters(ctx, q, all, func() int64 { return batchSize })
 			if err != nil {

@@ -10,8 +10,8 @@ import (
 )
 
 // Pass turns retrying deliveries into dead letters, which unblocks the later events of their
-// aggregates. It skips parts that are not retrying, and returns the number of new dead letters. Use
-// [Find] or [Choose] to get the parts.
+// aggregates. It skips deliveries in any other state, and returns the number of new dead letters.
+// Each [Part] identifies one delivery: use [Find] or [Choose] to get them.
 //
 // Pass gives up ordering: if such a dead letter is retried, it arrives after the events that
 // overtook it.

@@ -155,8 +155,8 @@ func (b *verdictBuilder) claimContested(s subscription) bool {
 }
 
 // applyDeletion checks whether an apparent success during b.timeline[i] was really a deleted dead
-// letter. While another group still needs the event, a DELETE on events.outbox sets published_at
-// instead, just as a success in the unnamed group does.
+// letter. The two can look alike: if another group still needs the event, a trigger on
+// events.outbox cancels the DELETE and sets published_at, as a success in the unnamed group does.
 func (b *verdictBuilder) applyDeletion(i int) {
 	d := b.event
 	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""

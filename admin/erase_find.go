@@ -125,7 +125,8 @@ func (e *Erasure) countFailures(ctx context.Context, q *eventsdb.Queries, ids []
 	return n.Owed, err
 }
 
-// countTexts counts the rows that [eraseTarget.clearTexts] would change.
+// countTexts counts the operators' actions and the rows of worker statistics that may quote an
+// error of the target's events. [eraseTarget.clearTexts] clears those texts.
 func (t *eraseTarget) countTexts(ctx context.Context, q *eventsdb.Queries) error {
 	if len(t.ids) == 0 {
 		return nil

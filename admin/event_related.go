@@ -91,7 +91,7 @@ func causationID(payload json.RawMessage) uuid.UUID {
 }
 
 // findByPublicID returns the row id of the event with the given public id, or 0. Public ids are not
-// stored, so it computes them for up to limit events, going backwards from the row id below-1.
+// stored, so it computes them for up to limit events with a row id < below, newest first.
 func findByPublicID(ctx context.Context, q *eventsdb.Queries, id uuid.UUID, below, limit int64) (int64, error) {
 	facts, err := q.SchemaFacts(ctx)
 	if err != nil {

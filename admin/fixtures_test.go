@@ -104,7 +104,8 @@ func findParts(t *testing.T, db admin.DB, f admin.Filter) []admin.Part {
 	return parts
 }
 
-// wholeEvents returns a part without a subscriber for each id.
+// wholeEvents returns an [admin.Part] for each id that selects the event as a whole, rather than
+// its delivery to one subscriber.
 func wholeEvents(ids ...int64) (parts []admin.Part) {
 	for _, id := range ids {
 		parts = append(parts, admin.Part{Event: id})

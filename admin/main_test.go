@@ -39,8 +39,9 @@ const (
 	owedDead     = "10, 'Connection refused', 'infinity'"
 )
 
-// addOwedRow marks an event as published, but leaves its delivery to subscriber outstanding. Unless
-// that delivery is dead, the row also covers the later events of the aggregate.
+// addOwedRow marks an event as published, and inserts a row into events.outbox_owed that keeps its
+// delivery to subscriber outstanding. Unless that delivery is dead, the row also covers the later
+// events of the aggregate.
 func addOwedRow(t *testing.T, db *pgtest.DB, id int64, subscriber, owedState string) {
 	t.Helper()
 	exec(t, db, "UPDATE events.outbox SET published_at = now() WHERE id = $1", id)

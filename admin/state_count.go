@@ -263,9 +263,9 @@ func (c *backlogCounter) countScan(ctx context.Context, scan markScan) (err erro
 			return err
 		}
 
-		// A scan that starts at an estimated id can read any number of events that were published
-		// before the subscriber started. Those never count towards the limit, so also limit the
-		// number of scanned events.
+		// If scan.firstID is set, it is only an estimate of where the subscriber started. Any
+		// number of events above it may have been published before that start. Those do not count
+		// as unmarked and would never end the scan, so also limit the number of scanned events.
 		scannedTooMany := scan.firstID != allIDs.first && scanned > 2*c.limit
 		var remaining []string
 		for _, name := range scan.subscribers {

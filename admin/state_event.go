@@ -204,9 +204,9 @@ func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 		s.addSubscriber(m, row.PublishedAt, fromRow, inputs)
 	}
 
-	// Give an unpublished event an entry without a subscriber if no subscriber waits for it, or if
-	// its row holds a failure that no subscriber's entry shows. Skip this for a roster of one named
-	// group, because named groups ignore the retry columns of events.outbox.
+	// An unpublished event gets an entry for the event as a whole in two cases: no subscriber waits
+	// for it, or its row holds a failure that no subscriber's entry shows. Neither applies if r is
+	// restricted to a named group, because named groups ignore the retry columns of events.outbox.
 	if !row.PublishedAt.Valid && !r.namedGroupOnly {
 		s.NextRetryAt = fromRow.NextRetryAt
 		rowListed := slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow })

@@ -52,7 +52,7 @@ type SubscriberStatus struct {
 	// start, after an absence, or after a change of types.
 	Started *float64
 
-	ownPoller     bool       // the subscriber stands for the service's own poller
+	ownPoller     bool       // a placeholder for the service's pre-Outbox poller; see [OwnPoller]
 	down          bool       // the subscriber's group has no worker
 	failing, dead Number     // Failing and Dead, with their lower-bound flags
 	late          *lateEvent // nil unless the subscriber lags by more than slowAfter

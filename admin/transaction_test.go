@@ -65,7 +65,8 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 	check("a transaction of the caller", "1h", "1h", "1h")
 }
 
-// A long pause is split over several transactions, so that it does not delay pg_repack or a pooler.
+// Archive splits a long pause between two batches over several transactions, so that the pause does
+// not delay pg_repack or a pooler.
 func TestArchivePausesInShortTransactions(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -150,7 +150,7 @@ func (l *fetchLoop) loadSpans(ctx context.Context, r *reader) error {
 type fetchResult struct {
 	used      bool          // at least one reader could use the page
 	empty     bool          // the page had neither new rows nor late commits
-	newEvents int           // events that the first such reader did not yet have in memory
+	newEvents int           // events that were new to the first reader that used the page
 	took      time.Duration // duration of the query
 }
 

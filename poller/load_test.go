@@ -53,8 +53,9 @@ func (db *modelDB) beginWithEvent(aggregate int) *transaction {
 	return tx
 }
 
-// A few batches cover all aggregates, so most handler slots appear idle. The queued events must
-// still stay in memory, or they would be read twice.
+// With a batch handler, a few calls handle all aggregates at once, so most handler slots appear
+// idle. The queued events must not be evicted to find work for those slots, or they would be read
+// twice.
 func TestBatchDrainReloadsNothing(t *testing.T) {
 	t.Parallel()
 	const (

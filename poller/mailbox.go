@@ -9,9 +9,9 @@ import (
 
 // mailbox collects signals from other goroutines for the fetch loop.
 //
-// The loop empties the mailbox only between tasks. An event that is settled during a query
-// therefore still counts as in flight when the result arrives. That prevents a duplicate delivery,
-// because the query's snapshot may still show the event as pending.
+// The loop empties the mailbox only between tasks. If an event's outcome is committed during a
+// query, the event is therefore still in memory when the result arrives. That prevents a duplicate
+// delivery, because the query's snapshot may still show the event as pending.
 type mailbox struct {
 	mu      sync.Mutex
 	pending signals
@@ -24,7 +24,7 @@ type signals struct {
 	wakePending    bool                 // there may be new events
 	redriven       bool                 // events were made due, or a subscriber was changed
 	membersChanged bool                 // a replica has joined, left or released partitions
-	gateChanged    bool                 // the gate has changed state, or is trying again to close
+	gateChanged    bool                 // the [GateState] has changed, or closing is being retried
 	settled        [][]queue.Settlement // batches of committed outcomes
 }
 

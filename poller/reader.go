@@ -229,7 +229,8 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 	if err != nil {
 		return err
 	}
-	// Dead letters matter only if they could become retries without a notification.
+	// A dead letter blocks no events until an operator retries it. If a notification would report
+	// that retry, fetches need not check for blocked events just because dead letters exist.
 	found.HasDead = found.HasDead && !l.source.ListensForRetries()
 	if len(found.Rows) > 0 {
 		l.stats.wakes.retries.Add(1)

@@ -135,7 +135,8 @@ func (s *simulation) advanceToNextRetry() (moved bool) {
 	}
 	for _, r := range s.loop.readers {
 		d, _ := s.view().Due(context.Background(), r.Name, &r.retries, 0)
-		// A former worker's failures set no timer. The sweep finds them.
+		// A failure written by a worker that has lost the lock sets no timer in this worker. The
+		// sweep finds such retries.
 		if !s.overlap || !r.retries.Next.IsZero() {
 			advance(&r.retries, d)
 		}

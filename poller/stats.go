@@ -15,7 +15,7 @@ var epoch = time.Now()
 // stats holds the live values behind [Poller.Stats].
 type stats struct {
 	rescues     atomic.Int64
-	lastSweep   atomic.Int64 // nanoseconds since epoch
+	lastSweep   atomic.Int64 // offset from the variable epoch, in nanoseconds
 	oldestUS    atomic.Int64 // [Stats.OldestPending] in microseconds
 	unannounced atomic.Bool  // events arrive without notifications
 	members     atomic.Int64

@@ -61,8 +61,8 @@ func (l *fetchLoop) recallRetries(ctx context.Context, r *reader) error {
 	recalls := r.recalls
 	r.recalls = nil // If the statement fails, the events simply keep their backoff.
 	if l.drain != nil {
-		// Keep the backoff. The next drain would not know of the outage, and would count an early
-		// retry as another attempt.
+		// A drain (a run that exits when nothing is deliverable) keeps the backoff. The next run
+		// would not know of the outage, and would count an early retry as another attempt.
 		return nil
 	}
 	r.retries.Restart(time.Now())

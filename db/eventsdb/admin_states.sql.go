@@ -280,7 +280,8 @@ type KnownSubscribersRow struct {
 // right index. The legend in poller_fetch.sql explains them.
 // Returns the registered subscribers, and any other names that appear in owed rows.
 //
-//	own_poller  Whether it stands for the service's own poller. See admin_adoption.sql.
+//	own_poller  Whether it is the placeholder for the poller that the service ran before it adopted
+//	            Outbox. See admin_adoption.sql.
 //	served      Whether a worker is running it now, and so holds the lock of HoldSubscribers.
 //	owed        Whether it has a live owed row.
 //	onward      Whether it has a live onward row.

@@ -94,7 +94,7 @@ type IndexSizesRow struct {
 
 // Returns the size and the estimated number of entries of each outbox index, largest first.
 // `entries` is -1 before the first VACUUM or ANALYZE. `bytes` is 0 for an index that is dropped
-// concurrently.
+// while this query runs.
 func (q *Queries) IndexSizes(ctx context.Context) ([]IndexSizesRow, error) {
 	rows, err := q.db.Query(ctx, IndexSizes)
 	if err != nil {

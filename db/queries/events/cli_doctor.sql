@@ -61,7 +61,7 @@ ORDER BY s.slot_name;
 -- name: IndexSizes :many
 -- Returns the size and the estimated number of entries of each outbox index, largest first.
 -- `entries` is -1 before the first VACUUM or ANALYZE. `bytes` is 0 for an index that is dropped
--- concurrently.
+-- while this query runs.
 SELECT
     c.relname::text AS name,
     COALESCE(pg_relation_size(c.oid), 0)::bigint AS bytes,

@@ -35,8 +35,8 @@ SELECT EXISTS (
 )::boolean AS held;
 
 -- name: WakeGroups :exec
--- Wakes the workers of other groups, if there are any, after this worker has closed the gate. A
--- worker that went to sleep just as the gate opened was not notified of the events published while
--- the gate was open.
+-- Wakes the workers of other groups, if there are any, after this worker has closed the gate. One
+-- of them may have gone to sleep just as the gate opened. Publishers sent no NOTIFY while the gate
+-- was open, so that worker does not know of their events.
 SELECT pg_notify(sqlc.arg(channel)::text, '')
 WHERE EXISTS (SELECT FROM events.outbox_group);

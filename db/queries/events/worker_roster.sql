@@ -15,8 +15,8 @@
 --   block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
 --   checkpoint   The ids at which a subscriber may still have unprocessed events. The multirange
 --                '{(,)}' contains all ids, and means that there is no checkpoint.
---   walk         A backfill scan that runs before a subscriber reads, if it asks for earlier
---                events, was missing, or has dropped types. The column `walked` is its position.
+--   walk         A backfill scan that precedes delivery to a subscriber that asks for earlier
+--                events, was missing, or has dropped types. `walked` stores the scan's position.
 --
 -- The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0`, `COALESCE(published_at, ...) =`
 -- and `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
@@ -312,8 +312,8 @@ WHERE s.name = ANY (sqlc.arg(names)::text[])
 -- There are two kinds of walk. A full walk, which SaveSubscriber starts, reads all events and
 -- stores its position in `walked`. A partial walk, for a subscriber that has only dropped types,
 -- reads just the events that may be unmarked, and resumes at after_id. A partial walk must not set
--- `walked`: an earlier release would finish it as a full walk, and then assume that all marks have
--- been written.
+-- `walked`: a worker of an older Outbox version would finish it as a full walk, and then assume
+-- that all marks have been written.
 --
 -- The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
 -- last_id is the highest id in the table. No row is returned if another replica is running the

@@ -12,7 +12,9 @@ func TestCursor(t *testing.T) {
 		c.SetSpans([]Span{{c.position + 1, math.MaxInt64}}, true)
 		return c.RecordPage(ids, len(ids), limit)
 	}
-	// prove advances the watermark, with a sequence read that finds no holders and one more fetch.
+	// prove advances the watermark, the id at or below which no more events can be committed. That
+	// takes a read of the id sequence that finds no open publishing transaction, and one more
+	// fetch.
 	prove := func(c *Cursor, lastValue int64) {
 		c.RecordSequence(lastValue, nil)
 		c.RecordPage(nil, 0, 10)

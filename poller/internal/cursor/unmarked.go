@@ -35,9 +35,10 @@ func (c *Cursor) Tail() (after int64, ok bool) {
 	return 0, false
 }
 
-// RecordMark records that the subscriber's bit for id was set. The id can be above the position or
-// in a gap, if a reload of its aggregate found the event before a fetch did. Fetches do not check
-// bits, so the cursor must stop requesting that id.
+// RecordMark records that the subscriber's bit for id was set. If a reload of its aggregate found
+// the event before a fetch did, the id can be above the cursor's position, or in a gap (a range of
+// unseen ids below the position). Fetches do not check bits, so the cursor must stop requesting
+// that id.
 func (c *Cursor) RecordMark(id int64) {
 	if id > c.position {
 		c.ahead = unmarked{}

@@ -92,7 +92,8 @@ func (s *Source) Expand(
 }
 
 // Backfill runs one step of a subscriber's one-time scan of past events; see the query Walk.
-// progressed is false if another replica is running a step.
+// progressed is false if another replica is running a step or has finished the scan, or if replay
+// requests must be expanded first.
 func (s *Source) Backfill(
 	ctx context.Context, sub roster.Subscriber, after int64, limit int,
 ) (progress eventsdb.WalkRow, progressed bool, err error) {

@@ -111,7 +111,8 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 	return p, err
 }
 
-// ListensForRetries reports whether [Page.Retried] is reliable.
+// ListensForRetries reports whether the session is notified when a dead letter is retried. Only
+// then is [Page.Retried] reliable.
 func (s *Source) ListensForRetries() bool { return s.session.ListensForRetries() }
 
 // fetchNew reads only new rows, without checking whether they are blocked.

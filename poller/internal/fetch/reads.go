@@ -43,8 +43,8 @@ func patternsOf(readers []roster.Subscriber) (patterns []string) {
 	return patterns
 }
 
-// ByID reads the events with the given ids. The loop uses it for events that were committed after
-// the cursor had passed them.
+// ByID reads the events with the given ids. The fetch loop uses it for events that were committed
+// after its cursor had passed their ids.
 func (s *Source) ByID(
 	ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int,
 ) ([]*queue.Row, error) {

@@ -82,8 +82,8 @@ type Control struct {
 	breaker  breaker
 	lastCall Call // most recently started call
 	probes   int  // number of probes started
-	// newestID is the highest id that was waiting when a probe last preferred a new event. It is 0
-	// while calls are unrestricted.
+	// newestID identifies new arrivals: the events with a higher id. Every second probe raises it
+	// to the highest id that is waiting. It is 0 while calls are unrestricted.
 	newestID int64
 	recalls  []Recall
 }
@@ -260,8 +260,8 @@ func (c *Control) MayBePartialOutage() bool {
 // survive an erasure of the other aggregate.
 const parkedError = "not tried: the receiver is away"
 
-// Park returns a free retry with which a full queue can evict e without calling the handler. It
-// returns nil if the event must stay in memory.
+// Park lets a full queue evict e without calling the handler. It returns the outcome to store for
+// e, which is a free retry, or nil if e must stay in memory.
 func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
 	_, kindIsFailing := c.history.kinds[e.Kind]
 	awaitsFirstTry := c.breaker.open && c.breaker.rejecting && !e.Retry

@@ -100,8 +100,8 @@ func TestFailuresOfTwoAggregatesAreNoOutage(t *testing.T) {
 	}
 }
 
-// Events arrive one at a time, so the first failures count before the outage is detected. Repeated
-// outages must not advance a bad event along its retry schedule.
+// Events arrive one at a time, so the first of them use up an attempt before the outage is
+// detected. Repeated outages must not advance a bad event along its retry schedule.
 func TestFlappingKeepsTheLadder(t *testing.T) {
 	t.Parallel()
 	w := newSimulation(t)

@@ -109,10 +109,11 @@ func (h *history) recordOf(e Event, recoveries int) *record {
 
 // suspectIfInherited makes an event a suspect if the receiver has accepted other events, and the
 // event had already failed under an earlier worker or for another reason. Without this, short-lived
-// workers such as drains would never identify a bad event.
+// workers, such as those run by cron, would never identify a bad event.
 //
-// A failure after an outage is exempt if it is typical of a restarting receiver (mayFlap), because
-// [Control.Park] may have turned the event into a retry without any call.
+// After an outage, being a retry does not prove an earlier failure: [Control.Park] may have evicted
+// the event as a retry without any call. So the event is then spared if its failure is typical of a
+// restarting receiver (mayFlap).
 func (h *history) suspectIfInherited(r *record, mayFlap bool) {
 	if r.inherited && h.lastSuccess > 0 && (r.recoveries == 0 || !mayFlap) {
 		r.suspect = true

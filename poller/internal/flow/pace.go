@@ -182,7 +182,8 @@ func (p *pace) lower(call, latest Call, pause time.Duration, now time.Time) {
 		next = min(next, max(deepestCut, quotaPace))
 	}
 
-	// An exhausted quota does not reveal the rate after its renewal, so search again.
+	// A receiver that keeps refusing may have run out of quota. Its refusals say nothing about the
+	// rate that it will accept once the quota is renewed, so search again.
 	stuck := next < probePace && p.stuck(now)
 	p.searching = (p.searching && !endsSearch) || stuck
 	p.converged = p.converged || endsSearch

@@ -98,7 +98,7 @@ func (s *scenario) publishMixed(n int, share float64) {
 // checkRules compares the stored outcome of each call with the five rules.
 func (s *scenario) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome) {
 	counts := stored != nil && stored.Kind != dispatch.Delivered && !stored.Free
-	early := s.now < s.notBefore[e.ID] // the event was recalled after an outage
+	early := s.now < s.notBefore[e.ID] // the retry's backoff was cancelled after an outage
 	inOutage := s.wasOpen || s.breaker.open
 	if s.wasOpen && !s.breaker.open {
 		clear(s.failedBefore)

@@ -209,7 +209,8 @@ func (g *Gate) tryClose(queries *eventsdb.Queries) error {
 				g.wake()
 			}
 		} else {
-			// Report every attempt, because silent transactions can begin between two attempts.
+			// This informs the fetch loop even if the state was already Closing, because silent
+			// transactions can begin between two attempts.
 			g.setState(Closing)
 		}
 

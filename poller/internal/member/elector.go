@@ -144,8 +144,8 @@ func (e *Elector) campaign(ctx context.Context, conn *pgx.Conn) (*Ownership, err
 // errInRecovery makes the worker reconnect, since the URL may lead to the new primary by now.
 var errInRecovery = errors.New("the server is a standby (in recovery): no worker can own an outbox there")
 
-// await calls try until it returns an ownership or an error. Between attempts, it performs the
-// duties of a standby.
+// await calls try until it returns an ownership or an error. Once per [InspectInterval], it also
+// calls e.StandBy and checks the health of the sessions that hold the lock.
 func (e *Elector) await(
 	ctx context.Context, conn *pgx.Conn, try func(context.Context) (*Ownership, error),
 ) (*Ownership, error) {

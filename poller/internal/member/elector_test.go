@@ -32,7 +32,7 @@ type candidate struct {
 }
 
 // newCandidate connects a worker. setup is the checksum of its configuration, or 0 for a worker
-// that does not share the outbox.
+// that runs alone instead of sharing the events with other replicas.
 func newCandidate(t *testing.T, db *pgtest.DB, setup int32) *candidate {
 	t.Helper()
 	c := &candidate{elector: NewElector(Config{Program: setup, Setup: setup})}

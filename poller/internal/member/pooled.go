@@ -14,8 +14,8 @@ import (
 )
 
 // campaignPooled waits for the group's lock, like [Elector.campaign], but behind a transaction
-// pooler, where a worker needs three connections. The connections swap roles between attempts,
-// because a pooler may close one that stays idle.
+// pooler. There a worker needs three connections: one holds the lock, one probes the pooler, and
+// one fetches. They swap roles between attempts, because a pooler may close one that stays idle.
 func (e *Elector) campaignPooled(ctx context.Context, conn *pgx.Conn) (held *Ownership, err error) {
 	var extra [2]*pgx.Conn
 	for i := range extra {

@@ -10,9 +10,9 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// Once the clock stops, events can start only by bypassing the adaptive rate limit. The bypass
-// serves the newest aggregate first and keeps each aggregate in order. The aggregate that the
-// receiver has throttled must still wait for the rate limit.
+// The test stops advancing its fake clock after the receiver has throttled one aggregate. From then
+// on, events can start only by bypassing the adaptive rate limit. The bypass serves the newest
+// aggregate first and keeps each aggregate in order. The throttled aggregate must still wait.
 func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1, 0)

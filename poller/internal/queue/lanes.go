@@ -88,9 +88,9 @@ type Limits struct {
 	// BlockOnFailure makes a failed event block the later events of its aggregate (head-of-line
 	// blocking). It is set for the ordering PerAggregate.
 	BlockOnFailure bool
-	// Unsettled applies backpressure from the settler. No handler starts while this many expensive
-	// outcomes (see [Outcome.WritesRow]) are unsettled, so that a shutdown can write them all in
-	// time. Zero means no limit.
+	// Unsettled applies backpressure from the settler, which commits outcomes. No handler starts
+	// while this many expensive outcomes (see [Outcome.WritesRow]) are unsettled, so that a
+	// shutdown can write them all in time. Zero means no limit.
 	Unsettled int
 }
 
@@ -200,7 +200,8 @@ func (ls *Lanes) Oldest() (oldest time.Time) {
 	return oldest
 }
 
-// BusyAggregates returns the aggregate id of each event in flight, except for skipped events.
+// BusyAggregates returns the aggregate id of each event in flight, except for events that are
+// skipped because the subscriber does not want them.
 func (ls *Lanes) BusyAggregates() (ids []uuid.UUID) {
 	for _, r := range ls.InFlight() {
 		if !r.skipped() {

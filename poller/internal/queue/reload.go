@@ -7,8 +7,8 @@ import "github.com/outbox/outbox/poller/internal/partition"
 // when the lane needs it.
 
 // Defer records that an event waits in the database, so that its lane reloads it in id order. If
-// the event is in flight, it is reloaded after it is settled, because another delivery may have
-// been requested in the meantime.
+// the event is already in memory, it is reloaded once it is settled (its outcome is committed),
+// because another delivery may have been requested in the meantime.
 func (ls *Lanes) Defer(key Aggregate, id int64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -25,7 +25,7 @@ func (ls *Lanes) Startable() int {
 		return min(ls.limits.Concurrency-ls.running, fresh+retries)
 	}
 
-	// Flow control is limiting calls, and permits only one at a time.
+	// Flow control is limiting calls. Each permit is valid for starting only one call.
 	permit, _ := ls.flow.Permit(ls.nowIfNeeded())
 	switch permit {
 	case flow.None:
@@ -269,7 +269,8 @@ func (ls *Lanes) finish(r *Row, failed bool) (reload bool) {
 }
 
 // putBack requeues rows that had been started. It sorts the queue, because an event with a lower id
-// may have arrived in the meantime. Rows from before an erasure are reloaded instead.
+// may have arrived in the meantime. If an operator has erased any aggregate since the rows were
+// fetched, they may no longer exist, so they are reloaded instead.
 func (ls *Lanes) putBack(l *lane, rows ...*Row) {
 	l.queue = slices.Insert(l.queue, 0, rows...)
 	slices.SortFunc(l.queue, func(a, b *Row) int { return cmp.Compare(a.ID, b.ID) })

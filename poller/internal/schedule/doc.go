@@ -2,7 +2,7 @@
 // I/O; callers pass in the time.
 //
 // [Turns] shares the loop fairly among its tasks, [Retries] times the scans for due retries, and
-// [Pace] times the fetches of new events. There are two kinds of poll. An active poll replaces
-// notifications while publishers are not required to send them. A fallback poll is much rarer, and
-// guards against lost notifications.
+// [Pace] times the fetches of new events. There are two kinds of poll. An active poll finds new
+// events under high load, when the worker lets publishers skip NOTIFY. A fallback poll is much
+// rarer, and guards against lost notifications.
 package schedule

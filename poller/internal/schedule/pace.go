@@ -56,8 +56,9 @@ type PaceLimits struct {
 	// The gate stays open while each window of KeepWithin has at least KeepAt events.
 	KeepAt     int
 	KeepWithin time.Duration
-	// MinInterval is the time between active polls, unless the server is congested. While the gate
-	// is waiting to close, the interval doubles after each empty poll, up to MaxInterval.
+	// MinInterval is the time between active polls, unless the server is congested. Active polls
+	// continue after [Pace].Open turns false, until the gate has actually closed. During that time
+	// the interval doubles after each empty poll, up to MaxInterval.
 	MinInterval, MaxInterval time.Duration
 }
 
@@ -82,7 +83,7 @@ const (
 	frequentWithin = 50 * time.Millisecond
 )
 
-// Reason is why the loop fetches.
+// Reason is the reason for a fetch.
 type Reason int
 
 // The reasons for a fetch.

@@ -20,13 +20,13 @@ const (
 // bare Sync message, which does not start a transaction on the server.
 type pinger struct {
 	timer        *time.Timer
-	last         time.Duration // time of the last ping, relative to epoch
+	last         time.Duration // time of the last ping, as an offset from the variable epoch
 	minRoundTrip time.Duration // 0 before the first ping
 }
 
 // StartPings calls wake whenever [Session.Ping] is due, until stop is called. It also shortens the
-// watchdog's timeout, so that [SilenceTimeout] counts from the last response. Call it before
-// [Session.StartWatchdog].
+// watchdog's timeout to allow for the idle time before a ping, so that a dead connection is
+// detected about [SilenceTimeout] after the last response. Call it before [Session.StartWatchdog].
 func (s *Session) StartPings(wake func()) (stop func() bool) {
 	s.pings = &pinger{timer: time.AfterFunc(minPingInterval, wake)}
 	s.silence = SilenceTimeout - minPingInterval - minTransitTime

@@ -19,8 +19,8 @@ import (
 )
 
 // Session is the dedicated connection that holds the group's advisory lock. Every fetch runs on it,
-// so no fetch can succeed without the lock. Behind a transaction pooler, a [Hold] has the lock
-// instead, and confirms it after each statement.
+// so no fetch can succeed without the lock. A connection that goes through a transaction pooler is
+// called pooled. In that case a [Hold] has the lock instead, and confirms it after each statement.
 type Session struct {
 	// PID identifies the PostgreSQL backend that holds the lock.
 	PID int32
@@ -36,7 +36,7 @@ type Session struct {
 	plansResetAt time.Time    // when the cached query plans were last discarded
 	listening    bool         // Listen has succeeded
 	pings        *pinger      // nil unless StartPings was called
-	respondedAt  atomic.Int64 // time of the last response, in nanoseconds since epoch
+	respondedAt  atomic.Int64 // time of the last response, as an offset from the variable epoch
 
 	// The remaining fields serve the watchdog.
 	pool         *pgxpool.Pool

@@ -74,7 +74,7 @@ type settlerFixture struct {
 	// faults scripts the next writes: "" succeeds, "unavailable" fails, and "response lost" commits
 	// but returns an error.
 	faults       []string
-	poison       map[int64]bool // events for which only the substitute retry is accepted
+	poison       map[int64]bool // events rejected until the settler turns the outcome into a retry
 	unwritable   map[int64]bool // events for which every write is rejected
 	hookFailsFor atomic.Int64   // id of the event for which the hook fails
 	writes       int

@@ -277,8 +277,8 @@ func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan 
 }
 
 func (st *Store) writeColumns(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries, w *Writes) (err error) {
-	// Owed rows must be written first. An event without a subscriber becomes a dead letter only
-	// while it is still unpublished.
+	// Write to events.outbox_owed before setting published_at. An event without a subscriber gets a
+	// dead letter in that table, but only if the event is still unpublished.
 	if len(w.Settle.OwedIds) > 0 {
 		if err := writeBitsAndOwed(ctx, q, w, identities{}); err != nil {
 			return err

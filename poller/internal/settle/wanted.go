@@ -22,7 +22,8 @@ type wantedElsewhere struct {
 const wantedElsewhereTTL = time.Second
 
 // lookup returns a map from event type to whether another service subscribes to it. The map covers
-// every type in batch that has no subscriber in this worker. subscribers names this worker's own.
+// every type in batch that has no subscriber in this worker. subscribers holds the names of this
+// worker's subscribers.
 func (c *wantedElsewhere) lookup(ctx context.Context, q *eventsdb.Queries, subscribers []string, batch []queue.Outcome) (map[string]bool, error) {
 	if now := time.Now(); now.After(c.expiresAt) {
 		c.wanted = make(map[string]bool)
