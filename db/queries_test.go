@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -822,35 +823,97 @@ func TestReadSequence(t *testing.T) {
 	}
 }
 
-// A transaction is tracked by its top-level id, and not by the id of a savepoint.
+// A transaction is tracked by its 64-bit top-level id, and not by the id of a savepoint.
 func TestEndedTransactions(t *testing.T) {
 	t.Parallel()
-	d := pgtest.Database(t)
-	queries := eventsdb.New(d.Pool)
-	tx := must(d.Pool.Begin(t.Context()))(t)
-	add(t, tx, 1, isPending)
-	savepoint := must(tx.Begin(t.Context()))(t)
-	add(t, savepoint, 1, isPending)
-	want := value[string](t, tx, "SELECT pg_current_xact_id()::text")
+	const epoch = 1 << 32
+	for name, firstXid := range map[string]int64{
+		"epoch 0":           xidsPerPage + 10,
+		"epoch 1":           epoch + xidsPerPage + 10,
+		"from epoch 0 to 1": epoch - 3,
+		"from epoch 1 to 2": 2*epoch - 3,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := databaseAtXid(t, firstXid)
+			queries := eventsdb.New(d.Pool)
+			var publishers []eventsdb.DBTX
+			var xids []string
+			want := make(map[string]string)
+			for range 3 {
+				conn := d.Connect(t)
+				exec(t, conn, "BEGIN", "SAVEPOINT first")
+				add(t, conn, 1, isPending)
+				holder := value[string](t, conn, "SELECT virtualtransaction FROM pg_locks WHERE pid = pg_backend_pid() LIMIT 1")
+				want[holder] = value[string](t, conn, "SELECT pg_current_xact_id()::text")
+				xids = append(xids, want[holder])
+				publishers = append(publishers, conn)
+			}
+			checkOpen := func(when string) {
+				t.Helper()
+				var holders []string
+				for _, h := range must(queries.ReadSequence(t.Context(), sequence))(t)[1:] {
+					holders = append(holders, h.Holder)
+				}
+				got := make(map[string]string)
+				for _, row := range must(queries.TransactionIDs(t.Context(), holders))(t) {
+					got[row.Holder] = row.Xid
+				}
+				if !maps.Equal(got, want) {
+					t.Errorf("%s: the ids are %v, want %v", when, got, want)
+				}
+				ended := must(queries.EndedTransactions(t.Context(), slices.Collect(maps.Values(got))))(t)
+				if len(ended) > 0 {
+					t.Errorf("%s: %v have ended", when, ended)
+				}
+			}
 
-	var holders []string
-	for _, h := range must(queries.ReadSequence(t.Context(), sequence))(t)[1:] {
-		holders = append(holders, h.Holder)
+			// A snapshot's xmax is one more than the highest id that has ended.
+			checkOpen("at and above xmax")
+			exec(t, d.Pool, "SELECT pg_current_xact_id()")
+			checkOpen("below xmax")
+			for _, conn := range publishers {
+				exec(t, conn, "SAVEPOINT second")
+				add(t, conn, 1, isPending)
+			}
+			checkOpen("below xmax, with savepoints above it")
+
+			for i, conn := range publishers {
+				exec(t, conn, "COMMIT")
+				ended := must(queries.EndedTransactions(t.Context(), xids))(t)
+				if !slices.Equal(ended, xids[:i+1]) {
+					t.Errorf("%v have ended, want %v", ended, xids[:i+1])
+				}
+			}
+		})
 	}
-	found := must(queries.TransactionIDs(t.Context(), holders))(t)
-	if len(found) != 1 || found[0].Holder != holders[0] || found[0].Xid != want {
-		t.Fatalf("%v are %+v, want %s", holders, found, want)
-	}
-	ended := func() []string { return must(queries.EndedTransactions(t.Context(), []string{want}))(t) }
-	if list := ended(); len(list) > 0 {
-		t.Errorf("%v have ended", list)
-	}
-	if err := tx.Commit(t.Context()); err != nil {
+}
+
+// xidsPerPage is the number of transactions in one page of pg_xact.
+const xidsPerPage = 32768
+
+// databaseAtXid returns a database on a private server whose next transaction id is next.
+func databaseAtXid(t *testing.T, next int64) *pgtest.DB {
+	t.Helper()
+	server := pgtest.Cluster(t, func(o *temppg.Options) {
+		o.Settings = map[string]string{"autovacuum": "off"} // ANALYZE would use transaction ids.
+	})
+	d := pgtest.DatabaseOn(t, server)
+	binDir := value[string](t, d.Pool, "SELECT setting FROM pg_config WHERE name = 'BINDIR'")
+	exec(t, d.Pool, "VACUUM FREEZE") // Only frozen rows stay visible after the jump.
+	d.Pool.Reset()
+	if err := server.Halt(t.Context(), temppg.Fast); err != nil {
 		t.Fatal(err)
 	}
-	if list := ended(); !slices.Equal(list, []string{want}) {
-		t.Errorf("%v have ended, want %s", list, want)
+
+	// The server creates a page of pg_xact only for the page's first id, so start there.
+	pageStart := fmt.Sprint(uint32(next - next%xidsPerPage))
+	resetWAL(t, binDir, server.DataDir(), "-e", fmt.Sprint(next>>32), "-x", pageStart, "-u", pageStart)
+	if err := server.Resume(t.Context()); err != nil {
+		t.Fatal(err)
 	}
+	exec(t, d.Pool, fmt.Sprintf("DO $$ BEGIN WHILE pg_current_xact_id() < '%d' LOOP COMMIT; END LOOP; END $$", next-1))
+	return d
 }
 
 func TestSpecificationQueries(t *testing.T) {

@@ -120,7 +120,7 @@ func (q *Queries) ReadSequence(ctx context.Context, sequence string) ([]ReadSequ
 const TransactionIDs = `-- name: TransactionIDs :many
 SELECT
     l.virtualtransaction::text AS holder,
-    (s.xmax - max((s.xmax - l.transactionid::text::bigint) % 4294967296))::text AS xid
+    (s.xmax + min((l.transactionid::text::bigint - s.xmax)::bit(32)::integer))::text AS xid
 FROM
     pg_catalog.pg_locks l,
     (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS xmax) s
@@ -139,6 +139,9 @@ type TransactionIDsRow struct {
 // Returns the 64-bit transaction id of each given holder. pg_locks shows only 32 bits, so the epoch
 // is derived from the current snapshot. A holder's subtransactions have later ids of their own, so
 // the query takes the oldest id. A holder that has written nothing has no id, and is omitted.
+//
+// A running id can be below or above xmax, by less than 2^31. The cast through bit(32) gives that
+// signed distance, even across an epoch boundary.
 func (q *Queries) TransactionIDs(ctx context.Context, holders []string) ([]TransactionIDsRow, error) {
 	rows, err := q.db.Query(ctx, TransactionIDs, holders)
 	if err != nil {

@@ -55,9 +55,12 @@ WHERE
 -- Returns the 64-bit transaction id of each given holder. pg_locks shows only 32 bits, so the epoch
 -- is derived from the current snapshot. A holder's subtransactions have later ids of their own, so
 -- the query takes the oldest id. A holder that has written nothing has no id, and is omitted.
+--
+-- A running id can be below or above xmax, by less than 2^31. The cast through bit(32) gives that
+-- signed distance, even across an epoch boundary.
 SELECT
     l.virtualtransaction::text AS holder,
-    (s.xmax - max((s.xmax - l.transactionid::text::bigint) % 4294967296))::text AS xid
+    (s.xmax + min((l.transactionid::text::bigint - s.xmax)::bit(32)::integer))::text AS xid
 FROM
     pg_catalog.pg_locks l,
     (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS xmax) s
