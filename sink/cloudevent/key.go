@@ -50,7 +50,8 @@ func WithoutAggregateKey(e *event.Event) *event.Event {
 				continue
 			}
 		}
-		kept = append(kept, `,"`+name+`":`...)
+		kept = appendString(append(kept, ','), name)
+		kept = append(kept, ':')
 		kept = append(kept, value...)
 	}
 	if kept != nil {

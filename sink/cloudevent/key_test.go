@@ -115,3 +115,19 @@ func FuzzKey(f *testing.F) {
 		}
 	})
 }
+
+func TestWithoutAggregateKeyKeepsEscapedNames(t *testing.T) {
+	t.Parallel()
+	for _, attributes := range []event.Attributes{
+		`{"a\"b":1,"tenant":"x"}`,
+		`{"a\\":1,"tenant":"x"}`,
+		`{"a\nb":1}`,
+		`{"a\":1,\"tenant":"x"}`,
+	} {
+		e := eventWithKey("17")
+		e.Metadata.Attributes = attributes
+		if got := WithoutAggregateKey(e).Metadata.Attributes; got != attributes {
+			t.Errorf("%s became %s", attributes, got)
+		}
+	}
+}
