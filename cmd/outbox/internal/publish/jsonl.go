@@ -103,6 +103,9 @@ func (b batchReader) next(ctx context.Context) (*batch, error) {
 
 func (b *batch) lastLine() int { return b.lineNumbers[len(b.lineNumbers)-1] }
 
+// errUnconfirmed means that a batch may or may not have been committed.
+var errUnconfirmed = errors.New("the server did not confirm")
+
 // wrapError adds line numbers to an error from publishing the batch.
 func (b *batch) wrapError(err error) error {
 	if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
@@ -110,9 +113,11 @@ func (b *batch) wrapError(err error) error {
 		return fmt.Errorf("line %d: %s",
 			b.lineNumbers[first], fieldErrorsText(invalid.Fields, first, func(field string) string { return field }))
 	}
-	if _, answered := errors.AsType[*pgconn.PgError](err); !answered && !pgconn.SafeToRetry(err) {
-		return fmt.Errorf("the server did not confirm lines %d to %d: check whether they were published before you repeat them: %w",
-			b.lineNumbers[0], b.lastLine(), err)
+	// pgx marks ErrConnClosed as safe to retry, but also returns it for a lost response to COMMIT.
+	unsent := pgconn.SafeToRetry(err) && !errors.Is(err, pgconn.ErrConnClosed)
+	if _, answered := errors.AsType[*pgconn.PgError](err); !answered && !unsent {
+		return fmt.Errorf("%w lines %d to %d: check whether they were published before you repeat them: %w",
+			errUnconfirmed, b.lineNumbers[0], b.lastLine(), err)
 	}
 	return fmt.Errorf("lines %d to %d: %w", b.lineNumbers[0], b.lastLine(), err)
 }

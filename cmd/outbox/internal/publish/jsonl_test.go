@@ -229,7 +229,10 @@ func TestLinePublisherErrors(t *testing.T) {
 		defer cancel()
 		err := p.run(ctx, newBatchReader(ctx, strings.NewReader("\n"+eventLines(3)), ignoreWarning))
 		if err == nil || !strings.HasPrefix(err.Error(), "the server did not confirm lines 2 to 4: check whether they were published before you repeat them: ") {
-			t.Errorf("%v", err)
+			t.Fatalf("%v", err)
+		}
+		if strings.Contains(err.Error(), "nothing was published") {
+			t.Errorf("claims to know the outcome: %v", err)
 		}
 	})
 	t.Run("one that the server refused is not", func(t *testing.T) {

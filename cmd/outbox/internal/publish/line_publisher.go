@@ -93,6 +93,9 @@ func (p *linePublisher) withResumeHint(ctx context.Context, err error) error {
 		err = errors.New("interrupted")
 	}
 	if p.published == 0 {
+		if errors.Is(err, errUnconfirmed) {
+			return err
+		}
 		return fmt.Errorf("%w; nothing was published", err)
 	}
 	return fmt.Errorf("%w; published %s before that: resume from line %d",
