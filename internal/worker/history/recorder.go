@@ -177,7 +177,7 @@ func (r *Recorder) write(ctx context.Context, includeStats bool) {
 	case err != nil && !r.failing:
 		r.cfg.Log.Warn().Err(err).Msg("history_failing: failed attempts and rates are not recorded; events are delivered as before")
 		r.failing = true
-	case err == nil && r.failing:
+	case err == nil && r.failing && includeStats: // Otherwise writeMinute may still be failing.
 		r.cfg.Log.Info().Msg("history_recovered")
 		r.failing = false
 	}
