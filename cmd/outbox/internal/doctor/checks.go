@@ -365,6 +365,9 @@ func formatBytes(n int64) string {
 	for ; value >= 1024 && unit < len(units)-1; unit++ {
 		value /= 1024
 	}
+	if value >= 100 { // %.3g would use an exponent for values that round to 1000 or more.
+		return fmt.Sprintf("%.0f %s", value, units[unit])
+	}
 	return fmt.Sprintf("%.3g %s", value, units[unit])
 }
 
