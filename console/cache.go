@@ -23,13 +23,15 @@ const (
 // overviewCache shares the latest overview, the status report of the whole outbox, among requests.
 // The load on the database then does not grow with the number of viewers.
 type overviewCache struct {
-	mu     sync.Mutex // held while a request checks or refreshes the cache
-	newest atomic.Pointer[cachedOverview]
+	mu         sync.Mutex // held while a request checks or refreshes the cache
+	newest     atomic.Pointer[cachedOverview]
+	generation atomic.Int64 // incremented by expire
 }
 
 type cachedOverview struct {
 	*admin.Overview
-	at time.Time
+	at         time.Time
+	generation int64 // the cache's generation when the refresh began
 }
 
 // get returns an overview that is younger than maxAge. Concurrent callers wait for a refresh that
@@ -37,7 +39,9 @@ type cachedOverview struct {
 func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, maxAge time.Duration) (*admin.Overview, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if cached := c.newest.Load(); cached != nil && time.Since(cached.at) < maxAge {
+	generation := c.generation.Load()
+	cached := c.newest.Load()
+	if cached != nil && cached.generation == generation && time.Since(cached.at) < maxAge {
 		return cached.Overview, nil
 	}
 
@@ -51,7 +55,7 @@ func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, maxAge time.D
 	if err != nil {
 		return nil, err
 	}
-	c.newest.Store(&cachedOverview{o, time.Now()})
+	c.newest.Store(&cachedOverview{o, time.Now(), generation})
 	return o, nil
 }
 
@@ -64,8 +68,5 @@ func (c *overviewCache) last() *admin.Overview {
 }
 
 // expire forces the next get to refresh, so that the next page shows the effect of an action.
-func (c *overviewCache) expire() {
-	if t := c.newest.Load(); t != nil {
-		c.newest.Store(&cachedOverview{t.Overview, time.Time{}})
-	}
-}
+// It also expires the result of a refresh that is in progress, without waiting for it.
+func (c *overviewCache) expire() { c.generation.Add(1) }
