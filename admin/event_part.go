@@ -132,7 +132,7 @@ func (e *StateError) Error() string {
 
 	const maxListed = 5
 	if more := len(problems) - maxListed; more > 0 {
-		problems = append(problems[:maxListed], fmt.Sprintf("and so are %d more", more))
+		problems = append(problems[:maxListed], fmt.Sprintf("and %d more", more))
 	}
 	return strings.Join(problems, "; ")
 }
