@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -60,7 +61,8 @@ type ArchiveOptions struct {
 }
 
 // AllowFunc returns the subset of ids that [Archive] may delete. For example, audit.Recorded allows
-// only the events that have a copy in the audit table.
+// only the events that have a copy in the audit table. The function may modify ids. Archive ignores
+// any returned id that it did not offer.
 //
 // It runs inside the deleting transaction tx, while the events are locked. Like a [CopyFunc], it
 // may take as long as it needs.
@@ -254,12 +256,13 @@ func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveO
 	allowed := ids
 	if o.Allow != nil {
 		err = pgsession.Callback(ctx, tx, func() (err error) {
-			allowed, err = o.Allow(ctx, tx, ids)
+			allowed, err = o.Allow(ctx, tx, slices.Clone(ids))
 			return err
 		})
 		if err != nil {
 			return result, fmt.Errorf("ask which events may be deleted: %w", err)
 		}
+		allowed = onlyOffered(allowed, ids)
 		result.Withheld = int64(len(ids) - len(allowed))
 	}
 	if len(allowed) == 0 || o.DryRun {
@@ -278,6 +281,21 @@ func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveO
 	}
 	result.Events, err = q.DeletePublished(ctx, allowed)
 	return result, err
+}
+
+// onlyOffered returns the ids in allowed that are also in offered, without duplicates.
+func onlyOffered(allowed, offered []int64) (ids []int64) {
+	remaining := make(map[int64]bool, len(offered))
+	for _, id := range offered {
+		remaining[id] = true
+	}
+	for _, id := range allowed {
+		if remaining[id] {
+			ids = append(ids, id)
+			delete(remaining, id)
+		}
+	}
+	return ids
 }
 
 // advance moves the scan past the batch r, for which size rows were requested.

@@ -279,3 +279,36 @@ func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 		})
 	}
 }
+
+func TestArchiveIgnoresIDsThatWereNotOffered(t *testing.T) {
+	t.Parallel()
+	// Events 1 and 2 are offered, and event 3 is too recent.
+	for name, allow := range map[string]func(ids []int64) []int64{
+		"in a new slice": func([]int64) []int64 { return []int64{3, 1} },
+		"in place":       func(ids []int64) []int64 { return append(ids[:0], 3, 1) },
+		"repeated":       func([]int64) []int64 { return []int64{1, 1, 1} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := databaseWithEvents(t, isOld, isOld, isRecent)
+			var copied []int64
+			o := admin.ArchiveOptions{
+				Allow: func(_ context.Context, _ pgx.Tx, ids []int64) ([]int64, error) { return allow(ids), nil },
+				Copy: func(_ context.Context, _ pgx.Tx, ids []int64) error {
+					copied = append(copied, ids...)
+					return nil
+				},
+			}
+			for _, o.DryRun = range []bool{true, false} {
+				n, err := admin.Archive(t.Context(), db.Pool, o)
+				if err != nil || n != (admin.Archived{Events: 1, Withheld: 1}) {
+					t.Errorf("dry run %t: %+v (%v), want 1 deleted and 1 withheld", o.DryRun, n, err)
+				}
+			}
+			left := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox")
+			if !slices.Equal(copied, []int64{1}) || !slices.Equal(left, []int64{2, 3}) {
+				t.Errorf("copied %v and left %v, want [1] and [2 3]", copied, left)
+			}
+		})
+	}
+}
