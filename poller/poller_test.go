@@ -255,16 +255,33 @@ func TestFailures(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
-		insertMany(t, db.Pool, 40, 1) // more than DefaultLaneCap
+		insertMany(t, db.Pool, 40, 1)
+		other := insert(t, db.Pool, 2)
+		held, release := context.WithCancel(t.Context())
+		defer release()
 		b := start(t, db, func(_ context.Context, e *event.Event) error {
 			if e.ID == first {
+				<-held.Done()
 				return dispatch.Permanent(errHandler)
 			}
 			return nil
+		}, func(c *Config) {
+			// A lane may exceed LaneCap while the queue has room, so keep the queue small.
+			c.BatchSize = 5
+			c.MaxBatchSize = 5
+			c.Concurrency = 2
+			c.LaneCap = 4
 		})
-		b.waitRows(40, "published_at IS NOT NULL")
+		// Once the other aggregate's event is published, the cursor has passed the whole lane.
+		b.waitRows(1, "published_at IS NOT NULL")
+		if n := b.Stats().InFlight; n > 40 {
+			t.Fatalf("the lane did not overflow: %d events are in flight", n)
+		}
+		release()
+		b.waitRows(41, "published_at IS NOT NULL")
 		b.waitRows(1, "next_retry_at = 'infinity' AND retry_count = 10")
-		if ids := b.seen(); !slices.IsSorted(ids) {
+		ids := slices.DeleteFunc(b.seen(), func(id int64) bool { return id == other })
+		if !slices.IsSorted(ids) {
 			t.Errorf("handled out of order: %v", ids)
 		}
 	})
