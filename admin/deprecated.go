@@ -168,7 +168,7 @@ func RedriveAny(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 	return done, nil
 }
 
-// redrive retries the parts that choose returns, in one transaction. It locks the rows before
+// redrive retries the deliveries that choose returns, in one transaction. It locks the rows before
 // calling choose. Otherwise another session could retry a chosen dead letter first, and [Retry],
 // which also accepts retrying events, would retry it again.
 func redrive(

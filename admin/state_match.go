@@ -64,8 +64,8 @@ func (r *roster) scanPageWith(
 	return m.position(), nil
 }
 
-// normalize applies the default state to f, and resolves an ambiguous aggregate name. With the
-// state [All], naming the outbox's only subscriber selects every event.
+// normalize applies the default state to f, and resolves an ambiguous aggregate name. If f has the
+// state [All] and names the outbox's only subscriber, the subscriber condition is dropped.
 func (r *roster) normalize(ctx context.Context, f Filter) (Filter, error) {
 	f.State = cmp.Or(f.State, Unpublished)
 	if f.State == All && r.isOnlySubscriber(f.Subscriber) {

@@ -106,8 +106,8 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		return b, err
 	}
 	for _, g := range groups {
-		// This group stands for a poller that the service ran before it adopted Outbox. It never
-		// has a worker, so it must not be reported as down.
+		// An OwnPoller group stands for a poller that the service ran before it adopted Outbox.
+		// Such a group never has a worker, so it must not be reported as down.
 		if g.OwnPoller {
 			continue
 		}

@@ -45,8 +45,8 @@ type Wakes struct {
 	Notifications int64
 	// Calls counts calls to [Poller.Wake] by the embedding service.
 	Calls int64
-	// Gates counts how often the gate closed or lost its session. Events may have been committed
-	// without a notification just before. See [GateState].
+	// Gates counts how often the gate, the lock that makes publishers notify, closed or lost its
+	// session. Events may have been committed without a notification just before. See [GateState].
 	Gates int64
 	// Looks counts the polls made while publishers are not required to notify.
 	Looks int64

@@ -60,8 +60,8 @@ func (h *Runner) finishRun(run queue.Run, events []*event.Event, outcomes []disp
 	}
 }
 
-// decodeRuns returns the decoded events of a batch. It truncates each run, in place, before its
-// first undecodable event. That event is processed alone, and becomes a dead letter.
+// decodeRuns returns the decoded events of a batch. It truncates each run, in place, before the
+// run's first undecodable event. That event is processed alone, and becomes a dead letter.
 func (h *Runner) decodeRuns(runs []queue.Run) (events []*event.Event) {
 	for i, run := range runs {
 		for j, r := range run {
