@@ -117,6 +117,10 @@
 //	Undeliverable(err)  the event cannot be sent,   yes      nothing: dead letter at once
 //	                    e.g. it is too large
 //
+// For a malformed event, return Permanent if your own validation or the receiver rejects its data.
+// Data that cannot be decoded never reaches a typed handler: it fails with [ErrDecode] and is
+// retried like a plain error, because a newer build may decode it.
+//
 // "The aggregate" is the failed event and the later events of its aggregate, for this subscriber
 // only. With [NoOrdering], it is just the failed event. An attempt that does not count never leads
 // to a dead letter. The worker also takes the results of other events into account:
