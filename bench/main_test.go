@@ -20,10 +20,10 @@ const startTimeout = 5 * time.Minute
 
 // shared is the default server. Autovacuum is off, because it would slow down only one side of a
 // comparison.
-var shared = server{Server: benchserver.Server{Name: "bench", Patience: startTimeout, Settings: map[string]string{"autovacuum": "off"}}}
+var shared = server{Server: benchserver.Server{Name: "bench", StartTimeout: startTimeout, Settings: map[string]string{"autovacuum": "off"}}}
 
 // vacuumed is the server for long runs, which have no baseline. Autovacuum is on.
-var vacuumed = server{Server: benchserver.Server{Name: "bench", Patience: startTimeout}}
+var vacuumed = server{Server: benchserver.Server{Name: "bench", StartTimeout: startTimeout}}
 
 var budget = flag.Duration("for", -1, "how long to measure each workload; 0: each side drains one whole backlog; negative: the workload's own time")
 

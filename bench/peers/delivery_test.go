@@ -42,7 +42,7 @@ func TestDelivery(t *testing.T) {
 				t.Fatal(err)
 			}
 			seen := map[int]int{}
-			deadline := time.After(patience)
+			deadline := time.After(waitTimeout)
 			for complete := 0; complete < events; {
 				select {
 				case n := <-handled:
@@ -54,7 +54,7 @@ func TestDelivery(t *testing.T) {
 					t.Fatalf("only %d of %d events were handled by every group", complete, events)
 				}
 			}
-			if !bed.waitNone(t, bed.anyPending(), time.Now().Add(patience)) {
+			if !bed.waitNone(t, bed.anyPending(), time.Now().Add(waitTimeout)) {
 				t.Error("an event was handled and has no durable outcome")
 			}
 			stop()

@@ -41,7 +41,7 @@ func measureDrain(b *testing.B, c candidate) {
 	var first time.Time
 	select {
 	case first = <-began:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		b.Fatal("no event has arrived")
 	}
 	deadline := first.Add(drainFor)
@@ -61,7 +61,7 @@ func measureDrain(b *testing.B, c candidate) {
 	}
 	b.ReportMetric(float64(done)/time.Since(first).Seconds(), "events/s")
 	if isOurs && ours.named() {
-		if !bed.waitNone(b, anyUnpublished, first.Add(patience)) {
+		if !bed.waitNone(b, anyUnpublished, first.Add(waitTimeout)) {
 			b.Fatal("events stay unpublished")
 		}
 		b.ReportMetric(drainEvents/time.Since(first).Seconds(), "published/s")

@@ -69,7 +69,7 @@ func measureLatency(b *testing.B, c candidate) {
 // await waits for the next delivery of event n, and returns its time.
 func await(b *testing.B, arrivals <-chan arrival, n int) time.Time {
 	b.Helper()
-	deadline := time.NewTimer(patience)
+	deadline := time.NewTimer(waitTimeout)
 	defer deadline.Stop()
 	for {
 		select {

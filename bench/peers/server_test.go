@@ -17,12 +17,12 @@ import (
 	"github.com/outbox/outbox/internal/measure/benchserver"
 )
 
-// patience is the timeout for every unmeasured step, and for any wait for a consumer.
-const patience = 2 * time.Minute
+// waitTimeout is the timeout for every unmeasured step, and for any wait for a consumer.
+const waitTimeout = 2 * time.Minute
 
 // shared is the server for all databases. Autovacuum stays on, because consumers that delete or
 // update rows may rely on it.
-var shared = benchserver.Server{Name: "peers", Patience: patience}
+var shared = benchserver.Server{Name: "peers", StartTimeout: waitTimeout}
 
 // warmServer prepares the server for measurements, once.
 func warmServer(b *testing.B) {
@@ -80,7 +80,7 @@ func newDatabase(tb testing.TB) *database {
 // execAt runs one statement on a new connection. It also works during test cleanup.
 func execAt(tb testing.TB, address, sql string) {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	conn, err := pgx.Connect(ctx, address)
 	if err != nil {
@@ -100,7 +100,7 @@ func (d *database) connect(tb testing.TB) *pgx.Conn {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		_ = conn.Close(ctx) // its database may be gone
 	})

@@ -34,7 +34,7 @@ func publishSteadily(tb testing.TB, c candidate, rate int, length time.Duration)
 		event := n*steadyPublishers + publisher
 		return event, began.Add(time.Duration(event) * time.Second / time.Duration(rate))
 	})
-	arrived := l.await(tb, events, patience)
+	arrived := l.await(tb, events, waitTimeout)
 	if len(arrived) < len(events) {
 		tb.Fatalf("%d of %d events have arrived", len(arrived), len(events))
 	}

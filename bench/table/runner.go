@@ -30,8 +30,8 @@ func newRunner(o options) (*runner, error) {
 	folder, err := os.MkdirTemp("", "outbox-table-")
 	return &runner{
 		options: o, folder: folder,
-		vacuumed: benchserver.Server{Name: "table", Patience: startTimeout},
-		noVacuum: benchserver.Server{Name: "table", Patience: startTimeout, Settings: map[string]string{"autovacuum": "off"}},
+		vacuumed: benchserver.Server{Name: "table", StartTimeout: startTimeout},
+		noVacuum: benchserver.Server{Name: "table", StartTimeout: startTimeout, Settings: map[string]string{"autovacuum": "off"}},
 	}, err
 }
 

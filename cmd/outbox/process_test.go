@@ -106,9 +106,9 @@ func TestSignals(t *testing.T) {
 		<-asked
 		send(t, cmd, syscall.SIGTERM)
 		over := make(chan struct{})
-		impatience := make(chan struct{})
+		signalsSent := make(chan struct{})
 		go func() {
-			defer close(impatience)
+			defer close(signalsSent)
 			tick := time.NewTicker(20 * time.Millisecond)
 			defer tick.Stop()
 			for {
@@ -122,7 +122,7 @@ func TestSignals(t *testing.T) {
 		}()
 		code := exitCode(t, cmd)
 		close(over)
-		<-impatience
+		<-signalsSent
 		if code != cli.ExitFailure {
 			t.Errorf("exit code %d", code)
 		}

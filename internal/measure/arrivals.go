@@ -40,7 +40,7 @@ func (a *arrivals) lookup(id int64) (at time.Time, arrived bool) {
 
 // wait blocks until the event has arrived, and returns its arrival time.
 func (a *arrivals) wait(ctx context.Context, id int64) (time.Time, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("event %d has not arrived within %s", id, patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("event %d has not arrived within %s", id, waitTimeout))
 	defer cancel()
 	for {
 		if at, arrived := a.lookup(id); arrived {

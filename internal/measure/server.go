@@ -19,8 +19,8 @@ import (
 const (
 	// DatabasePrefix begins the name of every temporary database.
 	DatabasePrefix = "outbox_bench_"
-	// cleanUpPatience bounds the removal of a temporary database.
-	cleanUpPatience = 30 * time.Second
+	// cleanUpTimeout bounds the removal of a temporary database.
+	cleanUpTimeout = 30 * time.Second
 )
 
 // ErrCreateDB means that the role may not create databases.
@@ -131,7 +131,7 @@ func (s *Server) CreateDatabase(ctx context.Context) (*Database, error) {
 // after an interrupt.
 func (d *Database) Drop() error {
 	d.pool.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), cleanUpPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), cleanUpTimeout)
 	defer cancel()
 	if err := d.server.exec(ctx, "DROP DATABASE IF EXISTS "+d.Name+" WITH (FORCE)"); err != nil {
 		return fmt.Errorf("drop database %s: %w", d.Name, err)
@@ -162,7 +162,7 @@ func (d *Database) setNotify(ctx context.Context, mode migrations.NotifyMode) er
 
 // waitPublished waits until no event is pending.
 func (d *Database) waitPublished(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("events are still pending after %s", patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("events are still pending after %s", waitTimeout))
 	defer cancel()
 	for {
 		// max(id) finds a pending event immediately, whereas EXISTS may scan all published events
@@ -182,7 +182,7 @@ func (d *Database) waitPublished(ctx context.Context) error {
 
 // closeConn closes conn gracefully, even if ctx is cancelled.
 func closeConn(ctx context.Context, conn *pgx.Conn) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 	defer cancel()
 	_ = conn.Close(ctx) // the connection is discarded either way
 }

@@ -35,8 +35,8 @@ type Server struct {
 	Name string
 	// Settings holds additional PostgreSQL parameters for a private server.
 	Settings map[string]string
-	// Patience is the timeout for starting a private server.
-	Patience time.Duration
+	// StartTimeout is the timeout for starting a private server.
+	StartTimeout time.Duration
 
 	mu      sync.Mutex
 	address string
@@ -62,7 +62,7 @@ func (s *Server) start() error {
 	}
 	all := maps.Clone(settings)
 	maps.Copy(all, s.Settings)
-	ctx, cancel := context.WithTimeout(context.Background(), s.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), s.StartTimeout)
 	defer cancel()
 	progress := func(line string) { fmt.Fprintf(os.Stderr, "%s: %s\n", s.Name, line) }
 	private, err := temppg.Start(ctx, temppg.Options{Durable: true, Settings: all, Progress: progress, Instead: Variable})
