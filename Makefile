@@ -21,7 +21,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo picture test test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -34,6 +34,11 @@ picture: ## take docs/console.png from the demo, with Chromium, in five minutes
 
 test: bin/testreport ## run all tests on a temporary PostgreSQL, and name those that were skipped
 	$(REPORT) -timeout 20m $(PACKAGES)
+
+# These packages need no program except PostgreSQL. Property tests try 10 cases instead of 100.
+test/quick: PACKAGES = ./poller/... . ./dispatch ./event ./listener ./sink
+test/quick: bin/testreport ## test publishing and the delivery engine, in under a minute
+	RAPID_CHECKS=10 $(REPORT) -short -skip '^Test(GateStress|Receivers)$$' $(PACKAGES)
 
 # `go run` would replace the exit code. Go knows whether the program is up to date.
 .PHONY: bin/testreport
