@@ -55,7 +55,9 @@ func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Qu
 	// Cancelling ctx must not interrupt the COMMIT, because that would leave its outcome unknown.
 	err = tx.Commit(finishCtx)
 	_, rejected := errors.AsType[*pgconn.PgError](err)
-	if err == nil || rejected || errors.Is(err, pgx.ErrTxCommitRollback) || pgconn.SafeToRetry(err) {
+	// pgx marks ErrConnClosed as safe to retry, but also returns it for a lost response to COMMIT.
+	unsent := pgconn.SafeToRetry(err) && !errors.Is(err, pgconn.ErrConnClosed)
+	if err == nil || rejected || unsent || errors.Is(err, pgx.ErrTxCommitRollback) {
 		return err
 	}
 	return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
