@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"testing"
@@ -17,21 +16,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
-
-// lostCommitConn is a connection on which every COMMIT succeeds but returns a network error, as if
-// the response was lost.
-type lostCommitConn struct{ *pgx.Conn }
-
-func (l lostCommitConn) Begin(ctx context.Context) (pgx.Tx, error) {
-	tx, err := l.Conn.Begin(ctx)
-	return lostCommitTx{tx}, err
-}
-
-type lostCommitTx struct{ pgx.Tx }
-
-func (l lostCommitTx) Commit(ctx context.Context) error {
-	return errors.Join(l.Tx.Commit(ctx), io.ErrUnexpectedEOF)
-}
 
 func TestRedrive(t *testing.T) {
 	t.Parallel()
@@ -151,7 +135,7 @@ func TestRedrive(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		dead := addEvent(t, db, 1, isDead)
-		_, err := admin.Retry(t.Context(), lostCommitConn{db.Connect(t)}, wholeEvents(dead), admin.Order{})
+		_, err := admin.Retry(t.Context(), db.ConnectUntilCommit(t), wholeEvents(dead), admin.Order{})
 		if !errors.Is(err, admin.ErrCommitUnknown) {
 			t.Errorf("%v, want ErrCommitUnknown", err)
 		}

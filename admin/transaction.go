@@ -54,13 +54,10 @@ func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Qu
 
 	// Cancelling ctx must not interrupt the COMMIT, because that would leave its outcome unknown.
 	err = tx.Commit(finishCtx)
-	_, rejected := errors.AsType[*pgconn.PgError](err)
-	// pgx marks ErrConnClosed as safe to retry, but also returns it for a lost response to COMMIT.
-	unsent := pgconn.SafeToRetry(err) && !errors.Is(err, pgconn.ErrConnClosed)
-	if err == nil || rejected || unsent || errors.Is(err, pgx.ErrTxCommitRollback) {
-		return err
+	if errtext.MayHaveCommitted(err) {
+		return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
 	}
-	return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
+	return err
 }
 
 // maxDeadlockAttempts is how many times a change is tried if it deadlocks. Deadlocks can happen

@@ -1,7 +1,10 @@
 package pgtest
 
 import (
+	"bytes"
 	"context"
+	"io"
+	"net"
 	"net/url"
 	"testing"
 	"time"
@@ -22,7 +25,36 @@ type DB struct{ *testdb.DB }
 // Connect opens a dedicated connection, which is closed when the test ends.
 func (d *DB) Connect(t testing.TB) *pgx.Conn {
 	t.Helper()
-	conn, err := pgx.Connect(t.Context(), d.URL)
+	return d.connect(t, func(conn net.Conn) net.Conn { return conn })
+}
+
+// ConnectUntilCommit is like [DB.Connect], but the connection breaks when the response to a COMMIT
+// arrives. The transaction is committed, and the client cannot know that.
+func (d *DB) ConnectUntilCommit(t testing.TB) *pgx.Conn {
+	t.Helper()
+	return d.connect(t, func(conn net.Conn) net.Conn { return breaksAtCommit{conn} })
+}
+
+type breaksAtCommit struct{ net.Conn }
+
+func (c breaksAtCommit) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if bytes.Contains(p[:n], []byte("COMMIT\x00")) {
+		return 0, io.EOF
+	}
+	return n, err
+}
+
+func (d *DB) connect(t testing.TB, wrap func(net.Conn) net.Conn) *pgx.Conn {
+	t.Helper()
+	config, err := pgx.ParseConfig(d.URL)
+	if err != nil {
+		t.Fatalf("pgtest: %v", err)
+	}
+	config.AfterNetConnect = func(_ context.Context, _ *pgconn.Config, conn net.Conn) (net.Conn, error) {
+		return wrap(conn), nil
+	}
+	conn, err := pgx.ConnectConfig(t.Context(), config)
 	if err != nil {
 		t.Fatalf("pgtest: connect: %v", err)
 	}

@@ -11,11 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	storable "github.com/outbox/outbox/internal/pg/insert"
 )
 
@@ -113,9 +112,7 @@ func (b *batch) wrapError(err error) error {
 		return fmt.Errorf("line %d: %s",
 			b.lineNumbers[first], fieldErrorsText(invalid.Fields, first, func(field string) string { return field }))
 	}
-	// pgx marks ErrConnClosed as safe to retry, but also returns it for a lost response to COMMIT.
-	unsent := pgconn.SafeToRetry(err) && !errors.Is(err, pgconn.ErrConnClosed)
-	if _, answered := errors.AsType[*pgconn.PgError](err); !answered && !unsent {
+	if errtext.MayHaveCommitted(err) {
 		return fmt.Errorf("%w lines %d to %d: check whether they were published before you repeat them: %w",
 			errUnconfirmed, b.lineNumbers[0], b.lastLine(), err)
 	}
