@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // TestPackageCommentsQuoteExamples checks that each code block of the package comments is part of
@@ -26,7 +28,7 @@ func TestPackageCommentsQuoteExamples(t *testing.T) {
 		}
 		for _, block := range blocks {
 			containsBlock := func(example string) bool {
-				return strings.Contains(collapseSpace(example), collapseSpace(block))
+				return strings.Contains(words.SingleSpaced(example), words.SingleSpaced(block))
 			}
 			if !slices.ContainsFunc(examples, containsBlock) {
 				t.Errorf("%s shows code that is in no runnable example:\n%s", path, block)
@@ -71,5 +73,3 @@ func runnableExamples(t *testing.T, path string) (bodies []string) {
 	}
 	return bodies
 }
-
-func collapseSpace(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -13,7 +14,7 @@ import (
 func advises(t *testing.T, db *pgtest.DB, line string, texts ...string) outcome {
 	t.Helper()
 	o := outboxOn(t, db, arguments(line)...)
-	all := strings.Join(strings.Fields(o.stdout+o.stderr), " ")
+	all := words.SingleSpaced(o.stdout + o.stderr)
 	for _, text := range texts {
 		if words, absent := strings.CutPrefix(text, "!"); strings.Contains(all, words) == absent {
 			t.Errorf("%s: want %q in\n%s%s", line, text, o.stdout, o.stderr)

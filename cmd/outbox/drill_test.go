@@ -184,7 +184,7 @@ func (d *drill) read() (*toolOutputs, error) {
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		o := outboxOn(d.t, as, "status")
-		v.status = singleSpaced(o.stdout + o.stderr)
+		v.status = words.SingleSpaced(o.stdout + o.stderr)
 	})
 	reading.Go(func() {
 		o := outboxOn(d.t, as, "status", "-o", "json")
@@ -196,7 +196,7 @@ func (d *drill) read() (*toolOutputs, error) {
 		var e doctor.Examination
 		errs[1] = json.Unmarshal([]byte(outboxOn(d.t, as, "doctor", "-o", "json").stdout), &e)
 		v.findings = e.Findings
-		v.doctor = singleSpaced(e.Text(screen.Screen{}))
+		v.doctor = words.SingleSpaced(e.Text(screen.Screen{}))
 	})
 	reading.Go(func() { v.console, errs[2] = d.page("/") })
 	reading.Go(func() { errs[3] = d.readProbe(v) })
@@ -242,10 +242,8 @@ func (d *drill) pageOn(pool *pgxpool.Pool, path string) (string, error) {
 	}
 	response := httptest.NewRecorder()
 	c.ServeHTTP(response, httptest.NewRequestWithContext(d.t.Context(), http.MethodGet, path, nil))
-	return singleSpaced(html.UnescapeString(markup.ReplaceAllString(response.Body.String(), " "))), nil
+	return words.SingleSpaced(html.UnescapeString(markup.ReplaceAllString(response.Body.String(), " "))), nil
 }
-
-func singleSpaced(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 func (v *toolOutputs) show(want expectedTexts, probed bool) error {
 	errs := []error{
@@ -285,7 +283,7 @@ func (v *toolOutputs) agree() error {
 	var errs []error
 	same := []string{v.report.Headline}
 	for _, p := range v.report.Problems {
-		same = append(same, singleSpaced(p.Title))
+		same = append(same, words.SingleSpaced(p.Title))
 		// For the other problems, the console has buttons.
 		if p.Remedies[0].When != "" && p.Kind != admin.ProblemFailing {
 			same = append(same, p.Do)

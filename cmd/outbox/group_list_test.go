@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -29,7 +30,7 @@ func TestGroupList(t *testing.T) {
 		text := onTerminal(t, db, 80, strings.Fields(command)...)
 		shownLines(t, text, 80)
 		for _, want := range texts {
-			if !strings.Contains(strings.Join(strings.Fields(text), " "), want) {
+			if !strings.Contains(words.SingleSpaced(text), want) {
 				t.Errorf("no %q in %s", want, text)
 			}
 		}

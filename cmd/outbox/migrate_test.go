@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -135,7 +136,7 @@ func TestMigrate(t *testing.T) {
 		execSQL(t, db, "CREATE SCHEMA events;"+string(specification))
 		for _, line := range []string{"status", "doctor", "events list", "run --once --sink stdout"} {
 			o := outboxOn(t, db, arguments(line)...)
-			text := strings.Join(strings.Fields(o.stdout+o.stderr), " ")
+			text := words.SingleSpaced(o.stdout + o.stderr)
 			if o.code == cli.ExitOK || !strings.Contains(text, "can be adopted") || !strings.Contains(text, "outbox migrate up") {
 				t.Errorf("%s: %+v", line, o)
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/help"
 	"github.com/outbox/outbox/cmd/outbox/internal/run"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -227,7 +228,7 @@ func TestHelp(t *testing.T) {
 		)
 		everyCommand(t, func(cmd *cobra.Command) {
 			text := help.Text(cmd, width)
-			joined := func(s string) string { return strings.Join(strings.Fields(strings.ReplaceAll(s, "\\\n", "")), " ") }
+			joined := func(s string) string { return words.SingleSpaced(strings.ReplaceAll(s, "\\\n", "")) }
 			if !strings.HasPrefix(joined(text), joined(cmd.Example)) {
 				t.Errorf("the words of the examples have changed: %s", text)
 			}
