@@ -3,6 +3,7 @@ package catalogue
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/json"
 	"flag"
 	"os"
 	"os/exec"
@@ -51,15 +52,18 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// validator prints the diagnostics of the official AsyncAPI parser. It fails on errors (severity 0)
-// and warnings (severity 1).
+// validator reads a JSON object that maps names to documents, and prints the diagnostics of the
+// official AsyncAPI parser. It fails on errors (severity 0) and warnings (severity 1).
 const validator = `
 import { readFileSync } from 'node:fs'
 import asyncapi from '@asyncapi/parser'
-const { document, diagnostics } = await new asyncapi.Parser().parse(readFileSync(0, 'utf8'))
-for (const d of diagnostics) console.log(['error', 'warning', 'information', 'hint'][d.severity], d.path.join(' '), d.message)
-console.log(document ? 'valid, with ' + document.allMessages().length + ' messages' : 'invalid')
-process.exit(document && diagnostics.every(d => d.severity > 1) ? 0 : 1)
+const parser = new asyncapi.Parser()
+for (const [name, text] of Object.entries(JSON.parse(readFileSync(0, 'utf8')))) {
+	const { document, diagnostics } = await parser.parse(text)
+	console.log(name + ':', document ? 'valid, with ' + document.allMessages().length + ' messages' : 'invalid')
+	for (const d of diagnostics) console.log(['error', 'warning', 'information', 'hint'][d.severity], d.path.join(' '), d.message)
+	if (!document || diagnostics.some(d => d.severity <= 1)) process.exitCode = 1
+}
 `
 
 // TestAsyncAPI validates documents with the official parser.
@@ -74,14 +78,21 @@ func TestAsyncAPI(t *testing.T) {
 	t.Cleanup(func() { _ = os.Remove(file) })
 	onlySeen := describe(t)
 	onlySeen.AddSeen([]admin.EventType{{Name: "OrderPlaced", AggregateTypes: []string{"order"}, Versions: []int{1}}})
-	for name, d := range map[string]*Document{"one service": describe(t, lifted), "several services": mergedCatalogue(t), "only seen": onlySeen, "nothing": describe(t)} {
-		cmd := exec.CommandContext(t.Context(), "node", file)
-		cmd.Stdin = bytes.NewReader(d.JSON())
-		out, err := cmd.CombinedOutput()
-		t.Logf("%s:\n%s", name, out)
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
+	documents, err := json.Marshal(map[string]string{
+		"one service":      string(describe(t, lifted).JSON()),
+		"several services": string(mergedCatalogue(t).JSON()),
+		"only seen":        string(onlySeen.JSON()),
+		"nothing":          string(describe(t).JSON()),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), "node", file)
+	cmd.Stdin = bytes.NewReader(documents)
+	out, err := cmd.CombinedOutput()
+	t.Logf("\n%s", out)
+	if err != nil {
+		t.Error(err)
 	}
 }
 

@@ -13,17 +13,17 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// agedRounds is the number of measurements from which a median is taken.
-const agedRounds = 5
-
 // Aged returns a workload that measures an outbox in its third year of use. events is the number of
 // events in its history.
 func Aged(events int) Workload {
-	return Workload{Name: fmt.Sprint("Aged/events=", events), Budget: 30 * time.Second, run: history(events).run}
+	return Workload{Name: fmt.Sprint("Aged/events=", events), Budget: 30 * time.Second, run: history{events: events, rounds: 5}.run}
 }
 
-// history implements [Aged]. Its value is the number of events in the fixture of package aged.
-type history int
+// history implements [Aged].
+type history struct {
+	events int // the number of events in the fixture of package aged
+	rounds int // the number of measurements from which a median is taken
+}
 
 func (h history) run(ctx context.Context, t *trial) ([]Figure, error) {
 	var arms [2]*latencyArm // the old outbox, and a new one
@@ -36,7 +36,7 @@ func (h history) run(ctx context.Context, t *trial) ([]Figure, error) {
 		}
 	}
 	old := dbs[0]
-	err = aged.Fill(ctx, old.pool, int(h), aged.Subscribers)
+	err = aged.Fill(ctx, old.pool, h.events, aged.Subscribers)
 	if err == nil {
 		err = old.vacuum(ctx)
 	}
@@ -51,9 +51,9 @@ func (h history) run(ctx context.Context, t *trial) ([]Figure, error) {
 		measure func(ctx context.Context, db *Database, group string) (time.Duration, error)
 	}{
 		{"upgrade-us", 1, aged.Groups, timeOnce},
-		{"restart-us", agedRounds, aged.Groups, timeStart},
-		{"once-us", agedRounds, aged.Groups, timeOnce},
-		{"status-us", agedRounds, []string{""}, timeStatus},
+		{"restart-us", h.rounds, aged.Groups, timeStart},
+		{"once-us", h.rounds, aged.Groups, timeOnce},
+		{"status-us", h.rounds, []string{""}, timeStatus},
 	} {
 		var slowest float64
 		for _, group := range step.groups {
@@ -73,7 +73,7 @@ func (h history) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	drained, err := compareDrains(ctx, t, dbs, min(int(h), 100_000))
+	drained, err := h.compareDrains(ctx, t, dbs)
 	if err != nil {
 		return nil, err
 	}
@@ -200,9 +200,10 @@ func compareIdle(ctx context.Context, t *trial, arms [2]*latencyArm, dbs [2]*Dat
 }
 
 // compareDrains compares the rates at which all groups drain a backlog in two outboxes.
-func compareDrains(ctx context.Context, t *trial, dbs [2]*Database, events int) (Figure, error) {
+func (h history) compareDrains(ctx context.Context, t *trial, dbs [2]*Database) (Figure, error) {
+	events := min(h.events, 100_000)
 	var rates [2][]float64
-	for range agedRounds {
+	for range h.rounds {
 		for _, i := range t.server.nextOrder() {
 			took, err := timeDrain(ctx, dbs[i], events)
 			if err != nil {

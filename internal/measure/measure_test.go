@@ -294,7 +294,7 @@ func TestDown(t *testing.T) {
 
 func TestAged(t *testing.T) {
 	t.Parallel()
-	all := figures(t, time.Millisecond, Aged(1000).run)
+	all := figures(t, time.Millisecond, history{events: 1000, rounds: 2}.run)
 	positive(t, all, "upgrade-us", "first-us", "restart-us", "once-us", "status-us")
 	compared(t, all, "events/s")
 }
