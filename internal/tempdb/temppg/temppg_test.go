@@ -431,6 +431,32 @@ func TestDownloadForOneServerIsRemovedWithIt(t *testing.T) {
 	}
 }
 
+func TestCacheInitdb(t *testing.T) {
+	t.Parallel()
+	systemID := func(conn *pgx.Conn) (id int64) {
+		err := conn.QueryRow(t.Context(), "SELECT system_identifier FROM pg_control_system()").Scan(&id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return id
+	}
+	tuned := Options{CacheInitdb: true, Settings: map[string]string{"work_mem": "7MB"}}
+	// This server fills the cache, unless another process does so first.
+	start(t, tuned)
+
+	first := connect(t, start(t, tuned).URL("postgres"))
+	second := connect(t, start(t, Options{CacheInitdb: true}).URL("postgres"))
+	if systemID(first) != systemID(second) {
+		t.Error("the servers are not copies of one cluster")
+	}
+	if got := setting(t, first, "work_mem"); got != "7MB" {
+		t.Errorf("work_mem is %s, want the server's own setting", got)
+	}
+	if got := setting(t, second, "work_mem"); got != "4MB" {
+		t.Errorf("work_mem is %s, want the default", got)
+	}
+}
+
 func TestServerEnv(t *testing.T) {
 	t.Parallel()
 
