@@ -24,8 +24,8 @@ func Permanent(err error) error {
 	return &permanentError{err: err}
 }
 
-// Undeliverable is like [Permanent], for an error that does not depend on the receiver, such as an
-// oversized message or an invalid address. Every such event becomes a dead letter immediately.
+// Undeliverable is [Permanent] for an error that cannot be the handler's fault, such as an event
+// that is too large. Every such event becomes a dead letter at once, even several in a row.
 func Undeliverable(err error) error {
 	if err == nil {
 		return nil
