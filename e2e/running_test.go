@@ -90,7 +90,7 @@ func receive(t *testing.T, events <-chan *outbox.Event) *outbox.Event {
 	case e := <-events:
 		return e
 	case <-time.After(waitTimeout):
-		t.Fatal("waited in vain for an event")
+		t.Fatal("timed out waiting for an event")
 		return nil
 	}
 }

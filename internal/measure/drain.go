@@ -226,7 +226,7 @@ func (h hindered) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if _, err := db.preload(ctx, d, 0); err != nil {
 		return nil, err
 	}
-	other, err := t.hinder(ctx, db, h.hindrance)
+	other, err := t.holdTransaction(ctx, db, h.hindrance)
 	if err != nil {
 		return nil, err
 	}

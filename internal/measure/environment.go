@@ -24,7 +24,7 @@ type Fact struct {
 func (s *Server) Environment(ctx context.Context, version string) (facts []Fact, err error) {
 	var postgres, settings string
 	var roundTrips []float64
-	err = s.with(ctx, func(conn *pgx.Conn) error {
+	err = s.withConn(ctx, func(conn *pgx.Conn) error {
 		for range 101 {
 			began := time.Now()
 			if err := conn.Ping(ctx); err != nil {

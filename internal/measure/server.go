@@ -50,7 +50,7 @@ func (s *Server) CheckPrivileges(ctx context.Context) error {
 	var allowed bool
 	err := s.queryRow(ctx, "SELECT rolcreatedb OR rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user", &allowed)
 	if err != nil {
-		return fmt.Errorf("look at the role: %w", err)
+		return fmt.Errorf("read the role's privileges: %w", err)
 	}
 	if !allowed {
 		return ErrCreateDB
@@ -73,8 +73,9 @@ func (s *Server) freeConnections(ctx context.Context) (n int, err error) {
 	return n, nil
 }
 
-// with calls do with a new connection to the configured database, and then closes the connection.
-func (s *Server) with(ctx context.Context, do func(*pgx.Conn) error) error {
+// withConn calls do with a new connection to the configured database, and then closes the
+// connection.
+func (s *Server) withConn(ctx context.Context, do func(*pgx.Conn) error) error {
 	conn, err := pgx.ConnectConfig(ctx, s.config.ConnConfig.Copy())
 	if err != nil {
 		return err
@@ -83,11 +84,11 @@ func (s *Server) with(ctx context.Context, do func(*pgx.Conn) error) error {
 }
 
 func (s *Server) queryRow(ctx context.Context, sql string, results ...any) error {
-	return s.with(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, sql).Scan(results...) })
+	return s.withConn(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, sql).Scan(results...) })
 }
 
 func (s *Server) exec(ctx context.Context, sql string) error {
-	return s.with(ctx, func(conn *pgx.Conn) error {
+	return s.withConn(ctx, func(conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, sql)
 		return err
 	})

@@ -20,7 +20,7 @@ func Snapshot(group string, rate float64) Workload {
 		if err != nil {
 			return nil, err
 		}
-		holder, err := t.hinder(ctx, db, heldSnapshot)
+		holder, err := t.holdTransaction(ctx, db, heldSnapshot)
 		if err != nil {
 			return nil, err
 		}

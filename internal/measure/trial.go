@@ -16,17 +16,17 @@ import (
 // trial is one run of a workload. It tracks the databases, connections and workers that its methods
 // create, and end releases them.
 type trial struct {
-	server *Server
-	budget time.Duration
-	ends   []func() error
+	server   *Server
+	budget   time.Duration
+	cleanUps []func() error
 }
 
 // atEnd registers a clean-up function. The functions run in reverse order of registration.
-func (t *trial) atEnd(end func() error) { t.ends = append(t.ends, end) }
+func (t *trial) atEnd(end func() error) { t.cleanUps = append(t.cleanUps, end) }
 
 func (t *trial) end() error {
 	var errs []error
-	for _, end := range slices.Backward(t.ends) {
+	for _, end := range slices.Backward(t.cleanUps) {
 		errs = append(errs, end())
 	}
 	return errors.Join(errs...)
@@ -66,8 +66,8 @@ func (t *trial) session(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn,
 	return conn, nil
 }
 
-// hinder opens a session, and runs statements that leave a transaction open.
-func (t *trial) hinder(ctx context.Context, db *Database, statements []string) (*pgx.Conn, error) {
+// holdTransaction opens a session, and runs statements that leave a transaction open.
+func (t *trial) holdTransaction(ctx context.Context, db *Database, statements []string) (*pgx.Conn, error) {
 	conn, err := t.session(ctx, db.Config().ConnConfig)
 	if err != nil {
 		return nil, err

@@ -40,13 +40,13 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	program := installed.Program(t, filepath.Join(folder, "rabbitmq-server"))
 	dir := t.TempDir()
 	port := freePort(t)
-	names := freePort(t)
+	epmdPort := freePort(t)
 	distribution := freePort(t)
 	must(t, os.WriteFile(dir+"/rabbitmq.conf", []byte(settings+"\nmax_message_size = 1048576\n"), 0o600))
 	must(t, os.WriteFile(dir+"/plugins", []byte("["+plugins+"]."), 0o600))
 	environ := append(os.Environ(),
 		"HOME="+dir, "RABBITMQ_NODENAME=test@localhost", fmt.Sprintf("RABBITMQ_NODE_PORT=%d", port), fmt.Sprintf("RABBITMQ_DIST_PORT=%d", distribution),
-		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", fmt.Sprintf("ERL_EPMD_PORT=%d", names), "RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS="+dir+"/log",
+		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", fmt.Sprintf("ERL_EPMD_PORT=%d", epmdPort), "RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS="+dir+"/log",
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+dir+"/plugins", "RABBITMQ_PID_FILE="+dir+"/pid", "RABBITMQ_CONFIG_FILE="+dir+"/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE="+dir+"/none",
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="+noSpinning, "RABBITMQ_CTL_ERL_ARGS="+noSpinning,
 	)
@@ -71,7 +71,7 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 		return p
 	}
 	// Start epmd explicitly. The server would otherwise start a daemon that outlives the test.
-	epmd := launch("epmd", "-port", fmt.Sprint(names))
+	epmd := launch("epmd", "-port", fmt.Sprint(epmdPort))
 	url := fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
 	var server process
 	b := &Broker{server: fmt.Sprintf("127.0.0.1:%d", port), Address: url + "?create=true"}

@@ -16,9 +16,9 @@ type account struct {
 	uid, gid uint32
 }
 
-// own makes the account the owner of dir, recursively. It does nothing for a nil account, which
-// stands for the current user.
-func (a *account) own(dir string) error {
+// chownAll makes the account the owner of dir, recursively. It does nothing for a nil account,
+// which stands for the current user.
+func (a *account) chownAll(dir string) error {
 	if a == nil {
 		return nil
 	}

@@ -147,7 +147,7 @@ func TestDistribution(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := thisHost(as, func(line string) { t.Log(line) })
-	h.onceFolder = "/tmp"
+	h.singleUseFolder = "/tmp"
 	h.zoneFolder = t.TempDir()
 	b, err := h.fromApt(t.Context(), 0)
 	if err != nil {

@@ -34,7 +34,7 @@ func (h *host) initdbCache(bin binaries) string {
 	folder := filepath.Join(h.cacheFolder, fmt.Sprintf("initdb-%x", key[:8]))
 	err := os.Mkdir(folder, 0o700)
 	if err == nil {
-		err = h.account.own(folder)
+		err = h.account.chownAll(folder)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return ""

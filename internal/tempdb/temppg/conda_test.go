@@ -104,7 +104,7 @@ func TestDownload(t *testing.T) {
 		m.conda("micromamba")
 		m.link("broken", filepath.Join(m.cachedBin("18"), "postgres"))
 		m.link("broken", filepath.Join(m.cachedBin("18"), "initdb"))
-		m.write(filepath.Join(m.cacheFolder, "postgresql-18", complete), "")
+		m.write(filepath.Join(m.cacheFolder, "postgresql-18", completeMarker), "")
 		m.finds(m.cachedBin("18"), "18.4")
 	})
 	t.Run("that was killed is not used", func(t *testing.T) {
@@ -125,9 +125,9 @@ func TestDownload(t *testing.T) {
 		t.Parallel()
 		m := newMachine(t)
 		m.conda("micromamba")
-		m.onceFolder = t.TempDir()
+		m.singleUseFolder = t.TempDir()
 		b, err := m.find(t.Context())
-		if err != nil || b.version != "18.4" || filepath.Dir(b.download) != m.onceFolder || !strings.HasPrefix(b.dir, b.download) {
+		if err != nil || b.version != "18.4" || filepath.Dir(b.download) != m.singleUseFolder || !strings.HasPrefix(b.dir, b.download) {
 			t.Errorf("found %+v, %v", b, err)
 		}
 		m.cacheIsEmpty()
@@ -136,10 +136,10 @@ func TestDownload(t *testing.T) {
 		t.Parallel()
 		m := newMachine(t)
 		m.conda("micromamba")
-		m.onceFolder = t.TempDir()
+		m.singleUseFolder = t.TempDir()
 		m.write(filepath.Join(m.bin, "fail"), "")
 		m.fails("the disk is full")
-		if left, err := os.ReadDir(m.onceFolder); err != nil || len(left) != 0 {
+		if left, err := os.ReadDir(m.singleUseFolder); err != nil || len(left) != 0 {
 			t.Errorf("left: %v, %v", left, err)
 		}
 	})
@@ -148,7 +148,7 @@ func TestDownload(t *testing.T) {
 		m := newMachine(t)
 		m.conda("micromamba")
 		m.finds(m.cachedBin("18"), "18.4")
-		m.onceFolder = t.TempDir()
+		m.singleUseFolder = t.TempDir()
 		if b, err := m.find(t.Context()); err != nil || b.dir != m.cachedBin("18") || b.download != "" {
 			t.Errorf("found %+v, %v", b, err)
 		}

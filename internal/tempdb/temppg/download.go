@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 )
 
-// complete is the name of the file that marks a download as finished.
-const complete = "outbox-complete"
+// completeMarker is the name of the file that marks a download as finished.
+const completeMarker = "outbox-complete"
 
 // source is a package manager that provides PostgreSQL.
 type source struct {
@@ -21,8 +21,8 @@ type source struct {
 
 // fetch downloads binaries into the cache, or into a folder for one server.
 func (h *host) fetch(ctx context.Context, from source, major int) (binaries, error) {
-	if h.onceFolder != "" {
-		return h.fetchOnce(ctx, from, major)
+	if h.singleUseFolder != "" {
+		return h.fetchSingleUse(ctx, from, major)
 	}
 	if err := h.makeCacheFolder(); err != nil {
 		return binaries{}, err
@@ -43,13 +43,13 @@ func (h *host) fetch(ctx context.Context, from source, major int) (binaries, err
 	return h.download(ctx, from, h.cacheFolder, major)
 }
 
-func (h *host) fetchOnce(ctx context.Context, from source, major int) (binaries, error) {
-	folder, err := os.MkdirTemp(h.onceFolder, "outbox-pg-programs-")
+func (h *host) fetchSingleUse(ctx context.Context, from source, major int) (binaries, error) {
+	folder, err := os.MkdirTemp(h.singleUseFolder, "outbox-pg-programs-")
 	if err != nil {
 		return binaries{}, err
 	}
 	// The watchdog runs as this account, and must be able to remove the folder.
-	if err := h.account.own(folder); err != nil {
+	if err := h.account.chownAll(folder); err != nil {
 		return binaries{}, errors.Join(err, os.RemoveAll(folder))
 	}
 	b, err := h.download(ctx, from, folder, major)
@@ -65,7 +65,7 @@ func (h *host) cached(ctx context.Context, major int) binaries {
 	if h.cacheFolder == "" {
 		return binaries{}
 	}
-	finished, _ := filepath.Glob(filepath.Join(h.cacheFolder, "*", complete))
+	finished, _ := filepath.Glob(filepath.Join(h.cacheFolder, "*", completeMarker))
 	dirs := make([]string, len(finished))
 	for i, file := range finished {
 		dirs[i] = filepath.Join(filepath.Dir(file), "bin")
@@ -93,14 +93,14 @@ func (h *host) download(ctx context.Context, from source, folder string, major i
 	if err := from.unpack(target, scratch); err != nil {
 		return binaries{}, err
 	}
-	if err := h.account.own(target); err != nil {
+	if err := h.account.chownAll(target); err != nil {
 		return binaries{}, err
 	}
 	b, err = h.inspect(ctx, filepath.Join(target, "bin"), major)
 	if err != nil {
 		return binaries{}, err
 	}
-	return b, os.WriteFile(filepath.Join(target, complete), nil, 0o644)
+	return b, os.WriteFile(filepath.Join(target, completeMarker), nil, 0o644)
 }
 
 // downloaded tries the cache, conda-forge and the distribution's packages, in that order.

@@ -54,11 +54,11 @@ type host struct {
 	lookPath func(string) (string, error)
 	progress func(string)
 
-	installFolders []string
-	zoneFolder     string // the system's time zones
-	cacheFolder    string // the download cache, or "" if there is none
-	onceFolder     string // the parent of single-use downloads, or "" to use the cache
-	instead        string // see [Options]
+	installFolders  []string
+	zoneFolder      string // the system's time zones
+	cacheFolder     string // the download cache, or "" if there is none
+	singleUseFolder string // the parent of single-use downloads, or "" to use the cache
+	instead         string // see [Options]
 }
 
 func thisHost(as *account, progress func(string)) *host {

@@ -55,15 +55,15 @@ func child(how string) int {
 	return 0
 }
 
-// family is a child process with a server.
-type family struct {
+// childProcess is a child process with a server.
+type childProcess struct {
 	cmd    *exec.Cmd
 	lines  *bufio.Scanner
 	server int
 	folder string
 }
 
-func startFamily(t *testing.T, how string) *family {
+func startFamily(t *testing.T, how string) *childProcess {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
 	cmd.Env = append(os.Environ(), childVariable+"="+how)
@@ -78,7 +78,7 @@ func startFamily(t *testing.T, how string) *family {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	f := &family{cmd: cmd, lines: bufio.NewScanner(stdout)}
+	f := &childProcess{cmd: cmd, lines: bufio.NewScanner(stdout)}
 	line := f.line()
 	if _, err := fmt.Sscan(line, &f.server, &f.folder); err != nil {
 		_ = cmd.Process.Kill()
@@ -88,7 +88,7 @@ func startFamily(t *testing.T, how string) *family {
 	return f
 }
 
-func (f *family) line() string {
+func (f *childProcess) line() string {
 	f.lines.Scan()
 	return f.lines.Text()
 }

@@ -92,7 +92,7 @@ func prepare(ctx context.Context, o Options) (*Server, error) {
 	h := thisHost(as, o.Progress)
 	h.instead = o.Instead
 	if o.RemoveDownload {
-		h.onceFolder = o.Folder
+		h.singleUseFolder = o.Folder
 	}
 	bin, err := h.find(ctx)
 	if err != nil {

@@ -415,7 +415,7 @@ func TestDownloadForOneServerIsRemovedWithIt(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(bin.download, "lib"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := as.own(bin.download); err != nil {
+	if err := as.chownAll(bin.download); err != nil {
 		t.Fatal(err)
 	}
 	w, _, err := startWatchdog(t.Context(), as, bin, "/tmp", "")

@@ -41,9 +41,9 @@ type Server struct {
 
 const (
 	anyPrefix = "outbox_test_"
-	// mark is the COMMENT on every database that this package creates. A developer's server may
-	// have other databases with similar names, and those are never dropped.
-	mark = "a temporary database of outboxtest"
+	// databaseComment is the COMMENT on every database that this package creates. A developer's
+	// server may have other databases with similar names, and those are never dropped.
+	databaseComment = "a temporary database of outboxtest"
 )
 
 func newPrefix() string { return anyPrefix + strings.ToLower(rand.Text()[:8]) }
@@ -99,7 +99,7 @@ func (s *Server) create(ctx context.Context, template string) (string, error) {
 	name := fmt.Sprintf("%s_%d", s.prefix, s.count.Add(1))
 	_, err = c.Exec(ctx, "CREATE DATABASE "+name+" TEMPLATE "+template+c.strategy)
 	if err == nil {
-		_, err = c.Exec(ctx, "COMMENT ON DATABASE "+name+" IS '"+mark+"'")
+		_, err = c.Exec(ctx, "COMMENT ON DATABASE "+name+" IS '"+databaseComment+"'")
 	}
 	return name, err
 }
@@ -111,16 +111,16 @@ func (s *Server) drop(ctx context.Context, name string) error {
 		return err
 	}
 	defer s.release(c)
-	if err := end(ctx, c.Conn, name); err != nil {
+	if err := terminateSessions(ctx, c.Conn, name); err != nil {
 		return err
 	}
 	_, err = c.Exec(ctx, "DROP DATABASE IF EXISTS "+name+" WITH (FORCE)")
 	return err
 }
 
-// end terminates the sessions of a database and waits for them to exit. That takes 1 or 2 ms,
-// whereas CREATE and DROP DATABASE only check every 100 ms.
-func end(ctx context.Context, c *pgx.Conn, database string) error {
+// terminateSessions terminates the sessions of a database and waits for them to exit. That takes 1
+// or 2 ms, whereas CREATE and DROP DATABASE only check every 100 ms.
+func terminateSessions(ctx context.Context, c *pgx.Conn, database string) error {
 	const query = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = $1"
 	for {
 		var left int
@@ -147,7 +147,7 @@ func (s *Server) register() error {
 	}
 	rows, _ := s.alive.Query(ctx, `SELECT d.datname FROM pg_database d
 		WHERE starts_with(d.datname, $1) AND shobj_description(d.oid, 'pg_database') = $2 AND pg_get_userbyid(d.datdba) = current_user
-			AND NOT EXISTS (SELECT FROM pg_stat_activity a WHERE a.application_name = left(d.datname, length($1) + 8))`, anyPrefix, mark)
+			AND NOT EXISTS (SELECT FROM pg_stat_activity a WHERE a.application_name = left(d.datname, length($1) + 8))`, anyPrefix, databaseComment)
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return err

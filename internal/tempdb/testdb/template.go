@@ -99,7 +99,7 @@ func (s *Server) make(ctx context.Context, from string, migrate Migrate) (string
 	}
 	err = migrate(ctx, s.url(name))
 	if err == nil {
-		err = s.lock(ctx, name)
+		err = s.disallowConnections(ctx, name)
 	}
 	if err != nil {
 		return "", errors.Join(err, s.drop(ctx, name))
@@ -107,7 +107,7 @@ func (s *Server) make(ctx context.Context, from string, migrate Migrate) (string
 	return name, nil
 }
 
-func (s *Server) lock(ctx context.Context, name string) error {
+func (s *Server) disallowConnections(ctx context.Context, name string) error {
 	c, err := s.open(ctx)
 	if err != nil {
 		return err
@@ -116,5 +116,5 @@ func (s *Server) lock(ctx context.Context, name string) error {
 	if _, err := c.Exec(ctx, "ALTER DATABASE "+name+" ALLOW_CONNECTIONS false"); err != nil {
 		return err
 	}
-	return end(ctx, c.Conn, name)
+	return terminateSessions(ctx, c.Conn, name)
 }

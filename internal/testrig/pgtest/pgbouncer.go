@@ -61,7 +61,7 @@ log_disconnections = 0
 	}
 	args := []string{config}
 	if os.Geteuid() == 0 { // PgBouncer does not run as root
-		args = append(args, "-u", giveAway(t, dir, config))
+		args = append(args, "-u", chownToUnprivileged(t, dir, config))
 	}
 	command := exec.Command(program, args...)
 	command.Stderr = t.Output()
@@ -98,8 +98,8 @@ func (b *PgBouncer) Tell(t testing.TB, command string) {
 	}
 }
 
-// giveAway makes an unprivileged user the owner of files, and returns the user's name.
-func giveAway(t testing.TB, files ...string) (name string) {
+// chownToUnprivileged makes an unprivileged user the owner of files, and returns the user's name.
+func chownToUnprivileged(t testing.TB, files ...string) (name string) {
 	t.Helper()
 	for _, name := range []string{"postgres", "nobody"} {
 		found, err := user.Lookup(name)

@@ -62,7 +62,7 @@ func shared(t testing.TB) *testdb.Server {
 // of foreign.sql. It is dropped when the test ends.
 func Database(t testing.TB) *DB {
 	t.Helper()
-	return &DB{shared(t).New(t, liveIn)}
+	return &DB{shared(t).New(t, mimicProduction)}
 }
 
 // EmptyDatabase returns a new database without anything in it. It is dropped when the test ends.
@@ -109,7 +109,7 @@ func Eventually(t testing.TB, condition func() error) {
 			return
 		}
 		if time.Since(began) > time.Minute {
-			t.Fatalf("waited in vain: %v", err)
+			t.Fatalf("timed out: %v", err)
 		}
 		time.Sleep(min(shortest+time.Since(began)/20, longest))
 	}
@@ -122,7 +122,7 @@ func DatabaseOn(t testing.TB, server *temppg.Server) *DB {
 	if err != nil {
 		t.Fatalf("pgtest: %v", err)
 	}
-	return &DB{s.New(t, liveIn)}
+	return &DB{s.New(t, mimicProduction)}
 }
 
 // Run starts a worker and waits until it is ready. The worker stops when the test ends.

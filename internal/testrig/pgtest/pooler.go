@@ -31,15 +31,15 @@ func (d *DB) Pooled(t testing.TB) string {
 		t.Cleanup(func() { _ = session.Conn.Close() })
 		sessions <- session
 	}
-	return d.behind(t, func(client net.Conn) {
+	return d.serveClients(t, func(client net.Conn) {
 		// serve returns when the client disconnects.
 		_ = serve(pgproto3.NewBackend(client, client), sessions)
 	})
 }
 
-// behind starts a listener that calls serve for each client, and returns a database URL that points
-// to it.
-func (d *DB) behind(t testing.TB, serve func(client net.Conn)) string {
+// serveClients starts a listener that calls serve for each client, and returns a database URL that
+// points to it.
+func (d *DB) serveClients(t testing.TB, serve func(client net.Conn)) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -102,7 +102,7 @@ func serveTransaction(client *pgproto3.Backend, sessions chan *pgconn.HijackedCo
 		session.Frontend.Send(message)
 		switch message.(type) {
 		case *pgproto3.Query, *pgproto3.Sync:
-			if over, err := passAnswer(client, session.Frontend); over || err != nil {
+			if over, err := forwardResponse(client, session.Frontend); over || err != nil {
 				return err
 			}
 		}
@@ -111,9 +111,9 @@ func serveTransaction(client *pgproto3.Backend, sessions chan *pgconn.HijackedCo
 	return err
 }
 
-// passAnswer forwards the server's response to the client, and reports whether the transaction has
-// ended.
-func passAnswer(client *pgproto3.Backend, session *pgproto3.Frontend) (over bool, err error) {
+// forwardResponse forwards the server's response to the client, and reports whether the transaction
+// has ended.
+func forwardResponse(client *pgproto3.Backend, session *pgproto3.Frontend) (over bool, err error) {
 	if err := session.Flush(); err != nil {
 		return false, err
 	}

@@ -32,7 +32,7 @@ func (d *DB) LikeSupavisor(t testing.TB) string {
 func (d *DB) Rewritten(t testing.TB, rewrite func(startup map[string]string)) string {
 	t.Helper()
 	target := d.Proxy(t).Addr()
-	return d.behind(t, func(client net.Conn) {
+	return d.serveClients(t, func(client net.Conn) {
 		server, err := net.Dial("tcp", target)
 		if err != nil {
 			return

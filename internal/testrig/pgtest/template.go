@@ -11,10 +11,10 @@ import (
 //go:embed foreign.sql
 var foreignObjects string
 
-// liveIn makes a migrated database resemble production, by adding other applications' objects and
-// running ANALYZE. The statistics change the plans of catalog queries, and describe the outbox as
-// empty.
-func liveIn(ctx context.Context, databaseURL string) error {
+// mimicProduction makes a migrated database resemble production, by adding other applications'
+// objects and running ANALYZE. The statistics change the plans of catalog queries, and describe the
+// outbox as empty.
+func mimicProduction(ctx context.Context, databaseURL string) error {
 	conn, err := pgx.Connect(ctx, databaseURL)
 	if err != nil {
 		return err
