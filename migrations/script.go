@@ -77,7 +77,8 @@ func psqlScript(steps []source) string {
 }
 
 // oneQueryScript returns the steps from version 0 without CONCURRENTLY, which PostgreSQL rejects in
-// a multi-statement query.
+// a multi-statement query. It omits the comments between statements, so that the script fits into
+// the argument of psql -c, which Linux limits to 128 KiB.
 func oneQueryScript(steps []source) string {
 	var script strings.Builder
 	script.WriteString(heading(steps) + "-- It can run as one query, and in a transaction.\n" + stopAtFirstError)
@@ -86,22 +87,24 @@ func oneQueryScript(steps []source) string {
 	}
 	script.WriteString(precondition(steps[0]))
 	for _, step := range steps {
-		up := step.up
-		if step.concurrent() {
-			up = withoutConcurrently(up)
-		}
-		script.WriteString("\n-- " + step.name + "\n" + plainSQL(up))
+		script.WriteString("\n-- " + step.name + "\n" + plainSQL(forOneQuery(step)))
 	}
 	return script.String()
 }
 
-// withoutConcurrently rewrites a step's Up section so that it can run in a transaction. Each index
-// build rechecks the table's size, because psql continues after an error unless ON_ERROR_STOP is
-// set.
-func withoutConcurrently(section string) string {
-	rewritten := []string{"SET LOCAL lock_timeout = '1s';\n"}
-	for _, s := range splitStatements(section) {
-		text := strings.Replace(string(s), "INDEX CONCURRENTLY", "INDEX", 1)
+// forOneQuery returns the statements of a step's Up section, rewritten so that they can run in a
+// transaction. Each index build rechecks the table's size, because psql continues after an error
+// unless ON_ERROR_STOP is set.
+func forOneQuery(step source) string {
+	var rewritten []string
+	if step.concurrent() {
+		rewritten = append(rewritten, "SET LOCAL lock_timeout = '1s';\n")
+	}
+	for _, s := range splitStatements(step.up) {
+		text := string(s)
+		if s.index() != "" {
+			text = strings.Replace(text, "INDEX CONCURRENTLY", "INDEX", 1)
+		}
 		if s.buildsIndex() {
 			text = unlessLarge(text)
 		}

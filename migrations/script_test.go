@@ -70,6 +70,14 @@ func TestSQL(t *testing.T) {
 				t.Fatalf("psql: %v\n%s", err, output)
 			}
 		},
+		// Linux limits one argument to 128 KiB.
+		"as the argument of psql -c": func(t *testing.T, db *pgtest.DB) {
+			psql := osexec.CommandContext(t.Context(), installed.Program(t, "psql"), "-X", "-q", "-c", script, db.URL)
+			output, err := psql.CombinedOutput()
+			if err != nil {
+				t.Fatalf("psql with a script of %d bytes: %v\n%s", len(script), err, output)
+			}
+		},
 		"statement by statement": func(t *testing.T, db *pgtest.DB) { exec(t, db, statements(script)...) },
 		"as one query":           func(t *testing.T, db *pgtest.DB) { exec(t, db, script) },
 		"in the format for psql": func(t *testing.T, db *pgtest.DB) {
