@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/outbox/outbox/event"
 )
@@ -12,6 +13,9 @@ import (
 type Completion struct {
 	Subscriber string
 	Done       bool // whether the handler's transaction has recorded the delivery
+	// Unconfirmed is the id of the transaction that has recorded the delivery, or 0 if that
+	// transaction is known to have committed. See [WithConfirmation].
+	Unconfirmed int64
 }
 
 type completionKey struct{}
@@ -32,7 +36,14 @@ type SelfCompleting interface {
 	Transactional()
 }
 
-var errNotCompleted = errors.New("the handler returned nil without Complete in its transaction")
+// WithConfirmation lets confirm decide the result of a [Transactional] call that has returned nil
+// with an unconfirmed [Completion]. confirm runs after all middleware, because middleware may be
+// what commits the transaction. Package outbox uses it to detect a rollback.
+func WithConfirmation(confirm Handler) SubscribeOption {
+	return func(s *subscription) { s.confirm = confirm }
+}
+
+var errNotCompleted = errors.New("the handler returned nil without Complete in its transaction, or that transaction was not committed")
 
 // completingHandler adds a [Completion] to the context, and fails a call that returns nil without
 // completing it.
@@ -44,8 +55,31 @@ type completingHandler struct {
 func (h completingHandler) Handle(ctx context.Context, e *event.Event) error {
 	c := &Completion{Subscriber: h.subscriber}
 	err := h.Handler.Handle(context.WithValue(ctx, completionKey{}, c), e)
-	if err == nil && !c.Done {
+	if err != nil {
+		return err
+	}
+	if !c.Done {
 		return errNotCompleted
 	}
-	return err
+	unconfirmed, ok := ctx.Value(unconfirmedKey{}).(*atomic.Bool)
+	if ok && c.Unconfirmed != 0 {
+		unconfirmed.Store(true)
+	}
+	return nil
+}
+
+// unconfirmedKey is the context key of the flag that a [completingHandler] sets for the
+// [confirmingHandler] on the other side of the middleware.
+type unconfirmedKey struct{}
+
+// confirmingHandler implements [WithConfirmation].
+type confirmingHandler struct{ next, confirm Handler }
+
+func (h confirmingHandler) Handle(ctx context.Context, e *event.Event) error {
+	var unconfirmed atomic.Bool
+	err := h.next.Handle(context.WithValue(ctx, unconfirmedKey{}, &unconfirmed), e)
+	if err != nil || !unconfirmed.Load() {
+		return err
+	}
+	return h.confirm.Handle(ctx, e)
 }
