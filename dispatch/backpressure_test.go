@@ -38,7 +38,7 @@ func TestBackPressure(t *testing.T) {
 		t.Helper()
 		p := make(pipe)
 		logs := &logBuffer{}
-		d := newDispatcher(t, dispatch.Config{Retry: oneMinute(), Log: logs.logger()})
+		d := newDispatcher(t, dispatch.Config{Group: "shop", Retry: oneMinute(), Log: logs.logger()})
 		if err := d.Subscribe(eventType, "printer", p, opts...); err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func TestBackPressure(t *testing.T) {
 			if s := d.Stalled(); len(s) != 1 || s[0] != (dispatch.Stalled{Subscriber: "printer", Since: began}) {
 				t.Errorf("after an hour: %v", s)
 			}
-			if lines := logs.lines(t, "receiver_stalled"); len(lines) != 1 || lines[0]["subscriber"] != "printer" || len(logs.lines(t, "receiver_resumed")) != 0 {
+			if lines := logs.lines(t, "receiver_stalled"); len(lines) != 1 || lines[0]["subscriber"] != "shop/printer" || len(logs.lines(t, "receiver_resumed")) != 0 {
 				t.Errorf("log: %s", logs)
 			}
 			for range 3 {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/internal/lib/groups"
 )
 
 const (
@@ -42,6 +44,9 @@ type Config struct {
 	// Log receives a line for each failed attempt, dead letter, panic and overdue handler. Payloads
 	// are never logged. The zero value logs nothing.
 	Log zerolog.Logger
+	// Group is the name of the subscribers' group. If it is set, the log names a subscriber as
+	// "group/name". Optional.
+	Group string
 }
 
 // Dispatcher delivers events to subscribers. Call [Dispatcher.Subscribe] and [Dispatcher.Use]
@@ -57,6 +62,7 @@ type Dispatcher struct {
 	handledElsewhere func(string) bool // [Config.HandledElsewhere]
 	logsFailures     bool              // the opposite of [Config.CallerReports]
 	log              zerolog.Logger
+	group            string
 	calls            sync.Pool // reusable *call values
 	doubleEncoding   doubleEncodingWarner
 }
@@ -86,6 +92,7 @@ func New(cfg Config) (*Dispatcher, error) {
 		handledElsewhere: cfg.HandledElsewhere,
 		logsFailures:     !cfg.CallerReports,
 		log:              cfg.Log,
+		group:            cfg.Group,
 	}
 	if d.retry == nil {
 		d.retry = DefaultRetry()
@@ -98,3 +105,6 @@ func New(cfg Config) (*Dispatcher, error) {
 	}
 	return d, nil
 }
+
+// logName returns the name under which operators and their commands know a subscriber.
+func (d *Dispatcher) logName(subscriber string) string { return groups.Stored(d.group, subscriber) }

@@ -40,7 +40,7 @@ func (d *Dispatcher) skip(s *subscription, e *event.Event) Outcome {
 	if e.Type != event.RefusedType && !s.skipLogged.Load() {
 		alreadyLogged := s.skipLogged.Swap(true)
 		if !alreadyLogged {
-			withEventFields(d.log.Info(), e).Str("subscriber", s.name).Str("source", e.Metadata.Source).
+			withEventFields(d.log.Info(), e).Str("subscriber", d.logName(s.name)).Str("source", e.Metadata.Source).
 				Msg("received_events_are_not_sent_on: name their types to send them")
 		}
 	}

@@ -109,7 +109,7 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				logs := &logBuffer{}
-				d := newDispatcher(t, dispatch.Config{Timeout: time.Second, Log: logs.logger()})
+				d := newDispatcher(t, dispatch.Config{Group: "shop", Timeout: time.Second, Log: logs.logger()})
 				subscribe(t, d, "deaf", ignoreContextFor(time.Hour, tc.returns))
 				began := time.Now()
 				out := d.Dispatch(t.Context(), 0, newEvent())
@@ -120,7 +120,7 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 					t.Errorf("%+v", out)
 				}
 				lines := logs.lines(t, "handler_exceeds_its_timeout")
-				if len(lines) != 1 || lines[0]["subscriber"] != "deaf" || lines[0]["timeout"] != "1s" || lines[0]["event_id"] != 42.0 {
+				if len(lines) != 1 || lines[0]["subscriber"] != "shop/deaf" || lines[0]["timeout"] != "1s" || lines[0]["event_id"] != 42.0 {
 					t.Errorf("log: %s", logs)
 				}
 			})

@@ -9,11 +9,12 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lib/groups"
 )
 
 // drainOnce implements `outbox run --once`. It logs the result, because standard output may be a
 // sink.
-func drainOnce(ctx context.Context, worker *outbox.Worker, log zerolog.Logger) error {
+func drainOnce(ctx context.Context, worker *outbox.Worker, group string, log zerolog.Logger) error {
 	result, err := worker.Drain(ctx)
 	if errors.Is(err, outbox.ErrBusy) {
 		return cli.WithExitCode(cli.ExitBusy, outbox.ErrBusy)
@@ -31,7 +32,11 @@ func drainOnce(ctx context.Context, worker *outbox.Worker, log zerolog.Logger) e
 		line.Str("next_due", result.NextDue.Add(time.Second-1).Format(time.RFC3339))
 	}
 	if len(result.Waiting) > 0 {
-		line.Strs("waiting", result.Waiting)
+		var names []string
+		for _, name := range result.Waiting {
+			names = append(names, groups.Stored(group, name))
+		}
+		line.Strs("waiting", names)
 	}
 	if err != nil {
 		line.Msg("drain_incomplete")

@@ -70,7 +70,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	}
 	defer sinks.Close(opened)
 
-	f.sinks.LogWarnings(config.Log)
+	f.sinks.LogWarnings(config.Group, config.Log)
 	var workerMetrics *metrics.Metrics
 	if f.adminAddr != "" {
 		workerMetrics = metrics.New()
@@ -121,7 +121,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 		return dryRun(cmd.Context(), app, f, target, worker, opened, traces != nil)
 	}
 
-	sinks.LogNotReady(cmd.Context(), opened, config.Log)
+	sinks.LogNotReady(cmd.Context(), config.Group, opened, config.Log)
 	if endpoints != nil {
 		stopServing, err := serveEndpoints(cmd.Context(), f.adminAddr, endpoints, config.Log)
 		if err != nil {
@@ -132,7 +132,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 
 	deliver := worker.Run
 	if f.once {
-		deliver = func(ctx context.Context) error { return drainOnce(ctx, worker, config.Log) }
+		deliver = func(ctx context.Context) error { return drainOnce(ctx, worker, config.Group, config.Log) }
 	}
 	err = supervise(cmd.Context(), worker, deliver, stdout, func() {
 		config.Log.Info().

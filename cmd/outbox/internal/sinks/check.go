@@ -7,6 +7,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -33,8 +34,8 @@ func Check(ctx context.Context, sinks []Named, timeout time.Duration) map[string
 }
 
 // LogNotReady logs the brokers that are not ready. The worker still starts, and their events wait.
-func LogNotReady(ctx context.Context, sinks []Named, log zerolog.Logger) {
+func LogNotReady(ctx context.Context, group string, sinks []Named, log zerolog.Logger) {
 	for name, err := range Check(ctx, sinks, 2*time.Second) {
-		log.Warn().Str("subscriber", name).Err(err).Msg("sink_not_ready")
+		log.Warn().Str("subscriber", groups.Stored(group, name)).Err(err).Msg("sink_not_ready")
 	}
 }

@@ -68,7 +68,7 @@ func (f *Flags) AddMessageFlags(cmd *cobra.Command) {
 }
 
 // LogWarnings logs flag values that are valid but probably not intended.
-func (f *Flags) LogWarnings(log zerolog.Logger) { f.overrides.warn(log) }
+func (f *Flags) LogWarnings(group string, log zerolog.Logger) { f.overrides.warn(group, log) }
 
 // Subscribe subscribes each sink to its event types. timeout is --handler-timeout.
 func (f *Flags) Subscribe(worker *outbox.Worker, sinks []Named, timeout time.Duration) error {

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/message"
@@ -245,11 +246,12 @@ func (p overridesBySink) check(sinks []Named, reject func(flag, format string, a
 
 // warn logs event types that look like a list. They are not rejected, because a type may contain
 // any character.
-func (p overridesBySink) warn(log zerolog.Logger) {
+func (p overridesBySink) warn(group string, log zerolog.Logger) {
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		for _, t := range p[name].types {
 			if strings.ContainsAny(t, ";|") {
-				log.Warn().Str("subscriber", name).Str("event_type", t).Msg("type_looks_like_a_list: put a comma between types")
+				log.Warn().Str("subscriber", groups.Stored(group, name)).Str("event_type", t).
+					Msg("type_looks_like_a_list: put a comma between types")
 			}
 		}
 	}
