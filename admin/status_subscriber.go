@@ -155,6 +155,9 @@ func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event eventT
 	return late, nil
 }
 
+// DeadNumber returns the count of dead letters, and whether it is a lower bound.
+func (s *SubscriberStatus) DeadNumber() Number { return s.dead }
+
 // isActive reports whether the subscriber should be handling its events now.
 func (s *SubscriberStatus) isActive() bool {
 	return !s.down && !s.Missing && s.PausedAt == nil && s.AwaySince == nil && s.Started == nil

@@ -251,6 +251,7 @@ func (t *tour) live() {
 	t.run("erase --aggregate customer/Müller --yes", "erased 1 row")
 	t.run("group rename '' billing", "billing/out")
 	t.run("group list", "billing")
+	t.run("subscriber list", "billing/")
 	t.run("group forget-standby billing", "no events wait")
 	t.run("group forget billing", "removed")
 	// It fails below, because the test's own sessions make the database look like production.

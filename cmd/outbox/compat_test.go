@@ -197,7 +197,7 @@ func (in inventory) addRunning(t *testing.T, paths []string) {
 		_, body := askServer(t, http.MethodGet, worker+path, "")
 		in.addFields("json "+path+" ", []byte(body))
 	}
-	for _, command := range []string{"status", "doctor", "events list", "events show 1"} {
+	for _, command := range []string{"status", "doctor", "subscriber list", "events list", "events show 1"} {
 		in.addFields("json outbox "+command+" ", []byte(outboxOn(t, db, strings.Fields(command+" -o json")...).stdout))
 	}
 	serve("console", "--addr 127.0.0.1:0")

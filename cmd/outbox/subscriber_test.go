@@ -46,7 +46,7 @@ func TestSubscriberCommands(t *testing.T) {
 		t.Helper()
 		outboxOn(t, db, append([]string{"subscriber"}, args...)...).fails(t, code, want)
 	}
-	fails(cli.ExitUsage, "needs one of the commands forget, rename, replay")
+	fails(cli.ExitUsage, "needs one of the commands forget, list, rename, replay")
 	fails(cli.ExitUsage, "a start time is required", "replay", "analytics")
 	fails(cli.ExitUsage, `"yesterday" is neither a time`, "replay", "analytics", "--since", "yesterday")
 	fails(cli.ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`, "replay", "analysis", "--since", "2d")

@@ -378,6 +378,7 @@ func TestEnvironment(t *testing.T) {
 			"erase --aggregate", "erase --dry-run", "erase --yes",
 			"group forget --yes", "group list --watch", "reset-copy --confirm", "reset-copy --database-url",
 			"demo --rate", "list --state", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
+			"subscriber replay --yes", "subscriber list --watch",
 		}
 		for command, flags := range map[string][]string{
 			"list": listFlags, "dead list": listFlags, "events list": listFlags, "events pass": append([]string{"state"}, actFlags...),

@@ -1,3 +1,3 @@
-// Package status implements `outbox status` and `outbox group list`. Both print the overview that
-// package admin computes.
+// Package status implements `outbox status`, `outbox group list` and `outbox subscriber list`. They
+// print the overview that package admin computes.
 package status

@@ -61,25 +61,26 @@ immediately, including failed events that are waiting for their next attempt.`,
 func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "subscriber",
-		Short: "Replay events to a subscriber, rename it, or remove it",
-		Long: `Replay events to a subscriber, such as a sink, rename it, or remove it.
-` + "`outbox status`" + ` shows which ones are behind.`,
-		Example: `  outbox subscriber replay analytics --since 7d
+		Short: "List subscribers, replay their events, rename or remove them",
+		Long: `List the subscribers, such as sinks. Replay events to one, rename it, or remove it.
+In a named group, a subscriber is written GROUP/NAME.`,
+		Example: `  outbox subscriber list
+  outbox subscriber replay analytics --since 7d
   outbox subscriber rename analytics reports
   outbox subscriber forget analytics`,
-	}, newReplayCommand(app), newRenameCommand(app), newForgetCommand(app))
+	}, status.NewSubscriberListCommand(app), newReplayCommand(app), newRenameCommand(app), newForgetCommand(app))
 }
 
 func newReplayCommand(app *cli.App) *cobra.Command {
 	var since flagtype.PastTime
-	var dryRun bool
+	var dryRun, yes bool
 	cmd := subscriberCommand(app, &cobra.Command{
 		Use:   "replay SUBSCRIBER --since TIME",
 		Short: "Send past events to a subscriber once more",
 		Long: `Send past events to a subscriber once more, in order per aggregate. Use it to
 backfill a new subscriber. Other subscribers are not affected. Dead letters stay as they are.
 Archived events cannot be replayed. Handlers run again, even those that use
-` + "`outbox.TypedTx`" + `.
+` + "`outbox.TypedTx`" + `, so their effects repeat. On a terminal, the command asks first.
 
 Events that are published during the replay can arrive before the replayed ones, and are then
 delivered again.`,
@@ -87,8 +88,14 @@ delivered again.`,
   outbox subscriber replay analytics --since 7d
   outbox subscriber replay analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		done, err := replay(ctx, app, conn, name,
-			admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()})
+		options := admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()}
+		if !dryRun && !yes && screen.IsTerminal(app.Stdin) && screen.IsTerminal(app.Stderr) {
+			confirmed, err := confirmReplay(ctx, app, conn, name, options)
+			if !confirmed {
+				return err
+			}
+		}
+		done, err := replay(ctx, app, conn, name, options)
 		if err != nil && done.Events == 0 {
 			return err
 		}
@@ -97,7 +104,7 @@ delivered again.`,
 			verb = "would get"
 		}
 		return errors.Join(err, app.Printf("%s %s %s of %s again\n",
-			name, verb, screen.Count(done.Events, "event"), screen.Count(done.Aggregates, "aggregate")))
+			words.Clean(name), verb, screen.Count(done.Events, "event"), screen.Count(done.Aggregates, "aggregate")))
 	})
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
@@ -110,8 +117,25 @@ delivered again.`,
 	cmd.Flags().Var(&since, "since",
 		"where to start: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events")
-	cli.MarkFlagOnly(cmd.Flags(), "since", "dry-run")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	cli.MarkFlagOnly(cmd.Flags(), "since", "dry-run", "yes")
 	return cmd
+}
+
+// confirmReplay reports whether a replay may go ahead. If it has any events, the user must confirm.
+func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o admin.ReplayOptions) (bool, error) {
+	o.DryRun = true
+	planned, err := replay(ctx, app, conn, name, o)
+	if err != nil || planned.Events == 0 {
+		return err == nil, err
+	}
+	question := fmt.Sprintf("The handler runs again, so its effects repeat, even with TypedTx. Replay %s to %s?",
+		screen.Count(planned.Events, "event"), words.Clean(name))
+	confirmed, err := app.Confirm(ctx, question)
+	if !confirmed {
+		return false, errors.Join(err, app.Printf("nothing was changed\n"))
+	}
+	return true, nil
 }
 
 // replay runs [admin.Replay], with a progress line if standard error is a terminal.

@@ -1,0 +1,114 @@
+package status
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/view"
+)
+
+// NewSubscriberListCommand returns `outbox subscriber list`.
+func NewSubscriberListCommand(app *cli.App) *cobra.Command {
+	return view.Command(app, &cobra.Command{
+		Use:   "list",
+		Short: "List the subscribers with their types and lag",
+		Long: `List the subscribers. LAG counts the events that a subscriber has not received. WAITS
+FOR lists the types whose events wait for a release that subscribes to them. A count with a + is a
+lower bound.`,
+		Example: `  outbox subscriber list
+  outbox subscriber list -o json | jq -r '.subscribers[].name'`,
+	}, view.Options{Wide: true, Watch: true, ReportsLocks: true, Read: readSubscribers})
+}
+
+// subscriberList is the output of `outbox subscriber list`.
+type subscriberList struct {
+	Subscribers []subscriberRow `json:"subscribers"`
+	footnote    string
+}
+
+type subscriberRow struct {
+	Name         string   `json:"name"`
+	Group        string   `json:"group"`
+	State        string   `json:"state"`
+	Types        []string `json:"types"`
+	AwaitedTypes []string `json:"awaited_types"`
+	Lacks        int64    `json:"lacks"`
+	LacksAtLeast bool     `json:"lacks_at_least"`
+	Dead         int64    `json:"dead"`
+	DeadAtLeast  bool     `json:"dead_at_least"`
+	verdict      admin.Verdict
+}
+
+func readSubscribers(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+	o, err := admin.Look(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	rows := []subscriberRow{}
+	for _, s := range o.Subscribers {
+		types, err := admin.SubscribedTypes(ctx, conn, s.Name)
+		if err != nil {
+			return nil, err
+		}
+		state, verdict := s.State(o.At)
+		rows = append(rows, subscriberRow{
+			Name:         s.Name,
+			Group:        s.Group,
+			State:        state,
+			Types:        append([]string{}, types...),
+			AwaitedTypes: []string{},
+			Lacks:        s.Lacks.N,
+			LacksAtLeast: s.Lacks.AtLeast,
+			Dead:         s.Dead,
+			DeadAtLeast:  s.DeadNumber().AtLeast,
+			verdict:      verdict,
+		})
+	}
+
+	for _, g := range o.Groups {
+		for _, awaited := range g.Awaited {
+			i := slices.IndexFunc(rows, func(r subscriberRow) bool { return r.Name == awaited.Subscriber })
+			if i < 0 { // Only a standby has this subscriber.
+				i = len(rows)
+				rows = append(rows, subscriberRow{Name: awaited.Subscriber, Group: g.Name, State: "awaited", Types: []string{}})
+			}
+			rows[i].AwaitedTypes = append(rows[i].AwaitedTypes, awaited.Types...)
+		}
+	}
+	slices.SortFunc(rows, func(a, b subscriberRow) int { return strings.Compare(a.Name, b.Name) })
+	return subscriberList{Subscribers: rows, footnote: groupList{o}.Footnote()}, nil
+}
+
+func (l subscriberList) Footnote() string { return l.footnote }
+
+func (l subscriberList) Text(display screen.Screen) string {
+	if len(l.Subscribers) == 0 && display.Width > 0 {
+		return "no subscribers: no worker has run yet\n"
+	}
+	t := screen.Table{Columns: []screen.Column{
+		{Title: "SUBSCRIBER", MinWidth: 20, CutMiddle: true},
+		{Title: "STATE", MinWidth: 11},
+		{Title: "LAG", AlignRight: true},
+		{Title: "DEAD", AlignRight: true},
+		{Title: "TYPES", MinWidth: 10},
+		{Title: "WAITS FOR", MinWidth: 10},
+	}}
+	for _, s := range l.Subscribers {
+		t.Rows = append(t.Rows, []screen.Cell{
+			{Text: s.Name},
+			{Text: s.State, Tone: verdictTones[s.verdict]},
+			{Text: admin.Number{N: s.Lacks, AtLeast: s.LacksAtLeast}.String()},
+			countCell(admin.Number{N: s.Dead, AtLeast: s.DeadAtLeast}, screen.Bad),
+			{Text: strings.Join(s.Types, ", ")},
+			{Text: strings.Join(s.AwaitedTypes, ", ")},
+		})
+	}
+	return display.Table(t)
+}
