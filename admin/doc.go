@@ -69,7 +69,8 @@
 // # Subscribers and groups
 //
 // [Pause] and [Resume] stop and restart delivery to one subscriber, and [Replay] sends it past
-// events. [Groups] and [SubscribedTypes] show what is registered.
+// events. [Groups] and [SubscribedTypes] show what is registered, and [UnseenTypes] finds
+// subscriptions that may be misspelt.
 //
 // The database remembers subscribers and groups by name. When you rename or remove one in your
 // code, also call [Rename], [RenameGroup], [Forget] or [ForgetGroup]. After rolling back a release

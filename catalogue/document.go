@@ -39,6 +39,7 @@ type Document struct {
 	Channels    map[string]*channel `json:"channels"` // keyed by the escaped aggregate type
 
 	skipped []string // the parts that [Parse] did not understand
+	unseen  []admin.UnseenType
 }
 
 // channel holds the messages of one aggregate type.
@@ -143,6 +144,7 @@ func Merge(documents ...*Document) *Document {
 	merged, _ := New(strings.Join(titles, ", ")) // cannot fail without definitions
 	for i, d := range documents {
 		merged.skipped = append(merged.skipped, d.skipped...)
+		merged.AddUnseen(d.unseen)
 		for _, e := range d.events() {
 			for _, m := range e.versions {
 				target := merged.message(e.aggregate, m.Name, m.Version)
@@ -171,6 +173,10 @@ func (d *Document) AddSeen(types []admin.EventType) {
 		}
 	}
 }
+
+// AddUnseen adds the result of [admin.UnseenTypes] to the warnings of [Document.Markdown]. It does
+// not change the document's JSON.
+func (d *Document) AddUnseen(types []admin.UnseenType) { d.unseen = append(d.unseen, types...) }
 
 // event groups all versions of one event type of one aggregate type.
 type event struct {

@@ -66,15 +66,19 @@ func (d *Document) Markdown() string {
 			fmt.Fprintf(&data, "\n## %s\n\n%s", name, m.table())
 		}
 	}
+	for _, u := range d.unseen {
+		fmt.Fprintf(&attention, "- %s\n", escape(u.String()))
+	}
 	for _, part := range d.skipped {
 		fmt.Fprintf(&attention, "- Not understood: %s.\n", escape(part))
 	}
 
 	text := "# Events of " + escape(d.Title()) + "\n\n"
 	if len(events)+len(d.skipped) == 0 {
-		return text + "There are none.\n"
+		text += "There are none.\n"
+	} else {
+		text += table.String()
 	}
-	text += table.String()
 	if attention.Len() > 0 {
 		text += "\n**Look at these:**\n\n" + attention.String()
 	}

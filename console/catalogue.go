@@ -16,8 +16,9 @@ import (
 // cataloguePage lists the recent event types, with their publishers and subscribers.
 type cataloguePage struct {
 	layout
-	Lead string
-	Rows []eventTypeRow
+	Lead   string
+	Rows   []eventTypeRow
+	Unseen []admin.UnseenType
 }
 
 // eventTypeRow is one row of the catalogue.
@@ -44,6 +45,10 @@ func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	unseen, err := admin.UnseenTypes(r.Context(), c.cfg.DB)
+	if err != nil {
+		return err
+	}
 	o, err := c.overview.get(r.Context(), c.cfg.DB, longMaxAge)
 	if err != nil {
 		return err
@@ -56,6 +61,11 @@ func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
 	onlySubscriber := r.URL.Query().Get("subscriber")
 	if onlySubscriber != "" {
 		p.Lead = "Event types that " + onlySubscriber + " gets."
+	}
+	for _, u := range unseen {
+		if onlySubscriber == "" || u.Subscriber == onlySubscriber {
+			p.Unseen = append(p.Unseen, u)
+		}
 	}
 	failing := make(map[string]bool)
 	for _, s := range o.Subscribers {

@@ -280,7 +280,8 @@ func TestRoles(t *testing.T) {
 			_, _, err2 := admin.Catalogue(ctx, conn)
 			_, err3 := admin.List(ctx, conn, admin.Filter{}, admin.Page{Limit: 10})
 			d, err4 := admin.Show(ctx, conn, id)
-			if err := errors.Join(err, err2, err3, err4); err != nil {
+			_, err5 := admin.UnseenTypes(ctx, conn)
+			if err := errors.Join(err, err2, err3, err4, err5); err != nil {
 				t.Errorf("%s: %v", role, err)
 				continue
 			}

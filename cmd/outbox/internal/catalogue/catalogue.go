@@ -120,10 +120,15 @@ func quoteFile(name string) string {
 func addSeen(ctx context.Context, app *cli.App, target *database.Target, to *catalogue.Document) error {
 	return target.WithOutbox(ctx, database.QueryTimeout, func(ctx context.Context, conn *pgx.Conn) error {
 		types, _, err := admin.Catalogue(ctx, conn)
-		if err == nil && len(types) == 0 {
+		if err != nil {
+			return err
+		}
+		if len(types) == 0 {
 			app.Warn("no worker of database "+target.Database()+" has seen an event in the last 30 days", nil)
 		}
 		to.AddSeen(types)
+		unseen, err := admin.UnseenTypes(ctx, conn)
+		to.AddUnseen(unseen)
 		return err
 	})
 }

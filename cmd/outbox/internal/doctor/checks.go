@@ -39,6 +39,7 @@ type Check struct {
 // Checks lists all checks, in the order in which an operator would investigate.
 var Checks = []Check{
 	{Name: "workers", Run: (*Examination).checkWorkers},
+	{Name: "subscriptions", Run: (*Examination).checkSubscriptions},
 	{Name: "server", Run: (*Examination).checkIncidents, worksWhileLocked: true},
 	{Name: "notifications", Run: (*Examination).checkNotifications},
 	{Name: "schema", Run: (*Examination).checkSchema},
@@ -129,6 +130,19 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 		return fmt.Sprintf("%d workers deliver", n), nil
 	}
 	return "a worker delivers", nil
+}
+
+// checkSubscriptions notes the subscribed types that no worker has seen. They are not problems,
+// because a new type cannot be told from a misspelt one.
+func (e *Examination) checkSubscriptions(ctx context.Context) (string, error) {
+	if !e.canReadStatus { // Another check reports the reason.
+		return "", nil
+	}
+	unseen, err := admin.UnseenTypes(ctx, e.Conn)
+	for _, u := range unseen {
+		e.add("subscriptions", ResultNote, "", "%s", u)
+	}
+	return "no subscription looks misspelt", err
 }
 
 // checkIncidents reports database incidents, unless checkWorkers has already done so. Finding them
