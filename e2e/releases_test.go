@@ -123,53 +123,66 @@ func (r release) receiveAgain() {
 }
 
 func (r release) startWorker() {
-	const call = "INSERT INTO calls VALUES (DEFAULT, $1, $2, $3, 'today')"
 	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: r.db.URL, Audit: true})
 	r.must(err)
-	r.must(worker.Subscribe(outbox.AnyType, "mail", outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-		_, err := r.db.Pool.Exec(ctx, call, "mail", e.ID, e.PublicID)
-		return err
-	}), outbox.WithReceived(true)))
-	r.must(worker.Subscribe("Paid", "ledger", outbox.TypedTx(r.db.Pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ map[string]string) error {
-		_, err := tx.Exec(ctx, call, "ledger", e.ID, e.PublicID)
-		return err
-	})))
+	r.must(worker.Subscribe(outbox.AnyType, "mail", r.handler("mail"), outbox.WithReceived(true)))
+	r.must(worker.Subscribe("Paid", "ledger", r.handler("ledger")))
 	pgtest.Run(r, worker)
 }
 
-// startGroups starts a worker for each named group. The writer gives each one subscriber of Paid.
+// startGroups starts a worker for each named group in the table "subscriptions".
 func (r release) startGroups() {
-	const call = "INSERT INTO calls VALUES (DEFAULT, $1, $2, $3, 'today')"
-	rows, _ := r.db.Pool.Query(r.Context(), "SELECT name FROM events.outbox_subscriber WHERE group_name <> ''")
-	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	r.must(err)
-	for _, name := range names {
+	workers := make(map[string]*outbox.Worker)
+	var name, eventType string
+	rows, _ := r.db.Pool.Query(r.Context(), "SELECT name, event_type FROM subscriptions WHERE name LIKE '%/%'")
+	_, err := pgx.ForEachRow(rows, []any{&name, &eventType}, func() error {
 		group, subscriber, _ := strings.Cut(name, "/")
-		worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: r.db.URL, Group: group})
-		r.must(err)
-		r.must(worker.Subscribe("Paid", subscriber, outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-			_, err := r.db.Pool.Exec(ctx, call, name, e.ID, e.PublicID)
-			return err
-		})))
+		if workers[group] == nil {
+			worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: r.db.URL, Group: group})
+			r.must(err)
+			workers[group] = worker
+		}
+		return workers[group].Subscribe(eventType, subscriber, r.handler(name))
+	})
+	r.must(err)
+	for _, worker := range workers {
 		pgtest.Run(r, worker)
 	}
 }
 
+// handler records the calls of a subscriber. As in the writer, every ledger is transactional.
+func (r release) handler(name string) outbox.Handler {
+	const call = "INSERT INTO calls VALUES (DEFAULT, $1, $2, $3, 'today')"
+	if strings.HasSuffix(name, "ledger") {
+		return outbox.TypedTx(r.db.Pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ map[string]string) error {
+			_, err := tx.Exec(ctx, call, name, e.ID, e.PublicID)
+			return err
+		})
+	}
+	return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		_, err := r.db.Pool.Exec(ctx, call, name, e.ID, e.PublicID)
+		return err
+	})
+}
+
 // deliver checks that each subscriber receives the events that the earlier release left
-// undelivered, once and in order.
+// undelivered, once and in order. A subscriber wants the type Paid, unless the writer has listed it
+// in "subscriptions". The event that the earlier release skipped for a dropped type is not owed.
 func (r release) deliver() {
 	r.exec(`UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at < 'infinity';
 		UPDATE events.outbox_owed SET next_retry_at = now() WHERE next_retry_at < 'infinity';
 		UPDATE events.outbox_scheduled SET due_at = now();
 		CREATE TABLE scheduled AS SELECT aggregate_id, event_type, payload FROM events.outbox_scheduled;
 		CREATE TABLE subscribers AS VALUES ('mail'), ('ledger') UNION SELECT name FROM events.outbox_subscriber;
+		CREATE TABLE IF NOT EXISTS subscriptions (name TEXT, event_type TEXT);
+		INSERT INTO subscriptions SELECT name, 'Paid' FROM subscribers s (name) WHERE name NOT IN (SELECT name FROM subscriptions);
 		CREATE TABLE paused AS SELECT name FROM events.outbox_subscriber WHERE paused_at IS NOT NULL;
 		CREATE VIEW parts AS
 		SELECT o.id, o.aggregate_type, s.name, count(*) FILTER (WHERE c.outcome IN ('ok', 'committed', 'today')) AS got,
 			count(*) FILTER (WHERE c.outcome = 'dead') > 0 AS dead
-		FROM events.outbox o JOIN subscribers s (name) ON s.name = 'mail' OR o.event_type = 'Paid'
+		FROM events.outbox o JOIN subscriptions s ON s.name = 'mail' OR o.event_type = s.event_type
 		LEFT JOIN calls c ON c.event_id = o.id AND c.subscriber = s.name
-		WHERE o.aggregate_type <> 'discarded' GROUP BY o.id, s.name`)
+		WHERE o.aggregate_type NOT IN ('discarded', 'skipped') GROUP BY o.id, s.name`)
 	wait := func() {
 		pgtest.Eventually(r, func() error {
 			return r.none("still waiting", `SELECT id FROM parts WHERE got = 0 AND NOT dead AND name NOT IN (TABLE paused)

@@ -37,6 +37,12 @@ var pastReleases = []pastRelease{
 		"an added type":  deployAddedType,
 		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
 	}},
+	{"2e0f8cf", 25, map[string]func(*rollout, build){
+		"one subscriber": upgradeOne,
+		"named groups":   upgradeGroups,
+		"an added type":  deployAddedType,
+		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
+	}},
 }
 
 // TestUpgrade replaces each past release by this build and back, while events are published.
@@ -176,11 +182,14 @@ func intoGroupAndBack(r *rollout, old build) {
 }
 
 // Named groups are upgraded one by one. One of them is down during the migration. The workers have
-// a role without function grants, which must still be able to publish scheduled events.
+// only the function grants that their release needs, and must still publish scheduled events.
 func upgradeGroups(r *rollout, old build) {
 	role, asWorker := r.db.AsRole(r.T)
 	r.db.Exec(r.T, fmt.Sprintf(`GRANT USAGE ON SCHEMA events TO %s; GRANT ALL ON ALL TABLES IN SCHEMA events TO %[1]s;
 		GRANT SELECT ON ALL SEQUENCES IN SCHEMA events TO %[1]s`, role))
+	if r.release.schema >= 19 {
+		r.db.Exec(r.T, "GRANT EXECUTE ON FUNCTION events.outbox_move_due TO "+role)
+	}
 	billing := "--database-url " + asWorker.URL + " --group billing --since 1h"
 	search := "--database-url " + asWorker.URL + " --group search --since 1h"
 	oldBilling := r.worker(old, billing, "a", "b")

@@ -21,6 +21,7 @@ cp -r "$here/writer" "$build"
 cd "$build"
 [ -d inbox ] || rm writer/schema15.go
 [ -f migrations/00018_erase.sql ] || rm writer/schema18.go
+[ -f migrations/00025_subscriptions.sql ] || rm writer/schema25.go
 go build -o bin/ ./cmd/outbox ./writer
 PATH=$build/bin:$PATH
 

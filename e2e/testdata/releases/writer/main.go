@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"os/exec"
+	"path"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -86,7 +87,7 @@ func handler(subscriber string) outbox.Handler {
 		case "retry":
 			return errors.New("busy")
 		}
-		if subscriber == "ledger" && commit != nil {
+		if path.Base(subscriber) == "ledger" && commit != nil {
 			return commit(ctx)
 		}
 		return nil
