@@ -8,7 +8,7 @@ FAULT   ?= 60s
 BENCH   ?= .
 COUNT   ?= 1
 ROUNDS  ?= 5
-SEEDS   ?= 1-20
+SEEDS   ?= new
 AT_ONCE ?= 5
 # What only some users need is a module of its own, so that a service inherits nothing that it does not link. go.work joins them.
 PACKAGES = work
@@ -106,7 +106,7 @@ test/upgrade: ## upgrade a live database from past releases, which are built fro
 
 # More runs at once saturate two cores. Their publishers keep their pace, so the whole takes longer.
 chaos: AT_ONCE = 3
-chaos: ## disturb worker processes and their database, and check the guarantees; about 15 minutes (SEEDS=1-20 AT_ONCE=3)
+chaos: ## disturb worker processes and their database, and check the guarantees; 20 new seeds take about 15 minutes (SEEDS=1-20 AT_ONCE=3)
 	go test ./internal/testrig/chaos -run TestChaos -count=1 -v -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
 
 stress: ## look for lost wake-ups, for minutes (STRESS=5m), and for repetitions in 20 rolling restarts

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"strconv"
 	"strings"
@@ -15,7 +16,7 @@ import (
 )
 
 var (
-	seeds   = flag.String("seeds", "", "the seeds of TestChaos, such as 1-20 or 3,7; by default it makes one short run")
+	seeds   = flag.String("seeds", "", "the seeds of TestChaos, such as 1-20 or 3,7, or new for 20 random ones; by default it makes one short run")
 	unnamed = flag.Bool("unnamed", false, "run the unnamed group alone")
 )
 
@@ -36,7 +37,12 @@ func TestChaos(t *testing.T) {
 		play(t, newSchedule(1, false, *unnamed))
 		return
 	}
-	for part := range strings.FieldsSeq(strings.ReplaceAll(*seeds, ",", " ")) {
+	list := *seeds
+	if list == "new" {
+		list = drawSeeds()
+	}
+	t.Logf("to repeat this run: make chaos SEEDS=%s", list)
+	for part := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
 		from, to, _ := strings.Cut(part, "-")
 		first, err1 := strconv.ParseUint(from, 10, 32)
 		last, err2 := strconv.ParseUint(cmp.Or(to, from), 10, 32)
@@ -50,6 +56,13 @@ func TestChaos(t *testing.T) {
 			})
 		}
 	}
+}
+
+// drawSeeds returns a random range of 20 seeds. They are consecutive, because some disturbances
+// rotate with the seed.
+func drawSeeds() string {
+	first := 1 + rand.IntN(1_000_000_000)
+	return fmt.Sprintf("%d-%d", first, first+19)
 }
 
 func TestScheduleFollowsFromSeed(t *testing.T) {

@@ -82,9 +82,9 @@ func (s *schedule) crashDuringDeploy(p *program) episode {
 	return d.episode()
 }
 
-// TestDefaultSeedsCoverRollouts keeps a change of the schedule from dropping a kind of rollout from
-// the seeds that `make chaos` plays.
-func TestDefaultSeedsCoverRollouts(t *testing.T) {
+// TestSeedsCoverRollouts keeps a change of the schedule from making a kind of rollout too rare for
+// a run of 20 seeds.
+func TestSeedsCoverRollouts(t *testing.T) {
 	var schedules strings.Builder
 	for seed := range uint64(20) {
 		schedules.WriteString(newSchedule(seed+1, true, false).String())
