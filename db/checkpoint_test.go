@@ -138,6 +138,29 @@ func TestCheckpointNeedsItsAnchor(t *testing.T) {
 	}
 }
 
+// A sequence below the anchor will issue ids that the checkpoint counts as done. No event shows
+// that yet, so only the sequence itself can.
+func TestCheckpointIsWrongAboveTheSequence(t *testing.T) {
+	t.Parallel()
+	d := pgtest.Database(t)
+	add(t, d.Pool, 1, isPublished)
+	add(t, d.Pool, 1, isPublished)
+	d.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'); SELECT events.outbox_advance('mail', 1, 2, false, 10)")
+	p := eventsdb.CheckCheckpointParams{Subscriber: "mail", Sequence: "events.outbox_id_seq", Most: 10}
+	for change, wrong := range map[string]bool{
+		"ALTER SEQUENCE events.outbox_id_seq RESTART": true,
+		"SELECT setval('events.outbox_id_seq', 1)":    true,
+		"SELECT setval('events.outbox_id_seq', 2)":    false,
+		"SELECT setval('events.outbox_id_seq', 3)":    false,
+	} {
+		d.Exec(t, change)
+		checked := must(eventsdb.New(d.Pool).CheckCheckpoint(t.Context(), p))(t)
+		if checked.Wrong != wrong {
+			t.Errorf("after %s, wrong is %t", change, checked.Wrong)
+		}
+	}
+}
+
 // A new subscriber must receive the events published since its period began. The period must list
 // them all, even if an event is published between the start of the transaction and BeginPeriod.
 func TestPeriodListsAllEventsSinceItsStart(t *testing.T) {

@@ -200,6 +200,25 @@ func TestLanes(t *testing.T) {
 		b.expectStarts(104)
 	})
 
+	// The database may hold further owed events of the aggregate, which must come first.
+	run("a new event waits until an owed event is settled, and is then read again", func(t *testing.T) {
+		b := newLanesFixture(t)
+		owed := testRow(100, Due)
+		owed.Owed = true
+		b.offer(owed)
+		b.expectStarts(100)
+		if !b.Covers(testKey(1), 101) {
+			t.Error("the sweep would rescue an event that the lane is going to reload")
+		}
+		b.offerAll(102)
+		b.end(100, dispatch.Delivered)
+		b.expectStarts()
+		b.expectReloads()
+		b.settleAs(100, dispatch.Delivered, true)
+		b.expectStarts()
+		b.expectReloads(101)
+	})
+
 	run("a failed event holds its lane until its failure is committed, and then the database does", func(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offerAll(100, 101)

@@ -2,6 +2,7 @@ package settle
 
 import (
 	"math"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -111,4 +112,27 @@ var noon = time.Date(2024, 5, 17, 12, 0, 0, 0, time.UTC)
 
 func timestamp(us int64) pgtype.Timestamptz {
 	return pgtype.Timestamptz{Valid: true, Time: time.UnixMicro(us)}
+}
+
+// The id of a lost event can belong to a new event, which a bit would mark as handled.
+func TestLostEventsSetNoBit(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		rules := Rules{Subscribers: []string{"mail"}, Lost: map[*queue.Row]Loss{}}
+		var all, existing []queue.Outcome
+		for _, id := range []int64{1, 2, 1023, 1024, 5000} {
+			kind := rapid.SampledFrom([]dispatch.Kind{dispatch.Delivered, dispatch.Retry, dispatch.Dead}).Draw(t, "kind")
+			o := queue.Outcome{Row: &queue.Row{ID: id}, Result: &dispatch.Outcome{Kind: kind}}
+			rules.Lost[o.Row] = rapid.SampledFrom([]Loss{0, Deleted, Reissued}).Draw(t, "loss")
+			all = append(all, o)
+			if rules.Lost[o.Row] == 0 {
+				existing = append(existing, o)
+			}
+		}
+		got := PlanWrites(all, rules).Settle
+		want := PlanWrites(existing, rules).Settle
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("the writes are %+v, want %+v", got, want)
+		}
+	})
 }
