@@ -105,6 +105,10 @@ func ReplayWithProgress(
 			if err := q.ReplayFrom(ctx, p); err != nil {
 				return err
 			}
+			err := q.ForgetReplayedReceipts(ctx, eventsdb.ForgetReplayedReceiptsParams(p))
+			if err != nil {
+				return err
+			}
 			return Order{By: o.By, About: subscriber}.record(ctx, q, action, VerbReplay, nil)
 		})
 		if err != nil {

@@ -3,12 +3,14 @@ package e2e_test
 import (
 	"context"
 	"errors"
+	"io"
 	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -83,6 +85,96 @@ func TestSuccessDeletesItsReceipt(t *testing.T) {
 	publish1(t, db.Pool, newMessage(`a\_%b`))
 	eventually(t, db.Pool, 1, `published_at IS NOT NULL
 		AND NOT EXISTS (SELECT FROM events.outbox_owed) AND NOT EXISTS (SELECT FROM events.outbox_receipt)`)
+}
+
+// A handler that commits and then fails leaves a receipt behind. The receipt must keep a retry from
+// repeating the effect, but not a replay or a resend.
+func TestReceiptOfADeadLetter(t *testing.T) {
+	t.Parallel()
+	type step func(ctx context.Context, db admin.DB, subscriber string) error
+	discard := func(ctx context.Context, db admin.DB, _ string) error {
+		parts, err := admin.Find(ctx, db, admin.Filter{State: admin.Dead})
+		if err != nil {
+			return err
+		}
+		_, err = admin.Discard(ctx, db, parts, admin.CopyLines(io.Discard), admin.Order{})
+		return err
+	}
+	replay := func(ctx context.Context, db admin.DB, subscriber string) error {
+		_, err := admin.Replay(ctx, db, subscriber, admin.ReplayOptions{})
+		return err
+	}
+	resend := func(ctx context.Context, db admin.DB, subscriber string) error {
+		_, err := admin.Resend(ctx, db, []int64{1, 2}, subscriber, admin.Order{})
+		return err
+	}
+	exec := func(statement string) step {
+		return func(ctx context.Context, db admin.DB, _ string) error {
+			_, err := db.Exec(ctx, statement)
+			return err
+		}
+	}
+	remove := exec("DELETE FROM events.outbox_owed; DELETE FROM events.outbox WHERE next_retry_at = 'infinity'")
+	retry := exec("UPDATE events.outbox_owed SET next_retry_at = now(); " +
+		"UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at = 'infinity'")
+
+	for name, c := range map[string]struct {
+		steps   []step
+		effects string
+	}{
+		"discard and replay": {[]step{discard, replay}, "{1,1,2,2}"},
+		"discard and resend": {[]step{discard, resend}, "{1,1,2,2}"},
+		"DELETE and replay":  {[]step{remove, replay}, "{1,1,2,2}"},
+		"DELETE and resend":  {[]step{remove, resend}, "{1,1,2,2}"},
+		"replay and retry":   {[]step{replay, retry}, "{1,2}"},
+		"resend and retry":   {[]step{resend, retry}, "{1,2}"},
+	} {
+		for group, subscriber := range map[string]string{"": "ledger", "shop": "shop/ledger"} {
+			t.Run(name+" for "+subscriber, func(t *testing.T) {
+				t.Parallel()
+				db := pgtest.Database(t)
+				db.Exec(t, "CREATE TABLE effect (event BIGINT)")
+				// Another group has yet to receive the events, which keeps them in the table.
+				drainLedger(t, db, "other", nil)
+				drainLedger(t, db, group, nil)
+				db.Exec(t, "SELECT events.publish('order', 1, 'Placed', '{}') FROM generate_series(1, 2)")
+				drainLedger(t, db, group, outbox.Undeliverable(errors.New("no such mailbox")))
+				for _, step := range c.steps {
+					err := step(t.Context(), db.Pool, subscriber)
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				drainLedger(t, db, group, nil)
+
+				var effects string
+				err := db.Pool.QueryRow(t.Context(), "SELECT array_agg(event ORDER BY event)::text FROM effect").Scan(&effects)
+				if err != nil || effects != c.effects {
+					t.Errorf("the effects are %s, want %s; error %v", effects, c.effects, err)
+				}
+			})
+		}
+	}
+}
+
+// drainLedger runs a subscriber that books each event, and returns result after its commit.
+func drainLedger(t *testing.T, db *pgtest.DB, group string, result error) {
+	t.Helper()
+	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: group})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Subscribe("Placed", "ledger", outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		err := pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error { return bookOnce(ctx, tx, e) })
+		if err != nil && !errors.Is(err, outbox.ErrAlreadyDelivered) {
+			return err
+		}
+		return result
+	}), outbox.Transactional())
+	_, err = w.Drain(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func bookOnce(ctx context.Context, tx pgx.Tx, e *outbox.Event) error {

@@ -808,19 +808,30 @@ func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]Red
 }
 
 const ResendBatch = `-- name: ResendBatch :many
-INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-SELECT o.id, s.name, o.aggregate_type, o.aggregate_id, false
-FROM (
-    SELECT
-        unnest((SELECT $1::bigint[])) AS id,
-        unnest((SELECT $2::text[])) AS subscriber
-) delivery
-JOIN events.outbox o ON o.id = delivery.id
-JOIN events.outbox_subscriber s ON s.name = delivery.subscriber
-ORDER BY o.id, s.name
-FOR KEY SHARE OF o
-ON CONFLICT DO NOTHING
-RETURNING outbox_id, subscriber
+WITH
+sent AS (
+    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+    SELECT o.id, s.name, o.aggregate_type, o.aggregate_id, false
+    FROM (
+        SELECT
+            unnest((SELECT $1::bigint[])) AS id,
+            unnest((SELECT $2::text[])) AS subscriber
+    ) delivery
+    JOIN events.outbox o ON o.id = delivery.id
+    JOIN events.outbox_subscriber s ON s.name = delivery.subscriber
+    ORDER BY o.id, s.name
+    FOR KEY SHARE OF o
+    ON CONFLICT DO NOTHING
+    RETURNING outbox_id, subscriber
+),
+receipts AS (
+    DELETE FROM events.outbox_receipt r
+    USING sent
+    WHERE r.outbox_id = sent.outbox_id
+        AND r.subscriber = sent.subscriber
+)
+SELECT sent.outbox_id, sent.subscriber
+FROM sent
 `
 
 type ResendBatchParams struct {
@@ -835,7 +846,9 @@ type ResendBatchRow struct {
 
 // Adds an owed row for each given delivery, and returns the new rows. FOR KEY SHARE waits for a
 // concurrent archive run, so that a deleted event is skipped instead of violating the foreign key.
-// Indexes: outbox_pkey, outbox_owed_pkey.
+// Indexes: outbox_pkey, outbox_owed_pkey, outbox_receipt_pkey.
+// sent: the new owed rows.
+// receipts: deletes leftover receipts, which would make a transactional handler skip the event.
 func (q *Queries) ResendBatch(ctx context.Context, arg ResendBatchParams) ([]ResendBatchRow, error) {
 	rows, err := q.db.Query(ctx, ResendBatch, arg.Ids, arg.Subscribers)
 	if err != nil {

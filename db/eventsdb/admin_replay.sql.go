@@ -183,6 +183,59 @@ func (q *Queries) FirstSince(ctx context.Context, arg FirstSinceParams) ([]First
 	return items, nil
 }
 
+const ForgetReplayedReceipts = `-- name: ForgetReplayedReceipts :exec
+DELETE FROM events.outbox_receipt r
+USING events.outbox_subscriber s
+WHERE s.name = $1::text
+    AND r.subscriber = s.name
+    AND EXISTS (
+        SELECT FROM (
+            SELECT e.aggregate_type, e.aggregate_id, e.event_type, e.published_at
+            FROM events.outbox e
+            WHERE e.id = r.outbox_id
+            OFFSET 0
+        ) o
+        JOIN (
+            SELECT
+                unnest((SELECT $2::text[])) AS aggregate_type,
+                unnest((SELECT $3::uuid[])) AS aggregate_id,
+                unnest((SELECT $4::bigint[])) AS from_id
+        ) request USING (aggregate_type, aggregate_id)
+        WHERE r.outbox_id >= request.from_id
+            AND o.event_type LIKE ANY (s.patterns)
+            AND (
+                o.published_at < s.since
+                OR EXISTS (SELECT FROM events.outbox_bit(s.name, r.outbox_id))
+            )
+    )
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_owed x
+        WHERE x.outbox_id = r.outbox_id
+            AND x.subscriber = s.name
+            AND x.next_retry_at = 'infinity'
+    )
+`
+
+type ForgetReplayedReceiptsParams struct {
+	Subscriber     string
+	AggregateTypes []string
+	AggregateIds   []uuid.UUID
+	FromIds        []int64
+}
+
+// Deletes the receipts of the events that ReplayFrom has requested. A transactional handler that
+// commits and then fails leaves its receipt behind, which would make it skip the replayed event.
+// Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey. The few receipts are scanned.
+func (q *Queries) ForgetReplayedReceipts(ctx context.Context, arg ForgetReplayedReceiptsParams) error {
+	_, err := q.db.Exec(ctx, ForgetReplayedReceipts,
+		arg.Subscriber,
+		arg.AggregateTypes,
+		arg.AggregateIds,
+		arg.FromIds,
+	)
+	return err
+}
+
 const RecordReplayEnd = `-- name: RecordReplayEnd :exec
 INSERT INTO events.outbox_action (
     id, done_at, verb, operator, about, outbox_ids, subscribers, replayed_since

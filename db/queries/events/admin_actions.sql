@@ -285,20 +285,33 @@ ORDER BY o.id, s.name;
 -- name: ResendBatch :many
 -- Adds an owed row for each given delivery, and returns the new rows. FOR KEY SHARE waits for a
 -- concurrent archive run, so that a deleted event is skipped instead of violating the foreign key.
--- Indexes: outbox_pkey, outbox_owed_pkey.
-INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-SELECT o.id, s.name, o.aggregate_type, o.aggregate_id, false
-FROM (
-    SELECT
-        unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
-        unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
-) delivery
-JOIN events.outbox o ON o.id = delivery.id
-JOIN events.outbox_subscriber s ON s.name = delivery.subscriber
-ORDER BY o.id, s.name
-FOR KEY SHARE OF o
-ON CONFLICT DO NOTHING
-RETURNING outbox_id, subscriber;
+-- Indexes: outbox_pkey, outbox_owed_pkey, outbox_receipt_pkey.
+WITH
+-- sent: the new owed rows.
+sent AS (
+    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+    SELECT o.id, s.name, o.aggregate_type, o.aggregate_id, false
+    FROM (
+        SELECT
+            unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
+            unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
+    ) delivery
+    JOIN events.outbox o ON o.id = delivery.id
+    JOIN events.outbox_subscriber s ON s.name = delivery.subscriber
+    ORDER BY o.id, s.name
+    FOR KEY SHARE OF o
+    ON CONFLICT DO NOTHING
+    RETURNING outbox_id, subscriber
+),
+-- receipts: deletes leftover receipts, which would make a transactional handler skip the event.
+receipts AS (
+    DELETE FROM events.outbox_receipt r
+    USING sent
+    WHERE r.outbox_id = sent.outbox_id
+        AND r.subscriber = sent.subscriber
+)
+SELECT sent.outbox_id, sent.subscriber
+FROM sent;
 
 -- name: PassEvents :many
 -- Gives up on row failures that are in retry, so that later events of their aggregates can proceed.

@@ -157,6 +157,41 @@ ORDER BY first_event.id
 ON CONFLICT (outbox_id, subscriber) DO UPDATE
 SET onward = true;
 
+-- name: ForgetReplayedReceipts :exec
+-- Deletes the receipts of the events that ReplayFrom has requested. A transactional handler that
+-- commits and then fails leaves its receipt behind, which would make it skip the replayed event.
+-- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey. The few receipts are scanned.
+DELETE FROM events.outbox_receipt r
+USING events.outbox_subscriber s
+WHERE s.name = sqlc.arg(subscriber)::text
+    AND r.subscriber = s.name
+    AND EXISTS (
+        SELECT FROM (
+            SELECT e.aggregate_type, e.aggregate_id, e.event_type, e.published_at
+            FROM events.outbox e
+            WHERE e.id = r.outbox_id
+            OFFSET 0
+        ) o
+        JOIN (
+            SELECT
+                unnest((SELECT sqlc.arg(aggregate_types)::text[])) AS aggregate_type,
+                unnest((SELECT sqlc.arg(aggregate_ids)::uuid[])) AS aggregate_id,
+                unnest((SELECT sqlc.arg(from_ids)::bigint[])) AS from_id
+        ) request USING (aggregate_type, aggregate_id)
+        WHERE r.outbox_id >= request.from_id
+            AND o.event_type LIKE ANY (s.patterns)
+            AND (
+                o.published_at < s.since
+                OR EXISTS (SELECT FROM events.outbox_bit(s.name, r.outbox_id))
+            )
+    )
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_owed x
+        WHERE x.outbox_id = r.outbox_id
+            AND x.subscriber = s.name
+            AND x.next_retry_at = 'infinity'
+    );
+
 -- name: RecordReplayEnd :exec
 -- Logs that a replay has queued all events since the given time, by copying the log row of its last
 -- batch. A replay that found no events has no such row, so nothing is logged. The copy's done_at is
