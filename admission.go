@@ -13,7 +13,6 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/stopping"
-	"github.com/outbox/outbox/internal/worker/poolshare"
 	"github.com/outbox/outbox/poller"
 )
 
@@ -21,7 +20,7 @@ import (
 // is exhausted. Otherwise the database is not responding, and the handler call reports the error.
 const reserveTimeout = 30 * time.Second
 
-var errNoConnection = errors.New("no connection was free in the handlers' half of the pool")
+var errNoConnection = errors.New("no connection was free in the handlers' share of the pool")
 
 // connectionUser is a built-in handler that holds a database connection during each call: the
 // result of [TypedTx] or [TypedSQLTx].
@@ -30,8 +29,8 @@ type connectionUser interface{ database() txDatabase }
 // admission keeps transactional handlers from exhausting a pool that the service and the worker
 // also need. It implements [dispatch.Admission] for one [connectionUser].
 //
-// Handlers may use half of a pool, which package poolshare divides into slots. Before its timeout
-// starts, a call waits for a slot and then for the connection itself.
+// Before its timeout starts, a call waits for a slot, by the rules of package poolshare, and then
+// for the connection itself.
 type admission struct {
 	subscriber  string
 	group       string
@@ -89,10 +88,8 @@ func (w *Worker) allAdmissions() []*admission {
 // result is not cached, because the service can call SetMaxOpenConns on a *sql.DB at any time.
 func (a *admission) pool() boundedPool { return a.handler.database().pool(a.servicePool) }
 
-// join registers the subscriber in the handlers' share of pool.
-func (a *admission) join(pool boundedPool) *poolshare.Subscriber {
-	return pool.share().Join(groups.Stored(a.group, a.subscriber))
-}
+// name identifies the subscriber among those of all workers in the process.
+func (a *admission) name() string { return groups.Stored(a.group, a.subscriber) }
 
 // Admit implements [dispatch.Admission].
 func (a *admission) Admit(ctx context.Context) (context.Context, func(), error) {
@@ -134,17 +131,18 @@ func (a *admission) acquire(ctx context.Context) (*lease, func(), error) {
 		return l, func() {}, nil
 	}
 
-	slots := a.join(pool)
-	if !slots.Take(poolshare.Slots(pool.size()), ctx.Done()) {
+	share := pool.share()
+	share.Join(a.name(), pool.size())
+	granted := share.Take(a.name(), ctx.Done())
+	if !granted {
 		return nil, nil, errNoConnection
 	}
 	reserved := a.reserve(ctx, pool)
 	l.reserved.Store(&reserved)
 
-	began := time.Now()
 	release := func() {
 		l.take().release()
-		slots.Release(time.Since(began))
+		share.Release(a.name())
 	}
 	if ctx.Err() != nil {
 		release()
@@ -181,19 +179,29 @@ func (a *admission) reserve(ctx context.Context, pool boundedPool) reservation {
 // So if all handlers of a subscriber need a slot, its concurrency is lowered to the number of slots
 // plus one. The extra call keeps the subscriber's place in the queue for slots.
 func (w *Worker) sharePools() []dispatch.Limits {
+	for _, a := range w.allAdmissions() {
+		if pool := a.pool(); pool != nil {
+			pool.share().Join(a.name(), pool.size())
+		}
+	}
+
 	limits := w.dispatcher.Limits()
 	types := w.dispatcher.Types()
 	for i, subscriber := range w.dispatcher.Subscribers() {
-		slots := 0
-		boundedHandlers := 0
+		var slots, lacking, boundedHandlers int
 		for _, a := range w.allAdmissions() {
 			pool := a.pool()
 			if a.subscriber != subscriber || pool == nil {
 				continue
 			}
-			a.join(pool)
-			slots = max(slots, poolshare.Slots(pool.size()))
+			poolSlots, poolLacking := pool.share().Capacity()
+			slots = max(slots, poolSlots)
+			lacking = max(lacking, poolLacking)
 			boundedHandlers++
+		}
+		if lacking > 0 {
+			w.cfg.Log.Warn().Str("subscriber", subscriber).Int("missing_connections", lacking).
+				Msg("pool_too_small: transactional subscribers can block each other; give their pool more connections than it has subscribers")
 		}
 
 		concurrency := cmp.Or(limits[i].Concurrency, w.cfg.Concurrency, poller.DefaultConcurrency)
@@ -201,7 +209,7 @@ func (w *Worker) sharePools() []dispatch.Limits {
 			continue
 		}
 		w.cfg.Log.Info().Str("subscriber", subscriber).Int("connections", slots).
-			Msg("pool_shared: transactional handlers use at most half of their pool; enlarge it to run more at once")
+			Msg("pool_shared: a transactional subscriber uses at most half of its pool; enlarge it to run more at once")
 		if boundedHandlers == len(types[i]) {
 			limits[i].Concurrency = slots + 1
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // boundedPool is a connection pool with a known size. It hides the differences between pgx and
-// database/sql from [admission], which limits transactional handlers to half of a pool.
+// database/sql from [admission], which limits transactional handlers to a share of a pool.
 type boundedPool interface {
 	size() int
 	// share returns the slots of this pool that the handlers of the process compete for.

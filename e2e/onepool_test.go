@@ -117,11 +117,6 @@ func TestBacklogLeavesHalfOfThePool(t *testing.T) {
 		"TypedTx": func(_ *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
 			w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, b.onPGX))
 		},
-		"several subscribers": func(_ *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
-			for _, subscriber := range []string{"a", "b", "c", "d"} {
-				w.Subscribe("Paid", subscriber, outbox.TypedTx(pool, b.onPGX))
-			}
-		},
 		"a definition": func(_ *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
 			outbox.Define[any]("Paid", "Paid").SubscribeTx(w, "ledger", pool, b.onPGX)
 		},
@@ -174,46 +169,52 @@ func TestBacklogLeavesHalfOfThePool(t *testing.T) {
 	}
 }
 
-func TestWorkersShareTheHandlersHalf(t *testing.T) {
+func TestTooManySubscribersLeaveOneConnection(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	pool := poolOf(t, db.URL, 4)
 	b := newBlocker()
 	defer b.release()
-	var workers []*running
-	for _, group := range []string{"a", "b", "c"} {
-		workers = append(workers, startWorker(t, outbox.Config{Pool: pool, Group: group, HandlerTimeout: never}, func(w *outbox.Worker) {
+	var last *running
+	for _, group := range []string{"a", "b", "c", "d", "e"} {
+		last = startWorker(t, outbox.Config{Pool: pool, Group: group, HandlerTimeout: never}, func(w *outbox.Worker) {
 			w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, b.onPGX))
-		}))
+		})
 	}
+	awaitLog(t, last, "pool_too_small")
 	backlog(t, db, "Paid", 20)
-	pgtest.Eventually(t, func() error {
-		for _, w := range workers {
-			if handling := w.Health().Handling; handling != 3 {
-				return fmt.Errorf("a worker has started %d calls, want 3", handling)
-			}
-		}
-		return nil
-	})
-	b.await(t, 2)
+	b.await(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	err := pool.Ping(ctx)
+	if err != nil {
+		t.Errorf("the service gets no connection: %v", err)
+	}
 	b.release()
 	eventually(t, db.Pool, 0, "published_at IS NULL")
 }
 
 func TestSlowTransactionsStarveNoOtherSubscriber(t *testing.T) {
 	t.Parallel()
-	db := pgtest.Database(t)
-	pool := poolOf(t, db.URL, 4)
-	slow := newBlocker()
-	defer slow.release()
-	startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never}, func(w *outbox.Worker) {
-		w.Subscribe("Paid", "slow", outbox.TypedTx(pool, slow.onPGX))
-		w.Subscribe("Placed", "quick", outbox.TypedTx(pool, succeed))
-	})
-	backlog(t, db, "Paid", 100)
-	slow.await(t, 1)
-	backlog(t, db, "Placed", 50)
-	eventually(t, db.Pool, 50, "published_at IS NOT NULL")
+	for _, c := range []struct{ size, slow, held int32 }{{3, 1, 1}, {4, 1, 2}, {4, 2, 2}, {7, 5, 5}} {
+		t.Run(fmt.Sprintf("%d slow in a pool of %d", c.slow, c.size), func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			pool := poolOf(t, db.URL, c.size)
+			slow := newBlocker()
+			defer slow.release()
+			startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never}, func(w *outbox.Worker) {
+				for i := range c.slow {
+					w.Subscribe("Paid", fmt.Sprint("slow", i), outbox.TypedTx(pool, slow.onPGX))
+				}
+				w.Subscribe("Placed", "quick", outbox.TypedTx(pool, succeed))
+			})
+			backlog(t, db, "Paid", 100)
+			slow.await(t, c.held)
+			backlog(t, db, "Placed", 50)
+			eventually(t, db.Pool, 50, "published_at IS NOT NULL")
+		})
+	}
 }
 
 // The handlers and their middleware take further connections of the pool.

@@ -1,18 +1,13 @@
-// Package poolshare keeps handlers from exhausting a connection pool. The handlers of all
-// subscribers and workers together get at most half of the connections. The other half remains for
-// the service, for the worker, and for handlers that take a second connection.
+// Package poolshare divides a connection pool among the subscribers of a process, so that handlers
+// can starve neither each other nor the service.
 package poolshare
 
 import (
 	"runtime"
 	"slices"
 	"sync"
-	"time"
 	"weak"
 )
-
-// Slots returns how many connections of a pool the handlers may use together.
-func Slots(poolSize int) int { return max(1, poolSize/2) }
 
 // shares maps a weak pointer to a pool to its *Share.
 var shares sync.Map
@@ -28,91 +23,91 @@ func Of[P any](pool *P) *Share {
 	return share.(*Share)
 }
 
-// Share is a semaphore with fair queuing between subscribers. The zero value is ready for use.
+// Share is a semaphore with one slot for each connection. The zero value is ready for use.
 //
-// Two rules keep a slow subscriber from starving the others:
+//  1. Handlers never take the last connection, unless the pool has only one. It remains for the
+//     service, for the worker, and for handlers that need a second connection.
+//  2. Each subscriber has a fixed quota: an equal part of half of the pool, and at least one slot.
+//  3. A subscriber may exceed its quota while handlers hold less than half of the pool, if all
+//     others can still take their quotas at once.
 //
-//   - If there are several subscribers, the last free slot goes only to one that has no slot.
-//   - A free slot goes to the waiting subscriber with the fewest slots. Among equals, it goes to
-//     the one that has held slots for the shortest time.
+// If the pool is too small for all quotas, calls get their slots in order of arrival.
 type Share struct {
-	mu          sync.Mutex
-	slots       int
-	taken       int
-	subscribers map[string]*Subscriber
-	waiting     []*waiter // in order of arrival
-	// virtualTime is the highest usage that any subscriber had when it was granted a slot. Each
-	// request raises the subscriber's usage to at least this value, so that an idle subscriber
-	// cannot build up credit.
-	virtualTime time.Duration
-}
-
-// Subscriber is one subscriber's handle on a [Share].
-type Subscriber struct {
-	share *Share
-	taken int
-	usage time.Duration // the total time for which the subscriber has held slots
+	mu      sync.Mutex
+	size    int
+	taken   map[string]int // the number of slots that each subscriber holds
+	waiting []waiter       // in order of arrival
 }
 
 type waiter struct {
-	subscriber *Subscriber
+	subscriber string
 	granted    chan struct{}
 }
 
-// Join returns the subscriber with the given name, and adds it if it is new.
-func (s *Share) Join(name string) *Subscriber {
+// Join adds the subscriber if it is new, and updates the size of the pool, which can change for a
+// *sql.DB.
+func (s *Share) Join(subscriber string, poolSize int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.subscribers == nil {
-		s.subscribers = make(map[string]*Subscriber)
+	if s.taken == nil {
+		s.taken = make(map[string]int)
 	}
-	if s.subscribers[name] == nil {
-		s.subscribers[name] = &Subscriber{share: s}
+	if _, known := s.taken[subscriber]; !known {
+		s.taken[subscriber] = 0
 	}
-	return s.subscribers[name]
+	s.size = poolSize
 }
 
-// Take waits for a free slot, and reports false if cancel is closed first. slots is the current
-// capacity, which the caller passes each time because a *sql.DB can be resized.
-func (sub *Subscriber) Take(slots int, cancel <-chan struct{}) bool {
-	w := sub.enqueue(slots)
+// Capacity returns the most slots that one subscriber can hold, and the number of connections that
+// the pool lacks for all quotas. Call Join first.
+func (s *Share) Capacity() (slots, lacking int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	subscribers := len(s.taken)
+	if subscribers > s.limit() {
+		return 1, subscribers + 1 - s.size
+	}
+	return min(s.half(), s.limit()-(subscribers-1)*s.quota()), 0
+}
+
+func (s *Share) limit() int { return max(1, s.size-1) }
+func (s *Share) half() int  { return max(1, s.size/2) }
+func (s *Share) quota() int { return max(1, s.half()/len(s.taken)) }
+
+// Take waits for a slot, and reports false if cancel is closed first. Call Join first.
+func (s *Share) Take(subscriber string, cancel <-chan struct{}) bool {
+	w := s.enqueue(subscriber)
 	select {
 	case <-w.granted:
 		return true
 	case <-cancel:
 	}
-	withdrawn := sub.share.withdraw(w)
+	withdrawn := s.withdraw(w)
 	if !withdrawn { // The slot was granted at the same moment.
-		sub.Release(0)
+		s.Release(subscriber)
 	}
 	return false
 }
 
-// Release returns a slot that was held for the given time.
-func (sub *Subscriber) Release(held time.Duration) {
-	s := sub.share
+// Release returns a slot.
+func (s *Share) Release(subscriber string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sub.usage += held
-	sub.taken--
-	s.taken--
+	s.taken[subscriber]--
 	s.grant()
 }
 
-func (sub *Subscriber) enqueue(slots int) *waiter {
-	s := sub.share
+func (s *Share) enqueue(subscriber string) waiter {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := &waiter{subscriber: sub, granted: make(chan struct{})}
-	sub.usage = max(sub.usage, s.virtualTime)
-	s.slots = slots
+	w := waiter{subscriber: subscriber, granted: make(chan struct{})}
 	s.waiting = append(s.waiting, w)
 	s.grant()
 	return w
 }
 
 // withdraw removes a waiter from the queue, and reports whether it was still there.
-func (s *Share) withdraw(w *waiter) bool {
+func (s *Share) withdraw(w waiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.Index(s.waiting, w)
@@ -123,31 +118,30 @@ func (s *Share) withdraw(w *waiter) bool {
 	return true
 }
 
-// grant hands out free slots by the rules of [Share]. The caller must hold s.mu.
+// grant gives a slot to each waiter that may have one. The caller must hold s.mu.
 func (s *Share) grant() {
-	for s.taken < s.slots && len(s.waiting) > 0 {
-		next := 0
-		for i, w := range s.waiting {
-			if w.subscriber.precedes(s.waiting[next].subscriber) {
-				next = i
-			}
+	remaining := s.waiting[:0]
+	for _, w := range s.waiting {
+		if !s.admits(w.subscriber) {
+			remaining = append(remaining, w)
+			continue
 		}
-		w := s.waiting[next]
-		lastSlot := s.taken == s.slots-1
-		if lastSlot && w.subscriber.taken > 0 && len(s.subscribers) > 1 {
-			return
-		}
-		s.waiting = slices.Delete(s.waiting, next, next+1)
-		s.virtualTime = max(s.virtualTime, w.subscriber.usage)
-		s.taken++
-		w.subscriber.taken++
+		s.taken[w.subscriber]++
 		close(w.granted)
 	}
+	s.waiting = remaining
 }
 
-func (sub *Subscriber) precedes(other *Subscriber) bool {
-	if sub.taken != other.taken {
-		return sub.taken < other.taken
+// admits applies the rules of [Share]. The caller must hold s.mu.
+func (s *Share) admits(subscriber string) bool {
+	quota := s.quota()
+	var held, promised int
+	for _, slots := range s.taken {
+		held += slots
+		promised += max(slots, quota)
 	}
-	return sub.usage < other.usage
+	if s.taken[subscriber] < quota {
+		return held < s.limit()
+	}
+	return held < s.half() && promised < s.limit()
 }

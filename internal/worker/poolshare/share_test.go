@@ -1,11 +1,13 @@
 package poolshare
 
 import (
+	"fmt"
 	"testing"
-	"time"
+
+	"pgregory.net/rapid"
 )
 
-func (w *waiter) hasSlot() bool {
+func (w waiter) hasSlot() bool {
 	select {
 	case <-w.granted:
 		return true
@@ -14,12 +16,13 @@ func (w *waiter) hasSlot() bool {
 	}
 }
 
-func TestSlots(t *testing.T) {
-	for size, want := range map[int]int{1: 1, 2: 1, 3: 1, 4: 2, 5: 2, 100: 50} {
-		if got := Slots(size); got != want {
-			t.Errorf("Slots(%d) = %d, want %d", size, got, want)
-		}
+// newShare returns a share whose subscribers are named "0", "1" and so on.
+func newShare(size, subscribers int) *Share {
+	share := new(Share)
+	for i := range subscribers {
+		share.Join(fmt.Sprint(i), size)
 	}
+	return share
 }
 
 func TestOf(t *testing.T) {
@@ -30,89 +33,91 @@ func TestOf(t *testing.T) {
 	}
 }
 
-func TestOneSubscriberGetsAllSlots(t *testing.T) {
-	only := new(Share).Join("only")
-	first := only.enqueue(2)
-	second := only.enqueue(2)
-	third := only.enqueue(2)
-	if !first.hasSlot() || !second.hasSlot() || third.hasSlot() {
-		t.Fatal("it did not get exactly two slots")
-	}
-	only.Release(time.Second)
-	if !third.hasSlot() {
-		t.Error("a released slot was not passed on")
-	}
-}
-
-func TestLastSlotStaysForOthers(t *testing.T) {
-	var share Share
-	slow := share.Join("slow")
-	quick := share.Join("quick")
-	for range 10 {
-		slow.enqueue(3)
-	}
-	if slow.taken != 2 || !quick.enqueue(3).hasSlot() {
-		t.Errorf("the slow subscriber has %d of 3 slots, and the other one %d", slow.taken, quick.taken)
-	}
-}
-
-// With one slot, a fast subscriber gets as much time as a slow one, and therefore far more calls.
-func TestOneSlotIsSharedByTime(t *testing.T) {
-	var share Share
-	slow := share.Join("slow")
-	quick := share.Join("quick")
-	for range 2 {
-		slow.enqueue(1)
-		quick.enqueue(1)
-	}
-	calls := make(map[*Subscriber]int)
-	for range 1010 {
-		holder := quick
-		held := 10 * time.Millisecond
-		if slow.taken > 0 {
-			holder = slow
-			held = time.Second
+func TestCapacity(t *testing.T) {
+	for _, c := range []struct{ size, subscribers, slots, lacking int }{
+		{1, 1, 1, 0}, {1, 2, 1, 2}, {2, 2, 1, 1}, {4, 1, 2, 0}, {4, 2, 2, 0}, {4, 3, 1, 0},
+		{4, 4, 1, 1}, {20, 10, 10, 0}, {20, 15, 5, 0}, {64, 8, 32, 0},
+	} {
+		share := newShare(c.size, c.subscribers)
+		for range c.size {
+			share.enqueue("0")
 		}
-		calls[holder]++
-		holder.Release(held)
-		holder.enqueue(1)
-	}
-	if calls[slow] < 9 || calls[slow] > 11 {
-		t.Errorf("the slow subscriber had %d calls and the quick one %d, want about 10 and 1,000", calls[slow], calls[quick])
+		slots, lacking := share.Capacity()
+		if slots != c.slots || lacking != c.lacking || share.taken["0"] != slots {
+			t.Errorf("%+v: Capacity is %d and %d, and a busy subscriber gets %d", c, slots, lacking, share.taken["0"])
+		}
 	}
 }
 
-func TestIdleSubscriberSavesUpNoTime(t *testing.T) {
-	var share Share
-	busy := share.Join("busy")
-	idle := share.Join("idle")
-	busy.enqueue(1)
-	busy.Release(time.Hour)
-	busy.enqueue(1)
-	next := busy.enqueue(1)
-	idle.enqueue(1)
-	idle.enqueue(1)
-	busy.Release(time.Second)
-	idle.Release(2 * time.Second)
-	if !next.hasSlot() {
-		t.Error("the subscriber that was idle keeps the slot")
+func TestNobodyIsStarved(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		size := rapid.IntRange(2, 20).Draw(t, "size")
+		subscribers := rapid.IntRange(1, 8).Draw(t, "subscribers")
+		share := newShare(size, subscribers)
+		for range 100 {
+			name := fmt.Sprint(rapid.IntRange(0, subscribers-1).Draw(t, "subscriber"))
+			releases := rapid.Bool().Draw(t, "releases")
+			if releases && share.taken[name] > 0 {
+				share.Release(name)
+			} else {
+				share.enqueue(name)
+			}
+
+			held := 0
+			for _, slots := range share.taken {
+				held += slots
+			}
+			if held >= size {
+				t.Fatalf("the service has no connection: %v", share.taken)
+			}
+			for _, w := range share.waiting {
+				if subscribers < size && share.taken[w.subscriber] < max(1, size/2/subscribers) {
+					t.Fatalf("%s waits for its quota: %v", w.subscriber, share.taken)
+				}
+			}
+		}
+	})
+}
+
+func TestBorrowedSlotsReturnToTheService(t *testing.T) {
+	share := newShare(20, 2)
+	for _, name := range []string{"0", "1"} {
+		for range 30 {
+			share.enqueue(name)
+		}
+	}
+	for range 10 {
+		share.Release("0")
+	}
+	if share.taken["0"] != 5 || share.taken["1"] != 5 {
+		t.Errorf("two busy subscribers hold %v, want 5 each", share.taken)
+	}
+}
+
+func TestSubscribersTakeTurnsInATooSmallPool(t *testing.T) {
+	share := newShare(1, 2)
+	share.enqueue("0")
+	earlier := share.enqueue("1")
+	later := share.enqueue("0")
+	share.Release("0")
+	if !earlier.hasSlot() || later.hasSlot() {
+		t.Error("the slot did not go to the call that came first")
 	}
 }
 
 func TestCancelledTakeLeavesNothingBehind(t *testing.T) {
-	var share Share
-	only := share.Join("only")
+	share := newShare(1, 1)
 	cancelled := make(chan struct{})
 	close(cancelled)
 	for range 100 { // The slot is free, so Take sees both channels ready.
-		if only.Take(1, cancelled) {
-			if only.Take(1, cancelled) {
+		if share.Take("0", cancelled) {
+			if share.Take("0", cancelled) {
 				t.Fatal("it got a second slot")
 			}
-			only.Release(0)
+			share.Release("0")
 		}
 	}
-	if share.taken != 0 || len(share.waiting) != 0 {
-		t.Errorf("%d slots are taken and %d calls wait", share.taken, len(share.waiting))
+	if share.taken["0"] != 0 || len(share.waiting) != 0 {
+		t.Errorf("%d slots are taken and %d calls wait", share.taken["0"], len(share.waiting))
 	}
 }
