@@ -199,8 +199,10 @@ func (w *Worker) sharePools() []dispatch.Limits {
 			lacking = max(lacking, poolLacking)
 			boundedHandlers++
 		}
+
+		stored := groups.Stored(w.cfg.Group, subscriber)
 		if lacking > 0 {
-			w.cfg.Log.Warn().Str("subscriber", subscriber).Int("missing_connections", lacking).
+			w.cfg.Log.Warn().Str("subscriber", stored).Int("missing_connections", lacking).
 				Msg("pool_too_small: transactional subscribers can block each other; give their pool more connections than it has subscribers")
 		}
 
@@ -208,7 +210,7 @@ func (w *Worker) sharePools() []dispatch.Limits {
 		if boundedHandlers == 0 || concurrency <= slots {
 			continue
 		}
-		w.cfg.Log.Info().Str("subscriber", subscriber).Int("connections", slots).
+		w.cfg.Log.Info().Str("subscriber", stored).Int("connections", slots).
 			Msg("pool_shared: a transactional subscriber uses at most half of its pool; enlarge it to run more at once")
 		if boundedHandlers == len(types[i]) {
 			limits[i].Concurrency = slots + 1
