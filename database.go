@@ -127,7 +127,7 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 	program := roster.Program{
 		Group:       w.cfg.Group,
 		Hooked:      w.cfg.onPublished() != nil,
-		Subscribers: roster.Subscribers(w.cfg.Group, w.dispatcher.Subscribers(), w.dispatcher.Types()),
+		Subscribers: roster.Subscribers(w.cfg.Group, w.dispatcher.Subscribers(), w.dispatcher.Types(), w.dispatcher.FormerNames()),
 	}
 	if err := program.Check(checkCtx, eventsdb.New(pgsession.Statements(db.pool))); err != nil {
 		return db, err

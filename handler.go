@@ -53,7 +53,7 @@ type BatchWrapper = dispatch.BatchWrapper
 type Middleware = dispatch.Middleware
 
 // SubscribeOption configures a subscription. See [WithTimeout], [WithRate], [WithConcurrency],
-// [WithReceived] and [Transactional].
+// [WithReceived], [WithFormerName] and [Transactional].
 type SubscribeOption = dispatch.SubscribeOption
 
 // AnyType subscribes to every event type except [event.RefusedType]. A "*" also works as a wildcard
@@ -81,6 +81,14 @@ func WithRate(events int, per time.Duration) SubscribeOption { return dispatch.W
 // would otherwise forward the same events to each other in a loop. A received event whose only
 // subscribers are such sinks becomes a dead letter.
 func WithReceived(yes bool) SubscribeOption { return dispatch.WithReceived(yes) }
+
+// WithFormerName renames a subscriber. name is the subscriber's name in an earlier release, without
+// the group. When this release takes over, the subscriber continues with that name's progress,
+// retries, dead letters and pause. After a rollback, the earlier release takes them back.
+//
+// One of the subscriber's subscriptions needs the option, which can be given several times. It can
+// be removed once the release has taken over in every environment.
+func WithFormerName(name string) SubscribeOption { return dispatch.WithFormerName(name) }
 
 // Permanent wraps an error that no retry can fix. The event becomes a dead letter at once. If a
 // handler rejects several events in a row, the handler itself may be broken, so only the first

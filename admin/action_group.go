@@ -23,7 +23,7 @@ var (
 	ErrNoGroup = errors.New("there is no such group")
 	// ErrGroupInUse means that a worker of the group is still running.
 	ErrGroupInUse = errors.New("a worker of the group is running: stop all of them first")
-	// ErrGroupTaken means that another group already has the new name.
+	// ErrGroupTaken means that another group has the new name, and no subscriber of the same name.
 	ErrGroupTaken = errors.New("a group with the new name exists: choose another name, or forget that group first")
 )
 
@@ -82,6 +82,9 @@ func ifSchemaHasPeriods(ctx context.Context, q *eventsdb.Queries, change func() 
 // RenameGroup renames a group, and returns the new names of its subscribers. They keep their
 // progress, failures and paused state. The group's workers must be stopped. Either name can be
 // empty, which means the unnamed group.
+//
+// If the service has already run under the new name, so that both groups have a subscriber of the
+// same name, the groups merge as subscribers do in [Rename]. Both must be stopped then.
 func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers []string, err error) {
 	defer wrapError(&err, "rename "+describeGroup(group))
 	if err := groups.CheckName(newName); err != nil {
@@ -95,6 +98,10 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 		if g.HasPoller {
 			return errOwnPoller
 		}
+		all, err = mergeGroup(ctx, q, all, g, newName)
+		if err != nil {
+			return err
+		}
 		subscribers, err = all.renamedSubscribers(newName, g)
 		if err != nil {
 			return err
@@ -107,7 +114,7 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 			return err
 		}
 		for i, name := range g.Subscribers {
-			if err := renameSubscriber(ctx, q, name, subscribers[i]); err != nil {
+			if err := registration.RenameRows(ctx, q, name, subscribers[i]); err != nil {
 				return err
 			}
 		}
@@ -117,6 +124,32 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 		return nil, err
 	}
 	return subscribers, nil
+}
+
+// mergeGroup frees newName if the group of that name shares a subscriber's name with g, and returns
+// the groups that remain. Those subscribers merge into the ones of g. The others keep their rows,
+// and so become part of g when it gets the name.
+func mergeGroup(ctx context.Context, q *eventsdb.Queries, all groupList, g *eventsdb.GroupsToChangeRow, newName string) (groupList, error) {
+	i := slices.IndexFunc(all, func(other eventsdb.GroupsToChangeRow) bool { return other.Name == newName })
+	isShared := func(name string) bool { return slices.Contains(all[i].Subscribers, movedName(name, g.Name, newName)) }
+	if i < 0 || g.Name == newName || !slices.ContainsFunc(g.Subscribers, isShared) {
+		return all, nil
+	}
+	for _, stopped := range []*eventsdb.GroupsToChangeRow{g, &all[i]} {
+		if err := lockStoppedGroup(ctx, q, stopped); err != nil {
+			return nil, err
+		}
+	}
+	editor, err := newEditor(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range g.Subscribers {
+		if err := editor.Merge(ctx, g.Name, name, newName, movedName(name, g.Name, newName)); err != nil {
+			return nil, err
+		}
+	}
+	return slices.Concat(all[:i], all[i+1:]), q.ForgetGroup(ctx, newName)
 }
 
 // moveGroup renames g itself, but not its subscribers. A move to or from the unnamed group also
@@ -249,15 +282,7 @@ func nameTakenError(g *eventsdb.GroupsToChangeRow, subscriber string) error {
 
 // movedName returns the stored name of subscriber after group is renamed to newGroup.
 func movedName(subscriber, group, newGroup string) string {
-	return groups.Stored(newGroup, localName(group, subscriber))
-}
-
-// localName strips the "group/" prefix from a subscriber's stored name.
-func localName(group, stored string) string {
-	if group == "" {
-		return stored
-	}
-	return strings.TrimPrefix(stored, group+"/")
+	return groups.Stored(newGroup, groups.Local(group, subscriber))
 }
 
 func describeGroup(name string) string {

@@ -14,6 +14,8 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/schema"
+	registration "github.com/outbox/outbox/internal/worker/roster"
 )
 
 // UnknownSubscriberError is returned for a subscriber name that is not registered.
@@ -127,13 +129,17 @@ func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 	})
 }
 
-// ErrNameTaken is returned by [Rename] if the new name belongs to a subscriber that has undelivered
-// events.
+// ErrNameTaken is never returned.
+//
+// Deprecated: [Rename] merges two subscribers instead of refusing a name that has run.
 var ErrNameTaken = errors.New("a subscriber with the new name has undelivered events")
 
 // Rename renames a subscriber, which keeps its progress, dead letters and paused state. No running
 // worker may serve either name. The subscriber stays in its group, so in a named group both names
 // must begin with "group/".
+//
+// If the new name is registered too, the two merge. An event that either name has handled stays
+// handled, and any other event that either name lacks is delivered once.
 func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) {
 	defer wrapError(&err, "rename")
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
@@ -145,7 +151,7 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 			return errOwnPoller
 		}
 
-		local := localName(g.Name, newName)
+		local := groups.Local(g.Name, newName)
 		if err := dispatch.CheckName(local); err != nil {
 			return err
 		}
@@ -157,50 +163,29 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 		case nil:
 			// The new name is free.
 		case g:
-			if err := releaseName(ctx, q, newName, subscriber); err != nil {
+			if err := checkNotInUse(ctx, q, newName); err != nil {
 				return err
 			}
 		default:
 			return nameTakenError(other, newName)
 		}
 
-		err := ifSchemaHasPeriods(ctx, q, func() error {
-			return renamePeriods(ctx, q, g.Name, subscriber, newName)
-		})
+		editor, err := newEditor(ctx, q)
 		if err != nil {
 			return err
 		}
-		return renameSubscriber(ctx, q, subscriber, newName)
+		return editor.Rename(ctx, g.Name, subscriber, newName)
 	})
 }
 
-// renameSubscriber moves a subscriber's rows to newName, which must be free. It updates the history
-// of attempts only if the role has the privilege, so that a role with the grants of schema version
-// 15 can still rename.
-func renameSubscriber(ctx context.Context, q *eventsdb.Queries, name, newName string) error {
-	if err := q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: name, NewName: newName}); err != nil {
-		return err
+// newEditor returns an editor for the transaction of [changeRoster]. It needs the latest schema.
+func newEditor(ctx context.Context, q *eventsdb.Queries) (registration.Editor, error) {
+	editor := registration.Editor{Queries: q, PageSize: func() int64 { return batchSize }}
+	version, err := q.SchemaVersion(ctx)
+	if err == nil && version < schema.Latest {
+		err = fmt.Errorf("the schema has version %d, this build needs %d: run `outbox migrate up`", version, schema.Latest)
 	}
-	if allowed, err := q.MayRenameAttempts(ctx); err != nil || !allowed {
-		return err
-	}
-	return q.RenameAttempts(ctx, eventsdb.RenameAttemptsParams{Name: name, NewName: newName})
-}
-
-// releaseName removes the subscriber called name, so that successor can take that name. It returns
-// [ErrNameTaken] if the removal would lose events.
-func releaseName(ctx context.Context, q *eventsdb.Queries, name, successor string) error {
-	wouldLoseEvents, err := q.LacksMore(ctx, eventsdb.LacksMoreParams{Name: name, Other: successor})
-	if err != nil {
-		return err
-	}
-	if wouldLoseEvents {
-		return ErrNameTaken
-	}
-	if err := checkNotInUse(ctx, q, name); err != nil {
-		return err
-	}
-	return q.ForgetSubscriber(ctx, name)
+	return editor, err
 }
 
 // checkExistsAndUnused returns an error if the subscriber is unknown, or a running worker serves

@@ -99,7 +99,7 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 			o.Answer = AnswerUnknown
 			o.Reason = "the running worker has not registered its subscribers"
 		default:
-			v := history.verdictFor(current)
+			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
 			o.Answer = v.answer
 			o.Reason = v.reason
 			o.CanResend = slices.Contains(s.doneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
@@ -114,7 +114,29 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 	if err != nil {
 		return nil, err
 	}
-	return withStandbys(all, awaiting), nil
+	return withStandbys(history.withRetired(all), awaiting), nil
+}
+
+// withRetired adds the outcomes of the subscribers that a move or a merge has removed, if they may
+// have received the event. A registered subscriber of the same name takes over such an outcome.
+func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
+	for _, s := range h.subscriptions {
+		timeline := h.retired(s)
+		if timeline == nil || !timeline[0].RecordedAt.Time.Equal(s.RecordedAt.Time) {
+			continue
+		}
+		v := h.verdictFor(eventsdb.SubscribersOfEventRow{Name: s.Subscriber}, timeline)
+		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == s.Subscriber })
+		switch {
+		case v.answer == AnswerNotSubscribed:
+		case i < 0:
+			all = append(all, Outcome{Subscriber: s.Subscriber, Answer: v.answer, Reason: v.reason})
+		case all[i].Answer == AnswerNotSubscribed, all[i].Answer == AnswerUnknown && v.answer == AnswerDelivered:
+			all[i].Answer = v.answer
+			all[i].Reason = v.reason
+		}
+	}
+	return all
 }
 
 // standbysAwaiting returns the subscribers that will receive the event when a standby replica takes
@@ -149,7 +171,7 @@ func withStandbys(all []Outcome, awaiting []string) []Outcome {
 		waiting := Outcome{
 			Subscriber:  name,
 			Answer:      AnswerOutstanding,
-			Reason:      "a new release subscribes to this type, and gets the event when it takes over",
+			Reason:      "the event waits for a release that subscribes to this type",
 			Outstanding: &Lack{Subscriber: name, State: Waiting},
 		}
 		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == name })

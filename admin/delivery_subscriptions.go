@@ -46,7 +46,7 @@ func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Detail
 	case err != nil:
 		return nil, err
 	case !access.Present:
-		h.unavailable = "the schema has no history of subscriptions: run `outbox migrate up`"
+		h.unavailable = "the schema is too old for the history of subscriptions: run `outbox migrate up`"
 		return h, nil
 	case !access.Readable:
 		h.unavailable = "this role may not read events.outbox_subscription"
@@ -134,6 +134,19 @@ func (h *subscriptionHistory) subscriptionsOf(subscriber string) []subscription 
 	return slices.DeleteFunc(slices.Clone(h.subscriptions), func(s subscription) bool {
 		return s.Subscriber != subscriber || s.ForgottenAt.Valid
 	})
+}
+
+// retired returns all subscriptions of the subscriber that s belongs to, if a move or a merge has
+// removed that subscriber. It had no undelivered events then, and its last subscription no types.
+func (h *subscriptionHistory) retired(s subscription) []subscription {
+	timeline := slices.DeleteFunc(slices.Clone(h.subscriptions), func(other subscription) bool {
+		return other.Subscriber != s.Subscriber || other.ForgottenAt.Time.Sub(s.ForgottenAt.Time).Abs() > 0
+	})
+	last := timeline[len(timeline)-1]
+	if !s.ForgottenAt.Valid || last.Types == nil || len(last.Types) > 0 {
+		return nil
+	}
+	return timeline
 }
 
 // skipsNow reports whether a subscriber would skip the event if it read it now.

@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/groups"
 )
 
 // deliveryVerdict says whether a subscriber received an event whose delivery is no longer
 // outstanding. Successful deliveries are not recorded, so the verdict is inferred from the
 // subscriber's subscriptions: the time spans in which its name and event types did not change.
-// Three rules apply:
+// Four rules apply:
 //
 //  1. The subscriber read the event during the last subscription that began while the event was
 //     still unread. It handled the event if the types matched, and skipped it otherwise.
@@ -18,6 +19,7 @@ import (
 //     delivered after all if it got such a row later. That happens when a standby takes over, when
 //     a new subscriber claims an event that had no subscriber, and when an operator acts.
 //  3. If two histories are possible and their answers differ, the answer is unknown.
+//  4. A move or merge records the events that it reassigns, and that record overrides rules 1 and 2.
 type deliveryVerdict struct {
 	answer Answer
 	reason string
@@ -61,9 +63,8 @@ type verdictBuilder struct {
 	verdict    deliveryVerdict
 }
 
-// verdictFor infers whether subscriber received the event.
-func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventRow) deliveryVerdict {
-	timeline := h.subscriptionsOf(subscriber.Name)
+// verdictFor infers whether subscriber, whose subscriptions are in timeline, received the event.
+func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventRow, timeline []subscription) deliveryVerdict {
 	switch {
 	case h.unavailable != "":
 		return unknownBecause(h.unavailable)
@@ -78,10 +79,11 @@ func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventR
 	for i, s := range timeline {
 		b.applyRead(s)
 		b.applyOwed(s)
+		b.applyMove(s)
 		b.applyDeletion(i)
 		b.applyActions(i)
 	}
-	if b.verdict.answer == AnswerNotSubscribed {
+	if b.verdict.answer == AnswerNotSubscribed && b.verdict.reason != reasonCeded {
 		b.checkSkip()
 	}
 	return b.verdict
@@ -142,6 +144,20 @@ func (b *verdictBuilder) applyOwed(s subscription) {
 		b.verdict = b.verdict.or(readAgain, "the event had no subscriber, and this one may have claimed it")
 	case s.MaybeOwed:
 		b.verdict = b.verdict.or(readAgain, "a deploy changed its types, and the new release may have received this event")
+	}
+}
+
+const reasonCeded = "a deploy left this event to another subscriber"
+
+// applyMove applies rule 4 of [deliveryVerdict] to s.
+func (b *verdictBuilder) applyMove(s subscription) {
+	switch {
+	case s.Inherited:
+		b.verdict = unknownBecause("a merged subscriber or an earlier release has settled it")
+	case s.Ceded && b.mayHaveRepeated(s.Subscriber):
+		b.verdict = unknownBecause(reasonCeded + ", perhaps only for a resend or replay")
+	case s.Ceded:
+		b.conclude(deliveryVerdict{AnswerNotSubscribed, reasonCeded}, s.RecordedAt.Time)
 	}
 }
 
@@ -242,9 +258,10 @@ func (b *verdictBuilder) checkSkip() {
 	predecessor := slices.ContainsFunc(b.subscriptions, func(s subscription) bool {
 		// Compare the names without their group, because the group may have been renamed.
 		sameName := slices.ContainsFunc(b.timeline, func(own subscription) bool {
-			return localName(own.GroupName, own.Name) == localName(s.GroupName, s.Name) || own.Name == s.Subscriber
+			return groups.Local(own.GroupName, own.Name) == groups.Local(s.GroupName, s.Name) || own.Name == s.Subscriber
 		})
-		return sameName && s.matches && s.ForgottenAt.Valid && !b.predatesEvent(s.ForgottenAt.Time)
+		givenUp := s.ForgottenAt.Valid && b.retired(s) == nil
+		return sameName && s.matches && givenUp && !b.predatesEvent(s.ForgottenAt.Time)
 	})
 
 	switch {

@@ -43,6 +43,9 @@ func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, e
 		if err != nil {
 			return err
 		}
+		if err := q.ForgetCatchAll(ctx, group); err != nil {
+			return err
+		}
 		return q.ForgetPeriodsOfGroup(ctx, group)
 	})
 	if err != nil {
@@ -73,7 +76,7 @@ func readAwaited(ctx context.Context, q *eventsdb.Queries, group string) ([]Awai
 
 // These limits bound how many events [countAwaited] examines for one subscriber.
 const (
-	maxAwaitedPages = 5
+	maxAwaitedScan  = 50_000
 	awaitedPageSize = 10_000
 )
 
@@ -82,23 +85,23 @@ const (
 // were skipped during it.
 func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Period) (Awaited, error) {
 	awaited := Awaited{Subscriber: list[0].Subscriber}
-	pagesLeft := maxAwaitedPages
+	var scanned int64
 	for i, period := range list {
-		waiting := period.Waiting()
+		waiting := period.Waiting().Include
 		if len(waiting) == 0 {
 			continue
 		}
 
 		var events int64
 		search := periods.NewSearch()
-		for !search.Done && pagesLeft > 0 {
+		for !search.Done && scanned+search.Scanned < maxAwaitedScan {
 			ids, err := search.Next(ctx, q, period, waiting, awaitedPageSize)
 			if err != nil {
 				return awaited, err
 			}
 			events += int64(len(ids))
-			pagesLeft--
 		}
+		scanned += search.Scanned
 		if events == 0 && i < len(list)-1 {
 			continue
 		}
@@ -111,28 +114,17 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 	return awaited, nil
 }
 
-// renamePeriods moves a subscriber's periods (see [countAwaited]) to newName. It deletes any
-// periods that a standby has recorded under newName, because the subscriber received the events of
-// those periods under its old name.
-func renamePeriods(ctx context.Context, q *eventsdb.Queries, group, subscriber, newName string) error {
-	err := q.ForgetPeriods(ctx, newName)
-	if err != nil {
-		return err
-	}
-	return q.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: subscriber, NewName: newName, NewGroup: group})
-}
-
 // movePeriods moves the periods of all subscribers of group to newGroup.
 func movePeriods(ctx context.Context, q *eventsdb.Queries, group, newGroup string) error {
 	bySubscriber, err := periods.Read(ctx, q, group)
 	if err != nil {
 		return err
 	}
-	err = q.ForgetPeriodsOfGroup(ctx, newGroup)
-	if err != nil {
-		return err
-	}
 	for name := range bySubscriber {
+		err = q.ForgetPeriods(ctx, movedName(name, group, newGroup))
+		if err != nil {
+			return err
+		}
 		err = q.MovePeriods(ctx, eventsdb.MovePeriodsParams{
 			Subscriber: name,
 			NewName:    movedName(name, group, newGroup),

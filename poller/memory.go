@@ -76,7 +76,6 @@ const replaceTimeout = time.Second
 // replaceMemory waits briefly for running handlers and unwritten outcomes, and then forgets all
 // events in flight.
 func (p *Poller) replaceMemory(ctx context.Context) {
-	p.log.Warn().Msg("events_replaced: the database has lost events that this worker had read, as in a failover; it reads everything again")
 	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()
 	for {
@@ -94,6 +93,9 @@ func (p *Poller) replaceMemory(ctx context.Context) {
 // onSettled is called by the settler with committed outcomes. It forwards them to the fetch loop,
 // except those that belong to a replaced memory.
 func (p *Poller) onSettled(list []queue.Settlement) {
+	if list[0].Fenced {
+		p.log.Warn().Int("events", len(list)).Msg("outcomes_dropped: another release has taken over since these events were fetched")
+	}
 	p.drain.count(list)
 	p.checkpoints.Wake()
 	for i := range list {

@@ -54,7 +54,7 @@ func (l *fetchLoop) expandReplays(ctx context.Context, r *reader) (progressed bo
 }
 
 // backfill advances a one-time scan of the table. A subscriber needs one if it asks for past
-// events, was absent for a time, or has dropped event types. See the SQL query Walk.
+// events, or was absent for a time. See the SQL query Walk.
 func (l *fetchLoop) backfill(ctx context.Context, r *reader) (progressed bool, err error) {
 	limit := l.backgroundPageSize(schedule.Preparing, prepareRows, sharedBackfillRows)
 	progress, progressed, err := l.source.Backfill(ctx, r.Subscriber, r.backfilledTo, limit)

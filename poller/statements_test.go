@@ -315,6 +315,8 @@ func (c *comparison) compareWrites() {
 		Observe:     func(settle.Written) {},
 	}
 	if len(batch) > 0 {
+		_, err := c.conn.Exec(ctx, "UPDATE events.outbox_subscriber SET registration = $1", c.origin.Registration)
+		c.must(err)
 		got, err := settle.NewStore(to, settle.NewStamper(to, nil, c.cfg.Log)).Settle(ctx, batch)
 		c.must(err)
 		for i, want := range c.model.settle(batch) {
@@ -367,6 +369,7 @@ func TestLargeBatchMarksOnlyItsEvents(t *testing.T) {
 	for _, lone := range []bool{true, false} {
 		d := pgtest.Database(t)
 		d.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('only');
+			UPDATE events.outbox_subscriber SET registration = 0;
 			INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 			SELECT '', '00000000-0000-0000-0000-000000000000', '', '1', '2000-01-01Z' FROM generate_series(1, 200);
 			UPDATE events.outbox SET occurred_at = now() WHERE id = 100`)

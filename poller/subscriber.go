@@ -70,7 +70,7 @@ func (l *fetchLoop) recallRetries(ctx context.Context, r *reader) error {
 }
 
 // errUnregistered makes the worker register its subscribers again.
-var errUnregistered = errors.New("a subscriber of this worker is not in events.outbox_subscriber")
+var errUnregistered = errors.New("this worker's subscribers are no longer registered")
 
 // statesInterval is how often the subscribers' states are read if no notification arrives.
 const statesInterval = time.Second

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller/internal/fetch"
@@ -69,8 +70,10 @@ func (p *Poller) serve(ctx, statementCtx context.Context, ownership *member.Owne
 		err := p.runTerm(ctx, statementCtx, ownership, held, first)
 		switch {
 		case errors.Is(err, errEventsLost):
+			p.log.Warn().Msg("events_replaced: the database has lost events that this worker had read, as in a failover; it reads everything again")
 			p.replaceMemory(ctx)
 		case errors.Is(err, errUnregistered):
+			p.replaceMemory(ctx)
 			if err := p.register(ctx, ownership); err != nil {
 				return err
 			}
@@ -83,12 +86,19 @@ func (p *Poller) serve(ctx, statementCtx context.Context, ownership *member.Owne
 // register records this worker's subscribers in the database. If that fails on a healthy
 // connection, it waits before returning, so that the worker does not reconnect in a tight loop.
 func (p *Poller) register(ctx context.Context, ownership *member.Ownership) error {
-	err := p.registrar.Register(ctx, ownership.Conn, ownership.GroupNumber)
+	registration, err := p.registrar.Register(ctx, ownership.Conn, ownership.GroupNumber)
 	if err != nil && ctx.Err() == nil && !ownership.Conn.IsClosed() {
 		p.fetchFailed(err)
 		_ = pause.For(ctx, registerBackoff)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if p.registration != 0 && p.registration != registration {
+		p.replaceMemory(ctx) // The outcomes of the events in flight can no longer be written.
+	}
+	p.registration = registration
+	return nil
 }
 
 // runTerm sets up the session and the gate, and runs the fetch loop. It returns nil when ctx is
@@ -121,7 +131,8 @@ func (p *Poller) runTerm(
 	replica := p.elector.NewReplica(ownership, s)
 	origin := &queue.Origin{
 		ServerStart:    ownership.ServerStarted,
-		HandlerContext: pgsession.WithServer(p.handlerCtx, ownership.ServerStarted),
+		Registration:   p.registration,
+		HandlerContext: groups.WithRegistration(pgsession.WithServer(p.handlerCtx, ownership.ServerStarted), p.registration),
 	}
 	t := term{
 		source:       fetch.New(s, p.cfg.sourceConfig(origin)),

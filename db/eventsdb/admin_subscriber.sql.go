@@ -40,42 +40,6 @@ func (q *Queries) ForgetSubscriber(ctx context.Context, name string) error {
 	return err
 }
 
-const LacksMore = `-- name: LacksMore :one
-SELECT (
-    EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
-    OR NOT s.patterns <@ other.patterns
-        AND EXISTS (
-            SELECT FROM events.outbox_unmarked(
-                s.name,
-                (SELECT min(f.id) FROM events.outbox f),
-                (SELECT max(l.id) FROM events.outbox l),
-                2147483647
-            ) unmarked
-            JOIN events.outbox e ON e.id BETWEEN unmarked.first_id AND unmarked.last_id
-            WHERE COALESCE(e.published_at, 'infinity') >= s.since
-                AND e.event_type LIKE ANY (s.patterns)
-                AND NOT e.event_type LIKE ANY (other.patterns)
-        )
-)::boolean
-FROM events.outbox_subscriber s, events.outbox_subscriber other
-WHERE s.name = $1::text
-    AND other.name = $2::text
-`
-
-type LacksMoreParams struct {
-	Name  string
-	Other string
-}
-
-// Reports whether replacing the subscriber `name` with `other` would lose events. That is the case
-// if `name` has owed rows, or pending events of a type that `other` does not want.
-func (q *Queries) LacksMore(ctx context.Context, arg LacksMoreParams) (bool, error) {
-	row := q.db.QueryRow(ctx, LacksMore, arg.Name, arg.Other)
-	var column_1 bool
-	err := row.Scan(&column_1)
-	return column_1, err
-}
-
 const LossOf = `-- name: LossOf :one
 WITH
 undelivered AS (

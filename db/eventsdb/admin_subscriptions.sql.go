@@ -157,7 +157,10 @@ func (q *Queries) SubscribersOfEvent(ctx context.Context, id int64) ([]Subscribe
 const SubscriptionsAccess = `-- name: SubscriptionsAccess :one
 
 SELECT
-    (to_regclass('events.outbox_subscription') IS NOT NULL)::boolean AS present,
+    EXISTS (
+        SELECT FROM pg_catalog.pg_attribute a
+        WHERE a.attrelid = to_regclass('events.outbox_subscription') AND a.attname = 'ceded'
+    )::boolean AS present,
     COALESCE(
         has_table_privilege(to_regclass('events.outbox_subscription'), 'SELECT'), false
     )::boolean AS readable
@@ -174,7 +177,7 @@ type SubscriptionsAccessRow struct {
 // skipped it. So a trigger adds a row to events.outbox_subscription whenever a subscriber starts,
 // returns, or changes its types or name. That history shows which types the subscriber wanted when
 // it read the event. Migration 00025 defines the table.
-// Reports whether the history table exists, and whether the role may read it.
+// Reports whether the history table exists in its present form, and whether the role may read it.
 func (q *Queries) SubscriptionsAccess(ctx context.Context) (SubscriptionsAccessRow, error) {
 	row := q.db.QueryRow(ctx, SubscriptionsAccess)
 	var i SubscriptionsAccessRow
@@ -194,7 +197,9 @@ SELECT
     (e.id <@ h.maybe_unread)::boolean AS maybe_unread,
     (e.id <@ h.owed)::boolean AS owed,
     (e.id <@ h.maybe_owed)::boolean AS maybe_owed,
-    (e.id <@ h.unclaimed)::boolean AS unclaimed
+    (e.id <@ h.unclaimed)::boolean AS unclaimed,
+    (e.id <@ h.ceded)::boolean AS ceded,
+    (e.id <@ h.inherited)::boolean AS inherited
 FROM events.outbox_subscription h, events.outbox e
 WHERE e.id = $1::bigint
 ORDER BY h.subscriber, h.recorded_at
@@ -216,6 +221,8 @@ type SubscriptionsOfEventRow struct {
 	Owed         bool
 	MaybeOwed    bool
 	Unclaimed    bool
+	Ceded        bool
+	Inherited    bool
 }
 
 // Returns the whole history, with the state that one event had when each row was recorded.
@@ -225,6 +232,8 @@ type SubscriptionsOfEventRow struct {
 //	owed         The subscriber had an outstanding delivery of it in events.outbox_owed.
 //	maybe_*      The state is unknown, because the trigger's bounded scan did not reach the event.
 //	unclaimed    The event was a dead letter because no subscriber wanted it.
+//	ceded        A move left the event to another subscriber.
+//	inherited    A move found the event handled, by a merged subscriber or with a receipt.
 //
 // Indexes: outbox_pkey, outbox_subscription_pkey.
 func (q *Queries) SubscriptionsOfEvent(ctx context.Context, id int64) ([]SubscriptionsOfEventRow, error) {
@@ -252,6 +261,8 @@ func (q *Queries) SubscriptionsOfEvent(ctx context.Context, id int64) ([]Subscri
 			&i.Owed,
 			&i.MaybeOwed,
 			&i.Unclaimed,
+			&i.Ceded,
+			&i.Inherited,
 		); err != nil {
 			return nil, err
 		}

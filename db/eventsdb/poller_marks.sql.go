@@ -108,6 +108,7 @@ WHERE (
             WHEN NOT $14::boolean THEN set_config('synchronous_commit', 'off', true)
             ELSE 'as it is'
         END
+    WHERE events.outbox_fence($15::text, $16::bigint)
 ) IS NOT NULL
 `
 
@@ -126,6 +127,8 @@ type SettleParams struct {
 	DelaysUs        []int64
 	Errors          []string
 	Durable         bool
+	Subscriber      string
+	Registration    int64
 }
 
 type SettleRow struct {
@@ -153,7 +156,8 @@ type SettleRow struct {
 // Writes a batch of delivery outcomes as marks and owed rows, and returns the owed rows that it
 // wrote. If the stored events may differ from those that were fetched, as after a failover, it
 // writes nothing and returns one row in which `recognised` is false.
-// Migration 00016 documents the parameters, at events.outbox_settle.
+// Migration 00016 documents the parameters, at events.outbox_settle. The query Fence explains
+// `subscriber` and `registration`.
 func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, error) {
 	rows, err := q.db.Query(ctx, Settle,
 		arg.FirstIds,
@@ -170,6 +174,8 @@ func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, er
 		arg.DelaysUs,
 		arg.Errors,
 		arg.Durable,
+		arg.Subscriber,
+		arg.Registration,
 	)
 	if err != nil {
 		return nil, err
@@ -307,9 +313,15 @@ SELECT t.name::text
 FROM unnest($1::text[]) AS t (name)
 WHERE EXISTS (
     SELECT FROM events.outbox_subscriber s
-    WHERE s.name <> ALL ($2::text[])
-        AND t.name LIKE ANY (s.patterns)
-        AND (s.group_name <> '' OR s.missing_since IS NULL)
+    WHERE (s.group_name <> '' OR s.missing_since IS NULL)
+        AND (
+            s.name <> ALL ($2::text[]) AND t.name LIKE ANY (s.patterns)
+            OR t.name LIKE ANY (ARRAY(
+                SELECT replace(regexp_replace(k.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                FROM unnest(s.known_types) AS k (name)
+                WHERE k.name <> ALL (s.types)
+            ))
+        )
 )
 `
 
@@ -318,8 +330,8 @@ type WantedElsewhereParams struct {
 	Own        []string
 }
 
-// Returns the given event types that are wanted by a subscriber other than this worker's (`own`).
-// Missing subscribers of the unnamed group do not count.
+// Returns the given event types that are wanted by a subscriber other than this worker's (`own`),
+// or that any subscriber has dropped. Missing subscribers of the unnamed group do not count.
 func (q *Queries) WantedElsewhere(ctx context.Context, arg WantedElsewhereParams) ([]string, error) {
 	rows, err := q.db.Query(ctx, WantedElsewhere, arg.EventTypes, arg.Own)
 	if err != nil {

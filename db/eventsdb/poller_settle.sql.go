@@ -108,6 +108,22 @@ func (q *Queries) DoubtfulEvents(ctx context.Context, arg DoubtfulEventsParams) 
 	return items, nil
 }
 
+const Fence = `-- name: Fence :exec
+SELECT events.outbox_fence($1::text, $2::bigint)
+`
+
+type FenceParams struct {
+	Subscriber   string
+	Registration int64
+}
+
+// Fails if the group's subscriptions have changed since the events were fetched. `subscriber` is
+// any of the worker's subscribers, and `registration` its fencing token: see migration 00026.
+func (q *Queries) Fence(ctx context.Context, arg FenceParams) error {
+	_, err := q.db.Exec(ctx, Fence, arg.Subscriber, arg.Registration)
+	return err
+}
+
 const LockedEvents = `-- name: LockedEvents :many
 SELECT DISTINCT o.id::bigint
 FROM (
@@ -273,17 +289,11 @@ WHERE id = ANY ((SELECT $1::bigint[])::bigint[])
     AND timestamptz_send(occurred_at) || uuid_send(aggregate_id)
         = substr($2::bytea, width_bucket(id, $1::bigint[]) * 24 - 23, 24)
     AND pg_postmaster_start_time() = $3::timestamptz
-    AND NOT EXISTS (
-        SELECT FROM events.outbox_subscriber s
-        WHERE s.group_name = ''
-            AND s.name <> $4::text
-            AND s.missing_since IS NULL
-            AND s.types IS NOT NULL
-    )
+    AND (SELECT events.outbox_fence($4::text, $5::bigint))
     AND (
         SELECT set_config('lock_timeout', '1s', true)
             || CASE
-                WHEN NOT $5::boolean
+                WHEN NOT $6::boolean
                 THEN set_config('synchronous_commit', 'off', true)
                 ELSE 'as it is'
             END
@@ -291,16 +301,17 @@ WHERE id = ANY ((SELECT $1::bigint[])::bigint[])
 `
 
 type MarkRecognisedParams struct {
-	Ids        []int64
-	Marks      []byte
-	Server     pgtype.Timestamptz
-	Subscriber string
-	Durable    bool
+	Ids          []int64
+	Marks        []byte
+	Server       pgtype.Timestamptz
+	Subscriber   string
+	Registration int64
+	Durable      bool
 }
 
 // Like MarkPublishedBatch, but updates only rows that are still the events that were fetched. A
-// failover can reuse their ids: see poller/internal/settle/identity.go. It updates nothing if the
-// subscriber has been superseded (see Superseded).
+// failover can reuse their ids: see poller/internal/settle/identity.go. It includes the check of
+// Fence.
 //
 //	ids     In ascending order, because width_bucket finds an id's position by binary search.
 //	marks   24 bytes for each id: the event's occurred_at and aggregate_id in binary form.
@@ -311,6 +322,7 @@ func (q *Queries) MarkRecognised(ctx context.Context, arg MarkRecognisedParams) 
 		arg.Marks,
 		arg.Server,
 		arg.Subscriber,
+		arg.Registration,
 		arg.Durable,
 	)
 	if err != nil {
@@ -330,17 +342,11 @@ WHERE id BETWEEN $1::bigint AND $2::bigint
             = substr($3::bytea, (id - $1::bigint)::int * 24 + 1, 24)
     END
     AND pg_postmaster_start_time() = $4::timestamptz
-    AND NOT EXISTS (
-        SELECT FROM events.outbox_subscriber s
-        WHERE s.group_name = ''
-            AND s.name <> $5::text
-            AND s.missing_since IS NULL
-            AND s.types IS NOT NULL
-    )
+    AND (SELECT events.outbox_fence($5::text, $6::bigint))
     AND (
         SELECT set_config('lock_timeout', '1s', true)
             || CASE
-                WHEN NOT $6::boolean
+                WHEN NOT $7::boolean
                 THEN set_config('synchronous_commit', 'off', true)
                 ELSE 'as it is'
             END
@@ -348,12 +354,13 @@ WHERE id BETWEEN $1::bigint AND $2::bigint
 `
 
 type MarkRecognisedRangeParams struct {
-	FirstID    int64
-	LastID     int64
-	Marks      []byte
-	Server     pgtype.Timestamptz
-	Subscriber string
-	Durable    bool
+	FirstID      int64
+	LastID       int64
+	Marks        []byte
+	Server       pgtype.Timestamptz
+	Subscriber   string
+	Registration int64
+	Durable      bool
 }
 
 // Like MarkRecognised, for a batch that covers most of a range of ids, so that one index scan reads
@@ -367,6 +374,7 @@ func (q *Queries) MarkRecognisedRange(ctx context.Context, arg MarkRecognisedRan
 		arg.Marks,
 		arg.Server,
 		arg.Subscriber,
+		arg.Registration,
 		arg.Durable,
 	)
 	if err != nil {
@@ -446,23 +454,4 @@ func (q *Queries) ServerStarted(ctx context.Context) (pgtype.Timestamptz, error)
 	var column_1 pgtype.Timestamptz
 	err := row.Scan(&column_1)
 	return column_1, err
-}
-
-const Superseded = `-- name: Superseded :one
-SELECT EXISTS (
-    SELECT FROM events.outbox_subscriber s
-    WHERE s.group_name = ''
-        AND s.name <> $1::text
-        AND s.missing_since IS NULL
-        AND s.types IS NOT NULL
-)
-`
-
-// Reports whether another program has taken over the unnamed group and registered a different
-// subscriber. The given subscriber must then no longer set published_at.
-func (q *Queries) Superseded(ctx context.Context, subscriber string) (bool, error) {
-	row := q.db.QueryRow(ctx, Superseded, subscriber)
-	var exists bool
-	err := row.Scan(&exists)
-	return exists, err
 }

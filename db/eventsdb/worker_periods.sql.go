@@ -111,6 +111,20 @@ func (q *Queries) BeginPeriod(ctx context.Context, arg BeginPeriodParams) error 
 	return err
 }
 
+const ForgetCatchAll = `-- name: ForgetCatchAll :exec
+UPDATE events.outbox_subscriber s
+SET known_types = array_remove(s.known_types, '*')
+WHERE s.group_name = $1::text
+    AND '*' <> ALL (s.types)
+`
+
+// Forgets that subscribers of a group once had the type '*'. Otherwise no event would ever again
+// be reported as having no subscriber: see WantedElsewhere.
+func (q *Queries) ForgetCatchAll(ctx context.Context, groupName string) error {
+	_, err := q.db.Exec(ctx, ForgetCatchAll, groupName)
+	return err
+}
+
 const ForgetPeriods = `-- name: ForgetPeriods :exec
 DELETE FROM events.outbox_period p
 WHERE p.subscriber = $1::text
@@ -183,7 +197,9 @@ func (q *Queries) OweSkipped(ctx context.Context, arg OweSkippedParams) (int64, 
 
 const PeriodsOfGroup = `-- name: PeriodsOfGroup :many
 
-SELECT p.subscriber, p.number, p.since, p.served, p.awaited
+SELECT
+    p.subscriber, p.number, p.since, p.served, p.awaited,
+    COALESCE(lower(p.unread), -9223372036854775807)::bigint AS first_id
 FROM events.outbox_period p
 WHERE p.group_name = $1::text
 ORDER BY p.subscriber, p.number
@@ -195,17 +211,18 @@ type PeriodsOfGroupRow struct {
 	Since      pgtype.Timestamptz
 	Served     []string
 	Awaited    []string
+	FirstID    int64
 }
 
-// Keeps a rolling deploy from losing events. A standby replica of a new release may subscribe to
-// event types that the working replicas still skip. The standby records a "period" in
-// events.outbox_period, and delivers the period's skipped events when it takes over.
+// Keeps a deploy from losing events. The working replicas skip the types that only a standby
+// subscribes to, and those that their release has dropped. A "period" in events.outbox_period
+// records that, and a worker with those types delivers the skipped events when it takes over.
 //
 // A subscriber's periods are numbered, and each lasts until the next one begins. An event belongs
 // to the last period at whose start it was unread. The main columns are:
 //
-//	served          The types that the working replicas deliver. Empty for a new subscriber.
-//	awaited         The types that standbys have asked for.
+//	served          The types that do not wait, because the working replicas deliver them.
+//	awaited         The types that standbys have asked for, or that were dropped.
 //	unread          The ids that the subscriber had not processed when the period began.
 //	published_from  Events published before this time do not belong to the period.
 //
@@ -227,6 +244,7 @@ func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]Perio
 			&i.Since,
 			&i.Served,
 			&i.Awaited,
+			&i.FirstID,
 		); err != nil {
 			return nil, err
 		}
@@ -236,6 +254,28 @@ func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]Perio
 		return nil, err
 	}
 	return items, nil
+}
+
+const SetLastPeriodTypes = `-- name: SetLastPeriodTypes :exec
+UPDATE events.outbox_period p
+SET served = $1::text[],
+    awaited = $2::text[]
+WHERE p.subscriber = $3::text
+    AND p.number = (
+        SELECT max(l.number) FROM events.outbox_period l WHERE l.subscriber = p.subscriber
+    )
+`
+
+type SetLastPeriodTypesParams struct {
+	Served     []string
+	Awaited    []string
+	Subscriber string
+}
+
+// Like SetPeriodTypes, for a subscriber's last period, if it has any.
+func (q *Queries) SetLastPeriodTypes(ctx context.Context, arg SetLastPeriodTypesParams) error {
+	_, err := q.db.Exec(ctx, SetLastPeriodTypes, arg.Served, arg.Awaited, arg.Subscriber)
+	return err
 }
 
 const SetPeriodTypes = `-- name: SetPeriodTypes :exec

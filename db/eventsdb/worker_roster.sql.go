@@ -137,6 +137,23 @@ func (q *Queries) BeginNow(ctx context.Context, subscriber string) error {
 	return err
 }
 
+const BeginRegistration = `-- name: BeginRegistration :exec
+UPDATE events.outbox_subscriber s
+SET registration = $1::bigint
+WHERE s.name = ANY ($2::text[])
+`
+
+type BeginRegistrationParams struct {
+	Registration int64
+	Names        []string
+}
+
+// Gives the subscribers the fencing token under which workers write their outcomes.
+func (q *Queries) BeginRegistration(ctx context.Context, arg BeginRegistrationParams) error {
+	_, err := q.db.Exec(ctx, BeginRegistration, arg.Registration, arg.Names)
+	return err
+}
+
 const BeginWithPeriod = `-- name: BeginWithPeriod :exec
 UPDATE events.outbox_subscriber s
 SET unread = COALESCE((
@@ -158,6 +175,18 @@ type BeginWithPeriodParams struct {
 // are not known, it resets the checkpoint.
 func (q *Queries) BeginWithPeriod(ctx context.Context, arg BeginWithPeriodParams) error {
 	_, err := q.db.Exec(ctx, BeginWithPeriod, arg.Number, arg.Subscriber)
+	return err
+}
+
+const EndRegistration = `-- name: EndRegistration :exec
+UPDATE events.outbox_subscriber s
+SET registration = NULL
+WHERE s.registration = $1::bigint
+`
+
+// Invalidates a fencing token. A trigger waits for the writes that are using it.
+func (q *Queries) EndRegistration(ctx context.Context, registration int64) error {
+	_, err := q.db.Exec(ctx, EndRegistration, registration)
 	return err
 }
 
@@ -204,6 +233,44 @@ func (q *Queries) FollowTypes(ctx context.Context, arg FollowTypesParams) error 
 		arg.Reason,
 	)
 	return err
+}
+
+const GroupsKeeping = `-- name: GroupsKeeping :many
+SELECT DISTINCT s.group_name
+FROM events.outbox_subscriber s, events.outbox e
+WHERE e.id = $1::bigint
+    AND e.published_at IS NULL
+    AND s.name <> ALL ($2::text[])
+    AND (s.group_name = '' OR e.event_type LIKE ANY (s.patterns))
+    AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
+`
+
+type GroupsKeepingParams struct {
+	ID        int64
+	ExceptFor []string
+}
+
+// Returns the groups whose subscribers, apart from those in `except_for`, keep an event from
+// getting its published_at.
+// Indexes: outbox_pkey, outbox_mark_pkey.
+func (q *Queries) GroupsKeeping(ctx context.Context, arg GroupsKeepingParams) ([]string, error) {
+	rows, err := q.db.Query(ctx, GroupsKeeping, arg.ID, arg.ExceptFor)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []string{}
+	for rows.Next() {
+		var group_name string
+		if err := rows.Scan(&group_name); err != nil {
+			return nil, err
+		}
+		items = append(items, group_name)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }
 
 const HandledByAnotherGroup = `-- name: HandledByAnotherGroup :one
@@ -259,7 +326,7 @@ SELECT pg_advisory_xact_lock($1::int, 0)
 //	checkpoint   The ids at which a subscriber may still have unprocessed events. The multirange
 //	             '{(,)}' contains all ids, and means that there is no checkpoint.
 //	walk         A backfill scan that precedes delivery to a subscriber that asks for earlier
-//	             events, was missing, or has dropped types. `walked` stores the scan's position.
+//	             events or was missing. `walked` stores the scan's position.
 //
 // The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0`, `COALESCE(published_at, ...) =`
 // and `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
@@ -470,7 +537,9 @@ func (q *Queries) RosterGroups(ctx context.Context) ([]OutboxGroup, error) {
 
 const RosterSubscribers = `-- name: RosterSubscribers :many
 SELECT
-    s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims,
+    s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims, s.known_types,
+    s.moved_types, s.former_names,
+    COALESCE(s.registration, 0)::bigint AS registration,
     (s.walked IS NOT NULL)::boolean AS walking,
     (s.missing_since IS NOT NULL)::boolean AS missing,
     (events.outbox_checkpoint(s.name) <> '{(,)}')::boolean AS has_checkpoint
@@ -486,6 +555,10 @@ type RosterSubscribersRow struct {
 	Received      []byte
 	Since         pgtype.Timestamptz
 	Claims        bool
+	KnownTypes    []string
+	MovedTypes    []string
+	FormerNames   []string
+	Registration  int64
 	Walking       bool
 	Missing       bool
 	HasCheckpoint bool
@@ -510,6 +583,10 @@ func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow
 			&i.Received,
 			&i.Since,
 			&i.Claims,
+			&i.KnownTypes,
+			&i.MovedTypes,
+			&i.FormerNames,
+			&i.Registration,
 			&i.Walking,
 			&i.Missing,
 			&i.HasCheckpoint,
@@ -534,6 +611,32 @@ func (q *Queries) RosterTime(ctx context.Context) (pgtype.Timestamptz, error) {
 	var column_1 pgtype.Timestamptz
 	err := row.Scan(&column_1)
 	return column_1, err
+}
+
+const SaveLineage = `-- name: SaveLineage :exec
+UPDATE events.outbox_subscriber s
+SET known_types = $1::text[],
+    moved_types = $2::text[],
+    former_names = $3::text[]
+WHERE s.name = $4::text
+`
+
+type SaveLineageParams struct {
+	KnownTypes  []string
+	MovedTypes  []string
+	FormerNames []string
+	Name        string
+}
+
+// Stores a subscriber's earlier types and names. Migration 00026 explains the columns.
+func (q *Queries) SaveLineage(ctx context.Context, arg SaveLineageParams) error {
+	_, err := q.db.Exec(ctx, SaveLineage,
+		arg.KnownTypes,
+		arg.MovedTypes,
+		arg.FormerNames,
+		arg.Name,
+	)
+	return err
 }
 
 const SaveSubscriber = `-- name: SaveSubscriber :exec
@@ -770,8 +873,8 @@ type WalkRow struct {
 }
 
 // Runs the next page of a subscriber's walk:
-//   - An undelivered event of a type that the subscriber has dropped becomes its dead letter, with
-//     `reason` as the error.
+//   - An undelivered event of a type that a worker before schema version 26 has dropped becomes the
+//     subscriber's dead letter, with `reason` as the error.
 //   - In the unnamed group, a published event that the subscriber has not received gets an owed
 //     row.
 //   - In a named group, an event that was published before `since` is marked.

@@ -96,29 +96,6 @@ WHERE a.subscriber = sqlc.arg(name)::text
             AND b.ended_at = a.ended_at
     );
 
--- name: LacksMore :one
--- Reports whether replacing the subscriber `name` with `other` would lose events. That is the case
--- if `name` has owed rows, or pending events of a type that `other` does not want.
-SELECT (
-    EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
-    OR NOT s.patterns <@ other.patterns
-        AND EXISTS (
-            SELECT FROM events.outbox_unmarked(
-                s.name,
-                (SELECT min(f.id) FROM events.outbox f),
-                (SELECT max(l.id) FROM events.outbox l),
-                2147483647
-            ) unmarked
-            JOIN events.outbox e ON e.id BETWEEN unmarked.first_id AND unmarked.last_id
-            WHERE COALESCE(e.published_at, 'infinity') >= s.since
-                AND e.event_type LIKE ANY (s.patterns)
-                AND NOT e.event_type LIKE ANY (other.patterns)
-        )
-)::boolean
-FROM events.outbox_subscriber s, events.outbox_subscriber other
-WHERE s.name = sqlc.arg(name)::text
-    AND other.name = sqlc.arg(other)::text;
-
 -- name: ForgetAllSubscribers :exec
 -- Deletes all subscribers. Package migrations uses it to roll back migration 00016.
 DELETE FROM events.outbox_subscriber;

@@ -6,9 +6,12 @@
 -- it read the event. Migration 00025 defines the table.
 
 -- name: SubscriptionsAccess :one
--- Reports whether the history table exists, and whether the role may read it.
+-- Reports whether the history table exists in its present form, and whether the role may read it.
 SELECT
-    (to_regclass('events.outbox_subscription') IS NOT NULL)::boolean AS present,
+    EXISTS (
+        SELECT FROM pg_catalog.pg_attribute a
+        WHERE a.attrelid = to_regclass('events.outbox_subscription') AND a.attname = 'ceded'
+    )::boolean AS present,
     COALESCE(
         has_table_privilege(to_regclass('events.outbox_subscription'), 'SELECT'), false
     )::boolean AS readable;
@@ -21,6 +24,8 @@ SELECT
 --   owed         The subscriber had an outstanding delivery of it in events.outbox_owed.
 --   maybe_*      The state is unknown, because the trigger's bounded scan did not reach the event.
 --   unclaimed    The event was a dead letter because no subscriber wanted it.
+--   ceded        A move left the event to another subscriber.
+--   inherited    A move found the event handled, by a merged subscriber or with a receipt.
 --
 -- Indexes: outbox_pkey, outbox_subscription_pkey.
 SELECT
@@ -34,7 +39,9 @@ SELECT
     (e.id <@ h.maybe_unread)::boolean AS maybe_unread,
     (e.id <@ h.owed)::boolean AS owed,
     (e.id <@ h.maybe_owed)::boolean AS maybe_owed,
-    (e.id <@ h.unclaimed)::boolean AS unclaimed
+    (e.id <@ h.unclaimed)::boolean AS unclaimed,
+    (e.id <@ h.ceded)::boolean AS ceded,
+    (e.id <@ h.inherited)::boolean AS inherited
 FROM events.outbox_subscription h, events.outbox e
 WHERE e.id = sqlc.arg(id)::bigint
 ORDER BY h.subscriber, h.recorded_at;

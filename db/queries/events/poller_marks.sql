@@ -18,7 +18,8 @@
 -- Writes a batch of delivery outcomes as marks and owed rows, and returns the owed rows that it
 -- wrote. If the stored events may differ from those that were fetched, as after a failover, it
 -- writes nothing and returns one row in which `recognised` is false.
--- Migration 00016 documents the parameters, at events.outbox_settle.
+-- Migration 00016 documents the parameters, at events.outbox_settle. The query Fence explains
+-- `subscriber` and `registration`.
 SELECT
     (s.subscriber_name IS NOT NULL)::boolean AS recognised,
     COALESCE(s.event_id, 0)::bigint AS id,
@@ -45,18 +46,25 @@ WHERE (
             WHEN NOT sqlc.arg(durable)::boolean THEN set_config('synchronous_commit', 'off', true)
             ELSE 'as it is'
         END
+    WHERE events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint)
 ) IS NOT NULL;
 
 -- name: WantedElsewhere :many
--- Returns the given event types that are wanted by a subscriber other than this worker's (`own`).
--- Missing subscribers of the unnamed group do not count.
+-- Returns the given event types that are wanted by a subscriber other than this worker's (`own`),
+-- or that any subscriber has dropped. Missing subscribers of the unnamed group do not count.
 SELECT t.name::text
 FROM unnest(sqlc.arg(event_types)::text[]) AS t (name)
 WHERE EXISTS (
     SELECT FROM events.outbox_subscriber s
-    WHERE s.name <> ALL (sqlc.arg(own)::text[])
-        AND t.name LIKE ANY (s.patterns)
-        AND (s.group_name <> '' OR s.missing_since IS NULL)
+    WHERE (s.group_name <> '' OR s.missing_since IS NULL)
+        AND (
+            s.name <> ALL (sqlc.arg(own)::text[]) AND t.name LIKE ANY (s.patterns)
+            OR t.name LIKE ANY (ARRAY(
+                SELECT replace(regexp_replace(k.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                FROM unnest(s.known_types) AS k (name)
+                WHERE k.name <> ALL (s.types)
+            ))
+        )
 );
 
 -- name: Stamp :one

@@ -35,8 +35,8 @@ WHERE id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 
 -- name: MarkRecognised :execrows
 -- Like MarkPublishedBatch, but updates only rows that are still the events that were fetched. A
--- failover can reuse their ids: see poller/internal/settle/identity.go. It updates nothing if the
--- subscriber has been superseded (see Superseded).
+-- failover can reuse their ids: see poller/internal/settle/identity.go. It includes the check of
+-- Fence.
 --
 --   ids     In ascending order, because width_bucket finds an id's position by binary search.
 --   marks   24 bytes for each id: the event's occurred_at and aggregate_id in binary form.
@@ -48,13 +48,7 @@ WHERE id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND timestamptz_send(occurred_at) || uuid_send(aggregate_id)
         = substr(sqlc.arg(marks)::bytea, width_bucket(id, sqlc.arg(ids)::bigint[]) * 24 - 23, 24)
     AND pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
-    AND NOT EXISTS (
-        SELECT FROM events.outbox_subscriber s
-        WHERE s.group_name = ''
-            AND s.name <> sqlc.arg(subscriber)::text
-            AND s.missing_since IS NULL
-            AND s.types IS NOT NULL
-    )
+    AND (SELECT events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint))
     AND (
         SELECT set_config('lock_timeout', '1s', true)
             || CASE
@@ -79,13 +73,7 @@ WHERE id BETWEEN sqlc.arg(first_id)::bigint AND sqlc.arg(last_id)::bigint
             = substr(sqlc.arg(marks)::bytea, (id - sqlc.arg(first_id)::bigint)::int * 24 + 1, 24)
     END
     AND pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
-    AND NOT EXISTS (
-        SELECT FROM events.outbox_subscriber s
-        WHERE s.group_name = ''
-            AND s.name <> sqlc.arg(subscriber)::text
-            AND s.missing_since IS NULL
-            AND s.types IS NOT NULL
-    )
+    AND (SELECT events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint))
     AND (
         SELECT set_config('lock_timeout', '1s', true)
             || CASE
@@ -95,16 +83,10 @@ WHERE id BETWEEN sqlc.arg(first_id)::bigint AND sqlc.arg(last_id)::bigint
             END
     ) IS NOT NULL;
 
--- name: Superseded :one
--- Reports whether another program has taken over the unnamed group and registered a different
--- subscriber. The given subscriber must then no longer set published_at.
-SELECT EXISTS (
-    SELECT FROM events.outbox_subscriber s
-    WHERE s.group_name = ''
-        AND s.name <> sqlc.arg(subscriber)::text
-        AND s.missing_since IS NULL
-        AND s.types IS NOT NULL
-);
+-- name: Fence :exec
+-- Fails if the group's subscriptions have changed since the events were fetched. `subscriber` is
+-- any of the worker's subscribers, and `registration` its fencing token: see migration 00026.
+SELECT events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint);
 
 -- name: ServerStarted :one
 -- Returns the server's start time, which changes with a restart or a failover.

@@ -1,12 +1,12 @@
--- Keeps a rolling deploy from losing events. A standby replica of a new release may subscribe to
--- event types that the working replicas still skip. The standby records a "period" in
--- events.outbox_period, and delivers the period's skipped events when it takes over.
+-- Keeps a deploy from losing events. The working replicas skip the types that only a standby
+-- subscribes to, and those that their release has dropped. A "period" in events.outbox_period
+-- records that, and a worker with those types delivers the skipped events when it takes over.
 --
 -- A subscriber's periods are numbered, and each lasts until the next one begins. An event belongs
 -- to the last period at whose start it was unread. The main columns are:
 --
---   served          The types that the working replicas deliver. Empty for a new subscriber.
---   awaited         The types that standbys have asked for.
+--   served          The types that do not wait, because the working replicas deliver them.
+--   awaited         The types that standbys have asked for, or that were dropped.
 --   unread          The ids that the subscriber had not processed when the period began.
 --   published_from  Events published before this time do not belong to the period.
 --
@@ -15,7 +15,9 @@
 
 -- name: PeriodsOfGroup :many
 -- Returns the periods of all subscribers of a group, each subscriber's oldest first.
-SELECT p.subscriber, p.number, p.since, p.served, p.awaited
+SELECT
+    p.subscriber, p.number, p.since, p.served, p.awaited,
+    COALESCE(lower(p.unread), -9223372036854775807)::bigint AS first_id
 FROM events.outbox_period p
 WHERE p.group_name = sqlc.arg(group_name)::text
 ORDER BY p.subscriber, p.number;
@@ -103,6 +105,24 @@ SET served = sqlc.arg(served)::text[],
     awaited = sqlc.arg(awaited)::text[]
 WHERE p.subscriber = sqlc.arg(subscriber)::text
     AND p.number = sqlc.arg(number)::int;
+
+-- name: SetLastPeriodTypes :exec
+-- Like SetPeriodTypes, for a subscriber's last period, if it has any.
+UPDATE events.outbox_period p
+SET served = sqlc.arg(served)::text[],
+    awaited = sqlc.arg(awaited)::text[]
+WHERE p.subscriber = sqlc.arg(subscriber)::text
+    AND p.number = (
+        SELECT max(l.number) FROM events.outbox_period l WHERE l.subscriber = p.subscriber
+    );
+
+-- name: ForgetCatchAll :exec
+-- Forgets that subscribers of a group once had the type '*'. Otherwise no event would ever again
+-- be reported as having no subscriber: see WantedElsewhere.
+UPDATE events.outbox_subscriber s
+SET known_types = array_remove(s.known_types, '*')
+WHERE s.group_name = sqlc.arg(group_name)::text
+    AND '*' <> ALL (s.types);
 
 -- name: ForgetPeriods :exec
 -- Deletes a subscriber's periods.

@@ -16,7 +16,7 @@
 --   checkpoint   The ids at which a subscriber may still have unprocessed events. The multirange
 --                '{(,)}' contains all ids, and means that there is no checkpoint.
 --   walk         A backfill scan that precedes delivery to a subscriber that asks for earlier
---                events, was missing, or has dropped types. `walked` stores the scan's position.
+--                events or was missing. `walked` stores the scan's position.
 --
 -- The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0`, `COALESCE(published_at, ...) =`
 -- and `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
@@ -43,7 +43,9 @@ ORDER BY g.name;
 -- Returns the subscribers of all groups. `claims` is true until a subscriber has searched the
 -- unclaimed events (those that no subscriber wanted) for the types that it wants.
 SELECT
-    s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims,
+    s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims, s.known_types,
+    s.moved_types, s.former_names,
+    COALESCE(s.registration, 0)::bigint AS registration,
     (s.walked IS NOT NULL)::boolean AS walking,
     (s.missing_since IS NOT NULL)::boolean AS missing,
     (events.outbox_checkpoint(s.name) <> '{(,)}')::boolean AS has_checkpoint
@@ -88,6 +90,38 @@ SET types = EXCLUDED.types,
     walked = EXCLUDED.walked,
     received = EXCLUDED.received,
     missing_since = NULL;
+
+-- name: SaveLineage :exec
+-- Stores a subscriber's earlier types and names. Migration 00026 explains the columns.
+UPDATE events.outbox_subscriber s
+SET known_types = sqlc.arg(known_types)::text[],
+    moved_types = sqlc.arg(moved_types)::text[],
+    former_names = sqlc.arg(former_names)::text[]
+WHERE s.name = sqlc.arg(name)::text;
+
+-- name: BeginRegistration :exec
+-- Gives the subscribers the fencing token under which workers write their outcomes.
+UPDATE events.outbox_subscriber s
+SET registration = sqlc.arg(registration)::bigint
+WHERE s.name = ANY (sqlc.arg(names)::text[]);
+
+-- name: EndRegistration :exec
+-- Invalidates a fencing token. A trigger waits for the writes that are using it.
+UPDATE events.outbox_subscriber s
+SET registration = NULL
+WHERE s.registration = sqlc.arg(registration)::bigint;
+
+-- name: GroupsKeeping :many
+-- Returns the groups whose subscribers, apart from those in `except_for`, keep an event from
+-- getting its published_at.
+-- Indexes: outbox_pkey, outbox_mark_pkey.
+SELECT DISTINCT s.group_name
+FROM events.outbox_subscriber s, events.outbox e
+WHERE e.id = sqlc.arg(id)::bigint
+    AND e.published_at IS NULL
+    AND s.name <> ALL (sqlc.arg(except_for)::text[])
+    AND (s.group_name = '' OR e.event_type LIKE ANY (s.patterns))
+    AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id));
 
 -- name: AddSubscriber :exec
 -- Inserts a subscriber as missing, so that it can be given marks before it starts reading.
@@ -303,8 +337,8 @@ WHERE s.name = ANY (sqlc.arg(names)::text[])
 
 -- name: Walk :one
 -- Runs the next page of a subscriber's walk:
---   - An undelivered event of a type that the subscriber has dropped becomes its dead letter, with
---     `reason` as the error.
+--   - An undelivered event of a type that a worker before schema version 26 has dropped becomes the
+--     subscriber's dead letter, with `reason` as the error.
 --   - In the unnamed group, a published event that the subscriber has not received gets an owed
 --     row.
 --   - In a named group, an event that was published before `since` is marked.

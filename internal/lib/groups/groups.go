@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -36,6 +37,14 @@ func Stored(group, subscriber string) string {
 	return group + "/" + subscriber
 }
 
+// Local is the inverse of [Stored].
+func Local(group, stored string) string {
+	if group == "" {
+		return stored
+	}
+	return strings.TrimPrefix(stored, group+"/")
+}
+
 type key struct{}
 
 // With returns a context that carries the group's name to its handlers.
@@ -47,4 +56,18 @@ func With(ctx context.Context, group string) context.Context {
 func From(ctx context.Context) string {
 	group, _ := ctx.Value(key{}).(string)
 	return group
+}
+
+type registrationKey struct{}
+
+// WithRegistration returns a handler context that carries the group's fencing token at the time of
+// the fetch. See events.outbox_fence.
+func WithRegistration(ctx context.Context, registration int64) context.Context {
+	return context.WithValue(ctx, registrationKey{}, strconv.FormatInt(registration, 10))
+}
+
+// Registration returns the token that [WithRegistration] stored in ctx as text, or "".
+func Registration(ctx context.Context) string {
+	registration, _ := ctx.Value(registrationKey{}).(string)
+	return registration
 }

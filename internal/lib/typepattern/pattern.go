@@ -47,3 +47,29 @@ func (p Pattern) Overlaps(q Pattern) bool {
 	return (strings.HasPrefix(p[0], q[0]) || strings.HasPrefix(q[0], p[0])) &&
 		(strings.HasSuffix(pEnd, qEnd) || strings.HasSuffix(qEnd, pEnd))
 }
+
+// Intersect returns patterns that together match exactly the types that match both a and b.
+func Intersect(a, b string) []string {
+	switch {
+	case !New(a).Overlaps(New(b)):
+		return nil
+	case New(a).Covers(New(b)):
+		return []string{b}
+	case New(b).Covers(New(a)):
+		return []string{a}
+	case a[0] == '*' && b[0] == '*': // Either wildcard can end first.
+		return withPrefix("*", append(Intersect(a[1:], b), Intersect(a, b[1:])...))
+	case a[0] == '*': // The wildcard ends here, or takes the next byte of b.
+		return append(Intersect(a[1:], b), withPrefix(b[:1], Intersect(a, b[1:]))...)
+	case b[0] == '*':
+		return Intersect(b, a)
+	}
+	return withPrefix(a[:1], Intersect(a[1:], b[1:]))
+}
+
+func withPrefix(prefix string, patterns []string) []string {
+	for i := range patterns {
+		patterns[i] = prefix + patterns[i]
+	}
+	return patterns
+}

@@ -22,6 +22,7 @@ const (
 	SerializationFailure         = "40001"
 	DeadlockDetected             = "40P01"
 	InsufficientPrivilege        = "42501"
+	Fenced                       = "55X01" // raised by events.outbox_fence
 	UndefinedColumn              = "42703"
 	UndefinedObject              = "42704"
 	DatatypeMismatch             = "42804"

@@ -1,9 +1,9 @@
-// Package periods finds the events that were skipped while a standby was waiting for them.
+// Package periods finds the events that wait for another release of their subscriber.
 //
-// During a deployment, a worker of the new release stands by until the old workers stop. It may
-// subscribe to additional event types, whose events the old workers skip. A period records that
-// stretch of time for one subscriber, so that the new release can deliver the skipped events when
-// it takes over. Migration 00020 defines periods, and package roster writes them.
+// A group's workers skip the event types that only a standby subscribes to, and those that their
+// release has dropped. A period records that stretch of time for one subscriber, so that a release
+// with those types can deliver the skipped events when it takes over. Migration 00020 defines
+// periods, and package roster writes them.
 package periods
 
 import (
@@ -22,7 +22,8 @@ type Period struct {
 	Number     int32
 	Since      time.Time
 	Served     []string // the types whose events were delivered, or are queued for delivery
-	Awaited    []string // the types that standbys subscribe to
+	Awaited    []string // the types that standbys subscribe to, or that were dropped
+	FirstID    int64    // the lowest id that can belong to the period
 }
 
 // Read returns a group's periods by subscriber name, oldest first.
@@ -33,18 +34,25 @@ func Read(ctx context.Context, q *eventsdb.Queries, group string) (map[string][]
 	}
 	bySubscriber := make(map[string][]Period)
 	for _, row := range rows {
-		period := Period{Subscriber: row.Subscriber, Number: row.Number, Since: row.Since.Time, Served: row.Served, Awaited: row.Awaited}
+		period := Period{
+			Subscriber: row.Subscriber,
+			Number:     row.Number,
+			Since:      row.Since.Time,
+			Served:     row.Served,
+			Awaited:    row.Awaited,
+			FirstID:    row.FirstID,
+		}
 		bySubscriber[row.Subscriber] = append(bySubscriber[row.Subscriber], period)
 	}
 	return bySubscriber, nil
 }
 
 // Waiting returns the awaited types that are not served, so that their events were skipped.
-func (p Period) Waiting() []string { return Uncovered(p.Awaited, p.Served) }
+func (p Period) Waiting() Set { return NewSet(p.Awaited, p.Served) }
 
 // HasEventsFor reports whether the period can contain skipped events that match types.
 func (p Period) HasEventsFor(types []string) bool {
-	return overlap(p.Waiting(), Uncovered(types, p.Served))
+	return !p.Waiting().Within(types...).IsEmpty()
 }
 
 // Save writes the period's types.
@@ -53,17 +61,18 @@ func (p Period) Save(ctx context.Context, q *eventsdb.Queries) error {
 }
 
 // Skipped reports whether the event with the given id was skipped in the period, and is waiting for
-// a standby.
+// another release.
 func (p Period) Skipped(ctx context.Context, q *eventsdb.Queries, id int64) (bool, error) {
 	search := Search{after: id - 1}
-	ids, err := search.Next(ctx, q, p, p.Waiting(), 1)
+	ids, err := search.Next(ctx, q, p, p.Awaited, 1)
 	return slices.Contains(ids, id), err
 }
 
 // Search scans the table for the skipped events of one period, in id order.
 type Search struct {
-	after int64
-	Done  bool // true once the search has reached the end of the table
+	after   int64
+	Scanned int64 // the number of events read so far
+	Done    bool  // true once the search has reached the end of the table
 }
 
 // NewSearch returns a search that begins at the period's first event.
@@ -84,6 +93,7 @@ func (s *Search) Next(ctx context.Context, q *eventsdb.Queries, p Period, types 
 		return nil, fmt.Errorf("find the events that were skipped for %s: %w", p.Subscriber, err)
 	}
 	s.after = page.LastID
+	s.Scanned += page.Scanned
 	s.Done = page.Scanned < pageSize
 	return page.Ids, nil
 }

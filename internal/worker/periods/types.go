@@ -43,18 +43,6 @@ func Uncovered(types, served []string) []string {
 	return uncovered
 }
 
-// overlap reports whether some event type matches an element of both lists.
-func overlap(these, those []string) bool {
-	for _, a := range these {
-		for _, b := range those {
-			if typepattern.New(a).Overlaps(typepattern.New(b)) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // Union returns the sorted, distinct types of both lists. The result is never nil, because a nil
 // slice would be sent as SQL NULL.
 func Union(these, those []string) []string {

@@ -22,15 +22,23 @@ type changes struct {
 	retyped []Subscriber
 	// missing lists the registered subscribers that the program has newly left out.
 	missing []string
-	// heirs lists the unnamed group's existing subscribers if another one is joining. They inherit
-	// the failures in the columns of events.outbox, which name no subscriber, as rows of
-	// events.outbox_owed.
+	// behind lists the subscribers for which events of their types wait in periods.
+	behind []Subscriber
+	// heirs lists the unnamed group's existing subscribers if another one is joining or a type is
+	// dropped. They inherit the failures in the columns of events.outbox, which name no subscriber,
+	// as rows of events.outbox_owed.
 	heirs []Subscriber
+	// resubscribes is true if the running subscribers or their types change.
+	resubscribes bool
+	// lineageChanged is true if a subscriber has types or former names that its lineage lacks.
+	lineageChanged bool
 	// hookChanged is true if the group has gained or lost a hook. See [Program.Hooked].
 	hookChanged bool
 }
 
-func (c changes) isEmpty() bool { return len(c.save)+len(c.missing) == 0 && !c.hookChanged }
+func (c changes) isEmpty() bool {
+	return len(c.save)+len(c.missing)+len(c.behind) == 0 && !c.hookChanged && !c.lineageChanged
+}
 
 // compare returns the changes that make the roster s match p. It has no side effects.
 func (p *Program) compare(s snapshot) (c changes) {
@@ -41,20 +49,16 @@ func (p *Program) compare(s snapshot) (c changes) {
 	}
 
 	var staying, leaving []Subscriber
+	var dropped []string
 	for i, sub := range p.Subscribers {
 		row, registered := s.subscriber(sub.Name)
 		if !registered {
 			row = eventsdb.RosterSubscribersRow{Since: since, Missing: true}
 			c.added = append(c.added, sub)
 		}
-		patterns := sub.Patterns
 		sameTypes := row.Types != nil && slices.Equal(row.Types, sub.Types)
-		dropped := periods.Uncovered(periods.Types(row.Patterns), sub.Types)
-		if row.Types != nil && len(dropped) > 0 {
-			// Keep the patterns of dropped types. Their events count as undelivered until the fetch
-			// loop's scan has dealt with them and narrowed the patterns.
-			patterns = periods.Union(patterns, periods.Patterns(dropped))
-		}
+		dropped = append(dropped, periods.Uncovered(row.Types, sub.Types)...)
+		c.resubscribes = c.resubscribes || row.Missing || !sameTypes
 		needsScan := row.Walking || p.needsFullScan(row)
 		received, sameReceived := p.receivedColumn(i, row.Received)
 		if row.Missing || !sameTypes || !sameReceived || needsScan != row.Walking {
@@ -62,7 +66,7 @@ func (p *Program) compare(s snapshot) (c changes) {
 				Name:      sub.Name,
 				GroupName: p.Group,
 				Types:     sub.Types,
-				Patterns:  patterns,
+				Patterns:  patternsFor(row, sub.Types),
 				Since:     since,
 				Walks:     needsScan,
 				Received:  received,
@@ -71,8 +75,15 @@ func (p *Program) compare(s snapshot) (c changes) {
 		if row.Types != nil && !sameTypes {
 			c.retyped = append(c.retyped, sub)
 		}
+		if s.waitsFor(sub.Name, sub.Types) {
+			c.behind = append(c.behind, sub)
+		}
+		lineage := p.lineage(release{}, row, sub)
+		if !slices.Equal(lineage.KnownTypes, row.KnownTypes) || !slices.Equal(lineage.FormerNames, row.FormerNames) {
+			c.lineageChanged = true
+		}
 		if !row.Missing {
-			staying = append(staying, Subscriber{Name: sub.Name, Patterns: patterns})
+			staying = append(staying, Subscriber{Name: sub.Name, Patterns: periods.Patterns(periods.Union(row.Types, sub.Types))})
 		}
 	}
 
@@ -82,14 +93,30 @@ func (p *Program) compare(s snapshot) (c changes) {
 			continue
 		}
 		c.missing = append(c.missing, row.Name)
+		c.resubscribes = true
 		if row.Types != nil { // A subscriber without recorded types may be long gone.
 			leaving = append(leaving, Subscriber{Name: row.Name, Patterns: row.Patterns})
 		}
 	}
-	if p.Group == "" && !p.Lone() && len(staying) < len(p.Subscribers) {
+	switch {
+	case p.Group != "":
+	case !p.Lone() && len(staying) < len(p.Subscribers):
 		c.heirs = slices.Concat(staying, leaving)
+	default:
+		c.heirs = s.heirsOf(dropped)
 	}
 	return c
+}
+
+// patternsFor returns the patterns to store with a subscriber's new types. A worker before schema
+// version 26 keeps the pattern of a dropped type until its backfill has dealt with the backlog. If
+// that backfill is unfinished, the pattern stays.
+func patternsFor(row eventsdb.RosterSubscribersRow, types []string) []string {
+	if row.Types == nil {
+		return periods.Patterns(types)
+	}
+	unfinished := periods.Uncovered(periods.Types(row.Patterns), slices.Concat(row.Types, types))
+	return periods.Patterns(slices.Concat(types, unfinished))
 }
 
 // receivedColumn returns the value of the "received" column for the subscriber at the given index,

@@ -3,6 +3,7 @@ package roster
 import (
 	"context"
 	"math"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -12,24 +13,57 @@ import (
 )
 
 // addSubscribers registers the program's new subscribers and their starting positions.
-func (r *Registrar) addSubscribers(ctx context.Context, q *eventsdb.Queries, s snapshot, c changes, progress *progress) error {
+func (t *takeover) addSubscribers(ctx context.Context, s snapshot, c changes, rel release) error {
 	if s.hasOwnPoller() {
-		if err := r.endPollersAttempts(ctx, q); err != nil {
+		if err := t.endPollersAttempts(ctx, t.Queries); err != nil {
 			return err
 		}
 	}
 	for _, sub := range c.added {
 		var err error
-		if r.Group == "" {
-			err = r.addToUnnamedGroup(ctx, q, sub, c.heirs)
+		if t.Group == "" {
+			err = t.addToUnnamedGroup(ctx, t.Queries, sub, c.heirs)
 		} else {
-			err = r.addToNamedGroup(ctx, q, s, sub, progress.beginsNow)
+			err = t.addToNamedGroup(ctx, s, sub, rel)
 		}
 		if err != nil {
 			return err
 		}
+		if err := t.reviewBacklog(ctx, s, sub, rel); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// backlog describes the events that are older than a new subscriber, and that it gets.
+type backlog struct {
+	subscriber string
+	events     int
+	more       bool     // events is a lower bound
+	keptBy     []string // the groups that have kept the oldest event unpublished
+}
+
+// reviewBacklog counts a new subscriber's old events or, with [Program.BeginNow], skips them.
+func (t *takeover) reviewBacklog(ctx context.Context, s snapshot, sub Subscriber, rel release) error {
+	maxPages := 1
+	if t.BeginNow {
+		maxPages = math.MaxInt
+	}
+	ids, more, err := t.unreadEvents(ctx, sub.Name, rel.unmoved(sub.Name, periods.NewSet(sub.Types, nil)), maxPages)
+	for _, period := range s.periods[sub.Name] {
+		ids = slices.DeleteFunc(ids, func(id int64) bool { return id >= period.FirstID })
+	}
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	if t.BeginNow {
+		return t.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: sub.Name, Ids: ids})
+	}
+	newcomers := slices.DeleteFunc(t.Names(), s.has)
+	keptBy, err := t.Queries.GroupsKeeping(ctx, eventsdb.GroupsKeepingParams{ID: slices.Min(ids), ExceptFor: newcomers})
+	t.backlogs = append(t.backlogs, backlog{sub.Name, len(ids), more, keptBy})
+	return err
 }
 
 // endPollersAttempts applies to a table that the service's own poller processed before Outbox
@@ -64,19 +98,19 @@ func (r *Registrar) addToUnnamedGroup(ctx context.Context, q *eventsdb.Queries, 
 // published_at has no index, so an arbitrary start time in the past needs a full table scan. If the
 // start time is now or that of a standby's announcement, the events are already known. They become
 // the subscriber's checkpoint, the set of ids that it still has to read.
-func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s snapshot, sub Subscriber, beginsNow bool) error {
-	since := pgtype.Timestamptz{Time: r.Since, Valid: true}
+func (t *takeover) addToNamedGroup(ctx context.Context, s snapshot, sub Subscriber, rel release) error {
+	since := pgtype.Timestamptz{Time: t.Since, Valid: true}
 	var standby *periods.Period
-	for _, period := range r.periodsOf(s, sub) {
+	for _, period := range s.periods[sub.Name] {
 		if period.HasEventsFor(sub.Types) && period.Since.Before(since.Time) {
 			since.Time = period.Since
 			standby = &period
 		}
 	}
 
-	err := q.AddSubscriber(ctx, eventsdb.AddSubscriberParams{
+	err := t.Queries.AddSubscriber(ctx, eventsdb.AddSubscriberParams{
 		Name:      sub.Name,
-		GroupName: r.Group,
+		GroupName: t.Group,
 		Types:     sub.Types,
 		Patterns:  sub.Patterns,
 		Since:     since,
@@ -84,17 +118,20 @@ func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s 
 	if err != nil {
 		return err
 	}
-	err = PassDeadLetters(ctx, q, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: []string{"%"}, Before: since}, r.beginPage)
+	err = PassDeadLetters(ctx, t.Queries, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: []string{"%"}, Before: since}, t.beginPage)
 	if err != nil {
 		return err
 	}
-	if beginsNow || standby != nil {
-		err = r.beginCheckpoint(ctx, q, sub, standby)
+	if t.unpublishedOnly || standby != nil {
+		err = t.beginCheckpoint(ctx, t.Queries, sub, standby)
 		if err != nil {
 			return err
 		}
 	}
-	return r.markPeriodsServed(ctx, q, s, sub)
+	if len(rel.movesOf(sub.Name)) > 0 {
+		return nil // A move must tell the events that have waited from those that are merely unread.
+	}
+	return t.markPeriodsServed(ctx, s, sub.Name, sub.Types)
 }
 
 // beginCheckpoint creates a new subscriber's checkpoint. It covers the events that were unpublished

@@ -11,7 +11,12 @@
 //   - A lone subscriber is the only subscriber of the unnamed group. Its failures are stored in the
 //     columns of events.outbox instead of in owed rows.
 //   - A missing subscriber is registered, but its group has since started without it.
-//   - A period is a time during which workers skipped events that a standby subscribes to.
+//   - A period is a time during which workers skipped events that wait for another release.
+//   - A registration is the fencing token of a group's subscriptions. Outcomes and receipts count
+//     only under the registration under which their events were fetched.
+//
+// [Program.plan] decides what a release means, and [reassign] who owes an event after a move. Both
+// are pure. [takeover.step] applies their results.
 package roster
 
 import (
@@ -32,6 +37,8 @@ type Program struct {
 	// Since is the start time for new subscribers of a named group. Zero means the time of the
 	// first registration.
 	Since time.Time
+	// BeginNow makes new subscribers skip the events from before their first replica was ready.
+	BeginNow bool
 	// Hooked is true if the audit or OnPublished runs in the transaction that sets published_at.
 	Hooked      bool
 	Subscribers []Subscriber
@@ -42,9 +49,10 @@ type Program struct {
 
 // Subscriber is one subscriber of a program.
 type Subscriber struct {
-	Name     string   // the name in the database, including the group prefix
-	Types    []string // the subscribed event types, sorted
-	Patterns []string // the same types as SQL LIKE patterns
+	Name        string   // the name in the database, including the group prefix
+	Types       []string // the subscribed event types, sorted
+	Patterns    []string // the same types as SQL LIKE patterns
+	FormerNames []string // the names in earlier releases, without the group prefix
 }
 
 // Unwanted is the error text of a dead letter whose subscriber has stopped subscribing to its type.
@@ -52,10 +60,10 @@ type Subscriber struct {
 const Unwanted = "the subscriber lacked this event when it stopped subscribing to the type; the event comes when it subscribes again"
 
 // Subscribers builds a group's list of subscribers. types[i] holds the event types of names[i].
-func Subscribers(group string, names []string, types [][]string) []Subscriber {
+func Subscribers(group string, names []string, types [][]string, formerNames map[string][]string) []Subscriber {
 	list := make([]Subscriber, len(names))
 	for i, name := range names {
-		s := Subscriber{Name: groups.Stored(group, name), Types: append([]string{}, types[i]...)}
+		s := Subscriber{Name: groups.Stored(group, name), Types: append([]string{}, types[i]...), FormerNames: formerNames[name]}
 		slices.Sort(s.Types)
 		s.Patterns = periods.Patterns(s.Types)
 		list[i] = s
@@ -70,6 +78,16 @@ func (p *Program) Names() []string {
 		names = append(names, s.Name)
 	}
 	return names
+}
+
+// subscriber returns the program's subscriber with the given stored name.
+func (p *Program) subscriber(name string) (Subscriber, bool) {
+	for _, sub := range p.Subscribers {
+		if sub.Name == name {
+			return sub, true
+		}
+	}
+	return Subscriber{}, false
 }
 
 // Lone reports whether the program is the unnamed group with at most one subscriber. Such a program
@@ -87,59 +105,21 @@ func flattenPatterns(list []Subscriber) (w eventsdb.ClaimOwedParams) {
 	return w
 }
 
-// snapshot is the roster as it was read from the database.
-type snapshot struct {
-	groups      []eventsdb.OutboxGroup
-	subscribers []eventsdb.RosterSubscribersRow
-	periods     map[string][]periods.Period // one group's periods, by subscriber
-}
-
-func readSnapshot(ctx context.Context, q *eventsdb.Queries, group string) (s snapshot, err error) {
-	s.groups, err = q.RosterGroups(ctx)
-	if err != nil {
-		return s, fmt.Errorf("read the groups: %w", err)
-	}
-	s.subscribers, err = q.RosterSubscribers(ctx)
-	if err != nil {
-		return s, fmt.Errorf("read the subscribers: %w", err)
-	}
-	s.periods, err = periods.Read(ctx, q, group)
-	return s, err
-}
-
-// subscriber returns the registered subscriber with the given name.
-func (s snapshot) subscriber(name string) (eventsdb.RosterSubscribersRow, bool) {
-	for _, row := range s.subscribers {
-		if row.Name == name {
-			return row, true
-		}
-	}
-	return eventsdb.RosterSubscribersRow{}, false
-}
-
-// hasOwnPoller reports whether the roster contains the placeholder for the service's own poller,
-// which delivered the events before Outbox adopted the table.
-func (s snapshot) hasOwnPoller() bool {
-	row, found := s.subscriber(groups.OwnPoller)
-	return found && row.Types == nil
-}
-
-// group returns the named group's row. It returns the zero value for an unknown group, and for the
-// unnamed group.
-func (s snapshot) group(name string) (g eventsdb.OutboxGroup) {
-	if i := slices.IndexFunc(s.groups, func(g eventsdb.OutboxGroup) bool { return g.Name == name }); i >= 0 {
-		g = s.groups[i]
-	}
-	return g
-}
-
-// Check returns an error if the program conflicts with the registered groups or subscribers.
+// Check returns an error if the program conflicts with the registered groups or subscribers, or
+// if the role could not apply its moves and renames.
 func (p *Program) Check(ctx context.Context, q *eventsdb.Queries) error {
 	s, err := readSnapshot(ctx, q, p.Group)
 	if err != nil {
 		return err
 	}
-	return p.conflict(s)
+	if err := p.conflict(s); err != nil || p.plan(s).isEmpty() {
+		return err
+	}
+	allowed, err := q.MayMove(ctx)
+	if err == nil && !allowed {
+		return errors.New("this release moves a type or renames a subscriber, and the role lacks privileges for that: run the worker's grants in docs/roles.md")
+	}
+	return err
 }
 
 func (p *Program) conflict(s snapshot) error {

@@ -15,7 +15,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/worker/checkpoint"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // Registrar updates the roster to match one worker's program, each time the worker takes ownership.
@@ -28,62 +27,34 @@ type Registrar struct {
 	Sequence    string // the qualified name of the sequence of events.outbox.id
 	Log         zerolog.Logger
 
-	warned   []string           // the subscribers that a warning has been logged for
-	earlier  map[periodKey]bool // the periods that began before this worker started
+	warned   []string // the subscribers that a warning has been logged for
 	advancer checkpoint.Advancer
 	pageSize pagesize.Limit
 	deadline *time.Timer // the timeout of the current step
 }
 
-// progress is the state of one registration. It is deliberately not persisted: after a failure, a
-// worker of an old release may have changed more events, so the next attempt must start over.
-type progress struct {
-	// searches holds the position of the scan for skipped events in each period.
-	searches map[periodKey]*periods.Search
-	// owed counts the skipped events that have been queued, by subscriber.
-	owed map[string]int64
-	// inherited is the position of assignFailures.
-	inherited *failureCursor
-	// retyped holds the position of applyNewTypes, by subscriber.
-	retyped map[string]*failureCursor
-	// beginsNow is true if new subscribers receive no event that is already published.
-	beginsNow bool
-	// prepared is true once prepareCheckpoints has been called.
-	prepared bool
-	// roster is the roster after the last step.
-	roster snapshot
-}
-
 // Register records the program's subscribers in the database. It also queues two kinds of earlier
-// events for them: those that were skipped while a standby waited, and those that had no
-// subscriber.
+// events for them: those that have waited for them, and those that had no subscriber. It returns
+// the registration under which the worker must write its outcomes.
 //
 // conn must hold the ownership lock of the group with the given number. If Register fails, the
 // worker must not read events.
-func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) error {
+func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) (registration int64, err error) {
 	q := eventsdb.New(pgsession.OwnerStatements(conn))
 	r.advancer.Horizon.Sequence = r.Sequence
-	progress := &progress{
-		searches:  make(map[periodKey]*periods.Search),
-		owed:      make(map[string]int64),
-		inherited: allFailures(),
-		retyped:   make(map[string]*failureCursor),
-		beginsNow: r.Since.IsZero(),
-	}
+	t := &takeover{Registrar: r, queued: make(map[string]int64), unpublishedOnly: r.Since.IsZero()}
+	t.rewind()
 
-	err := r.repeat(ctx, func(ctx context.Context) (bool, error) { return false, r.checkCheckpoints(ctx, q) })
+	err = r.repeat(ctx, func(ctx context.Context) (bool, error) { return false, r.checkCheckpoints(ctx, q) })
 	if err != nil {
-		return err
+		return 0, err
 	}
-	err = r.repeat(ctx, func(step context.Context) (bool, error) { return r.reconcile(step, conn, q, number, progress) })
+	err = r.repeat(ctx, func(step context.Context) (bool, error) { return r.reconcile(step, conn, q, number, t) })
 	if err != nil {
-		return fmt.Errorf("register the subscribers: %w", err)
+		return 0, fmt.Errorf("register the subscribers: %w", err)
 	}
-	for _, sub := range r.Subscribers {
-		if n := progress.owed[sub.Name]; n > 0 {
-			r.Log.Info().Str("subscriber", sub.Name).Int64("events", n).Msg("skipped_events_queued: they came while a replica with this subscription stood by")
-		}
-	}
+	t.report()
+	r.BeginNow = false // If a failover loses the subscribers, they must not skip events again.
 
 	err = r.convertDeliveries(ctx, q)
 	if err != nil && ctx.Err() == nil {
@@ -93,7 +64,7 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("take_over_failed") // The next owner tries again.
 	}
-	return r.claim(ctx, conn, q, r.mustClaim(progress.roster))
+	return t.roster.registration(r.Group), r.claim(ctx, conn, q, r.mustClaim(t.roster))
 }
 
 func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) error {
@@ -137,7 +108,7 @@ func withRosterLock(ctx context.Context, conn *pgx.Conn, do func(*eventsdb.Queri
 
 // reconcile performs one step of updating the roster, and reports whether more steps are needed. It
 // does not take the roster lock if the roster already matches the program.
-func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16, progress *progress) (more bool, err error) {
+func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16, t *takeover) (more bool, err error) {
 	// A pooled worker already holds these locks, in the transaction that holds its ownership.
 	if !pgsession.IsPooled(conn) {
 		if err := q.HoldSubscribers(ctx, eventsdb.HoldSubscribersParams{LockKey: pgnames.SubscriberLock, Names: r.Names()}); err != nil {
@@ -158,15 +129,15 @@ func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Q
 	if err != nil {
 		return false, err
 	}
-	r.rememberEarlierPeriods(s)
 	c := r.compare(s)
-	if c.isEmpty() && len(r.withSkippedEvents(s)) == 0 {
-		progress.roster = s
+	registered := s.registration(r.Group) != 0 || len(r.Subscribers) == 0
+	if registered && c.isEmpty() && r.plan(s).isEmpty() {
+		t.roster = s
 		return false, r.warnAboutLeftovers(ctx, q, s)
 	}
 
-	if !progress.prepared {
-		progress.prepared = true
+	if !t.prepared {
+		t.prepared = true
 		return true, r.prepareCheckpoints(ctx, q, c)
 	}
 	return true, withRosterLock(ctx, conn, func(q *eventsdb.Queries) error {
@@ -174,7 +145,8 @@ func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Q
 		if err != nil {
 			return err
 		}
-		return r.apply(ctx, q, s, progress)
+		t.Editor = Editor{Queries: q, PageSize: r.beginPage}
+		return t.step(ctx, s)
 	})
 }
 
@@ -189,71 +161,6 @@ func (r *Registrar) readAndCheck(ctx context.Context, q *eventsdb.Queries, numbe
 		return s, fmt.Errorf("group %s has just been renamed or forgotten", r.Group)
 	}
 	return s, r.conflict(s)
-}
-
-// apply performs the next pending change, under the roster lock. It adds new subscribers first, and
-// then updates one page of events per call. Once no events are left, it saves the subscribers.
-func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s snapshot, progress *progress) error {
-	c := r.compare(s)
-	if len(c.added) > 0 {
-		return r.addSubscribers(ctx, q, s, c, progress)
-	}
-	if len(c.heirs) > 0 && !progress.inherited.done {
-		return r.assignFailures(ctx, q, c.heirs, progress.inherited)
-	}
-	for _, sub := range c.retyped {
-		if progress.retyped[sub.Name] == nil {
-			progress.retyped[sub.Name] = allFailures()
-		}
-		if position := progress.retyped[sub.Name]; !position.done {
-			return r.applyNewTypes(ctx, q, sub, position)
-		}
-	}
-	owed, err := r.oweSkipped(ctx, q, s, progress)
-	if owed || err != nil {
-		return err
-	}
-
-	for _, sub := range slices.Concat(c.retyped, r.withSkippedEvents(s)) {
-		if err := r.markPeriodsServed(ctx, q, s, sub); err != nil {
-			return err
-		}
-	}
-	for _, row := range c.save {
-		if err := q.SaveSubscriber(ctx, row); err != nil {
-			return err
-		}
-	}
-	if s.hasOwnPoller() && slices.Contains(c.missing, groups.OwnPoller) {
-		r.Log.Warn().Msg("own_poller_retired: this worker has no group, so it sets published_at; your own poller must be stopped")
-	}
-	if err := q.SetMissing(ctx, c.missing); err != nil {
-		return err
-	}
-	if !c.hookChanged {
-		return nil
-	}
-	return q.SetGroupStamps(ctx, eventsdb.SetGroupStampsParams{Name: r.Group, Stamps: r.Hooked})
-}
-
-// assignFailures moves the next page of failures from the columns of events.outbox to
-// events.outbox_owed, as rows of heirs, the unnamed group's existing subscribers.
-func (r *Registrar) assignFailures(ctx context.Context, q *eventsdb.Queries, heirs []Subscriber, position *failureCursor) error {
-	ids, err := position.nextRows(ctx, q, r.beginPage())
-	if err != nil || len(ids) == 0 {
-		return err
-	}
-	w := flattenPatterns(heirs)
-	return q.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: w.Wanting, WantedTypes: w.WantedTypes})
-}
-
-// applyNewTypes adapts the next page of a subscriber's owed rows to its new types.
-func (r *Registrar) applyNewTypes(ctx context.Context, q *eventsdb.Queries, sub Subscriber, position *failureCursor) error {
-	ids, err := position.nextOwed(ctx, q, sub.Name, r.beginPage())
-	if err != nil || len(ids) == 0 {
-		return err
-	}
-	return q.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: sub.Name, Ids: ids, Patterns: sub.Patterns, Reason: Unwanted})
 }
 
 // warnAboutLeftovers logs one warning for each registered subscriber that this program appears to

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -34,9 +33,8 @@ func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) err
 	if err != nil {
 		return err
 	}
-	r.rememberEarlierPeriods(s)
 	wanted := r.planPeriods(s)
-	if len(wanted.extend)+len(wanted.begin) == 0 {
+	if len(wanted) == 0 {
 		return nil
 	}
 
@@ -56,68 +54,65 @@ func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) err
 		return err
 	}
 
-	for _, period := range slices.Concat(wanted.extend, wanted.begin) {
-		r.Log.Info().Str("subscriber", period.Subscriber).Strs("types", period.Waiting()).
+	for _, period := range wanted {
+		r.Log.Info().Str("subscriber", period.Subscriber).Strs("types", period.Awaited).
 			Msg("subscriptions_recorded: their events wait until a replica with these subscriptions takes over")
 	}
 	return nil
 }
 
-// periodChanges lists the periods that a standby still has to write. A period is a time during
-// which the active workers skip events that the standby subscribes to.
-type periodChanges struct {
-	extend []periods.Period // existing periods with additional awaited types
-	begin  []periods.Period // new periods
-}
-
-// planPeriods returns the periods that the program needs beyond those in s. It has no side effects.
-func (r *Registrar) planPeriods(s snapshot) periodChanges {
-	var wanted periodChanges
-	if r.conflict(s) != nil { // This program can never take over.
-		return wanted
+// planPeriods returns the periods that the program needs beyond those in s. A type that would move
+// needs none, because the giver handles its events meanwhile. planPeriods has no side effects.
+func (p *Program) planPeriods(s snapshot) (wanted []periods.Period) {
+	if p.conflict(s) != nil { // This program can never take over.
+		return nil
 	}
 	// Workers of schema version 10 register nothing, so no subscriber is known to be new.
-	if r.Group == "" && len(s.subscribers) == 0 {
-		return wanted
+	if p.Group == "" && len(s.subscribers) == 0 {
+		return nil
 	}
-	for _, sub := range r.Subscribers {
-		last := periods.Period{Subscriber: sub.Name}
-		for i, period := range r.periodsOf(s, sub) {
-			if len(period.Awaited) > len(s.periods[sub.Name][i].Awaited) {
-				wanted.extend = append(wanted.extend, period)
-			}
-			last = period
-		}
-
-		served := []string{}
-		registered, found := s.subscriber(sub.Name)
-		if found && registered.Types == nil { // Workers of schema version 15 record no types.
+	rel := p.plan(s)
+	for _, sub := range p.Subscribers {
+		name, served, known := p.storedAs(s, sub)
+		added := rel.unmoved(sub.Name, periods.NewSet(sub.Types, served))
+		last := s.lastPeriod(name)
+		if !known || added.Without(last.Waiting()).IsEmpty() {
 			continue
 		}
-		if found {
-			served = registered.Types
-		}
-		skipped := periods.Uncovered(sub.Types, served)
-		if len(periods.Uncovered(skipped, last.Awaited)) == 0 {
-			continue
-		}
-		wanted.begin = append(wanted.begin, periods.Period{
-			Subscriber: sub.Name,
+		row, _ := s.subscriber(name)
+		waiting := last.Waiting().Union(added)
+		wanted = append(wanted, periods.Period{
+			Subscriber: name,
 			Number:     last.Number + 1,
-			Served:     served,
-			Awaited:    periods.Union(last.Waiting(), skipped),
+			Served:     periods.Union(row.Types, waiting.Exclude),
+			Awaited:    waiting.Include,
 		})
 	}
 	return wanted
 }
 
-func (r *Registrar) writePeriods(ctx context.Context, q *eventsdb.Queries, wanted periodChanges, from int64) error {
-	for _, period := range wanted.extend {
-		if err := period.Save(ctx, q); err != nil {
-			return err
+// storedAs returns the name that sub has until the program takes over, and the types that are
+// registered under any of its names. known is false if a worker of schema version 15, which records
+// no types, has registered it.
+func (p *Program) storedAs(s snapshot, sub Subscriber) (name string, types []string, known bool) {
+	name = sub.Name
+	for _, row := range s.ofGroup(p.Group) {
+		if p.successor(s, row) != sub.Name {
+			continue
 		}
+		if row.Types == nil {
+			return name, nil, false
+		}
+		if !s.has(name) {
+			name = row.Name
+		}
+		types = append(types, row.Types...)
 	}
-	for _, period := range wanted.begin {
+	return name, types, true
+}
+
+func (r *Registrar) writePeriods(ctx context.Context, q *eventsdb.Queries, wanted []periods.Period, from int64) error {
+	for _, period := range wanted {
 		err := q.BeginPeriod(ctx, eventsdb.BeginPeriodParams{
 			Subscriber: period.Subscriber,
 			Number:     period.Number,
@@ -132,46 +127,6 @@ func (r *Registrar) writePeriods(ctx context.Context, q *eventsdb.Queries, wante
 		}
 	}
 	return nil
-}
-
-// periodKey identifies a period. It includes the start time, because numbers are reused after a
-// subscriber's periods have been deleted.
-type periodKey struct {
-	subscriber string
-	number     int32
-	since      int64 // Unix time in microseconds
-}
-
-func keyOf(p periods.Period) periodKey {
-	return periodKey{p.Subscriber, p.Number, p.Since.UnixMicro()}
-}
-
-// rememberEarlierPeriods records which periods exist when this worker first reads the roster.
-func (r *Registrar) rememberEarlierPeriods(s snapshot) {
-	if r.earlier != nil {
-		return
-	}
-	r.earlier = make(map[periodKey]bool)
-	for _, list := range s.periods {
-		for _, period := range list {
-			r.earlier[keyOf(period)] = true
-		}
-	}
-}
-
-// periodsOf returns sub's periods, and adds sub's types to the awaited types of each period that
-// began after this worker started. While this worker was reconnecting, an old release may have
-// taken over and dropped one of those types.
-func (r *Registrar) periodsOf(s snapshot, sub Subscriber) []periods.Period {
-	list := slices.Clone(s.periods[sub.Name])
-	for i, period := range list {
-		skipped := periods.Uncovered(sub.Types, period.Served)
-		added := periods.Uncovered(skipped, period.Awaited)
-		if len(added) > 0 && !r.earlier[keyOf(period)] {
-			list[i].Awaited = periods.Union(period.Awaited, added)
-		}
-	}
-	return list
 }
 
 // publishersTimeout is how long a worker waits for open publishing transactions to end.

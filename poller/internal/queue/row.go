@@ -129,6 +129,8 @@ type Origin struct {
 	// ServerStart is the server's start time. It distinguishes a promoted standby from the old
 	// primary.
 	ServerStart time.Time
+	// Registration is the fencing token that the group's subscribers had: see events.outbox_fence.
+	Registration int64
 	// HandlerContext is the context for the handlers of these rows.
 	HandlerContext context.Context
 }
@@ -249,6 +251,8 @@ type Settlement struct {
 	Applied bool
 	// Reissued is true if the id now belongs to a different event. Nothing was written.
 	Reissued bool
+	// Fenced is true if the row's registration has ended. Nothing was written.
+	Fenced bool
 	// RetryAt is the committed next_retry_at of a retry.
 	RetryAt pgtype.Timestamptz
 	// DueAt approximates RetryAt on this process's clock.

@@ -91,20 +91,22 @@ func (st *Store) markRecognised(ctx context.Context, q *eventsdb.Queries, batch 
 	events := identify(batch, nil)
 	if dense := events.denseFingerprints(); dense != nil {
 		n, err = q.MarkRecognisedRange(ctx, eventsdb.MarkRecognisedRangeParams{
-			FirstID:    events.ids[0],
-			LastID:     events.ids[len(events.ids)-1],
-			Marks:      dense,
-			Server:     events.server,
-			Subscriber: st.Subscribers[0],
-			Durable:    st.Durable,
+			FirstID:      events.ids[0],
+			LastID:       events.ids[len(events.ids)-1],
+			Marks:        dense,
+			Server:       events.server,
+			Subscriber:   st.Subscribers[0],
+			Registration: registrationOf(batch),
+			Durable:      st.Durable,
 		})
 	} else {
 		n, err = q.MarkRecognised(ctx, eventsdb.MarkRecognisedParams{
-			Ids:        events.ids,
-			Marks:      events.fingerprints,
-			Server:     events.server,
-			Subscriber: st.Subscribers[0],
-			Durable:    st.Durable,
+			Ids:          events.ids,
+			Marks:        events.fingerprints,
+			Server:       events.server,
+			Subscriber:   st.Subscribers[0],
+			Registration: registrationOf(batch),
+			Durable:      st.Durable,
 		})
 	}
 	return err == nil && n == int64(len(batch)), err

@@ -53,6 +53,7 @@ func TestMarkInHalves(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			batch := largeBatch(t, db)
+			db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('only'); UPDATE events.outbox_subscriber SET registration = 0")
 			db.Exec(t, c.prepare)
 			all, err := NewStore(Target{Pool: db.Pool, Subscribers: []string{"only"}}, nil).markPublished(t.Context(), batch)
 			if all != c.all || (err != nil) != c.fails {

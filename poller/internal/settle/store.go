@@ -148,6 +148,9 @@ func (st *Store) write(ctx context.Context, batch []queue.Outcome) ([]queue.Sett
 	if escape || errtext.SQLState(err) == cachedPlanChanged {
 		w, err = st.commit(ctx, batch, escape)
 	}
+	if errtext.SQLState(err) == errtext.Fenced {
+		return fenced(batch), nil
+	}
 	if err != nil {
 		st.resetPoolIfReadOnly(err)
 		err = fmt.Errorf("settle %d events (at most %s): %w", len(batch), settleTimeout, err)
@@ -168,10 +171,7 @@ func (st *Store) write(ctx context.Context, batch []queue.Outcome) ([]queue.Sett
 	return w.Settlements(began), nil
 }
 
-var (
-	errSuperseded   = errors.New("another program has taken over")
-	errUnrecognised = errors.New("an event has just been deleted or replaced")
-)
+var errUnrecognised = errors.New("an event has just been deleted or replaced")
 
 // commit writes the outcomes of the events that still exist. It returns the planned writes, even on
 // error. If escape is true, error texts are escaped, because the database's encoding cannot
@@ -182,6 +182,8 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 	plan := func(lost map[*queue.Row]Loss) *Writes {
 		rules.Lost = lost
 		w = PlanWrites(batch, rules)
+		w.Settle.Subscriber = st.Subscribers[0]
+		w.Settle.Registration = registrationOf(batch)
 		if escape {
 			pgsession.Escape(w.Retries.LastErrors, w.Dead.LastErrors, w.Settle.Errors)
 		}
@@ -197,14 +199,9 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 	}
 	if st.Lone {
 		err = st.commitColumns(ctx, batch, plan)
-		if !errors.Is(err, errSuperseded) {
-			return w, err
-		}
-		// Another service has taken over the unnamed group. Setting published_at would hide the
-		// events from its subscribers, so fall back to bits.
-		rules.Columns = false
+	} else {
+		err = st.commitBits(ctx, batch, plan)
 	}
-	err = st.commitBits(ctx, batch, plan)
 	return w, err
 }
 
@@ -268,11 +265,7 @@ func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan 
 		if err := st.writeColumns(ctx, tx, q, plan(lost)); err != nil {
 			return err
 		}
-		superseded, err := q.Superseded(ctx, st.Subscribers[0])
-		if superseded {
-			return errSuperseded
-		}
-		return err
+		return q.Fence(ctx, eventsdb.FenceParams{Subscriber: st.Subscribers[0], Registration: registrationOf(batch)})
 	})
 }
 

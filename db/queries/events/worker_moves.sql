@@ -1,0 +1,207 @@
+-- Moves undelivered events from one subscriber to another. internal/worker/roster runs these
+-- queries under the lock of HoldRoster. worker_roster.sql explains the terms.
+
+-- name: MayMove :one
+-- Reports whether a worker's role has the privileges that only moves and renames need.
+SELECT (
+    has_table_privilege('events.outbox_subscription', 'SELECT')
+    AND has_table_privilege('events.outbox_subscription', 'INSERT')
+    AND has_table_privilege('events.outbox_action', 'SELECT')
+    AND has_table_privilege('events.outbox_subscriber', 'DELETE')
+    AND has_column_privilege('events.outbox_receipt', 'subscriber', 'UPDATE')
+)::boolean;
+
+-- name: UnreadEvents :one
+-- Scans a page of events, and returns the ids of those that a subscriber has yet to read and whose
+-- type matches `included` but not `excluded`. Pass last_id as after_id to get the next page.
+-- Indexes: outbox_pkey, outbox_unpublished_idx, outbox_mark_pkey.
+WITH
+-- reader: the ids to scan. A checkpoint of the unnamed group ignores published events.
+reader AS MATERIALIZED (
+    SELECT
+        s.name, s.since,
+        CASE s.group_name WHEN '' THEN '{(,)}' ELSE events.outbox_checkpoint(s.name) END
+            * int8multirange(
+                int8range(LEAST(sqlc.arg(after_id)::bigint, 9223372036854775806), NULL, '()')
+            ) AS ids
+    FROM events.outbox_subscriber s
+    WHERE s.name = sqlc.arg(subscriber)::text
+),
+-- page: the next events. Only one branch of the UNION ALL runs.
+page AS MATERIALIZED (
+    SELECT e.id, e.event_type, e.published_at
+    FROM reader, events.outbox_ranges(reader.ids) r
+    CROSS JOIN LATERAL (
+        (
+            SELECT u.id, u.event_type, u.published_at
+            FROM events.outbox u
+            WHERE reader.since = 'infinity'
+                AND u.published_at IS NULL
+                AND u.id BETWEEN r.first_id AND r.last_id
+            ORDER BY u.id
+            LIMIT sqlc.arg(page_size)::bigint
+        )
+        UNION ALL
+        (
+            SELECT a.id, a.event_type, a.published_at
+            FROM events.outbox a
+            WHERE reader.since < 'infinity'
+                AND a.id BETWEEN r.first_id AND r.last_id
+            ORDER BY a.id
+            LIMIT sqlc.arg(page_size)::bigint
+        )
+    ) e
+    LIMIT sqlc.arg(page_size)::bigint
+)
+SELECT
+    count(*) AS scanned,
+    COALESCE(max(e.id), 0)::bigint AS last_id,
+    (array_agg(e.id) FILTER (
+        WHERE COALESCE(e.published_at, 'infinity') >= reader.since
+            AND e.event_type LIKE ANY (sqlc.arg(included)::text[])
+            AND NOT e.event_type LIKE ANY (sqlc.arg(excluded)::text[])
+            AND NOT EXISTS (SELECT FROM events.outbox_bit(reader.name, e.id))
+    ))::bigint[] AS ids
+FROM page e, reader;
+
+-- name: Standings :many
+-- Returns how far a subscriber has got with each of the given events, and keeps the archive from
+-- deleting them. types_then has the subscriber's types at the last time that it still had to
+-- process the event. If they match and the event is neither unread nor owed, it was handled.
+-- Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
+WITH
+-- history: the subscriber's subscriptions, newest first, limited to the span of the ids.
+history AS MATERIALIZED (
+    SELECT
+        h.types, h.published_from,
+        h.unread * span.ids AS unread,
+        (h.owed + h.unclaimed) * span.ids AS owed,
+        h.ceded * span.ids AS ceded,
+        h.inherited * span.ids AS inherited
+    FROM
+        events.outbox_subscription h,
+        (
+            SELECT int8multirange(
+                int8range(min(u.id), NULLIF(max(u.id), 9223372036854775807), '[]')
+            ) AS ids
+            FROM unnest(sqlc.arg(ids)::bigint[]) AS u (id)
+        ) span
+    WHERE h.subscriber = sqlc.arg(subscriber)::text
+        AND h.forgotten_at IS NULL
+        AND h.unread + h.owed + h.unclaimed + h.ceded + h.inherited && span.ids
+    ORDER BY h.recorded_at DESC
+)
+SELECT
+    e.id, e.event_type,
+    ((
+        COALESCE(e.published_at, 'infinity') >= (
+            SELECT s.since FROM events.outbox_subscriber s WHERE s.name = sqlc.arg(subscriber)::text
+        )
+        AND NOT EXISTS (SELECT FROM events.outbox_bit(sqlc.arg(subscriber)::text, e.id))
+    ) IS TRUE)::boolean AS unread,
+    (w.outbox_id IS NOT NULL)::boolean AS owed,
+    ((w.retry_count > 0 OR w.last_error IS NOT NULL) IS TRUE)::boolean AS failed,
+    EXISTS (
+        SELECT FROM events.outbox_receipt r
+        WHERE r.outbox_id = e.id AND r.subscriber = sqlc.arg(subscriber)::text
+    )::boolean AS receipt,
+    (
+        SELECT
+            CASE WHEN e.id <@ h.ceded THEN '{}' WHEN e.id <@ h.inherited THEN '{*}' ELSE h.types END
+        FROM history h
+        WHERE e.id <@ h.unread AND COALESCE(e.published_at, 'infinity') >= h.published_from
+            OR e.id <@ h.owed OR e.id <@ h.ceded OR e.id <@ h.inherited
+        LIMIT 1
+    )::text[] AS types_then
+FROM events.outbox e
+LEFT JOIN LATERAL (
+    SELECT o.outbox_id, o.retry_count, o.last_error
+    FROM events.outbox_owed o
+    WHERE o.outbox_id = e.id AND o.subscriber || '' = sqlc.arg(subscriber)::text
+    OFFSET 0
+) w ON true
+WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+ORDER BY e.id
+FOR KEY SHARE OF e;
+
+-- name: CopyFailures :exec
+-- Gives a subscriber the retries and dead letters that others have for the given events. `ids` and
+-- `givers` are parallel arrays.
+-- Index: outbox_owed_pkey.
+INSERT INTO events.outbox_owed (
+    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
+    next_retry_at
+)
+SELECT
+    w.outbox_id,
+    sqlc.arg(subscriber)::text,
+    w.aggregate_type, w.aggregate_id, false, w.retry_count, w.last_error, w.next_retry_at
+FROM (SELECT unnest(sqlc.arg(ids)::bigint[]) AS id, unnest(sqlc.arg(givers)::text[]) AS giver) u
+CROSS JOIN LATERAL (
+    SELECT o.*
+    FROM events.outbox_owed o
+    WHERE o.outbox_id = u.id AND o.subscriber || '' = u.giver
+    OFFSET 0
+) w
+ON CONFLICT (outbox_id, subscriber) DO UPDATE
+SET retry_count = EXCLUDED.retry_count,
+    last_error = EXCLUDED.last_error,
+    next_retry_at = EXCLUDED.next_retry_at;
+
+-- name: MarkEvents :exec
+-- Sets a subscriber's marks for `ids`, and deletes its owed rows and receipts for `finished`.
+-- Indexes: outbox_owed_pkey, outbox_receipt_pkey, outbox_mark_pkey.
+WITH owed AS (
+    DELETE FROM events.outbox_owed o
+    WHERE o.outbox_id = ANY ((SELECT sqlc.arg(finished)::bigint[])::bigint[])
+        AND o.subscriber || '' = sqlc.arg(subscriber)::text
+),
+receipts AS (
+    DELETE FROM events.outbox_receipt r
+    WHERE r.outbox_id = ANY ((SELECT sqlc.arg(finished)::bigint[])::bigint[])
+        AND r.subscriber = sqlc.arg(subscriber)::text
+)
+INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
+SELECT
+    sqlc.arg(subscriber)::text,
+    u.id >> 10,
+    bit_or(set_bit(0::bit(1024), (u.id & 1023)::int, 1))
+FROM unnest(sqlc.arg(ids)::bigint[]) AS u (id)
+GROUP BY 2
+ORDER BY 2
+ON CONFLICT (subscriber, block) DO UPDATE
+SET bits = k.bits | EXCLUDED.bits;
+
+-- name: RecordMove :exec
+-- Adds a row to a subscriber's history with the events that a move has reassigned. `types` are the
+-- subscriber's types after the move. Migration 00026 explains `ceded` and `inherited`.
+INSERT INTO events.outbox_subscription (
+    subscriber, name, group_name, types, published_from, unread, owed, ceded, inherited
+)
+SELECT
+    s.name, s.name, s.group_name, sqlc.arg(types)::text[], 'infinity', '{}',
+    sqlc.arg(owed)::text::int8multirange,
+    sqlc.arg(ceded)::text::int8multirange,
+    sqlc.arg(inherited)::text::int8multirange
+FROM events.outbox_subscriber s
+WHERE s.name = sqlc.arg(subscriber)::text;
+
+-- name: SetTypes :exec
+-- Changes a subscriber's types. The triggers record that only for a subscriber that is not missing,
+-- so run SetMissing afterwards if it should be.
+UPDATE events.outbox_subscriber s
+SET types = sqlc.arg(types)::text[],
+    patterns = sqlc.arg(patterns)::text[],
+    missing_since = NULL
+WHERE s.name = sqlc.arg(name)::text;
+
+-- name: InheritSettings :exec
+-- Adds the pause and the lineage of the subscriber `merged` to those of a subscriber.
+UPDATE events.outbox_subscriber s
+SET paused_at = LEAST(s.paused_at, m.paused_at),
+    withheld = s.withheld + m.withheld,
+    known_types = s.known_types || m.known_types,
+    moved_types = s.moved_types || m.moved_types,
+    former_names = s.former_names || m.former_names
+FROM events.outbox_subscriber m
+WHERE s.name = sqlc.arg(name)::text AND m.name = sqlc.arg(merged)::text;

@@ -1,0 +1,120 @@
+package roster
+
+import (
+	"context"
+	"math"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/worker/periods"
+)
+
+// Editor changes the stored progress of subscribers, for a worker or for an operator.
+type Editor struct {
+	// Queries must run in a transaction that holds the roster lock.
+	Queries *eventsdb.Queries
+	// PageSize is called before each statement that scans events, and returns its number of rows.
+	PageSize func() int64
+}
+
+// oweSkipped queues the next page of a period's waiting events for delivery, as rows of
+// events.outbox_owed, and returns their number. Those rows also block the later events of their
+// aggregates.
+func (e Editor) oweSkipped(ctx context.Context, search *periods.Search, period periods.Period, types []string) (int64, error) {
+	ids, err := search.Next(ctx, e.Queries, period, types, e.PageSize())
+	if err != nil {
+		return 0, err
+	}
+	return e.Queries.OweSkipped(ctx, eventsdb.OweSkippedParams{Subscriber: period.Subscriber, Ids: ids})
+}
+
+// markPeriodsServed records that all waiting events of the given types have been queued for a
+// subscriber. It deletes the subscriber's periods, unless events of other types wait in them.
+func (e Editor) markPeriodsServed(ctx context.Context, s snapshot, name string, types []string) error {
+	needed := false
+	for _, period := range s.periods[name] {
+		period.Served = periods.Union(period.Served, types)
+		period.Awaited = period.Waiting().Include
+		needed = needed || len(period.Awaited) > 0
+		if err := period.Save(ctx, e.Queries); err != nil {
+			return err
+		}
+	}
+	if needed {
+		return nil
+	}
+	return e.Queries.ForgetPeriods(ctx, name)
+}
+
+// retype gives a subscriber the types, whose waiting events must have been queued.
+func (e Editor) retype(ctx context.Context, s snapshot, rel release, name string, types []string) error {
+	if err := e.markPeriodsServed(ctx, s, name, types); err != nil {
+		return err
+	}
+	row, _ := s.subscriber(name)
+	err := e.Queries.SetTypes(ctx, eventsdb.SetTypesParams{Name: name, Types: types, Patterns: patternsFor(row, types)})
+	if err != nil {
+		return err
+	}
+	return e.await(ctx, name, types, rel.waiting(s, name, types))
+}
+
+// await sets the waiting types of the period that a subscriber's new types have just begun.
+func (e Editor) await(ctx context.Context, name string, types []string, waiting periods.Set) error {
+	return e.Queries.SetLastPeriodTypes(ctx, eventsdb.SetLastPeriodTypesParams{
+		Subscriber: name,
+		Served:     periods.Union(types, waiting.Exclude),
+		Awaited:    waiting.Include,
+	})
+}
+
+// assignFailures moves the next page of failures from the columns of events.outbox to
+// events.outbox_owed, as rows of heirs, the unnamed group's existing subscribers.
+func (e Editor) assignFailures(ctx context.Context, heirs []Subscriber, position *failureCursor) error {
+	ids, err := position.nextRows(ctx, e.Queries, e.PageSize())
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	w := flattenPatterns(heirs)
+	return e.Queries.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: w.Wanting, WantedTypes: w.WantedTypes})
+}
+
+// applyNewTypes adapts the next page of a subscriber's owed rows to its new types.
+func (e Editor) applyNewTypes(ctx context.Context, sub Subscriber, position *failureCursor) error {
+	ids, err := position.nextOwed(ctx, e.Queries, sub.Name, e.PageSize())
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	return e.Queries.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: sub.Name, Ids: ids, Patterns: sub.Patterns, Reason: Unwanted})
+}
+
+// expandReplays turns a subscriber's replay requests into one owed row per event. A request covers
+// the subscriber's present types, so it must be expanded before one of them is dropped or moved.
+func (e Editor) expandReplays(ctx context.Context, name string) error {
+	for {
+		heads, err := e.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: e.PageSize()})
+		if err != nil || len(heads) == 0 {
+			return err
+		}
+	}
+}
+
+// unreadEvents returns the events of the given types that a subscriber has yet to read. more is
+// true if the search has stopped after maxPages.
+func (e Editor) unreadEvents(ctx context.Context, name string, types periods.Set, maxPages int) (ids []int64, more bool, err error) {
+	p := eventsdb.UnreadEventsParams{
+		Subscriber: name,
+		AfterID:    math.MinInt64,
+		Included:   periods.Patterns(types.Include),
+		Excluded:   periods.Patterns(types.Exclude),
+	}
+	for range maxPages {
+		p.PageSize = e.PageSize()
+		page, err := e.Queries.UnreadEvents(ctx, p)
+		ids = append(ids, page.Ids...)
+		if err != nil || page.Scanned < p.PageSize {
+			return ids, false, err
+		}
+		p.AfterID = page.LastID
+	}
+	return ids, true, nil
+}
