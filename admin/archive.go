@@ -132,7 +132,8 @@ var ErrArchiving = errors.New("another archive is running")
 // ErrArchiving. A dry run needs no lock.
 //
 // Archive scans the events in id order. It stops after ten consecutive batches whose published
-// events are all too recent. Old events that must be kept do not stop it.
+// events are all too recent. Old events that must be kept do not stop it. Finally it deletes
+// the history of subscriptions that no remaining event depends on.
 func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, err error) {
 	defer wrapError(&err, "archive")
 	o, err = o.withDefaults()
@@ -159,7 +160,10 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 	if scan.recentBatches >= maxRecentBatches {
 		archived.StoppedAt = &scan.after
 	}
-	return archived, nil
+	if o.DryRun {
+		return archived, nil
+	}
+	return archived, inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return pruneHistory(ctx, q) })
 }
 
 // archiveScan is the state of one [Archive] run. published_at has no index, but events are

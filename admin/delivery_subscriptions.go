@@ -167,3 +167,12 @@ func recordReplayEnd(ctx context.Context, q *eventsdb.Queries, action uuid.UUID,
 		Since:  pgtype.Timestamptz{Time: since, Valid: true},
 	})
 }
+
+// pruneHistory deletes the subscriptions that are older than all events, if the role may do so.
+func pruneHistory(ctx context.Context, q *eventsdb.Queries) error {
+	access, err := q.SubscriptionsAccess(ctx)
+	if err != nil || !access.Readable || !access.Prunable {
+		return err
+	}
+	return q.PruneSubscriptions(ctx)
+}

@@ -50,7 +50,12 @@ type Problem struct {
 	// for a retry. It is set only for [ProblemFailing], and is based on the first [ProblemsAtMost]
 	// failures.
 	Exact bool
+
+	deliberate bool // the events wait because a release has dropped their type
 }
+
+// isFault reports whether the problem lowers the verdict.
+func (p Problem) isFault() bool { return !p.deliberate }
 
 // Remedy is one way to fix a [Problem].
 type Remedy struct {
@@ -124,7 +129,7 @@ const (
 	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
 	ProblemStuck     ProblemKind = "stuck"     // a worker, partition or subscriber is stalled
 	ProblemStarting  ProblemKind = "starting"  // a subscriber's backfill is running
-	ProblemAwaited   ProblemKind = "awaited"   // events wait for a standby that has disconnected
+	ProblemAwaited   ProblemKind = "awaited"   // events wait for a release that is not running
 	ProblemOverdue   ProblemKind = "overdue"   // scheduled events were not published on time
 
 	ProblemMarks    ProblemKind = "marks"    // a worker cannot record deliveries; do not restart it
@@ -170,7 +175,7 @@ func (o *Overview) diagnose(f *statusFacts) {
 	case len(f.rowSecurity) > 0:
 		o.Verdict = Warn
 		o.Headline = "Events may be hidden"
-	case len(o.Problems) > 0:
+	case slices.ContainsFunc(o.Problems, Problem.isFault):
 		o.Verdict = Warn
 		o.Headline = "Delivering, with " + words.Quantity(int64(len(o.Problems)), "problem")
 		o.Summary = "Nothing is lost."
@@ -181,6 +186,10 @@ func (o *Overview) diagnose(f *statusFacts) {
 			o.Summary = "The subscribers of the workers that deliver lose nothing."
 		}
 		o.Summary += o.deadLetterForecast(f)
+	case len(o.Problems) > 0:
+		o.Verdict = Well
+		o.Headline = "Delivering, except for dropped types"
+		o.Summary = "Every event of a subscribed type is delivered as it is committed."
 	case f.ids.FirstID == 0 && f.ids.LastID == 0 && o.Rates.Published.Now() == 0:
 		o.Verdict = Well
 		o.Headline = "Ready for the first event"

@@ -20,7 +20,7 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 	for i := range o.Groups {
 		g := &o.Groups[i]
 		if len(g.Owners) == 0 && o.Grouped() && !g.OwnPoller {
-			problems = append(problems, o.downProblem(g))
+			problems = append(problems, o.askAboutRename(o.downProblem(g)))
 		}
 		problems = append(problems, o.faultProblems(g, f)...)
 		problems = append(problems, g.workerProblems(f)...)
@@ -32,7 +32,7 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 		case s.ownPoller:
 			problems = append(problems, o.ownPollerProblems(s, f)...)
 		case s.Missing:
-			problems = append(problems, o.missingProblem(s, f))
+			problems = append(problems, o.askAboutRename(o.missingProblem(s, f)))
 		case s.Started != nil:
 			text := "Its worker has searched " + percent(*s.Started) + " of the table for its events. " +
 				"Delivery begins after that."
@@ -45,7 +45,7 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 
 	// Report a delayed published_at only if nothing else explains it.
 	age := f.unstamped.longestDue.age(o.At)
-	if age > slowAfter && len(problems) == 0 && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
+	if age > slowAfter && !slices.ContainsFunc(problems, Problem.isFault) && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
 		problems = append(problems, Problem{
 			Kind:   ProblemSlow,
 			Events: f.unstamped.undelivered,
@@ -123,7 +123,6 @@ func (o *Overview) downProblem(g *Group) Problem {
 		p.Title = "The unnamed group is down"
 		p.Text = "It has no worker, and is still registered. " +
 			"Only it sets published_at, so no event is marked as published or archived."
-		p.Remedies[1].When = "If its program has moved to --group"
 	}
 	if len(g.StandingBy) > 0 {
 		// The group's program is already running.

@@ -26,7 +26,7 @@ type Group struct {
 	// OwnPoller is true if the group stands for the service's own poller, and so has no Outbox
 	// worker. See the constant [OwnPoller].
 	OwnPoller bool
-	// Awaited lists the subscriptions that only current or past standbys of the group have.
+	// Awaited lists the subscriptions that only standbys or earlier releases of the group have.
 	Awaited []Awaited
 
 	gatesPublishedAt bool // events stay unpublished until this group has read them

@@ -64,6 +64,8 @@ type Overview struct {
 	Scheduled Scheduled
 
 	capped map[State]bool // the states whose count stopped at the limit
+
+	successors []eventsdb.SuccessorsRow // see [readSuccessors]
 }
 
 // Number returns the count for state, which is [Pending], [Held], [Retrying] or [Dead].
@@ -189,6 +191,10 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 	}
 
 	o.Groups, o.Workers, err = r.readGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	o.successors, err = readSuccessors(ctx, q)
 	if err != nil {
 		return nil, err
 	}

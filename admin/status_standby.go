@@ -14,21 +14,21 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// Awaited is a subscription that a standby replica has recorded, but that the group's active
-// workers do not serve. It appears during a rolling deploy, when the new release subscribes to more
-// event types than the old one.
+// Awaited is a subscription that the group's active workers do not serve. Either a standby replica
+// has recorded it, as in a rolling deploy that adds an event type, or a release has dropped it.
 //
 // The matching events are delivered when a replica with the subscription takes over. Until then,
 // the subscription does not keep them from being marked as published or archived.
 type Awaited struct {
 	Subscriber string    // the subscriber's name
 	Types      []string  // the event types that the active workers skip
-	Since      time.Time // when a standby first recorded the subscription
+	Since      time.Time // when the events began to wait
 	Events     Number    // the number of matching events committed since then
+	Dropped    bool      // whether the subscriber has had all of these types in an earlier release
 }
 
-// ForgetStandby removes the subscriptions that the standbys of a group have recorded, and returns
-// them. Use it after rolling back a canary, for example. The empty name selects the unnamed group.
+// ForgetStandby ends the wait for a group's [Awaited] subscriptions, and returns them. Use it after
+// abandoning a canary, or after dropping a type for good. The empty name selects the unnamed group.
 //
 // The waiting events stay in the table, but a later replica with those subscriptions will not
 // receive them. A standby that is still running records its subscriptions again.
@@ -54,8 +54,7 @@ func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, e
 	return ended, nil
 }
 
-// readAwaited returns the subscriptions that the standbys of group have recorded, sorted by
-// subscriber.
+// readAwaited returns a group's awaited subscriptions, sorted by subscriber.
 func readAwaited(ctx context.Context, q *eventsdb.Queries, group string) ([]Awaited, error) {
 	bySubscriber, err := periods.Read(ctx, q, group)
 	if err != nil {
@@ -81,10 +80,10 @@ const (
 )
 
 // countAwaited sums up the periods of one subscriber. A period is a time span in which the active
-// workers skip types that a standby subscribes to. A period that has ended counts only if events
+// workers skip types that another release wants. A period that has ended counts only if events
 // were skipped during it.
 func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Period) (Awaited, error) {
-	awaited := Awaited{Subscriber: list[0].Subscriber}
+	awaited := Awaited{Subscriber: list[0].Subscriber, Dropped: true}
 	var scanned int64
 	for i, period := range list {
 		waiting := period.Waiting().Include
@@ -107,6 +106,7 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 		}
 
 		awaited.Types = periods.Union(awaited.Types, waiting)
+		awaited.Dropped = awaited.Dropped && period.Dropped
 		awaited.Since = cmp.Or(awaited.Since, period.Since.UTC())
 		awaited.Events.N += events
 		awaited.Events.AtLeast = awaited.Events.AtLeast || !search.Done
@@ -137,8 +137,8 @@ func movePeriods(ctx context.Context, q *eventsdb.Queries, group, newGroup strin
 	return nil
 }
 
-// awaitedProblems reports the events that wait for a standby which is no longer connected. While
-// the standby is connected, [ProblemDiffering] covers them instead.
+// awaitedProblems reports the events that wait for a release which is not running. While a
+// standby is connected, [ProblemDiffering] covers them instead.
 func (o *Overview) awaitedProblems(g *Group) []Problem {
 	if len(g.Differing) > 0 {
 		return nil
@@ -152,18 +152,22 @@ func (o *Overview) awaitedProblems(g *Group) []Problem {
 		if awaited.Events == (Number{N: 1}) {
 			title = "1 event waits for a new release of " + awaited.Subscriber
 		}
+		cause := "At %s a standby subscribed it to %s, but no such replica has taken over. "
+		if awaited.Dropped {
+			cause = "At %s a release dropped its subscription to %s. "
+		}
 		problems = append(problems, Problem{
+			deliberate: awaited.Dropped,
 			Kind:       ProblemAwaited,
 			Group:      g.Name,
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
 			Title:      title,
-			Text: fmt.Sprintf("At %s a standby subscribed it to %s, but no such replica has taken over. "+
-				"The events hold up neither published_at nor the archive.",
+			Text: fmt.Sprintf(cause+"The events hold up neither published_at nor the archive.",
 				words.Clock(awaited.Since, o.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{
-				thenCheck("Deploy that release, which then gets the events"),
-				{"If it was rolled back permanently", "outbox group forget-standby " + cmp.Or(g.Name, "''")},
+				thenCheck("Deploy a release with that subscription, which then gets the events"),
+				{"If no such release will come, give the events up", "outbox group forget-standby " + cmp.Or(g.Name, "''")},
 			},
 		})
 	}

@@ -49,7 +49,7 @@ type SubscriberStatus struct {
 	Missing bool
 	// Started is the progress of the subscriber's backfill, from 0 to 1, or nil if none is running.
 	// A backfill scans the table for the subscriber's events before delivery begins: at the first
-	// start, after an absence, or after a change of types.
+	// start, or after an absence.
 	Started *float64
 
 	ownPoller     bool       // a placeholder for the service's pre-Outbox poller; see [OwnPoller]

@@ -32,6 +32,37 @@ func (q *Queries) ForgetSubscriptions(ctx context.Context) error {
 	return err
 }
 
+const PruneSubscriptions = `-- name: PruneSubscriptions :exec
+WITH oldest AS MATERIALIZED (
+    SELECT e.id, LEAST(e.occurred_at, e.published_at) AS at
+    FROM events.outbox e
+    ORDER BY e.id
+    LIMIT 1
+)
+DELETE FROM events.outbox_subscription h
+WHERE h.forgotten_at < COALESCE((SELECT o.at FROM oldest o), 'infinity')
+    OR EXISTS (
+        SELECT FROM events.outbox_subscription later
+        WHERE later.subscriber = h.subscriber
+            AND later.recorded_at > h.recorded_at
+            AND later.forgotten_at IS NOT DISTINCT FROM h.forgotten_at
+            AND later.published_from < 'infinity'
+            AND NOT EXISTS (
+                SELECT FROM oldest o
+                WHERE o.at <= later.recorded_at OR NOT later.unread @> int8range(o.id, NULL)
+            )
+    )
+`
+
+// Deletes the history that no remaining event depends on. Those are the rows of subscribers that
+// were forgotten before the first event, and the rows before one at whose start all remaining
+// events were unread.
+// Indexes: outbox_pkey, outbox_subscription_pkey.
+func (q *Queries) PruneSubscriptions(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, PruneSubscriptions)
+	return err
+}
+
 const ReplaysReaching = `-- name: ReplaysReaching :many
 WITH
 latest AS MATERIALIZED (
@@ -163,12 +194,16 @@ SELECT
     )::boolean AS present,
     COALESCE(
         has_table_privilege(to_regclass('events.outbox_subscription'), 'SELECT'), false
-    )::boolean AS readable
+    )::boolean AS readable,
+    COALESCE(
+        has_table_privilege(to_regclass('events.outbox_subscription'), 'DELETE'), false
+    )::boolean AS prunable
 `
 
 type SubscriptionsAccessRow struct {
 	Present  bool
 	Readable bool
+	Prunable bool
 }
 
 // Reads the evidence from which admin/delivery_verdict.go decides whether an event was delivered.
@@ -177,11 +212,12 @@ type SubscriptionsAccessRow struct {
 // skipped it. So a trigger adds a row to events.outbox_subscription whenever a subscriber starts,
 // returns, or changes its types or name. That history shows which types the subscriber wanted when
 // it read the event. Migration 00025 defines the table.
-// Reports whether the history table exists in its present form, and whether the role may read it.
+// Reports whether the history table exists in its present form, and whether the role may read and
+// prune it.
 func (q *Queries) SubscriptionsAccess(ctx context.Context) (SubscriptionsAccessRow, error) {
 	row := q.db.QueryRow(ctx, SubscriptionsAccess)
 	var i SubscriptionsAccessRow
-	err := row.Scan(&i.Present, &i.Readable)
+	err := row.Scan(&i.Present, &i.Readable, &i.Prunable)
 	return i, err
 }
 
@@ -263,6 +299,64 @@ func (q *Queries) SubscriptionsOfEvent(ctx context.Context, id int64) ([]Subscri
 			&i.Unclaimed,
 			&i.Ceded,
 			&i.Inherited,
+		); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const Successors = `-- name: Successors :many
+SELECT
+    a.name, a.group_name, a.types,
+    b.name AS new_name, b.group_name AS new_group, b.types AS new_types
+FROM events.outbox_subscriber a, events.outbox_subscriber b
+WHERE b.missing_since IS NULL
+    AND CASE
+        WHEN a.group_name = b.group_name THEN EXISTS (
+            SELECT FROM events.outbox_subscription h
+            WHERE h.subscriber = b.name AND h.registered_at = a.missing_since
+        )
+        WHEN regexp_replace(a.name, '^' || a.group_name || '/', '')
+            = regexp_replace(b.name, '^' || b.group_name || '/', '')
+        THEN (SELECT min(h.recorded_at) FROM events.outbox_subscription h WHERE h.subscriber = b.name)
+            > (SELECT max(h.recorded_at) FROM events.outbox_subscription h WHERE h.subscriber = a.name)
+    END
+ORDER BY a.name, b.name
+`
+
+type SuccessorsRow struct {
+	Name      string
+	GroupName string
+	Types     []string
+	NewName   string
+	NewGroup  string
+	NewTypes  []string
+}
+
+// Returns the pairs of subscribers in which the second may be the first under another name. Either
+// the second started in the transaction in which the first went missing, or it has the same name in
+// another group and started later.
+func (q *Queries) Successors(ctx context.Context) ([]SuccessorsRow, error) {
+	rows, err := q.db.Query(ctx, Successors)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []SuccessorsRow{}
+	for rows.Next() {
+		var i SuccessorsRow
+		if err := rows.Scan(
+			&i.Name,
+			&i.GroupName,
+			&i.Types,
+			&i.NewName,
+			&i.NewGroup,
+			&i.NewTypes,
 		); err != nil {
 			return nil, err
 		}

@@ -6,7 +6,8 @@
 -- it read the event. Migration 00025 defines the table.
 
 -- name: SubscriptionsAccess :one
--- Reports whether the history table exists in its present form, and whether the role may read it.
+-- Reports whether the history table exists in its present form, and whether the role may read and
+-- prune it.
 SELECT
     EXISTS (
         SELECT FROM pg_catalog.pg_attribute a
@@ -14,7 +15,10 @@ SELECT
     )::boolean AS present,
     COALESCE(
         has_table_privilege(to_regclass('events.outbox_subscription'), 'SELECT'), false
-    )::boolean AS readable;
+    )::boolean AS readable,
+    COALESCE(
+        has_table_privilege(to_regclass('events.outbox_subscription'), 'DELETE'), false
+    )::boolean AS prunable;
 
 -- name: SubscriptionsOfEvent :many
 -- Returns the whole history, with the state that one event had when each row was recorded.
@@ -99,6 +103,52 @@ WHERE a.outbox_ids = '{}'
     AND a.verb = 'replay'
 GROUP BY a.id, a.about
 HAVING (max(a.replayed_since) > (SELECT l.occurred_at FROM latest l)) IS NOT TRUE;
+
+-- name: Successors :many
+-- Returns the pairs of subscribers in which the second may be the first under another name. Either
+-- the second started in the transaction in which the first went missing, or it has the same name in
+-- another group and started later.
+SELECT
+    a.name, a.group_name, a.types,
+    b.name AS new_name, b.group_name AS new_group, b.types AS new_types
+FROM events.outbox_subscriber a, events.outbox_subscriber b
+WHERE b.missing_since IS NULL
+    AND CASE
+        WHEN a.group_name = b.group_name THEN EXISTS (
+            SELECT FROM events.outbox_subscription h
+            WHERE h.subscriber = b.name AND h.registered_at = a.missing_since
+        )
+        WHEN regexp_replace(a.name, '^' || a.group_name || '/', '')
+            = regexp_replace(b.name, '^' || b.group_name || '/', '')
+        THEN (SELECT min(h.recorded_at) FROM events.outbox_subscription h WHERE h.subscriber = b.name)
+            > (SELECT max(h.recorded_at) FROM events.outbox_subscription h WHERE h.subscriber = a.name)
+    END
+ORDER BY a.name, b.name;
+
+-- name: PruneSubscriptions :exec
+-- Deletes the history that no remaining event depends on. Those are the rows of subscribers that
+-- were forgotten before the first event, and the rows before one at whose start all remaining
+-- events were unread.
+-- Indexes: outbox_pkey, outbox_subscription_pkey.
+WITH oldest AS MATERIALIZED (
+    SELECT e.id, LEAST(e.occurred_at, e.published_at) AS at
+    FROM events.outbox e
+    ORDER BY e.id
+    LIMIT 1
+)
+DELETE FROM events.outbox_subscription h
+WHERE h.forgotten_at < COALESCE((SELECT o.at FROM oldest o), 'infinity')
+    OR EXISTS (
+        SELECT FROM events.outbox_subscription later
+        WHERE later.subscriber = h.subscriber
+            AND later.recorded_at > h.recorded_at
+            AND later.forgotten_at IS NOT DISTINCT FROM h.forgotten_at
+            AND later.published_from < 'infinity'
+            AND NOT EXISTS (
+                SELECT FROM oldest o
+                WHERE o.at <= later.recorded_at OR NOT later.unread @> int8range(o.id, NULL)
+            )
+    );
 
 -- name: ForgetSubscriptions :exec
 -- Deletes the history. A schema repair runs it before BeginSubscriptions.

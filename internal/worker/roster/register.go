@@ -3,14 +3,13 @@ package roster
 import (
 	"context"
 	"fmt"
-	"slices"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -27,7 +26,8 @@ type Registrar struct {
 	Sequence    string // the qualified name of the sequence of events.outbox.id
 	Log         zerolog.Logger
 
-	warned   []string // the subscribers that a warning has been logged for
+	warned   []string  // the subscribers that a warning has been logged for
+	asked    sync.Once // runs askAboutRenames
 	advancer checkpoint.Advancer
 	pageSize pagesize.Limit
 	deadline *time.Timer // the timeout of the current step
@@ -129,6 +129,7 @@ func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Q
 	if err != nil {
 		return false, err
 	}
+	r.asked.Do(func() { r.askAboutRenames(s) })
 	c := r.compare(s)
 	registered := s.registration(r.Group) != 0 || len(r.Subscribers) == 0
 	if registered && c.isEmpty() && r.plan(s).isEmpty() {
@@ -161,34 +162,6 @@ func (r *Registrar) readAndCheck(ctx context.Context, q *eventsdb.Queries, numbe
 		return s, fmt.Errorf("group %s has just been renamed or forgotten", r.Group)
 	}
 	return s, r.conflict(s)
-}
-
-// warnAboutLeftovers logs one warning for each registered subscriber that this program appears to
-// have dropped or replaced.
-func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries, s snapshot) error {
-	for _, other := range s.subscribers {
-		var text string
-		switch {
-		case other.Name == groups.OwnPoller && s.hasOwnPoller() && r.Hooked:
-			text = "own_poller_publishes: the audit and OnPublished see only the events that are still unpublished when `outbox subscriber forget own-poller` retires your poller"
-		case other.GroupName == r.Group && other.Missing:
-			text = "subscriber_missing: this program does not have it, and its events wait; if it was removed permanently, run `outbox subscriber forget`"
-		case other.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), groups.Stored(r.Group, other.Name)):
-			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: other.Name})
-			if err != nil {
-				return err
-			}
-			if !stopped { // Another running program has a subscriber of the same name.
-				continue
-			}
-			text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/groups.md"
-		}
-		if text != "" && !slices.Contains(r.warned, other.Name) {
-			r.warned = append(r.warned, other.Name)
-			r.Log.Warn().Str("subscriber", other.Name).Msg(text)
-		}
-	}
-	return nil
 }
 
 // forgetStaleReceipts deletes one page of receipts whose events no longer exist. A receipt records

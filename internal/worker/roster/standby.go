@@ -33,6 +33,7 @@ func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) err
 	if err != nil {
 		return err
 	}
+	r.asked.Do(func() { r.askAboutRenames(s) })
 	wanted := r.planPeriods(s)
 	if len(wanted) == 0 {
 		return nil

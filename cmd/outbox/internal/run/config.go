@@ -71,7 +71,7 @@ func workerConfig(app *cli.App, cmd *cobra.Command, f *runFlags, target *databas
 	return c, errors.Join(errs...)
 }
 
-// setGroup validates --group and --since, and sets config.Since.
+// setGroup validates --group, --since and --begin-now, and sets config.Since.
 func (f *runFlags) setGroup(config *outbox.Config) error {
 	if err := groups.CheckName(f.config.Group); err != nil {
 		return cli.UsageErrorf("--group: %v", err)
@@ -79,6 +79,9 @@ func (f *runFlags) setGroup(config *outbox.Config) error {
 	config.Since = f.since.Time
 	if f.config.Group == "" && !f.since.IsZero() {
 		return cli.UsageErrorf("--since needs --group; without a group, `outbox subscriber replay` sends earlier events")
+	}
+	if f.config.BeginNow && (f.config.Group == "" || !f.since.IsZero()) {
+		return cli.UsageErrorf("--begin-now needs --group, and excludes --since")
 	}
 	return nil
 }

@@ -27,6 +27,7 @@ import (
 type overrides struct {
 	setFlags    []string // the names of the flags that were set
 	types       []string
+	formerNames []string
 	rate        flagtype.Rate
 	concurrency flagtype.PositiveInt
 	omitKey     bool
@@ -63,6 +64,16 @@ var overrideFlags = []overrideFlag{
 		usage: "limit a sink to these event `types`: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
 			"Without it a sink gets all types, but no events that were received from other services",
 		set: (*overrides).addTypes,
+	},
+	{
+		name:    "sink-former-name",
+		noun:    "former name",
+		example: "receipts=webhook",
+		usage:   "the `name` that a sink had in an earlier release, whose progress it continues: receipts=webhook",
+		set: func(s *overrides, value string) error {
+			s.formerNames = append(s.formerNames, value)
+			return nil
+		},
 	},
 	{
 		name:    "sink-rate",
@@ -289,6 +300,9 @@ func (s overrides) subscribe(worker *outbox.Worker, to Named, timeout time.Durat
 	if _, ok := to.Sink.(*sink.Webhook); ok {
 		// Let the webhook's own timeout expire first, because its error is more specific.
 		options = append(options, outbox.WithTimeout(timeout+time.Second))
+	}
+	for _, name := range s.formerNames {
+		options = append(options, outbox.WithFormerName(name))
 	}
 	if s.isSet("sink-rate") {
 		options = append(options, outbox.WithRate(int(s.rate.Events), time.Duration(s.rate.Per)))

@@ -38,7 +38,10 @@ func newGroupRenameCommand(app *cli.App) *cobra.Command {
 		Short: "Rename a group, or name the unnamed group",
 		Long: `Rename a group. Its subscribers keep their progress, retries, dead letters and
 pauses. Stop the group's workers first, and start them with the new --group afterwards. The unnamed
-group is written ''.`,
+group is written ''.
+
+If the service has run with the new name already, the two groups merge: an event that a subscriber
+has handled in either group stays handled.`,
 		Example: `  outbox group rename '' billing
   outbox group rename billing invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
@@ -93,12 +96,11 @@ group is written ''.`,
 func newForgetStandbyCommand(app *cli.App) *cobra.Command {
 	return groupCommand(app, &cobra.Command{
 		Use:   "forget-standby GROUP",
-		Short: "Stop keeping events for a release that was rolled back",
-		Long: `Stop keeping events for a release that was rolled back. A replica that stands by
-records the types and subscribers that it adds, and their events wait until such a replica takes
-over. After this command, a later release with those subscriptions does not get the earlier events.
-They stay in the table, for ` + "`outbox subscriber replay`" + `. The group's workers can keep
-running. The unnamed group is written ''.`,
+		Short: "Stop keeping events for a dropped type or an abandoned release",
+		Long: `Stop keeping events for a dropped type or an abandoned release. Events wait if a release
+has dropped their type, or if only a standby has subscribed to it. After this command, a later
+release with those subscriptions does not get the earlier events. They stay in the table, for
+` + "`outbox events resend`" + `. The group's workers can keep running. The unnamed group is written ''.`,
 		Example: `  outbox group forget-standby billing`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
 		ended, err := admin.ForgetStandby(ctx, conn, names[0])

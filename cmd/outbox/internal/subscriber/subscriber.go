@@ -158,7 +158,10 @@ func newRenameCommand(app *cli.App) *cobra.Command {
 		Short: "Rename a subscriber",
 		Long: `Rename a subscriber. It keeps its progress and its dead letters. Stop the workers of
 its group first, and start them with the new name afterwards. If they have run with the new name
-already, the events since then are delivered again.`,
+already, the two names merge: an event that either has handled stays handled.
+
+To rename without a stop, declare the old name in the new release instead: use --sink-former-name,
+or outbox.WithFormerName in Go.`,
 		Example: `  outbox subscriber rename analytics reports
   outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {
