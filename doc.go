@@ -70,7 +70,8 @@
 //	}
 //
 // "receipts" names the subscriber. Each subscriber receives every event of its types, and has its
-// own progress and retries. These are stored under the name, so keep the name stable.
+// own progress and retries. These are stored under the name, so declare a rename with
+// [WithFormerName].
 //
 // [Worker.Subscribe] also accepts patterns such as "Order*", and [Worker.Use] adds middleware. The
 // worker logs nothing unless you set [Config.Log].

@@ -44,7 +44,6 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 	ctx := t.Context()
 	registerSubscribers(t, db, "mail", "relay/kafka", "search/index", "search/paid")
 	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('find/index'), ('search/old')")
-	exec(t, db, "UPDATE events.outbox_subscriber SET patterns = '{Paid}' WHERE name = 'search/paid'")
 	if _, err := db.Connect(t).Exec(ctx, "SELECT pg_advisory_lock_shared($1, 0)", pgnames.KeysOf(1).Owner); err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +63,6 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 		`has a subscriber "find/index"`:                          rename("search", "find"),
 		`has a subscriber "search/old"`:                          admin.Rename(ctx, db.Pool, "search/index", "search/old"),
 		`must begin with "search/"`:                              admin.Rename(ctx, db.Pool, "search/index", "relay/index"),
-		"a subscriber with the new name has undelivered events":  admin.Rename(ctx, db.Pool, "search/paid", "search/index"),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

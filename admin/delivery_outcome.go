@@ -171,7 +171,7 @@ func withStandbys(all []Outcome, awaiting []string) []Outcome {
 		waiting := Outcome{
 			Subscriber:  name,
 			Answer:      AnswerOutstanding,
-			Reason:      "the event waits for a release that subscribes to this type",
+			Reason:      "a new release that subscribes to this type gets the event when it takes over",
 			Outstanding: &Lack{Subscriber: name, State: Waiting},
 		}
 		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == name })

@@ -216,6 +216,23 @@ ALTER TABLE events.outbox_subscriber
     DROP registration, DROP known_types, DROP moved_types, DROP former_names;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
 
+-- Earlier migrations take a role that may delete subscribers for an operator.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    worker REGROLE;
+BEGIN
+    FOR worker IN
+        SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
+        WHERE c.oid = 'events.outbox_subscriber'::regclass AND a.privilege_type = 'INSERT'
+          AND NOT has_table_privilege(NULLIF(a.grantee, 0), 'events.outbox_group', 'DELETE')
+    LOOP
+        EXECUTE format('REVOKE DELETE ON events.outbox_subscriber FROM %s', worker);
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
 CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
 LANGUAGE sql STABLE PARALLEL SAFE
 AS 'SELECT 25';

@@ -38,10 +38,12 @@ var pastReleases = []pastRelease{
 		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
 	}},
 	{"2e0f8cf", 25, map[string]func(*rollout, build){
-		"one subscriber": upgradeOne,
-		"named groups":   upgradeGroups,
-		"an added type":  deployAddedType,
-		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
+		"a dropped type":      dropTypeByRollback,
+		"a rename and a move": renameAndMove,
+		"one subscriber":      upgradeOne,
+		"named groups":        upgradeGroups,
+		"an added type":       deployAddedType,
+		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
 	}},
 }
 
@@ -228,4 +230,54 @@ func deployAddedType(r *rollout, old build) {
 	r.flows(relay, "b")
 	r.finish(thisBuild, "a", "b")
 	advises(r.T, r.db, show, "relay/b: delivered", "shop/a: delivered")
+}
+
+// The old release drops a type that the new one has had, beside a relay of all types.
+func dropTypeByRollback(r *rollout, old build) {
+	const both = "--group shop --since 1h --sink-types a=Paid,Refunded"
+	r.fixed["Refunded"] = true
+	r.do(thisBuild, "migrate up")
+	r.worker(old, "--group relay --since 1h", "b")
+	first := r.worker(thisBuild, both, "a")
+	r.publish(100, "Refunded")
+	r.flows(first, "a")
+	second := r.worker(old, "--group shop --sink-types a=Paid", "a")
+	first.stop()
+	r.flows(second, "a")
+	last := r.publish(100, "Refunded")
+	eventually(r.T, r.db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = $1", last)
+	advises(r.T, r.db, "status", "1 event waits for a new release of shop/a", "outbox group forget-standby shop")
+	r.worker(thisBuild, both, "a")
+	second.stop()
+	r.finish(thisBuild, "a", "b")
+}
+
+// The new release renames one sink, and moves a type of another to a third. All three post to the
+// same receiver. Only the rollback to the old release may repeat events.
+func renameAndMove(r *rollout, old build) {
+	sink := func(name, types string) string {
+		return fmt.Sprintf(" --sink %s=%s/a --sink-types %[1]s=%[3]s", name, r.url, types)
+	}
+	before := "--group shop --since 1h" + sink("z", "Paid,Fails,Dies") + sink("y", "Other,Refunded")
+	after := "--group shop --sink-former-name a=z" + sink("a", "Paid,Fails,Dies") + sink("y", "Other") + sink("x", "Refunded")
+	r.fixed["Refunded"] = true
+	running := r.worker(old, before)
+	deploy := func(b build, flags string) {
+		next := r.worker(b, flags)
+		r.publish(100, "Refunded")
+		r.flows(running, "a")
+		running.stop()
+		running = next
+		r.publish(100, "Refunded")
+		r.flows(running, "a")
+	}
+
+	r.publish(101, "Fails")
+	r.do(thisBuild, "migrate up")
+	deploy(thisBuild, after)
+	r.checkOrder()
+	r.mayRepeat = true
+	deploy(old, before)
+	deploy(thisBuild, after)
+	r.finish(thisBuild, "a")
 }

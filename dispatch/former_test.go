@@ -1,0 +1,39 @@
+package dispatch_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
+)
+
+func TestFormerNameStandsForOneSubscriber(t *testing.T) {
+	handler := dispatch.HandlerFunc(func(context.Context, *event.Event) error { return nil })
+	for subscribers, want := range map[string]string{
+		"b<a b<a b": "<nil>",
+		"b<":        "former name: subscriber is empty",
+		"b<b":       "is the subscriber's present name",
+		"a b<a":     `the former name "a" is still a subscriber`,
+		"b<a a":     `"a" is already the former name of "b"`,
+		"b<a c<a":   `"a" is already the former name of "b"`,
+	} {
+		d, err := dispatch.New(dispatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, field := range strings.Fields(subscribers) {
+			var options []dispatch.SubscribeOption
+			name, former, renamed := strings.Cut(field, "<")
+			if renamed {
+				options = append(options, dispatch.WithFormerName(former))
+			}
+			err = d.Subscribe(fmt.Sprint("Type", i), name, handler, options...)
+		}
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v, want %s", subscribers, err, want)
+		}
+	}
+}

@@ -1,0 +1,230 @@
+package e2e_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func (r *running) logged(text string) {
+	r.t.Helper()
+	if !strings.Contains(r.log.String(), text) {
+		r.t.Errorf("the log lacks %s", text)
+	}
+}
+
+// advised waits until a problem of the given kind has the command among its remedies.
+func (p *programs) advised(kind admin.ProblemKind, command string) {
+	p.t.Helper()
+	pgtest.Eventually(p.t, func() error {
+		if problems := fmt.Sprint(p.problems(kind)); !strings.Contains(problems, command) {
+			return fmt.Errorf("%s is not among %s", command, problems)
+		}
+		return nil
+	})
+}
+
+func TestDeliberateDropPagesNobody(t *testing.T) {
+	t.Parallel()
+	for _, group := range []string{"shop", ""} {
+		t.Run("group "+group, func(t *testing.T) {
+			p := newPrograms(t)
+			cfg := outbox.Config{Group: group}
+			p.stop(p.start(cfg, "mail=Placed", "mail=Paid"))
+			p.publishType("Paid", 3) // a backlog
+			w := p.start(cfg, "mail=Placed")
+			p.publishType("Paid", 4)
+			p.allPublished()
+			p.advised(admin.ProblemAwaited, "outbox group forget-standby")
+			overview, err := admin.Look(t.Context(), p.db.Pool)
+			p.must(err)
+			if overview.Verdict != admin.Well || len(overview.Problems) != 1 || overview.Problems[0].Events != 7 {
+				t.Errorf("%s: %+v", overview.Verdict, overview.Problems)
+			}
+
+			_, err = admin.ForgetStandby(t.Context(), p.db.Pool, group)
+			p.must(err)
+			p.publishType("Paid", 2)
+			p.allPublished()
+			p.deadLetters(0)
+			p.stop(w)
+			w = p.start(cfg, "mail=Placed", "mail=Paid")
+			p.publishType("Paid", 1)
+			p.gotInOrder(w, "mail", 1)
+		})
+	}
+}
+
+// Each of two waiting types returns by itself, and one of them is dropped twice.
+func TestDroppedTypesReturnOneByOne(t *testing.T) {
+	p := newPrograms(t)
+	releases := [][]string{{"mail=A", "mail=B", "mail=C"}, {"mail=A"}, {"mail=A", "mail=B"}, {"mail=A"}, {"mail=*"}}
+	for _, subscribers := range releases {
+		w := p.start(outbox.Config{Group: "shop"}, subscribers...)
+		for _, eventType := range []string{"A", "B", "C"} {
+			p.publishType(eventType, 1)
+		}
+		p.rows(0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
+		p.stop(w)
+	}
+	p.exactly("mail", 3*len(releases))
+}
+
+// The standby's period ends when a third release adds the type, and that release leaves the period
+// alone, as those before schema 20 do. Its events must not count as skipped.
+func TestEventBelongsToItsLastPeriod(t *testing.T) {
+	p := newPrograms(t)
+	cfg := outbox.Config{Group: "shop"}
+	old := p.start(cfg, "mail=Placed")
+	p.stop(p.start(cfg, "mail=Placed", "mail=Paid"))
+	p.stop(old)
+	p.publishType("Paid", 3)
+	p.db.Exec(t, `UPDATE events.outbox_subscriber SET types = '{Paid,Placed}', patterns = '{Paid,Placed}';
+		INSERT INTO events.outbox_mark VALUES ('shop/mail', 0, B'0111'::bit(1024))`)
+	p.publishType("Paid", 1)
+	p.gotInOrder(p.start(cfg, "mail=Placed", "mail=Paid"), "mail", 1)
+}
+
+func TestWiderPatternRepeatsNothing(t *testing.T) {
+	p := newPrograms(t)
+	cfg := outbox.Config{Group: "shop"}
+	old := p.start(cfg, "mail=OrderA")
+	standby := p.start(cfg, "mail=Order*")
+	p.publishType("OrderA", 5)
+	p.publishType("OrderB", 5)
+	p.allPublished()
+	p.stop(old)
+	p.gotInOrder(standby, "mail", 10)
+}
+
+// A standby's new subscriber begins with the events that were unpublished when it became ready.
+// Outside its checkpoint, they would be left to the sweep.
+func TestStandbyBeginsWithUnpublishedEvents(t *testing.T) {
+	p := newPrograms(t)
+	cfg := outbox.Config{Group: "shop"}
+	p.stop(p.start(outbox.Config{Group: "relay"}, "relay"))
+	old := p.start(cfg, "mail")
+	p.publish(5)
+	standby := p.start(cfg, "mail", "ledger")
+	p.start(outbox.Config{Group: "relay"}, "relay")
+	p.publish(2)
+	p.allPublished()
+	p.stop(old)
+	p.gotInOrder(standby, "ledger", 7)
+	standby.logged(`"subscriber":"shop/ledger","events":5,`)
+}
+
+func TestNewSubscriberAndOldEvents(t *testing.T) {
+	p := newPrograms(t)
+	p.stop(p.start(outbox.Config{Group: "relay"}, "relay"))
+	p.publish(100)
+	p.start(outbox.Config{Group: "all"}, "all").logged(`"subscriber":"all/all","events":100,"at_least":false,"kept_by":["relay"]`)
+	p.publish(6000) // more than a page
+
+	cfg := outbox.Config{Group: "now", BeginNow: true}
+	first := p.start(cfg, "first")
+	p.publish(1)
+	standby := p.start(cfg, "first", "second")
+	p.publish(2)
+	p.stop(first)
+	p.wait(t, "second", 2)
+	p.stop(standby)
+	p.publish(4) // Only a first start skips events.
+	p.start(outbox.Config{Group: "relay"}, "relay")
+	p.gotInOrder(p.start(cfg, "first", "second"), "first", 7)
+	p.exactly("second", 6)
+}
+
+// More events move than one page holds, and than the history's trigger records.
+func TestLargeMoveWithAReplay(t *testing.T) {
+	p := newPrograms(t)
+	cfg := outbox.Config{Group: "shop"}
+	w := p.start(cfg, "mail=Placed", "mail=Paid")
+	p.db.Exec(t, insertTyped, "Paid", 11_000, 500)
+	p.gotInOrder(w, "mail", 11_000)
+	_, err := admin.Replay(t.Context(), p.db.Pool, "shop/mail", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+	p.must(err)
+	p.publishType("Paid", 10)
+	p.gotInOrder(p.start(cfg, "mail=Placed", "ledger=Paid"), "ledger", 11_010)
+	p.exactly("mail", 11_000)
+}
+
+func TestUndeclaredRenameIsQuestioned(t *testing.T) {
+	p := newPrograms(t)
+	cfg := outbox.Config{Group: "shop"}
+	old := p.start(cfg, "audit=Paid", "ledger=Paid", "mail=Placed")
+	standby := p.start(cfg, "audit=Paid", "books=Paid")
+	standby.logged(`"subscriber":"shop/books","from":"shop/ledger"`)
+	p.stop(old)
+	p.advised(admin.ProblemMissing, "outbox subscriber rename shop/ledger shop/books")
+	if n := strings.Count(fmt.Sprint(p.problems(admin.ProblemMissing)), "Was it renamed"); n != 1 {
+		t.Errorf("%d questions", n)
+	}
+}
+
+func TestGroupRenameAfterTheDeploy(t *testing.T) {
+	t.Parallel()
+	for _, names := range [][2]string{{"shop", "store"}, {"", "store"}, {"shop", ""}} {
+		t.Run(fmt.Sprintf("%q", names), func(t *testing.T) {
+			p := newPrograms(t)
+			old := p.startFailing(outbox.Config{Group: names[0]}, outbox.Undeliverable(errors.New("broken")))
+			p.publishType("Good", 3)
+			p.publishType("Bad", 1)
+			p.rows(4, "next_retry_at = 'infinity' OR published_at IS NOT NULL")
+			p.stop(old)
+
+			cfg := outbox.Config{Group: names[1]}
+			subscribers := []string{"mail=Bad", "mail=Good", "added=Good"}
+			renamed := p.start(cfg, subscribers...)
+			renamed.logged("group_may_be_renamed")
+			p.publishType("Good", 5)
+			p.wait(t, "mail", 8)
+			p.advised(admin.ProblemDown, "outbox group rename")
+			if _, err := admin.RenameGroup(t.Context(), p.db.Pool, names[0], names[1]); !errors.Is(err, admin.ErrGroupInUse) {
+				t.Fatalf("beside a worker: %v", err)
+			}
+			p.stop(renamed)
+			p.publishType("Good", 2)
+			_, err := admin.RenameGroup(t.Context(), p.db.Pool, names[0], names[1])
+			p.must(err)
+
+			w := p.start(cfg, subscribers...)
+			p.wait(t, "mail", 10)
+			p.allPublished()
+			p.stop(w)
+			p.exactly("mail", 10)
+			p.exactly("added", 7)
+			p.rows(1, "id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = '"+groups.Stored(names[1], "mail")+"')")
+		})
+	}
+}
+
+func TestArchivePrunesTheHistory(t *testing.T) {
+	t.Parallel()
+	for _, group := range []string{"shop", ""} {
+		t.Run("group "+group, func(t *testing.T) {
+			p := newPrograms(t)
+			for i := range 4 {
+				w := p.start(outbox.Config{Group: group}, "mail=Paid", fmt.Sprint("mail=Type", i))
+				p.publishType("Paid", 1)
+				p.gotInOrder(w, "mail", i+1)
+			}
+			p.db.Exec(t, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id <= 2")
+			_, err := admin.Archive(t.Context(), p.db.Pool, admin.ArchiveOptions{})
+			p.must(err)
+			p.rows(2, "(SELECT count(*) FROM events.outbox_subscription) = 2")
+			detail, err := admin.Show(t.Context(), p.db.Pool, 3)
+			p.must(err)
+			if detail.Outcomes[0].Answer != admin.AnswerDelivered {
+				t.Errorf("%+v", detail.Outcomes)
+			}
+		})
+	}
+}
