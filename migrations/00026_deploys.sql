@@ -140,9 +140,7 @@ LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber')
-        OR NEW.missing_since IS NOT NULL OR OLD.types <@ NEW.types
-    THEN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
         RETURN NULL;
     END IF;
     UPDATE events.outbox_period p
@@ -165,6 +163,7 @@ REVOKE ALL ON FUNCTION events.outbox_keep_dropped() FROM PUBLIC;
 CREATE TRIGGER outbox_keep_dropped
 AFTER UPDATE OF types ON events.outbox_subscriber
 FOR EACH ROW
+WHEN (NEW.missing_since IS NULL AND NOT OLD.types <@ NEW.types)
 EXECUTE FUNCTION events.outbox_keep_dropped();
 
 -- Roles keep their jobs. Workers insert subscribers, and both workers and operators update them.

@@ -1,4 +1,4 @@
--- Schema of the outbox, version 25.
+-- Schema of the outbox, version 26.
 -- Each step commits alone, and is tried again while the table is locked. Publishers go on meanwhile.
 -- If goose fails, run it again: the file skips the steps that the schema has.
 
@@ -12,8 +12,8 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 25 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 25', found_version;
+    IF found_version NOT BETWEEN 0 AND 26 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 26', found_version;
     END IF;
 END
 $$;
@@ -3381,6 +3381,223 @@ END
 $outbox_step$;
 -- +goose StatementEnd
 
+-- 00026_deploys.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 25 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+-- A deploy gives no event up and repeats none: a dropped type waits, a moved type takes its
+-- progress along, and a worker of a replaced release can no longer write.
+
+-- Handlers and workers lock these tables in different orders. So each try gets all locks or
+-- releases them within a second, before PostgreSQL would end another session for a deadlock.
+DO $$
+BEGIN
+    -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
+    SET LOCAL lock_timeout = '2s';
+    LOCK TABLE events.outbox_receipt, events.outbox_subscriber, events.outbox_subscription
+    IN SHARE UPDATE EXCLUSIVE MODE;
+    SET LOCAL lock_timeout = '300ms';
+    FOR try IN 1..10 LOOP
+        BEGIN
+            LOCK TABLE events.outbox_receipt IN SHARE ROW EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_subscriber, events.outbox_subscription
+            IN ACCESS EXCLUSIVE MODE;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+            PERFORM pg_sleep(0.1);
+        END;
+    END LOOP;
+END
+$$;
+SET LOCAL lock_timeout = '1s';
+
+-- The registration is a fencing token. A worker gives all its subscribers the same random number,
+-- and any change of the group's subscriptions resets it to NULL.
+ALTER TABLE events.outbox_subscriber
+    ADD registration  BIGINT,
+    ADD known_types   TEXT[] NOT NULL DEFAULT '{}',  -- its present and its dropped types
+    ADD moved_types   TEXT[] NOT NULL DEFAULT '{}',  -- the types that have moved to it or from it
+    ADD former_names  TEXT[] NOT NULL DEFAULT '{}';  -- without the group
+
+-- A move adds rows to the history that list the events which it has reassigned.
+ALTER TABLE events.outbox_subscription
+    ADD ceded      INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- left to another subscriber
+    ADD inherited  INT8MULTIRANGE NOT NULL DEFAULT '{}';  -- handled before the move
+
+-- Fails unless a subscriber still has the given registration, which then cannot end before the
+-- caller's transaction does. A worker without subscribers has the name '' and no registration. It
+-- may write for as long as the unnamed group runs no subscriber.
+CREATE FUNCTION events.outbox_fence(subscriber_name TEXT, token BIGINT) RETURNS BOOLEAN
+LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF subscriber_name = '' THEN
+        PERFORM WHERE NOT EXISTS (
+            SELECT FROM events.outbox_subscriber s
+            WHERE s.group_name = '' AND s.missing_since IS NULL AND s.types IS NOT NULL);
+    ELSIF pg_try_advisory_xact_lock_shared(x'66656e63'::int, hashint8(token)) THEN -- "fenc"
+        PERFORM FROM events.outbox_subscriber s
+        WHERE s.name = subscriber_name AND s.registration = token;
+    END IF;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'another release has taken over since this worker fetched the event'
+        USING ERRCODE = '55X01';
+    END IF;
+    RETURN true;
+END
+$$;
+
+-- A handler's transaction names its registration in a setting. The check runs at COMMIT, so a
+-- handler that hangs does not delay the next release.
+CREATE FUNCTION events.outbox_fence_receipt() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    token CONSTANT TEXT := current_setting('outbox.registration', true);
+BEGIN
+    IF token <> '' AND TG_RELID = to_regclass('events.outbox_receipt') THEN
+        PERFORM events.outbox_fence(NEW.subscriber, token::bigint);
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_fence_receipt() FROM PUBLIC;
+
+CREATE CONSTRAINT TRIGGER outbox_fence_receipt
+AFTER INSERT ON events.outbox_receipt
+DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_fence_receipt();
+
+-- Ends a group's registration when its subscriptions change, and waits for the transactions that
+-- have passed outbox_fence. This is a trigger, because workers and commands can be of earlier
+-- releases. Triggers fire in the order of their names, so this one precedes those that read bits.
+CREATE FUNCTION events.outbox_end_registration() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+    IF OLD.registration IS DISTINCT FROM NEW.registration THEN
+        PERFORM pg_advisory_xact_lock(x'66656e63'::int, hashint8(OLD.registration));
+    END IF;
+    -- An operator can rename or forget a missing subscriber while its group runs.
+    IF OLD.missing_since IS NOT NULL AND (TG_OP = 'DELETE' OR NEW.missing_since IS NOT NULL) THEN
+        RETURN NULL;
+    END IF;
+    IF (NEW.name, NEW.types, NEW.missing_since)
+        IS DISTINCT FROM (OLD.name, OLD.types, OLD.missing_since)
+    THEN
+        UPDATE events.outbox_subscriber s SET registration = NULL
+        WHERE s.group_name IN (OLD.group_name, NEW.group_name) AND s.registration IS NOT NULL;
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_end_registration() FROM PUBLIC;
+
+CREATE TRIGGER outbox_end_registration
+AFTER INSERT OR UPDATE OF name, types, missing_since, registration OR DELETE
+ON events.outbox_subscriber
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_end_registration();
+
+-- Makes the period that outbox_follow_subscriber has just begun await the dropped types, even if an
+-- earlier release drops them. Types that only earlier releases have had are left out, because those
+-- releases cannot tell a drop from a move. In the unnamed group, the period also gets the events
+-- that were published while the subscriber was missing.
+CREATE FUNCTION events.outbox_keep_dropped() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+    UPDATE events.outbox_period p
+    SET awaited = ARRAY(
+            SELECT unnest(p.awaited)
+            UNION
+            (SELECT unnest(OLD.types) INTERSECT SELECT unnest(OLD.known_types))),
+        published_from = CASE NEW.group_name
+            WHEN '' THEN LEAST(NEW.since, clock_timestamp())
+            ELSE p.published_from
+        END
+    WHERE p.subscriber = NEW.name AND p.number = (
+        SELECT max(l.number) FROM events.outbox_period l WHERE l.subscriber = NEW.name);
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_keep_dropped() FROM PUBLIC;
+
+CREATE TRIGGER outbox_keep_dropped
+AFTER UPDATE OF types ON events.outbox_subscriber
+FOR EACH ROW
+WHEN (NEW.missing_since IS NULL AND NOT OLD.types <@ NEW.types)
+EXECUTE FUNCTION events.outbox_keep_dropped();
+
+-- Roles keep their jobs. Workers insert subscribers, and both workers and operators update them.
+DO $$
+DECLARE
+    statement TEXT;
+BEGIN
+    FOR statement IN
+        SELECT format(
+            'GRANT %s TO %s%s', n.gets,
+            CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
+            CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
+        FROM (VALUES
+            ('INSERT', 'EXECUTE ON FUNCTION events.outbox_fence'),
+            ('INSERT', 'DELETE ON events.outbox_subscriber'),
+            ('INSERT', 'UPDATE (subscriber) ON events.outbox_receipt, events.outbox_attempt'),
+            ('INSERT', 'SELECT ON events.outbox_action'),
+            ('UPDATE', 'INSERT, DELETE ON events.outbox_subscription')
+        ) n (has, gets)
+        JOIN pg_catalog.pg_class c ON c.oid = 'events.outbox_subscriber'::regclass
+        CROSS JOIN LATERAL (
+            SELECT x.grantee, x.is_grantable
+            FROM aclexplode(COALESCE(c.relacl, acldefault('r', c.relowner))) x
+            WHERE x.privilege_type = n.has
+            UNION
+            SELECT m.roleid, false
+            FROM pg_catalog.pg_auth_members m
+            WHERE m.roleid = 'pg_write_all_data'::regrole AND n.gets LIKE 'EXECUTE%'
+        ) a
+        WHERE pg_get_userbyid(a.grantee) <> current_user
+    LOOP
+        EXECUTE statement;
+    END LOOP;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 26';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
 -- For sqlc, which does not read DO blocks: what your own queries can use. This changes nothing.
 -- +goose StatementBegin
 BEGIN;
@@ -3545,11 +3762,60 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 25 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 25', found_version;
+    IF found_version NOT BETWEEN 0 AND 26 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 26', found_version;
     END IF;
 END
 $$;
+-- +goose StatementEnd
+
+-- 00026_deploys.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 26 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '300ms';
+
+DROP FUNCTION events.outbox_fence_receipt, events.outbox_end_registration,
+    events.outbox_keep_dropped, events.outbox_fence CASCADE;
+ALTER TABLE events.outbox_subscriber
+    DROP registration, DROP known_types, DROP moved_types, DROP former_names;
+ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
+
+-- Earlier migrations take a role that may delete subscribers for an operator.
+DO $$
+DECLARE
+    worker REGROLE;
+BEGIN
+    FOR worker IN
+        SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
+        WHERE c.oid = 'events.outbox_subscriber'::regclass AND a.privilege_type = 'INSERT'
+          AND NOT has_table_privilege(NULLIF(a.grantee, 0), 'events.outbox_group', 'DELETE')
+    LOOP
+        EXECUTE format('REVOKE DELETE ON events.outbox_subscriber FROM %s', worker);
+    END LOOP;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 25';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
 -- +goose StatementEnd
 
 -- 00025_subscriptions.sql
