@@ -45,6 +45,12 @@ func TestReaderPlans(t *testing.T) {
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names, Named: true}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
+		{"UnreadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.UnreadEvents(ctx, eventsdb.UnreadEventsParams{Subscriber: name, AfterID: 29_950, Included: all, Excluded: []string{}, PageSize: 100}))
+		}, []string{"outbox_subscriber_pkey", "outbox_pkey", "outbox_mark_pkey"}, 350},
+		{"Standings", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.Standings(ctx, eventsdb.StandingsParams{Subscriber: name, Ids: ids(19_991, 20)}))
+		}, []string{"outbox_subscriber_pkey", "outbox_subscription_pkey", "outbox_pkey", "outbox_mark_pkey", "outbox_owed_pkey", "outbox_receipt_pkey"}, 350},
 		{"Settle", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Settle(ctx, eventsdb.SettleParams{
 				OwedIds: ids(19_991, 20), Subscribers: slices.Repeat(names, 20), OldCounts: make([]int32, 20), NewCounts: make([]int32, 20),

@@ -144,7 +144,7 @@ var poolCases = []planCase{
 	}, []string{"outbox_pkey"}, 8 * batch},
 	{"MarkRecognised", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return ignored(q.MarkRecognised(ctx, eventsdb.MarkRecognisedParams{Ids: ids(from, batch), Marks: make([]byte, 24*batch), Server: pgtype.Timestamptz{Valid: true}}))
-	}, []string{"outbox_pkey", "all of outbox_subscriber"}, 8 * batch},
+	}, []string{"outbox_pkey"}, 8 * batch},
 	{"DoubtfulEvents", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return ignored(q.DoubtfulEvents(ctx, eventsdb.DoubtfulEventsParams{Ids: ids(from, batch)}))
 	}, []string{"outbox_pkey"}, 8 * batch},

@@ -156,7 +156,7 @@ func TestRepairDropsStatisticsOfData(t *testing.T) {
 func TestColumnsWithStatisticsHoldOnlyNames(t *testing.T) {
 	t.Parallel()
 	names := strings.Fields(`aggregate_type aggregate_types event_type types patterns awaited served name group_name
-		subscriber subscribers publishers source operator kept_by verb received former_names known_types moved_types`)
+		subscriber subscribers publishers source operator kept_by verb received former_names known_types moved_types moved_except`)
 	expected, err := schema.Expected()
 	if err != nil {
 		t.Fatal(err)

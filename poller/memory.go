@@ -93,7 +93,7 @@ func (p *Poller) replaceMemory(ctx context.Context) {
 // onSettled is called by the settler with committed outcomes. It forwards them to the fetch loop,
 // except those that belong to a replaced memory.
 func (p *Poller) onSettled(list []queue.Settlement) {
-	if list[0].Fenced {
+	if len(list) > 0 && list[0].Fenced {
 		p.log.Warn().Int("events", len(list)).Msg("outcomes_dropped: another release has taken over since these events were fetched")
 	}
 	p.drain.count(list)

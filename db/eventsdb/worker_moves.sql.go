@@ -51,6 +51,7 @@ SET paused_at = LEAST(s.paused_at, m.paused_at),
     withheld = s.withheld + m.withheld,
     known_types = s.known_types || m.known_types,
     moved_types = s.moved_types || m.moved_types,
+    moved_except = s.moved_except || m.moved_except,
     former_names = s.former_names || m.former_names
 FROM events.outbox_subscriber m
 WHERE s.name = $1::text AND m.name = $2::text

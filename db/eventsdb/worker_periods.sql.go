@@ -352,6 +352,11 @@ SELECT
                     WHERE e.id <@ p.unread
                         AND COALESCE(e.published_at, 'infinity') >= p.published_from
                 )
+                AND NOT EXISTS (
+                    SELECT FROM events.outbox_owed w
+                    WHERE w.outbox_id = e.id AND w.subscriber || '' = $5::text
+                    OFFSET 0
+                )
         ),
         '{}'
     )::bigint[] AS ids
@@ -376,8 +381,8 @@ type SkippedEventsRow struct {
 
 // Scans a page of events, and returns the ids of those that the workers skipped, or would have
 // skipped, in the given period. Their type matches the LIKE patterns `awaited` and `wanted`, but
-// not `served`. Pass last_id as after_id to get the next page.
-// Index: outbox_pkey.
+// not `served`, and they are not owed yet. Pass last_id as after_id to get the next page.
+// Indexes: outbox_pkey, outbox_owed_pkey.
 // periods: this period and the later ones. Adding '{}' loads a large multirange from its TOAST
 // table once, instead of once for each event.
 // page: the events from the period's first unread id above after_id.

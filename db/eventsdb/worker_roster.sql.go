@@ -538,7 +538,7 @@ func (q *Queries) RosterGroups(ctx context.Context) ([]OutboxGroup, error) {
 const RosterSubscribers = `-- name: RosterSubscribers :many
 SELECT
     s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims, s.known_types,
-    s.moved_types, s.former_names,
+    s.moved_types, s.moved_except, s.former_names,
     COALESCE(s.registration, 0)::bigint AS registration,
     (s.walked IS NOT NULL)::boolean AS walking,
     (s.missing_since IS NOT NULL)::boolean AS missing,
@@ -557,6 +557,7 @@ type RosterSubscribersRow struct {
 	Claims        bool
 	KnownTypes    []string
 	MovedTypes    []string
+	MovedExcept   []string
 	FormerNames   []string
 	Registration  int64
 	Walking       bool
@@ -585,6 +586,7 @@ func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow
 			&i.Claims,
 			&i.KnownTypes,
 			&i.MovedTypes,
+			&i.MovedExcept,
 			&i.FormerNames,
 			&i.Registration,
 			&i.Walking,
@@ -617,13 +619,15 @@ const SaveLineage = `-- name: SaveLineage :exec
 UPDATE events.outbox_subscriber s
 SET known_types = $1::text[],
     moved_types = $2::text[],
-    former_names = $3::text[]
-WHERE s.name = $4::text
+    moved_except = $3::text[],
+    former_names = $4::text[]
+WHERE s.name = $5::text
 `
 
 type SaveLineageParams struct {
 	KnownTypes  []string
 	MovedTypes  []string
+	MovedExcept []string
 	FormerNames []string
 	Name        string
 }
@@ -633,6 +637,7 @@ func (q *Queries) SaveLineage(ctx context.Context, arg SaveLineageParams) error 
 	_, err := q.db.Exec(ctx, SaveLineage,
 		arg.KnownTypes,
 		arg.MovedTypes,
+		arg.MovedExcept,
 		arg.FormerNames,
 		arg.Name,
 	)

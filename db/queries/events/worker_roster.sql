@@ -44,7 +44,7 @@ ORDER BY g.name;
 -- unclaimed events (those that no subscriber wanted) for the types that it wants.
 SELECT
     s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims, s.known_types,
-    s.moved_types, s.former_names,
+    s.moved_types, s.moved_except, s.former_names,
     COALESCE(s.registration, 0)::bigint AS registration,
     (s.walked IS NOT NULL)::boolean AS walking,
     (s.missing_since IS NOT NULL)::boolean AS missing,
@@ -96,6 +96,7 @@ SET types = EXCLUDED.types,
 UPDATE events.outbox_subscriber s
 SET known_types = sqlc.arg(known_types)::text[],
     moved_types = sqlc.arg(moved_types)::text[],
+    moved_except = sqlc.arg(moved_except)::text[],
     former_names = sqlc.arg(former_names)::text[]
 WHERE s.name = sqlc.arg(name)::text;
 

@@ -30,8 +30,11 @@ func (s Set) Has(eventType string) bool {
 }
 
 // Within returns the types of s that match one of patterns.
-func (s Set) Within(patterns ...string) Set {
-	return NewSet(Intersect(s.Include, patterns), s.Exclude)
+func (s Set) Within(patterns ...string) Set { return s.Intersect(Set{Include: patterns}) }
+
+// Intersect returns the types that both sets have.
+func (s Set) Intersect(other Set) Set {
+	return NewSet(Intersect(s.Include, other.Include), Union(s.Exclude, other.Exclude))
 }
 
 // Union returns the types of both sets.

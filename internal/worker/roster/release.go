@@ -32,7 +32,7 @@ func (rel release) isEmpty() bool { return len(rel.renames)+len(rel.moves) == 0 
 // effects. A standby and a worker that takes over use the same plan.
 func (p *Program) plan(s snapshot) (rel release) {
 	running := make(map[string][]string)
-	moved := make(map[string][]string)
+	moved := make(map[string]periods.Set)
 	for _, row := range s.ofGroup(p.Group) {
 		name := p.successor(s, row)
 		if name != row.Name {
@@ -41,7 +41,7 @@ func (p *Program) plan(s snapshot) (rel release) {
 		if !row.Missing {
 			running[name] = periods.Union(running[name], row.Types)
 		}
-		moved[name] = periods.Union(moved[name], row.MovedTypes)
+		moved[name] = moved[name].Union(periods.NewSet(row.MovedTypes, row.MovedExcept))
 	}
 
 	for _, giver := range slices.Sorted(maps.Keys(running)) {
@@ -49,7 +49,7 @@ func (p *Program) plan(s snapshot) (rel release) {
 		for _, taker := range p.Subscribers {
 			types := periods.NewSet(running[giver], periods.Union(next.Types, running[taker.Name])).Within(taker.Types...)
 			if !stays { // A removed subscriber keeps its events, unless this reverts a move.
-				types = types.Within(moved[giver]...).Within(moved[taker.Name]...)
+				types = types.Intersect(moved[giver]).Intersect(moved[taker.Name])
 			}
 			if !types.IsEmpty() {
 				rel.moves = append(rel.moves, move{giver, taker.Name, types})
@@ -107,12 +107,9 @@ func (rel release) waiting(s snapshot, name string, types []string) periods.Set 
 
 // lineage returns what later releases must know about a stored subscriber that becomes next.
 func (p *Program) lineage(rel release, row eventsdb.RosterSubscribersRow, next Subscriber) eventsdb.SaveLineageParams {
-	dropped := rel.unmoved(next.Name, periods.NewSet(row.Types, next.Types))
-	moved := slices.DeleteFunc(slices.Clone(row.MovedTypes), func(pattern string) bool {
-		return periods.NewSet([]string{pattern}, nil).Without(dropped).IsEmpty()
-	})
+	moved := periods.NewSet(row.MovedTypes, row.MovedExcept).Without(periods.NewSet(row.Types, next.Types))
 	for _, m := range rel.movesOf(next.Name) {
-		moved = append(moved, m.types.Include...)
+		moved = moved.Union(m.types)
 	}
 
 	names := slices.Concat(row.FormerNames, next.FormerNames)
@@ -129,7 +126,8 @@ func (p *Program) lineage(rel release, row eventsdb.RosterSubscribersRow, next S
 	return eventsdb.SaveLineageParams{
 		Name:        next.Name,
 		KnownTypes:  periods.Union(row.KnownTypes, slices.Concat(row.Types, next.Types)),
-		MovedTypes:  periods.Union(moved, nil),
+		MovedTypes:  moved.Include,
+		MovedExcept: moved.Exclude,
 		FormerNames: periods.Union(names, nil),
 	}
 }

@@ -31,7 +31,7 @@ func afterTakeover(p *Program, s snapshot) (next snapshot) {
 		row, _ := s.subscriber(name)
 		lineage := p.lineage(p.plan(s), row, sub)
 		next.subscribers = append(next.subscribers, eventsdb.RosterSubscribersRow{
-			Name: sub.Name, Types: sub.Types, MovedTypes: lineage.MovedTypes, FormerNames: lineage.FormerNames,
+			Name: sub.Name, Types: sub.Types, MovedTypes: lineage.MovedTypes, MovedExcept: lineage.MovedExcept, FormerNames: lineage.FormerNames,
 		})
 	}
 	return next

@@ -3426,6 +3426,7 @@ ALTER TABLE events.outbox_subscriber
     ADD registration  BIGINT,
     ADD known_types   TEXT[] NOT NULL DEFAULT '{}',  -- its present and its dropped types
     ADD moved_types   TEXT[] NOT NULL DEFAULT '{}',  -- the types that have moved to it or from it
+    ADD moved_except  TEXT[] NOT NULL DEFAULT '{}',  -- the exceptions to those patterns
     ADD former_names  TEXT[] NOT NULL DEFAULT '{}';  -- without the group
 
 -- A move adds rows to the history that list the events which it has reassigned.
@@ -3784,7 +3785,7 @@ SET LOCAL lock_timeout = '300ms';
 DROP FUNCTION events.outbox_fence_receipt, events.outbox_end_registration,
     events.outbox_keep_dropped, events.outbox_fence CASCADE;
 ALTER TABLE events.outbox_subscriber
-    DROP registration, DROP known_types, DROP moved_types, DROP former_names;
+    DROP registration, DROP known_types, DROP moved_types, DROP moved_except, DROP former_names;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
 
 -- Earlier migrations take a role that may delete subscribers for an operator.
