@@ -144,12 +144,18 @@ func TestAnswersAcrossDeploys(t *testing.T) {
 			run("mail=P*", "mail=Unclaimed")
 			p.answers(mail, "D-DD")
 
-			p.emit("Paid", "Paid") // a backlog of the type that is dropped
-			run("mail=Placed")
 			p.emit("Paid")
+			run("mail=P*!")
+			p.emit("Paid") // a backlog of the type that is dropped
 			run("mail=Placed")
 			p.discard(admin.Part{Event: 5, Subscriber: mail})
-			p.answers(mail, "D-DDxo-")
+			p.answers(mail, "D-DDxo")
+			run("mail=P*")
+			p.emit("Paid")
+			run("mail=Placed")
+			p.answers(mail, "D-DDxDo")
+			_, err := admin.ForgetStandby(t.Context(), p.db.Pool, c.group)
+			p.must(err)
 
 			run("mail=P*")
 			p.answers(mail, "D-DDxD-")
@@ -250,11 +256,11 @@ func TestAnswersForADeadLetterThatWasPassed(t *testing.T) {
 	p.runOnce("", "all=*", "mail=Odd")
 	p.emit("Odd")
 	p.runOnce("", "all=*!")
-	p.runOnce("", "all=Paid")
+	p.runOnce("", "other=Paid")
 	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "shop")
 	p.must(err)
 	p.answers("shop/mail", "o")
-	p.runOnce("shop", "all=Paid", "mail=Paid")
+	p.runOnce("shop", "other=Paid", "mail=Paid")
 	p.answers("shop/mail", "?")
 }
 
@@ -291,7 +297,7 @@ func TestAnswersForReceivedEvents(t *testing.T) {
 	receive()
 	p.emit("Odd")
 	p.db.Exec(t, "UPDATE events.outbox SET published_at = now() WHERE published_at IS NULL")
-	p.answers("relay", "D-D?-")
+	p.answers("relay", "D-D?o")
 }
 
 func TestAnswersAfterTheHistoryIsLost(t *testing.T) {

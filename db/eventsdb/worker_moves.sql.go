@@ -22,7 +22,8 @@ FROM (SELECT unnest($2::bigint[]) AS id, unnest($3::text[]) AS giver) u
 CROSS JOIN LATERAL (
     SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at
     FROM events.outbox_owed o
-    WHERE o.outbox_id = u.id AND o.subscriber || '' = u.giver
+    WHERE o.outbox_id = ANY (ARRAY[u.id]) AND o.subscriber || '' = u.giver
+    ORDER BY o.outbox_id
     OFFSET 0
 ) w
 ON CONFLICT (outbox_id, subscriber) DO UPDATE
@@ -163,6 +164,7 @@ const SetTypes = `-- name: SetTypes :exec
 UPDATE events.outbox_subscriber s
 SET types = $1::text[],
     patterns = $2::text[],
+    unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
     missing_since = NULL
 WHERE s.name = $3::text
 `
@@ -174,7 +176,7 @@ type SetTypesParams struct {
 }
 
 // Changes a subscriber's types. The triggers record that only for a subscriber that is not missing,
-// so run SetMissing afterwards if it should be.
+// so run SetMissing afterwards if it should be. SaveSubscriber explains `unread`.
 func (q *Queries) SetTypes(ctx context.Context, arg SetTypesParams) error {
 	_, err := q.db.Exec(ctx, SetTypes, arg.Types, arg.Patterns, arg.Name)
 	return err
@@ -228,7 +230,8 @@ FROM events.outbox e
 LEFT JOIN LATERAL (
     SELECT o.outbox_id, o.retry_count, o.last_error
     FROM events.outbox_owed o
-    WHERE o.outbox_id = e.id AND o.subscriber || '' = $1::text
+    WHERE o.outbox_id = ANY (ARRAY[e.id]) AND o.subscriber || '' = $1::text
+    ORDER BY o.outbox_id
     OFFSET 0
 ) w ON true
 WHERE e.id = ANY ((SELECT $2::bigint[])::bigint[])

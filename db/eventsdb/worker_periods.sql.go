@@ -354,7 +354,9 @@ SELECT
                 )
                 AND NOT EXISTS (
                     SELECT FROM events.outbox_owed w
-                    WHERE w.outbox_id = e.id AND w.subscriber || '' = $5::text
+                    WHERE w.outbox_id = ANY (ARRAY[e.id])
+                        AND w.subscriber || '' = $5::text
+                    ORDER BY w.outbox_id
                     OFFSET 0
                 )
         ),

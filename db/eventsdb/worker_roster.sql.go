@@ -645,7 +645,9 @@ func (q *Queries) SaveLineage(ctx context.Context, arg SaveLineageParams) error 
 }
 
 const SaveSubscriber = `-- name: SaveSubscriber :exec
-INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, walked, received)
+INSERT INTO events.outbox_subscriber AS s (
+    name, group_name, types, patterns, since, walked, received
+)
 VALUES (
     $1::text,
     $2::text,
@@ -660,6 +662,7 @@ SET types = EXCLUDED.types,
     patterns = EXCLUDED.patterns,
     walked = EXCLUDED.walked,
     received = EXCLUDED.received,
+    unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
     missing_since = NULL
 `
 
@@ -675,6 +678,9 @@ type SaveSubscriberParams struct {
 
 // Inserts or updates a subscriber, which is then no longer missing. `since` applies only to a new
 // subscriber. If `walks` is set, a walk starts from the lowest id.
+//
+// A checkpoint of the unnamed group ignores published events. It is reset while the subscriber
+// still lacks such events, so that the period which a trigger begins includes them.
 func (q *Queries) SaveSubscriber(ctx context.Context, arg SaveSubscriberParams) error {
 	_, err := q.db.Exec(ctx, SaveSubscriber,
 		arg.Name,

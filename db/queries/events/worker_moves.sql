@@ -117,7 +117,8 @@ FROM events.outbox e
 LEFT JOIN LATERAL (
     SELECT o.outbox_id, o.retry_count, o.last_error
     FROM events.outbox_owed o
-    WHERE o.outbox_id = e.id AND o.subscriber || '' = sqlc.arg(subscriber)::text
+    WHERE o.outbox_id = ANY (ARRAY[e.id]) AND o.subscriber || '' = sqlc.arg(subscriber)::text
+    ORDER BY o.outbox_id
     OFFSET 0
 ) w ON true
 WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
@@ -140,7 +141,8 @@ FROM (SELECT unnest(sqlc.arg(ids)::bigint[]) AS id, unnest(sqlc.arg(givers)::tex
 CROSS JOIN LATERAL (
     SELECT o.*
     FROM events.outbox_owed o
-    WHERE o.outbox_id = u.id AND o.subscriber || '' = u.giver
+    WHERE o.outbox_id = ANY (ARRAY[u.id]) AND o.subscriber || '' = u.giver
+    ORDER BY o.outbox_id
     OFFSET 0
 ) w
 ON CONFLICT (outbox_id, subscriber) DO UPDATE
@@ -188,10 +190,11 @@ WHERE s.name = sqlc.arg(subscriber)::text;
 
 -- name: SetTypes :exec
 -- Changes a subscriber's types. The triggers record that only for a subscriber that is not missing,
--- so run SetMissing afterwards if it should be.
+-- so run SetMissing afterwards if it should be. SaveSubscriber explains `unread`.
 UPDATE events.outbox_subscriber s
 SET types = sqlc.arg(types)::text[],
     patterns = sqlc.arg(patterns)::text[],
+    unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
     missing_since = NULL
 WHERE s.name = sqlc.arg(name)::text;
 

@@ -196,7 +196,9 @@ SELECT
                 )
                 AND NOT EXISTS (
                     SELECT FROM events.outbox_owed w
-                    WHERE w.outbox_id = e.id AND w.subscriber || '' = sqlc.arg(subscriber)::text
+                    WHERE w.outbox_id = ANY (ARRAY[e.id])
+                        AND w.subscriber || '' = sqlc.arg(subscriber)::text
+                    ORDER BY w.outbox_id
                     OFFSET 0
                 )
         ),

@@ -74,7 +74,12 @@ SELECT now()::timestamptz;
 -- name: SaveSubscriber :exec
 -- Inserts or updates a subscriber, which is then no longer missing. `since` applies only to a new
 -- subscriber. If `walks` is set, a walk starts from the lowest id.
-INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, walked, received)
+--
+-- A checkpoint of the unnamed group ignores published events. It is reset while the subscriber
+-- still lacks such events, so that the period which a trigger begins includes them.
+INSERT INTO events.outbox_subscriber AS s (
+    name, group_name, types, patterns, since, walked, received
+)
 VALUES (
     sqlc.arg(name)::text,
     sqlc.arg(group_name)::text,
@@ -89,6 +94,7 @@ SET types = EXCLUDED.types,
     patterns = EXCLUDED.patterns,
     walked = EXCLUDED.walked,
     received = EXCLUDED.received,
+    unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
     missing_since = NULL;
 
 -- name: SaveLineage :exec

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -98,7 +99,7 @@ func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries,
 // withRosterLock runs do in a transaction that holds the roster lock.
 func withRosterLock(ctx context.Context, conn *pgx.Conn, do func(*eventsdb.Queries) error) error {
 	return pgsession.Within(ctx, conn, pgsession.Registering, func(tx pgx.Tx) error {
-		q := eventsdb.New(tx)
+		q := eventsdb.New(db.FreshPlans(tx)) // events.outbox_owed can grow from empty to huge meanwhile.
 		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
 			return err
 		}
