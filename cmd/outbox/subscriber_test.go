@@ -58,7 +58,8 @@ func TestSubscriberCommands(t *testing.T) {
 		t.Errorf("%s", o.stdout)
 	}
 	fails(cli.ExitUsage, "give the name of a subscriber, and the new one", "rename", "analytics")
-	fails(cli.ExitFailure, "a subscriber with the new name has undelivered events", "rename", "receipts", "analytics")
+	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('statistics')")
+	run("statistics is now analytics", "rename", "statistics", "analytics") // The merge keeps the replay.
 	run("analytics is now reports", "rename", "analytics", "reports")
 	fails(cli.ExitFailure, "reports has not received 10 events, and has 0 dead letters: confirm with --yes", "forget", "reports")
 	run("removed reports", "forget", "reports", "--yes")

@@ -7,6 +7,8 @@ package eventsdb
 
 import (
 	"context"
+
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
 const CopyFailures = `-- name: CopyFailures :exec
@@ -160,6 +162,36 @@ func (q *Queries) RecordMove(ctx context.Context, arg RecordMoveParams) error {
 	return err
 }
 
+const Retirements = `-- name: Retirements :many
+SELECT h.forgotten_at
+FROM events.outbox_subscription h
+WHERE h.subscriber = $1::text AND h.forgotten_at IS NOT NULL
+GROUP BY h.forgotten_at
+HAVING max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}')
+`
+
+// Returns the times at which a move or a merge has removed a subscriber of the given name.
+// Index: outbox_subscription_pkey.
+func (q *Queries) Retirements(ctx context.Context, subscriber string) ([]pgtype.Timestamptz, error) {
+	rows, err := q.db.Query(ctx, Retirements, subscriber)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []pgtype.Timestamptz{}
+	for rows.Next() {
+		var forgotten_at pgtype.Timestamptz
+		if err := rows.Scan(&forgotten_at); err != nil {
+			return nil, err
+		}
+		items = append(items, forgotten_at)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const SetTypes = `-- name: SetTypes :exec
 UPDATE events.outbox_subscriber s
 SET types = $1::text[],
@@ -200,7 +232,7 @@ history AS MATERIALIZED (
             FROM unnest($2::bigint[]) AS u (id)
         ) span
     WHERE h.subscriber = $1::text
-        AND h.forgotten_at IS NULL
+        AND h.forgotten_at IS NOT DISTINCT FROM $3::timestamptz
         AND h.unread + h.owed + h.unclaimed + h.ceded + h.inherited && span.ids
     ORDER BY h.recorded_at DESC
 )
@@ -242,6 +274,7 @@ FOR KEY SHARE OF e
 type StandingsParams struct {
 	Subscriber string
 	Ids        []int64
+	RetiredAt  pgtype.Timestamptz
 }
 
 type StandingsRow struct {
@@ -257,10 +290,11 @@ type StandingsRow struct {
 // Returns how far a subscriber has got with each of the given events, and keeps the archive from
 // deleting them. types_then has the subscriber's types at the last time that it still had to
 // process the event. If they match and the event is neither unread nor owed, it was handled.
+// With retired_at, types_then is that of an earlier subscriber of this name: see Retirements.
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 // history: the subscriber's subscriptions, newest first, limited to the span of the ids.
 func (q *Queries) Standings(ctx context.Context, arg StandingsParams) ([]StandingsRow, error) {
-	rows, err := q.db.Query(ctx, Standings, arg.Subscriber, arg.Ids)
+	rows, err := q.db.Query(ctx, Standings, arg.Subscriber, arg.Ids, arg.RetiredAt)
 	if err != nil {
 		return nil, err
 	}

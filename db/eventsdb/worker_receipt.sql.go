@@ -33,3 +33,44 @@ func (q *Queries) HasReceipt(ctx context.Context, arg HasReceiptParams) (bool, e
 	err := row.Scan(&exists)
 	return exists, err
 }
+
+const ReceiptsOfDroppedTypes = `-- name: ReceiptsOfDroppedTypes :many
+SELECT r.outbox_id
+FROM events.outbox_receipt r
+JOIN events.outbox_subscriber s ON s.name = r.subscriber
+WHERE s.name = $1::text
+    AND (
+        SELECT e.event_type LIKE ANY (s.patterns)
+            AND NOT e.event_type LIKE ANY ($2::text[])
+        FROM events.outbox e
+        WHERE e.id = r.outbox_id
+    )
+`
+
+type ReceiptsOfDroppedTypesParams struct {
+	Subscriber  string
+	NewPatterns []string
+}
+
+// Returns the events for which a subscriber has a receipt, and whose type matches its stored
+// patterns but none of new_patterns.
+// Index: outbox_pkey. The few receipts are scanned.
+func (q *Queries) ReceiptsOfDroppedTypes(ctx context.Context, arg ReceiptsOfDroppedTypesParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, ReceiptsOfDroppedTypes, arg.Subscriber, arg.NewPatterns)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var outbox_id int64
+		if err := rows.Scan(&outbox_id); err != nil {
+			return nil, err
+		}
+		items = append(items, outbox_id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}

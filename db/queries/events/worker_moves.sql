@@ -68,6 +68,7 @@ FROM page e, reader;
 -- Returns how far a subscriber has got with each of the given events, and keeps the archive from
 -- deleting them. types_then has the subscriber's types at the last time that it still had to
 -- process the event. If they match and the event is neither unread nor owed, it was handled.
+-- With retired_at, types_then is that of an earlier subscriber of this name: see Retirements.
 -- Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 WITH
 -- history: the subscriber's subscriptions, newest first, limited to the span of the ids.
@@ -87,7 +88,7 @@ history AS MATERIALIZED (
             FROM unnest(sqlc.arg(ids)::bigint[]) AS u (id)
         ) span
     WHERE h.subscriber = sqlc.arg(subscriber)::text
-        AND h.forgotten_at IS NULL
+        AND h.forgotten_at IS NOT DISTINCT FROM sqlc.narg(retired_at)::timestamptz
         AND h.unread + h.owed + h.unclaimed + h.ceded + h.inherited && span.ids
     ORDER BY h.recorded_at DESC
 )
@@ -124,6 +125,15 @@ LEFT JOIN LATERAL (
 WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 ORDER BY e.id
 FOR KEY SHARE OF e;
+
+-- name: Retirements :many
+-- Returns the times at which a move or a merge has removed a subscriber of the given name.
+-- Index: outbox_subscription_pkey.
+SELECT h.forgotten_at
+FROM events.outbox_subscription h
+WHERE h.subscriber = sqlc.arg(subscriber)::text AND h.forgotten_at IS NOT NULL
+GROUP BY h.forgotten_at
+HAVING max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}');
 
 -- name: CopyFailures :exec
 -- Gives a subscriber the retries and dead letters that others have for the given events. `ids` and

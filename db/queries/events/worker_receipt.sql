@@ -9,3 +9,18 @@ SELECT EXISTS (
     WHERE r.outbox_id = sqlc.arg(id)::bigint
         AND r.subscriber = sqlc.arg(subscriber)::text
 );
+
+-- name: ReceiptsOfDroppedTypes :many
+-- Returns the events for which a subscriber has a receipt, and whose type matches its stored
+-- patterns but none of new_patterns.
+-- Index: outbox_pkey. The few receipts are scanned.
+SELECT r.outbox_id
+FROM events.outbox_receipt r
+JOIN events.outbox_subscriber s ON s.name = r.subscriber
+WHERE s.name = sqlc.arg(subscriber)::text
+    AND (
+        SELECT e.event_type LIKE ANY (s.patterns)
+            AND NOT e.event_type LIKE ANY (sqlc.arg(new_patterns)::text[])
+        FROM events.outbox e
+        WHERE e.id = r.outbox_id
+    );

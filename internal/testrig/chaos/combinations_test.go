@@ -259,7 +259,9 @@ func TestNarrowerTypesDropNothing(t *testing.T) {
 		b.types = "A"
 		w = s.start(outbox.Config{}, a, b)
 		s.expect(b, 10, 2)
-		s.awaitStatus("10 dead letters", func(o *admin.Overview) bool { return o.Dead == 10 })
+		s.awaitStatus("10 waiting events", func(o *admin.Overview) bool {
+			return len(o.Problems) == 1 && o.Problems[0].Kind == admin.ProblemAwaited && o.Problems[0].Events == 10
+		})
 		w.stop()
 
 		b.types = "AB"

@@ -87,6 +87,16 @@ func (e Editor) applyNewTypes(ctx context.Context, sub Subscriber, position *fai
 	return e.Queries.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: sub.Name, Ids: ids, Patterns: sub.Patterns, Reason: Unwanted})
 }
 
+// settleReceipts records the successes that a killed or fenced worker has left unwritten, for the
+// types that sub drops. Those events would otherwise seem to wait for the types' return.
+func (e Editor) settleReceipts(ctx context.Context, sub Subscriber) error {
+	ids, err := e.Queries.ReceiptsOfDroppedTypes(ctx, eventsdb.ReceiptsOfDroppedTypesParams{Subscriber: sub.Name, NewPatterns: sub.Patterns})
+	if err != nil {
+		return err
+	}
+	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: sub.Name, Ids: ids, Finished: ids})
+}
+
 // expandReplays turns a subscriber's replay requests into one owed row per event. A request covers
 // the subscriber's present types, so it must be expanded before one of them is dropped or moved.
 func (e Editor) expandReplays(ctx context.Context, name string) error {

@@ -120,8 +120,7 @@ func (e Editor) move(ctx context.Context, parties []party, moves []move) error {
 		ids = append(ids, open...)
 	}
 	slices.Sort(ids)
-	for page := range slices.Chunk(slices.Compact(ids), int(e.PageSize())) {
-		e.PageSize() // Each page has its own timeout.
+	for page := range e.pages(slices.Compact(ids)) {
 		if err := e.movePage(ctx, parties, moves, page); err != nil {
 			return fmt.Errorf("move undelivered events: %w", err)
 		}

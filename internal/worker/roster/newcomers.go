@@ -29,11 +29,46 @@ func (t *takeover) addSubscribers(ctx context.Context, s snapshot, c changes, re
 		if err != nil {
 			return err
 		}
+		if err := t.skipHandled(ctx, sub); err != nil {
+			return err
+		}
 		if err := t.reviewBacklog(ctx, s, sub, rel); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// skipHandled marks the events that a new subscriber has handled before a rollback removed it. See
+// [Editor.retire].
+func (e Editor) skipHandled(ctx context.Context, sub Subscriber) error {
+	access, err := e.Queries.SubscriptionsAccess(ctx)
+	if err != nil || !access.Readable {
+		return err
+	}
+	retirements, err := e.Queries.Retirements(ctx, sub.Name)
+	if err != nil || len(retirements) == 0 {
+		return err
+	}
+	ids, _, err := e.unreadEvents(ctx, sub.Name, periods.NewSet([]string{"*"}, nil), math.MaxInt)
+	if err != nil {
+		return err
+	}
+	var handled []int64
+	for _, at := range retirements {
+		for page := range e.pages(ids) {
+			rows, err := e.Queries.Standings(ctx, eventsdb.StandingsParams{Subscriber: sub.Name, Ids: page, RetiredAt: at})
+			if err != nil {
+				return err
+			}
+			for _, row := range rows {
+				if periods.Matches(row.TypesThen, row.EventType) {
+					handled = append(handled, row.ID)
+				}
+			}
+		}
+	}
+	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: sub.Name, Ids: handled})
 }
 
 // backlog describes the events that are older than a new subscriber, and that it gets.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"time"
 
@@ -42,6 +43,17 @@ func (r *Registrar) repeat(ctx context.Context, step func(context.Context) (more
 func (r *Registrar) beginPage() int64 {
 	r.deadline.Reset(stepTimeout)
 	return int64(r.pageSize.Next(pageRows))
+}
+
+// pages splits ids into pages, and asks for the size of each.
+func (e Editor) pages(ids []int64) iter.Seq[[]int64] {
+	return func(yield func([]int64) bool) {
+		for more := true; more && len(ids) > 0; {
+			size := min(int(e.PageSize()), len(ids))
+			more = yield(ids[:size])
+			ids = ids[size:]
+		}
+	}
 }
 
 // failureCursor pages through failed events in the order of (next_retry_at, id). It reads either a

@@ -201,6 +201,9 @@ func (t *takeover) adaptPage(ctx context.Context, c changes) (more bool, err err
 func (t *takeover) save(ctx context.Context, s snapshot, rel release) error {
 	c := t.compare(s)
 	for _, sub := range slices.Concat(c.retyped, c.behind) {
+		if err := t.settleReceipts(ctx, sub); err != nil {
+			return err
+		}
 		if err := t.markPeriodsServed(ctx, s, sub.Name, sub.Types); err != nil {
 			return err
 		}
