@@ -200,10 +200,11 @@ const PeriodsOfGroup = `-- name: PeriodsOfGroup :many
 SELECT
     p.subscriber, p.number, p.since, p.served, p.awaited,
     COALESCE(lower(p.unread), -9223372036854775807)::bigint AS first_id,
-    EXISTS (
-        SELECT FROM events.outbox_subscriber s
-        WHERE s.name = p.subscriber AND to_jsonb(s) -> 'known_types' @> to_jsonb(p.awaited)
-    )::boolean AS dropped
+    ARRAY(
+        SELECT jsonb_array_elements_text(to_jsonb(s) -> 'known_types')
+        FROM events.outbox_subscriber s
+        WHERE s.name = p.subscriber
+    )::text[] AS known_types
 FROM events.outbox_period p
 WHERE p.group_name = $1::text
 ORDER BY p.subscriber, p.number
@@ -216,7 +217,7 @@ type PeriodsOfGroupRow struct {
 	Served     []string
 	Awaited    []string
 	FirstID    int64
-	Dropped    bool
+	KnownTypes []string
 }
 
 // Keeps a deploy from losing events. The working replicas skip the types that only a standby
@@ -233,8 +234,8 @@ type PeriodsOfGroupRow struct {
 //
 // The callers are internal/worker/roster, internal/worker/periods and admin. Run HoldRoster before
 // any query that writes. Migration 00020 defines the table.
-// Returns the periods of all subscribers of a group, each subscriber's oldest first. `dropped` is
-// true if the subscriber has had all awaited types. to_jsonb lets this run on older schemas too.
+// Returns the periods of all subscribers of a group, each subscriber's oldest first. to_jsonb lets
+// the query run on schemas that lack known_types, where groups can be renamed too.
 func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]PeriodsOfGroupRow, error) {
 	rows, err := q.db.Query(ctx, PeriodsOfGroup, groupName)
 	if err != nil {
@@ -251,7 +252,7 @@ func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]Perio
 			&i.Served,
 			&i.Awaited,
 			&i.FirstID,
-			&i.Dropped,
+			&i.KnownTypes,
 		); err != nil {
 			return nil, err
 		}

@@ -14,15 +14,16 @@
 -- any query that writes. Migration 00020 defines the table.
 
 -- name: PeriodsOfGroup :many
--- Returns the periods of all subscribers of a group, each subscriber's oldest first. `dropped` is
--- true if the subscriber has had all awaited types. to_jsonb lets this run on older schemas too.
+-- Returns the periods of all subscribers of a group, each subscriber's oldest first. to_jsonb lets
+-- the query run on schemas that lack known_types, where groups can be renamed too.
 SELECT
     p.subscriber, p.number, p.since, p.served, p.awaited,
     COALESCE(lower(p.unread), -9223372036854775807)::bigint AS first_id,
-    EXISTS (
-        SELECT FROM events.outbox_subscriber s
-        WHERE s.name = p.subscriber AND to_jsonb(s) -> 'known_types' @> to_jsonb(p.awaited)
-    )::boolean AS dropped
+    ARRAY(
+        SELECT jsonb_array_elements_text(to_jsonb(s) -> 'known_types')
+        FROM events.outbox_subscriber s
+        WHERE s.name = p.subscriber
+    )::text[] AS known_types
 FROM events.outbox_period p
 WHERE p.group_name = sqlc.arg(group_name)::text
 ORDER BY p.subscriber, p.number;

@@ -42,7 +42,7 @@ func Read(ctx context.Context, q *eventsdb.Queries, group string) (map[string][]
 			Served:     row.Served,
 			Awaited:    row.Awaited,
 			FirstID:    row.FirstID,
-			Dropped:    row.Dropped,
+			Dropped:    len(Uncovered(row.Awaited, row.KnownTypes)) == 0,
 		}
 		bySubscriber[row.Subscriber] = append(bySubscriber[row.Subscriber], period)
 	}
