@@ -10,6 +10,7 @@ COUNT   ?= 1
 ROUNDS  ?= 5
 SEEDS   ?= new
 AT_ONCE ?= 5
+HISTORIES ?= 500
 # What only some users need is a module of its own, so that a service inherits nothing that it does not link. go.work joins them.
 PACKAGES = work
 # So are the tools. Without cgo sqlc builds in a quarter of the time.
@@ -21,7 +22,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -100,6 +101,11 @@ test/brokers: ## test the sinks and inboxes on the oldest and newest brokers, wh
 
 test/deploy: ## check the alerts, the dashboard and the manifests in deploy/, in a module of its own
 	cd deploy/check && GOWORK=off go test -count=1 -timeout 5m ./... # what it checks lies outside its module, where Go sees no change
+
+# Without SEED, the test draws the first seed and prints it.
+test/deploys: FOR = 0
+test/deploys: ## play random histories of deploys against a model, and count the effects (HISTORIES=500 SEED=7 FOR=1m)
+	go test -vet=off ./internal/testrig/deploys -run TestHistories -count=1 $(if $(CI),,-v) -timeout 0 -args -seed $(or $(SEED),0) -histories $(HISTORIES) -for $(FOR)
 
 test/upgrade: ## upgrade a live database from past releases, which are built from git, and go back
 	cd cmd/outbox && $(TEST) -run '^TestUpgrade' -count=1 . -args -upgrade

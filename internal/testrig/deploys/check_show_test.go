@@ -1,0 +1,95 @@
+package deploys
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/outbox/outbox/admin"
+)
+
+// inspect checks what operators are told. Outcomes are written after bookings, so an answer gets
+// time to become true.
+func (p *player) inspect() error {
+	err := p.settle()
+	if err != nil || !p.canDeliver() || *shows == 0 {
+		return err
+	}
+	err = p.eventually(p.checkStatus)
+	for _, e := range p.sample() {
+		if err == nil {
+			err = p.eventually(func() error { return p.checkShow(e) })
+		}
+	}
+	return err
+}
+
+// sample returns the events to show. Showing all of them doubles the cost of a history.
+func (p *player) sample() []*event {
+	events := slices.Clone(p.model.events)
+	p.sampler.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
+	return events[:min(p.shows, len(events))]
+}
+
+func (p *player) checkShow(e *event) error {
+	detail, err := admin.Show(p.ctx, p.db.Pool, e.id)
+	if err != nil {
+		return refused(err)
+	}
+	for _, s := range p.model.all() {
+		outcome := outcomeFor(detail, p.stored(s.name))
+		if truth := p.model.contradiction(s, e, outcome); truth != "" {
+			return fmt.Errorf("%w: %s is %s (%s) for %s, but %s", errShow, e, outcome.Answer, outcome.Reason, s.name, truth)
+		}
+		if s.debts[e].backlog && !e.failed && detail.Unclaimed() {
+			return fmt.Errorf("%w: %s is nobody's dead letter, but waits for %s", errShow, e, s.name)
+		}
+	}
+	for _, outcome := range detail.Outcomes {
+		p.tally.answers.Add(1)
+		if outcome.Answer == admin.AnswerUnknown {
+			p.tally.unknown.Add(1)
+		}
+	}
+	return nil
+}
+
+// outcomeFor returns a subscriber's outcome. Leaving a subscriber out means "not subscribed".
+func outcomeFor(detail *admin.Detail, name string) admin.Outcome {
+	for _, outcome := range detail.Outcomes {
+		if outcome.Subscriber == name {
+			return outcome
+		}
+	}
+	return admin.Outcome{Answer: admin.AnswerNotSubscribed, Reason: "not listed"}
+}
+
+func isDead(o admin.Outcome) bool { return o.Outstanding != nil && o.Outstanding.State == admin.Dead }
+
+// mayLack reports whether Outbox may count e as outstanding for s.
+func (m *model) mayLack(s *subscriber, e *event) bool {
+	return s.debts[e].duty != mustNot || s.handled[e] && e.unrecorded && !m.reaches(s, e)
+}
+
+// contradiction returns the fact that makes an outcome false, or "".
+func (m *model) contradiction(s *subscriber, e *event, o admin.Outcome) string {
+	d := s.debts[e]
+	switch {
+	case o.Answer == admin.AnswerUnknown:
+		return ""
+	case o.Answer == admin.AnswerDiscarded:
+		return "nobody has discarded it"
+	case o.Answer == admin.AnswerDelivered && !s.handled[e]:
+		return "it is not booked"
+	case o.Answer == admin.AnswerNotSubscribed && s.handled[e]:
+		return "it is booked"
+	case o.Answer == admin.AnswerNotSubscribed && d.duty == must:
+		return "it is owed"
+	case o.Answer == admin.AnswerOutstanding && !m.mayLack(s, e):
+		return "it is not owed"
+	case isDead(o) && d.backlog && !e.failed:
+		return "it should wait, and not be dead"
+	case !isDead(o) && d.dead && !e.retried && s.runs(e.eventType):
+		return "it should be dead"
+	}
+	return ""
+}

@@ -1,0 +1,94 @@
+package deploys
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/outbox/outbox/admin"
+)
+
+// checkStatus checks that the overview names the model's subscribers, and whatever waits for them.
+func (p *player) checkStatus() error {
+	overview, err := admin.Look(p.ctx, p.db.Pool)
+	if err != nil {
+		return refused(err)
+	}
+	i := slices.IndexFunc(overview.Groups, func(g admin.Group) bool { return g.Name == p.config.Group })
+	if i < 0 {
+		return fmt.Errorf("%w: the group is not listed", errStatus)
+	}
+	statuses := map[string]admin.SubscriberStatus{}
+	for _, status := range overview.Groups[i].Subscribers {
+		statuses[status.Name] = status
+	}
+	waits := map[string]admin.Awaited{}
+	for _, awaited := range overview.Groups[i].Awaited {
+		awaited.Events.N += waits[awaited.Subscriber].Events.N
+		awaited.Types = append(awaited.Types, waits[awaited.Subscriber].Types...)
+		waits[awaited.Subscriber] = awaited
+	}
+
+	for _, s := range p.model.all() {
+		name := p.stored(s.name)
+		err = p.model.compareStatus(s, statuses[name], waits[name])
+		if err != nil {
+			return fmt.Errorf("%w about %s: %w", errStatus, s.name, err)
+		}
+		if s.running && statuses[name].Started == nil {
+			s.wasMissing = false
+		}
+		delete(statuses, name)
+		delete(waits, name)
+	}
+	if len(statuses)+len(waits) > 0 {
+		return fmt.Errorf("%w: it lists former subscribers: %v %v", errStatus, statuses, waits)
+	}
+	if overview.Verdict != admin.Well && p.areOnlyDrops(overview.Problems) {
+		return fmt.Errorf("%w: a dropped type makes the verdict %q", errStatus, overview.Verdict)
+	}
+	return nil
+}
+
+// areOnlyDrops reports whether there are problems, and all of them name dropped types.
+func (p *player) areOnlyDrops(problems []admin.Problem) bool {
+	for _, problem := range problems {
+		hasDropped := func(s *subscriber) bool { return p.stored(s.name) == problem.Subscriber && !s.hadStandby }
+		if problem.Kind != admin.ProblemAwaited || !slices.ContainsFunc(p.model.all(), hasDropped) {
+			return false
+		}
+	}
+	return len(problems) > 0
+}
+
+func (m *model) compareStatus(s *subscriber, status admin.SubscriberStatus, awaited admin.Awaited) error {
+	switch listed := status.Name != ""; {
+	case listed != s.registered:
+		return fmt.Errorf("listed is %t", listed)
+	case listed && status.Missing == s.running:
+		return fmt.Errorf("missing is %t", status.Missing)
+	case s.paused != (status.PausedAt != nil):
+		return fmt.Errorf("paused is %t", !s.paused)
+	}
+
+	var owed, possible []int64
+	for _, e := range m.events {
+		if m.mayLack(s, e) {
+			possible = append(possible, e.id)
+		}
+		if s.debts[e].duty != must {
+			continue
+		}
+		owed = append(owed, e.id)
+		isNamed := s.types[e.eventType] || subscription{patterns: awaited.Types}.wants(e.eventType)
+		mayBeQueued := (e.failed || !s.debts[e].backlog) && status.Lacks.N+status.Dead > 0
+		if !isNamed && !mayBeQueued {
+			return fmt.Errorf("%s waits, but the awaited types are %v", e, awaited.Types)
+		}
+	}
+	counted := int(status.Lacks.N + status.Dead + awaited.Events.N)
+	if counted < len(owed) || counted > len(possible) {
+		return fmt.Errorf("it counts %d lacking, %d dead and %d awaited, but events %v are owed, and at most %v",
+			status.Lacks.N, status.Dead, awaited.Events.N, owed, possible)
+	}
+	return nil
+}

@@ -1,0 +1,21 @@
+package deploys
+
+// fault is a way in which a history can fail. Shrinking preserves it.
+type fault string
+
+func (f fault) Error() string { return string(f) }
+
+const (
+	errTwice    fault = "booked twice"
+	errNotOwed  fault = "booked, but not owed"
+	errUnfenced fault = "booked after the subscriptions had changed"
+	errRevived  fault = "a dead letter was booked without a retry"
+	errPaused   fault = "booked during a pause"
+	errOrder    fault = "booked out of order"
+	errLost     fault = "not delivered"
+	errArchived fault = "archived too early"
+	errShow     fault = "admin.Show is wrong"
+	errStatus   fault = "admin.Look is wrong"
+	errWorker   fault = "a worker does not work"
+	errRefused  fault = "an operator's action failed"
+)

@@ -1,0 +1,82 @@
+package deploys
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox"
+)
+
+// shared is a map that handlers and the test use concurrently.
+type shared[K comparable, V any] struct{ values sync.Map }
+
+func (s *shared[K, V]) put(key K, value V) { s.values.Store(key, value) }
+
+func (s *shared[K, V]) get(key K) V {
+	stored, _ := s.values.Load(key)
+	value, _ := stored.(V)
+	return value
+}
+
+// script connects a history to its handlers, by event id.
+type script struct {
+	defects shared[int64, defect]
+	failed  shared[int64, bool]
+}
+
+// trap holds the calls for one event at one place.
+type trap struct {
+	event  int64
+	place  place
+	opened chan struct{}
+	caught atomic.Int32
+}
+
+func (t *trap) catches(e *outbox.Event, p place) bool {
+	return t != nil && t.event == e.ID && t.place == p
+}
+
+// pass waits until the trap is opened, if it is set for this event and place.
+func (t *trap) pass(e *outbox.Event, p place) {
+	if t.catches(e, p) {
+		t.caught.Add(1)
+		<-t.opened
+	}
+}
+
+// handler books each event in the table.
+func (r *replica) handler(name string) outbox.Handler {
+	return outbox.TypedTx(r.pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ struct{}) error {
+		switch d := r.script.defects.get(e.ID); {
+		case d.rejects:
+			return outbox.Undeliverable(errors.New("rejected on purpose"))
+		case d.failsFor(name):
+			return errors.New("failed on purpose")
+		}
+		_, err := tx.Exec(ctx, "INSERT INTO booked (event, subscriber, replica) VALUES ($1, $2, $3)", e.ID, name, r.number)
+		trap := r.trap.Load()
+		if trap.catches(e, beforeCommit) {
+			r.network.spare(tx.Conn().PgConn().Conn())
+		}
+		trap.pass(e, beforeCommit)
+		trap.pass(e, withinCall)
+		return err
+	})
+}
+
+// aroundCall is the middleware that acts outside the handler's transaction.
+func (r *replica) aroundCall(next outbox.Handler) outbox.Handler {
+	return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		r.trap.Load().pass(e, beforeCall)
+		err := next.Handle(ctx, e)
+		if err != nil {
+			r.script.failed.put(e.ID, true)
+		}
+		r.trap.Load().pass(e, afterCall)
+		return err
+	})
+}

@@ -1,0 +1,293 @@
+package deploys
+
+import (
+	"maps"
+	"slices"
+)
+
+// announce records that a replica of r is about to start.
+func (m *model) announce(r release) {
+	for name := range r {
+		if m.closedBefore[name] != nil {
+			continue
+		}
+		m.closedBefore[name] = set[*event]{}
+		for _, e := range m.events {
+			m.closedBefore[name][e] = e.closed
+		}
+	}
+}
+
+// standBy lets the types that r adds wait for r. The duty is must once the standby is ready, and
+// may if the standby has yet to notice a takeover.
+func (m *model) standBy(r release, d duty) {
+	for _, t := range eventTypes {
+		_, _, adders := m.parties(r, t)
+		for _, s := range adders {
+			if s.types[t] { // It is missing, so its events wait already.
+				continue
+			}
+			m.offerEarlier(s, t)
+			s.hadStandby = true
+			s.waits[t] = debt{duty: max(d, s.waits[t].duty), backlog: s.waits[t].backlog}
+		}
+	}
+}
+
+// takeOver makes r the working release.
+func (m *model) takeOver(r release) {
+	for _, name := range r.names() {
+		s := m.subscriber(name)
+		for _, former := range m.formerSelves(r, name) {
+			m.merge(former, s)
+			s.aliases[former.name] = true
+		}
+		for _, former := range r[name].formerNames {
+			s.aliases[former] = true
+		}
+	}
+	for _, t := range eventTypes {
+		m.reassign(r, t)
+	}
+	replacesLone := !m.named && len(m.release) == 1 && len(r) == 1
+	for _, s := range m.all() {
+		if s.running && !r.has(s.name) {
+			s.goMissing(replacesLone)
+			s.keepPatterns(m.release[s.name])
+		}
+		s.running = r.has(s.name)
+		switch {
+		case s.running:
+			s.registered = true
+			clear(s.leftover)
+		case s.registered && s.isEmpty():
+			s.unregister()
+		}
+		s.halted = s.paused && (s.halted || !r.subscribesLike(m.release))
+	}
+	m.release = r
+}
+
+// goMissing removes s from the program. Its events can now become nobody's dead letters, and the
+// replacement of a lone subscriber inherits the failures.
+func (s *subscriber) goMissing(hasHeir bool) {
+	s.wasMissing = true
+	for e, d := range s.debts {
+		d.backlog = d.backlog && !s.types[e.eventType]
+		s.debts[e] = d
+	}
+	s.excuse(func(e *event) bool { return hasHeir && e.failed && s.types[e.eventType] })
+}
+
+// keepPatterns notes the types that a removed giver cannot shed, because they share a pattern with
+// a type that has not moved.
+func (s *subscriber) keepPatterns(last subscription) {
+	for _, pattern := range last.patterns {
+		matches := subscription{}.with(pattern).wants
+		isKept := slices.ContainsFunc(eventTypes, func(t eventType) bool { return matches(t) && s.types[t] })
+		for _, t := range eventTypes {
+			if isKept && matches(t) && !s.types[t] {
+				s.leftover[t] = true
+			}
+		}
+	}
+}
+
+// unregister forgets all about s, except for its events.
+func (s *subscriber) unregister() {
+	s.registered = false
+	s.paused = false
+	clear(s.moved)
+	clear(s.aliases)
+}
+
+// rename follows admin.Rename. If either name ran, the result counts as running the types of both.
+func (m *model) rename(from, into *subscriber) {
+	from.running = from.running || into.running
+	into.running = from.running
+	m.merge(from, into)
+}
+
+// formerSelves returns the registered subscribers that r renames to name.
+func (m *model) formerSelves(r release, name string) []*subscriber {
+	names := slices.Concat([]string{name}, r[name].formerNames, slices.Collect(maps.Keys(m.subscriber(name).aliases)))
+	return slices.DeleteFunc(m.all(), func(s *subscriber) bool {
+		meets := slices.ContainsFunc(names, func(n string) bool { return n == s.name || s.aliases[n] })
+		return !s.registered || r.has(s.name) || !meets
+	})
+}
+
+// merge makes two subscribers one. An event that either has handled stays handled.
+func (m *model) merge(from, into *subscriber) {
+	maps.Copy(into.handled, from.handled)
+	maps.Copy(into.aliases, from.aliases)
+	maps.Copy(into.moved, from.moved)
+	maps.DeleteFunc(into.tooOld, func(e *event, _ bool) bool { return !from.tooOld[e] })
+	for _, e := range m.events {
+		into.debts[e] = into.debts[e].plus(from.debts[e])
+		if into.handled[e] {
+			delete(into.debts, e)
+		}
+	}
+	running := from.running || into.running
+	for _, t := range eventTypes {
+		wanted := from.types[t] || into.types[t]
+		into.types[t] = from.runs(t) || into.runs(t) || wanted && !running
+		into.waits[t] = into.waits[t].plus(from.waits[t])
+		if wanted {
+			into.waits[t] = debt{duty: must}
+		}
+		if into.types[t] {
+			delete(into.waits, t)
+		}
+	}
+	into.running = running
+	into.registered = true
+	into.hadStandby = from.hadStandby || into.hadStandby
+	into.wasMissing = from.wasMissing || into.wasMissing
+	into.paused = from.paused || into.paused
+	delete(m.subscribers, from.name)
+}
+
+// parties returns the subscribers between which t moves if r takes over, and those that gain t
+// without a move. They have their present names.
+func (m *model) parties(r release, t eventType) (givers, takers, adders []*subscriber) {
+	var gainers []*subscriber
+	stays := set[*subscriber]{}
+	for _, name := range r.names() {
+		s := m.subscriber(name)
+		for _, former := range m.formerSelves(r, name) {
+			if former.running || !s.registered {
+				s = former
+			}
+		}
+		stays[s] = true
+		switch wants := r[name].wants(t); {
+		case wants && !s.runs(t):
+			gainers = append(gainers, s)
+		case !wants && s.runs(t):
+			givers = append(givers, s)
+		}
+	}
+	hasStayingGiver := len(givers) > 0
+	movesBack := slices.ContainsFunc(gainers, func(s *subscriber) bool { return s.moved[t] })
+	for _, s := range m.all() {
+		if movesBack && !stays[s] && s.runs(t) && s.moved[t] {
+			givers = append(givers, s)
+		}
+	}
+	for _, s := range gainers {
+		if hasStayingGiver || len(givers) > 0 && s.moved[t] {
+			takers = append(takers, s)
+		} else {
+			adders = append(adders, s)
+		}
+	}
+	return givers, takers, adders
+}
+
+// reassign moves, adds and drops t as r demands.
+func (m *model) reassign(r release, t eventType) {
+	givers, takers, _ := m.parties(r, t)
+	if len(takers) > 0 {
+		m.move(t, givers, takers)
+	}
+	for _, name := range r.names() {
+		s := m.subscriber(name)
+		switch wants := r[name].wants(t); {
+		case wants && !s.types[t]:
+			m.add(s, t)
+		case !wants && s.types[t]:
+			s.types[t] = false
+			s.waits[t] = debt{duty: must, backlog: true}
+			delete(s.moved, t)
+		}
+	}
+}
+
+func (m *model) add(s *subscriber, t eventType) {
+	m.offerEarlier(s, t)
+	for _, e := range m.eventsOf(t) {
+		s.debts[e] = debt{duty: s.debts[e].duty}
+	}
+	s.types[t] = true
+	delete(s.waits, t)
+}
+
+// offerEarlier allows s to handle the events of type t from before its subscription.
+func (m *model) offerEarlier(s *subscriber, t eventType) {
+	for _, e := range m.eventsOf(t) {
+		if s.debts[e].duty == mustNot && !s.handled[e] && !s.tooOld[e] {
+			s.debts[e] = debt{duty: may}
+		}
+	}
+}
+
+func (m *model) move(t eventType, givers, takers []*subscriber) {
+	for _, e := range m.eventsOf(t) {
+		hasHandled := func(s *subscriber) bool { return s.handled[e] }
+		giverHandled := slices.ContainsFunc(givers, hasHandled)
+		var given debt
+		for _, s := range givers {
+			given = given.plus(s.debts[e])
+			s.debts[e] = debt{duty: s.debts[e].duty}
+			if !giverHandled || slices.ContainsFunc(takers, hasHandled) {
+				delete(s.debts, e)
+			}
+		}
+		for _, s := range takers {
+			s.debts[e] = s.debts[e].plus(given)
+			if giverHandled || s.handled[e] {
+				delete(s.debts, e)
+			}
+		}
+	}
+	for _, s := range slices.Concat(givers, takers) {
+		s.types[t] = slices.Contains(takers, s)
+		s.moved[t] = true
+		delete(s.waits, t)
+	}
+}
+
+// forgetStandby ends all waits.
+func (m *model) forgetStandby() {
+	for _, s := range m.subscribers {
+		clear(s.waits)
+		s.excuse(func(e *event) bool { return !s.types[e.eventType] })
+	}
+}
+
+// excuse frees s from the duty to handle some events. It may still get them.
+func (s *subscriber) excuse(matches func(*event) bool) {
+	for e, d := range s.debts {
+		if matches(e) {
+			s.debts[e] = debt{duty: min(d.duty, may)}
+		}
+	}
+}
+
+// isEmpty reports whether s has no types, waits or debts.
+func (s *subscriber) isEmpty() bool {
+	for _, d := range s.debts {
+		if d.duty == must {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(eventTypes, func(t eventType) bool { return s.types[t] || s.waits[t].duty == must })
+}
+
+// collector returns the working release, plus a subscription for each event that still waits.
+func (m *model) collector() release {
+	r := release{}
+	for name, s := range m.release {
+		r[name] = subscription{patterns: s.patterns}
+	}
+	for _, s := range m.all() {
+		for _, e := range m.events {
+			if s.debts[e].duty == must && !r[s.name].wants(e.eventType) {
+				r[s.name] = r[s.name].with(string(e.eventType))
+			}
+		}
+	}
+	return r
+}

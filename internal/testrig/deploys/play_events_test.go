@@ -1,0 +1,71 @@
+package deploys
+
+import (
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// insert publishes the event of a step, and leaves the transaction open.
+func (p *player) insert(s step) (pgx.Tx, *event, error) {
+	e := &event{eventType: eventType(s.arg(0)), aggregate: s.arg(1), rejected: s.verb == reject}
+	e.defect = defect{rejects: e.rejected}
+	if s.verb == fail {
+		e.defect = defect{fails: true, only: s.arg(2)}
+	}
+	tx, err := p.db.Pool.Begin(p.ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	err = tx.QueryRow(p.ctx, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+		VALUES ('order', md5($1)::uuid, $2, '{"version": 1, "data": {}}') RETURNING id`, e.aggregate, e.eventType).Scan(&e.id)
+	if err != nil {
+		return nil, nil, errors.Join(err, tx.Rollback(p.ctx))
+	}
+	p.script.defects.put(e.id, e.defect)
+	return tx, e, nil
+}
+
+func (p *player) commit(tx pgx.Tx, e *event) error {
+	p.events[e.id] = e
+	p.model.commit(e)
+	return tx.Commit(p.ctx)
+}
+
+func (p *player) publish(s step) error {
+	tx, e, err := p.insert(s)
+	if err != nil {
+		return err
+	}
+	return p.commit(tx, e)
+}
+
+func (p *player) beginLate(s step) (err error) {
+	if p.lateTx == nil {
+		p.lateTx, p.lateEvent, err = p.insert(s)
+	}
+	return err
+}
+
+func (p *player) commitLate() error {
+	tx := p.lateTx
+	if tx == nil {
+		return nil
+	}
+	p.lateTx = nil
+	return p.commit(tx, p.lateEvent)
+}
+
+// eventIDs returns the ids of the events in the table that meet an SQL condition.
+func (p *player) eventIDs(condition string) ([]int64, error) {
+	rows, _ := p.db.Pool.Query(p.ctx, "SELECT id FROM events.outbox WHERE "+condition)
+	return pgx.CollectRows(rows, pgx.RowTo[int64])
+}
+
+func (p *player) noteClosedEvents() error {
+	ids, err := p.eventIDs("published_at IS NOT NULL")
+	for _, id := range ids {
+		p.events[id].closed = p.events[id].booked
+	}
+	return err
+}

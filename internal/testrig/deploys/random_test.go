@@ -1,0 +1,45 @@
+package deploys
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestHistories(t *testing.T) {
+	first := *firstSeed
+	if first == 0 {
+		first = 1 + rand.Uint64N(1e9)
+	}
+	t.Logf("the seeds begin at %d", first)
+
+	s := newStage(t)
+	began := time.Now()
+	var hasShrunk atomic.Bool
+	var played uint64
+	for ; played < *histories && (*playFor == 0 || time.Since(began) < *playFor); played++ {
+		seed := first + played
+		s.run(t, fmt.Sprint(seed), func(t *testing.T) {
+			h := generate(seed, *maxDeploys)
+			err := s.play(t, h, *shows)
+			if err == nil {
+				return
+			}
+			t.Errorf("%v\n-seed %d -deploys %d -histories 1\n-story '%s'", err, seed, *maxDeploys, h)
+			isFirst := hasShrunk.CompareAndSwap(false, true)
+			if isFirst {
+				s.reportShrunk(t, failure{h, err})
+			}
+		})
+	}
+	s.wait()
+
+	answers := s.tally.answers.Load()
+	unknown := s.tally.unknown.Load()
+	t.Logf("%d histories, %d bookings, %d answers, of which %d unknown", played, s.tally.bookings.Load(), answers, unknown)
+	if answers >= 1000 && unknown > answers/20 { // A single history can be far above the average.
+		t.Error("more than 5% of the answers of admin.Show are unknown")
+	}
+}

@@ -1,0 +1,98 @@
+package deploys
+
+import "testing"
+
+// stories holds the steps of histories that have failed before, or that state a rule. Each plays in
+// a named and in the unnamed group, beside a relay.
+var stories = map[string]string{
+	"a rollback drops a type": `start ledger=OrderA,Refund; publish Refund x; settle;
+		start ledger=OrderA; stop old; publish OrderA x; settle;
+		publish Refund x; publish OrderA x; inspect;
+		start ledger=OrderA,Refund; stop old`,
+
+	"a type moves, moves back and moves again": `start ledger=OrderA,Refund;
+		start ledger=OrderA refunds=Refund; stop new; publish Refund x; inspect;
+		start ledger=OrderA refunds=Refund; publish Refund x; fail Refund y; publish Refund y; settle;
+		stop old; publish Refund x; inspect;
+		start ledger=OrderA,Refund; publish Refund x; settle; stop old; publish Refund x; inspect;
+		start ledger=OrderA refunds=Refund; publish Refund x; settle; stop old`,
+
+	"a late call": `start ledger=Refund mail=Refund; start mail=Refund;
+		stall Refund x before; settle; wake; stop new`,
+
+	"a late failure": `start ledger=Refund mail=Refund; start mail=Refund;
+		stall Refund x within; settle; wake; stop new`,
+
+	"a late commit of a handler": `start ledger=OrderA,Refund; start ledger=OrderA refunds=Refund;
+		stall Refund x committing; wake; inspect; stop new`,
+
+	"a late success": `start ledger=OrderA,Refund; start ledger=OrderA;
+		stall Refund x after; wake; inspect; stop new`,
+
+	"an operator renames after the deploy": `start ledger=Refund; publish Refund x; fail Refund y; settle;
+		stop all; start books=Refund; publish Refund x; inspect;
+		stop all; rename ledger books; start books=Refund`,
+
+	"a part of a pattern moves back": `start ledger=Order*,Refund; start ledger=Refund orders=Order*; stop old;
+		start ledger=OrderA,Refund; stop old; publish OrderA x; publish OrderB x; inspect;
+		start ledger=Refund orders=Order*; stop old`,
+
+	"a pattern moves without a type that both had": `start ledger=Order* orders=OrderB;
+		start ledger=OrderA orders=Order*; stop old; publish OrderB x; settle;
+		start ledger=Order*; stop old; publish OrderB x`,
+
+	"a type is dropped during its catch-up": `start ledger=Refund; fail Refund x; settle;
+		start ledger=OrderA,Refund; publish OrderA x; stop old; start ledger=Refund; stop old; inspect`,
+
+	"an operator merges a name that had another type": `start ledger=OrderA,Refund mail=Refund;
+		start books=OrderA mail=Refund; stop old; publish Refund x; inspect;
+		stop all; rename ledger books; start books=OrderA mail=Refund`,
+
+	"a missing subscriber returns without a type": `start ledger=OrderA,Refund mail=Refund;
+		start mail=Refund; stop old; publish Refund x; inspect; stop all; start ledger=OrderA mail=Refund`,
+
+	"a removed giver is added again": `start ledger=OrderA,Refund mail=Refund; pause mail;
+		start ledger=OrderA mail=Refund refunds=Refund; stop old; publish Refund x; settle;
+		start ledger=OrderA,Refund mail=Refund; stop old;
+		start ledger=OrderA,Refund mail=Refund refunds=Refund; stop old; inspect`,
+
+	"a late success of a type that is given up": `start ledger=OrderA,Refund; start ledger=OrderA;
+		stall Refund x after; settle; wake; stop old; forget-standby`,
+
+	"a pattern is partly moved and partly dropped": `start ledger=Refund mail=*;
+		start ledger=* mail=Order*; stop old; publish Refund x`,
+
+	"a pattern widens": `start ledger=OrderA; start ledger=Order*;
+		publish OrderB x; publish OrderA x; inspect; stop old`,
+
+	"a declared rename, and back": `start ledger=Refund; start books<ledger=Refund;
+		publish Refund x; reject Refund x; fail Refund y; publish Refund y; settle; pause ledger;
+		stop old; publish Refund x; inspect; resume; inspect; pause books;
+		start ledger=Refund; stop old; publish Refund x; inspect; repair; resume; inspect`,
+}
+
+func TestStories(t *testing.T) {
+	s := newStage(t)
+	defer s.wait()
+	tell := func(name, story string) {
+		s.run(t, name, func(t *testing.T) {
+			h := parseHistory(story)
+			err := s.play(t, h, allEvents)
+			if err == nil {
+				return
+			}
+			t.Errorf("%v\n-story '%s'", err, h)
+			if *ownStory != "" && !*showLogs {
+				s.reportShrunk(t, failure{h, err})
+			}
+		})
+	}
+	if *ownStory != "" {
+		tell("own", *ownStory)
+		return
+	}
+	for name, steps := range stories {
+		tell(name+", named", "named relay;"+steps)
+		tell(name+", unnamed", "unnamed relay;"+steps)
+	}
+}
