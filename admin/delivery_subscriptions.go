@@ -140,10 +140,11 @@ func (h *subscriptionHistory) subscriptionsOf(subscriber string) []subscription 
 // removed that subscriber. It had no undelivered events then, and its last subscription no types.
 func (h *subscriptionHistory) retired(s subscription) []subscription {
 	timeline := slices.DeleteFunc(slices.Clone(h.subscriptions), func(other subscription) bool {
-		return other.Subscriber != s.Subscriber || other.ForgottenAt.Time.Sub(s.ForgottenAt.Time).Abs() > 0
+		return other.Subscriber != s.Subscriber || !other.ForgottenAt.Time.Equal(s.ForgottenAt.Time)
 	})
 	last := timeline[len(timeline)-1]
-	if !s.ForgottenAt.Valid || last.Types == nil || len(last.Types) > 0 {
+	gaveAll := len(timeline) > 1 && last.Types != nil && len(last.Types) == 0 && !last.Owed
+	if !s.ForgottenAt.Valid || !gaveAll {
 		return nil
 	}
 	return timeline

@@ -228,3 +228,20 @@ func TestArchivePrunesTheHistory(t *testing.T) {
 		})
 	}
 }
+
+func TestAnswersAcrossMovesAndMerges(t *testing.T) {
+	p := newPrograms(t)
+	for range 2 {
+		p.emit("Paid")
+		p.runOnce("shop", "mail=Placed", "mail=Paid")
+		p.emit("Paid")
+		p.runOnce("shop", "mail=Placed", "ledger=Paid")
+	}
+	p.answers("shop/mail", "D-D-")
+	p.answers("shop/ledger", "-D-D")
+
+	p.emit("Paid")
+	p.runOnce("shop", "mail=Placed", "books=Paid")
+	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
+	p.answers("shop/books", "---DD")
+}

@@ -3434,6 +3434,15 @@ ALTER TABLE events.outbox_subscription
     ADD ceded      INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- left to another subscriber
     ADD inherited  INT8MULTIRANGE NOT NULL DEFAULT '{}';  -- handled before the move
 
+-- All rows of a removed subscriber now get the same forgotten_at, which tells them from the rows of
+-- other subscribers that have had its name.
+DO $$
+BEGIN
+    EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
+        '= clock_timestamp()', '= (SELECT clock_timestamp())');
+END
+$$;
+
 -- Fails unless a subscriber still has the given registration, which then cannot end before the
 -- caller's transaction does. A worker without subscribers has the name '' and no registration. It
 -- may write for as long as the unnamed group runs no subscriber.
@@ -3788,11 +3797,13 @@ ALTER TABLE events.outbox_subscriber
     DROP registration, DROP known_types, DROP moved_types, DROP moved_except, DROP former_names;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
 
--- Earlier migrations take a role that may delete subscribers for an operator.
 DO $$
 DECLARE
     worker REGROLE;
 BEGIN
+    EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
+        '= (SELECT clock_timestamp())', '= clock_timestamp()');
+    -- Earlier migrations take a role that may delete subscribers for an operator.
     FOR worker IN
         SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
         WHERE c.oid = 'events.outbox_subscriber'::regclass AND a.privilege_type = 'INSERT'
