@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -243,5 +244,23 @@ func TestAnswersAcrossMovesAndMerges(t *testing.T) {
 	p.emit("Paid")
 	p.runOnce("shop", "mail=Placed", "books=Paid")
 	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
-	p.answers("shop/books", "---DD")
+	for id, want := range map[int64]string{1: "shop/mail", 2: "shop/ledger", 3: "shop/mail", 4: "shop/books", 5: "shop/books"} {
+		detail, err := admin.Show(t.Context(), p.db.Pool, id)
+		p.must(err)
+		got := slices.DeleteFunc(detail.Outcomes, func(o admin.Outcome) bool { return o.Answer == admin.AnswerNotSubscribed })
+		if len(got) != 1 || got[0].Subscriber != want || got[0].Answer != admin.AnswerDelivered {
+			t.Errorf("event %d: %+v, want only a delivery to %s", id, got, want)
+		}
+	}
+}
+
+// The worker is killed after one subscriber has marked an event. The next release lacks that
+// subscriber, but must not take the event for one that nobody wants.
+func TestHandledEventIsNotClaimedAgain(t *testing.T) {
+	p := newPrograms(t)
+	p.runOnce("", "mail=Placed", "ledger=Paid")
+	p.emit("Paid", "Paid")
+	p.db.Exec(t, "INSERT INTO events.outbox_mark VALUES ('ledger', 0, B'01'::bit(1024))")
+	p.runOnce("", "mail=Placed")
+	p.gotInOrder(p.start(outbox.Config{}, "mail=Placed", "ledger=Paid"), "ledger", 1)
 }

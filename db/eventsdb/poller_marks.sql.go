@@ -313,16 +313,14 @@ SELECT t.name::text
 FROM unnest($1::text[]) AS t (name)
 WHERE EXISTS (
     SELECT FROM events.outbox_subscriber s
-    WHERE (s.group_name <> '' OR s.missing_since IS NULL)
-        AND (
-            s.name <> ALL ($2::text[]) AND t.name LIKE ANY (s.patterns)
-            OR t.name LIKE ANY (ARRAY(
-                SELECT replace(regexp_replace(k.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
-                FROM unnest(s.known_types) AS k (name)
-                WHERE k.name <> ALL (s.types)
-            ))
-        )
-)
+    WHERE s.name <> ALL ($2::text[])
+        AND t.name LIKE ANY (s.patterns)
+        AND (s.group_name <> '' OR s.missing_since IS NULL)
+) OR t.name LIKE ANY (ARRAY(
+    SELECT replace(regexp_replace(k.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+    FROM events.outbox_subscriber s, unnest(s.known_types) AS k (name)
+    WHERE k.name <> ALL (s.types)
+))
 `
 
 type WantedElsewhereParams struct {
@@ -331,7 +329,7 @@ type WantedElsewhereParams struct {
 }
 
 // Returns the given event types that are wanted by a subscriber other than this worker's (`own`),
-// or that any subscriber has dropped. Missing subscribers of the unnamed group do not count.
+// or that any subscriber has dropped. Missing subscribers of the unnamed group want nothing.
 func (q *Queries) WantedElsewhere(ctx context.Context, arg WantedElsewhereParams) ([]string, error) {
 	rows, err := q.db.Query(ctx, WantedElsewhere, arg.EventTypes, arg.Own)
 	if err != nil {

@@ -51,21 +51,19 @@ WHERE (
 
 -- name: WantedElsewhere :many
 -- Returns the given event types that are wanted by a subscriber other than this worker's (`own`),
--- or that any subscriber has dropped. Missing subscribers of the unnamed group do not count.
+-- or that any subscriber has dropped. Missing subscribers of the unnamed group want nothing.
 SELECT t.name::text
 FROM unnest(sqlc.arg(event_types)::text[]) AS t (name)
 WHERE EXISTS (
     SELECT FROM events.outbox_subscriber s
-    WHERE (s.group_name <> '' OR s.missing_since IS NULL)
-        AND (
-            s.name <> ALL (sqlc.arg(own)::text[]) AND t.name LIKE ANY (s.patterns)
-            OR t.name LIKE ANY (ARRAY(
-                SELECT replace(regexp_replace(k.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
-                FROM unnest(s.known_types) AS k (name)
-                WHERE k.name <> ALL (s.types)
-            ))
-        )
-);
+    WHERE s.name <> ALL (sqlc.arg(own)::text[])
+        AND t.name LIKE ANY (s.patterns)
+        AND (s.group_name <> '' OR s.missing_since IS NULL)
+) OR t.name LIKE ANY (ARRAY(
+    SELECT replace(regexp_replace(k.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+    FROM events.outbox_subscriber s, unnest(s.known_types) AS k (name)
+    WHERE k.name <> ALL (s.types)
+));
 
 -- name: Stamp :one
 -- Stamps the finished events between from_id and to_id, and returns their ids. Both ids must be in

@@ -3434,12 +3434,17 @@ ALTER TABLE events.outbox_subscription
     ADD ceded      INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- left to another subscriber
     ADD inherited  INT8MULTIRANGE NOT NULL DEFAULT '{}';  -- handled before the move
 
--- All rows of a removed subscriber now get the same forgotten_at, which tells them from the rows of
--- other subscribers that have had its name.
 DO $$
 BEGIN
+    -- All rows of a removed subscriber get the same forgotten_at, which tells them from the rows of
+    -- other subscribers that have had its name.
     EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
         '= clock_timestamp()', '= (SELECT clock_timestamp())');
+    -- An event that a missing subscriber has handled is not nobody's dead letter. The subscriber
+    -- would claim it when it returns.
+    EXECUTE replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
+        $c$s.group_name <> ''$c$,
+        $c$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$c$);
 END
 $$;
 
@@ -3803,6 +3808,9 @@ DECLARE
 BEGIN
     EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
         '= (SELECT clock_timestamp())', '= clock_timestamp()');
+    EXECUTE replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
+        $c$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$c$,
+        $c$s.group_name <> ''$c$);
     -- Earlier migrations take a role that may delete subscribers for an operator.
     FOR worker IN
         SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
