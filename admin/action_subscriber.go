@@ -139,7 +139,8 @@ var ErrNameTaken = errors.New("a subscriber with the new name has undelivered ev
 // must begin with "group/".
 //
 // If the new name is registered too, the two merge. An event that either name has handled stays
-// handled, and any other event that either name lacks is delivered once.
+// handled, and any other event that either name lacks is delivered once. A release that still has
+// the old name, and not the new one, renames the subscriber back.
 func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) {
 	defer wrapError(&err, "rename")
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
@@ -164,7 +165,7 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 			// The new name is free.
 		case g:
 			if err := checkNotInUse(ctx, q, newName); err != nil {
-				return err
+				return fmt.Errorf("%s: %w", newName, err)
 			}
 		default:
 			return nameTakenError(other, newName)

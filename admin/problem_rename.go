@@ -31,7 +31,7 @@ func (o *Overview) askAboutRename(p Problem) Problem {
 		case p.Kind == ProblemMissing && sameGroup && pair.Name == p.Subscriber:
 			successor = pair.NewName
 			command = "outbox subscriber rename " + words.Shell(pair.Name) + " " + words.Shell(pair.NewName)
-		case p.Kind == ProblemDown && !sameGroup && pair.GroupName == p.Group:
+		case p.Kind == ProblemDown && !sameGroup && pair.GroupName == p.Group && o.isRunning(pair.NewGroup):
 			successor = describeGroup(pair.NewGroup)
 			command = "outbox group rename " + cmp.Or(pair.GroupName, "''") + " " + cmp.Or(pair.NewGroup, "''")
 		default:
@@ -39,10 +39,14 @@ func (o *Overview) askAboutRename(p Problem) Problem {
 		}
 		p.Text += " Was it renamed to " + successor + "? The old name would then repeat the events that the new one has handled."
 		if len(p.Remedies) > 1 { // Otherwise its own program is standing by.
-			p.Remedies[0].When += ", unless it was renamed"
+			p.Remedies[0] = thenCheck("Only if it was not renamed, start its program again")
 			p.Remedies = slices.Insert(p.Remedies, 1, Remedy{"If it was renamed, stop the workers and merge the two", command})
 		}
 		break
 	}
 	return p
+}
+
+func (o *Overview) isRunning(group string) bool {
+	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.Name == group && len(g.Owners) > 0 })
 }

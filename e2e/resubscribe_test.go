@@ -264,3 +264,37 @@ func TestHandledEventIsNotClaimedAgain(t *testing.T) {
 	p.runOnce("", "mail=Placed")
 	p.gotInOrder(p.start(outbox.Config{}, "mail=Placed", "ledger=Paid"), "ledger", 1)
 }
+
+// A release joins two subscribers without a declaration. The first merge must remember which
+// events the removed name has handled, although the remaining one had skipped them.
+func TestTwoMergesIntoOneName(t *testing.T) {
+	p := newPrograms(t)
+	p.runOnce("shop", "books=Placed", "refunds=Paid")
+	_, err := admin.Pause(t.Context(), p.db.Pool, "shop/refunds", admin.Order{})
+	p.must(err)
+	p.emit("Paid", "Paid")
+	p.runOnce("shop", "books=Placed", "refunds=Paid")
+	p.runOnce("shop", "ledger=Placed", "ledger=Paid")
+	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/books", "shop/ledger"))
+	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/refunds", "shop/ledger"))
+	p.must(admin.Resume(t.Context(), p.db.Pool, "shop/ledger", admin.Order{}))
+	p.emit("Paid")
+	p.gotInOrder(p.start(outbox.Config{Group: "shop"}, "books=Placed", "refunds=Paid"), "refunds", 1)
+}
+
+// These are the steps of docs/groups.md for an undeclared rename that has also moved a type.
+func TestRepairOfARenameWithAMove(t *testing.T) {
+	p := newPrograms(t)
+	cfg := outbox.Config{Group: "shop"}
+	p.stop(p.start(cfg, "ledger=Placed", "ledger=Paid"))
+	w := p.start(cfg, "books=Placed", "refunds=Paid")
+	p.publishType("Paid", 3)
+	p.wait(t, "refunds", 3)
+	p.stop(w)
+	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
+	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/refunds", "shop/books"))
+	p.publishType("Paid", 2)
+	p.gotInOrder(p.start(cfg, "books=Placed", "refunds=Paid"), "refunds", 5)
+	p.publishType("Paid", 1)
+	p.gotInOrder(p.start(cfg, "ledger=Placed", "ledger=Paid"), "ledger", 1)
+}

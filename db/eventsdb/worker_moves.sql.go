@@ -11,6 +11,23 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
+const AddFormerName = `-- name: AddFormerName :exec
+UPDATE events.outbox_subscriber s
+SET former_names = s.former_names || $1::text
+WHERE s.name = $2::text
+`
+
+type AddFormerNameParams struct {
+	FormerName string
+	Name       string
+}
+
+// Remembers a subscriber's name before a rename, so that a release with that name can take it back.
+func (q *Queries) AddFormerName(ctx context.Context, arg AddFormerNameParams) error {
+	_, err := q.db.Exec(ctx, AddFormerName, arg.FormerName, arg.Name)
+	return err
+}
+
 const CopyFailures = `-- name: CopyFailures :exec
 INSERT INTO events.outbox_owed (
     outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
@@ -163,28 +180,39 @@ func (q *Queries) RecordMove(ctx context.Context, arg RecordMoveParams) error {
 }
 
 const Retirements = `-- name: Retirements :many
-SELECT h.forgotten_at
+SELECT h.subscriber, h.forgotten_at
 FROM events.outbox_subscription h
-WHERE h.subscriber = $1::text AND h.forgotten_at IS NOT NULL
-GROUP BY h.forgotten_at
+WHERE h.forgotten_at IS NOT NULL
+    AND h.subscriber IN (
+        SELECT own.name
+        FROM events.outbox_subscription own
+        WHERE own.subscriber = $1::text
+    )
+GROUP BY h.subscriber, h.forgotten_at
 HAVING max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}')
 `
 
-// Returns the times at which a move or a merge has removed a subscriber of the given name.
+type RetirementsRow struct {
+	Subscriber  string
+	ForgottenAt pgtype.Timestamptz
+}
+
+// Returns the subscribers that a move or a merge has removed, and that had one of the names that the
+// given subscriber has had.
 // Index: outbox_subscription_pkey.
-func (q *Queries) Retirements(ctx context.Context, subscriber string) ([]pgtype.Timestamptz, error) {
+func (q *Queries) Retirements(ctx context.Context, subscriber string) ([]RetirementsRow, error) {
 	rows, err := q.db.Query(ctx, Retirements, subscriber)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
-	items := []pgtype.Timestamptz{}
+	items := []RetirementsRow{}
 	for rows.Next() {
-		var forgotten_at pgtype.Timestamptz
-		if err := rows.Scan(&forgotten_at); err != nil {
+		var i RetirementsRow
+		if err := rows.Scan(&i.Subscriber, &i.ForgottenAt); err != nil {
 			return nil, err
 		}
-		items = append(items, forgotten_at)
+		items = append(items, i)
 	}
 	if err := rows.Err(); err != nil {
 		return nil, err
@@ -231,8 +259,8 @@ history AS MATERIALIZED (
             ) AS ids
             FROM unnest($2::bigint[]) AS u (id)
         ) span
-    WHERE h.subscriber = $1::text
-        AND h.forgotten_at IS NOT DISTINCT FROM $3::timestamptz
+    WHERE h.forgotten_at IS NOT DISTINCT FROM $3::timestamptz
+        AND h.subscriber = $4::text
         AND h.unread + h.owed + h.unclaimed + h.ceded + h.inherited && span.ids
     ORDER BY h.recorded_at DESC
 )
@@ -275,6 +303,7 @@ type StandingsParams struct {
 	Subscriber string
 	Ids        []int64
 	RetiredAt  pgtype.Timestamptz
+	HistoryOf  string
 }
 
 type StandingsRow struct {
@@ -290,11 +319,16 @@ type StandingsRow struct {
 // Returns how far a subscriber has got with each of the given events, and keeps the archive from
 // deleting them. types_then has the subscriber's types at the last time that it still had to
 // process the event. If they match and the event is neither unread nor owed, it was handled.
-// With retired_at, types_then is that of an earlier subscriber of this name: see Retirements.
+// history_of and retired_at select the history: the subscriber's own, or one from Retirements.
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 // history: the subscriber's subscriptions, newest first, limited to the span of the ids.
 func (q *Queries) Standings(ctx context.Context, arg StandingsParams) ([]StandingsRow, error) {
-	rows, err := q.db.Query(ctx, Standings, arg.Subscriber, arg.Ids, arg.RetiredAt)
+	rows, err := q.db.Query(ctx, Standings,
+		arg.Subscriber,
+		arg.Ids,
+		arg.RetiredAt,
+		arg.HistoryOf,
+	)
 	if err != nil {
 		return nil, err
 	}

@@ -68,7 +68,7 @@ FROM page e, reader;
 -- Returns how far a subscriber has got with each of the given events, and keeps the archive from
 -- deleting them. types_then has the subscriber's types at the last time that it still had to
 -- process the event. If they match and the event is neither unread nor owed, it was handled.
--- With retired_at, types_then is that of an earlier subscriber of this name: see Retirements.
+-- history_of and retired_at select the history: the subscriber's own, or one from Retirements.
 -- Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 WITH
 -- history: the subscriber's subscriptions, newest first, limited to the span of the ids.
@@ -87,8 +87,8 @@ history AS MATERIALIZED (
             ) AS ids
             FROM unnest(sqlc.arg(ids)::bigint[]) AS u (id)
         ) span
-    WHERE h.subscriber = sqlc.arg(subscriber)::text
-        AND h.forgotten_at IS NOT DISTINCT FROM sqlc.narg(retired_at)::timestamptz
+    WHERE h.forgotten_at IS NOT DISTINCT FROM sqlc.narg(retired_at)::timestamptz
+        AND h.subscriber = sqlc.arg(history_of)::text
         AND h.unread + h.owed + h.unclaimed + h.ceded + h.inherited && span.ids
     ORDER BY h.recorded_at DESC
 )
@@ -127,12 +127,18 @@ ORDER BY e.id
 FOR KEY SHARE OF e;
 
 -- name: Retirements :many
--- Returns the times at which a move or a merge has removed a subscriber of the given name.
+-- Returns the subscribers that a move or a merge has removed, and that had one of the names that the
+-- given subscriber has had.
 -- Index: outbox_subscription_pkey.
-SELECT h.forgotten_at
+SELECT h.subscriber, h.forgotten_at
 FROM events.outbox_subscription h
-WHERE h.subscriber = sqlc.arg(subscriber)::text AND h.forgotten_at IS NOT NULL
-GROUP BY h.forgotten_at
+WHERE h.forgotten_at IS NOT NULL
+    AND h.subscriber IN (
+        SELECT own.name
+        FROM events.outbox_subscription own
+        WHERE own.subscriber = sqlc.arg(subscriber)::text
+    )
+GROUP BY h.subscriber, h.forgotten_at
 HAVING max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}');
 
 -- name: CopyFailures :exec
@@ -206,6 +212,12 @@ SET types = sqlc.arg(types)::text[],
     patterns = sqlc.arg(patterns)::text[],
     unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
     missing_since = NULL
+WHERE s.name = sqlc.arg(name)::text;
+
+-- name: AddFormerName :exec
+-- Remembers a subscriber's name before a rename, so that a release with that name can take it back.
+UPDATE events.outbox_subscriber s
+SET former_names = s.former_names || sqlc.arg(former_name)::text
 WHERE s.name = sqlc.arg(name)::text;
 
 -- name: InheritSettings :exec

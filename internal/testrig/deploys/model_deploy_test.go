@@ -106,6 +106,7 @@ func (m *model) rename(from, into *subscriber) {
 	from.running = from.running || into.running
 	into.running = from.running
 	m.merge(from, into)
+	into.aliases[from.name] = true
 }
 
 // formerSelves returns the registered subscribers that r renames to name.

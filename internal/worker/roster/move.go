@@ -190,9 +190,16 @@ func (e Editor) standings(ctx context.Context, of *reassigned, ids []int64) ([]s
 	for _, replay := range replays {
 		replayed[ids[replay.Position-1]] = true
 	}
-	rows, err := e.Queries.Standings(ctx, eventsdb.StandingsParams{Subscriber: of.name, Ids: ids})
+	handled, err := e.handledByRetired(ctx, of.name, ids)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := e.Queries.Standings(ctx, eventsdb.StandingsParams{Subscriber: of.name, HistoryOf: of.name, Ids: ids})
 	var standings []standing
 	for _, row := range rows {
+		if handled[row.ID] {
+			row.TypesThen = []string{"*"}
+		}
 		standings = append(standings, standing{row, of, row.Owed && replayed[row.ID]})
 	}
 	return standings, err

@@ -2,6 +2,7 @@ package roster
 
 import (
 	"context"
+	"maps"
 	"math"
 	"slices"
 
@@ -54,21 +55,11 @@ func (e Editor) skipHandled(ctx context.Context, sub Subscriber) error {
 	if err != nil {
 		return err
 	}
-	var handled []int64
-	for _, at := range retirements {
-		for page := range e.pages(ids) {
-			rows, err := e.Queries.Standings(ctx, eventsdb.StandingsParams{Subscriber: sub.Name, Ids: page, RetiredAt: at})
-			if err != nil {
-				return err
-			}
-			for _, row := range rows {
-				if periods.Matches(row.TypesThen, row.EventType) {
-					handled = append(handled, row.ID)
-				}
-			}
-		}
+	handled, err := e.handledByRetired(ctx, sub.Name, ids)
+	if err != nil {
+		return err
 	}
-	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: sub.Name, Ids: handled})
+	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: sub.Name, Ids: slices.Collect(maps.Keys(handled))})
 }
 
 // backlog describes the events that are older than a new subscriber, and that it gets.

@@ -112,14 +112,8 @@ func (p *Program) lineage(rel release, row eventsdb.RosterSubscribersRow, next S
 		moved = moved.Union(m.types)
 	}
 
-	names := slices.Concat(row.FormerNames, next.FormerNames)
-	for _, r := range rel.renames {
-		if r.to == next.Name {
-			names = append(names, groups.Local(p.Group, r.from))
-		}
-	}
 	// Two names that one program uses side by side are different subscribers.
-	names = slices.DeleteFunc(names, func(name string) bool {
+	names := slices.DeleteFunc(slices.Concat(row.FormerNames, next.FormerNames), func(name string) bool {
 		return slices.Contains(p.Names(), groups.Stored(p.Group, name))
 	})
 

@@ -29,6 +29,7 @@ func afterTakeover(p *Program, s snapshot) (next snapshot) {
 	for _, sub := range p.Subscribers {
 		name, _, _ := p.storedAs(s, sub)
 		row, _ := s.subscriber(name)
+		row.FormerNames = append(row.FormerNames, name)
 		lineage := p.lineage(p.plan(s), row, sub)
 		next.subscribers = append(next.subscribers, eventsdb.RosterSubscribersRow{
 			Name: sub.Name, Types: sub.Types, MovedTypes: lineage.MovedTypes, MovedExcept: lineage.MovedExcept, FormerNames: lineage.FormerNames,

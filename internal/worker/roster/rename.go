@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
@@ -21,6 +22,10 @@ func (e Editor) Rename(ctx context.Context, group, name, newName string) error {
 		return err
 	}
 	err = e.Queries.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: name, NewName: newName, NewGroup: group})
+	if err != nil {
+		return err
+	}
+	err = e.Queries.AddFormerName(ctx, eventsdb.AddFormerNameParams{Name: name, FormerName: groups.Local(group, name)})
 	if err != nil {
 		return err
 	}
@@ -110,4 +115,26 @@ func (e Editor) retire(ctx context.Context, name string) error {
 		return err
 	}
 	return e.Queries.ForgetPeriods(ctx, name)
+}
+
+// handledByRetired returns those of ids that a retired subscriber has handled under one of the
+// given subscriber's names.
+func (e Editor) handledByRetired(ctx context.Context, name string, ids []int64) (map[int64]bool, error) {
+	retirements, err := e.Queries.Retirements(ctx, name)
+	handled := make(map[int64]bool)
+	for _, retired := range retirements {
+		for page := range e.pages(ids) {
+			p := eventsdb.StandingsParams{Subscriber: name, HistoryOf: retired.Subscriber, RetiredAt: retired.ForgottenAt, Ids: page}
+			rows, err := e.Queries.Standings(ctx, p)
+			if err != nil {
+				return nil, err
+			}
+			for _, row := range rows {
+				if periods.Matches(row.TypesThen, row.EventType) {
+					handled[row.ID] = true
+				}
+			}
+		}
+	}
+	return handled, err
 }

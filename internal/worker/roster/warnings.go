@@ -25,7 +25,7 @@ func (r *Registrar) askAboutRenames(s snapshot) {
 			case added.Within(other.Types...).IsEmpty():
 			case other.GroupName == r.Group && !continues:
 				r.Log.Warn().Str("subscriber", sub.Name).Str("from", other.Name).
-					Msg("subscriber_may_be_renamed: is this a rename? Then declare it with WithFormerName or --sink-former-name, or events are handled twice")
+					Msg("subscriber_may_be_renamed: is this a rename? Then declare exactly that name with WithFormerName or --sink-former-name, or events are handled twice")
 			case groups.Local(other.GroupName, other.Name) == groups.Local(r.Group, sub.Name):
 				r.Log.Warn().Str("subscriber", sub.Name).Str("from", other.Name).
 					Msg("group_may_be_renamed: is this the same service as that other group? Then stop both and run `outbox group rename`, or events are handled twice")

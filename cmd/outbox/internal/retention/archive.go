@@ -26,7 +26,7 @@ func NewArchiveCommand(app *cli.App) *cobra.Command {
 		Use:   "archive",
 		Short: "Delete events that were delivered long ago",
 		Long: `Delete events that were delivered long ago. It never deletes pending, retrying or
-dead events.
+dead events. It does delete old events that wait for a dropped type or for a standby.
 
 It deletes 1,000 events at a time and pauses in between, to limit the load on the database. You can
 stop it at any time. Only one archive runs at a time; a second one does nothing and succeeds.

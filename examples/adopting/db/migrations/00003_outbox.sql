@@ -3394,18 +3394,22 @@ BEGIN
 -- A deploy gives no event up and repeats none: a dropped type waits, a moved type takes its
 -- progress along, and a worker of a replaced release can no longer write.
 
--- Handlers and workers lock these tables in different orders. So each try gets all locks or
+-- Handlers lock the receipts before the subscribers, and workers do the opposite. But a worker that
+-- deletes receipts locks owed rows first, so it is stopped there. Each try gets all locks or
 -- releases them within a second, before PostgreSQL would end another session for a deadlock.
 DO $$
 BEGIN
     -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
     SET LOCAL lock_timeout = '2s';
-    LOCK TABLE events.outbox_receipt, events.outbox_subscriber, events.outbox_subscription
-    IN SHARE UPDATE EXCLUSIVE MODE;
-    SET LOCAL lock_timeout = '300ms';
+    LOCK TABLE events.outbox_owed, events.outbox_receipt, events.outbox_subscriber,
+        events.outbox_subscription IN SHARE UPDATE EXCLUSIVE MODE;
     FOR try IN 1..10 LOOP
         BEGIN
+            SET LOCAL lock_timeout = '150ms';
+            LOCK TABLE events.outbox_owed IN EXCLUSIVE MODE;
+            SET LOCAL lock_timeout = '500ms';
             LOCK TABLE events.outbox_receipt IN SHARE ROW EXCLUSIVE MODE;
+            SET LOCAL lock_timeout = '150ms';
             LOCK TABLE events.outbox_subscriber, events.outbox_subscription
             IN ACCESS EXCLUSIVE MODE;
             EXIT;
