@@ -19,7 +19,7 @@ import (
 //     delivered after all if it got such a row later. That happens when a standby takes over, when
 //     a new subscriber claims an event that had no subscriber, and when an operator acts.
 //  3. If two histories are possible and their answers differ, the answer is unknown.
-//  4. A move or merge records the events that it reassigns, and that record overrides rules 1 and 2.
+//  4. A move or merge records the events that it reassigns, which overrides rules 1 and 2.
 type deliveryVerdict struct {
 	answer Answer
 	reason string

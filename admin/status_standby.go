@@ -163,7 +163,7 @@ func (o *Overview) awaitedProblems(g *Group) []Problem {
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
 			Title:      title,
-			Text: fmt.Sprintf(cause+"The events hold up neither published_at nor the archive.",
+			Text: fmt.Sprintf(cause+"Events since then hold up neither published_at nor the archive.",
 				words.Clock(awaited.Since, o.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{
 				thenCheck("Deploy a release with that subscription, which then gets the events"),

@@ -50,8 +50,17 @@ func TestDeliberateDropPagesNobody(t *testing.T) {
 				t.Errorf("%s: %+v", overview.Verdict, overview.Problems)
 			}
 
+			archived, err := admin.Archive(t.Context(), p.db.Pool, admin.ArchiveOptions{Retention: time.Microsecond, DryRun: true})
+			if err != nil || archived.Events != 4 {
+				t.Errorf("the archive would delete %d events: %v", archived.Events, err)
+			}
+			p.db.Exec(t, "DELETE FROM events.outbox")
+			p.rows(3, "true")
+
 			_, err = admin.ForgetStandby(t.Context(), p.db.Pool, group)
 			p.must(err)
+			p.db.Exec(t, "DELETE FROM events.outbox WHERE id = 1")
+			p.rows(2, "true")
 			p.publishType("Paid", 2)
 			p.allPublished()
 			p.deadLetters(0)

@@ -11,15 +11,15 @@ BEGIN
     -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
     SET LOCAL lock_timeout = '2s';
     LOCK TABLE events.outbox_owed, events.outbox_receipt, events.outbox_subscriber,
-        events.outbox_subscription IN SHARE UPDATE EXCLUSIVE MODE;
+        events.outbox_subscription, events.outbox_period IN SHARE UPDATE EXCLUSIVE MODE;
     FOR try IN 1..10 LOOP
         BEGIN
             SET LOCAL lock_timeout = '150ms';
             LOCK TABLE events.outbox_owed IN EXCLUSIVE MODE;
             SET LOCAL lock_timeout = '500ms';
             LOCK TABLE events.outbox_receipt IN SHARE ROW EXCLUSIVE MODE;
-            SET LOCAL lock_timeout = '150ms';
-            LOCK TABLE events.outbox_subscriber, events.outbox_subscription
+            SET LOCAL lock_timeout = '100ms';
+            LOCK TABLE events.outbox_subscriber, events.outbox_subscription, events.outbox_period
             IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
@@ -48,6 +48,25 @@ ALTER TABLE events.outbox_subscription
     ADD ceded      INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- left to another subscriber
     ADD inherited  INT8MULTIRANGE NOT NULL DEFAULT '{}';  -- handled before the move
 
+-- The highest id at the time of the drop that began the period. NULL: no drop began it.
+ALTER TABLE events.outbox_period ADD backlog_to BIGINT;
+
+-- The subscribers that had yet to read an event when they dropped its type, and still wait for it.
+-- Unlike later events of the type, such an event cannot be deleted.
+-- +goose StatementBegin
+CREATE FUNCTION events.outbox_backlog(event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
+RETURNS TABLE (subscriber TEXT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT p.subscriber FROM events.outbox_period p
+    WHERE event_id <= p.backlog_to AND event_id <@ p.unread
+      AND COALESCE(published_at, 'infinity') >= p.published_from
+      AND (SELECT bool_and(t.name <> ALL (p.served)) FROM unnest(p.awaited || p.served) t (name)
+           WHERE event_type
+               LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%'))
+$$;
+-- +goose StatementEnd
+
 -- +goose StatementBegin
 DO $$
 BEGIN
@@ -55,11 +74,18 @@ BEGIN
     -- other subscribers that have had its name.
     EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
         '= clock_timestamp()', '= (SELECT clock_timestamp())');
+    -- A DELETE skips the backlog of a dropped type.
+    EXECUTE replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
+        'NOT EXISTS (SELECT FROM events.outbox_owed)',
+        'NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)'),
+        $q$IF EXISTS (SELECT FROM events.outbox_subscriber$q$,
+        $q$IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
+       OR EXISTS (SELECT FROM events.outbox_subscriber$q$);
     -- An event that a missing subscriber has handled is not nobody's dead letter. The subscriber
     -- would claim it when it returns.
     EXECUTE replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
-        $c$s.group_name <> ''$c$,
-        $c$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$c$);
+        $q$s.group_name <> ''$q$,
+        $q$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$q$);
 END
 $$;
 -- +goose StatementEnd
@@ -165,7 +191,8 @@ BEGIN
         RETURN NULL;
     END IF;
     UPDATE events.outbox_period p
-    SET awaited = ARRAY(
+    SET backlog_to = (SELECT max(e.id) FROM events.outbox e),
+        awaited = ARRAY(
             SELECT unnest(p.awaited)
             UNION
             (SELECT unnest(OLD.types) INTERSECT SELECT unnest(OLD.known_types))),
@@ -199,6 +226,7 @@ BEGIN
             CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
             CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
         FROM (VALUES
+            ('SELECT', 'EXECUTE ON FUNCTION events.outbox_backlog'),
             ('INSERT', 'EXECUTE ON FUNCTION events.outbox_fence'),
             ('INSERT', 'DELETE ON events.outbox_subscriber'),
             ('INSERT', 'UPDATE (subscriber) ON events.outbox_receipt, events.outbox_attempt'),
@@ -213,7 +241,8 @@ BEGIN
             UNION
             SELECT m.roleid, false
             FROM pg_catalog.pg_auth_members m
-            WHERE m.roleid = 'pg_write_all_data'::regrole AND n.gets LIKE 'EXECUTE%'
+            WHERE n.gets LIKE 'EXECUTE%' AND m.roleid = CASE n.has
+                WHEN 'SELECT' THEN 'pg_read_all_data' ELSE 'pg_write_all_data' END::regrole
         ) a
         WHERE pg_get_userbyid(a.grantee) <> current_user
     LOOP
@@ -231,10 +260,11 @@ AS 'SELECT 26';
 SET LOCAL lock_timeout = '300ms';
 
 DROP FUNCTION events.outbox_fence_receipt, events.outbox_end_registration,
-    events.outbox_keep_dropped, events.outbox_fence CASCADE;
+    events.outbox_keep_dropped, events.outbox_fence, events.outbox_backlog CASCADE;
 ALTER TABLE events.outbox_subscriber
     DROP registration, DROP known_types, DROP moved_types, DROP moved_except, DROP former_names;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
+ALTER TABLE events.outbox_period DROP backlog_to;
 
 -- +goose StatementBegin
 DO $$
@@ -244,8 +274,14 @@ BEGIN
     EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
         '= (SELECT clock_timestamp())', '= clock_timestamp()');
     EXECUTE replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
-        $c$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$c$,
-        $c$s.group_name <> ''$c$);
+        $q$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$q$,
+        $q$s.group_name <> ''$q$);
+    EXECUTE replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
+        'NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)',
+        'NOT EXISTS (SELECT FROM events.outbox_owed)'),
+        $q$IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
+       OR EXISTS (SELECT FROM events.outbox_subscriber$q$,
+        $q$IF EXISTS (SELECT FROM events.outbox_subscriber$q$);
     -- Earlier migrations take a role that may delete subscribers for an operator.
     FOR worker IN
         SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a

@@ -39,6 +39,10 @@ range AS MATERIALIZED (
                     AND w.outbox_id < page.id
                 OFFSET 0
             )
+            -- It is not in the backlog of a dropped type.
+            AND NOT EXISTS (
+                SELECT FROM events.outbox_backlog(page.id, page.event_type, page.published_at)
+            )
             -- Every named group that wants the event has processed it.
             AND NOT EXISTS (
                 SELECT FROM named s

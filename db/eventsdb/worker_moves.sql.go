@@ -197,8 +197,8 @@ type RetirementsRow struct {
 	ForgottenAt pgtype.Timestamptz
 }
 
-// Returns the subscribers that a move or a merge has removed, and that had one of the names that the
-// given subscriber has had.
+// Returns the subscribers that a move or a merge has removed, and that had one of the names that
+// the given subscriber has had.
 // Index: outbox_subscription_pkey.
 func (q *Queries) Retirements(ctx context.Context, subscriber string) ([]RetirementsRow, error) {
 	rows, err := q.db.Query(ctx, Retirements, subscriber)

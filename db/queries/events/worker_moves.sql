@@ -127,8 +127,8 @@ ORDER BY e.id
 FOR KEY SHARE OF e;
 
 -- name: Retirements :many
--- Returns the subscribers that a move or a merge has removed, and that had one of the names that the
--- given subscriber has had.
+-- Returns the subscribers that a move or a merge has removed, and that had one of the names that
+-- the given subscriber has had.
 -- Index: outbox_subscription_pkey.
 SELECT h.subscriber, h.forgotten_at
 FROM events.outbox_subscription h

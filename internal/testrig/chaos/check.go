@@ -145,6 +145,7 @@ func (c *checker) checkOutcomes() {
 		switch dead := slices.Contains(c.Dead, n); {
 		case dead && !refused[n] && !c.dropped(e):
 			c.report(WrongDeath, n, "is dead, but was never refused")
+		case c.dropped(e) && slices.Contains(c.Waiting, n):
 		case !dead && !accepted[n] && c.due(e):
 			c.report(Lost, n, "was never accepted, and is no dead letter")
 		}

@@ -70,6 +70,7 @@ type Subscriber struct {
 	Calls       []Call // in the order in which they began
 	Replays     []Replay
 	Dead        []int // the events that are its dead letters at the end
+	Waiting     []int // the backlog of dropped types that is kept at the end
 	// Transactional is set for a TypedTx subscriber. Effects then lists the events of its committed
 	// transactions, in order.
 	Transactional bool
@@ -158,7 +159,7 @@ func (s *Subscriber) skippable(e Event) bool {
 func (s *Subscriber) awaitsTakeover(e Event) bool { return s.Added[e.Type].To == Never }
 
 // dropped reports whether a deploy has unsubscribed the subscriber from the event's type. An event
-// that was undelivered at that time may become a dead letter.
+// that was undelivered at that time may keep waiting, or become a dead letter.
 func (s *Subscriber) dropped(e Event) bool {
 	wanted, ok := s.Wants[e.Type]
 	return ok && wanted.To != Never

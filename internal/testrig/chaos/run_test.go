@@ -143,6 +143,7 @@ func (r *run) direct() {
 	r.locked(func() {
 		for name, s := range r.history.Subscribers {
 			s.Dead = column[int](r, r.db.pool, deadSQL, name)
+			s.Waiting = column[int](r, r.db.pool, selectEvents+"WHERE $1 IN (SELECT * FROM events.outbox_backlog(id, event_type, published_at))", name)
 			s.Effects = column[int](r, r.db.pool, "SELECT event FROM effect WHERE subscriber = $1 ORDER BY position", name)
 		}
 		r.judge(r.history.Check())
