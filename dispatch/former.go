@@ -40,8 +40,8 @@ func (r *registry) FormerNames() map[string][]string {
 	r.freeze()
 	names := make(map[string][]string)
 	for _, s := range r.subs {
-		for _, name := range s.formerNames {
-			names[s.name] = append(names[s.name], name)
+		if len(s.formerNames) > 0 {
+			names[s.name] = append(names[s.name], s.formerNames...)
 		}
 	}
 	return names
