@@ -118,7 +118,7 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 }
 
 // withRetired adds the outcomes of the subscribers that a move or a merge has removed, if they may
-// have received the event. A registered subscriber of the same name takes over such an outcome.
+// have received the event. A subscriber that has had the same name takes over such an outcome.
 func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
 	for _, s := range h.subscriptions {
 		timeline := h.retired(s)
@@ -127,6 +127,9 @@ func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
 		}
 		v := h.verdictFor(eventsdb.SubscribersOfEventRow{Name: s.Subscriber}, timeline)
 		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == s.Subscriber })
+		if i < 0 {
+			i = slices.IndexFunc(all, func(o Outcome) bool { return h.wasCalled(o.Subscriber, s.Subscriber) })
+		}
 		switch {
 		case v.answer == AnswerNotSubscribed:
 		case i < 0:

@@ -150,6 +150,11 @@ func (h *subscriptionHistory) retired(s subscription) []subscription {
 	return timeline
 }
 
+// wasCalled reports whether a subscriber has ever had the given name.
+func (h *subscriptionHistory) wasCalled(subscriber, name string) bool {
+	return slices.ContainsFunc(h.subscriptions, func(s subscription) bool { return s.Subscriber == subscriber && s.Name == name })
+}
+
 // skipsNow reports whether a subscriber would skip the event if it read it now.
 func (h *subscriptionHistory) skipsNow(subscriber string) bool {
 	subscriptions := h.subscriptionsOf(subscriber)

@@ -253,7 +253,7 @@ func TestAnswersAcrossMovesAndMerges(t *testing.T) {
 	p.emit("Paid")
 	p.runOnce("shop", "mail=Placed", "books=Paid")
 	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
-	for id, want := range map[int64]string{1: "shop/mail", 2: "shop/ledger", 3: "shop/mail", 4: "shop/books", 5: "shop/books"} {
+	for id, want := range map[int64]string{1: "shop/mail", 2: "shop/books", 3: "shop/mail", 4: "shop/books", 5: "shop/books"} {
 		detail, err := admin.Show(t.Context(), p.db.Pool, id)
 		p.must(err)
 		got := slices.DeleteFunc(detail.Outcomes, func(o admin.Outcome) bool { return o.Answer == admin.AnswerNotSubscribed })

@@ -34,7 +34,7 @@ func (q *Queries) HasReceipt(ctx context.Context, arg HasReceiptParams) (bool, e
 	return exists, err
 }
 
-const ReceiptsOfDroppedTypes = `-- name: ReceiptsOfDroppedTypes :many
+const UnsettledReceipts = `-- name: UnsettledReceipts :many
 SELECT r.outbox_id
 FROM events.outbox_receipt r
 JOIN events.outbox_subscriber s ON s.name = r.subscriber
@@ -44,19 +44,26 @@ WHERE s.name = $1::text
             AND NOT e.event_type LIKE ANY ($2::text[])
         FROM events.outbox e
         WHERE e.id = r.outbox_id
+            AND (s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
+    )
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_owed w
+        WHERE w.outbox_id = r.outbox_id
+            AND w.subscriber = s.name
+            AND (w.onward OR w.next_retry_at = 'infinity')
     )
 `
 
-type ReceiptsOfDroppedTypesParams struct {
-	Subscriber  string
-	NewPatterns []string
+type UnsettledReceiptsParams struct {
+	Subscriber string
+	Excluded   []string
 }
 
 // Returns the events for which a subscriber has a receipt, and whose type matches its stored
-// patterns but none of new_patterns.
-// Index: outbox_pkey. The few receipts are scanned.
-func (q *Queries) ReceiptsOfDroppedTypes(ctx context.Context, arg ReceiptsOfDroppedTypesParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, ReceiptsOfDroppedTypes, arg.Subscriber, arg.NewPatterns)
+// patterns but none of `excluded`. Dead letters and replay requests are left out.
+// Indexes: outbox_pkey, outbox_owed_pkey. The few receipts are scanned.
+func (q *Queries) UnsettledReceipts(ctx context.Context, arg UnsettledReceiptsParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, UnsettledReceipts, arg.Subscriber, arg.Excluded)
 	if err != nil {
 		return nil, err
 	}

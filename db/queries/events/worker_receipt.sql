@@ -10,17 +10,24 @@ SELECT EXISTS (
         AND r.subscriber = sqlc.arg(subscriber)::text
 );
 
--- name: ReceiptsOfDroppedTypes :many
+-- name: UnsettledReceipts :many
 -- Returns the events for which a subscriber has a receipt, and whose type matches its stored
--- patterns but none of new_patterns.
--- Index: outbox_pkey. The few receipts are scanned.
+-- patterns but none of `excluded`. Dead letters and replay requests are left out.
+-- Indexes: outbox_pkey, outbox_owed_pkey. The few receipts are scanned.
 SELECT r.outbox_id
 FROM events.outbox_receipt r
 JOIN events.outbox_subscriber s ON s.name = r.subscriber
 WHERE s.name = sqlc.arg(subscriber)::text
     AND (
         SELECT e.event_type LIKE ANY (s.patterns)
-            AND NOT e.event_type LIKE ANY (sqlc.arg(new_patterns)::text[])
+            AND NOT e.event_type LIKE ANY (sqlc.arg(excluded)::text[])
         FROM events.outbox e
         WHERE e.id = r.outbox_id
+            AND (s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
+    )
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_owed w
+        WHERE w.outbox_id = r.outbox_id
+            AND w.subscriber = s.name
+            AND (w.onward OR w.next_retry_at = 'infinity')
     );

@@ -87,14 +87,14 @@ func (e Editor) applyNewTypes(ctx context.Context, sub Subscriber, position *fai
 	return e.Queries.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: sub.Name, Ids: ids, Patterns: sub.Patterns, Reason: Unwanted})
 }
 
-// settleReceipts records the successes that a killed or fenced worker has left unwritten, for the
-// types that sub drops. Those events would otherwise seem to wait for the types' return.
-func (e Editor) settleReceipts(ctx context.Context, sub Subscriber) error {
-	ids, err := e.Queries.ReceiptsOfDroppedTypes(ctx, eventsdb.ReceiptsOfDroppedTypesParams{Subscriber: sub.Name, NewPatterns: sub.Patterns})
+// settleReceipts records the successes that a killed or fenced worker has left unwritten, except
+// for the event types that match the given patterns.
+func (e Editor) settleReceipts(ctx context.Context, name string, except []string) error {
+	ids, err := e.Queries.UnsettledReceipts(ctx, eventsdb.UnsettledReceiptsParams{Subscriber: name, Excluded: except})
 	if err != nil {
 		return err
 	}
-	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: sub.Name, Ids: ids, Finished: ids})
+	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: name, Ids: ids, Finished: ids})
 }
 
 // expandReplays turns a subscriber's replay requests into one owed row per event. A request covers

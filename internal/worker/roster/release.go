@@ -101,8 +101,9 @@ func (rel release) movesOf(name string) []move {
 // that it has had or waited for, unless they move.
 func (rel release) waiting(s snapshot, name string, types []string) periods.Set {
 	row, _ := s.subscriber(name)
-	wanted := s.lastPeriod(name).Waiting().Union(periods.NewSet(row.Types, nil))
-	return rel.unmoved(name, wanted.Without(periods.NewSet(types, nil)))
+	earlier := s.lastPeriod(name).Waiting().Without(periods.NewSet(types, nil))
+	// Unite the smallest sets, because a union can be too large: see [periods.Set].
+	return earlier.Union(rel.unmoved(name, periods.NewSet(row.Types, types)))
 }
 
 // lineage returns what later releases must know about a stored subscriber that becomes next.

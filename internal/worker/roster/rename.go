@@ -29,6 +29,11 @@ func (e Editor) Rename(ctx context.Context, group, name, newName string) error {
 	if err != nil {
 		return err
 	}
+	// A frozen handler may hold an uncommitted receipt under the new name. Renaming a receipt of
+	// the same event would wait for that handler.
+	if err := e.settleReceipts(ctx, name, []string{}); err != nil {
+		return err
+	}
 	return RenameRows(ctx, e.Queries, name, newName)
 }
 

@@ -201,7 +201,8 @@ func (t *takeover) adaptPage(ctx context.Context, c changes) (more bool, err err
 func (t *takeover) save(ctx context.Context, s snapshot, rel release) error {
 	c := t.compare(s)
 	for _, sub := range slices.Concat(c.retyped, c.behind) {
-		if err := t.settleReceipts(ctx, sub); err != nil {
+		// A handled event of a dropped type must not seem to wait for the type's return.
+		if err := t.settleReceipts(ctx, sub.Name, sub.Patterns); err != nil {
 			return err
 		}
 		if err := t.markPeriodsServed(ctx, s, sub.Name, sub.Types); err != nil {
