@@ -17,6 +17,12 @@ var stories = map[string]string{
 		start ledger=OrderA,Refund; publish Refund x; settle; stop old; publish Refund x; inspect;
 		start ledger=OrderA refunds=Refund; publish Refund x; settle; stop old`,
 
+	"a part of a dropped pattern moves": `start a=*; stop all; start a=Order*; stop all;
+		start a=OrderA b=Order*; stop all; start a=OrderA,Other b=Order*; publish OrderB x; inspect`,
+
+	"a merged subscriber is renamed again": `start a=Refund; stop all; start b=Refund;
+		publish Refund x; settle; stop all; rename a b; start c<b=Refund; inspect`,
+
 	"a late call": `start ledger=Refund mail=Refund; start mail=Refund;
 		stall Refund x before; settle; wake; stop new`,
 

@@ -35,8 +35,16 @@ func TestOf(t *testing.T) {
 
 func TestCapacity(t *testing.T) {
 	for _, c := range []struct{ size, subscribers, slots, lacking int }{
-		{1, 1, 1, 0}, {1, 2, 1, 2}, {2, 2, 1, 1}, {4, 1, 2, 0}, {4, 2, 2, 0}, {4, 3, 1, 0},
-		{4, 4, 1, 1}, {20, 10, 10, 0}, {20, 15, 5, 0}, {64, 8, 32, 0},
+		{1, 1, 1, 0},
+		{1, 2, 1, 2},
+		{2, 2, 1, 1},
+		{4, 1, 2, 0},
+		{4, 2, 2, 0},
+		{4, 3, 1, 0},
+		{4, 4, 1, 1},
+		{20, 10, 10, 0},
+		{20, 15, 5, 0},
+		{64, 8, 32, 0},
 	} {
 		share := newShare(c.size, c.subscribers)
 		for range c.size {
