@@ -62,7 +62,7 @@ func TestStoppages(t *testing.T) {
 			other: "invoice",
 			kind:  admin.ProblemDown,
 			holds: 10,
-			says:  []string{"moved to --group", "outbox group forget ''"},
+			says:  []string{"permanently gone", "outbox group forget ''"},
 		},
 		"a program differs": {standby: 2, kind: admin.ProblemDiffering, says: []string{"group bill", "a new group"}},
 		"a subscriber is missing": {

@@ -193,10 +193,10 @@ func (m *move) rollBackRelease() {
 	m.replaceWorker("worker")
 	m.awaitNewPayment()
 	m.publishRefundPastLedger()
-	m.awaitOutput("outbox status", "billing")
+	m.awaitOutput("outbox status", "forget-standby")
 
 	m.replaceWorker("worker-refunds")
-	m.awaitNewPayment()
+	m.awaitLedger(m.refunds[1:]...)
 	m.operate("outbox subscriber replay billing/ledger --since 1h")
 	m.awaitLedger(m.refunds...)
 
