@@ -51,6 +51,7 @@ type Payment struct{ Amount int }
 
 var (
 	invoice        Payment
+	book           outbox.Handler
 	PaymentOverdue = outbox.Define[Payment]("PaymentOverdue", "invoice")
 )
 
