@@ -60,7 +60,11 @@ func (r *replica) handler(name string) outbox.Handler {
 		_, err := tx.Exec(ctx, "INSERT INTO booked (event, subscriber, replica) VALUES ($1, $2, $3)", e.ID, name, r.number)
 		trap := r.trap.Load()
 		if trap.catches(e, beforeCommit) {
-			r.network.spare(tx.Conn().PgConn().Conn())
+			select {
+			case <-trap.opened: // The stall is over, and the next cut belongs to another one.
+			default:
+				r.network.spare(tx.Conn().PgConn().Conn())
+			}
 		}
 		trap.pass(e, beforeCommit)
 		trap.pass(e, withinCall)
