@@ -13,6 +13,8 @@ import (
 type Completion struct {
 	Subscriber string
 	Done       bool // whether the handler's transaction has recorded the delivery
+	// By is the handler that has set Done, or nil if that was not a [SelfCompleting] one.
+	By SelfCompleting
 	// Unconfirmed is the id of the transaction that has recorded the delivery, or 0 if that
 	// transaction is known to have committed. See [WithConfirmation].
 	Unconfirmed int64

@@ -246,3 +246,48 @@ func TestOnlyMiddlewareMayDropTheErrorOfTypedTx(t *testing.T) {
 	db = pgtest.Database(t)
 	attempt{}.check(t, db, outbox.TypedTx(db.Pool, fail), dropError)
 }
+
+// The receipt of the first handler makes the second one skip the event.
+func TestSecondTypedTxIsNotSkippedSilently(t *testing.T) {
+	t.Parallel()
+	refused := attempt{effects: 1, failure: "a subscriber of its own"}
+	for calls, want := range map[string]attempt{
+		"pgx sql":       refused,
+		"sql pgx":       refused,
+		"own pgx":       refused,
+		"pgx pgx":       {effects: 1}, // as a wrapper that retries does
+		"abandoned pgx": {effects: 1},
+	} {
+		t.Run(calls, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			own := func(end string) outbox.HandlerFunc {
+				return func(ctx context.Context, _ *outbox.Event) error {
+					tx, err := db.Pool.Begin(ctx)
+					if err != nil {
+						return err
+					}
+					return scriptedPGX(ctx, tx).run(ctx, db, script{stepComplete, stepBook, end})
+				}
+			}
+			handlers := map[string]outbox.Handler{
+				"own":       own(stepCommit),
+				"abandoned": own(stepRollback),
+				"pgx": outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ struct{}) error {
+					return scriptedPGX(ctx, tx).exec(stepBook)
+				}),
+				"sql": outbox.TypedSQLTx(openSQL(t, db), func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, _ struct{}) error {
+					return scriptedSQL(ctx, tx).exec(stepBook)
+				}),
+			}
+			want.check(t, db, outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+				for name := range strings.FieldsSeq(calls) {
+					if err := handlers[name].Handle(ctx, e); err != nil {
+						return err
+					}
+				}
+				return nil
+			}))
+		})
+	}
+}
