@@ -211,7 +211,7 @@ func (db *modelDB) settleOwed(p eventsdb.SettleParams) (written []eventsdb.Settl
 		d := db.findOwed(id, name)
 		switch plain := d.live() && !d.onward; {
 		case p.DelaysUs[i] == settle.DelayOfSuccess:
-			if plain {
+			if plain && p.OldCounts[i] >= 0 && p.OldCounts[i] <= d.retryCount {
 				db.deleteOwed(d)
 			}
 			continue

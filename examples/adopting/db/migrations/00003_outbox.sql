@@ -3461,6 +3461,15 @@ BEGIN
     -- other subscribers that have had its name.
     EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
         '= clock_timestamp()', '= (SELECT clock_timestamp())');
+    -- A late success must not end a later request for the event, such as a resend. An owed row is
+    -- newer than the fetch if there was none then, or one with more attempts. Only a receipt proves
+    -- that such a row has been served.
+    EXECUTE replace(pg_get_functiondef('events.outbox_settle'::regproc),
+        'NOT w.onward;',
+        $q$NOT w.onward
+                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                      SELECT FROM events.outbox_receipt c
+                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));$q$);
     -- A DELETE skips the backlog of a dropped type.
     EXECUTE replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
         'NOT EXISTS (SELECT FROM events.outbox_owed)',
@@ -3840,6 +3849,12 @@ DECLARE
 BEGIN
     EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
         '= (SELECT clock_timestamp())', '= clock_timestamp()');
+    EXECUTE replace(pg_get_functiondef('events.outbox_settle'::regproc),
+        $q$NOT w.onward
+                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                      SELECT FROM events.outbox_receipt c
+                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));$q$,
+        'NOT w.onward;');
     EXECUTE replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
         $q$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$q$,
         $q$s.group_name <> ''$q$);
