@@ -51,7 +51,8 @@ func (m *model) takeOver(r release) {
 	}
 	replacesLone := !m.named && len(m.release) == 1 && len(r) == 1
 	for _, s := range m.all() {
-		if s.running && !r.has(s.name) {
+		removed := s.running && !r.has(s.name)
+		if removed {
 			s.goMissing(replacesLone)
 			s.keepPatterns(m.release[s.name])
 		}
@@ -60,7 +61,7 @@ func (m *model) takeOver(r release) {
 		case s.running:
 			s.registered = true
 			clear(s.leftover)
-		case s.registered && s.isEmpty():
+		case removed && s.isEmpty():
 			s.unregister()
 		}
 		s.halted = s.paused && (s.halted || !r.subscribesLike(m.release))

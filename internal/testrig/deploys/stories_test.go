@@ -68,6 +68,10 @@ var stories = map[string]string{
 	"a pattern is partly moved and partly dropped": `start ledger=Refund mail=*;
 		start ledger=* mail=Order*; stop old; publish Refund x`,
 
+	"one of two removed givers keeps a retry": `start a=OrderA,Refund;
+		start a=OrderA b=Refund c=Refund; stop old; fail Refund x b; inspect;
+		start a=OrderA,Refund; stop old; inspect; forget-standby; stop all; start a=OrderA,Refund; inspect`,
+
 	"a pattern widens": `start ledger=OrderA; start ledger=Order*;
 		publish OrderB x; publish OrderA x; inspect; stop old`,
 
