@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
@@ -80,21 +78,6 @@ type stall struct {
 // begin starts a replica and publishes an event. It returns when the replica has stalled, has lost
 // its sessions, and cannot connect.
 func (s stall) begin(t *testing.T, db *pgtest.DB, group string) (resume func()) {
-	var cutOff atomic.Bool
-	config := db.Pool.Config()
-	dial := config.ConnConfig.DialFunc
-	config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		if cutOff.Load() {
-			return nil, errors.New("cut off")
-		}
-		return dial(ctx, network, address)
-	}
-	pool, err := pgxpool.NewWithConfig(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(pool.Close)
-
 	stalled := make(chan *outbox.Event, 1)
 	resumed := make(chan struct{})
 	book := outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ struct{}) error {
@@ -122,17 +105,20 @@ func (s stall) begin(t *testing.T, db *pgtest.DB, group string) (resume func()) 
 		}
 		return book.Handle(ctx, e)
 	}
-	startWorker(t, outbox.Config{Pool: pool, Group: group, Retry: dispatch.Ladder(1)}, func(w *outbox.Worker) {
+	proxy := db.Proxy(t)
+	config := outbox.Config{DatabaseURL: db.Through(t, proxy), Group: group, Retry: dispatch.Ladder(1)}
+	startWorker(t, config, func(w *outbox.Worker) {
 		w.Subscribe("Placed", "ledger", outbox.HandlerFunc(handle), outbox.Transactional())
 	})
 	db.Exec(t, "SELECT events.publish('order', 1, 'Placed', '{}')")
 	receive(t, stalled)
 
-	cutOff.Store(true)
+	proxy.Cut()
+	// Wait until the sessions have ended, and so have released their locks.
 	db.Exec(t, `SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
 		WHERE datname = current_database() AND application_name LIKE 'outbox%'`)
 	return sync.OnceFunc(func() {
-		cutOff.Store(false)
+		proxy.Heal()
 		close(resumed)
 	})
 }
