@@ -223,6 +223,27 @@ FOR EACH ROW
 WHEN (NEW.missing_since IS NULL AND NOT OLD.types <@ NEW.types)
 EXECUTE FUNCTION events.outbox_keep_dropped();
 
+-- The same ids as before. PostgreSQL cannot inline the SQL function, and so plans it in every
+-- transaction that publishes. PL/pgSQL keeps its plans.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.aggregate_id(aggregate_type TEXT, key TEXT) RETURNS UUID
+LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
+AS $$
+DECLARE
+    hash BYTEA;
+BEGIN
+    IF key ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN
+        RETURN key::uuid;
+    END IF;
+    hash := sha256(decode('5f247d1b53064155b2347b437821234e', 'hex')
+        || convert_to(aggregate_type || '/' || key, 'UTF8'));
+    hash := set_byte(hash, 6, get_byte(hash, 6) & 15 | 128);
+    hash := set_byte(hash, 8, get_byte(hash, 8) & 63 | 128);
+    RETURN encode(substring(hash FOR 16), 'hex')::uuid;
+END
+$$;
+-- +goose StatementEnd
+
 -- Roles keep their jobs. Workers insert subscribers, and both workers and operators update them.
 -- +goose StatementBegin
 DO $$
@@ -274,6 +295,18 @@ ALTER TABLE events.outbox_subscriber
     DROP registration, DROP known_types, DROP moved_types, DROP moved_except, DROP former_names;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
 ALTER TABLE events.outbox_period DROP backlog_to;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.aggregate_id(aggregate_type TEXT, key TEXT) RETURNS UUID
+LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE
+AS $$
+    SELECT CASE
+        WHEN key ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN key::uuid
+        ELSE encode(set_byte(set_byte(substring(hash FOR 16), 6, get_byte(hash, 6) & 15 | 128), 8, get_byte(hash, 8) & 63 | 128), 'hex')::uuid
+    END
+    FROM sha256(decode('5f247d1b53064155b2347b437821234e', 'hex') || convert_to(aggregate_type || '/' || key, 'UTF8')) AS hash
+$$;
+-- +goose StatementEnd
 
 -- +goose StatementBegin
 DO $$
