@@ -21,6 +21,8 @@ import (
 type Message struct {
 	Headers map[string]string
 	Body    string
+	// Partition is the Kafka partition.
+	Partition int32
 }
 
 // Broker is a running message broker, with functions that inspect it and inject faults.
@@ -36,8 +38,8 @@ type Broker struct {
 	// Allow prepares the server to accept events of the given aggregate types only, until the next
 	// call. The restriction is visible to a sink whose address omits ?create=true.
 	Allow func(t testing.TB, aggregateTypes ...string)
-	// Freeze suspends the server's process, and Thaw resumes it. Both are nil for Kafka and NATS,
-	// which normally run in the test's process.
+	// Freeze suspends the server's process, and Thaw resumes it. Both are nil for a server that
+	// runs in the test's process.
 	Freeze, Thaw func()
 	// Fill makes the server run out of storage for messages, and Drain frees the storage again.
 	Fill, Drain func(t testing.TB)

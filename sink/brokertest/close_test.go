@@ -90,9 +90,8 @@ type onBuffered func(*kgo.Record)
 
 func (f onBuffered) OnProduceRecordBuffered(r *kgo.Record) { f(r) }
 
-// The sink is closed between the first record of a batch and the flush. Whether the client still
-// attempts that record then depends on a select statement, so the test has several rounds.
-func TestKafkaCloseBeforeAFlush(t *testing.T) {
+// The sink is closed while it builds the records of a batch.
+func TestKafkaCloseBeforeSending(t *testing.T) {
 	t.Parallel()
 	b := startKafka(t)
 	withoutLeaks(t, func() {

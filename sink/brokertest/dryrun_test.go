@@ -52,7 +52,7 @@ func TestKafkaDryRun(t *testing.T) {
 	sender := "kafka://sender:secret@" + server
 	wantReady(t, sender+"/outbox.event.order", replicas)
 	wantReady(t, sender, "each event has a topic outbox.event.*", replicas)
-	wantNotReady(t, sender+"/other", "no topic is called other")
+	wantNotReady(t, sender+"/other", "may not access topic other")
 	wantNotReady(t, "kafka://inbox:secret@"+server, "may not write to topic outbox.event.*")
 
 	b := startKafka(t)

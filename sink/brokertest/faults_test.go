@@ -311,6 +311,10 @@ func TestOutages(t *testing.T) {
 		for name, start := range Brokers {
 			t.Run(fault+"/"+name, func(t *testing.T) {
 				t.Parallel()
+				start := start
+				if fault == "full" && name == "kafka" {
+					start = startFakeKafka // Apache Kafka exits when its disk is full, as in "away"
+				}
 				b := start(t)
 				if fault == "frozen" && b.Freeze == nil {
 					t.Skip("it runs in this process")

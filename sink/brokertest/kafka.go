@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/outbox/outbox/sink/brokertest/kraft"
 )
 
 // listener reports the broker's advertised address, if it has one, instead of its own.
@@ -32,8 +34,16 @@ func (l listener) Addr() net.Addr {
 	return addr
 }
 
-// startKafka runs franz-go's broker, which keeps its data over a restart.
+// startKafka runs Apache Kafka if a release is requested, and otherwise the simulator.
 func startKafka(t testing.TB) *Broker {
+	if kraft.Requested() != "" {
+		return RealKafka(t, kraft.Options{})
+	}
+	return startFakeKafka(t)
+}
+
+// startFakeKafka runs franz-go's simulator, which keeps its data over a restart.
+func startFakeKafka(t testing.TB) *Broker {
 	dir := t.TempDir()
 	port := freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)
@@ -121,7 +131,7 @@ func readKafka(t testing.TB, server, prefix string) (list []Message) {
 	for n := countRecords(ctx, t, client, prefix); len(list) < n; {
 		must(t, ctx.Err())
 		for r := range client.PollFetches(ctx).RecordsAll() {
-			m := Message{Headers: map[string]string{}, Body: string(r.Value)}
+			m := Message{Headers: map[string]string{}, Body: string(r.Value), Partition: r.Partition}
 			for _, h := range r.Headers {
 				m.Headers[h.Key] = string(h.Value)
 			}

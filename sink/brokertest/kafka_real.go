@@ -2,8 +2,13 @@ package brokertest
 
 import (
 	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -32,10 +37,17 @@ func RealKafka(t testing.TB, o kraft.Options) *Broker {
 	}
 	b.Start = func() {
 		node.Settings = append(settings, "advertised.listeners=OPEN://"+node.Address+",LOGIN://"+cmp.Or(b.advertised, b.server))
-		if b.Password != "" {
-			const jaas = "listener.name.login.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_outbox=%q;"
-			node.Settings = append(node.Settings, protocols+"SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", fmt.Sprintf(jaas, b.Password))
+		protocol := "PLAINTEXT"
+		if b.secure != nil {
+			protocol = "SSL"
+			node.Settings = append(node.Settings, tlsSettings(t, b.secure)...)
 		}
+		if b.Password != "" {
+			protocol = "SASL_" + protocol
+			const jaas = "listener.name.login.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_outbox=%q;"
+			node.Settings = append(node.Settings, "sasl.enabled.mechanisms=PLAIN", fmt.Sprintf(jaas, b.Password))
+		}
+		node.Settings = append(node.Settings, protocols+protocol)
 		node.Start()
 	}
 	b.Allow = func(t testing.TB, aggregateTypes ...string) { // Existing topics are kept.
@@ -48,4 +60,22 @@ func RealKafka(t testing.TB, o kraft.Options) *Broker {
 		}
 	}
 	return b
+}
+
+// tlsSettings makes the listener LOGIN present the first certificate chain of config, and require
+// a client certificate from the same authority.
+func tlsSettings(t testing.TB, config *tls.Config) []string {
+	key, err := x509.MarshalPKCS8PrivateKey(config.Certificates[0].PrivateKey)
+	must(t, err)
+	text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
+	for _, certificate := range config.Certificates[0].Certificate {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})...)
+	}
+	file := filepath.Join(t.TempDir(), "broker.pem")
+	must(t, os.WriteFile(file, text, 0o600))
+	return []string{
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + file,
+		"ssl.truststore.type=PEM", "ssl.truststore.location=" + file,
+		"listener.name.login.ssl.client.auth=required",
+	}
 }

@@ -55,7 +55,7 @@ func kafkaAt(t *testing.T, server string) *Broker {
 func TestKafkaLowLimit(t *testing.T) {
 	t.Parallel()
 	for _, tells := range []bool{true, false} {
-		fake := startKafka(t)
+		fake := startFakeKafka(t)
 		var tooLarge atomic.Bool
 		fake.kafka.Control(func(request kmsg.Request) (kmsg.Response, error, bool) {
 			fake.kafka.KeepControl()
@@ -89,48 +89,6 @@ func TestKafkaSendsNothingAfterARefusedRecord(t *testing.T) {
 	wantError(t, sendAll(t, open(t, b.Address), events...)[50], "MESSAGE_TOO_LARGE")
 	checkArrived(t, b.Read(t), 50)
 	must(t, open(t, b.Address+"?compression=zstd").Handle(t.Context(), events[50])) // the limit counts compressed bytes
-}
-
-// earlySender is a hook that makes the newest client send before it gets a certain record. The
-// client does so by itself if the goroutine of its last flush is still running.
-type earlySender struct {
-	before string // the value of the record
-	client atomic.Pointer[kgo.Client]
-	sent   atomic.Bool
-}
-
-func (h *earlySender) OnNewClient(client *kgo.Client) { h.client.Store(client) }
-
-func (h *earlySender) OnProduceRecordBuffered(r *kgo.Record) {
-	if string(r.Value) != h.before || h.sent.Load() {
-		return
-	}
-	h.sent.Store(true)
-	// The flush ends sooner only if the client learns of the refusal, which it must not do yet.
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
-	defer cancel()
-	_ = h.client.Load().Flush(ctx)
-}
-
-func TestKafkaClientSendsBeforeItHasAllRecords(t *testing.T) {
-	t.Parallel()
-	fake := startKafka(t)
-	// The sink does not learn the topic's limit, so it does not send the large record alone.
-	fake.kafka.ControlKey(int16(kmsg.DescribeConfigs), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		fake.kafka.KeepControl()
-		return request.ResponseKind(), nil, true
-	})
-	b := kafkaAt(t, fake.server)
-	events := numbered(10, 1, "order")
-	events[5].Data = []byte(`"` + strings.Repeat("x", 30000) + `"`)
-	hook := &earlySender{before: string(events[6].Data)}
-	s, _ := openWith(t, b.Address, kafka.SchemeWith(kgo.WithHooks(hook)))
-
-	wantError(t, sendAll(t, s, events...)[5], "MESSAGE_TOO_LARGE")
-	checkArrived(t, b.Read(t), 5)
-	if !hook.sent.Load() {
-		t.Error("the client was not made to send early")
-	}
 }
 
 func TestKafkaTopicMadeAgain(t *testing.T) {

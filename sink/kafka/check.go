@@ -1,12 +1,16 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
 	"regexp"
 	"slices"
+	"strings"
+	"sync"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/outbox/outbox/sink/internal/broker"
@@ -15,17 +19,21 @@ import (
 // legalTopic matches the names that Kafka allows.
 var legalTopic = regexp.MustCompile(fmt.Sprintf(`^[a-zA-Z0-9._-]{1,%d}$`, maxTopicBytes))
 
-// Check verifies that a broker responds and accepts the credentials, and that the user may write to
-// at least one matching topic. If the topic name has a placeholder, the topics of some events can
-// still be missing.
+// Check verifies that each broker responds at its advertised address and accepts the credentials,
+// and that the user may write to at least one matching topic. If the topic name has a placeholder,
+// the topics of some events can still be missing.
 func (s *Sink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
+	if !legalTopic.MatchString(s.topic.Pattern("_")) {
+		return s.invalidTopic()
+	}
 	topics, err := s.findTopics(ctx)
 	if err != nil {
 		return err
 	}
-	if len(topics) == 0 && !legalTopic.MatchString(s.topic.Pattern("_")) {
-		return fmt.Errorf("%s: invalid topic name: use up to %d characters from a-z, A-Z, 0-9, ., _ and -", s, maxTopicBytes)
+	err = s.checkBrokers(ctx)
+	if err != nil {
+		return fmt.Errorf("connect to %s: %w", s.name, s.describeConnError(err))
 	}
 	pattern := s.topic.Pattern("*")
 	if len(topics) > 0 && !slices.ContainsFunc(topics, maybeWritable) {
@@ -51,17 +59,7 @@ func (s *Sink) Unchecked() []string { return s.unchecked.List() }
 // findTopics returns the existing topics that match the address. It returns an error if there are
 // none, unless the option create is set.
 func (s *Sink) findTopics(ctx context.Context) ([]kmsg.MetadataResponseTopic, error) {
-	client := s.clients.shared.Load()
-	// Ping fails fast, because the client does not retry it like other requests.
-	err := broker.Within(ctx, func() error { return client.Ping(ctx) })
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", s.name, s.describeConnError(err))
-	}
-
-	// List all topics. A request for one topic by name could make the broker create it.
-	request := kmsg.NewPtrMetadataRequest()
-	request.IncludeTopicAuthorizedOperations = true
-	response, err := request.RequestWith(ctx, client)
+	response, err := s.metadata(ctx, kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", s.name, s.describeConnError(err))
 	}
@@ -70,11 +68,56 @@ func (s *Sink) findTopics(ctx context.Context) ([]kmsg.MetadataResponseTopic, er
 		matches, _ := path.Match(pattern, *topic.Topic)
 		return !matches
 	})
-	if len(topics) == 0 && !s.create {
-		return nil, fmt.Errorf("%s: no topic is called %s: create one, for example by kafka-topics.sh --create --topic %s, or add ?create=true to the address",
-			s, pattern, s.topic.Pattern("order"))
+	if len(topics) == 0 {
+		return nil, s.explainNoTopic(ctx, pattern)
 	}
 	return topics, nil
+}
+
+// explainNoTopic returns the reason why no topic matches, or nil if the brokers are to create one.
+func (s *Sink) explainNoTopic(ctx context.Context, pattern string) error {
+	if !legalTopic.MatchString(strings.ReplaceAll(pattern, "*", "_")) {
+		return s.invalidTopic()
+	}
+	// The list of all topics omits those that the user may not see. A request by name tells.
+	example := strings.ReplaceAll(pattern, "*", "order")
+	response, err := s.metadata(ctx, kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &example}}})
+	forbidden := err == nil && len(response.Topics) == 1 && response.Topics[0].ErrorCode == kerr.TopicAuthorizationFailed.Code
+	switch {
+	case forbidden && example == pattern:
+		return fmt.Errorf("%s: the user may not access topic %s: a sink needs the permission Write, and an inbox Read", s, pattern)
+	case s.create:
+		return nil
+	case forbidden:
+		return fmt.Errorf("%s: the user may not access any existing topic %s: a sink needs the permission Write, and an inbox Read", s, pattern)
+	}
+	return fmt.Errorf("%s: no topic is called %s: create one with ?create=true in the address, or run: %s", s, pattern, s.createCommand(example))
+}
+
+func (s *Sink) invalidTopic() error {
+	return fmt.Errorf("%s: invalid topic name: use up to %d characters from a-z, A-Z, 0-9, ., _ and -", s, maxTopicBytes)
+}
+
+// checkBrokers connects to each broker at the address that it advertises, which is where records go.
+func (s *Sink) checkBrokers(ctx context.Context) error {
+	noTopics := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
+	response, err := s.metadata(ctx, noTopics)
+	if err != nil {
+		return err
+	}
+	errs := make([]error, len(response.Brokers))
+	var group sync.WaitGroup
+	for i, b := range response.Brokers {
+		group.Go(func() {
+			request := noTopics
+			_, err := s.client.Broker(int(b.NodeID)).Request(ctx, &request)
+			if err != nil {
+				errs[i] = &brokerError{broker: node{b.NodeID, b.Host, b.Port}, err: err}
+			}
+		})
+	}
+	group.Wait()
+	return cmp.Or(errs...)
 }
 
 // allows reports whether the broker lists operation among the user's authorized operations.

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/sink"
@@ -26,7 +29,12 @@ var (
 	// topicErrors affect only one topic or partition.
 	topicErrors = []error{
 		kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend,
-		kerr.LeaderNotAvailable, kerr.NotLeaderForPartition, kerr.UnknownTopicID,
+		kerr.LeaderNotAvailable, kerr.NotLeaderForPartition, kerr.UnknownTopicID, kerr.RequestTimedOut,
+	}
+	// sequenceErrors mean that the broker expects other numbers from the producer.
+	sequenceErrors = []error{
+		kerr.OutOfOrderSequenceNumber, kerr.DuplicateSequenceNumber, kerr.UnknownProducerID,
+		kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping,
 	}
 )
 
@@ -38,31 +46,61 @@ func isAny(err error, list []error) bool {
 // cluster. Pass one of [recordErrors] only if r was sent alone, since another record of the batch
 // could otherwise be the cause.
 func (s *Sink) classify(r *kgo.Record, err error) error {
+	unreachable, _ := errors.AsType[*brokerError](err)
 	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, context.DeadlineExceeded) && unreachable == nil:
+		return dispatch.Unavailable(fmt.Errorf("produce to %s: no broker has confirmed it within %s", s.name, deliveryTimeout))
+	case unreachable != nil && unreachable.othersAnswer:
+		return dispatch.Blocked(fmt.Errorf("produce to %s: topic %s: %w", s.name, r.Topic, s.describeConnError(err)))
+	case errors.Is(err, kerr.UnknownTopicOrPartition) && s.create:
+		return dispatch.Blocked(fmt.Errorf("produce to %s: topic %s is still being created, or auto.create.topics.enable is off; in that case run: %s", s.name, r.Topic, s.createCommand(r.Topic)))
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
-		return dispatch.Blocked(fmt.Errorf("produce to %s: topic %s does not exist: create it, for example by kafka-topics.sh --create --topic %[2]s, or add ?create=true to the address", s.name, r.Topic))
+		return dispatch.Blocked(fmt.Errorf("produce to %s: topic %s does not exist: create it with ?create=true in the address, or run: %s", s.name, r.Topic, s.createCommand(r.Topic)))
+	case errors.Is(err, kerr.TopicAuthorizationFailed) && s.create:
+		return dispatch.Blocked(fmt.Errorf("produce to %s: the user may not write to topic %s, or may not create it: %w", s.name, r.Topic, err))
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return dispatch.Blocked(fmt.Errorf("produce to %s: the user may not write to topic %s: %w", s.name, r.Topic, err))
 	case isAny(err, topicErrors):
 		return dispatch.Blocked(fmt.Errorf("produce to %s: topic %s: %w", s.name, r.Topic, err))
 	case isAny(err, sizeErrors):
 		return dispatch.Undeliverable(fmt.Errorf("produce to %s: the message has %d bytes, more than topic %s allows (max.message.bytes): %w", s.name, recordSize(r), r.Topic, err))
+	case errors.Is(err, kerr.InvalidTimestamp) && !s.useSendTime:
+		return fmt.Errorf("produce to %s: topic %s refuses the time when the event occurred; use ?timestamp=sent: %w", s.name, r.Topic, err)
 	case isAny(err, recordErrors):
 		return fmt.Errorf("produce to %s: %w", s.name, err)
 	}
 	return dispatch.Unavailable(fmt.Errorf("produce to %s: %w", s.name, s.describeConnError(err)))
 }
 
-// quickPing returns the connection error if a ping fails within a second, and nil otherwise. Other
-// requests hide that error, because the client retries them.
-func (s *Sink) quickPing(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-	defer cancel()
-	err := s.clients.shared.Load().Ping(ctx)
-	if ctx.Err() == nil {
-		return err
+// brokerError is the failure of a request to a broker's advertised address.
+type brokerError struct {
+	broker node
+	err    error
+	// othersAnswer is true if the failure concerns only this broker's partitions.
+	othersAnswer bool
+}
+
+func (e *brokerError) Error() string { return e.err.Error() }
+func (e *brokerError) Unwrap() error { return e.err }
+
+func (s *Sink) createCommand(topic string) string {
+	return "kafka-topics.sh --create --topic " + topic + " " + s.toolFlags
+}
+
+func toolFlags(a *sink.Address) string {
+	hosts := slices.Clone(a.Hosts)
+	for i, host := range hosts {
+		if _, _, err := net.SplitHostPort(host); err != nil {
+			hosts[i] += ":9092"
+		}
 	}
-	return nil
+	flags := "--bootstrap-server " + strings.Join(hosts, ",")
+	if a.Scheme == "kafkas" || a.User.Username() != "" {
+		flags += " --command-config admin.properties"
+	}
+	return flags
 }
 
 // quota records until when the brokers throttle this client.
@@ -84,15 +122,35 @@ func (s *Sink) checkQuota() error {
 	return nil
 }
 
+// login records whether a broker has closed the connection in response to the latest credentials.
+// Some compatible brokers refuse a login that way. Kafka itself responds with an error.
+type login struct{ cutOff atomic.Bool }
+
+// OnBrokerRead implements [kgo.HookBrokerRead].
+func (l *login) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
+	if key == kmsg.SASLAuthenticate.Int16() {
+		l.cutOff.Store(errors.Is(err, io.EOF))
+	}
+}
+
 // describeConnError replaces a connection or login error with a message that an operator can act
 // on.
 func (s *Sink) describeConnError(err error) error {
+	if e, ok := errors.AsType[*brokerError](err); ok {
+		address := net.JoinHostPort(e.broker.host, fmt.Sprint(e.broker.port))
+		return fmt.Errorf("broker %d at its advertised address %s: %w", e.broker.id, address, s.describeConnError(e.err))
+	}
 	_, closedAtOnce := errors.AsType[*kgo.ErrFirstReadEOF](err)
 	switch {
 	case closedAtOnce:
 		return errors.New("the broker closes each new connection: is it up, and does it want TLS (kafkas://) or a login (user:password@)?")
-	case errors.Is(err, kerr.SaslAuthenticationFailed), s.hasLogin && errors.Is(err, io.EOF):
-		// Kafka reports a failed login, but some compatible brokers just close the connection.
+	case errors.Is(err, io.EOF) && s.login.cutOff.Load():
+		return errors.New("the connection was closed after the password: the broker is stopping, or refuses the login")
+	case errors.Is(err, kerr.UnsupportedSaslMechanism):
+		return fmt.Errorf("the broker wants another kind of login: set ?sasl= to plain, scram-sha-256 or scram-sha-512: %w", err)
+	case errors.Is(err, kerr.IllegalSaslState):
+		return fmt.Errorf("the broker expects no login on this port: %w", err)
+	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Errorf("the broker refuses the login: check the user, the password and the option sasl of the address: %w", err)
 	}
 	return sink.Broken(err)

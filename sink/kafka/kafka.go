@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -27,6 +26,9 @@ var Scheme = SchemeWith()
 
 // SchemeWith returns [Scheme] with additional client options, such as kgo.SASL for AWS IAM or
 // OAUTHBEARER. They are applied after the options from the address.
+//
+// The sink forms its record batches itself, so the client's options for lingering, buffering and
+// retrying records have no effect. Partitioners, compressors, acks and hooks do.
 func SchemeWith(opts ...kgo.Opt) sink.Scheme {
 	return sink.Scheme{
 		Names:   []string{"kafka", "kafkas"},
@@ -46,7 +48,7 @@ func SchemeWith(opts ...kgo.Opt) sink.Scheme {
 
 const (
 	defaultTopic = "outbox.event.{aggregate_type}" // the same as in Debezium's outbox router
-	// deliveryTimeout limits one delivery, including the client's retries.
+	// deliveryTimeout limits one delivery, including its retries.
 	deliveryTimeout = 20 * time.Second
 	dialTimeout     = 10 * time.Second
 	maxTopicBytes   = 249 // Kafka's limit for a topic name
@@ -55,21 +57,25 @@ const (
 // Sink produces each event as a Kafka record. The record's key is the aggregate id, so all events
 // of an aggregate go to one partition, in order.
 type Sink struct {
-	clients     *clients
+	client      *kgo.Client
+	cancel      context.CancelFunc // cancels the client's requests
+	options     *producerOptions
 	topic       message.Template
 	maxBytes    int
 	create      bool
-	hasLogin    bool // whether the address has a user
+	toolFlags   string // the flags with which Kafka's command-line tools reach the brokers
 	form        message.Form
 	name        string
 	useSendTime bool
 	log         zerolog.Logger
 
-	logged repeats.Log
-	watch  broker.Watch
-	// topics caches a [topicInfo] by name. An entry is removed when a record for it fails.
-	topics sync.Map
-	quota  quota
+	logged   repeats.Log
+	watch    broker.Watch
+	queue    queue
+	topics   topicCache
+	failures failures
+	quota    quota
+	login    login
 
 	unchecked broker.Unchecked
 }
@@ -88,26 +94,25 @@ func open(a *sink.Address, source string, userOpts []kgo.Opt) (*Sink, error) {
 	compression := a.Choice("compression", "none", "gzip", "snappy", "lz4", "zstd")
 
 	s, err := connect(a, userOpts,
-		// With 64 handlers, waiting to fill a batch cuts throughput from 53,000 events/s to 5,700.
-		kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(codecs[compression]),
 		kgo.ProducerBatchMaxBytes(int32(max(maxBytes, 1))),
-		// Without this option the client waits forever for the response to a sent record, and an
-		// outage is never reported. With it, events can be duplicated but not reordered.
-		kgo.AllowIdempotentProduceCancellation(),
-		// RecordDeliveryTimeout is not usable. It counts from the record's timestamp, and an event
-		// can have waited in the outbox for a long time.
 		kgo.ProduceRequestTimeout(5*time.Second),
-		kgo.UnknownTopicRetries(1),
-		// With limited retries a record fails with the broker's error, and not with a timeout.
-		kgo.RecordRetries(5),
+		kgo.MetadataMaxAge(topicRefreshInterval),
 	)
-	if err == nil {
-		s.maxBytes = maxBytes
-		s.form = form
-		s.useSendTime = useSendTime
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+	s.maxBytes = maxBytes
+	s.form = form
+	s.useSendTime = useSendTime
+	s.options = producerOptionsOf(s.client)
+	s.topics.byName = make(map[string]*topicInfo)
+	s.queue.producers = make(chan *producer, maxDeliveries)
+	for range maxDeliveries {
+		s.queue.producers <- new(producer)
+	}
+	go s.keepTopicsFresh()
+	return s, nil
 }
 
 // connect returns a Sink with only the settings that sinks and sources share. userOpts come from
@@ -118,10 +123,10 @@ func connect(a *sink.Address, userOpts []kgo.Opt, opts ...kgo.Opt) (*Sink, error
 		name = defaultTopic
 	}
 	topic, topicErr := message.ParseTemplate(name)
-	s := &Sink{topic: topic, create: a.Yes("create"), name: a.String(), log: a.Log}
+	s := &Sink{topic: topic, create: a.Yes("create"), name: a.String(), toolFlags: toolFlags(a), log: a.Log}
 
 	opts = append(opts,
-		kgo.SeedBrokers(a.Hosts...), kgo.ClientID("outbox"), kgo.WithHooks(&s.quota),
+		kgo.SeedBrokers(a.Hosts...), kgo.ClientID("outbox"), kgo.WithHooks(&s.quota, &s.login),
 		// This finds a new partition leader after 1.5 s instead of 15 s.
 		kgo.MetadataMinAge(500*time.Millisecond),
 		kgo.RequestTimeoutOverhead(5*time.Second),
@@ -137,7 +142,6 @@ func connect(a *sink.Address, userOpts []kgo.Opt, opts ...kgo.Opt) (*Sink, error
 	mechanism := a.Choice("sasl", "plain", "scram-sha-256", "scram-sha-512")
 	credentials := a.FreshCredentials()
 	if a.User.Username() != "" {
-		s.hasLogin = true
 		opts = append(opts, kgo.SASL(saslMechanism(mechanism, credentials)))
 	}
 
@@ -145,8 +149,11 @@ func connect(a *sink.Address, userOpts []kgo.Opt, opts ...kgo.Opt) (*Sink, error
 		return nil, err
 	}
 	broker.WarnOfOrder(a, name)
-	var err error
-	s.clients, err = newClients(append(opts, userOpts...))
+	ctx, cancel := context.WithCancel(context.Background())
+	opts = append(opts, userOpts...)
+	client, err := kgo.NewClient(append(opts, kgo.WithContext(ctx))...)
+	s.client = client
+	s.cancel = cancel
 	return s, err
 }
 
@@ -210,7 +217,8 @@ func recordSize(r *kgo.Record) int {
 // Close closes the connections. Deliveries that still wait for a broker fail, as do later ones.
 func (s *Sink) Close() {
 	s.watch.Close()
-	broker.Close(s.clients.close)
+	s.cancel() // otherwise the client waits a second for an unavailable broker
+	broker.Close(s.client.Close)
 }
 
 // String returns the address without credentials and options.

@@ -65,7 +65,7 @@ func receive(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return message.NewSource(a, "ce_", &reader{brokers, brokers.clients.shared.Load()}), nil
+	return message.NewSource(a, "ce_", &reader{brokers, brokers.client}), nil
 }
 
 // Connect verifies that a broker is reachable and that a matching topic exists.

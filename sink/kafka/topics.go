@@ -1,8 +1,11 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
-	"strconv"
+	"maps"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -10,90 +13,144 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// defaultRetention is Kafka's default for retention.ms.
-const defaultRetention = 7 * 24 * time.Hour
+// node is a broker with its advertised address.
+type node struct {
+	id   int32
+	host string
+	port int32
+}
 
-// topicInfo holds the state and the limits of a topic, as reported by the brokers.
+// topicInfo is a snapshot of a topic, as reported by a broker.
 type topicInfo struct {
 	// err is the reason why the topic is unusable, or nil.
 	err error
-	// maxBytes is the topic's max.message.bytes, which limits a whole batch.
-	maxBytes int
-	// retention is zero if the timestamp that the sink sets does not affect a record's deletion.
-	retention time.Duration
+	id  [16]byte
+	// leaders has an entry for each partition, which is zero while the partition has no leader.
+	leaders []node
+	settings
 }
 
-// describeTopic returns the cached information about a topic, or queries the brokers.
-func (s *Sink) describeTopic(ctx context.Context, name string) topicInfo {
-	if known, ok := s.topics.Load(name); ok {
-		return known.(topicInfo)
+// hasPartitionsOf reports whether each key has the same partition in both snapshots.
+func (t *topicInfo) hasPartitionsOf(other *topicInfo) bool {
+	return t.id == other.id && len(t.leaders) == len(other.leaders)
+}
+
+// topicCache holds the usable topics that the sink has sent to.
+type topicCache struct {
+	mu     sync.Mutex
+	byName map[string]*topicInfo
+}
+
+func (c *topicCache) get(name string) *topicInfo {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byName[name]
+}
+
+func (c *topicCache) names() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Keys(c.byName))
+}
+
+// update stores a snapshot, and returns the one to use. A topic never loses partitions, so a
+// snapshot with fewer is from a broker that lags, and would move keys back.
+func (c *topicCache) update(name string, t *topicInfo) *topicInfo {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	known := c.byName[name]
+	switch {
+	case t.err != nil:
+		delete(c.byName, name)
+	case known != nil && t.id == known.id && t.id != [16]byte{} && len(t.leaders) < len(known.leaders):
+		return known
+	default:
+		c.byName[name] = t
 	}
-	t := topicInfo{err: s.checkTopic(ctx, name), maxBytes: s.maxBytes, retention: defaultRetention}
-	if t.err != nil {
-		return t
-	}
-	settings := s.topicSettings(ctx, name)
-	if n, err := strconv.Atoi(settings["max.message.bytes"]); err == nil {
-		t.maxBytes = n
-	}
-	if text, ok := settings["retention.ms"]; ok {
-		retention, _ := time.ParseDuration(text + "ms") // 0 if it overflows a Duration
-		t.retention = max(retention, 0)
-	}
-	if settings["message.timestamp.type"] == "LogAppendTime" || settings["cleanup.policy"] == "compact" {
-		t.retention = 0
-	}
-	s.topics.Store(name, t)
 	return t
 }
 
-// checkTopic returns an error if a topic is missing or forbidden. Producing to such a topic would
-// make the client retry, and delay the other records of the delivery.
-func (s *Sink) checkTopic(ctx context.Context, name string) error {
-	if err := ctx.Err(); err != nil {
-		return err
+// expireSettings makes the next refresh read a topic's settings again.
+func (c *topicCache) expireSettings(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if known := c.byName[name]; known != nil {
+		expired := *known
+		expired.readAt = time.Time{}
+		c.byName[name] = &expired
 	}
-	if err := s.quickPing(ctx); err != nil {
-		return err
-	}
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-	request.AllowAutoTopicCreation = s.create
-	response, err := request.RequestWith(ctx, s.clients.shared.Load())
-	if err != nil || len(response.Topics) == 0 {
-		return err
-	}
-	err = kerr.ErrorForCode(response.Topics[0].ErrorCode)
-	if s.create && kerr.IsRetriable(err) {
-		return nil // the brokers are creating it
-	}
-	return err
 }
 
-// topicSettings returns a topic's configuration. The result is empty if the request fails or the
-// user may not read the configuration.
-func (s *Sink) topicSettings(ctx context.Context, name string) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	request := kmsg.NewPtrDescribeConfigsRequest()
-	request.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}}
-	response, err := request.RequestWith(ctx, s.clients.shared.Load())
-	if err != nil || len(response.Resources) == 0 {
-		return nil
-	}
-	settings := make(map[string]string)
-	for _, c := range response.Resources[0].Configs {
-		if c.Value != nil {
-			settings[c.Name] = *c.Value
+// describeTopics returns a snapshot of each topic, from the cache if that has them all.
+func (s *Sink) describeTopics(ctx context.Context, names []string) map[string]*topicInfo {
+	topics := make(map[string]*topicInfo, len(names))
+	for _, name := range names {
+		topics[name] = s.topics.get(name)
+		if topics[name] == nil || ctx.Err() != nil {
+			return s.refreshTopics(ctx, names, s.create)
 		}
 	}
-	return settings
+	return topics
 }
 
-// warnOfAge logs a warning if a record is already older than half of its topic's retention.
-func (s *Sink) warnOfAge(r *kgo.Record, t topicInfo, now time.Time) {
-	if t.retention > 0 && now.Sub(r.Timestamp) > t.retention/2 && !s.logged.Lately(r.Topic, now) {
-		s.log.Warn().Stringer("sink", s).Str("topic", r.Topic).Stringer("retention", t.retention).
-			Msg("old_timestamp: Kafka can delete old events before they are read; use ?timestamp=sent")
+// keepTopicsFresh notices added partitions and changed settings, until the sink is closed.
+func (s *Sink) keepTopicsFresh() {
+	ctx := s.client.Context()
+	for ctx.Err() == nil {
+		if names := s.topics.names(); len(names) > 0 {
+			s.refreshTopics(ctx, names, false)
+		}
+		sleep(ctx, s.client.OptValue(kgo.MetadataMaxAge).(time.Duration))
 	}
+}
+
+// refreshTopics asks the brokers for a snapshot of each topic.
+func (s *Sink) refreshTopics(ctx context.Context, names []string, create bool) map[string]*topicInfo {
+	request := kmsg.MetadataRequest{AllowAutoTopicCreation: create}
+	for _, name := range names {
+		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	response, err := s.metadata(ctx, request)
+	topics := make(map[string]*topicInfo, len(names))
+	for _, name := range names {
+		topics[name] = &topicInfo{err: cmp.Or[error](err, kerr.UnknownTopicOrPartition)}
+	}
+	if err != nil {
+		return topics
+	}
+
+	nodes := make(map[int32]node)
+	for _, b := range response.Brokers {
+		nodes[b.NodeID] = node{b.NodeID, b.Host, b.Port}
+	}
+	for _, topic := range response.Topics {
+		topics[*topic.Topic] = newTopicInfo(topic, nodes)
+	}
+	s.addSettings(ctx, topics)
+	for name, t := range topics {
+		topics[name] = s.topics.update(name, t)
+	}
+	return topics
+}
+
+func newTopicInfo(topic kmsg.MetadataResponseTopic, nodes map[int32]node) *topicInfo {
+	if topic.ErrorCode != 0 || len(topic.Partitions) == 0 {
+		return &topicInfo{err: cmp.Or[error](kerr.ErrorForCode(topic.ErrorCode), kerr.LeaderNotAvailable)}
+	}
+	leaders := make(map[int32]node)
+	for _, p := range topic.Partitions {
+		leaders[p.Partition] = nodes[p.Leader]
+	}
+	t := &topicInfo{id: topic.TopicID}
+	for number := range int32(len(leaders)) {
+		t.leaders = append(t.leaders, leaders[number])
+	}
+	return t
+}
+
+func (s *Sink) metadata(ctx context.Context, request kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+	return askAny(ctx, s.client, func(ctx context.Context, to kmsg.Requestor) (*kmsg.MetadataResponse, error) {
+		own := request // the client sets its version
+		return own.RequestWith(ctx, to)
+	})
 }

@@ -1,0 +1,181 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// delivery sends records by one rule: a partition gets its next record batch only when the result
+// of the previous one is known. Kafka stores a batch whole or not at all, so a record never
+// overtakes an earlier one. Concurrent deliveries have different aggregates.
+//
+// The client's Produce cannot keep that rule. It chooses where a batch ends, has several in flight,
+// and relies on sequence numbers, which a broker does not check once it has forgotten a producer.
+type delivery struct {
+	sink     *Sink
+	producer *producer
+	records  []*outgoing // those without a result
+	backoff  time.Duration
+	done     chan struct{}
+}
+
+func (d *delivery) run(ctx context.Context) {
+	d.dropDone()
+	for len(d.records) > 0 {
+		batches := d.nextBatches(ctx)
+		if len(batches) == 0 {
+			d.pause(ctx)
+		} else {
+			d.producer.register(ctx, d.sink)
+		}
+		for _, b := range batches {
+			b.encode(d.producer, d.sink.options.compressor)
+		}
+		for len(batches) > 0 {
+			d.sink.send(ctx, batches)
+			batches = d.settle(ctx, batches)
+		}
+		d.dropDone()
+	}
+}
+
+// dropDone removes the records that have a result. A failure extends to the later records of its
+// aggregate.
+func (d *delivery) dropDone() {
+	for _, o := range d.records {
+		if !o.isDone() && o.previous != nil && o.previous.isDone() && o.previous.err != nil {
+			o.err = o.previous.err
+		}
+	}
+	d.records = slices.DeleteFunc(d.records, (*outgoing).isDone)
+}
+
+// nextBatches returns at most one batch for each partition, with its leading records. It fails the
+// records of unusable topics.
+func (d *delivery) nextBatches(ctx context.Context) []*batch {
+	s := d.sink
+	names := make(map[string]bool)
+	for _, o := range d.records {
+		names[o.record.Topic] = true
+	}
+	topics := s.describeTopics(ctx, slices.Collect(maps.Keys(names)))
+
+	now := time.Now()
+	bytesLeft := s.options.maxRequestBytes
+	batches := make(map[partition]*batch)
+	for _, o := range d.records {
+		r := o.record
+		t := topics[r.Topic]
+		o.planned = false
+		if o.previous != nil && o.previous.err != nil && !o.previous.planned {
+			continue // a record goes with its predecessor, or after it
+		}
+		if t.err != nil {
+			beingCreated := s.create && kerr.IsRetriable(t.err)
+			if beingCreated {
+				beingCreated = s.failures.add(partition{r.Topic, wholeTopic})
+			}
+			if !beingCreated {
+				o.err = s.classify(r, t.err)
+			}
+			continue
+		}
+		if len(batches) > 0 && o.size+len(r.Topic) > bytesLeft {
+			break
+		}
+		err := s.options.assign(r, t)
+		if err != nil {
+			o.err = s.classify(r, err)
+			continue
+		}
+		p := partition{r.Topic, r.Partition}
+		if batches[p] == nil {
+			batches[p] = &batch{partition: p, topicInfo: t}
+		}
+		if batches[p].hasRoomFor(o) {
+			batches[p].add(o)
+			bytesLeft -= o.size + len(r.Topic)
+			s.warnOfAge(r, t, now)
+		}
+	}
+	return slices.Collect(maps.Values(batches))
+}
+
+// settle records the results of sent batches, and returns those to send again unchanged, so that
+// the broker can recognise a duplicate. Records that are left without a result get new batches.
+func (d *delivery) settle(ctx context.Context, batches []*batch) (again []*batch) {
+	s := d.sink
+	var failed []*batch
+	for _, b := range batches {
+		switch {
+		case b.err == nil:
+			s.failures.clear(b.partition)
+			s.options.written(b)
+			d.finish(b)
+		case isAny(b.err, recordErrors):
+			d.producer.restartSequences()
+			d.bisect(b)
+		default:
+			failed = append(failed, b)
+		}
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+
+	d.pause(ctx)
+	topics := s.refreshTopics(ctx, topicsOf(failed), false)
+	for _, b := range failed {
+		t := topics[b.topic]
+		recent := s.failures.add(b.partition)
+		retry := recent && isTransient(b.err) && ctx.Err() == nil
+		topicChanged := errors.Is(t.err, kerr.UnknownTopicOrPartition) || t.err == nil && !t.hasPartitionsOf(b.topicInfo)
+		switch {
+		case topicChanged, retry && isAny(b.err, sequenceErrors):
+			d.producer.restartSequences()
+		case b.hasNewLeaderIn(t):
+			b.topicInfo = t
+			again = append(again, b)
+		case retry:
+			again = append(again, b)
+		default:
+			if unreachable, ok := errors.AsType[*brokerError](b.err); ok {
+				unreachable.othersAnswer = t.err == nil && len(s.client.DiscoveredBrokers()) > 1
+			}
+			d.producer.restartSequences()
+			d.finish(b)
+		}
+	}
+	return again
+}
+
+// bisect halves a refused batch, until the record that is at fault fails alone.
+func (d *delivery) bisect(b *batch) {
+	if len(b.records) == 1 {
+		d.finish(b)
+		return
+	}
+	for _, o := range b.records {
+		o.maxBatch = (len(b.records) + 1) / 2
+	}
+	d.sink.topics.expireSettings(b.topic)
+}
+
+// finish makes the result of a batch the result of its records.
+func (d *delivery) finish(b *batch) {
+	err := d.sink.classify(b.records[0].record, b.err)
+	for _, o := range b.records {
+		o.err = err
+	}
+}
+
+// pause waits before a retry: not at all the first time, and then up to half a second.
+func (d *delivery) pause(ctx context.Context) {
+	sleep(ctx, d.backoff)
+	d.backoff = min(2*d.backoff+10*time.Millisecond, 500*time.Millisecond)
+}

@@ -1,0 +1,106 @@
+package kafka
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	// defaultRetention is Kafka's default for retention.ms.
+	defaultRetention = 7 * 24 * time.Hour
+	// settingsMaxAge is long, because a broker logs each request that the user may not make.
+	settingsMaxAge = 5 * time.Minute
+)
+
+// settings holds the parts of a topic's configuration that concern the sink.
+type settings struct {
+	readAt time.Time
+	// maxBytes limits a whole batch.
+	maxBytes int
+	// retention is zero if the timestamp that the sink sets does not affect a record's deletion.
+	retention time.Duration
+	compacted bool
+}
+
+// addSettings completes new snapshots from the cache, or asks the brokers. Defaults apply if the
+// user may not read a topic's configuration.
+func (s *Sink) addSettings(ctx context.Context, topics map[string]*topicInfo) {
+	var due []kmsg.DescribeConfigsRequestResource
+	for name, t := range topics {
+		t.settings = s.parseSettings(name, nil)
+		if known := s.topics.get(name); known != nil && known.id == t.id {
+			t.settings = known.settings
+		}
+		if t.err == nil && time.Since(t.readAt) > settingsMaxAge {
+			t.readAt = time.Now()
+			due = append(due, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
+		}
+	}
+	if len(due) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	response, err := askAny(ctx, s.client, func(ctx context.Context, to kmsg.Requestor) (*kmsg.DescribeConfigsResponse, error) {
+		request := kmsg.DescribeConfigsRequest{Resources: due}
+		return request.RequestWith(ctx, to)
+	})
+	if err != nil {
+		return
+	}
+
+	for _, resource := range response.Resources {
+		name := resource.ResourceName
+		if topics[name] == nil {
+			continue
+		}
+		read := s.parseSettings(name, resource.Configs)
+		if resource.ErrorCode != kerr.UnknownTopicOrPartition.Code { // a new topic can be unknown there
+			read.readAt = time.Now()
+		}
+		if read.compacted && !topics[name].compacted && !s.logged.Lately("compacted "+name, time.Now()) {
+			s.log.Warn().Stringer("sink", s).Str("topic", name).
+				Msg("topic_compacted: Kafka keeps only the last event of each aggregate; set cleanup.policy=delete")
+		}
+		topics[name].settings = read
+	}
+}
+
+func (s *Sink) parseSettings(topic string, configs []kmsg.DescribeConfigsResponseResourceConfig) settings {
+	values := make(map[string]string)
+	for _, c := range configs {
+		if c.Value != nil {
+			values[c.Name] = *c.Value
+		}
+	}
+	read := settings{
+		maxBytes:  int(s.options.maxBatchBytes(topic)),
+		retention: defaultRetention,
+		compacted: strings.Contains(values["cleanup.policy"], "compact"),
+	}
+	if n, err := strconv.Atoi(values["max.message.bytes"]); err == nil {
+		read.maxBytes = min(read.maxBytes, n)
+	}
+	if text, ok := values["retention.ms"]; ok {
+		retention, _ := time.ParseDuration(text + "ms") // 0 if it overflows a Duration
+		read.retention = max(retention, 0)
+	}
+	if values["message.timestamp.type"] == "LogAppendTime" || values["cleanup.policy"] == "compact" {
+		read.retention = 0
+	}
+	return read
+}
+
+// warnOfAge logs a warning if a record is already older than half of its topic's retention.
+func (s *Sink) warnOfAge(r *kgo.Record, t *topicInfo, now time.Time) {
+	if t.retention > 0 && now.Sub(r.Timestamp) > t.retention/2 && !s.logged.Lately(r.Topic, now) {
+		s.log.Warn().Stringer("sink", s).Str("topic", r.Topic).Stringer("retention", t.retention).
+			Msg("old_timestamp: Kafka can delete old events before they are read; use ?timestamp=sent")
+	}
+}
