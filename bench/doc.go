@@ -130,6 +130,19 @@
 // latency is the time from a commit to a consumer behind the broker. The floor is the time to a
 // handler, and one round trip.
 //
+// # Debezium
+//
+//	make bench/debezium ROUNDS=3
+//	make bench/debezium RELAYS='outbox tuned old=bin/outbox-old'   # also another binary
+//	make bench/debezium RELAYS=outbox ROUNDS=1 PROFILE=cpu         # cpu.drain.prof, cpu.at500.prof
+//
+// `outbox run` beside Debezium, with its defaults and tuned. docs/performance.md has the method.
+// It needs Linux, Java and the jars of tools/fetch-jars.sh, and always starts a private PostgreSQL.
+//
+// A round's units begin with the step: drain, at10 or at500. relay-us, server-us and broker-us are
+// CPU times for each event. sent/s is the rate that the publishers achieved: if it is below the
+// step's rate, the machine is overloaded. The flag -scale shortens or lengthens all steps.
+//
 // # Costs
 //
 // The server's cost of inserting an event, and of marking it as published: bytes of WAL (log-B) and

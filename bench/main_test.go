@@ -67,3 +67,10 @@ func runAll(m *testing.M) (code int) {
 	}()
 	return m.Run()
 }
+
+func must(b *testing.B, err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
+}
