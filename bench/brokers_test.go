@@ -18,8 +18,10 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/brokertest"
+	"github.com/outbox/outbox/sink/brokertest/kraft"
 	"github.com/outbox/outbox/sink/kafka"
 	"github.com/outbox/outbox/sink/message"
 	"github.com/outbox/outbox/sink/nats"
@@ -34,7 +36,7 @@ const oneWayDelay = time.Millisecond
 func BenchmarkBrokers(b *testing.B) {
 	for _, name := range []string{"webhook", "kafka", "nats", "redis", "rabbitmq"} {
 		b.Run(name, func(b *testing.B) {
-			open := func() (*measure.Route, error) { return route(b, name) }
+			open := opener(b, name)
 			for _, aggregates := range []int{1000, 1} {
 				if name == "webhook" && aggregates == 1 {
 					continue // This would only measure one request per round trip.
@@ -49,14 +51,33 @@ func BenchmarkBrokers(b *testing.B) {
 	}
 }
 
-// route starts a broker, and returns its sink.
-func route(b *testing.B, name string) (*measure.Route, error) {
+// opener returns the function that gives each round its sink and broker.
+func opener(b *testing.B, name string) measure.Opener {
 	b.Helper()
-	if name == "webhook" {
-		return webhookRoute()
+	switch name {
+	case "webhook":
+		return webhookRoute
+	case "kafka":
+		// All rounds share one warm JVM. Its compiler would otherwise slow the sink, and count as
+		// CPU time of the floor.
+		broker := brokertest.RealKafka(b, kraft.Options{Measured: true})
+		far := broker.Behind(b) // restarts the broker
+		broker.Allow(b, "order")
+		warmKafka(b, far.Addr(), 30*time.Second)
+		return func() (*measure.Route, error) {
+			flushDisks()
+			return route(b, name, broker, far)
+		}
 	}
-	broker := brokertest.Brokers[name](b)
-	far := broker.Behind(b)
+	return func() (*measure.Route, error) {
+		broker := brokertest.Brokers[name](b)
+		return route(b, name, broker, broker.Behind(b))
+	}
+}
+
+// route connects a sink to a broker behind the proxy far.
+func route(b *testing.B, name string, broker *brokertest.Broker, far *netcut.Proxy) (*measure.Route, error) {
+	b.Helper()
 	far.Delay(oneWayDelay)
 	to, err := sink.Parse(broker.Address, sink.Options{Source: "/bench", Schemes: []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}})
 	if err != nil {
@@ -92,19 +113,15 @@ func sample(prefix string) ([]message.Header, []byte) {
 // clients holds a function for each broker that connects its client directly, without an outbox.
 var clients = map[string]func(r *measure.Route, host string) (end func(), err error){
 	"kafka": func(r *measure.Route, host string) (func(), error) {
-		client, err := kgo.NewClient(kgo.SeedBrokers(host), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowAutoTopicCreation())
+		client, err := kgo.NewClient(kgo.SeedBrokers(host), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(500*time.Millisecond))
 		if err != nil {
 			return nil, err
 		}
-		headers, data := sample("ce_")
-		var list []kgo.RecordHeader
-		for _, h := range headers {
-			list = append(list, kgo.RecordHeader{Key: h.Name, Value: []byte(h.Value)})
-		}
+		headers, data := kafkaSample()
 		r.Direct = func(ctx context.Context, messages int) error {
 			failed := make(chan error, messages)
 			for n := range messages {
-				client.Produce(ctx, &kgo.Record{Topic: "direct", Key: []byte(strconv.Itoa(n % 1000)), Value: data, Headers: list}, func(_ *kgo.Record, err error) { failed <- err })
+				client.Produce(ctx, &kgo.Record{Topic: "direct", Key: []byte(strconv.Itoa(n % 1000)), Value: data, Headers: headers}, func(_ *kgo.Record, err error) { failed <- err })
 			}
 			return collectErrors(failed, messages)
 		}

@@ -125,7 +125,9 @@
 // cpu-events/s is the rate at which their CPU time would saturate all cores. It counts every
 // process on the machine.
 //
-// Kafka is franz-go's kfake. The webhook's receiver answers after 2 ms, to 64 requests at a time.
+// Kafka is one real broker, which is warmed up for 30 seconds and serves all rounds. It needs Java
+// and `tools/fetch-jars.sh kafka`. The webhook's receiver answers after 2 ms, to 64 requests at a
+// time.
 //
 // latency is the time from a commit to a consumer behind the broker. The floor is the time to a
 // handler, and one round trip.
