@@ -71,8 +71,9 @@ func CopyTable(table pgx.Identifier) CopyFunc {
 			_, err := tx.Exec(ctx, "CREATE TABLE "+name+" (id BIGINT NOT NULL, event JSONB NOT NULL, "+
 				"kept_at TIMESTAMPTZ NOT NULL DEFAULT now(), kept_by TEXT NOT NULL DEFAULT session_user)")
 			if err == nil {
-				// Planner statistics would retain whole events, even after an erasure.
-				_, err = tx.Exec(ctx, "ALTER TABLE "+name+" ALTER event SET STATISTICS 0")
+				// Planner statistics would retain whole events, even after an erasure. Under a
+				// publication, the erasure needs a replica identity.
+				_, err = tx.Exec(ctx, "ALTER TABLE "+name+" ALTER event SET STATISTICS 0, REPLICA IDENTITY FULL")
 			}
 			if err != nil {
 				return tableError(name, err)

@@ -91,6 +91,9 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 	if err != nil {
 		return e, err
 	}
+	if err := found.addReplicaIdentities(ctx, db, o.DryRun); err != nil {
+		return e, err
+	}
 
 	e = found.Erasure
 	if !o.DryRun && e.Rows() > 0 {

@@ -535,3 +535,50 @@ func (q *Queries) TablesWithStatistics(ctx context.Context, names []string) ([]T
 	}
 	return items, nil
 }
+
+const TablesWithoutIdentity = `-- name: TablesWithoutIdentity :many
+SELECT
+    (n.nspname || '.' || c.relname)::text AS name,
+    format('%I.%I', n.nspname, c.relname)::text AS quoted,
+    pg_has_role(c.relowner, 'USAGE')::boolean AS owned
+FROM pg_catalog.pg_class c
+JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind = 'r'
+    AND c.relreplident = 'd'
+    AND n.nspname || '.' || c.relname = ANY ($1::text[])
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary)
+    AND EXISTS (
+        SELECT FROM pg_catalog.pg_publication_tables t
+        JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname
+        WHERE p.pubdelete AND t.schemaname = n.nspname AND t.tablename = c.relname
+    )
+ORDER BY 1
+`
+
+type TablesWithoutIdentityRow struct {
+	Name   string
+	Quoted string
+	Owned  bool
+}
+
+// Returns the given tables that refuse DELETE, because a publication needs their replica identity
+// and they have no primary key. `owned` is as in TablesWithStatistics.
+func (q *Queries) TablesWithoutIdentity(ctx context.Context, names []string) ([]TablesWithoutIdentityRow, error) {
+	rows, err := q.db.Query(ctx, TablesWithoutIdentity, names)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []TablesWithoutIdentityRow{}
+	for rows.Next() {
+		var i TablesWithoutIdentityRow
+		if err := rows.Scan(&i.Name, &i.Quoted, &i.Owned); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}

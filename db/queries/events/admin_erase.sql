@@ -256,3 +256,23 @@ ORDER BY 1;
 -- Removes the samples of event data from a table's statistics. `quoted` is the table's name as
 -- TablesWithStatistics returns it.
 SELECT events.outbox_drop_statistics(sqlc.arg(quoted)::text::regclass);
+
+-- name: TablesWithoutIdentity :many
+-- Returns the given tables that refuse DELETE, because a publication needs their replica identity
+-- and they have no primary key. `owned` is as in TablesWithStatistics.
+SELECT
+    (n.nspname || '.' || c.relname)::text AS name,
+    format('%I.%I', n.nspname, c.relname)::text AS quoted,
+    pg_has_role(c.relowner, 'USAGE')::boolean AS owned
+FROM pg_catalog.pg_class c
+JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind = 'r'
+    AND c.relreplident = 'd'
+    AND n.nspname || '.' || c.relname = ANY (sqlc.arg(names)::text[])
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary)
+    AND EXISTS (
+        SELECT FROM pg_catalog.pg_publication_tables t
+        JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname
+        WHERE p.pubdelete AND t.schemaname = n.nspname AND t.tablename = c.relname
+    )
+ORDER BY 1;
