@@ -39,10 +39,11 @@ func SchemeWith(opts ...kgo.Opt) sink.Scheme {
 			{Name: "create", Default: "false", Help: "true: the brokers create missing topics, if they allow that"},
 			{Name: "sasl", Default: "plain", Help: "how to log in, if the address has a user: plain, scram-sha-256 or scram-sha-512"},
 			{Name: "timestamp", Default: "occurred", Help: "the time of a record, from which retention counts: when the event occurred, or was sent"},
+			keyConverter, keyColumn, valueConverter, valueColumn,
 			message.Format, sink.Group, sink.PasswordFile,
 		}, sink.TLSOptions...),
 		Open:    func(a *sink.Address, source string) (sink.Sink, error) { return open(a, source, opts) },
-		Receive: func(a *sink.Address) (sink.Source, error) { return receive(a, opts) },
+		Receive: func(a *sink.Address) (sink.Source, error) { return receiveUnconverted(a, opts) },
 	}
 }
 
@@ -65,6 +66,7 @@ type Sink struct {
 	create      bool
 	toolFlags   string // the flags with which Kafka's command-line tools reach the brokers
 	form        message.Form
+	router      routerForm
 	name        string
 	useSendTime bool
 	log         zerolog.Logger
@@ -81,6 +83,10 @@ type Sink struct {
 }
 
 func open(a *sink.Address, source string, userOpts []kgo.Opt) (*Sink, error) {
+	router, err := parseRouterForm(a)
+	if err != nil {
+		return nil, err
+	}
 	useSendTime := a.Choice("timestamp", "occurred", "sent") == "sent"
 	maxBytes := a.Number("max-bytes")
 	form := message.NewForm("ce_", source, a.Choice("format", message.Formats...))
@@ -104,6 +110,7 @@ func open(a *sink.Address, source string, userOpts []kgo.Opt) (*Sink, error) {
 	}
 	s.maxBytes = maxBytes
 	s.form = form
+	s.router = router
 	s.useSendTime = useSendTime
 	s.options = producerOptionsOf(s.client)
 	s.topics.byName = make(map[string]*topicInfo)
@@ -202,6 +209,7 @@ func (s *Sink) record(ctx context.Context, e *event.Event) *kgo.Record {
 		values = append(values, h.Value...)
 		r.Headers[i] = kgo.RecordHeader{Key: h.Name, Value: values[from:len(values):len(values)]}
 	}
+	s.router.apply(r, e)
 	return r
 }
 
