@@ -59,7 +59,7 @@ func TestSwitchFromDebezium(t *testing.T) {
 	for query, want := range map[string]string{
 		"SELECT (aggregate_id = events.aggregate_id('order', 4711))::text FROM events.outbox":       "true",
 		"SELECT type FROM outboxevent ORDER BY n":                                                   "Before LastEvent",
-		"SELECT concat_ws(' ', aggregate_type, event_type, payload) FROM events.outbox ORDER BY id": `order After {"data": {"amount": 4200}, "version": 1}`,
+		"SELECT concat_ws(' ', aggregate_type, event_type, payload) FROM events.outbox ORDER BY id": `order After {"data": {"amount": 4200}, "version": 1, "metadata": {"aggregate_key": "4711"}}`,
 	} {
 		rows, err := db.Pool.Query(t.Context(), query)
 		if err != nil {
