@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/outbox/outbox/sink"
@@ -21,9 +23,13 @@ const (
 	sessionTimeout = 10 * time.Second
 	// topicRefreshInterval is how often the client checks for new topics.
 	topicRefreshInterval = 5 * time.Second
-	// requestTimeout limits pings, metadata requests and leaving the group.
+	// requestTimeout limits pings, metadata requests, commits and leaving the group.
 	requestTimeout = 5 * time.Second
 )
+
+// unreadable lists the errors of a topic that is forbidden or deleted. They are no outage, because
+// the other topics can still be read.
+var unreadable = []error{kerr.TopicAuthorizationFailed, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition}
 
 // reader implements [message.Reader] as a member of a consumer group. It keeps its client and its
 // membership during an outage. If it rejoined as a new member, the brokers would wait for the old
@@ -31,6 +37,8 @@ const (
 type reader struct {
 	brokers *Sink
 	client  *kgo.Client
+	commits commits
+	topics  []string // that the client consumed at the last poll
 }
 
 func receive(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
@@ -43,13 +51,21 @@ func receive(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
 		return nil, err
 	}
 
+	r := new(reader)
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(a.Group),
 		kgo.DisableAutoCommit(),
+		kgo.OnOffsetsFetched(r.commits.findStale),
+		kgo.AdjustFetchOffsetsFn(r.commits.rewindStale),
 		kgo.SessionTimeout(sessionTimeout),
+		// These two add to the time in which the client notices a frozen broker or a deleted topic.
+		kgo.HeartbeatInterval(time.Second),
+		kgo.FetchMaxWait(500 * time.Millisecond),
 		kgo.MetadataMaxAge(topicRefreshInterval),
 		// The default isolation level also reads aborted transactions.
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		// The group commits past transaction markers, so that an expired marker is not a gap.
+		kgo.KeepControlRecords(),
 		// This bounds memory, since the client prefetches one response.
 		kgo.FetchMaxBytes(8 << 20),
 		// The default resets by timestamp, but records carry the time at which the event occurred.
@@ -65,7 +81,9 @@ func receive(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return message.NewSource(a, "ce_", &reader{brokers, brokers.client}), nil
+	r.brokers = brokers
+	r.client = brokers.client
+	return message.NewSource(a, "ce_", r), nil
 }
 
 // Connect verifies that a broker is reachable and that a matching topic exists.
@@ -81,15 +99,21 @@ func (r *reader) Connect(ctx context.Context) error {
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	pollCtx, cancel := context.WithTimeout(ctx, message.IdleWait)
 	defer cancel()
-	fetches := r.client.PollRecords(pollCtx, message.MaxBatch)
-	for record := range fetches.RecordsAll() {
-		addRecord(b, record)
-	}
-	if b.Len() > 0 {
-		return nil // a fetch error will recur in a later poll
-	}
-	if err := fetches.Err(); err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("receive from %s: %w", r.brokers.name, r.brokers.describeConnError(err))
+	for pollCtx.Err() == nil {
+		fetches, err := r.poll(pollCtx)
+		for record := range fetches.RecordsAll() {
+			if !record.Attrs.IsControl() {
+				addRecord(b, record)
+			}
+		}
+		switch {
+		case b.Len() > 0:
+			return nil // a fetch error will recur in a later poll
+		case !fetches.Empty():
+			return r.Confirm(ctx) // there are only transaction markers
+		case err != nil:
+			return fmt.Errorf("receive from %s: %w", r.brokers.name, r.brokers.describeConnError(err))
+		}
 	}
 
 	pingCtx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -98,6 +122,70 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		return fmt.Errorf("receive from %s: %w", r.brokers.name, r.brokers.describeConnError(err))
 	}
 	return nil
+}
+
+// poll fetches records, and logs what cannot be read. It returns no error for an unreadable topic.
+func (r *reader) poll(ctx context.Context) (fetches kgo.Fetches, err error) {
+	uncommitted := r.client.UncommittedOffsets()
+	fetches = r.client.PollRecords(ctx, message.MaxBatch)
+	r.warnOfGaps(fetches, uncommitted)
+
+	var deleted []string
+	for _, failure := range fetches.Errors() {
+		switch {
+		case errors.Is(failure.Err, context.DeadlineExceeded):
+		case !isAny(failure.Err, unreadable):
+			err = failure.Err
+		case failure.Topic == "": // from findStale: the client is rejoining
+		case errors.Is(failure.Err, kerr.TopicAuthorizationFailed):
+			r.warnOfTopic(failure.Topic, "the user may not read it")
+		default:
+			r.warnOfTopic(failure.Topic, "it was deleted; a new topic of that name is read from its start")
+			deleted = append(deleted, failure.Topic)
+		}
+	}
+	if len(deleted) > 0 { // The client keeps a topic's first id until the topic is purged.
+		r.client.PurgeTopicsFromClient(deleted...)
+		r.client.AddConsumeTopics(deleted...)
+		r.client.ForceMetadataRefresh()
+	}
+
+	// With a pattern, the client silently drops a topic that the brokers no longer list.
+	topics := r.client.GetConsumeTopics()
+	slices.Sort(topics)
+	for _, topic := range r.topics {
+		if _, found := slices.BinarySearch(topics, topic); !found {
+			r.warnOfTopic(topic, "it was deleted, or the user may no longer read it")
+		}
+	}
+	r.topics = topics
+	return fetches, err
+}
+
+func (r *reader) warnOfTopic(topic, reason string) {
+	if !r.brokers.logged.Lately("left out "+topic, time.Now()) {
+		r.brokers.log.Warn().Str("topic", topic).Str("reason", reason).Msg("topic_left_out")
+	}
+}
+
+// warnOfGaps logs the partitions whose start has passed the group's position. uncommitted holds the
+// positions from before the fetch whose commit has failed. A new group has no positions.
+func (r *reader) warnOfGaps(fetches kgo.Fetches, uncommitted map[string]map[int32]kgo.EpochOffset) {
+	committed := r.client.CommittedOffsets()
+	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+		position, known := uncommitted[p.Topic][p.Partition]
+		if !known {
+			position, known = committed[p.Topic][p.Partition]
+		}
+		if !known || len(p.Records) == 0 {
+			return
+		}
+		missed := min(p.LogStartOffset, p.Records[0].Offset) - position.Offset
+		if missed > 0 {
+			r.brokers.log.Error().Str("topic", p.Topic).Int32("partition", p.Partition).Int64("about", missed).
+				Msg("entries_missed: Kafka deleted records before they were read; raise the retention, and let the sender send them again")
+		}
+	})
 }
 
 func addRecord(b *message.Batch, r *kgo.Record) {
@@ -118,7 +206,11 @@ func addRecord(b *message.Batch, r *kgo.Record) {
 
 // Confirm commits the offsets. If that fails, the commit of the next batch covers them.
 func (r *reader) Confirm(ctx context.Context) error {
-	if err := r.client.CommitUncommittedOffsets(ctx); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	err := r.client.CommitUncommittedOffsets(kgo.PreCommitFnContext(ctx, r.commits.addLabels))
+	rebalancing := errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration)
+	if err != nil && !rebalancing && !isAny(err, unreadable) {
 		return fmt.Errorf("receive from %s: commit the offsets: %w", r.brokers.name, r.brokers.describeConnError(err))
 	}
 	return nil
