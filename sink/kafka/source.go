@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -115,11 +116,25 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 			return fmt.Errorf("receive from %s: %w", r.brokers.name, r.brokers.describeConnError(err))
 		}
 	}
+	return r.ping(ctx)
+}
 
-	pingCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+// ping asks any broker for the topics. A fetch does not always report that its topic is deleted.
+func (r *reader) ping(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if err := r.client.Ping(pingCtx); err != nil {
+	topics := make([]kmsg.MetadataRequestTopic, len(r.topics))
+	for i, name := range r.topics {
+		topics[i].Topic = &name
+	}
+	response, err := r.brokers.metadata(ctx, kmsg.MetadataRequest{Topics: topics})
+	if err != nil {
 		return fmt.Errorf("receive from %s: %w", r.brokers.name, r.brokers.describeConnError(err))
+	}
+	for _, topic := range response.Topics {
+		if topic.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+			r.warnOfTopic(*topic.Topic, "it does not exist")
+		}
 	}
 	return nil
 }
