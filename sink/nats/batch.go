@@ -99,7 +99,7 @@ func covers(subject, pattern string) bool {
 			return false
 		case token == ">":
 			return true
-		case token != "*" && token != patternTokens[i]:
+		case patternTokens[i] == ">", token != "*" && token != patternTokens[i]:
 			return false
 		}
 	}

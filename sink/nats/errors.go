@@ -26,8 +26,8 @@ func (s *Sink) classify(m *client.Msg, err error) error {
 	case errors.Is(err, client.ErrPermissionViolation):
 		return dispatch.Blocked(fmt.Errorf("%s: %s", s.errPrefix, strings.ReplaceAll(err.Error(), m.Subject, withoutID(m.Subject))))
 	case errors.Is(err, client.ErrNoResponders), errors.Is(err, jetstream.ErrStreamNotFound):
-		return dispatch.Blocked(fmt.Errorf("%s: no stream takes the subject %s: create one, for example by nats stream add OUTBOX --subjects '%s', or add ?create=true to the address",
-			s.errPrefix, withoutID(m.Subject), s.filter))
+		return dispatch.Blocked(fmt.Errorf("%s: no stream takes the subject %s: create one, for example by nats stream add OUTBOX --subjects '%s' --defaults --server '%s', or add ?create=true to the address; if OUTBOX exists, add the subject to it",
+			s.errPrefix, withoutID(m.Subject), s.filter, s.servers))
 	case errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum):
 		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, more than its stream allows (max_msg_size)", s.errPrefix, m.Size()))
 	case errors.Is(err, broker.ErrClosed):

@@ -71,6 +71,7 @@ type Sink struct {
 	dryRun  bool
 	form    message.Form
 	name    string
+	servers string // the URLs of the hosts in the address, separated by commas
 	// errPrefix is "publish to" or "receive from", followed by name.
 	errPrefix string
 	// noBatchUntil disables JetStream batches until this time, in Unix nanoseconds. It is zero
@@ -90,6 +91,9 @@ type Sink struct {
 	serverCount      int          // the number of hosts in the address
 	connectFailures  atomic.Int64 // the number of failed attempts to connect
 	disconnectReason atomic.Value // the latest connection error, as a string
+	// lastRound holds the errors of the latest attempts to connect, one for each known server. Only
+	// the client's callbacks use it, which run one at a time.
+	lastRound []string
 }
 
 // session holds the state of one connection to a server. Its context is canceled when the
@@ -117,8 +121,9 @@ func (s *Sink) renewSession() {
 }
 
 // recordConnectFailure records why an attempt to connect failed. The client does not keep the
-// error.
-func (s *Sink) recordConnectFailure(_ *client.Conn, err error) {
+// error. It tries all servers in turn, including advertised ones, so the latest error alone could
+// hide the cause.
+func (s *Sink) recordConnectFailure(conn *client.Conn, err error) {
 	if err == nil || errors.Is(err, client.ErrNoServers) { // the next attempt has a clearer error
 		return
 	}
@@ -126,7 +131,10 @@ func (s *Sink) recordConnectFailure(_ *client.Conn, err error) {
 	if errors.Is(err, client.ErrAuthorization) || errors.Is(err, client.ErrAuthExpired) || errors.Is(err, client.ErrAuthRevoked) {
 		reason = "the server refuses the login: check the user and the password or token of the address, or its creds-file: " + reason
 	}
-	s.disconnectReason.Store(reason)
+	s.lastRound = append(s.lastRound, reason)
+	s.lastRound = s.lastRound[max(0, len(s.lastRound)-len(conn.Servers())):]
+	reasons := slices.Compact(slices.Sorted(slices.Values(s.lastRound)))
+	s.disconnectReason.Store(strings.Join(reasons, "; "))
 	s.connectFailures.Add(1)
 }
 
@@ -197,6 +205,7 @@ func connect(a *sink.Address, action string, userOpts []client.Option) (*Sink, e
 			if err != nil {
 				s.disconnectReason.Store(sink.Broken(err).Error())
 			}
+			s.lastRound = nil
 			s.renewSession()
 		}),
 		client.ReconnectErrHandler(s.recordConnectFailure),
@@ -219,8 +228,9 @@ func connect(a *sink.Address, action string, userOpts []client.Option) (*Sink, e
 	for _, host := range a.Hosts {
 		servers = append(servers, a.Scheme+"://"+host)
 	}
+	s.servers = strings.Join(servers, ",")
 	var err error
-	s.conn, err = client.Connect(strings.Join(servers, ","), opts...)
+	s.conn, err = client.Connect(s.servers, opts...)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,9 @@ import (
 
 	client "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/message"
@@ -34,6 +37,8 @@ const (
 type reader struct {
 	server *Sink
 	group  string
+	log    zerolog.Logger
+	logged repeats.Log
 
 	stream   jetstream.Stream
 	consumer jetstream.Consumer
@@ -71,7 +76,7 @@ func receive(a *sink.Address, userOpts []client.Option) (sink.Source, error) {
 		}
 		return r
 	}
-	return message.NewSource(a, "ce-", &reader{server: server, group: strings.Map(sanitize, a.Group)}), nil
+	return message.NewSource(a, "ce-", &reader{server: server, group: strings.Map(sanitize, a.Group), log: a.Log}), nil
 }
 
 // Connect finds the stream, creates or updates the consumer, and starts to pull messages.
@@ -127,7 +132,16 @@ func (r *reader) declareConsumer(ctx context.Context) (err error) {
 // group, and sends messages to all replicas. That is slower, but still keeps the order: see
 // [reader].
 func (r *reader) startFeed() (err error) {
-	opts := []jetstream.PullConsumeOpt{jetstream.PullMaxMessages(message.MaxBatch), jetstream.PullExpiry(pullExpiry)}
+	opts := []jetstream.PullConsumeOpt{
+		jetstream.PullMaxMessages(message.MaxBatch),
+		jetstream.PullExpiry(pullExpiry),
+		// The client stops by itself only if the consumer is deleted during a pull request.
+		jetstream.ConsumeErrHandler(func(feed jetstream.ConsumeContext, err error) {
+			if errors.Is(err, client.ErrNoResponders) {
+				feed.Stop()
+			}
+		}),
+	}
 	if len(r.consumer.CachedInfo().Config.PriorityGroups) > 0 {
 		opts = append(opts, jetstream.PullPriorityGroup(priorityGroup))
 	}
@@ -155,6 +169,7 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 // error.
 func (r *reader) guard(ctx context.Context, step func(context.Context) error) error {
 	err := r.server.denials.guardSince(ctx, r.connectedAt, anySubject, step)
+	err = cmp.Or(r.server.checkReplyPermission(), err)
 	if err != nil {
 		return fmt.Errorf("%s: %w", r.server.errPrefix, err)
 	}
@@ -193,7 +208,7 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 			case <-r.session.ctx.Done():
 				return r.server.connectionError()
 			case <-r.feed.Closed():
-				return fmt.Errorf("the consumer %s was deleted", r.group)
+				return fmt.Errorf("the consumer %s was deleted, or has no leader", r.group)
 			}
 		}
 
@@ -215,7 +230,7 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 
 		r.deliveryCount = max(r.deliveryCount, delivery)
 		if seq >= r.nextSeq {
-			r.nextSeq = seq + 1
+			r.advance(seq)
 			r.unacked = append(r.unacked, m)
 			r.add(b, seq, m.Subject(), m.Headers(), m.Data())
 		} else if seq < r.firstUnconfirmed { // a redelivery of a message that is already stored
@@ -252,10 +267,27 @@ func (r *reader) readStream(ctx context.Context, b *message.Batch) error {
 		if err != nil {
 			return err
 		}
-		r.nextSeq = m.Sequence + 1
+		r.advance(m.Sequence)
 		r.add(b, m.Sequence, m.Subject, m.Header, m.Data)
 	}
 	return nil
+}
+
+// advance moves the reader past seq, and logs an error if the stream has dropped unread messages
+// before it. A gap proves nothing if the stream has other subjects, or deletes the messages that
+// another replica acknowledges.
+func (r *reader) advance(seq uint64) {
+	from := r.nextSeq
+	r.nextSeq = seq + 1
+	if seq == from || from == 1 { // a new consumer has missed nothing
+		return
+	}
+	config := r.stream.CachedInfo().Config
+	readsAll := len(config.Subjects) == 1 && len(config.Sources) == 0 && covers(r.server.filter, config.Subjects[0])
+	if readsAll && config.Retention == jetstream.LimitsPolicy && !r.logged.Lately(config.Name, time.Now()) {
+		r.log.Error().Str("stream", config.Name).Uint64("about", seq-from).
+			Msg("entries_missed: the stream dropped messages before they were read; raise its limits, and let the sender send them again")
+	}
 }
 
 // deliveryHeaders are added by the server, and differ between a consumer and a direct read. They
