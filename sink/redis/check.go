@@ -73,6 +73,11 @@ func (s *Sink) checkStream(ctx context.Context, c *connection) (unchecked []stri
 	case err != nil && isOutage(err):
 		return nil, err
 	}
+	if !fixed && c.cluster != nil {
+		if err := c.cluster.ForEachMaster(ctx, checkNode); err != nil {
+			return nil, err
+		}
+	}
 	if !fixed {
 		return []string{"whether each key " + s.stream.Pattern("*") + " is a stream that the user may write to"}, nil
 	}
@@ -83,6 +88,16 @@ func (s *Sink) checkStream(ctx context.Context, c *connection) (unchecked []stri
 		return nil, notAStream(name, errors.New("its type is "+kind))
 	}
 	return nil, nil
+}
+
+// checkNode returns an error if a node does not answer at the address that it announces. A refusal
+// is an answer, because the user needs no permission for PING.
+func checkNode(ctx context.Context, node *client.Client) error {
+	err := node.Ping(ctx).Err()
+	if err == nil || client.HasErrorPrefix(err, "NOPERM") {
+		return nil
+	}
+	return fmt.Errorf("the cluster announces a primary at %s: %w", node.Options().Addr, sink.Broken(err))
 }
 
 // checkReplicas returns an error if a primary that can get events has too few replicas.

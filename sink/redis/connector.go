@@ -201,7 +201,13 @@ func (cn *connector) connect(ctx context.Context) (_ *connection, err error) {
 		primary := client.NewFailoverClient(opts.Failover())
 		unwatch := cn.interruptOnClose(primary)
 		defer unwatch()
-		if err := cn.checkMulti(ctx, primary); err != nil {
+		err := primary.Do(ctx, "hello").Err()
+		if errors.Is(err, client.Nil) { // the client reports the sentinels as unreachable
+			err = errors.New("the sentinels know no primary called " + opts.MasterName)
+		} else if err == nil || isServerError(err) {
+			err = cn.checkMulti(ctx, primary)
+		}
+		if err != nil {
 			_ = primary.Close()
 			return nil, err
 		}
