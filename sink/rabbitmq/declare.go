@@ -47,7 +47,7 @@ func (c *connection) declareExchange() error {
 	case s.create:
 		return c.channel.ExchangeDeclare(s.exchange, "topic", true, false, false, false, nil)
 	}
-	return fmt.Errorf("exchange %s: %w: create it, for example by rabbitmqadmin declare exchange name=%[1]s type=topic, or add ?create=exchange to the address", s.exchange, describeError(err))
+	return fmt.Errorf("exchange %s: %w: create it as a durable topic exchange, or add ?create=exchange to the address", s.exchange, describeError(err))
 }
 
 // declareEventQueue creates a queue for events if it is missing. An existing queue may have any

@@ -310,14 +310,14 @@ func (s *Sink) connect() (*connection, error) {
 func describeError(err error) error {
 	// ErrCredentials is only the client's guess, since RabbitMQ just closes the connection.
 	if errors.Is(err, amqp.ErrCredentials) {
-		return errors.New("the broker ends the connection at the login: check the user and the password of the address; guest can log in only from the broker's own machine")
+		return errors.New("the broker ends the connection at the login: unless it is restarting, check the user and the password of the address; guest can log in only from the broker's own machine")
 	}
 	amqpErr, ok := errors.AsType[*amqp.Error](err)
 	switch {
 	case !ok:
 		return sink.Broken(err)
-	case amqpErr.Code == amqp.FrameError && !amqpErr.Server:
-		// The client reports every network error as a frame error.
+	case amqpErr.Code == amqp.FrameError && !amqpErr.Server, errors.Is(err, amqp.ErrVhost):
+		// The client reports a network error as a frame error, or right after the login as ErrVhost.
 		return errors.New("the connection was closed, or there was no answer in time")
 	}
 	return fmt.Errorf("%s (%d)", amqpErr.Reason, amqpErr.Code)

@@ -14,6 +14,10 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
+// bindInterval is how often the reader renews its binding. Deleting an exchange deletes its
+// bindings, and the broker does not tell the consumers of their queues.
+const bindInterval = 5 * time.Second
+
 // reader implements [message.Reader] for one queue.
 //
 // When a connection closes, the broker requeues its unacknowledged messages in their original
@@ -27,6 +31,7 @@ type reader struct {
 	logged  repeats.Log
 
 	conn     *connection
+	boundAt  time.Time // zero if the reader binds nothing
 	messages chan amqp.Delivery
 	lastTag  uint64          // the delivery tag of the last message read
 	skipped  []amqp.Delivery // the invalid messages of the last batch
@@ -92,9 +97,7 @@ func (r *reader) prepare(c *connection) error {
 
 // declare creates and binds the queue. A reader that binds nothing needs no exchange.
 func (r *reader) declare(c *connection) error {
-	exchange := r.broker.exchange
-	key := broker.Filter(r.broker.key)
-	binds := exchange != "" && key != ""
+	binds := r.broker.exchange != "" && broker.Filter(r.broker.key) != ""
 	if binds || r.broker.create {
 		if err := c.declareExchange(); err != nil {
 			return err
@@ -103,7 +106,14 @@ func (r *reader) declare(c *connection) error {
 	if err := c.declareEventQueue(r.queue, singleConsumer()); err != nil || !binds {
 		return err
 	}
-	err := c.channel.QueueBind(r.queue, key, exchange, false, nil)
+	return r.bind(c)
+}
+
+func (r *reader) bind(c *connection) error {
+	r.boundAt = time.Now()
+	err := c.withTempChannel(func(ch *amqp.Channel) error {
+		return ch.QueueBind(r.queue, broker.Filter(r.broker.key), r.broker.exchange, false, nil)
+	})
 	if hasCode(err, amqp.AccessRefused) {
 		return fmt.Errorf("the user may not bind the queue %s; if it is bound already, add an empty ?key= to the address: %w", r.queue, describeError(err))
 	}
@@ -130,6 +140,11 @@ func (r *reader) warnOfSharing(c *connection) {
 
 // Next adds the prefetched messages to b. It blocks only while b is empty.
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
+	if !r.boundAt.IsZero() && time.Since(r.boundAt) > bindInterval {
+		if err := r.bind(r.conn); err != nil {
+			return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
+		}
+	}
 	r.skipped = nil
 	idle := time.NewTimer(message.IdleWait)
 	defer idle.Stop()
