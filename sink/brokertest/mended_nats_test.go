@@ -103,6 +103,15 @@ func recreateInNATS(t *testing.T, wholeStream, createConsumer bool, backlog int)
 // The consumer is deleted while a slow network delays the inbox's next pull request.
 func TestOutagesMendedNATSBetweenPulls(t *testing.T) {
 	slow(t)
+	for _, change := range []string{"consumer deleted", "stream replaced"} {
+		t.Run(change, func(t *testing.T) {
+			t.Parallel()
+			deleteBetweenPulls(t, change == "stream replaced")
+		})
+	}
+}
+
+func deleteBetweenPulls(t *testing.T, replaceStream bool) {
 	b := startNATS(t)
 	direct := b.Address
 	proxy := b.Behind(t)
@@ -121,7 +130,15 @@ func TestOutagesMendedNATSBetweenPulls(t *testing.T) {
 	awaitNone(func(info *jetstream.ConsumerInfo) int { return info.NumAckPending })
 	proxy.Blackhole()
 	awaitNone(func(info *jetstream.ConsumerInfo) int { return info.NumWaiting })
+	old, err := js.Consumer(t.Context(), "OUTBOX", "billing")
+	must(t, err)
 	must(t, js.DeleteConsumer(t.Context(), "OUTBOX", "billing"))
+	if replaceStream { // its sequence starts again, so new messages look like redeliveries
+		must(t, js.DeleteStream(t.Context(), "OUTBOX"))
+		b.Allow(t, "*")
+		_, err := js.CreateOrUpdateConsumer(t.Context(), "OUTBOX", old.CachedInfo().Config)
+		must(t, err)
+	}
 	proxy.Heal()
 	r.wantFlow(t)
 }

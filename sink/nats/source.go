@@ -24,6 +24,8 @@ const (
 	pullExpiry = 2 * time.Second
 	// pinTTL is how long the active replica can be silent before the server switches to another.
 	pinTTL = 3 * pullExpiry
+	// consumerCheckInterval limits the requests of checkConsumer under load.
+	consumerCheckInterval = 100 * time.Millisecond
 	// priorityGroup contains all replicas of a service. The server sends to one of them at a time.
 	priorityGroup = "replicas"
 )
@@ -48,6 +50,8 @@ type reader struct {
 	session  *session
 
 	connectedAt time.Time
+	createdAt   time.Time // identifies the consumer
+	checkedAt   time.Time // when checkConsumer last asked the server
 
 	// inSync is false if syncPosition must reload the positions below from the server.
 	inSync bool
@@ -93,6 +97,7 @@ func (r *reader) Connect(ctx context.Context) error {
 		if err := r.declareConsumer(ctx); err != nil {
 			return err
 		}
+		r.createdAt = r.consumer.CachedInfo().Created
 		return r.startFeed()
 	})
 }
@@ -132,16 +137,7 @@ func (r *reader) declareConsumer(ctx context.Context) (err error) {
 // group, and sends messages to all replicas. That is slower, but still keeps the order: see
 // [reader].
 func (r *reader) startFeed() (err error) {
-	opts := []jetstream.PullConsumeOpt{
-		jetstream.PullMaxMessages(message.MaxBatch),
-		jetstream.PullExpiry(pullExpiry),
-		// The client stops by itself only if the consumer is deleted during a pull request.
-		jetstream.ConsumeErrHandler(func(feed jetstream.ConsumeContext, err error) {
-			if errors.Is(err, client.ErrNoResponders) {
-				feed.Stop()
-			}
-		}),
-	}
+	opts := []jetstream.PullConsumeOpt{jetstream.PullMaxMessages(message.MaxBatch), jetstream.PullExpiry(pullExpiry)}
 	if len(r.consumer.CachedInfo().Config.PriorityGroups) > 0 {
 		opts = append(opts, jetstream.PullPriorityGroup(priorityGroup))
 	}
@@ -202,13 +198,13 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 			select {
 			case m = <-r.messages:
 			case <-idle.C:
-				return nil
+				return r.checkConsumer(ctx)
 			case <-ctx.Done():
 				return ctx.Err()
 			case <-r.session.ctx.Done():
 				return r.server.connectionError()
 			case <-r.feed.Closed():
-				return fmt.Errorf("the consumer %s was deleted, or has no leader", r.group)
+				return fmt.Errorf("the consumer %s was deleted", r.group)
 			}
 		}
 
@@ -234,10 +230,30 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 			r.unacked = append(r.unacked, m)
 			r.add(b, seq, m.Subject(), m.Headers(), m.Data())
 		} else if seq < r.firstUnconfirmed { // a redelivery of a message that is already stored
+			if err := r.checkConsumer(ctx); err != nil {
+				return err
+			}
 			_ = m.Ack()
 		}
 	}
 	return nil
+}
+
+// checkConsumer returns an error if the consumer was deleted or replaced. The server reports that
+// only to an open pull request. A stream that was created again reuses sequence numbers, so an
+// acknowledgement by the reader's old position would skip new messages.
+func (r *reader) checkConsumer(ctx context.Context) error {
+	if time.Since(r.checkedAt) < consumerCheckInterval {
+		return nil
+	}
+	r.checkedAt = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout/2)
+	defer cancel()
+	info, err := r.consumer.Info(ctx)
+	if err == nil && !info.Created.Equal(r.createdAt) {
+		return fmt.Errorf("the consumer %s was deleted and created again", r.group)
+	}
+	return sink.Broken(err)
 }
 
 // syncPosition loads the consumer's acknowledged and delivered positions from the server.
@@ -328,6 +344,9 @@ func (r *reader) Confirm(ctx context.Context) error {
 	last := len(r.unacked) - 1
 	if last < 0 {
 		return nil
+	}
+	if err := r.guard(ctx, r.checkConsumer); err != nil {
+		return err
 	}
 	if r.ackPolicy() == jetstream.AckExplicitPolicy {
 		for _, m := range r.unacked[:last] {
