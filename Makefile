@@ -3,6 +3,7 @@
 
 FOR     ?= 10s
 MATRIX  ?= 15 18
+KAFKA   ?= 3.9.1 4.4.0
 STRESS  ?= 5m
 FAULT   ?= 60s
 BENCH   ?= .
@@ -22,7 +23,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -88,15 +89,31 @@ test/failover: ## fail over ten times to a standby that lacks the last transacti
 test/pooled: ## kill and freeze two replicas behind PgBouncer, with 20,000 events; about 3 minutes
 	go -C cmd/outbox test -count=1 -v -run TestPooledReplicas . -args -pooled.full
 
-test/faults: test/outages ## test/outages, and the times beside rate limits, PAUSE and pg_repack; about 7 minutes
+test/faults: test/outages ## test/outages, and the times beside rate limits, PAUSE and pg_repack; about 17 minutes
 	go test -vet=off ./e2e -run 'TestNginxRateLimit|TestThrottledTenant' -count=1 -v -parallel 3 -args -gateways.measure
 	go -C cmd/outbox test -vet=off -run TestMaintenanceBesidePooledReplicas -count=1 -v . -args -pooled.maintenance
 	go test -vet=off ./sink/brokertest -run TestKeysReachTheInbox -count=1 -args -keys.rabbitmq
 
-test/outages: ## let each broker fail for a minute, in several ways; about 5 minutes (FAULT=60s AT_ONCE=5)
+test/outages: ## let each broker fail for a minute, in several ways; about 15 minutes (FAULT=60s AT_ONCE=5 KAFKA=4.4.0)
 	go test -vet=off ./sink/brokertest -run TestOutages -skip '$(SKIP)' -count=1 $(if $(CI),,-v) -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT)
+	@for version in $(KAFKA); do \
+		echo "== Kafka $$version"; \
+		tools/fetch-jars.sh kafka $$version || exit 1; \
+		OUTBOX_TEST_KAFKA_VERSION=$$version go test -vet=off ./sink/brokertest -run 'TestOutages$$//kafka|TestOutagesKafka' -skip /full -count=1 -v -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT) || exit 1; \
+	done
 
-test/brokers: ## test the sinks and inboxes on the oldest and newest brokers, which it installs; about 7 minutes (SERVERS=redis-server=8.8.0)
+test/kafka: ## test the sink, the inbox and the loss of a leader on Apache Kafka; about a minute
+	tools/fetch-jars.sh kafka 4.4.0
+	OUTBOX_TEST_KAFKA_VERSION=4.4.0 $(TEST) -count=1 ./sink/brokertest -run '^Test(Contract|Sources)$$/kafka|^TestRealKafka(Sink|Inbox|LeaderLoss)$$'
+
+test/debezium: jars ## compare messages with Debezium's, and follow docs/debezium.md under load
+	OUTBOX_TEST_KAFKA_VERSION=4.4.0 go test -vet=off ./sink/brokertest/debezium -count=1 -v -timeout 20m
+
+.PHONY: jars
+jars:
+	for server in kafka connect debezium; do tools/fetch-jars.sh $$server || exit 1; done
+
+test/brokers: ## test the sinks and inboxes on the oldest and newest brokers, which it installs; about 15 minutes (SERVERS=redis-server=8.8.0)
 	tools/test-brokers.sh $(SERVERS)
 
 test/deploy: ## check the alerts, the dashboard and the manifests in deploy/, in a module of its own

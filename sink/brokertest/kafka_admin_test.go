@@ -19,7 +19,7 @@ type cluster struct{ *kraft.Cluster }
 func realKafka(t *testing.T, o kraft.Options) cluster {
 	t.Helper()
 	if kraft.Requested() == "" {
-		t.Skip("it needs Java: make test/kafka")
+		t.Skip("it needs Java: make test/kafka, test/brokers or test/outages")
 	}
 	return cluster{kraft.Start(t, o)}
 }

@@ -230,14 +230,14 @@ func sinkTopicCreatedAgain(t *testing.T, c cluster, name string) {
 
 func sinkTopicsBeingCreated(t *testing.T, c cluster, name string) {
 	s := open(t, c.url(name)+".{aggregate_type}?create=true")
-	events := numbered(100, 5, strings.Split("abcdefghij", "")...)
+	events := numbered(100, 5, strings.Split("abcdefghijklmnopqrst", "")...)
 	for _, err := range sendAll(t, s, events...) {
 		if err != nil && (dispatch.ScopeOf(err) == dispatch.ScopeEvent || strings.Contains(err.Error(), "create=true")) {
 			t.Fatal(err)
 		}
 	}
 	sendAsWorker(t, s, events)
-	for _, e := range events[:10] {
+	for _, e := range events[:20] {
 		c.awaitPartitions(t, name+"."+e.AggregateType, 4)
 	}
 	checkArrived(t, c.read(t, name), len(events))
