@@ -23,7 +23,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/debezium bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -136,7 +136,7 @@ stress: ## look for lost wake-ups, for minutes (STRESS=5m), and for repetitions 
 	go test ./poller -run TestGateStress -v -timeout 0 -args -stress $(STRESS)
 	go test ./cmd/outbox -run TestRollingRestarts -count=1 -v -args -restarts 20 -slowest 3s
 
-bench: ## measure, in lines for benchstat; about 45 minutes (BENCH=Latency COUNT=10)
+bench: ## measure, in lines for benchstat; about an hour (BENCH=Latency COUNT=10)
 	go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -count $(COUNT) -timeout 0 ./bench
 
 bench/compare: ## measure in turn with an older commit, and print medians and ratios (REF=d6a5c46 BENCH=Subscribers ROUNDS=3)
@@ -150,6 +150,10 @@ bench/report: ## the same, written into that page; all rows take about an hour (
 
 bench/costs: ## measure what each index and trigger costs an insert and a mark; about 2 minutes
 	@$(MAKE) --no-print-directory bench BENCH=Costs
+
+bench/debezium: ROUNDS = 3
+bench/debezium: jars ## measure `outbox run` beside Debezium; about 10 minutes (ROUNDS=3 RELAYS='outbox tuned old=bin/outbox-old' PROFILE=cpu)
+	go test -vet=off -run '^$$' -bench '^BenchmarkDebezium$$' -benchtime 1x -timeout 0 ./bench -args -rounds='$(ROUNDS)' -relays='$(RELAYS)' -relay-profile='$(PROFILE)'
 
 bench/peers: ## measure other libraries beside it, in a module of its own (BENCH=Latency ROUNDS=3)
 	cd bench/peers && GOWORK=off go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 0 . -args -rounds=$(ROUNDS)

@@ -66,7 +66,7 @@ func (c *Cluster) newNode(id int, voter string) *Node {
 func (c *Cluster) Java(class string, args ...string) *exec.Cmd {
 	options := []string{"-Xms128m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"}
 	if c.options.Measured {
-		options = []string{"-Xms1g", "-Xmx1g"}
+		options = []string{"-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"}
 	}
 	return exec.Command("java", slices.Concat(options, []string{"-cp", filepath.Join(c.jars, "*"), class}, args)...)
 }
