@@ -203,17 +203,25 @@ func (s *Source) confirm(ctx context.Context) error {
 	return s.reader.Confirm(ctx)
 }
 
-// retrier retries an operation with exponential backoff. It logs only the first failure and the
-// recovery.
+// changedCauseInterval limits the log lines of an outage whose error keeps changing.
+const changedCauseInterval = 10 * time.Second
+
+// retrier retries an operation with exponential backoff. It logs the first failure, a change of its
+// cause, and the recovery.
 type retrier struct {
 	log                     zerolog.Logger
 	failureLog, recoveryLog string
 	failing                 bool
+	cause                   string // the error that was logged last
+	loggedAt                time.Time
 }
 
 func (r *retrier) recordFailure(err error) {
-	if !r.failing {
+	changed := err.Error() != r.cause && time.Since(r.loggedAt) >= changedCauseInterval
+	if !r.failing || changed {
 		r.failing = true
+		r.cause = err.Error()
+		r.loggedAt = time.Now()
 		r.log.Warn().Err(err).Msg(r.failureLog)
 	}
 }

@@ -2,8 +2,13 @@ package message
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/sink"
 )
@@ -42,4 +47,19 @@ func TestSourceStopsWhileTheBrokerIsSilent(t *testing.T) {
 	}
 	close(r.release)
 	<-r.closed
+}
+
+// A broker restarts, and then refuses the user. The first error must not hide the lasting one.
+func TestRetrierLogsALastingCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		r := retrier{log: zerolog.New(&log), failureLog: "broker_away"}
+		r.recordFailure(errors.New("closed"))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		r.retry(ctx, func() error { return errors.New("refused") })
+		if strings.Count(log.String(), "closed") != 1 || strings.Count(log.String(), "refused") != 1 {
+			t.Errorf("want each cause once:\n%s", &log)
+		}
+	})
 }
