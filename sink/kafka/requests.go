@@ -69,6 +69,10 @@ func (s *Sink) send(ctx context.Context, batches []*batch) {
 	}
 	var group sync.WaitGroup
 	for leader, batches := range byLeader {
+		if len(byLeader) == 1 { // saves the latency of a goroutine
+			s.sendTo(ctx, leader, batches)
+			return
+		}
 		group.Go(func() { s.sendTo(ctx, leader, batches) })
 	}
 	group.Wait()
