@@ -42,10 +42,10 @@ check() {
 		OUTBOX_TEST_KAFKA_VERSION=$2 run kafka '^Test(RealKafka|Kafka|Kcat)|^Test(Consumers|KeysReachTheInbox)$/kafka' ''
 		;;
 	nats-server) # the rig starts it without TLS
-		OUTBOX_TEST_NATS=$3/bin/$1 run nats '^TestNATS' 'TestFaults/nats/renewed_files'
+		OUTBOX_TEST_NATS=$3/bin/$1 run nats '^TestNATS|MendedNATS(Dest|Gap|Betw)' 'TestFaults/nats/renewed_files'
 		;;
 	rabbitmq-server) # it needs its own Erlang
-		PATH=$3/bin:$PATH OUTBOX_TEST_RABBITMQ=$3/bin run rabbitmq '^TestOutagesRabbitMQ' ''
+		PATH=$3/bin:$PATH OUTBOX_TEST_RABBITMQ=$3/bin run rabbitmq '^TestOutages(Mended)?RabbitMQ' ''
 		;;
 	*)
 		local skip=

@@ -25,7 +25,7 @@ accept. Quote the URL, because a shell interprets "?" and "&".`,
 			for _, s := range BrokerSchemes {
 				fmt.Fprintf(&text, "\n%s\n", s.Example)
 				for _, o := range s.Options {
-					fmt.Fprintf(&text, "  %-14s %s", o.Name, o.Help)
+					fmt.Fprintf(&text, "  %-15s %s", o.Name, o.Help)
 					if o.Default != "" {
 						fmt.Fprintf(&text, " (default %s)", o.Default)
 					}
