@@ -2,17 +2,23 @@ package brokertest
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"net"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink/brokertest/kraft"
+	"github.com/outbox/outbox/sink/kafka"
 )
 
 // placeTopic creates a topic with the given replicas for each partition. The first replica leads.
@@ -73,6 +79,7 @@ func TestOutagesKafkaCluster(t *testing.T) {
 		})
 	})
 	t.Run("sick partitions", sickPartitions)
+	t.Run("a leader behind a firewall", leaderBehindFirewall)
 }
 
 // disturbCluster disturbs three brokers while a worker sends and an inbox reads. Each event must
@@ -133,4 +140,38 @@ func sickPartitions(t *testing.T) {
 
 	c.Brokers[0].Start()
 	sendUntilTaken(t, s, events...)
+}
+
+// Only the sink cannot reach a broker, so Kafka elects no other leader. If each call waited for
+// that broker, the calls would time out behind one another, together with their healthy events.
+func leaderBehindFirewall(t *testing.T) {
+	c := realKafka(t, kraft.Options{Brokers: 2})
+	c.placeTopic(t, "hidden", []int32{1})
+	c.placeTopic(t, "healthy", []int32{2})
+	firewall := netcut.New(t, "tcp", c.Brokers[0].Address)
+	s, _ := openWith(t, c.url("{aggregate_type}"), kafka.SchemeWith(kgo.Dialer(func(ctx context.Context, network, host string) (net.Conn, error) {
+		if host == c.Brokers[0].Address {
+			host = firewall.Addr()
+		}
+		return new(net.Dialer).DialContext(ctx, network, host)
+	})))
+	sendUntilTaken(t, s, newEvent("healthy"), newEvent("hidden"))
+
+	firewall.Blackhole()
+	awaitFailure(t, s, "hidden", dispatch.ScopeDestination, c.Brokers[0].Address)
+	began := time.Now()
+	var group sync.WaitGroup
+	for range 20 {
+		group.Go(func() {
+			errs := sendAll(t, s, newEvent("healthy"), newEvent("hidden"))
+			if errs[0] != nil || errs[1] == nil || dispatch.ScopeOf(errs[1]) != dispatch.ScopeDestination {
+				t.Errorf("want only the hidden topic to wait: %v", errs)
+			}
+		})
+	}
+	group.Wait()
+	t.Logf("20 calls took %s", time.Since(began))
+
+	firewall.Heal()
+	sendUntilTaken(t, s, newEvent("hidden"))
 }

@@ -160,7 +160,7 @@ func TestKafkaProducerOptions(t *testing.T) {
 		hooks := new(producerHooks)
 		s, _ := openWith(t, "kafka://"+b.server+"/other?create=true", kafka.SchemeWith(
 			kgo.WithHooks(hooks), kgo.RecordPartitioner(last), kgo.ProducerBatchCompression(kgo.GzipCompression()),
-			kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(time.Millisecond),
+			kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(time.Millisecond), kgo.MetadataMinAge(10*time.Second),
 			kgo.DefaultProduceTopic("outbox.event.all"), kgo.DefaultProduceTopicAlways()))
 		must(t, cmp.Or(sendAll(t, s, numbered(20, 5, "order")...)...))
 		pgtest.Eventually(t, func() error {

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
@@ -39,6 +40,8 @@ func TestRealKafkaSink(t *testing.T) {
 		"being-created":      sinkTopicsBeingCreated,
 		"compacted":          sinkCompactedTopic,
 		"codecs":             sinkCodecs,
+		"topics-by-type":     sinkTopicsByType,
+		"no-topic-ids":       sinkWithoutTopicIDs,
 		"quota":              sinkQuota,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -217,7 +220,9 @@ func sinkAddedPartitions(t *testing.T, c cluster, name string) {
 	}
 }
 
+// The whole cluster could be new, and give the sink's former producer ids to other clients.
 func sinkTopicCreatedAgain(t *testing.T, c cluster, name string) {
+	used := map[int64]bool{}
 	s := openUnchecked(t, c.url(name))
 	for _, partitions := range []int32{4, 4, 1, 7} {
 		c.createTopic(t, name, partitions)
@@ -225,7 +230,48 @@ func sinkTopicCreatedAgain(t *testing.T, c cluster, name string) {
 		checkArrived(t, c.read(t, name), 60)
 		c.deleteTopic(t, name)
 	}
-	awaitFailure(t, s, "order", dispatch.ScopeDestination, "does not exist")
+	for range 2 {
+		awaitFailure(t, s, "order", dispatch.ScopeDestination, "does not exist")
+		c.createTopic(t, name, 1)
+		for range 10 {
+			sendUntilTaken(t, s, newEvent("order"))
+		}
+		described, err := c.Admin.DescribeProducers(t.Context(), kadm.TopicsSet{name: {0: {}}})
+		must(t, err)
+		for _, p := range described.SortedProducers() {
+			if used[p.ProducerID] {
+				t.Errorf("producer %d has written to an earlier topic", p.ProducerID)
+			}
+			used[p.ProducerID] = true
+		}
+		c.deleteTopic(t, name)
+	}
+}
+
+// An aggregate alternates between two topics. No event passes a refused one in the same topic.
+func sinkTopicsByType(t *testing.T, c cluster, name string) {
+	for refused := range 4 {
+		prefix := fmt.Sprint(name, refused, ".")
+		c.createTopic(t, prefix+"0", 1, "message.timestamp.after.max.ms=3600000")
+		c.createTopic(t, prefix+"1", 1)
+		events := numbered(10, 1, "order")
+		for i, e := range events {
+			e.Type = fmt.Sprint(i % 2)
+		}
+		events[2*refused].OccurredAt = time.Now().Add(2 * time.Hour)
+		sendAsWorker(t, open(t, c.url(prefix+"{type}")), events)
+		checkArrived(t, c.read(t, prefix+"0"), refused)
+	}
+}
+
+// Some proxies offer the latest produce request, which names topics by id, but report no ids.
+func sinkWithoutTopicIDs(t *testing.T, c cluster, name string) {
+	c.createTopic(t, name, 2)
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.Metadata.Int16(), 9)
+	s, _ := openWith(t, c.url(name), kafka.SchemeWith(kgo.MaxVersions(versions)))
+	must(t, cmp.Or(sendAll(t, s, numbered(10, 5, "order")...)...))
+	checkArrived(t, c.read(t, name), 10)
 }
 
 func sinkTopicsBeingCreated(t *testing.T, c cluster, name string) {

@@ -109,8 +109,7 @@ func (s *Sink) checkBrokers(ctx context.Context) error {
 	var group sync.WaitGroup
 	for i, b := range response.Brokers {
 		group.Go(func() {
-			request := noTopics
-			_, err := s.client.Broker(int(b.NodeID)).Request(ctx, &request)
+			err := s.ping(ctx, b.NodeID)
 			if err != nil {
 				errs[i] = &brokerError{broker: node{b.NodeID, b.Host, b.Port}, err: err}
 			}

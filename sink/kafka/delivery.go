@@ -48,7 +48,10 @@ func (d *delivery) run(ctx context.Context) {
 // aggregate.
 func (d *delivery) dropDone() {
 	for _, o := range d.records {
-		if !o.isDone() && o.previous != nil && o.previous.isDone() && o.previous.err != nil {
+		if o.previous != nil && o.previous.err == nil {
+			o.previous = o.previous.previous
+		}
+		if !o.isDone() && o.previous != nil && o.previous.isDone() {
 			o.err = o.previous.err
 		}
 	}
@@ -72,7 +75,7 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 		r := o.record
 		t := topics[r.Topic]
 		o.planned = false
-		if o.previous != nil && o.previous.err != nil && !o.previous.planned {
+		if o.previous != nil && !o.previous.planned {
 			continue // a record goes with its predecessor, or after it
 		}
 		if t.err != nil {
@@ -137,7 +140,7 @@ func (d *delivery) settle(ctx context.Context, batches []*batch) (again []*batch
 		topicChanged := errors.Is(t.err, kerr.UnknownTopicOrPartition) || t.err == nil && !t.hasPartitionsOf(b.topicInfo)
 		switch {
 		case topicChanged, retry && isAny(b.err, sequenceErrors):
-			d.producer.restartSequences()
+			*d.producer = producer{}
 		case b.hasNewLeaderIn(t):
 			b.topicInfo = t
 			again = append(again, b)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -76,8 +77,10 @@ type Sink struct {
 	queue    queue
 	topics   topicCache
 	failures failures
-	quota    quota
-	login    login
+	// hung has a key for each [node] that does not respond.
+	hung  sync.Map
+	quota quota
+	login login
 
 	unchecked broker.Unchecked
 }
@@ -103,7 +106,6 @@ func open(a *sink.Address, source string, userOpts []kgo.Opt) (*Sink, error) {
 		kgo.ProducerBatchCompression(codecs[compression]),
 		kgo.ProducerBatchMaxBytes(int32(max(maxBytes, 1))),
 		kgo.ProduceRequestTimeout(5*time.Second),
-		kgo.MetadataMaxAge(topicRefreshInterval),
 	)
 	if err != nil {
 		return nil, err

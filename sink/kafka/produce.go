@@ -24,7 +24,7 @@ var errPending = dispatch.Unavailable(errors.New("the event was not sent"))
 type outgoing struct {
 	record *kgo.Record
 	size   int
-	// previous is the aggregate's preceding record in the same call, or nil.
+	// previous is the aggregate's nearest earlier record that is not confirmed, or nil.
 	previous *outgoing
 	// maxBatch, unless zero, limits the number of records in a batch that begins with this one.
 	maxBatch int

@@ -3,7 +3,9 @@ package kafka
 import (
 	"context"
 	"math"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -14,19 +16,34 @@ type producer struct {
 	id        int64
 	epoch     int16
 	sequences map[partition]int32 // nil while the producer has no id
+	// generation is that of the [topicCache] when the producer got its id.
+	generation int64
+	refusedAt  time.Time
 }
 
 // register asks for a producer id if there is none. Order does not depend on the id, so after a
-// refusal the batches go without one, and the next delivery asks again.
+// refusal the batches go without one for a while.
 func (p *producer) register(ctx context.Context, s *Sink) {
-	if p.sequences != nil || !s.options.idempotent {
+	// If a topic has vanished, the cluster may be new, and give the same id to another client.
+	if generation := s.topics.generation.Load(); generation != p.generation {
+		*p = producer{generation: generation}
+	}
+	if p.sequences != nil || !s.options.idempotent || time.Since(p.refusedAt) < topicRefreshInterval {
 		return
 	}
 	response, err := askAny(ctx, s.client, func(ctx context.Context, to kmsg.Requestor) (*kmsg.InitProducerIDResponse, error) {
 		return kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, to)
 	})
-	if err == nil && response.ErrorCode == 0 {
-		*p = producer{id: response.ProducerID, epoch: response.ProducerEpoch, sequences: make(map[partition]int32)}
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	switch {
+	case err == nil:
+		p.id = response.ProducerID
+		p.epoch = response.ProducerEpoch
+		p.sequences = make(map[partition]int32)
+	case !kerr.IsRetriable(err):
+		p.refusedAt = time.Now()
 	}
 }
 

@@ -61,11 +61,14 @@ func askAny[R kmsg.Response](ctx context.Context, client *kgo.Client, ask func(c
 func (s *Sink) send(ctx context.Context, batches []*batch) {
 	byLeader := make(map[node][]*batch)
 	for _, b := range batches {
-		if b.leader() == (node{}) {
+		switch leader := b.leader(); {
+		case leader == node{}:
 			b.err = kerr.LeaderNotAvailable
-			continue
+		case s.isHung(leader):
+			b.err = &brokerError{broker: leader, err: context.DeadlineExceeded}
+		default:
+			byLeader[leader] = append(byLeader[leader], b)
 		}
-		byLeader[b.leader()] = append(byLeader[b.leader()], b)
 	}
 	var group sync.WaitGroup
 	for leader, batches := range byLeader {
@@ -92,9 +95,18 @@ func (s *Sink) sendTo(ctx context.Context, leader node, batches []*batch) {
 		topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{Partition: b.number, Records: b.encoded})
 	}
 
+	var versioned kmsg.Request = request
+	if batches[0].topicInfo.id == [16]byte{} {
+		versioned = produceByName{request}
+	}
+
+	began := time.Now()
 	ctx, stop := s.whileLeading(ctx, batches)
-	response, err := request.RequestWith(ctx, s.client.Broker(int(leader.id)))
+	response, err := s.client.Broker(int(leader.id)).Request(ctx, versioned)
 	stop()
+	if err != nil && time.Since(began) >= slowRequest {
+		s.markHung(leader)
+	}
 	for _, b := range batches {
 		switch {
 		case err != nil:
@@ -102,7 +114,7 @@ func (s *Sink) sendTo(ctx context.Context, leader node, batches []*batch) {
 		case request.Acks == 0:
 			b.err = nil
 		default:
-			b.offset, b.err = resultOf(b, response)
+			b.offset, b.err = resultOf(b, response.(*kmsg.ProduceResponse))
 		}
 		if b.err == nil {
 			s.watch.Confirmed()
@@ -110,31 +122,10 @@ func (s *Sink) sendTo(ctx context.Context, leader node, batches []*batch) {
 	}
 }
 
-// whileLeading returns a context that ends when one of the batches has a new leader. A broker that
-// hangs never reports that it has been replaced, so a slow request asks the others once a second.
-func (s *Sink) whileLeading(ctx context.Context, batches []*batch) (_ context.Context, stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan struct{})
-	timer := time.AfterFunc(time.Second, func() {
-		defer close(ended)
-		for ctx.Err() == nil {
-			topics := s.refreshTopics(ctx, topicsOf(batches), false)
-			for _, b := range batches {
-				if b.hasNewLeaderIn(topics[b.topic]) {
-					cancel()
-				}
-			}
-			sleep(ctx, time.Second)
-		}
-	})
-	return ctx, func() {
-		cancel()
-		prevented := timer.Stop()
-		if !prevented {
-			<-ended
-		}
-	}
-}
+// produceByName is a request for a broker that reports no topic ids.
+type produceByName struct{ *kmsg.ProduceRequest }
+
+func (produceByName) MaxVersion() int16 { return 12 }
 
 func resultOf(b *batch, response *kmsg.ProduceResponse) (offset int64, _ error) {
 	for _, t := range response.Topics {

@@ -6,10 +6,10 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -37,6 +37,8 @@ func (t *topicInfo) hasPartitionsOf(other *topicInfo) bool {
 
 // topicCache holds the usable topics that the sink has sent to.
 type topicCache struct {
+	generation atomic.Int64 // counts the topics that have vanished or been replaced
+
 	mu     sync.Mutex
 	byName map[string]*topicInfo
 }
@@ -59,6 +61,9 @@ func (c *topicCache) update(name string, t *topicInfo) *topicInfo {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	known := c.byName[name]
+	if known != nil && t.id != known.id {
+		c.generation.Add(1)
+	}
 	switch {
 	case t.err != nil:
 		delete(c.byName, name)
@@ -100,7 +105,7 @@ func (s *Sink) keepTopicsFresh() {
 		if names := s.topics.names(); len(names) > 0 {
 			s.refreshTopics(ctx, names, false)
 		}
-		sleep(ctx, s.client.OptValue(kgo.MetadataMaxAge).(time.Duration))
+		sleep(ctx, topicRefreshInterval)
 	}
 }
 
