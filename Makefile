@@ -89,12 +89,12 @@ test/failover: ## fail over ten times to a standby that lacks the last transacti
 test/pooled: ## kill and freeze two replicas behind PgBouncer, with 20,000 events; about 3 minutes
 	go -C cmd/outbox test -count=1 -v -run TestPooledReplicas . -args -pooled.full
 
-test/faults: test/outages ## test/outages, and the times beside rate limits, PAUSE and pg_repack; about 17 minutes
+test/faults: test/outages ## test/outages, and the times beside rate limits, PAUSE and pg_repack; about 22 minutes
 	go test -vet=off ./e2e -run 'TestNginxRateLimit|TestThrottledTenant' -count=1 -v -parallel 3 -args -gateways.measure
 	go -C cmd/outbox test -vet=off -run TestMaintenanceBesidePooledReplicas -count=1 -v . -args -pooled.maintenance
 	go test -vet=off ./sink/brokertest -run TestKeysReachTheInbox -count=1 -args -keys.rabbitmq
 
-test/outages: ## let each broker fail for a minute, in several ways; about 15 minutes (FAULT=60s AT_ONCE=5 KAFKA=4.4.0)
+test/outages: ## let each broker fail for a minute, in several ways; about 20 minutes (FAULT=60s AT_ONCE=5 KAFKA=4.4.0)
 	go test -vet=off ./sink/brokertest -run TestOutages -skip '$(SKIP)' -count=1 $(if $(CI),,-v) -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT)
 	@for version in $(KAFKA); do \
 		echo "== Kafka $$version"; \

@@ -75,7 +75,7 @@ func sendAsWorker(t *testing.T, s sink.Sink, events []*event.Event) {
 	})
 }
 
-// checkRandomCalls makes [randomCalls]. Exactly the events that are not stuck must arrive, in order.
+// checkRandomCalls makes [randomCalls]. All but the stuck events must arrive, in order.
 func checkRandomCalls(t *testing.T, s sink.Sink, seed uint64, spoil func(*event.Event), read func(testing.TB) []Message) {
 	calls, stuck := randomCalls(rand.New(rand.NewPCG(seed, 0)), spoil)
 	var group sync.WaitGroup

@@ -98,7 +98,7 @@ func (s *Sink) invalidTopic() error {
 	return fmt.Errorf("%s: invalid topic name: use up to %d characters from a-z, A-Z, 0-9, ., _ and -", s, maxTopicBytes)
 }
 
-// checkBrokers connects to each broker at the address that it advertises, which is where records go.
+// checkBrokers connects to each broker at its advertised address, which is where records go.
 func (s *Sink) checkBrokers(ctx context.Context) error {
 	noTopics := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 	response, err := s.metadata(ctx, noTopics)

@@ -16,8 +16,8 @@ import (
 const hedgeDelay = 250 * time.Millisecond
 
 // askAny makes a request that any broker can answer. It begins with the client, which learns the
-// brokers' addresses that way. But the client waits for a broker that hangs, and hides errors behind
-// its retries. So if it is slow, askAny also asks the URL's brokers and two others directly.
+// brokers' addresses that way. But the client waits for a broker that hangs, and hides errors
+// behind its retries. So if it is slow, askAny also asks the URL's brokers and two others directly.
 func askAny[R kmsg.Response](ctx context.Context, client *kgo.Client, ask func(context.Context, kmsg.Requestor) (R, error)) (none R, err error) {
 	if ctx.Err() != nil {
 		return none, ctx.Err()
