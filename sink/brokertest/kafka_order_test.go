@@ -25,7 +25,8 @@ import (
 )
 
 // randomCalls returns the events of concurrent calls, of random shapes and sizes. spoil, unless it
-// is nil, is applied to a few events. The ids of those, and of the events behind them, are in stuck.
+// is nil, is applied to a few events. stuck has the ids of those events, and of the later events
+// of their aggregates.
 func randomCalls(random *rand.Rand, spoil func(*event.Event)) (calls [][]*event.Event, stuck map[int64]bool) {
 	stuck = map[int64]bool{}
 	calls = make([][]*event.Event, 1+random.IntN(12))

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 // delivery sends records by one rule: a partition gets its next record batch only when the result
@@ -179,6 +181,6 @@ func (d *delivery) finish(b *batch) {
 
 // pause waits before a retry: not at all the first time, and then up to half a second.
 func (d *delivery) pause(ctx context.Context) {
-	sleep(ctx, d.backoff)
+	_ = pause.For(ctx, d.backoff)
 	d.backoff = min(2*d.backoff+10*time.Millisecond, 500*time.Millisecond)
 }

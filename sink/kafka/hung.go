@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 // slowRequest is the time after which the sink considers that a request's broker may hang.
@@ -24,7 +26,7 @@ func (s *Sink) whileLeading(ctx context.Context, batches []*batch) (_ context.Co
 					cancel()
 				}
 			}
-			sleep(ctx, slowRequest)
+			_ = pause.For(ctx, slowRequest)
 		}
 	})
 	return ctx, func() {

@@ -141,10 +141,3 @@ func resultOf(b *batch, response *kmsg.ProduceResponse) (offset int64, _ error) 
 	}
 	return 0, errors.New("the broker's response lacks the partition")
 }
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 // node is a broker with its advertised address.
@@ -105,7 +107,7 @@ func (s *Sink) keepTopicsFresh() {
 		if names := s.topics.names(); len(names) > 0 {
 			s.refreshTopics(ctx, names, false)
 		}
-		sleep(ctx, topicRefreshInterval)
+		_ = pause.For(ctx, topicRefreshInterval)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -175,7 +176,7 @@ func (s *Source) run(ctx context.Context, store func(ctx context.Context, events
 		if err := s.confirm(ctx); err != nil {
 			connected = false
 			broker.recordFailure(err)
-			sleep(ctx, minBackoff)
+			_ = pause.For(ctx, minBackoff)
 		}
 	}
 }
@@ -239,15 +240,8 @@ func (r *retrier) retry(ctx context.Context, do func() error) bool {
 		}
 		if ctx.Err() == nil {
 			r.recordFailure(err)
-			sleep(ctx, backoff)
+			_ = pause.For(ctx, backoff)
 		}
 	}
 	return false
-}
-
-func sleep(ctx context.Context, duration time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(duration):
-	}
 }
