@@ -98,6 +98,11 @@ func (r *reader) Connect(ctx context.Context) error {
 			return err
 		}
 		r.createdAt = r.consumer.CachedInfo().Created
+		// After the first pull, the reader would take its own messages for those of another
+		// replica, and could not acknowledge them with their batch.
+		if err := r.syncPosition(ctx); err != nil {
+			return err
+		}
 		return r.startFeed()
 	})
 }
@@ -145,7 +150,6 @@ func (r *reader) startFeed() (err error) {
 	feedCtx, stop := context.WithCancel(r.session.ctx)
 	r.messages = messages
 	r.stopFeed = stop
-	r.inSync = false
 	r.feed, err = r.consumer.Consume(func(m jetstream.Msg) {
 		select {
 		case messages <- m:
