@@ -81,6 +81,10 @@ type Receiver struct {
 	AwaySince time.Time
 	// Reason is the error that showed the receiver to be unavailable.
 	Reason string
+	// Rate is the adaptive rate limit in calls per second, or 0 if the worker does not limit itself.
+	// RateReason is the error that last lowered the limit.
+	Rate       float64 `json:",omitempty"`
+	RateReason string  `json:",omitempty"`
 }
 
 // Stats returns a snapshot. It is cheap and does not query the database.
@@ -116,8 +120,13 @@ func (p *Poller) Stats() Stats {
 		if !s.Owner {
 			break
 		}
+		status := m.subscribers[i].lanes.Receiver()
 		r := Receiver{Subscriber: name}
-		if status := m.subscribers[i].lanes.Receiver(); !status.UnavailableSince.IsZero() {
+		if status.Rate > 0 {
+			r.Rate = status.Rate
+			r.RateReason = status.Reason
+		}
+		if !status.UnavailableSince.IsZero() {
 			r.AwaySince = status.UnavailableSince
 			r.Reason = status.Reason
 		}

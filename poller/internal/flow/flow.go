@@ -284,6 +284,8 @@ type Status struct {
 	Until time.Time
 	// Throttled is true while the adaptive rate limit is in effect.
 	Throttled bool
+	// Rate is that limit in calls per second, or 0.
+	Rate float64
 	// Reason is the latest error of a receiver that is unavailable or throttling.
 	Reason string
 	// Recoveries counts the outages from which the receiver has recovered.
@@ -293,6 +295,9 @@ type Status struct {
 // Status returns the state of the receiver.
 func (c *Control) Status() Status {
 	s := Status{Throttled: !c.throttle.unlimited(), Reason: c.throttle.reason, Recoveries: c.breaker.recoveries}
+	if s.Throttled {
+		s.Rate = c.throttle.perSecond()
+	}
 	switch {
 	case c.breaker.open:
 		s.UnavailableSince = c.breaker.openedAt
