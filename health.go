@@ -267,9 +267,9 @@ func buildHealth(p poller.Stats, l listener.State, stalled []dispatch.Stalled, n
 	}
 	var unavailable []Receiver
 	for _, r := range p.Receivers {
-		h.Receivers = append(h.Receivers, Receiver(r))
+		h.Receivers = append(h.Receivers, Receiver{Subscriber: r.Subscriber, AwaySince: r.AwaySince, Reason: r.Reason})
 		if !r.AwaySince.IsZero() {
-			unavailable = append(unavailable, Receiver(r))
+			unavailable = append(unavailable, Receiver{Subscriber: r.Subscriber, AwaySince: r.AwaySince, Reason: r.Reason})
 		}
 	}
 
