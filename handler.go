@@ -53,7 +53,7 @@ type BatchWrapper = dispatch.BatchWrapper
 type Middleware = dispatch.Middleware
 
 // SubscribeOption configures a subscription. See [WithTimeout], [WithRate], [WithConcurrency],
-// [WithReceived], [WithFormerName] and [Transactional].
+// [WithRetry], [WithMaxAttempts], [WithReceived], [WithFormerName] and [Transactional].
 type SubscribeOption = dispatch.SubscribeOption
 
 // AnyType subscribes to every event type except [event.RefusedType]. A "*" also works as a wildcard

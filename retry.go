@@ -18,6 +18,14 @@ import (
 // use.
 type RetryPolicy = dispatch.RetryPolicy
 
+// WithRetry overrides [Config.Retry] for one subscriber. It applies to all subscriptions with that
+// name, so one of them needs the option. Two different policies are an error.
+func WithRetry(policy RetryPolicy) SubscribeOption { return dispatch.WithRetry(policy) }
+
+// WithMaxAttempts overrides [Config.MaxAttempts] for one subscriber, as [WithRetry] does for the
+// delays. A changed limit applies from each event's next failure, and revives no dead letter.
+func WithMaxAttempts(n int) SubscribeOption { return dispatch.WithMaxAttempts(n) }
+
 // Ladder waits steps[0] after the first failure, steps[1] after the second, and so on, plus up to
 // 10 % jitter. After the last step it repeats that step, until [Config.MaxAttempts] is reached.
 // Without steps nothing is retried.

@@ -94,6 +94,7 @@ func New(cfg Config) (*Dispatcher, error) {
 		log:              cfg.Log,
 		group:            cfg.Group,
 	}
+	d.retries = make(map[string]retryOptions)
 	if d.retry == nil {
 		d.retry = DefaultRetry()
 	}

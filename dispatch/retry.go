@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
@@ -112,32 +113,62 @@ func (p backOff) Delay(attempt int) (d time.Duration, ok bool) {
 	return d, true
 }
 
-// Delays returns the retry schedule: the delay after the first failed attempt, after the second,
-// and so on. It returns at most 100 entries.
-func (d *Dispatcher) Delays() (delays []time.Duration) {
+// ImpatientRetry is a policy for tests that retries at once. As [Config.Retry], it also removes the
+// delays of [WithRetry].
+type ImpatientRetry struct{}
+
+// Delay implements [RetryPolicy].
+func (ImpatientRetry) Delay(int) (time.Duration, bool) { return 0, true }
+
+// Schedule describes the retries of one subscriber.
+type Schedule struct {
+	// Attempts is the number of failed attempts after which an event becomes a dead letter.
+	Attempts int `json:"attempts"`
+	// Delays holds the delay after the first failed attempt, after the second, and so on. It has at
+	// most 100 entries.
+	Delays []time.Duration `json:"delays_ns"`
+}
+
+// Delays returns [Schedule.Delays] for a subscriber without retry options.
+func (d *Dispatcher) Delays() []time.Duration { return d.schedule(retryOptions{}).Delays }
+
+// Schedules returns the schedule of each subscriber, in the order of [Dispatcher.Subscribers].
+func (d *Dispatcher) Schedules() []Schedule {
+	schedules := make([]Schedule, len(d.Subscribers()))
+	for i, name := range d.Subscribers() {
+		schedules[i] = d.schedule(d.retries[name])
+	}
+	return schedules
+}
+
+func (d *Dispatcher) schedule(o retryOptions) Schedule {
 	const maxEntries = 100
+	var delays []time.Duration
 	for attempt := 1; attempt <= maxEntries; attempt++ {
-		delay, again := d.nextDelay(attempt)
+		delay, again := d.nextDelay(o, attempt)
 		if !again {
-			break
+			return Schedule{Attempts: attempt, Delays: delays}
 		}
 		delays = append(delays, delay)
 	}
-	return delays
+	return Schedule{Attempts: cmp.Or(o.maxAttempts, d.maxAttempts), Delays: delays}
 }
 
 // nextDelay returns the delay after the given failed attempt. ok is false if no attempt follows.
-func (d *Dispatcher) nextDelay(attempt int) (delay time.Duration, ok bool) {
-	if attempt >= d.maxAttempts {
+func (d *Dispatcher) nextDelay(o retryOptions, attempt int) (delay time.Duration, ok bool) {
+	if attempt >= cmp.Or(o.maxAttempts, d.maxAttempts) {
 		return 0, false
 	}
-	delay, ok = d.policyDelay(attempt)
+	delay, ok = d.policyDelay(cmp.Or(o.policy, d.retry), attempt)
+	if d.retry == (ImpatientRetry{}) {
+		return 0, ok
+	}
 	return clampDelay(delay), ok
 }
 
 // policyDelay calls the retry policy, and falls back to [DefaultRetry] if it panics. The policy is
 // user code, which must not crash the worker or lose the event.
-func (d *Dispatcher) policyDelay(attempt int) (delay time.Duration, ok bool) {
+func (d *Dispatcher) policyDelay(policy RetryPolicy, attempt int) (delay time.Duration, ok bool) {
 	defer func() {
 		if r := recover(); r != nil {
 			d.log.Error().
@@ -148,7 +179,7 @@ func (d *Dispatcher) policyDelay(attempt int) (delay time.Duration, ok bool) {
 			delay, ok = DefaultRetry().Delay(attempt)
 		}
 	}()
-	return d.retry.Delay(attempt)
+	return policy.Delay(attempt)
 }
 
 func clampDelay(d time.Duration) time.Duration { return min(max(d, 0), maxDelay) }

@@ -29,9 +29,9 @@ type DeadLetter struct {
 // a dead letter, the test fails; use [DeadLetters] if you expect that.
 //
 // Each subscriber handles one event at a time, in id order. A failed event is retried immediately,
-// even if the handler asks for a delay, for ten attempts in all. Only a delay that the HandleBatch
-// method of an [outbox.BatchHandler] asks for is honoured. Every failure is written to the test
-// log.
+// even if the handler or [outbox.WithRetry] asks for a delay. It gets ten attempts, or those of
+// [outbox.WithMaxAttempts]. Only a delay that the HandleBatch method of an [outbox.BatchHandler]
+// asks for is honoured. Every failure is written to the test log.
 //
 // An event without a subscriber is kept for a later Deliver that subscribes to it: see
 // [RequireSubscribed]. Scheduled events are delivered only if they are due: see [Advance].
@@ -78,7 +78,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 		Group:       string(g),
 		Since:       since,
 		Concurrency: 1,
-		Retry:       outbox.Ladder(0),
+		Retry:       dispatch.ImpatientRetry{},
 		Observer: outbox.Observer{
 			Called:  failures.record,
 			Settled: func(outbox.SettledBatch) { pause.Signal(settled) },

@@ -18,7 +18,7 @@ import (
 // fieldsWithoutFlag describes the fields of outbox.Config that only Go code can set.
 var fieldsWithoutFlag = map[string]string{
 	"Pool":        "a pool of your own, instead of DatabaseURL. The worker does not close it",
-	"Retry":       "how long a failed event waits. The default is 1 min, 5 min, 15 min, 1 h, 3 h, 6 h, 12 h, 24 h, 24 h",
+	"Retry":       "how long a failed event waits: any policy, where `--retry-delays` takes a list",
 	"OnPublished": "a function that runs in the transaction that sets `published_at`",
 	"Observer":    "functions that receive the worker's activity, for metrics",
 	"Setup":       "a fingerprint of your own configuration; replicas share the work only if theirs are equal",

@@ -82,6 +82,21 @@ func (d *Duration) Type() string { return "duration" }
 
 func (d *Duration) Set(s string) error { return setValue((*time.Duration)(d), s, values.Duration) }
 
+// ParseDelays reads a list of positive durations, such as 1s,10s,1m.
+func ParseDelays(s string) (delays []time.Duration, err error) {
+	for _, item := range values.List(s) {
+		if len(strings.Fields(item)) != 1 { // A Duration would read "1s 10s" as 11 seconds.
+			return nil, fmt.Errorf("%s is not a list of delays: write them like 1s,10s,1m", cli.Quote(s))
+		}
+		var delay Duration
+		if err := delay.Set(item); err != nil {
+			return nil, err
+		}
+		delays = append(delays, time.Duration(delay))
+	}
+	return delays, nil
+}
+
 // Rate is a number of events per duration, such as 5/10s or 20/s.
 type Rate struct {
 	Events PositiveInt

@@ -79,6 +79,13 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	flags.Var((*flagtype.Duration)(&c.ShutdownGrace), "shutdown-grace",
 		"how long deliveries may run after the first signal")
 	flags.Var((*flagtype.PositiveInt)(&c.MaxAttempts), "max-attempts", "how many failures make an event a dead letter")
+	flags.Func("retry-delays", "the `delays` after an event's first failure, its second, and so on; the last one repeats "+
+		"(default 1m,5m,15m,1h,3h,6h,12h,24h)",
+		func(s string) error {
+			delays, err := flagtype.ParseDelays(s)
+			c.Retry = outbox.Ladder(delays...)
+			return err
+		})
 	flags.Var((*flagtype.Duration)(&c.PollInterval), "poll-interval", "how often to poll while notifications arrive")
 	flags.Var((*flagtype.Duration)(&c.DegradedPollInterval), "degraded-poll-interval",
 		"how often to poll while notifications do not arrive")

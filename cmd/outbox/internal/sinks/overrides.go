@@ -30,6 +30,8 @@ type overrides struct {
 	formerNames []string
 	rate        flagtype.Rate
 	concurrency flagtype.PositiveInt
+	retryDelays []time.Duration
+	maxAttempts flagtype.PositiveInt
 	omitKey     bool
 	webhook     sink.WebhookConfig
 }
@@ -52,6 +54,7 @@ type overrideFlag struct {
 var (
 	betweenWords   = regexp.MustCompile(`(\s*,\s*|\s+)`)
 	betweenNames   = regexp.MustCompile(`(\s*,?\s+)[\pL\pN._-]+=`)
+	betweenLists   = regexp.MustCompile(`(\s*,\s*|\s+)[\pL\pN._-]+=`)
 	betweenHeaders = regexp.MustCompile(`(,?\s+)[\pL\pN._-]+=(?:[\w-]+:|none\b)`)
 )
 
@@ -88,6 +91,24 @@ var overrideFlags = []overrideFlag{
 		example: "receipts=4",
 		usage:   "a `number` that overrides --concurrency for one sink: receipts=4",
 		set:     func(s *overrides, value string) error { return s.concurrency.Set(value) },
+	},
+	{
+		name:      "sink-retry-delays",
+		noun:      "delays",
+		example:   "receipts=1s,10s,1m",
+		separator: betweenLists,
+		usage:     "`delays` that override --retry-delays for one sink: receipts=1s,10s,1m",
+		set: func(s *overrides, value string) (err error) {
+			s.retryDelays, err = flagtype.ParseDelays(value)
+			return err
+		},
+	},
+	{
+		name:    "sink-max-attempts",
+		noun:    "number of attempts",
+		example: "receipts=20",
+		usage:   "a `number` that overrides --max-attempts for one sink: receipts=20",
+		set:     func(s *overrides, value string) error { return s.maxAttempts.Set(value) },
 	},
 	{
 		name:    "sink-aggregate-key",
@@ -309,6 +330,12 @@ func (s overrides) subscribe(worker *outbox.Worker, to Named, timeout time.Durat
 	}
 	if s.isSet("sink-concurrency") {
 		options = append(options, outbox.WithConcurrency(int(s.concurrency)))
+	}
+	if s.isSet("sink-retry-delays") {
+		options = append(options, outbox.WithRetry(outbox.Ladder(s.retryDelays...)))
+	}
+	if s.isSet("sink-max-attempts") {
+		options = append(options, outbox.WithMaxAttempts(int(s.maxAttempts)))
 	}
 
 	handler := to.Sink
