@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
+	"log"
 	"log/slog"
 	"maps"
 	"reflect"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -47,7 +50,10 @@ func TestSlogLogger(t *testing.T) {
 			zerolog.TraceLevel: slog.LevelDebug - 4, zerolog.DebugLevel: slog.LevelDebug, zerolog.InfoLevel: slog.LevelInfo,
 			zerolog.WarnLevel: slog.LevelWarn, zerolog.ErrorLevel: slog.LevelError, zerolog.NoLevel: slog.LevelInfo,
 		} {
-			if got := slogLevel(level); got != want {
+			var out bytes.Buffer
+			log := SlogLogger(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: want}))
+			log.WithLevel(level).Send()
+			if got := out.String(); !strings.Contains(got, " level="+want.String()+" ") {
 				t.Errorf("%s is %s, want %s", level, got, want)
 			}
 		}
@@ -71,7 +77,7 @@ func TestSlogLoggerOfAWorker(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var lines, records bytes.Buffer
-	both := zerolog.MultiLevelWriter(&lines, slogWriter{slog.NewJSONHandler(&records, &slog.HandlerOptions{Level: slog.LevelDebug})})
+	both := zerolog.MultiLevelWriter(&lines, logging.SlogWriter{Handler: slog.NewJSONHandler(&records, &slog.HandlerOptions{Level: slog.LevelDebug})})
 	_, stop := runWorker(t, Config{
 		DatabaseURL: db.URL, MaxAttempts: 2, Retry: Ladder(time.Millisecond), Log: zerolog.New(zerolog.SyncWriter(both)),
 	}, HandlerFunc(func(context.Context, *Event) error { return errors.New("no \"van\"\nleft") }))
@@ -112,4 +118,31 @@ func logged(t *testing.T, out *bytes.Buffer, level, message string) (records []r
 		records = append(records, r)
 	}
 	return records
+}
+
+// This test replaces slog's default logger, so it must not run in parallel.
+func TestDefaultLog(t *testing.T) {
+	defer log.SetFlags(log.Flags())
+	defer log.SetOutput(log.Writer())
+	defer slog.SetDefault(slog.Default())
+	for name, logger := range map[string]zerolog.Logger{"unset": {}, "nop": zerolog.Nop(), "own": zerolog.New(io.Discard)} {
+		db := pgtest.Database(t)
+		db.Exec(t, "SELECT events.publish('order', 1, 'Paid')")
+		w, err := NewWorker(Config{Pool: db.Pool, Log: logger})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out bytes.Buffer
+		slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
+		_ = w.Subscribe("Paid", "mail", HandlerFunc(func(context.Context, *Event) error { panic("no template") }))
+		if _, err := w.Drain(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		unset := name == "unset"
+		for text, want := range map[string]bool{"ERROR msg=handler_panicked": unset, "WARN msg=event_failed": unset, "level=INFO": false} {
+			if strings.Contains(out.String(), text) != want {
+				t.Errorf("%s: want %q to be logged: %t, got %s", name, text, want, &out)
+			}
+		}
+	}
 }

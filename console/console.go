@@ -29,6 +29,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/internal/lib/logging"
 )
 
 // Payloads controls whether the console shows event payloads.
@@ -62,7 +64,8 @@ type Config struct {
 	User func(*http.Request) string
 	// Version is the version shown in the page footer. Defaults to none.
 	Version string
-	// Log receives a line for each action, with the user's name. Defaults to logging nothing.
+	// Log receives a line for each action, with the user's name. By default, only warnings are
+	// logged, to slog.Default().
 	Log zerolog.Logger
 }
 
@@ -76,6 +79,7 @@ type Console struct {
 
 // New returns a console. If cfg is invalid, the error lists every problem.
 func New(cfg Config) (*Console, error) {
+	cfg.Log = logging.OrDefault(cfg.Log)
 	var errs []error
 	if cfg.DB == nil {
 		errs = append(errs, errors.New("console: set DB"))

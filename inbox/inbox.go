@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/internal/lib/secretfile"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -55,7 +56,7 @@ type Config struct {
 	MaxBytes int64
 
 	// Log records rejected requests and events, and the start and end of database failures. The
-	// zero value logs nothing.
+	// zero value sends warnings and errors to slog.Default().
 	Log zerolog.Logger
 }
 
@@ -106,6 +107,7 @@ type entry struct {
 // New returns an inbox, or an error that lists every problem with cfg. It does not connect to the
 // database.
 func New(cfg Config) (*Inbox, error) {
+	cfg.Log = logging.OrDefault(cfg.Log)
 	secrets, err := secretfile.OpenKeys(cfg.Secrets, cfg.SecretFiles, cfg.Log)
 	if len(cfg.Secrets) > 0 && strings.TrimSpace(strings.Join(cfg.Secrets, "")) == "" {
 		// Blank secrets must not turn authentication off.

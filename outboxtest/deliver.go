@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/pause"
@@ -78,6 +80,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 		Group:       string(g),
 		Since:       since,
 		Concurrency: 1,
+		Log:         zerolog.Nop(), // Failures go to the test log.
 		Retry:       dispatch.ImpatientRetry{},
 		Observer: outbox.Observer{
 			Called:  failures.record,

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/logging"
 )
 
 // Sink is a handler that forwards events to a system outside the service.
@@ -36,8 +37,8 @@ type Options struct {
 	Webhook WebhookConfig
 	// Schemes are the additional kinds of address that Parse accepts, such as kafka.Scheme.
 	Schemes []Scheme
-	// Log receives the warnings of broker sinks, such as that a broker has dropped an event as a
-	// duplicate. The zero value logs nothing.
+	// Log receives the warnings of the sink, such as that a broker has dropped an event as a
+	// duplicate. Defaults to slog.Default().
 	Log zerolog.Logger
 }
 
@@ -68,6 +69,9 @@ func Parse(spec string, opts Options) (Sink, error) {
 		return Discard{}, nil
 	case isHTTP(spec):
 		cfg := opts.Webhook
+		if logging.IsUnset(cfg.Log) {
+			cfg.Log = opts.Log
+		}
 		cfg.URL = spec
 		cfg.Source = opts.Source
 		return asSink(NewWebhook(cfg))
@@ -82,7 +86,7 @@ func Parse(spec string, opts Options) (Sink, error) {
 			return nil, err
 		}
 		address.DryRun = opts.DryRun
-		address.Log = opts.Log
+		address.Log = logging.OrDefault(opts.Log)
 		opened, err := s.Open(address, opts.Source)
 		if err == nil {
 			err = address.Err()

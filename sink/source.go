@@ -8,6 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -30,7 +31,7 @@ type SourceOptions struct {
 	// option [Group], the consumer group is named "outbox-" followed by this name.
 	Database string
 	// Log records outages of the broker, and messages that are not valid CloudEvents. The zero
-	// value logs nothing.
+	// value sends warnings and errors to slog.Default().
 	Log zerolog.Logger
 	// Schemes are the kinds of address that ParseSource accepts, such as kafka.Scheme.
 	Schemes []Scheme
@@ -63,7 +64,7 @@ func ParseSource(address string, opts SourceOptions) (Source, error) {
 		if err != nil {
 			return nil, err
 		}
-		a.Log = opts.Log
+		a.Log = logging.OrDefault(opts.Log)
 		a.Group = a.Text(Group.Name)
 		if a.Group == "" && opts.Database != "" {
 			a.Group = "outbox-" + opts.Database

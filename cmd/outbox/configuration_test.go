@@ -22,7 +22,7 @@ var fieldsWithoutFlag = map[string]string{
 	"OnPublished": "a function that runs in the transaction that sets `published_at`",
 	"Observer":    "functions that receive the worker's activity, for metrics",
 	"Setup":       "a fingerprint of your own configuration; replicas share the work only if theirs are equal",
-	"Log":         "where the worker logs. The zero value logs nothing",
+	"Log":         "where the worker logs. By default, warnings and errors go to `slog.Default()`",
 }
 
 // TestConfigurationPage fails if the table of docs/configuration.md does not match the flags of

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/inbox"
@@ -124,7 +125,7 @@ func (b *bank) serve(ctx context.Context) error {
 		return err
 	}
 	defer pool.Close()
-	in, err := inbox.New(inbox.Config{DB: pool})
+	in, err := inbox.New(inbox.Config{DB: pool, Log: zerolog.Nop()})
 	if err != nil {
 		return err
 	}
@@ -132,7 +133,7 @@ func (b *bank) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Retry: outbox.Ladder(50 * time.Millisecond), MaxAttempts: 1_000_000})
+	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Retry: outbox.Ladder(50 * time.Millisecond), MaxAttempts: 1_000_000, Log: zerolog.Nop()})
 	if err != nil {
 		return err
 	}

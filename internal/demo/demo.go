@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/outbox/outbox"
@@ -80,6 +81,7 @@ func runShop(ctx context.Context, out io.Writer, length time.Duration, database 
 		Pool:          pool,
 		Retry:         retry,
 		ShutdownGrace: time.Second,
+		Log:           zerolog.Nop(), // The demo reports its own failures.
 	})
 	if err != nil {
 		return err

@@ -164,7 +164,6 @@ func commonOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options,
 		}
 	}
 
-	o.Webhook.Log = o.Log
 	o.Webhook.Version = cli.Version()
 	o.Webhook.Structured = f.format.Value == "structured"
 	o.Webhook.Timeout = worker.HandlerTimeout
