@@ -57,8 +57,10 @@
 //     The attempt does not count, and events for other destinations continue.
 //   - The receiver is unreachable ([dispatch.Unavailable]). The attempt does not count. Repeated
 //     failures open a circuit breaker, and events wait until a probe succeeds.
-//   - The receiver asks for less traffic ([dispatch.Throttled], [dispatch.Overloaded]), as with
-//     HTTP 429 and 503. The attempt does not count, and the subscriber slows down.
+//   - The receiver asks for less traffic ([dispatch.Throttled]), as with HTTP 429. The attempt does
+//     not count, and the subscriber slows down.
+//   - The receiver is overloaded ([dispatch.Overloaded]), as with HTTP 503. The attempt does not
+//     count, and the event is retried within seconds. A run of these opens the circuit breaker.
 //   - The cause is unclear ([dispatch.PerhapsUnavailable], [dispatch.PerhapsBlocked]), as with an
 //     HTTP timeout or 404. Repeated failures count, unless other events show that the receiver is
 //     down.

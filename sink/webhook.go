@@ -19,6 +19,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/lib/secretfile"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -73,7 +74,7 @@ type WebhookConfig struct {
 	SecretFiles []string
 
 	// Log receives a warning when a file becomes unusable, and when the status 410 is first treated
-	// as permanent. The zero value logs nothing.
+	// as permanent. Defaults to slog.Default().
 	Log zerolog.Logger
 
 	// Permanent lists the statuses that make an event a dead letter without retries, because the
@@ -83,9 +84,7 @@ type WebhookConfig struct {
 	Permanent []int
 
 	// Timeout limits one request, from dialing until the response header arrives. Defaults to 30 s.
-	//
-	// Keep it below the worker's handler timeout. If that expires first, a missing response counts
-	// as a failed attempt of the event, and not as a sign that the receiver is down.
+	// The worker's handler timeout also applies, with the same outcome.
 	Timeout time.Duration
 
 	// Concurrency is the number of idle connections to keep open. Set it to the worker's
@@ -113,7 +112,9 @@ type WebhookConfig struct {
 // Redirects are not followed. An error begins with the status and the receiver's message, such as
 // "422 amount must be positive".
 //
-// 429 and 503 slow the subscriber down: see [dispatch.Throttled] and [dispatch.Overloaded].
+// 429 slows the subscriber down: see [dispatch.Throttled]. 503 is retried within seconds, and a run
+// of them opens the circuit breaker: see [dispatch.Overloaded].
+//
 // Retry-After pauses all requests if it comes with 429, and delays only this event's retry if it
 // comes with 408, 425 or 5xx. The delay is capped at 24 hours.
 //
@@ -139,6 +140,7 @@ type Webhook struct {
 
 // NewWebhook returns a webhook, or an error that lists every problem with cfg. It does not connect.
 func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
+	cfg.Log = logging.OrDefault(cfg.Log)
 	address, urlErr := parseWebhookURL(cfg.URL)
 	header, headerErr := checkedHeader(cfg.Header)
 	files, filesErr := openHeaderFiles(cfg)
@@ -236,7 +238,7 @@ func (w *Webhook) post(ctx context.Context, transport http.RoundTripper, e *even
 	case ctx.Err() != nil && connecting.Load():
 		return classify(fmt.Errorf("no connection: %w", ctx.Err()))
 	case ctx.Err() != nil:
-		return fmt.Errorf("no answer: %w", ctx.Err())
+		return classify(fmt.Errorf("no answer: %w", ctx.Err()))
 	case reqCtx.Err() != nil:
 		return classify(fmt.Errorf("no answer within %s", w.timeout))
 	default:

@@ -492,6 +492,24 @@ func TestWebhookThatHangs(t *testing.T) {
 		}
 	})
 
+	t.Run("is a sign of an outage, whichever timeout expires first", func(t *testing.T) {
+		t.Parallel()
+		const short = 200 * time.Millisecond
+		for _, timeouts := range []struct{ webhook, handler time.Duration }{{short, 0}, {short, short}, {0, short}} {
+			address, _ := hang(t)
+			d, err := dispatch.New(dispatch.Config{Timeout: timeouts.handler})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := d.Subscribe("*", "hook", newWebhook(t, WebhookConfig{URL: address, Timeout: timeouts.webhook})); err != nil {
+				t.Fatal(err)
+			}
+			if got := d.Dispatch(t.Context(), 0, newEvent(1)); got.Kind != dispatch.Retry || !got.Unavailable {
+				t.Errorf("%+v: %+v", timeouts, got)
+			}
+		}
+	})
+
 	t.Run("is given up after the configured timeout, to be retried", func(t *testing.T) {
 		t.Parallel()
 		address, _ := hang(t)

@@ -224,7 +224,7 @@ func TestRunToWebhook(t *testing.T) {
 		db := pgtest.Database(t)
 		startWorker(t, db, "--sink", server.URL, "--handler-timeout", "100ms")
 		insert(t, db, 1)
-		eventually(t, db, "no answer within 100ms", "SELECT COALESCE(last_error, '') FROM events.outbox")
+		eventually(t, db, "timed out after 100ms: no answer: context deadline exceeded", "SELECT COALESCE(last_error, '') FROM events.outbox")
 	})
 	t.Run("--max-attempts 1 makes a dead letter of the first fault", func(t *testing.T) {
 		t.Parallel()

@@ -81,7 +81,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	if err != nil {
 		return cli.UsageError(err)
 	}
-	if err := f.sinks.Subscribe(worker, opened, config.HandlerTimeout); err != nil {
+	if err := f.sinks.Subscribe(worker, opened); err != nil {
 		return err
 	}
 

@@ -4,7 +4,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
@@ -70,10 +69,10 @@ func (f *Flags) AddMessageFlags(cmd *cobra.Command) {
 // LogWarnings logs flag values that are valid but probably not intended.
 func (f *Flags) LogWarnings(group string, log zerolog.Logger) { f.overrides.warn(group, log) }
 
-// Subscribe subscribes each sink to its event types. timeout is --handler-timeout.
-func (f *Flags) Subscribe(worker *outbox.Worker, sinks []Named, timeout time.Duration) error {
+// Subscribe subscribes each sink to its event types.
+func (f *Flags) Subscribe(worker *outbox.Worker, sinks []Named) error {
 	for _, s := range sinks {
-		if err := f.overrides[s.Name].subscribe(worker, s, timeout); err != nil {
+		if err := f.overrides[s.Name].subscribe(worker, s); err != nil {
 			return err
 		}
 	}

@@ -312,15 +312,11 @@ func (s overrides) applyTo(c sink.WebhookConfig) sink.WebhookConfig {
 	return c
 }
 
-// subscribe subscribes a sink to its event types. timeout is --handler-timeout.
-func (s overrides) subscribe(worker *outbox.Worker, to Named, timeout time.Duration) error {
+// subscribe subscribes a sink to its event types.
+func (s overrides) subscribe(worker *outbox.Worker, to Named) error {
 	var options []outbox.SubscribeOption
 	if s.types != nil { // Explicit types, even "*", include events received from other services.
 		options = append(options, outbox.WithReceived(true))
-	}
-	if _, ok := to.Sink.(*sink.Webhook); ok {
-		// Let the webhook's own timeout expire first, because its error is more specific.
-		options = append(options, outbox.WithTimeout(timeout+time.Second))
 	}
 	for _, name := range s.formerNames {
 		options = append(options, outbox.WithFormerName(name))
