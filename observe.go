@@ -121,11 +121,13 @@ func (w *Worker) recordSettled(b poller.Batch) {
 func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 	subscribers := w.dispatcher.Subscribers()
 	return history.New(history.Config{
-		DB:      pgsession.Statements(db.pool),
-		Group:   w.cfg.Group,
-		Ahead:   w.clock.Offset,
-		Retries: w.dispatcher.Delays(),
-		Log:     w.cfg.Log,
+		DB:        pgsession.Statements(db.pool),
+		Group:     w.cfg.Group,
+		Ahead:     w.clock.Offset,
+		Retries:   w.dispatcher.Delays(),
+		Schedules: w.dispatcher.Schedules(),
+		Leads:     p.Keeper,
+		Log:       w.cfg.Log,
 		Away: func() map[string]history.Away {
 			away := make(map[string]history.Away)
 			for _, r := range p.Stats().Receivers {

@@ -199,6 +199,7 @@ func (d *Detail) outstanding(l Lack) Outcome {
 		l = d.LackedBy[i]
 	case l.State == Retrying:
 		l.Attempts = d.Attempts
+		l.AttemptsLeft = d.AttemptsLeft
 		l.LaterWaiting = d.LaterWaiting
 	case l.State == Dead:
 		l.Attempts = d.Attempts

@@ -66,6 +66,8 @@ type Event struct {
 	// Attempts is the number of failed attempts. With several subscribers, it is the highest number
 	// among them. It is 0 for a dead letter whose attempts were not recorded.
 	Attempts int `json:"attempts"`
+	// AttemptsLeft is as in [Lack]. It is set only if LackedBy is empty.
+	AttemptsLeft int `json:"attempts_left,omitempty"`
 	// RetryCount is the column retry_count. It is at least 10 for a dead letter, however many
 	// attempts were made.
 	RetryCount int `json:"retry_count"`
@@ -97,6 +99,9 @@ type Lack struct {
 	Attempts   int    `json:"attempts"`
 	RetryCount int    `json:"retry_count"`
 	LastError  string `json:"last_error"`
+	// AttemptsLeft is how many more attempts the subscriber's limit allows a retrying delivery. It
+	// is 0 in other states, and if no worker has recorded the limit.
+	AttemptsLeft int `json:"attempts_left,omitempty"`
 	// NextRetryAt is the time of the next attempt. It is nil if none is scheduled, as for a dead
 	// letter.
 	NextRetryAt *time.Time `json:"next_retry_at"`

@@ -238,11 +238,11 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) error {
 
 // countAttempts fills in the Attempts of events from events.outbox_attempt. If no attempt is
 // recorded there, it falls back to retry_count, except for a dead letter, whose retry_count is not
-// a real count.
+// a real count. It also fills in AttemptsLeft.
 func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) error {
 	var failed []int64
 	for i := range events {
-		if e := &events[i]; e.RetryCount > 0 || len(e.LackedBy) > 0 {
+		if e := &events[i]; e.RetryCount > 0 || e.State == Retrying || len(e.LackedBy) > 0 {
 			failed = append(failed, e.ID)
 		}
 	}
@@ -250,6 +250,10 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) err
 		return nil
 	}
 
+	schedules, err := readRetrySchedules(ctx, q)
+	if err != nil {
+		return err
+	}
 	rows, err := q.CountAttempts(ctx, failed)
 	if err != nil {
 		return err
@@ -269,9 +273,13 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) err
 			return n
 		}
 		e.Attempts = attemptsOf(e.State, e.RetryCount, "")
+		if len(e.LackedBy) == 0 {
+			e.AttemptsLeft = schedules[""].attemptsLeft(e.State, e.RetryCount)
+		}
 		for j := range e.LackedBy {
 			l := &e.LackedBy[j]
 			l.Attempts = attemptsOf(l.State, l.RetryCount, l.Subscriber)
+			l.AttemptsLeft = schedules[l.Subscriber].attemptsLeft(l.State, l.RetryCount)
 		}
 	}
 	return nil

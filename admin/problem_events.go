@@ -26,12 +26,11 @@ func (o *Overview) deadLetterForecast(f *statusFacts) string {
 		if s := o.statusOf(l.Subscriber); l.lastAttemptWasFree() || s != nil && !s.isActive() {
 			continue // This delivery is not using up its attempts.
 		}
-		left := o.Rates.retryTimeLeftOf(l.Subscriber)
-		if l.NextRetryAt == nil || len(left) == 0 {
+		left, known := o.Rates.scheduleOf(l.Subscriber).timeLeft(l.RetryCount)
+		if l.NextRetryAt == nil || !known {
 			continue
 		}
-		failures := min(max(l.RetryCount, 1), len(left))
-		at := l.NextRetryAt.Add(time.Duration(left[failures-1]) * time.Microsecond)
+		at := l.NextRetryAt.Add(left)
 		if first.IsZero() || at.Before(first) {
 			first = at
 		}

@@ -51,13 +51,9 @@ type Rates struct {
 	openBreakers map[string]history.Away
 	// failsSince holds the result of [Calls.failsSince] for each subscriber.
 	failsSince map[string]time.Time
-	// retryTimeLeft is derived from the retry schedule that a worker reported last. For an event
-	// that has failed n times, element n-1 is the time from its next attempt to its final one, in
-	// microseconds.
-	retryTimeLeft []int64
-	// retryTimeLeftBySubscriber holds retryTimeLeft for each subscriber, because groups can have
-	// different retry schedules.
-	retryTimeLeftBySubscriber map[string][]int64
+	// schedules holds each subscriber's retry schedule. The name "" is for failures that are stored
+	// in events.outbox.
+	schedules map[string]retrySchedule
 }
 
 // readRates merges the statistics that all workers have written to events.outbox_minute.
@@ -70,13 +66,13 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 
 	var minutes [RateMinutes]history.Minute
 	r := &Rates{
-		Since:                     since,
-		Subscribers:               make(map[string]*Calls),
-		Types:                     make(map[string]*Calls),
-		Took95:                    make(map[string]time.Duration),
-		failsSince:                make(map[string]time.Time),
-		openBreakers:              make(map[string]history.Away),
-		retryTimeLeftBySubscriber: make(map[string][]int64),
+		Since:        since,
+		Subscribers:  make(map[string]*Calls),
+		Types:        make(map[string]*Calls),
+		Took95:       make(map[string]time.Duration),
+		failsSince:   make(map[string]time.Time),
+		openBreakers: make(map[string]history.Away),
+		schedules:    make(map[string]retrySchedule),
 	}
 	for _, row := range rows {
 		i := int(row.Minute.Time.Sub(since) / time.Minute)
@@ -87,12 +83,14 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		minutes[i].Merge(m)
 		r.LastAt = row.Minute.Time.UTC()
 		if len(m.Retries) > 0 {
-			r.retryTimeLeft = m.RetriesLeft()
-			for subscriber := range m.Took {
-				r.retryTimeLeftBySubscriber[subscriber] = r.retryTimeLeft
-			}
+			r.addWorkerSchedule(&m)
 		}
 	}
+	recorded, err := readRetrySchedules(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(r.schedules, recorded)
 
 	for i := range minutes {
 		r.addMinute(i, &minutes[i])
@@ -174,12 +172,25 @@ func (r *Rates) addRecent(minutes []history.Minute) {
 	}
 }
 
-// retryTimeLeftOf returns the subscriber's retry schedule, or else the latest one of any worker.
-func (r *Rates) retryTimeLeftOf(subscriber string) []int64 {
-	if left, known := r.retryTimeLeftBySubscriber[subscriber]; known {
-		return left
+// addWorkerSchedule applies a worker's default schedule to the subscribers that it has called.
+// Workers built for schema versions before 26 record no other.
+func (r *Rates) addWorkerSchedule(m *history.Minute) {
+	s := retrySchedule{Attempts: len(m.Retries) + 1}
+	for _, seconds := range m.Retries {
+		s.Delays = append(s.Delays, time.Duration(seconds*float64(time.Second)))
 	}
-	return r.retryTimeLeft
+	r.schedules[""] = s
+	for subscriber := range m.Took {
+		r.schedules[subscriber] = s
+	}
+}
+
+// scheduleOf returns the subscriber's retry schedule, or else the one for events.outbox.
+func (r *Rates) scheduleOf(subscriber string) retrySchedule {
+	if s, known := r.schedules[subscriber]; known {
+		return s
+	}
+	return r.schedules[""]
 }
 
 // failsSince returns the minute since which every call has failed, or the zero time if the latest
@@ -201,10 +212,5 @@ func (c *Calls) failsSince(start time.Time) (since time.Time) {
 // the configuration that workers reported last. It returns 0 if that is unknown.
 func (r *Rates) MaxAttempts() int { return r.MaxAttemptsOf("") }
 
-// MaxAttemptsOf is like [Rates.MaxAttempts], but for the workers of one subscriber.
-func (r *Rates) MaxAttemptsOf(subscriber string) int {
-	if left := r.retryTimeLeftOf(subscriber); len(left) > 0 {
-		return len(left) + 1
-	}
-	return 0
-}
+// MaxAttemptsOf is like [Rates.MaxAttempts], but for one subscriber.
+func (r *Rates) MaxAttemptsOf(subscriber string) int { return r.scheduleOf(subscriber).Attempts }

@@ -96,6 +96,9 @@ func (p *eventPage) progressOf(o admin.Outcome) string {
 	if o.Failed() && l.Attempts > 0 {
 		notes = append(notes, words.Quantity(int64(l.Attempts), "attempt")+" failed")
 	}
+	if l.AttemptsLeft > 0 {
+		notes = append(notes, words.Quantity(int64(l.AttemptsLeft), "attempt")+" left")
+	}
 	if l.Behind != 0 {
 		notes = append(notes, fmt.Sprintf("behind event %d", l.Behind))
 	} else if l.NextRetryAt != nil && l.NextRetryAt.After(p.Now) {

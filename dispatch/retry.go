@@ -132,11 +132,11 @@ type Schedule struct {
 // Delays returns [Schedule.Delays] for a subscriber without retry options.
 func (d *Dispatcher) Delays() []time.Duration { return d.schedule(retryOptions{}).Delays }
 
-// Schedules returns the schedule of each subscriber, in the order of [Dispatcher.Subscribers].
-func (d *Dispatcher) Schedules() []Schedule {
-	schedules := make([]Schedule, len(d.Subscribers()))
-	for i, name := range d.Subscribers() {
-		schedules[i] = d.schedule(d.retries[name])
+// Schedules returns the schedule of each subscriber, by name.
+func (d *Dispatcher) Schedules() map[string]Schedule {
+	schedules := make(map[string]Schedule)
+	for _, name := range d.Subscribers() {
+		schedules[name] = d.schedule(d.retries[name])
 	}
 	return schedules
 }

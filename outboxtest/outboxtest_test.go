@@ -336,3 +336,25 @@ func TestFailures(t *testing.T) {
 		})
 	}
 }
+
+func TestDeliverKeepsTheLimitButNotTheDelays(t *testing.T) {
+	t.Parallel()
+	db := outboxtest.New(t, nil)
+	publish(t, db, shipped.Message("1", "by mail"))
+	failure := errors.New("no template")
+	hourly := outbox.WithRetry(outbox.Ladder(time.Hour))
+	fail := func(context.Context, *outbox.Event, string) error { return failure }
+	dead := outboxtest.DeadLetters(t, db, func(w *outbox.Worker) {
+		_ = shipped.Subscribe(w, "a", fail, hourly, outbox.WithMaxAttempts(3))
+		_ = shipped.SubscribeTx(w, "b", db, func(context.Context, pgx.Tx, *outbox.Event, string) error { return failure },
+			hourly, outbox.WithMaxAttempts(12))
+		_ = w.Subscribe("OrderShipped", "c", outbox.Typed(fail), outbox.WithRetry(outbox.Ladder()))
+	})
+	var attempts []int
+	for _, d := range dead {
+		attempts = append(attempts, d.Attempt)
+	}
+	if !slices.Equal(attempts, []int{3, 12, 1}) {
+		t.Errorf("dead after %v attempts", attempts)
+	}
+}

@@ -172,6 +172,24 @@ func (q *Queries) RecordMinute(ctx context.Context, arg RecordMinuteParams) erro
 	return err
 }
 
+const RecordRetrySchedules = `-- name: RecordRetrySchedules :exec
+UPDATE events.outbox_subscriber s
+SET retry_schedule = $1::jsonb -> s.name
+WHERE s.name IN (
+    SELECT c.name
+    FROM events.outbox_subscriber c
+    WHERE $1::jsonb -> c.name <> COALESCE(c.retry_schedule, 'null')
+    FOR NO KEY UPDATE SKIP LOCKED
+)
+`
+
+// Stores the retry schedules that have changed. `schedules` is a JSON object by subscriber. A locked
+// row is left to the next call, so that this cannot deadlock with a change of the roster.
+func (q *Queries) RecordRetrySchedules(ctx context.Context, schedules []byte) error {
+	_, err := q.db.Exec(ctx, RecordRetrySchedules, schedules)
+	return err
+}
+
 const RecordTypes = `-- name: RecordTypes :exec
 INSERT INTO events.outbox_type AS t (
     event_type, aggregate_types, publishers, versions, subscribers

@@ -76,6 +76,18 @@ VALUES (
 ON CONFLICT (minute, worker) DO UPDATE
 SET counts = EXCLUDED.counts;
 
+-- name: RecordRetrySchedules :exec
+-- Stores the retry schedules that have changed. `schedules` is a JSON object by subscriber. A locked
+-- row is left to the next call, so that this cannot deadlock with a change of the roster.
+UPDATE events.outbox_subscriber s
+SET retry_schedule = sqlc.arg(schedules)::jsonb -> s.name
+WHERE s.name IN (
+    SELECT c.name
+    FROM events.outbox_subscriber c
+    WHERE sqlc.arg(schedules)::jsonb -> c.name <> COALESCE(c.retry_schedule, 'null')
+    FOR NO KEY UPDATE SKIP LOCKED
+);
+
 -- name: RecordTypes :exec
 -- Merges the event types that a worker has seen into events.outbox_type. Each type keeps up to 10
 -- aggregate types, publishers and versions.

@@ -32,16 +32,6 @@ type Minute struct {
 	Retries []float64 `json:"retries,omitempty"`
 }
 
-// RetriesLeft returns the time from an event's next attempt to its last one, in microseconds.
-// Element i applies to an event that has failed i+1 times.
-func (m *Minute) RetriesLeft() []int64 {
-	left := make([]int64, len(m.Retries))
-	for i := len(left) - 2; i >= 0; i-- {
-		left[i] = left[i+1] + int64(m.Retries[i+1]*1e6)
-	}
-	return left
-}
-
 // Calls counts handler calls.
 type Calls struct {
 	All    int64 `json:"all"`

@@ -78,11 +78,3 @@ func TestManyTypes(t *testing.T) {
 		t.Errorf("%d types, %+v others", len(m.Calls), m.Calls[OtherTypes])
 	}
 }
-
-func TestRetriesLeft(t *testing.T) {
-	t.Parallel()
-	m := Minute{Retries: []float64{60, 300, 900}}
-	if got := m.RetriesLeft(); !reflect.DeepEqual(got, []int64{1_200_000_000, 900_000_000, 0}) {
-		t.Errorf("%v", got)
-	}
-}

@@ -34,7 +34,7 @@ const (
 	maxSeen = 2000
 )
 
-// Config configures a [Recorder]. All fields except Group and Log are required.
+// Config configures a [Recorder]. All fields except Group, Schedules, Leads and Log are required.
 type Config struct {
 	DB eventsdb.DBTX
 	// Group is the worker's group. The recorder receives subscriber names without the group prefix,
@@ -44,8 +44,12 @@ type Config struct {
 	Ahead func() time.Duration
 	// Away returns the subscribers whose receivers are unavailable, and since when.
 	Away func() map[string]Away
-	// Retries are the delays between the attempts.
+	// Retries are the delays between the attempts, for commands that do not read Schedules.
 	Retries []time.Duration
+	// Schedules holds each subscriber's retry schedule. They are written with the statistics, and
+	// when Leads first reports that the worker leads its group.
+	Schedules map[string]dispatch.Schedule
+	Leads     func() bool
 	// Audience returns the subscribers that receive events of the given type.
 	Audience func(eventType string) []string
 	Log      zerolog.Logger
@@ -75,6 +79,7 @@ type Recorder struct {
 	hour         time.Time // the hour of the last cleanup
 	needsPruning bool      // true if pruneReceived may have more rows to delete
 	failing      bool
+	led          bool // true if the schedules were written since the worker became the leader
 }
 
 // typeUsage is a combination of attributes with which an event type has been seen.
@@ -162,6 +167,11 @@ func (r *Recorder) write(ctx context.Context, includeStats bool) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	err := r.writeAttempts(ctx)
+	leads := r.cfg.Leads != nil && r.cfg.Leads()
+	if err == nil && leads && !r.led {
+		err = r.writeSchedules(ctx)
+	}
+	r.led = leads && err == nil
 	if err == nil && includeStats {
 		err = r.writeMinute(ctx)
 	}
@@ -217,6 +227,9 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		}
 		err = r.writeCounts(ctx, q)
 	}
+	if err == nil {
+		err = r.writeSchedules(ctx)
+	}
 	if err != nil {
 		r.markChanged()
 		return fmt.Errorf("record the minute's statistics: %w", err)
@@ -233,6 +246,18 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		return q.ForgetMinutes(ctx)
 	}
 	return nil
+}
+
+func (r *Recorder) writeSchedules(ctx context.Context) error {
+	stored := make(map[string]dispatch.Schedule)
+	for subscriber, schedule := range r.cfg.Schedules {
+		stored[groups.Stored(r.cfg.Group, subscriber)] = schedule
+	}
+	text, err := json.Marshal(stored)
+	if err != nil {
+		return err
+	}
+	return eventsdb.New(r.cfg.DB).RecordRetrySchedules(ctx, text)
 }
 
 // markChanged makes the next writeMinute repeat a failed write, even without new activity.

@@ -165,7 +165,7 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 
 	add("event", fmt.Sprintf("%d, %s", d.ID, name), screen.Bold)
 	if len(d.LackedBy) == 0 {
-		delivery := admin.Lack{State: d.State, Attempts: d.Attempts, NextRetryAt: d.NextRetryAt}
+		delivery := admin.Lack{State: d.State, Attempts: d.Attempts, AttemptsLeft: d.AttemptsLeft, NextRetryAt: d.NextRetryAt}
 		add("state", d.stateText(delivery), StateTone(d.State))
 		add("error", errtext.WithoutBrokerAddress(d.LastError), screen.Plain)
 	}
@@ -210,6 +210,9 @@ func (d eventDetail) stateText(l admin.Lack) string {
 	}
 	if l.State == admin.Retrying && l.NextRetryAt != nil {
 		text += ", the next is " + screen.Until(d.now, l.NextRetryAt)
+	}
+	if l.AttemptsLeft > 0 {
+		text += ", " + screen.Count(l.AttemptsLeft, "attempt") + " left"
 	}
 	return text
 }

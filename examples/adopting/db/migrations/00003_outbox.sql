@@ -3433,6 +3433,9 @@ ALTER TABLE events.outbox_subscriber
     ADD moved_except  TEXT[] NOT NULL DEFAULT '{}',  -- the exceptions to those patterns
     ADD former_names  TEXT[] NOT NULL DEFAULT '{}';  -- without the group
 
+-- The subscriber's attempts and delays, for display only. Workers use their own configuration.
+ALTER TABLE events.outbox_subscriber ADD retry_schedule JSONB;
+
 -- A move adds rows to the history that list the events which it has reassigned.
 ALTER TABLE events.outbox_subscription
     ADD ceded      INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- left to another subscriber
@@ -3875,7 +3878,8 @@ SET LOCAL lock_timeout = '300ms';
 DROP FUNCTION events.outbox_fence_receipt, events.outbox_end_registration,
     events.outbox_keep_dropped, events.outbox_fence, events.outbox_backlog CASCADE;
 ALTER TABLE events.outbox_subscriber
-    DROP registration, DROP known_types, DROP moved_types, DROP moved_except, DROP former_names;
+    DROP registration, DROP known_types, DROP moved_types, DROP moved_except, DROP former_names,
+    DROP retry_schedule;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
 ALTER TABLE events.outbox_period DROP backlog_to;
 
