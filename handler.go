@@ -105,7 +105,8 @@ func Undeliverable(err error) error { return dispatch.Undeliverable(err) }
 
 // Unavailable wraps an error that the receiver caused, not the event: the receiver is unreachable
 // or rejects everything. The attempt does not count. Three such errors in a row open the
-// subscriber's circuit breaker, and all its events wait until the receiver is back.
+// subscriber's circuit breaker, and all its events wait until the receiver is back. So a handler
+// with several receivers, such as a host per customer, returns [Blocked] instead.
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Unavailable].
 func Unavailable(err error) error { return dispatch.Unavailable(err) }
