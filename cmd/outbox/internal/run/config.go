@@ -46,6 +46,9 @@ func workerConfig(app *cli.App, cmd *cobra.Command, f *runFlags, target *databas
 		}
 		c.Retention = 0
 	}
+	if c.NextRunWithin > 0 && !f.once {
+		errs = append(errs, cli.UsageErrorf("%s needs --once", app.FlagSource("next-run-within")))
+	}
 	if f.once && c.ArchiveAt != "" {
 		errs = append(errs, cli.UsageErrorf("%s does not wait for %s: run `outbox archive` instead",
 			app.FlagSource("once"), app.FlagSource("archive-at")))

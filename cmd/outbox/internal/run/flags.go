@@ -58,6 +58,8 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	cli.MarkFlagOnly(flags, "dry-run")
 	flags.BoolVar(&f.once, "once", false,
 		"deliver the events that are due, and exit; the exit code is 75 if another worker is running")
+	flags.Var((*flagtype.Duration)(&c.NextRunWithin), "next-run-within",
+		"with --once: report the group as down only if no further run completes within this time")
 
 	f.database.Add(cmd)
 	flags.StringVar(&c.ListenURL, "listen-url", "",
