@@ -293,7 +293,8 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) err
 func (d *Detail) Delivered() *time.Time {
 	// If attempts failed but the event's retry_count is 0, they were retried for an individual
 	// subscriber, independently of published_at.
-	retriedSeparately := d.RetryCount == 0 && len(d.Failures) > 0
+	passed := slices.ContainsFunc(d.Actions, func(a Action) bool { return a.Verb == VerbPass })
+	retriedSeparately := d.RetryCount == 0 && (len(d.Failures) > 0 || passed)
 	severalFailed := slices.ContainsFunc(d.Failures, func(f Failure) bool {
 		return f.Subscriber != d.Failures[0].Subscriber
 	})

@@ -80,6 +80,8 @@ func (p *eventPage) listSubscribers() {
 		case o.Failed():
 			row.Error = o.Outstanding.LastError
 			row.Actions.offerRemedies(o.Outstanding.State, admin.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
+		case o.Outstanding != nil:
+			row.Actions.offer("Make a dead letter…", admin.VerbPass)
 		case o.CanResend && o.Answer == admin.AnswerNotSubscribed:
 			row.Actions.offer("Send…", admin.VerbResend)
 		case o.CanResend:
