@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -35,6 +36,9 @@ func (w *Worker) reportPresence(ctx context.Context, db *database, p *poller.Pol
 
 	reporter := presence.NewReporter(db.pool, w.cfg.Log)
 	defer reporter.Withdraw(ctx)
+	if started != nil { // A permanent worker supersedes the group's last drain.
+		reporter.RecordRun(ctx, w.cfg.Group, presence.Run{})
+	}
 	report := presence.Report{
 		Process:       presence.ThisProcess(),
 		Group:         w.cfg.Group,
@@ -44,7 +48,9 @@ func (w *Worker) reportPresence(ctx context.Context, db *database, p *poller.Pol
 		Subscriptions: w.subscriptionsChecksum(),
 	}
 	for {
-		_, report.Fault = w.healthAndFault()
+		health, fault := w.healthAndFault()
+		report.Fault = fault
+		report.Limits = w.limitsOf(health.Receivers)
 		report.Session = db.ownerPID.Load()
 		if db.pooled {
 			report.Session = p.Stats().SessionPID
@@ -55,6 +61,35 @@ func (w *Worker) reportPresence(ctx context.Context, db *database, p *poller.Pol
 			return
 		}
 	}
+}
+
+// limitsOf returns the receivers' adaptive rate limits, or nil if there are none.
+func (w *Worker) limitsOf(receivers []Receiver) *presence.Limits {
+	limits := make(presence.Limits)
+	for _, r := range receivers {
+		if r.Rate > 0 {
+			name := groups.Stored(w.cfg.Group, r.Subscriber)
+			limits[name] = presence.Limit{Rate: r.Rate, Status: presence.HTTPStatus(r.RateReason)}
+		}
+	}
+	if len(limits) == 0 {
+		return nil
+	}
+	return &limits
+}
+
+// reportRun records a completed drain, which `outbox status` shows until the group runs again.
+func (w *Worker) reportRun(ctx context.Context, db *database, waiting []string) {
+	run := presence.Run{EndedAt: time.Now().Add(w.clock.Offset()).UTC(), Unavailable: make(map[string]string)}
+	if w.cfg.NextRunWithin > 0 {
+		run.NextBy = run.EndedAt.Add(w.cfg.NextRunWithin)
+	}
+	for _, name := range waiting {
+		if text, failed := w.recorder.Load().LatestError(name); failed {
+			run.Unavailable[groups.Stored(w.cfg.Group, name)] = presence.HTTPStatus(text)
+		}
+	}
+	presence.NewReporter(db.pool, w.cfg.Log).RecordRun(ctx, w.cfg.Group, run)
 }
 
 // subscriptionsChecksum returns a checksum of all pairs of subscriber and event type. It does not

@@ -31,7 +31,8 @@ type Drained struct {
 
 // Drain delivers the events that are due, and then returns. Use it instead of [Worker.Run] in cron
 // jobs and serverless functions. It can be called repeatedly, and keeps none of its own connections
-// open between calls. It does not run the daily archive.
+// open between calls. It does not run the daily archive. Set [Config.NextRunWithin], so that the
+// group is not reported as down between calls.
 //
 // Drain returns when every event committed before the call is delivered, has failed, or is blocked.
 // It also handles events that arrive in the meantime, until a fetch finds none. It never waits for
@@ -91,6 +92,9 @@ func (w *Worker) drain(ctx context.Context) (Drained, error) {
 	defer stopTasks()
 
 	result, err := p.Drain(ctx, move)
+	if err == nil {
+		w.reportRun(ctx, db, result.Waiting)
+	}
 	result.Failed += refused
 	if !moved.NextDue.IsZero() {
 		due := moved.NextDue.Add(-w.clock.Offset()) // by this machine's clock

@@ -78,6 +78,10 @@ type Receiver struct {
 	AwaySince time.Time
 	// Reason is the error that showed the receiver to be unavailable.
 	Reason string
+	// Rate is the adaptive rate limit in calls per second, or 0 if the worker does not limit itself.
+	// RateReason is the error that last lowered the limit.
+	Rate       float64 `json:",omitempty"`
+	RateReason string  `json:",omitempty"`
 }
 
 // Wakes counts how often a worker woke up to fetch events, by cause.
@@ -267,9 +271,9 @@ func buildHealth(p poller.Stats, l listener.State, stalled []dispatch.Stalled, n
 	}
 	var unavailable []Receiver
 	for _, r := range p.Receivers {
-		h.Receivers = append(h.Receivers, Receiver{Subscriber: r.Subscriber, AwaySince: r.AwaySince, Reason: r.Reason})
+		h.Receivers = append(h.Receivers, Receiver(r))
 		if !r.AwaySince.IsZero() {
-			unavailable = append(unavailable, Receiver{Subscriber: r.Subscriber, AwaySince: r.AwaySince, Reason: r.Reason})
+			unavailable = append(unavailable, Receiver(r))
 		}
 	}
 

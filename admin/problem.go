@@ -124,6 +124,8 @@ const (
 	ProblemPaused  ProblemKind = "paused"  // an operator has paused a subscriber
 	ProblemSlow    ProblemKind = "slow"    // events lag, although none of them has failed
 
+	ProblemThrottled ProblemKind = "throttled" // a worker limits its rate at a receiver's request
+
 	ProblemDown      ProblemKind = "down"      // a group has no worker
 	ProblemDiffering ProblemKind = "differing" // a standby is configured differently
 	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
@@ -170,7 +172,7 @@ func (o *Overview) diagnose(f *statusFacts) {
 		o.Summary = "Nothing is lost. Running workers resume automatically once the cause is gone."
 	case o.hasOwnPoller() && !o.Grouped():
 		o.reportOwnPollerOnly()
-	case len(o.Workers.Owners) == 0 && !o.hasOwnPoller():
+	case o.NobodyDelivers():
 		o.reportNoWorkers(f.total.backlog())
 	case len(f.rowSecurity) > 0:
 		o.Verdict = Warn
@@ -190,6 +192,13 @@ func (o *Overview) diagnose(f *statusFacts) {
 		o.Verdict = Well
 		o.Headline = "Delivering, except for dropped types"
 		o.Summary = "Every event of a subscribed type is delivered as it is committed."
+	case slices.ContainsFunc(o.Groups, func(g Group) bool { return g.BetweenRuns }):
+		o.Verdict = Well
+		o.Headline = "Delivering on a schedule"
+		o.Summary = "No run is overdue."
+		for _, g := range o.Groups {
+			o.Summary += o.nextRunNote(&g)
+		}
 	case f.ids.FirstID == 0 && f.ids.LastID == 0 && o.Rates.Published.Now() == 0:
 		o.Verdict = Well
 		o.Headline = "Ready for the first event"
@@ -225,19 +234,25 @@ func (o *Overview) reportNoWorkers(waiting Number) {
 		return
 	}
 
-	o.Summary = "No worker is connected. "
-	if at := o.Rates.LastAt; !at.IsZero() {
-		o.Summary = "No worker has delivered since " + at.Format("15:04") + ". "
+	until := "one runs."
+	switch {
+	case len(o.Workers.StandingBy) > 0:
+		o.Summary = "A worker runs, but has not taken over. "
+		until = "it does."
+	case o.Rates.LastAt.IsZero():
+		o.Summary = "No worker is connected. "
+	default:
+		o.Summary = "No worker has delivered since " + o.Rates.LastAt.Format("15:04") + ". "
 	}
 	switch {
 	case waiting == Number{N: 1}:
-		o.Summary += "1 event is safe in the table, and goes out as soon as one runs."
+		o.Summary += "1 event is safe in the table, and goes out as soon as " + until
 	case waiting.N > 0:
-		o.Summary += waiting.String() + " events are safe in the table, and go out as soon as one runs."
+		o.Summary += waiting.String() + " events are safe in the table, and go out as soon as " + until
 	default:
-		o.Summary += "New events are safe in the table, and go out as soon as one runs."
+		o.Summary += "New events are safe in the table, and go out as soon as " + until
 	}
 	if len(o.Subscribers) > 0 && !o.Grouped() && len(o.Workers.StandingBy) == 0 {
-		o.Summary += " Start the worker's program again."
+		o.Summary += o.nextRunNote(&o.Groups[0]) + " Start the worker's program again."
 	}
 }

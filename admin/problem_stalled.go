@@ -19,11 +19,12 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 	}
 	for i := range o.Groups {
 		g := &o.Groups[i]
-		if len(g.Owners) == 0 && o.Grouped() && !g.OwnPoller {
+		if g.isDown() && o.Grouped() {
 			problems = append(problems, o.askAboutRename(o.downProblem(g)))
 		}
 		problems = append(problems, o.faultProblems(g, f)...)
 		problems = append(problems, g.workerProblems(f)...)
+		problems = append(problems, o.receiverProblems(g, f)...)
 		problems = append(problems, o.awaitedProblems(g)...)
 	}
 
@@ -45,7 +46,9 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 
 	// Report a delayed published_at only if nothing else explains it.
 	age := f.unstamped.longestDue.age(o.At)
-	if age > slowAfter && !slices.ContainsFunc(problems, Problem.isFault) && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
+	awaitsRun := slices.ContainsFunc(o.Groups, func(g Group) bool { return g.BetweenRuns && g.Stamps })
+	explained := awaitsRun || slices.ContainsFunc(problems, Problem.isFault) || f.writesBlocked()
+	if age > slowAfter && !explained && len(o.Workers.Owners) > 0 {
 		problems = append(problems, Problem{
 			Kind:   ProblemSlow,
 			Events: f.unstamped.undelivered,
@@ -71,7 +74,8 @@ func (o *Overview) recordKnownCauses(f *statusFacts) {
 	byDatabase := o.Standby || slices.ContainsFunc(f.rowSecurity, hidesAllRows) || f.writesBlocked()
 	for _, s := range o.Subscribers {
 		if late := s.late; late != nil {
-			late.explained = byDatabase || late.worker != nil && late.worker.isHalted()
+			throttled := late.worker != nil && late.worker.limitOf(&s).Rate > 0 && !late.stuck
+			late.explained = byDatabase || throttled || late.worker != nil && late.worker.isHalted()
 		}
 	}
 }
@@ -124,6 +128,7 @@ func (o *Overview) downProblem(g *Group) Problem {
 		p.Text = "It has no worker, and is still registered. " +
 			"Only it sets published_at, so no event is marked as published or archived."
 	}
+	p.Text += o.nextRunNote(g)
 	if len(g.StandingBy) > 0 {
 		// The group's program is already running.
 		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
@@ -141,6 +146,19 @@ func (o *Overview) downProblem(g *Group) Problem {
 		p.Filter = Filter{State: Unpublished, Subscriber: furthest.Name}
 	}
 	return p
+}
+
+// nextRunNote returns a sentence, with a leading space, on the deadline that the group's last drain
+// has declared. It returns "" if there is none, or if a worker is active.
+func (o *Overview) nextRunNote(g *Group) string {
+	if g.lastRun.NextBy.IsZero() || len(g.Owners) > 0 {
+		return ""
+	}
+	verb := "is"
+	if g.lastRun.NextBy.Before(o.At) {
+		verb = "was"
+	}
+	return fmt.Sprintf(" The next run of %s %s due by %s.", g.displayName(), verb, words.Clock(g.lastRun.NextBy, o.At))
 }
 
 // retentionNote explains what happens to the events that a named group is not receiving.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -171,7 +172,8 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 // overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.
 func (o *Overview) overdueProblems() []Problem {
 	s := o.Scheduled
-	if s.Overdue.N == 0 {
+	awaitsRun := len(o.Workers.Owners) == 0 && slices.ContainsFunc(o.Groups, func(g Group) bool { return g.BetweenRuns })
+	if s.Overdue.N == 0 || awaitsRun && s.sampleError == "" {
 		return nil
 	}
 	p := Problem{

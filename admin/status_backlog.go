@@ -69,6 +69,8 @@ type GroupPresence struct {
 	// Differing counts the workers that stand by because their configuration differs from that of
 	// the active workers.
 	Differing int
+	// BetweenRuns is as in [Group].
+	BetweenRuns bool
 }
 
 // CountBacklog counts the undelivered events of all groups. Use a REPEATABLE READ transaction, so
@@ -101,7 +103,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		return b, err
 	}
 
-	groups, _, err := r.readGroups(ctx)
+	groups, _, err := r.readGroups(ctx, b.At)
 	if err != nil {
 		return b, err
 	}
@@ -111,7 +113,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		if g.OwnPoller {
 			continue
 		}
-		b.Groups = append(b.Groups, GroupPresence{g.Name, g.Partitions(), len(g.Differing)})
+		b.Groups = append(b.Groups, GroupPresence{g.Name, g.Partitions(), len(g.Differing), g.BetweenRuns})
 	}
 
 	if group != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // Group is the status of a group: one worker program with its replicas and subscribers. Each group
@@ -28,6 +29,11 @@ type Group struct {
 	OwnPoller bool
 	// Awaited lists the subscriptions that only standbys or earlier releases of the group have.
 	Awaited []Awaited
+	// BetweenRuns is true if the group has no worker, but its last drain has declared a deadline for
+	// the next one, which has not passed. Such a group is not down.
+	BetweenRuns bool
+
+	lastRun presence.Run // the group's last drain, or the zero value
 
 	gatesPublishedAt bool // events stay unpublished until this group has read them
 	hasUnpublished   bool // an unpublished event is waiting for this group
@@ -47,7 +53,7 @@ func Groups(ctx context.Context, db DB) ([]Group, error) {
 }
 
 // readGroups returns the groups with their workers, but without event counts.
-func (r *roster) readGroups(ctx context.Context) ([]Group, Workers, error) {
+func (r *roster) readGroups(ctx context.Context, now time.Time) ([]Group, Workers, error) {
 	groups, all, err := findWorkers(ctx, r.q)
 	if err != nil {
 		return nil, all, err
@@ -63,6 +69,7 @@ func (r *roster) readGroups(ctx context.Context) ([]Group, Workers, error) {
 	for i := range groups {
 		g := &groups[i]
 		g.OwnPoller = g.Name == "" && len(g.Owners) == 0 && r.loneSubscriber() == OwnPoller && r.member(OwnPoller).OwnPoller
+		g.BetweenRuns = len(g.Owners) == 0 && g.BlockedBy == nil && now.Before(g.lastRun.NextBy)
 		g.gatesPublishedAt = g.Name == "" || !hasUnnamed
 		g.Stamps = g.Name == "" || !hasUnnamed && g.hasHook == anyHook
 	}
@@ -96,7 +103,7 @@ func (g *Group) State() (string, Verdict) {
 		return "your own poller", Well
 	case g.workersUnknown:
 		return "unknown", Warn
-	case len(g.Owners) == 0:
+	case g.isDown():
 		return "down", Bad
 	case g.writesBlocked:
 		return "blocked", Bad
@@ -112,8 +119,15 @@ func (g *Group) State() (string, Verdict) {
 		return "programs differ", Warn
 	case slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.severity() > 0 }):
 		return "has problems", Warn
+	case g.BetweenRuns:
+		return "between runs", Well
 	}
 	return "ok", Well
+}
+
+// isDown reports whether nobody delivers the group's events.
+func (g *Group) isDown() bool {
+	return len(g.Owners) == 0 && !g.OwnPoller && !g.BetweenRuns && !g.workersUnknown
 }
 
 // hasUnservedPartitions reports whether a running group leaves partitions without a worker. It
@@ -131,7 +145,7 @@ const rebalanceGrace = 3 * time.Second
 // "archive" (deleting them), only "archive", or neither. A failed or resent event delays only the
 // archive.
 func (g *Group) HoldsBack() []string {
-	down := len(g.Owners) == 0 && !g.OwnPoller && !g.workersUnknown
+	down := g.isDown()
 	switch {
 	case g.gatesPublishedAt && (down || g.hasUnpublished):
 		return []string{"published_at", "archive"}

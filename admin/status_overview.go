@@ -79,6 +79,11 @@ func (o *Overview) Grouped() bool {
 	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.Name != "" })
 }
 
+// NobodyDelivers reports whether all groups are down, or there is none.
+func (o *Overview) NobodyDelivers() bool {
+	return !o.Standby && !slices.ContainsFunc(o.Groups, func(g Group) bool { return !g.isDown() })
+}
+
 // Unchecked is a note for operators that lists the problems which an [Overview] cannot detect.
 const Unchecked = "Not checked here: the schema, privileges, bloat, old transactions and replication slots. " +
 	"The command outbox doctor checks those."
@@ -190,7 +195,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 		f.twoPhase = settings.MaxPreparedTransactions > 0
 	}
 
-	o.Groups, o.Workers, err = r.readGroups(ctx)
+	o.Groups, o.Workers, err = r.readGroups(ctx, o.At)
 	if err != nil {
 		return nil, err
 	}

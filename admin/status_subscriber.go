@@ -51,9 +51,14 @@ type SubscriberStatus struct {
 	// A backfill scans the table for the subscriber's events before delivery begins: at the first
 	// start, or after an absence.
 	Started *float64
+	// RateLimit is the sum of the workers' adaptive rate limits in calls per second, or 0 if no worker
+	// limits itself. RateLimitStatus is the HTTP status that caused it, such as "429", if known.
+	RateLimit       float64
+	RateLimitStatus string
 
 	ownPoller     bool       // a placeholder for the service's pre-Outbox poller; see [OwnPoller]
 	down          bool       // the subscriber's group has no worker
+	betweenRuns   bool       // see [Group].BetweenRuns
 	failing, dead Number     // Failing and Dead, with their lower-bound flags
 	late          *lateEvent // nil unless the subscriber lags by more than slowAfter
 }
@@ -64,7 +69,7 @@ type lateEvent struct {
 	partition int32
 	worker    *Owner // the worker that holds the partition, or nil
 	stuck     bool   // no handler call has returned in the last minute
-	explained bool   // a database incident or a worker fault is the known cause
+	explained bool   // an incident, a worker fault or a rate limit is the known cause
 }
 
 // slowAfter is how long an event may be due before the lag is reported as a problem.
@@ -108,9 +113,11 @@ func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) Subscri
 		Lacks:       t.backlog(),
 		BehindSince: t.oldest.timeOrNil(),
 		down:        len(g.Owners) == 0 && !o.Standby,
+		betweenRuns: g.BetweenRuns,
 		failing:     Number{t.retrying, t.retryingCapped},
 		dead:        Number{t.dead, t.deadCapped},
 	}
+	s.addLimits(g)
 	s.ownPoller = g.OwnPoller && m.OwnPoller
 	if f.isOnlySubscriber(m.Name) {
 		s.Waiting = t.undelivered
@@ -173,7 +180,7 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 		return "missing", Warn
 	case s.PausedAt != nil:
 		return "paused since " + words.Clock(*s.PausedAt, now), Warn
-	case s.down:
+	case s.down && !s.betweenRuns:
 		return "no worker", Bad
 	case s.Started != nil:
 		return "starting, " + percent(*s.Started), Warn
@@ -181,6 +188,8 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 		return "unavailable since " + words.Clock(*s.AwaySince, now), Bad
 	case s.late != nil && s.late.stuck && !s.late.explained:
 		return "stuck", Bad
+	case s.isThrottled():
+		return "throttled to " + formatRate(s.RateLimit) + "/s", Warn
 	case s.FailsSince != nil && s.Failing > 0:
 		return "fails since " + s.FailsSince.Format("15:04"), Bad
 	case s.Failing > 0:
@@ -189,6 +198,8 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 		return "behind", Warn
 	case s.Dead > 0:
 		return s.dead.Of("dead letter"), Warn
+	case s.betweenRuns:
+		return "between runs", Well
 	}
 	return "ok", Well
 }

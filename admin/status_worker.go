@@ -115,6 +115,7 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 		g := Group{GroupWorkers: GroupWorkers{Name: known.Name, Owners: []Owner{}}, hasHook: known.Stamps}
 		rows = g.addSessions(rows, pgnames.KeysOf(known.Number), reports)
 		g.addSessionless(reports)
+		g.lastRun = lastRunOf(g.Name, reports)
 		all.StandingBy = append(all.StandingBy, g.StandingBy...)
 		all.Owners = append(all.Owners, g.Owners...)
 		all.Standbys += g.Standbys

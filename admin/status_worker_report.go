@@ -52,6 +52,16 @@ func (g *GroupWorkers) addSessionless(reports []presence.Report) {
 	}
 }
 
+// lastRunOf returns the report of a group's last drain, or the zero value.
+func lastRunOf(group string, reports []presence.Report) presence.Run {
+	for _, report := range reports {
+		if report.LastRun != nil && report.Group == group {
+			return *report.LastRun
+		}
+	}
+	return presence.Run{}
+}
+
 func (s Session) hasReport() bool { return s.ProcessID != 0 }
 
 // location tells an operator where to find the worker, such as "on billing-7d4 (process 1, session

@@ -135,6 +135,7 @@ var problemIcons = map[admin.ProblemKind]string{
 	admin.ProblemDead:         "dead",
 	admin.ProblemPaused:       "paused",
 	admin.ProblemSlow:         "pending",
+	admin.ProblemThrottled:    "warn",
 	admin.ProblemDown:         "bad",
 	admin.ProblemStuck:        "bad",
 	admin.ProblemDiffering:    "warn",
@@ -329,7 +330,7 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
 	case s.PausedAt != nil:
 		v.Icon = "paused"
 		v.Note = state
-	case verdict != admin.Well:
+	case state != "ok":
 		v.Note = state
 	case len(s.Types) > 0:
 		v.Note = words.Quantity(int64(len(s.Types)), "type")
@@ -347,7 +348,7 @@ func factsOf(o *admin.Overview) []fact {
 	case o.Standby:
 		delivering.Value = "unknown"
 		standbys.Value = "unknown"
-	case o.Verdict == admin.Bad || len(o.Workers.Owners) == 0:
+	case o.Verdict == admin.Bad:
 		delivering.Value = "nobody"
 		delivering.Tone = "bad"
 	}

@@ -73,6 +73,9 @@ var lastSweep = desc("last_sweep_timestamp_seconds",
 var subscriberAway = desc("subscriber_away",
 	"1 while a subscriber's receiver is unavailable, and its events wait.", "subscriber")
 
+var subscriberRateLimit = desc("subscriber_rate_limit",
+	"Calls per second to which this worker has slowed a subscriber whose receiver throttles; 0 without such a limit.", "subscriber")
+
 var wakes = desc("wakes_total",
 	"Number of times that the worker woke up to fetch events, by cause.", "kind")
 
@@ -153,6 +156,9 @@ var groupMetrics = []scrapedMetric[admin.GroupPresence]{
 	gaugeOf("group_partitions",
 		"Number of the group's 64 partitions that a worker holds; 0 while the group is down.",
 		func(g admin.GroupPresence) float64 { return float64(g.Partitions) }, "group"),
+	gaugeOf("group_between_runs",
+		"1 while the group has no worker, and its next run with --once or Drain is not overdue.",
+		func(g admin.GroupPresence) float64 { return boolToFloat(g.BetweenRuns) }, "group"),
 	gaugeOf("group_differing_workers",
 		"Number of workers that stand by because their subscribers or settings differ from those of the group's active workers.",
 		func(g admin.GroupPresence) float64 { return float64(g.Differing) }, "group"),
@@ -182,6 +188,7 @@ func (m *Metrics) Describe(to chan<- *prometheus.Desc) {
 	to <- lastSweep
 	to <- wakes
 	to <- subscriberAway
+	to <- subscriberRateLimit
 }
 
 // Collect implements [prometheus.Collector]. It does not query the database.
@@ -209,6 +216,7 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 	for _, r := range h.Receivers {
 		subscriber := groups.Stored(m.group(), r.Subscriber)
 		to <- prometheus.MustNewConstMetric(subscriberAway, prometheus.GaugeValue, boolToFloat(!r.AwaySince.IsZero()), subscriber)
+		to <- prometheus.MustNewConstMetric(subscriberRateLimit, prometheus.GaugeValue, r.Rate, subscriber)
 	}
 
 	// The remaining metrics need a recent sample, which only the keeper has.

@@ -367,7 +367,7 @@ func TestGroups(t *testing.T) {
 	}
 	pgtest.Run(t, w)
 	eventually(t, m, map[string]float64{
-		`outbox_group_info{group="mail"}`: 1, `outbox_group_partitions{group="mail"}`: 64, `outbox_group_partitions{group="search"}`: 0,
+		`outbox_group_info{group="mail"}`: 1, `outbox_group_partitions{group="mail"}`: 64, `outbox_group_partitions{group="search"}`: 0, `outbox_group_between_runs{group="search"}`: 0,
 		`outbox_deliveries_total{event_type="Paid",result="delivered",subscriber="mail/receipts"}`: 1,
 		`outbox_subscriber_away{subscriber="mail/receipts"}`:                                       0, "outbox_pending_events": 0,
 	})

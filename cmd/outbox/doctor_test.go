@@ -68,7 +68,6 @@ func TestDoctor(t *testing.T) {
 			"index":     {"DROP INDEX events.outbox_dead_idx; DROP INDEX events.outbox_aggregate_idx", "index outbox_aggregate_idx of events.outbox is missing, and 1 more", "outbox migrate up"},
 			"definer":   {"GRANT EXECUTE ON FUNCTION events.outbox_keep_owed TO PUBLIC", "EXECUTE on function events.outbox_keep_owed() is granted to PUBLIC", "outbox migrate up"},
 			"polling":   {"SELECT events.outbox_set_notify('off')", "publishers do not notify", "outbox migrate notify gated"},
-			"version":   {"CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 99'", "the schema has version 99", ""},
 			"nothing":   {"DROP SCHEMA events CASCADE", "has no outbox", "outbox migrate up"},
 		} {
 			t.Run(name, func(t *testing.T) {

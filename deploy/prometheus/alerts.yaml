@@ -48,7 +48,9 @@ groups:
 
       # Every group reports these about all groups, so they also cover one that Prometheus does not scrape.
       - alert: OutboxGroupDown
-        expr: max by (namespace, job, group) (outbox_group_partitions) < 64
+        expr: | # a cron job with --next-run-within is down only when its next run is overdue
+          max by (namespace, job, group) (outbox_group_partitions) < 64
+          unless max by (namespace, job, group) (outbox_group_between_runs) == 1
         for: 10m
         labels:
           severity: critical

@@ -472,6 +472,22 @@ tests:
               description: "It is registered, and no worker has it. Run: outbox status"
               runbook_url: docs/operations.md#a-subscriber-is-missing
 
+  - name: a cron job stops running
+    interval: 1m
+    input_series:
+      - {series: 'outbox_group_partitions{job="shop", instance="a:9090", group="nightly"}', values: '0x70'}
+      - {series: 'outbox_group_between_runs{job="shop", instance="a:9090", group="nightly"}', values: '1x40 0x30'}
+    alert_rule_test:
+      - {eval_time: 45m, alertname: OutboxGroupDown}
+      - eval_time: 55m
+        alertname: OutboxGroupDown
+        exp_alerts:
+          - exp_labels: {job: shop, severity: critical, group: nightly}
+            exp_annotations:
+              summary: "shop: group nightly has partitions without a worker"
+              description: "Its events wait, and the archive cannot delete them. Run: outbox status"
+              runbook_url: docs/operations.md#a-group-is-down
+
   - name: scheduled events stay overdue
     interval: 1m
     input_series:

@@ -131,3 +131,32 @@ func TestVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestWobblingLimitIsWrittenRarely(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	r := NewReporter(db.Pool, zerolog.Nop())
+	session := int32(db.Connect(t).PgConn().PID())
+	for i, step := range []struct {
+		later   bool
+		limits  *Limits
+		written bool
+	}{
+		{false, nil, true},
+		{false, &Limits{"a": {Rate: 20}}, true},
+		{false, &Limits{"a": {Rate: 21}}, false},
+		{false, nil, false},
+		{true, &Limits{"a": {Rate: 20}}, false},
+		{false, &Limits{"a": {Rate: 20}, "b": {Rate: 5}}, true},
+		{true, nil, true},
+	} {
+		if step.later {
+			r.limitsAt = r.limitsAt.Add(-limitsInterval)
+		}
+		before := rowVersions(t, db)
+		r.Update(t.Context(), Report{Session: session, Limits: step.limits})
+		if written := !slices.Equal(rowVersions(t, db), before); written != step.written {
+			t.Errorf("step %d: written is %t", i, written)
+		}
+	}
+}

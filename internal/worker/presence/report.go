@@ -32,6 +32,10 @@ type Report struct {
 	// Subscriptions is a checksum of the subscribers and their types.
 	Subscriptions uint32 `json:"subscriptions"`
 	Fault         Fault  `json:"fault,omitzero"`
+	// Limits is nil if there are none. It is a pointer, so that reports stay comparable.
+	Limits *Limits `json:"limits,omitzero"`
+	// LastRun is set only in the report that a drain leaves behind.
+	LastRun *Run `json:"last_run,omitzero"`
 }
 
 // Process identifies the process in which a worker runs.
@@ -77,8 +81,8 @@ func versionIn(info *debug.BuildInfo) string {
 	return cmp.Or(strings.Trim(module.Version, "()"), "devel")
 }
 
-// Read returns the reports of the running workers, the newest first. It returns none if the schema
-// is too old for reports, or the role may not read them.
+// Read returns the reports of the running workers and the last runs, the newest first. It returns
+// none if the schema is too old for reports, or the role may not read them.
 func Read(ctx context.Context, q *eventsdb.Queries) ([]Report, error) {
 	allowed, err := q.MayReadReports(ctx)
 	if err != nil {

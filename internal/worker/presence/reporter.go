@@ -3,6 +3,7 @@ package presence
 import (
 	"context"
 	"encoding/json"
+	"reflect"
 	"time"
 
 	"github.com/google/uuid"
@@ -41,6 +42,7 @@ type Reporter struct {
 	triedAt   time.Time // the time of that write
 	failing   bool      // true if that write failed
 	wasFaulty bool      // true if the previous Update had a fault
+	limitsAt  time.Time // when the reported limits last changed
 }
 
 // NewReporter returns a reporter that has written nothing yet.
@@ -60,11 +62,21 @@ func (r *Reporter) Update(ctx context.Context, report Report) {
 		report.Fault = Fault{}
 	}
 	r.wasFaulty = faulty
+	if time.Since(r.limitsAt) < limitsInterval || reflect.DeepEqual(report.Limits, r.written.Limits) {
+		report.Limits = r.written.Limits
+	}
 	if !r.needsWrite(report) {
 		return
 	}
+	if report.Limits != r.written.Limits {
+		r.limitsAt = time.Now()
+	}
 
-	err := r.write(ctx, report)
+	var lifetime time.Duration
+	if report.expires() {
+		lifetime = reportTTL
+	}
+	err := r.write(ctx, r.worker, report, lifetime)
 	if ctx.Err() != nil {
 		return
 	}
@@ -87,7 +99,8 @@ func (r *Reporter) needsWrite(report Report) bool {
 	return report != r.written || report.expires() && age >= renewInterval
 }
 
-func (r *Reporter) write(ctx context.Context, report Report) error {
+// write stores a report. With a lifetime of 0, it is valid for as long as its session exists.
+func (r *Reporter) write(ctx context.Context, row uuid.UUID, report Report, lifetime time.Duration) error {
 	// The database's encoding may not support non-ASCII characters.
 	report.Host = pgsession.Escaped(report.Host)
 	report.Program = pgsession.Escaped(report.Program)
@@ -98,10 +111,7 @@ func (r *Reporter) write(ctx context.Context, report Report) error {
 	if err != nil {
 		return err
 	}
-	params := eventsdb.WriteReportParams{Worker: r.worker, SessionPid: report.Session, Report: string(text)}
-	if report.expires() {
-		params.LifetimeS = reportTTL.Seconds()
-	}
+	params := eventsdb.WriteReportParams{Worker: row, SessionPid: report.Session, Report: string(text), LifetimeS: lifetime.Seconds()}
 
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
@@ -132,8 +142,12 @@ func (r *Reporter) Withdraw(ctx context.Context) {
 	if r.triedAt.IsZero() || !r.written.expires() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
+	r.delete(context.WithoutCancel(ctx), r.worker)
+}
+
+func (r *Reporter) delete(ctx context.Context, row uuid.UUID) {
+	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
 	defer cancel()
 	// If the deletion fails, the report expires on its own.
-	_ = eventsdb.New(pgsession.Statements(r.pool)).DeleteReport(ctx, r.worker)
+	_ = eventsdb.New(pgsession.Statements(r.pool)).DeleteReport(ctx, row)
 }

@@ -93,22 +93,9 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	}
 
 	e.canReadStatus = true
-	switch b := o.Workers.BlockedBy; {
-	case o.Grouped(): // The loop below reports each group that is down.
-	case len(o.Groups) == 1 && o.Groups[0].OwnPoller: // The service's own poller delivers.
-	case b != nil:
-		e.add("workers", ResultProblem, terminateSQL(b.PID),
-			"nobody delivers: session %d (%s) holds the workers' lock, and is not a worker",
-			b.PID, cmp.Or(b.Application, b.User))
-	case len(o.Workers.Owners) == 0 && len(o.Workers.StandingBy) > 0:
-		e.add("workers", ResultProblem, "", "nobody delivers: a worker runs, but has not taken over")
-	case len(o.Workers.Owners) == 0 && len(o.Subscribers) > 0:
-		// Do not suggest `outbox run` here, because it would take the existing subscribers' events.
-		e.add("workers", ResultProblem, "start the worker's program again", "nobody delivers: no worker is connected")
-	case len(o.Workers.Owners) == 0:
-		e.add("workers", ResultProblem,
-			"outbox run --sink URL     or start the service that has the worker",
-			"nobody delivers: no worker is connected")
+	if o.NobodyDelivers() && !o.Grouped() { // With groups, each one that is down has a problem below.
+		summary := strings.ToLower(o.Summary[:1]) + o.Summary[1:]
+		e.add("workers", ResultProblem, noWorkerRemedy(o), "nobody delivers: %s", summary)
 	}
 
 	for _, p := range o.Problems {
@@ -126,10 +113,26 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	if len(o.Groups) == 1 && o.Groups[0].OwnPoller {
 		return "your own poller delivers, and no worker has run yet", nil
 	}
+	if len(o.Workers.Owners) == 0 {
+		return "no worker is connected, and no run is overdue", nil
+	}
 	if n := len(o.Workers.Owners); n != 1 {
 		return fmt.Sprintf("%d workers deliver", n), nil
 	}
 	return "a worker delivers", nil
+}
+
+// noWorkerRemedy returns what to do if nobody delivers.
+func noWorkerRemedy(o *admin.Overview) string {
+	switch {
+	case o.Workers.BlockedBy != nil:
+		return terminateSQL(o.Workers.BlockedBy.PID)
+	case len(o.Workers.StandingBy) > 0:
+		return ""
+	case len(o.Subscribers) > 0: // `outbox run` would take the existing subscribers' events.
+		return "start the worker's program again"
+	}
+	return "outbox run --sink URL     or start the service that has the worker"
 }
 
 // checkSubscriptions notes the subscribed types that no worker has seen. They are not problems,
@@ -249,8 +252,9 @@ func (e *Examination) checkSchema(ctx context.Context) (string, error) {
 			"the schema has version %d, and this program needs %d", version, migrations.Latest)
 		return "", nil
 	case version > migrations.Latest:
-		e.add("schema", ResultProblem, "",
-			"the schema has version %d, and this program knows %d: use a newer one", version, migrations.Latest)
+		e.add("schema", ResultNote, "",
+			"the schema has version %d, and this program knows %d: workers keep running; use a newer program to check the schema",
+			version, migrations.Latest)
 		return "", nil
 	}
 

@@ -1,0 +1,68 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/worker/presence"
+)
+
+// limitOf returns the adaptive rate limit that the worker reports for s, or the zero value.
+func (w Owner) limitOf(s *SubscriberStatus) presence.Limit {
+	if w.report.Limits == nil || w.Silent > SilentAfter { // A frozen worker's report is out of date.
+		return presence.Limit{}
+	}
+	return (*w.report.Limits)[s.Name]
+}
+
+// addLimits sums up the rate limits that the workers of g report for s.
+func (s *SubscriberStatus) addLimits(g *Group) {
+	for _, w := range g.Owners {
+		limit := w.limitOf(s)
+		s.RateLimit += limit.Rate
+		s.RateLimitStatus = cmp.Or(s.RateLimitStatus, limit.Status)
+	}
+}
+
+// isThrottled reports whether events wait for an adaptive rate limit.
+func (s *SubscriberStatus) isThrottled() bool {
+	return s.RateLimit > 0 && s.Lacks.N > 0 && s.isActive()
+}
+
+// receiverProblems reports the receivers that slow down the workers of g, or that were unavailable
+// at the end of its last drain.
+func (o *Overview) receiverProblems(g *Group, f *statusFacts) (problems []Problem) {
+	for _, s := range g.Subscribers {
+		status, unavailable := g.lastRun.Unavailable[s.Name]
+		switch {
+		case s.isThrottled():
+			text := "Its receiver " + describeResponse(s.RateLimitStatus) + ". Refused calls use no attempts."
+			for _, w := range g.Owners {
+				if rate := w.limitOf(&s).Rate; rate > 0 {
+					text += fmt.Sprintf(" The worker %s limits itself to %s calls a second.", w.location(), formatRate(rate))
+				}
+			}
+			problems = append(problems, f.subscriberProblem(&s, ProblemThrottled, "is throttled", text))
+		case unavailable && len(g.Owners) == 0 && s.Lacks.N > 0 && s.PausedAt == nil && s.AwaySince == nil:
+			text := fmt.Sprintf("The last run ended at %s, while its receiver %s. The next run tries again.",
+				words.Clock(g.lastRun.EndedAt, o.At), describeResponse(status))
+			problems = append(problems, f.subscriberProblem(&s, ProblemAway, "was unavailable", text))
+		}
+	}
+	return problems
+}
+
+func describeResponse(status string) string {
+	if status == "" {
+		return "refused calls (the worker's log has the error)"
+	}
+	return "answered " + status
+}
+
+func formatRate(rate float64) string {
+	if rate < 10 {
+		return fmt.Sprintf("%.2g", rate)
+	}
+	return words.Count(int64(rate))
+}
