@@ -34,7 +34,7 @@ func TestDryRunFailsAsTheWorkerDoes(t *testing.T) {
 		// In a process of its own, because the SDK reads the real environment.
 		environ := []string{"DATABASE_URL=" + db.URL, "OTEL_TRACES_EXPORTER=otlp", "OTEL_TRACES_SAMPLER=sometimes"}
 		out, err := process(t, environ, "run", "--sink", "discard", "--dry-run").CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "unsupported sampler") {
+		if err != nil || !strings.Contains(string(out), "unsupported sampler") {
 			t.Errorf("%v: %s", err, out)
 		}
 	})

@@ -31,6 +31,7 @@ var sharedCallLevels = map[string][]string{
 	"standby":                  {"info"},
 	"traces_exported_again":    {"info"},
 	"traces_incomplete":        {"warn"},
+	"traces_setting_ignored":   {"warn"},
 	"traces_not_exported":      {"warn"},
 }
 

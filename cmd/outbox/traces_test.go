@@ -329,55 +329,50 @@ func TestTracesThatNobodyAskedFor(t *testing.T) {
 	}
 }
 
-// TestWrongTracesVariables lists mistakes that must not go unnoticed. The program finds the first
-// ones, and the SDK the others.
+// An unsupported value is one warning, and the command does its work. It still exports spans, unless
+// the value concerns their destination.
 func TestWrongTracesVariables(t *testing.T) {
 	t.Parallel()
-	const on = "OTEL_TRACES_EXPORTER=otlp"
-	run := []string{"run", "--sink", "discard"}
-	publish := publishOf
+	db := pgtest.Database(t)
 	for _, tt := range []struct {
-		environ []string
-		want    string
+		variables, warning string
+		exports            bool
 	}{
-		{[]string{"OTEL_SDK_DISABLED=1"}, `OTEL_SDK_DISABLED: "1" is not one of true, false`},
-		{[]string{"OTEL_TRACES_EXPORTER=zipkin"}, `OTEL_TRACES_EXPORTER: "zipkin" is not one of otlp, none`},
-		{[]string{"OTEL_EXPORTER_OTLP_ENDPOINT=ali:sesame@collector:4318"}, "OTEL_EXPORTER_OTLP_ENDPOINT is not an address"},
-		{[]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=collector:4317"}, "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT is not an address"},
-		{[]string{on, "OTEL_EXPORTER_OTLP_ENDPOINT=http://"}, "OTEL_EXPORTER_OTLP_ENDPOINT is not an address"},
-		{[]string{on, "OTEL_EXPORTER_OTLP_PROTOCOL=http"}, `OTEL_EXPORTER_OTLP_PROTOCOL: "http" is not one of http/protobuf, http/json, grpc`},
-		{[]string{on, "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL=tcp", "OTEL_EXPORTER_OTLP_PROTOCOL=grpc"}, `OTEL_EXPORTER_OTLP_TRACES_PROTOCOL: "tcp" is not`},
-		{[]string{on, "OTEL_EXPORTER_OTLP_COMPRESSION=zstd"}, `OTEL_EXPORTER_OTLP_COMPRESSION: "zstd" is not one of gzip, none`},
-		{[]string{on, "OTEL_EXPORTER_OTLP_TIMEOUT=10s"}, `OTEL_EXPORTER_OTLP_TIMEOUT: "10s" is not a whole number`},
-		{[]string{on, "OTEL_BSP_MAX_QUEUE_SIZE=-1"}, `OTEL_BSP_MAX_QUEUE_SIZE: "-1" is not a whole number from 1`},
-		{[]string{on, "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=99999999999"}, `OTEL_BSP_MAX_EXPORT_BATCH_SIZE: "99999999999" is not a whole number`},
-		{[]string{on, "OTEL_BSP_SCHEDULE_DELAY=never"}, `OTEL_BSP_SCHEDULE_DELAY: "never" is not`},
-		{[]string{on, "OTEL_TRACES_SAMPLER=sometimes"}, "OTEL_* variables: unsupported sampler: sometimes"},
-		{[]string{on, "OTEL_TRACES_SAMPLER=traceidratio", "OTEL_TRACES_SAMPLER_ARG=half"}, "OTEL_* variables: "},
-		{[]string{on, "OTEL_EXPORTER_OTLP_CERTIFICATE=/nonexistent/ca.pem"}, "OTEL_* variables: read tls ca cert file: open /nonexistent/ca.pem"},
-		{[]string{on, "OTEL_EXPORTER_OTLP_HEADERS=sesame"}, "OTEL_* variables: parse headers: missing"},
-		{[]string{on, "OTEL_RESOURCE_ATTRIBUTES=region"}, "OTEL_* variables: "},
+		{"TRACES_EXPORTER=OTLP SDK_DISABLED=False TRACES_SAMPLER=Always_On EXPORTER_OTLP_PROTOCOL=HTTP/JSON EXPORTER_OTLP_COMPRESSION=None", "", true},
+		{"SDK_DISABLED=0", "OTEL_SDK_DISABLED", true},
+		{"TRACES_EXPORTER=console", "is not one of otlp, none", false},
+		{"TRACES_EXPORTER=console,otlp", "is not one of otlp, none", true},
+		{"EXPORTER_OTLP_ENDPOINT=ali:sesame@127.0.0.1:1", "OTEL_EXPORTER_OTLP_ENDPOINT is not an address", false},
+		{"EXPORTER_OTLP_TRACES_ENDPOINT=http://", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT is not an address", false},
+		{"EXPORTER_OTLP_TRACES_PROTOCOL=tcp", "is not one of http/protobuf, http/json, grpc", true},
+		{"EXPORTER_OTLP_COMPRESSION=zstd", "is not one of gzip, none", true},
+		{"EXPORTER_OTLP_INSECURE=yes", "is not one of true, false", true},
+		{"EXPORTER_OTLP_TIMEOUT=10s", "is not a whole number", true},
+		{"BSP_MAX_QUEUE_SIZE=-1", "is not a whole number from 1", true},
+		{"BSP_MAX_EXPORT_BATCH_SIZE=99999999999", "is not a whole number", true},
+		{"BSP_SCHEDULE_DELAY=never", "is not a whole number", true},
+		{"SPAN_LINK_COUNT_LIMIT=all", "is not a whole number", true},
+		{"TRACES_SAMPLER=sometimes", "unsupported sampler: sometimes", true},
+		{"TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=half", "half", true},
+		{"EXPORTER_OTLP_CERTIFICATE=/nonexistent/ca.pem", "open /nonexistent/ca.pem", true},
+		{"EXPORTER_OTLP_HEADERS=sesame", "parse headers: missing", true},
+		{"RESOURCE_ATTRIBUTES=region", "region", true},
 	} {
-		t.Run(tt.environ[len(tt.environ)-1], func(t *testing.T) {
-			t.Parallel()
-			for _, args := range [][]string{run, publish} {
-				cmd := process(t, append([]string{nowhere}, tt.environ...), args...)
-				var stdout, stderr bytes.Buffer
-				cmd.Stdout = &stdout
-				cmd.Stderr = &stderr
-				if err := cmd.Start(); err != nil {
-					t.Fatal(err)
-				}
-				code := exitCode(t, cmd)
-				outcome{code, stdout.String(), stderr.String()}.fails(t, cli.ExitUsage, tt.want)
+		for _, args := range [][]string{publishOf, {"run", "--once", "--sink", "discard"}} {
+			c, address := collect(t)
+			environ := []string{"DATABASE_URL=" + db.URL, "OTEL_EXPORTER_OTLP_ENDPOINT=" + address}
+			for variable := range strings.FieldsSeq(tt.variables) {
+				environ = append(environ, "OTEL_"+variable)
 			}
-		})
+			out, err := process(t, environ, args...).CombinedOutput()
+			text := string(out)
+			warned := strings.Count(text, "ignored") == min(1, len(tt.warning)) && strings.Contains(text, tt.warning)
+			exported := c.requests.Load() > 0
+			if err != nil || !warned || exported != tt.exports || strings.Contains(text, "sesame") {
+				t.Errorf("%s with %s: %v, exported %t: %s", args[0], tt.variables, err, exported, text)
+			}
+		}
 	}
-	t.Run("are reported with all that is wrong", func(t *testing.T) {
-		t.Parallel()
-		execute(t, "", []string{nowhere, on, "OTEL_EXPORTER_OTLP_PROTOCOL=tcp", "OTEL_BSP_EXPORT_TIMEOUT=x"}, "run").
-			fails(t, cli.ExitUsage, "run needs --sink", "OTEL_EXPORTER_OTLP_PROTOCOL", "OTEL_BSP_EXPORT_TIMEOUT")
-	})
 }
 
 func TestTracesStayWithTheirCollector(t *testing.T) {

@@ -43,26 +43,20 @@ If TRACEPARENT is set, the events belong to that trace.`,
 	}
 
 	var message *outbox.Message // nil if the events come from standard input
-	var traceConfig telemetry.Config
 	messageFromFlags := addMessageFlags(cmd, warnOnce(app))
 	complete.Flag(app, cmd, "type", complete.EventTypes)
 	complete.Flag(app, cmd, "aggregate-type", complete.AggregateTypes)
 
 	check := func(cmd *cobra.Command, _ []string) (err error) {
-		var tracesErr error
 		message, err = messageFromFlags()
-		traceConfig, tracesErr = telemetry.ReadConfig(app)
 		if err == nil && message == nil && screen.IsTerminal(app.Stdin) {
 			err = cli.UsageErrorf("nothing to publish: describe an event with flags, or send lines to standard input (see `outbox publish --help`)")
 		}
-		return errors.Join(err, tracesErr)
+		return err
 	}
 
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		traces, err := telemetry.Open(ctx, traceConfig, app.Warn)
-		if err != nil {
-			return err
-		}
+		traces := telemetry.Open(ctx, app.Env, app.Warn)
 		defer traces.Close()
 		conn, err := target.Connect(ctx)
 		if err != nil {

@@ -63,9 +63,8 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	config, configErr := workerConfig(app, cmd, f, target)
 	groupErr := f.setGroup(&config)
 	opened, sinkErr := sinks.Open(app, cmd, &f.sinks, f.sinkSettings(config, target))
-	traceConfig, tracesErr := telemetry.ReadConfig(app)
 	passwords, passwordsErr := httpserve.ReadPasswords(f.console.PasswordFile)
-	if err := errors.Join(targetErr, configErr, groupErr, sinkErr, tracesErr, passwordsErr); err != nil {
+	if err := errors.Join(targetErr, configErr, groupErr, sinkErr, passwordsErr); err != nil {
 		return err
 	}
 	defer sinks.Close(opened)
@@ -92,16 +91,13 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 		}
 	}
 
-	traces, err := telemetry.Open(cmd.Context(), traceConfig, func(change string, err error) {
+	traces := telemetry.Open(cmd.Context(), app.Env, func(change string, err error) {
 		line := config.Log.Info()
 		if err != nil {
 			line = config.Log.Warn().Err(err)
 		}
 		line.Msg(change)
 	})
-	if err != nil {
-		return err
-	}
 
 	worker.Use(traces.Middleware())
 	var endpoints http.Handler

@@ -1,14 +1,13 @@
 package telemetry
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"os"
-	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -33,67 +32,6 @@ import (
 // FlushTimeout is how long [Traces.Close] waits for the collector to accept the last spans.
 const FlushTimeout = 3 * time.Second
 
-// Config selects the trace exporter. The zero value disables tracing.
-type Config struct {
-	protocol string // http/protobuf, http/json or grpc
-	// local is set if no endpoint is configured. The collector is then on localhost without TLS,
-	// although the SDK would default to TLS.
-	local bool
-}
-
-// ReadConfig reads the OTEL_* variables that enable tracing, and validates those whose invalid
-// values the SDK would silently ignore. The SDK reads the others from the process environment.
-// https://opentelemetry.io/docs/specs/otel/configuration/sdk-environment-variables/
-func ReadConfig(app *cli.App) (Config, error) {
-	env := func(name string) string { return strings.TrimSpace(app.Env[name]) }
-	// The variable for traces wins over the one for all signals.
-	otlp := func(suffix string) (name, value string) {
-		name = "OTEL_EXPORTER_OTLP_TRACES_" + suffix
-		if env(name) == "" {
-			name = "OTEL_EXPORTER_OTLP_" + suffix
-		}
-		return name, env(name)
-	}
-
-	var errs []error
-	check := func(name, value, pattern, expected string) {
-		if value != "" && !regexp.MustCompile("^(?:"+pattern+")$").MatchString(value) {
-			errs = append(errs, cli.UsageErrorf("%s: %s is not %s", name, cli.Quote(value), expected))
-		}
-	}
-
-	disabled := strings.ToLower(env("OTEL_SDK_DISABLED"))
-	exporter := env("OTEL_TRACES_EXPORTER")
-	check("OTEL_SDK_DISABLED", disabled, "true|false", "one of true, false")
-	check("OTEL_TRACES_EXPORTER", exporter, "otlp|none", "one of otlp, none")
-	endpointName, endpoint := otlp("ENDPOINT")
-	if errs != nil || disabled == "true" || exporter == "none" || exporter == "" && endpoint == "" {
-		return Config{}, errors.Join(errs...)
-	}
-	if u, err := url.Parse(endpoint); endpoint != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "") {
-		// Omit the URL, which may contain a password.
-		errs = append(errs, cli.UsageErrorf("%s is not an address that begins with http:// or https://", endpointName))
-	} else if err := redact.CheckAddress(endpoint); err != nil {
-		errs = append(errs, cli.UsageErrorf("%s: %w", endpointName, err))
-	}
-
-	protocolName, protocol := otlp("PROTOCOL")
-	check(protocolName, protocol, "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
-	name, value := otlp("COMPRESSION")
-	check(name, value, "gzip|none", "one of gzip, none")
-	name, value = otlp("TIMEOUT")
-	check(name, value, `\d{1,8}`, "a whole number of milliseconds")
-	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_EXPORT_TIMEOUT"} {
-		check(name, env(name), `\d{1,8}`, "a whole number of milliseconds")
-	}
-
-	for _, name := range []string{"OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"} {
-		// The upper bound matters, because the SDK preallocates memory for that many spans.
-		check(name, env(name), `[1-9]\d{0,5}`, "a whole number from 1 to 999999")
-	}
-	return Config{protocol: cmp.Or(protocol, "http/protobuf"), local: endpoint == ""}, errors.Join(errs...)
-}
-
 // Traces exports spans. A nil *Traces is valid and exports nothing.
 type Traces struct {
 	provider *sdktrace.TracerProvider
@@ -101,36 +39,42 @@ type Traces struct {
 }
 
 // Open sets up the exporter without connecting. It returns nil if tracing is disabled. notify is
-// called once when exporting starts to fail, and once when it recovers. An unavailable collector
-// loses spans and affects nothing else.
-func Open(ctx context.Context, config Config, notify func(change string, err error)) (*Traces, error) {
-	if config.protocol == "" {
-		return nil, nil
-	}
+// called once for each unsupported OTEL_* value, once when exporting starts to fail, and once when
+// it recovers. None of these stops the program, because a whole cluster often shares the variables.
+func Open(ctx context.Context, environment map[string]string, notify func(change string, err error)) *Traces {
 	secrets := collectorSecrets()
 	report := func(change string, err error) { notify(change, secrets.HideError(err)) }
+	config := readConfig(environment)
+	for _, err := range config.ignored {
+		report("traces_setting_ignored", err)
+	}
+	if config.protocol == "" {
+		return nil
+	}
+	for name, value := range config.corrected {
+		_ = os.Setenv(name, value) // The SDK reads the process's environment. The names are valid.
+	}
+
 	errorSink := &sdkErrors{}
+	defer errorSink.finishSetup(report)
 	otel.SetErrorHandler(errorSink)
 	otel.SetLogger(logr.New(errorSink))
-	exporter, exporterErr := config.exporter(ctx)
-	attributes, resourceErr := resource.New(ctx,
+	exporter, err := config.exporter(ctx)
+	if err != nil {
+		errorSink.Handle(err)
+		return nil
+	}
+	attributes, err := resource.New(ctx,
 		resource.WithAttributes(semconv.ServiceName("outbox"), semconv.ServiceVersion(cli.Version())),
 		resource.WithTelemetrySDK(), resource.WithHost(), resource.WithFromEnv())
-
-	if err := errors.Join(exporterErr, resourceErr); err != nil {
-		return nil, cli.UsageErrorf("OTEL_* variables: %w", secrets.HideError(err))
+	if err != nil { // The valid attributes remain.
+		errorSink.Handle(err)
 	}
-	t := &Traces{
+	return &Traces{
 		report: report,
 		provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes),
 			sdktrace.WithBatcher(&watchedExporter{SpanExporter: exporter, report: report})),
 	}
-
-	if err := errorSink.finishSetup(report); err != nil {
-		t.Close()
-		return nil, cli.UsageErrorf("OTEL_* variables: %w", secrets.HideError(err))
-	}
-	return t, nil
 }
 
 // collectorSecrets returns the secrets to redact from the SDK's errors, which quote the endpoint
@@ -149,7 +93,7 @@ func collectorSecrets() (secrets redact.Secrets) {
 	return secrets
 }
 
-func (c Config) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
+func (c config) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
 	switch {
 	case c.protocol == "grpc" && c.local:
 		return otlptracegrpc.New(ctx, otlptracegrpc.WithInsecure())
@@ -235,12 +179,18 @@ type sdkErrors struct {
 	report func(change string, err error)
 }
 
-// finishSetup returns the errors collected during setup, and sends later ones to report.
-func (c *sdkErrors) finishSetup(report func(change string, err error)) error {
+// finishSetup reports the errors collected during setup, and sends later ones to report.
+func (c *sdkErrors) finishSetup(report func(change string, err error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.report = report
-	return errors.Join(c.errs...)
+	for i, err := range c.errs {
+		// The SDK reads some variables twice.
+		repeats := func(earlier error) bool { return strings.Contains(earlier.Error(), err.Error()) }
+		if !slices.ContainsFunc(c.errs[:i], repeats) {
+			c.report("traces_setting_ignored", fmt.Errorf("OTEL_* variables: %w", err))
+		}
+	}
 }
 
 // Handle implements [otel.ErrorHandler]. It suppresses consecutive duplicates.

@@ -9,7 +9,10 @@ import (
 
 func TestHowTracesAreWanted(t *testing.T) {
 	t.Parallel()
-	for variables, want := range map[string]Config{
+	for variables, want := range map[string]struct {
+		protocol string
+		local    bool
+	}{
 		"": {},
 		"OTEL_SERVICE_NAME=billing OTEL_TRACES_SAMPLER=always_on": {},
 		// The specification wants no TLS if there is no address. The SDK would use TLS.
@@ -22,8 +25,8 @@ func TestHowTracesAreWanted(t *testing.T) {
 		"OTEL_TRACES_EXPORTER=otlp OTEL_EXPORTER_OTLP_PROTOCOL=x OTEL_EXPORTER_OTLP_TRACES_PROTOCOL=grpc": {"grpc", true},
 	} {
 		app := cli.NewApp(nil, strings.Fields(variables), nil, nil, nil)
-		if how, err := ReadConfig(app); how != want || err != nil {
-			t.Errorf("%s: %+v, %v", variables, how, err)
+		if how := readConfig(app.Env); how.protocol != want.protocol || how.local != want.local {
+			t.Errorf("%s: %+v", variables, how)
 		}
 	}
 }

@@ -1,0 +1,96 @@
+package telemetry
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lib/redact"
+)
+
+// config selects the trace exporter.
+type config struct {
+	protocol string // http/protobuf, http/json or grpc; empty if tracing is off
+	// local is set if no endpoint is configured. The collector is then on localhost without TLS,
+	// although the SDK would default to TLS.
+	local bool
+	// corrected holds the values that the SDK must see instead of the given ones. It treats an empty
+	// variable as unset.
+	corrected map[string]string
+	ignored   []error // one for each unsupported value
+}
+
+// readConfig reads the OTEL_* variables that enable tracing, and checks those that the SDK would
+// silently misread. As the specification requires, enums are case-insensitive, and an unsupported
+// value counts as unset. But spans never go to a default destination in place of an unsupported one.
+// https://opentelemetry.io/docs/specs/otel/configuration/sdk-environment-variables/
+func readConfig(environment map[string]string) config {
+	c := config{corrected: make(map[string]string)}
+	env := func(name string) string { return strings.TrimSpace(environment[name]) }
+	check := func(name, pattern, expected string) string {
+		value := strings.ToLower(env(name))
+		if value != "" && !regexp.MustCompile("^(?:"+pattern+")$").MatchString(value) {
+			c.ignored = append(c.ignored, fmt.Errorf("%s: %s is not %s", name, cli.Quote(env(name)), expected))
+			value = ""
+		}
+		if value != environment[name] {
+			c.corrected[name] = value
+		}
+		return value
+	}
+	// The variable for traces wins over the one for all signals.
+	checkOTLP := func(suffix, pattern, expected string) string {
+		general := check("OTEL_EXPORTER_OTLP_"+suffix, pattern, expected)
+		specific := check("OTEL_EXPORTER_OTLP_TRACES_"+suffix, pattern, expected)
+		return cmp.Or(specific, general)
+	}
+
+	disabled := check("OTEL_SDK_DISABLED", "true|false", "one of true, false")
+	if disabled == "true" {
+		return c
+	}
+	check("OTEL_TRACES_EXPORTER", "otlp|none", "one of otlp, none")
+	exporters := strings.Fields(strings.ReplaceAll(strings.ToLower(env("OTEL_TRACES_EXPORTER")), ",", " "))
+	endpointName := "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"
+	if env(endpointName) == "" {
+		endpointName = "OTEL_EXPORTER_OTLP_ENDPOINT"
+	}
+	endpoint := env(endpointName)
+	wanted := slices.Contains(exporters, "otlp") || len(exporters) == 0 && endpoint != ""
+	if !wanted {
+		return c
+	}
+	if u, err := url.Parse(endpoint); endpoint != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "") {
+		// Omit the URL, which may contain a password.
+		c.ignored = append(c.ignored, fmt.Errorf("%s is not an address that begins with http:// or https://", endpointName))
+		return c
+	}
+	if err := redact.CheckAddress(endpoint); err != nil {
+		c.ignored = append(c.ignored, fmt.Errorf("%s: %w", endpointName, err))
+		return c
+	}
+
+	protocol := checkOTLP("PROTOCOL", "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
+	checkOTLP("COMPRESSION", "gzip|none", "one of gzip, none")
+	checkOTLP("INSECURE", "true|false", "one of true, false")
+	checkOTLP("TIMEOUT", `\d{1,8}`, "a whole number of milliseconds")
+	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_EXPORT_TIMEOUT"} {
+		check(name, `\d{1,8}`, "a whole number of milliseconds")
+	}
+	for _, name := range []string{"OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"} {
+		// The upper bound matters, because the SDK preallocates memory for that many spans.
+		check(name, `[1-9]\d{0,5}`, "a whole number from 1 to 999999")
+	}
+	for name := range environment {
+		if strings.HasPrefix(name, "OTEL_") && strings.HasSuffix(name, "_LIMIT") {
+			check(name, `-?\d{1,18}`, "a whole number")
+		}
+	}
+	c.protocol = cmp.Or(protocol, "http/protobuf")
+	c.local = endpoint == ""
+	return c
+}
