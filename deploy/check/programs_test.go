@@ -73,8 +73,11 @@ func TestSystemdUnit(t *testing.T) {
 	if seconds, err := strconv.Atoi(unit["TimeoutStopSec"][0]); err != nil || time.Duration(seconds)*time.Second < graceOfRun(t)+afterGrace {
 		t.Errorf("TimeoutStopSec=%s, and --shutdown-grace is %s", unit["TimeoutStopSec"], graceOfRun(t))
 	}
-	if !slices.Equal(unit["RestartPreventExitStatus"], []string{"2"}) {
-		t.Errorf("RestartPreventExitStatus=%s: wrong usage is exit code 2", unit["RestartPreventExitStatus"])
+	// Go exits with 2 after a crash, and a worker can crash at each start.
+	for name, want := range map[string]string{"Restart": "on-failure", "RestartPreventExitStatus": "", "StartLimitIntervalSec": "0"} {
+		if got := strings.Join(unit[name], " "); got != want {
+			t.Errorf("%s=%s, want %q", name, got, want)
+		}
 	}
 	for name := range settings(t, "../systemd/outbox.env") {
 		if flag, ok := strings.CutPrefix(name, "OUTBOX_"); ok {
@@ -172,6 +175,9 @@ func TestKubernetes(t *testing.T) {
 		for _, c := range byKind[kind].Spec.Template.Spec.Containers {
 			mustKnow(t, c.Args)
 			for _, e := range c.Env {
+				if e.Name == "GOMEMLIMIT" { // a setting of the Go runtime
+					continue
+				}
 				s := e.ValueFrom.Secret
 				if s.Name != byKind["Secret"].Metadata.Name || byKind["Secret"].Data[s.Key] == "" {
 					t.Errorf("%s: %s is in no secret: %+v", kind, e.Name, s)

@@ -92,6 +92,7 @@ spec:
           env:
             - name: OUTBOX_DATABASE_URL
               valueFrom: {secretKeyRef: {name: outbox, key: database-url}}
+            - {name: GOMEMLIMIT, value: 512MiB} # without it, garbage doubles the peak of large events
           ports:
             - {name: admin, containerPort: 9090}
           # The process answers. It asks nothing of the database, so that an outage there restarts nobody.
@@ -111,7 +112,9 @@ spec:
             capabilities: {drop: [ALL]}
           resources:
             requests: {cpu: 100m, memory: 64Mi}
-            limits: {memory: 256Mi} # a worker behind a backlog takes about 25 MiB; large payloads take more, up to four times --max-batch-bytes
+            # Events of the largest size, 256 MiB of JSON, take about 800 MiB with this GOMEMLIMIT and one sink.
+            # If large events are common, raise the request too. See "Memory" in docs/limits.md.
+            limits: {memory: 1536Mi}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
