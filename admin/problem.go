@@ -253,6 +253,6 @@ func (o *Overview) reportNoWorkers(waiting Number) {
 		o.Summary += "New events are safe in the table, and go out as soon as " + until
 	}
 	if len(o.Subscribers) > 0 && !o.Grouped() && len(o.Workers.StandingBy) == 0 {
-		o.Summary += o.nextRunNote(&o.Groups[0]) + " Start the worker's program again."
+		o.Summary += o.nextRunNote(&o.Groups[0]) + " Start the worker's program again." + crashNote
 	}
 }

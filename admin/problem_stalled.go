@@ -110,6 +110,8 @@ func restartRemedy(worker Session) Remedy {
 	}
 }
 
+const crashNote = " If it keeps crashing, see “The service crashes at each start” in the runbook."
+
 // downProblem reports a group that has no active worker. It deliberately suggests no command that
 // starts one, because the wrong program would consume the group's events.
 func (o *Overview) downProblem(g *Group) Problem {
@@ -129,6 +131,9 @@ func (o *Overview) downProblem(g *Group) Problem {
 			"Only it sets published_at, so no event is marked as published or archived."
 	}
 	p.Text += o.nextRunNote(g)
+	if len(g.StandingBy) == 0 && g.BlockedBy == nil {
+		p.Text += crashNote
+	}
 	if len(g.StandingBy) > 0 {
 		// The group's program is already running.
 		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
