@@ -2,6 +2,10 @@ package admin
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -17,30 +21,152 @@ import (
 // overtook it.
 func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
 	defer wrapError(&err, "pass")
-	pass := func(q *eventsdb.Queries, p partBatch) (passed []Part, err error) {
-		if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
-			return nil, err
-		}
-		failed, err := lockFailed(ctx, q, p, false)
-		if err != nil {
-			return nil, err
-		}
-		deadIDs, err := q.PassEvents(ctx, failed)
-		if err != nil {
-			return nil, err
-		}
+	return o.applyInBatches(ctx, db, uuid.New(), VerbPass, parts, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
+		return passBatch(ctx, q, p, false)
+	})
+}
 
-		if err := q.LockParts(ctx, eventsdb.LockPartsParams(p)); err != nil {
+// PassUndelivered is like [Pass], but also takes deliveries that have not failed, such as an event
+// that crashes the process. Their parts must name the subscriber: use [ChooseUndelivered].
+//
+// A running worker drops the event from its queue within about a second. A handler call that has
+// begun is not interrupted, and its aggregate waits until it returns or the worker restarts. Its
+// outcome leaves the dead letter in place. The exception is the unnamed group's only subscriber,
+// whose late success counts as the event's first delivery.
+func PassUndelivered(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
+	defer wrapError(&err, "pass")
+	return o.applyInBatches(ctx, db, uuid.New(), VerbPass, parts, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
+		return passBatch(ctx, q, p, true)
+	})
+}
+
+// ErrSeveralSubscribers means that [ChooseUndelivered] needs the name of a subscriber.
+var ErrSeveralSubscribers = errors.New("name one subscriber")
+
+// ChooseUndelivered returns the deliveries of the given events for [PassUndelivered]. If subscriber
+// is empty, it chooses an event's retrying deliveries, or else the only one that is undelivered.
+//
+// It returns [ErrSeveralSubscribers] if that choice is ambiguous, and a [*StateError] if an event
+// is missing, delivered or dead.
+func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber string) (parts []Part, err error) {
+	stateErr := &StateError{State: "waiting or retrying", Subscriber: subscriber, Other: make(map[int64]State)}
+	exists := make(map[int64]bool)
+	var ambiguous error
+	err = withRoster(ctx, db, func(r *roster) error {
+		return r.forEachState(ctx, ids, false, func(s *eventState) {
+			exists[s.ID] = true
+			deliveries := s.outstandingFor(subscriber)
+			var retrying []Lack
+			var waiting []string
+			for _, l := range deliveries {
+				if l.State == Retrying {
+					retrying = append(retrying, l)
+				} else if l.State == Waiting && l.Subscriber != "" {
+					waiting = append(waiting, l.Subscriber)
+				}
+			}
+			switch {
+			case len(retrying) > 0:
+				parts = append(parts, partsOf(s.ID, retrying)...)
+			case len(waiting) == 0:
+				stateErr.Other[s.ID] = s.State
+			case len(deliveries) == 1: // Dead letters count, so that a repeated call hits nobody else.
+				parts = append(parts, Part{s.ID, waiting[0]})
+			default:
+				ambiguous = fmt.Errorf("event %d waits for %s: %w", s.ID, strings.Join(waiting, ", "), ErrSeveralSubscribers)
+			}
+		})
+	})
+	stateErr.Missing = slices.DeleteFunc(sortedUnique(ids), func(id int64) bool { return exists[id] })
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("choose events: %w", err)
+	case len(stateErr.Missing)+len(stateErr.Other) > 0:
+		return nil, stateErr
+	case ambiguous != nil:
+		return nil, ambiguous
+	}
+	return parts, nil
+}
+
+// passBatch turns the retrying deliveries in p into dead letters, and the waiting ones too if
+// alsoWaiting is set. It returns the new dead letters.
+func passBatch(ctx context.Context, q *eventsdb.Queries, p partBatch, alsoWaiting bool) (passed []Part, err error) {
+	if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
+		return nil, err
+	}
+	if err := q.LockEventsToPass(ctx, p.Ids); err != nil {
+		return nil, err
+	}
+	if err := q.LockParts(ctx, eventsdb.LockPartsParams(p)); err != nil {
+		return nil, err
+	}
+	if alsoWaiting { // These come first, so that the queries below do not make them due.
+		passed, err = passWaiting(ctx, q, p)
+		if err != nil {
 			return nil, err
 		}
-		owed, err := q.PassOwed(ctx, eventsdb.PassOwedParams(p))
-		for _, id := range deadIDs {
-			passed = append(passed, Part{Event: id})
-		}
-		for _, o := range owed {
-			passed = append(passed, Part{o.OutboxID, o.Subscriber})
-		}
-		return passed, err
 	}
-	return o.applyInBatches(ctx, db, uuid.New(), VerbPass, parts, pass)
+
+	whole := wholeEventIDs(p)
+	for _, part := range passed {
+		if part.Subscriber == "" {
+			whole = append(whole, part.Event)
+		}
+	}
+	deadIDs, err := q.PassEvents(ctx, whole)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range deadIDs {
+		passed = append(passed, Part{Event: id})
+	}
+	owed, err := q.PassOwed(ctx, eventsdb.PassOwedParams(p))
+	for _, o := range owed {
+		passed = append(passed, Part{o.OutboxID, o.Subscriber})
+	}
+	if err != nil || len(passed) == 0 {
+		return nil, err
+	}
+
+	// As after an erasure, workers must read their queued events again.
+	slices.SortFunc(passed, compareParts)
+	return slices.Compact(passed), q.AnnounceErasure(ctx)
+}
+
+// passWaiting stores a failure for each waiting delivery in p, where its worker would store it.
+func passWaiting(ctx context.Context, q *eventsdb.Queries, p partBatch) (passed []Part, err error) {
+	r, err := readRoster(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	states := make(map[int64]*eventState)
+	err = r.forEachState(ctx, p.Ids, false, func(s *eventState) { states[s.ID] = s })
+	if err != nil {
+		return nil, err
+	}
+
+	isWaiting := func(l Lack) bool { return l.State == Waiting }
+	for i, name := range p.Subscribers {
+		s := states[p.Ids[i]]
+		if s == nil || name == "" || !slices.ContainsFunc(s.outstandingFor(name), isWaiting) {
+			continue
+		}
+		part := Part{s.ID, name}
+		unmarked := slices.Contains(s.unmarkedBy, name)
+		var changed int64
+		if unmarked && s.PublishedAt == nil && name == r.loneSubscriber() {
+			part.Subscriber = ""
+			changed, err = q.PassWaitingEvent(ctx, eventsdb.PassWaitingEventParams{ID: s.ID, Subscriber: name})
+		} else {
+			changed, err = q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{ID: s.ID, Subscriber: name, Unmarked: unmarked})
+		}
+		if err != nil {
+			return nil, err
+		}
+		if changed > 0 {
+			passed = append(passed, part)
+		}
+	}
+	return passed, nil
 }

@@ -65,7 +65,7 @@ func (c *Console) resend(ctx context.Context, s submission, parts []admin.Part) 
 }
 
 func (c *Console) pass(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
-	passed, err := admin.Pass(ctx, c.cfg.DB, parts, s.order)
+	passed, err := admin.PassUndelivered(ctx, c.cfg.DB, parts, s.order)
 	if err != nil {
 		return "", err
 	}

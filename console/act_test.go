@@ -71,6 +71,17 @@ func TestActionsOnOneDelivery(t *testing.T) {
 	s.wantRow(t, owedStates, "a:later b:due c:due e:due")
 }
 
+func TestPassPendingEvent(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.add(t, "Paid", "published_at = NULL")
+	s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('a'), ('b')")
+	s.shows(t, "event?id=1", "Make a dead letter")
+	page := s.shows(t, "confirm?id=1&do=pass&subscriber=b", "Dead-letter Paid 1 for b?", "Other subscribers are not affected")
+	s.submit(t, hidden(page))
+	s.wantRow(t, owedStates, "b:dead")
+}
+
 // The only subscriber of the unnamed group stores its failures in the event's own row, whether or
 // not a named group exists too.
 func TestActionsOnTheLoneSubscriber(t *testing.T) {

@@ -127,6 +127,13 @@ func (c *Console) partsOf(ctx context.Context, verb admin.Verb, id int64, subscr
 	if verb == admin.VerbResend && subscriber == "" {
 		return []admin.Part{{Event: id}}, nil // admin.Resend finds the recipients itself.
 	}
+	if verb == admin.VerbPass && subscriber != "" {
+		parts, err := admin.ChooseUndelivered(ctx, c.cfg.DB, []int64{id}, subscriber)
+		if mismatch, ok := errors.AsType[*admin.StateError](err); ok {
+			return nil, &pageError{http.StatusConflict, errChanged.title, mismatch.Error() + ". " + nothingChanged}
+		}
+		return parts, err
+	}
 	var parts []admin.Part
 	var mismatch *admin.StateError
 	for _, state := range statesFor[verb] {

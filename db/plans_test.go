@@ -200,6 +200,15 @@ var operatorCases = []planCase{
 	{"LockOwedDead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOwedDead(ctx, eventsdb.LockOwedDeadParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_due_idx", "outbox_owed_pkey"}, 300},
+	{"LockEventsToPass", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return q.LockEventsToPass(ctx, ids(pending, 50))
+	}, []string{"outbox_pkey"}, 400},
+	{"PassWaitingEvent", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.PassWaitingEvent(ctx, eventsdb.PassWaitingEventParams{ID: pending, Subscriber: "mail"}))
+	}, []string{"outbox_owed_pkey", "outbox_pkey"}, 100},
+	{"PassWaitingOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{ID: pending, Subscriber: "mail"}))
+	}, []string{"outbox_pkey"}, 100},
 	{"RedriveOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.RedriveOwed(ctx, eventsdb.RedriveOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_owed_pkey"}, 300},

@@ -336,6 +336,9 @@ func TestRoles(t *testing.T) {
 		if n, err := admin.Pass(ctx, operator, []admin.Part{{Event: retrying}}, admin.Order{}); err != nil || n != 1 {
 			t.Errorf("%d, %v", n, err)
 		}
+		if n, err := admin.PassUndelivered(ctx, operator, []admin.Part{{Event: publish(), Subscriber: "mail"}}, admin.Order{}); err != nil || n != 1 {
+			t.Errorf("passed while pending: %d, %v", n, err)
+		}
 		if _, err := admin.Resend(ctx, operator, []int64{owed}, "", admin.Order{}); err != nil {
 			t.Error(err)
 		}

@@ -136,7 +136,10 @@ func (r *reader) oldestAge(now time.Time) time.Duration {
 
 // applyState updates r from the subscriber's stored state.
 func (l *fetchLoop) applyState(r *reader, state eventsdb.ReaderStatesRow) {
-	r.lanes.NoteErasures(state.Erasures)
+	changed := r.lanes.NoteErasures(state.Erasures)
+	if changed { // An operator may have set the bit of an event that is not fetched yet.
+		r.cursor.ForgetSpans()
+	}
 	r.since = queue.MomentOf(state.Since)
 	// A new loop resumes the sweep (the scan for missed events) at the stored position.
 	if l.statesPolledAt.IsZero() {

@@ -97,7 +97,7 @@ func TestPass(t *testing.T) {
 	if text := outboxOn(t, db, "events", "list", "--state", "held").succeeds(t).stdout; strings.Count(text, fmt.Sprintf("  waits for event %d\n", ids[0])) != 2 {
 		t.Errorf("%s", text)
 	}
-	outboxOn(t, db, "events", "pass", fmt.Sprint(ids[1]), "--yes").fails(t, cli.ExitFailure, "is held, not retrying: nothing was changed")
+	outboxOn(t, db, "events", "pass", fmt.Sprint(ids[1]), "--state", "retrying", "--yes").fails(t, cli.ExitFailure, "is held, not retrying: nothing was changed")
 	if o := outboxOn(t, db, "events", "pass", fmt.Sprint(ids[0]), "--yes").succeeds(t); o.stdout != "gave up 1 event; later events of the same aggregates are unblocked\n" {
 		t.Errorf("%s", o.stdout)
 	}

@@ -256,6 +256,21 @@ func (q *Queries) LimitIdling(ctx context.Context) error {
 	return err
 }
 
+const LockEventsToPass = `-- name: LockEventsToPass :exec
+SELECT FROM events.outbox o
+WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
+ORDER BY o.id
+FOR NO KEY UPDATE
+`
+
+// Keeps the given events from being published or deleted. The lock does not conflict with a foreign
+// key check, so it does not wait for the transaction of a hanging handler.
+// Index: outbox_pkey.
+func (q *Queries) LockEventsToPass(ctx context.Context, ids []int64) error {
+	_, err := q.db.Exec(ctx, LockEventsToPass, ids)
+	return err
+}
+
 const LockFailed = `-- name: LockFailed :many
 
 SELECT o.id, (o.next_retry_at = 'infinity')::boolean AS dead
@@ -653,6 +668,78 @@ func (q *Queries) PassOwed(ctx context.Context, arg PassOwedParams) ([]PassOwedR
 		return nil, err
 	}
 	return items, nil
+}
+
+const PassWaitingEvent = `-- name: PassWaitingEvent :execrows
+WITH blocker AS (
+    DELETE FROM events.outbox_owed w
+    WHERE w.outbox_id = $1::bigint
+        AND w.subscriber || '' = $2::text
+    RETURNING w.outbox_id
+)
+UPDATE events.outbox o
+SET next_retry_at = CASE WHEN EXISTS (SELECT FROM blocker) THEN now() ELSE 'infinity' END,
+    retry_count = GREATEST(o.retry_count, 10)
+WHERE o.id = $1::bigint
+`
+
+type PassWaitingEventParams struct {
+	ID         int64
+	Subscriber string
+}
+
+// Makes an event that has not failed a dead letter of the unnamed group's only subscriber. If an
+// owed row was blocking the aggregate, the event becomes a retry instead, for PassEvents to finish.
+// Indexes: outbox_pkey, outbox_owed_pkey.
+func (q *Queries) PassWaitingEvent(ctx context.Context, arg PassWaitingEventParams) (int64, error) {
+	result, err := q.db.Exec(ctx, PassWaitingEvent, arg.ID, arg.Subscriber)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected(), nil
+}
+
+const PassWaitingOwed = `-- name: PassWaitingOwed :execrows
+WITH marked AS (
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT
+        $1::text, $2::bigint >> 10,
+        set_bit(0::bit(1024), ($2::bigint & 1023)::int, 1)
+    WHERE $3::boolean
+    ON CONFLICT (subscriber, block) DO UPDATE
+    SET bits = m.bits | EXCLUDED.bits
+    WHERE m.bits <> m.bits | EXCLUDED.bits
+    RETURNING m.block
+)
+INSERT INTO events.outbox_owed (
+    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at,
+    last_error
+)
+SELECT
+    o.id, $1::text, o.aggregate_type, o.aggregate_id, false, 10, 'infinity',
+    'given up by an operator'
+FROM events.outbox o
+WHERE o.id = $2::bigint
+    AND (NOT $3::boolean OR EXISTS (SELECT FROM marked))
+ON CONFLICT (outbox_id, subscriber) DO UPDATE
+SET last_error = COALESCE(outbox_owed.last_error, EXCLUDED.last_error)
+`
+
+type PassWaitingOwedParams struct {
+	Subscriber string
+	ID         int64
+	Unmarked   bool
+}
+
+// Like PassWaitingEvent, with an owed row and a mark. An existing owed row only gets an error, for
+// PassOwed to finish. If `unmarked` is no longer true, a worker was faster, and nothing changes.
+// Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
+func (q *Queries) PassWaitingOwed(ctx context.Context, arg PassWaitingOwedParams) (int64, error) {
+	result, err := q.db.Exec(ctx, PassWaitingOwed, arg.Subscriber, arg.ID, arg.Unmarked)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected(), nil
 }
 
 const ReceiversOf = `-- name: ReceiversOf :many

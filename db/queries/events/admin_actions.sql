@@ -313,6 +313,58 @@ receipts AS (
 SELECT sent.outbox_id, sent.subscriber
 FROM sent;
 
+-- name: LockEventsToPass :exec
+-- Keeps the given events from being published or deleted. The lock does not conflict with a foreign
+-- key check, so it does not wait for the transaction of a hanging handler.
+-- Index: outbox_pkey.
+SELECT FROM events.outbox o
+WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+ORDER BY o.id
+FOR NO KEY UPDATE;
+
+-- name: PassWaitingEvent :execrows
+-- Makes an event that has not failed a dead letter of the unnamed group's only subscriber. If an
+-- owed row was blocking the aggregate, the event becomes a retry instead, for PassEvents to finish.
+-- Indexes: outbox_pkey, outbox_owed_pkey.
+WITH blocker AS (
+    DELETE FROM events.outbox_owed w
+    WHERE w.outbox_id = sqlc.arg(id)::bigint
+        AND w.subscriber || '' = sqlc.arg(subscriber)::text
+    RETURNING w.outbox_id
+)
+UPDATE events.outbox o
+SET next_retry_at = CASE WHEN EXISTS (SELECT FROM blocker) THEN now() ELSE 'infinity' END,
+    retry_count = GREATEST(o.retry_count, 10)
+WHERE o.id = sqlc.arg(id)::bigint;
+
+-- name: PassWaitingOwed :execrows
+-- Like PassWaitingEvent, with an owed row and a mark. An existing owed row only gets an error, for
+-- PassOwed to finish. If `unmarked` is no longer true, a worker was faster, and nothing changes.
+-- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
+WITH marked AS (
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT
+        sqlc.arg(subscriber)::text, sqlc.arg(id)::bigint >> 10,
+        set_bit(0::bit(1024), (sqlc.arg(id)::bigint & 1023)::int, 1)
+    WHERE sqlc.arg(unmarked)::boolean
+    ON CONFLICT (subscriber, block) DO UPDATE
+    SET bits = m.bits | EXCLUDED.bits
+    WHERE m.bits <> m.bits | EXCLUDED.bits
+    RETURNING m.block
+)
+INSERT INTO events.outbox_owed (
+    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at,
+    last_error
+)
+SELECT
+    o.id, sqlc.arg(subscriber)::text, o.aggregate_type, o.aggregate_id, false, 10, 'infinity',
+    'given up by an operator'
+FROM events.outbox o
+WHERE o.id = sqlc.arg(id)::bigint
+    AND (NOT sqlc.arg(unmarked)::boolean OR EXISTS (SELECT FROM marked))
+ON CONFLICT (outbox_id, subscriber) DO UPDATE
+SET last_error = COALESCE(outbox_owed.last_error, EXCLUDED.last_error);
+
 -- name: PassEvents :many
 -- Gives up on row failures that are in retry, so that later events of their aggregates can proceed.
 -- It returns the ids of the events that it gave up on.

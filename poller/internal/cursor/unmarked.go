@@ -23,6 +23,9 @@ func (c *Cursor) SetSpans(spans []Span, complete bool) {
 	c.ahead = unmarked{loaded: true, spans: Union(spans), complete: complete}
 }
 
+// ForgetSpans makes the next fetch read the unmarked ids again.
+func (c *Cursor) ForgetSpans() { c.ahead = unmarked{} }
+
 // Spans returns the id ranges in which the next fetch should look for new rows.
 func (c *Cursor) Spans() []Span { return c.ahead.spans }
 

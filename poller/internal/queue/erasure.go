@@ -1,13 +1,13 @@
 package queue
 
-// NoteErasures prevents the delivery of in-memory copies of events that an operator has erased.
-// count is the database's erasure counter. The counter does not identify the erased aggregate, so
-// whenever it changes, every event must be reloaded before it can start.
-func (ls *Lanes) NoteErasures(count int64) {
+// NoteErasures prevents the delivery of in-memory copies of events that an operator has erased or
+// made dead letters. count is the database's erasure counter. The counter does not identify the
+// events, so whenever it has changed, every event must be reloaded before it can start.
+func (ls *Lanes) NoteErasures(count int64) (changed bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if count == ls.erasures {
-		return
+		return false
 	}
 	ls.erasures = count
 	ls.unload()
@@ -15,4 +15,5 @@ func (ls *Lanes) NoteErasures(count int64) {
 	for _, r := range ls.inFlight {
 		r.stale = true
 	}
+	return true
 }

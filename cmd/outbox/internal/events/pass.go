@@ -19,18 +19,27 @@ func newPassCommand(app *cli.App) *cobra.Command {
 		Long: `Turn failing events into dead letters, so that they no longer block the later events
 of their aggregates.
 
+Filters select only retrying events. An id can name any undelivered event, such as one that
+crashes the service; add --subscriber if several subscribers wait for it. A handler call
+that has begun is not interrupted: restart the worker if it hangs.
+
 ` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order
 matters to the receiver, fix the cause instead.`,
 		Example: `  outbox events show 4711                see the error, and how many events it blocks
-  outbox events pass 4711`,
+  outbox events pass 4711
+  outbox events pass 4711 --subscriber billing/mail`,
 	}
 
 	AddStateFlag(cmd, "", "only events in this state; no other state is allowed", admin.Retrying)
 
-	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Retrying}}, change{
+	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Retrying}, undelivered: true}, change{
 		verb: "give up",
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
-			n, err := admin.Pass(ctx, conn, s.parts, s.auditRecord())
+			pass := admin.Pass
+			if s.undelivered {
+				pass = admin.PassUndelivered
+			}
+			n, err := pass(ctx, conn, s.parts, s.auditRecord())
 			if n == 0 && err != nil {
 				return changeResult{}, err
 			}

@@ -22,6 +22,8 @@ type selection struct {
 	filter admin.Filter
 	all    bool
 	ids    []int64
+	// undelivered lets ids name any undelivered event, unless --state is given.
+	undelivered bool
 
 	// parts is the result of find. A part is a whole event, or its delivery to one subscriber.
 	parts []admin.Part
@@ -32,6 +34,7 @@ type selection struct {
 // check parses the ids, and requires either ids or filters.
 func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 	s.ids, err = parseIDs(args)
+	s.undelivered = s.undelivered && len(args) > 0 && !cmd.Flags().Changed("state")
 	filters := s.filter
 	filters.Subscriber = "" // --subscriber may be combined with ids.
 	err = errors.Join(err, CheckFilter(s.filter))
@@ -81,12 +84,26 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 
+	if s.undelivered {
+		return s.findUndelivered(ctx, conn)
+	}
+
 	var words []string
 	for _, state := range s.states {
 		words = append(words, string(state))
 	}
 	stateErr.State = admin.State(strings.Join(words, " or "))
 	return stateErr
+}
+
+// findUndelivered replaces the result of find with the undelivered parts of s.ids.
+func (s *selection) findUndelivered(ctx context.Context, conn *pgx.Conn) (err error) {
+	s.parts, err = admin.ChooseUndelivered(ctx, conn, s.ids, s.filter.Subscriber)
+	s.countByState = map[admin.State]int{"undelivered": len(s.parts)}
+	if errors.Is(err, admin.ErrSeveralSubscribers) {
+		return fmt.Errorf("%w with --subscriber", err)
+	}
+	return err
 }
 
 func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state admin.State, ids []int64) ([]admin.Part, error) {
