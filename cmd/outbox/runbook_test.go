@@ -100,6 +100,7 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.do("retry")
 			analytics.gets(t, "2 1")
 		},
+		"The service crashes at each start": drillCrashingEvent,
 		"A subscriber is behind": func(t *testing.T, w *walkthrough) {
 			analytics, _ := w.failing(500)
 			w.asOperator()

@@ -3,6 +3,7 @@ package deliver
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
@@ -22,6 +23,11 @@ type Config struct {
 	Report       func(subscriber int, e *event.Event, stored dispatch.Outcome)
 	Unclaimed    func(e *event.Event)
 	Namespace    uuid.UUID
+
+	// Step, if positive, turns on step mode, and is the pause after each event: see [Runner.step].
+	Step time.Duration
+	// AnnounceStep is called before each event in step mode.
+	AnnounceStep func(*queue.Row)
 
 	// Queues returns the current queues of all subscribers.
 	Queues func() *queue.Set
@@ -44,7 +50,11 @@ type Runner struct {
 // New returns a runner. It starts goroutines only when [Runner.Start] is called.
 func New(cfg Config) *Runner {
 	h := &Runner{cfg: cfg}
-	h.pool = newGoroutinePool(h.work)
+	job := h.work
+	if cfg.Step > 0 {
+		job = h.step
+	}
+	h.pool = newGoroutinePool(job)
 	return h
 }
 
