@@ -91,6 +91,7 @@ test/pooled: ## kill and freeze two replicas behind PgBouncer, with 20,000 event
 
 test/faults: test/outages ## test/outages, and the times beside rate limits, PAUSE and pg_repack; about 22 minutes
 	go test -vet=off ./e2e -run 'TestNginxRateLimit|TestThrottledTenant' -count=1 -v -parallel 3 -args -gateways.measure
+	go test -vet=off ./e2e -run TestNginxWithOneBadBackend -count=1 -v -args -gateways.measure
 	go -C cmd/outbox test -vet=off -run TestMaintenanceBesidePooledReplicas -count=1 -v . -args -pooled.maintenance
 	go test -vet=off ./sink/brokertest -run TestKeysReachTheInbox -count=1 -args -keys.rabbitmq
 

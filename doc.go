@@ -73,8 +73,8 @@
 // own progress and retries. These are stored under the name, so declare a rename with
 // [WithFormerName].
 //
-// [Worker.Subscribe] also accepts patterns such as "Order*", and [Worker.Use] adds middleware. The
-// worker logs nothing unless you set [Config.Log].
+// [Worker.Subscribe] also accepts patterns such as "Order*", and [Worker.Use] adds middleware.
+// Warnings and errors go to slog.Default() unless you set [Config.Log].
 //
 // # Running and stopping a worker
 //
@@ -98,6 +98,7 @@
 // If a handler returns an error, panics or times out, the event is retried according to
 // [Config.Retry]. After [Config.MaxAttempts] failed attempts, by default ten in about three days,
 // it becomes a dead letter. A dead letter is kept until an operator retries or discards it.
+// [WithRetry] and [WithMaxAttempts] set the delays and the limit for one subscriber.
 //
 // A handler that knows why it failed can wrap its error in [RetryAfter], [Blocked], [Throttled],
 // [Unavailable], [Permanent] or [Undeliverable]. The receiver is the system that the handler calls.
@@ -110,7 +111,7 @@
 //	Blocked(err)        one topic or queue is       no       the aggregate, for 5 s
 //	                    missing or full
 //	Throttled(d, err)   the receiver asks for       no       the whole subscriber, for d;
-//	                    fewer calls                          then it runs at a lower rate
+//	                    fewer calls                          then it may run at a lower rate
 //	Unavailable(err)    the receiver is down        no       the aggregate, for 1 s; after 3
 //	                                                         in a row, the whole subscriber
 //	Permanent(err)      the receiver rejects the    yes      nothing: dead letter at once

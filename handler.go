@@ -117,10 +117,10 @@ func Unavailable(err error) error { return dispatch.Unavailable(err) }
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Blocked].
 func Blocked(err error) error { return dispatch.Blocked(err) }
 
-// Throttled wraps an error that asks for fewer calls, such as HTTP status 429. The subscriber slows
-// down, and the attempt does not count. If pause is positive, the subscriber starts no call for
-// that long. If an event is throttled again while others succeed, as under a limit for one tenant,
-// only its aggregate waits.
+// Throttled wraps an error that asks for fewer calls, such as HTTP status 429. The attempt does not
+// count. If pause is positive, the subscriber starts no call for that long. It slows down after a
+// pause, or if most calls are throttled. If an event is throttled again while others succeed, as
+// under a limit for one tenant, only its aggregate waits.
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Throttled].
 func Throttled(pause time.Duration, err error) error { return dispatch.Throttled(pause, err) }

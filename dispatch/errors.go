@@ -52,8 +52,8 @@ func RetryAfter(d time.Duration, err error) error {
 // unreachable, or rejects every call. The attempt does not count, and the event is retried after
 // one second.
 //
-// Three such errors in a row open the subscriber's circuit breaker. All events then wait, and one
-// probe at a time tests whether the receiver has recovered. Unavailable(nil) is nil.
+// Three such errors in a row open the subscriber's circuit breaker. All events then wait, and
+// probes test whether the receiver has recovered. Unavailable(nil) is nil.
 func Unavailable(err error) error {
 	if err == nil {
 		return nil
@@ -75,9 +75,9 @@ func PerhapsUnavailable(err error) error {
 }
 
 // Overloaded reports that the receiver temporarily cannot accept calls, as with HTTP 503. The
-// attempt does not count. Occasional errors of this kind slow the subscriber, like [Throttled]
-// without a pause. Ten in a row open the circuit breaker, so that all events wait. Overloaded(nil)
-// is nil.
+// attempt does not count. The event is repeated at once, and then with a backoff of up to eight
+// seconds. Ten such errors in a row open the circuit breaker, so that all events wait. To lower the
+// rate, use [Throttled] instead. Overloaded(nil) is nil.
 func Overloaded(err error) error {
 	if err == nil {
 		return nil
@@ -108,9 +108,9 @@ func PerhapsBlocked(err error) error {
 	return &scopedError{err: err, scope: ScopeDestination}
 }
 
-// Throttled reports that the receiver wants fewer calls, as with HTTP 429. An adaptive rate limit
-// slows the subscriber to the rate that the receiver accepts. The attempt does not count. If pause
-// is positive, the subscriber starts no call for that long.
+// Throttled reports that the receiver wants fewer calls, as with HTTP 429. The attempt does not
+// count. If pause is positive, the subscriber starts no call for that long. After a pause, or if
+// most calls are throttled, the subscriber slows to the rate that the receiver accepts.
 //
 // If an event is throttled again while others succeed, the receiver's limit is assumed to be per
 // tenant. Then only the event's aggregate waits, with exponential backoff. Throttled(pause, nil) is
@@ -161,7 +161,7 @@ type scopedError struct {
 	err        error
 	scope      Scope
 	certain    bool // the event cannot be the cause
-	overloaded bool // fewer calls may help
+	overloaded bool // see [Overloaded]
 }
 
 func (e *scopedError) Error() string { return e.err.Error() }

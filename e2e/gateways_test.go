@@ -97,7 +97,7 @@ func (r *orderedReceiver) checkOrder(t *testing.T) {
 	}
 }
 
-func startWebhookWorker(t *testing.T, db *pgtest.DB, cfg sink.WebhookConfig) *running {
+func startWebhookWorker(t *testing.T, db *pgtest.DB, cfg sink.WebhookConfig, options ...outbox.SubscribeOption) *running {
 	t.Helper()
 	cfg.Source = "/test"
 	webhook, err := sink.NewWebhook(cfg)
@@ -105,7 +105,7 @@ func startWebhookWorker(t *testing.T, db *pgtest.DB, cfg sink.WebhookConfig) *ru
 		t.Fatal(err)
 	}
 	t.Cleanup(webhook.CloseIdleConnections)
-	return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "hook", webhook) })
+	return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "hook", webhook, options...) })
 }
 
 const nginxConfig = `daemon off; master_process off; pid DIR/pid; error_log stderr crit;
@@ -115,10 +115,11 @@ http {
 	access_log DIR/statuses statuses;
 	client_body_temp_path DIR; proxy_temp_path DIR; fastcgi_temp_path DIR; uwsgi_temp_path DIR; scgi_temp_path DIR;
 	limit_req_zone $binary_remote_addr zone=all:1m rate=50r/s;
+	limit_req_status 429;
 	server { listen %s; location / { limit_req zone=all %s; proxy_pass %s; } }
 }`
 
-// nginx answers 503 to the requests beyond its limit.
+// nginx answers 429 to the requests beyond its limit.
 func TestNginxRateLimit(t *testing.T) {
 	t.Parallel()
 	type setting struct {
@@ -155,7 +156,7 @@ func TestNginxRateLimit(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			perEvent := 1 + float64(strings.Count(string(statuses), "503"))/float64(s.events)
+			perEvent := 1 + float64(strings.Count(string(statuses), "429"))/float64(s.events)
 			t.Logf("%d events in %.1f s, %.2f requests per event", s.events, took.Seconds(), perEvent)
 			if *measureGateways && (took > 20*time.Second || perEvent > 1.3) {
 				t.Error("want at most 20 s, and 1.3 requests per event")

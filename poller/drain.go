@@ -109,7 +109,7 @@ func (d *drain) count(list []queue.Settlement) {
 			d.retries[key] = drainRetry{
 				due:       earliest(s.DueAt, time.Now().Add(s.Result.Delay)),
 				delivered: d.result.Delivered,
-				willRetry: flow.RetrySoon(s.Result) && progress,
+				willRetry: flow.RetrySoon(s.Result, progress),
 			}
 		case s.Result.Kind == dispatch.Dead || s.Orphaned:
 			d.result.Failed++

@@ -44,9 +44,9 @@ func (l *fetchLoop) watchReceivers() {
 			l.log.Info().Str("subscriber", s.Name).Msg("receiver_back")
 		}
 		switch {
-		case current.Throttled && !previous.Throttled:
+		case current.Rate > 0 && previous.Rate == 0:
 			l.log.Warn().Str("subscriber", s.Name).Str("error", current.Reason).Msg("receiver_throttles")
-		case previous.Throttled && !current.Throttled:
+		case previous.Rate > 0 && current.Rate == 0:
 			l.log.Info().Str("subscriber", s.Name).Msg("receiver_throttling_ended")
 		}
 		if !current.UnavailableSince.IsZero() && (recovered || previous.UnavailableSince.IsZero()) {

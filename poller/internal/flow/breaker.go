@@ -12,24 +12,27 @@ import (
 //
 //	closed  Calls are allowed. Consecutive failures form a streak, and a long streak opens the
 //	        breaker. Events that keep failing while others succeed are ignored: see [history].
-//	open    The receiver is unavailable. One probe at a time tests whether it has recovered. If it
-//	        rejects individual events (dispatch.PerhapsBlocked), each new event is also tried once.
+//	open    The receiver is unavailable. Probes test whether it has recovered. If it rejects
+//	        individual events (dispatch.PerhapsBlocked), each new event is also tried once.
 type breaker struct {
 	streak     int              // number of consecutive failures
 	aggregates [][16]byte       // distinct aggregates in the streak, at most downAggregates
 	counted    []countedAttempt // each event's latest counted attempt in the streak
 	staleUpTo  Call             // last call that started before the breaker opened or closed
 	recoveries int              // number of times that the breaker has closed
+	outages    int              // number of those times that ended an outage: see [breaker.outage]
+	streakAt   time.Time        // time of the streak's first failure
 
 	open       bool
 	openedAt   time.Time
+	failedAt   time.Time     // time of the latest failure
 	reason     string        // error text of the latest failure
 	until      time.Time     // recovery time that the latest failure announced
 	certain    bool          // whether only the receiver can have caused that failure
 	rejecting  bool          // whether that failure rejected an individual event
 	probeDelay time.Duration // current backoff between probes
 	probeAt    time.Time     // earliest start of the next probe
-	probe      Call          // running probe, or 0
+	probe      Call          // latest probe
 }
 
 const (
@@ -42,9 +45,14 @@ const (
 	// ambiguousStreak is the same threshold for failures that an event can also cause.
 	ambiguousStreak = 10
 
-	// The delay between probes doubles from minProbeDelay to maxProbeDelay.
-	minProbeDelay = 250 * time.Millisecond
+	// The delay between probes doubles from minProbeDelay to maxProbeDelay. It starts so low that a
+	// streak of random failures costs next to nothing.
+	minProbeDelay = 250 * time.Microsecond
 	maxProbeDelay = time.Second
+	// probeTimeout is how long a probe without a response delays the next probe.
+	probeTimeout = 5 * time.Second
+	// minOutage is how long calls must fail before an open breaker is reported.
+	minOutage = 250 * time.Millisecond
 )
 
 // Recall asks for an event's retry to be made due now, because its failure turned out to be
@@ -64,33 +72,43 @@ type countedAttempt struct {
 // down reports whether ambiguous failures are attributed to the receiver instead of their events.
 func (b *breaker) down() bool { return b.open || len(b.aggregates) == downAggregates }
 
+// outage reports whether the breaker is open, and the failures have lasted too long to be chance.
+func (b *breaker) outage(now time.Time) bool { return b.open && now.Sub(b.streakAt) >= minOutage }
+
 // permit implements [Control.Permit] for an open breaker.
 func (b *breaker) permit(now time.Time) (p Permit, later time.Time) {
-	if b.probe == 0 {
-		if !now.Before(b.probeAt) {
-			return Probe, later
-		}
-		later = b.probeAt
+	switch {
+	case !now.Before(b.probeAt):
+		return Probe, later
+	case b.rejecting:
+		return Untried, b.probeAt
+	default:
+		return None, b.probeAt
 	}
-	if b.rejecting {
-		return Untried, later
-	}
-	return None, later
 }
 
-// recordResponse records that the receiver responded to call, and reports whether that closed the
-// breaker. A call that started before the breaker opened cannot close it. latest is the most
-// recently started call.
-func (b *breaker) recordResponse(call, latest Call) (closed bool) {
+func (b *breaker) startProbe(call Call, now time.Time) {
+	b.probe = call
+	b.probeAt = now.Add(probeTimeout)
+}
+
+// recordResponse records that the receiver has responded, which closes the breaker. Failures often
+// return sooner than successes, so this includes calls that started before the breaker opened.
+// latest is the most recently started call.
+func (b *breaker) recordResponse(latest Call, now time.Time) {
+	if b.down() && b.failedAt.Sub(b.streakAt) >= minOutage { // with few slots, it may not be open
+		b.staleUpTo = latest
+	}
 	b.endStreak()
-	if !b.open || call <= b.staleUpTo {
-		return false
+	if !b.open {
+		return
+	}
+	if b.outage(now) {
+		b.outages++
 	}
 	b.open = false
-	b.probe = 0
 	b.staleUpTo = latest
 	b.recoveries++
-	return true
 }
 
 func (b *breaker) endStreak() {
@@ -102,8 +120,12 @@ func (b *breaker) endStreak() {
 // recordFailure records a failure that the receiver may have caused. If the failure opens the
 // breaker, it returns the attempts that were counted during the streak.
 func (b *breaker) recordFailure(call, latest Call, e Event, o *dispatch.Outcome, now time.Time) (counted []countedAttempt) {
+	b.failedAt = now
 	switch {
 	case !b.open:
+		if b.streak == 0 {
+			b.streakAt = now
+		}
 		shouldOpen := b.extendStreak(e, o)
 		if !shouldOpen {
 			return nil
@@ -125,7 +147,6 @@ func (b *breaker) recordFailure(call, latest Call, e Event, o *dispatch.Outcome,
 }
 
 func (b *breaker) scheduleProbe(delay time.Duration, now time.Time) {
-	b.probe = 0
 	b.probeDelay = delay
 	b.probeAt = now.Add(delay)
 }

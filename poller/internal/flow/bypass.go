@@ -1,7 +1,6 @@
 package flow
 
 // bypass lets new events skip the adaptive rate limit for as long as the receiver accepts them.
-// A refusal is a response that asks for fewer calls, such as HTTP 429.
 //
 // A backlog of one rate-limited tenant looks like a limit on all events, because its refused events
 // succeed later. The whole subscriber then slows to that tenant's rate. Only an experiment can show
@@ -10,22 +9,19 @@ package flow
 // subject to the rate limit.
 type bypass struct {
 	refused      map[[16]byte]struct{} // aggregates that the receiver has refused
-	horizon      int64                 // highest id refused in a bypassing call, or 0
+	horizon      int64                 // highest refused id
 	running      map[Call]struct{}     // bypassing calls in progress
-	accepted     int                   // bypassing calls accepted since horizon last moved
-	cooldown     int                   // length of the latest cooldown
-	cooldownLeft int                   // remainder of that cooldown
+	accepted     int                   // bypassing calls accepted since one was refused
+	cooldown     int                   // length of the next cooldown
+	cooldownLeft int                   // remainder of the current cooldown
 }
 
 const (
 	// acceptedPerSlot is the number of accepted calls that raises the bypass's concurrency by one.
 	acceptedPerSlot = 4
-	// forgiveAfter is the number of accepted calls after which a refusal causes no cooldown.
-	forgiveAfter = 32
-	// minCooldown and maxCooldown bound the cooldown, for which the bypass is suspended when a
-	// bypassing call is refused. The first such refusal is exempt; see also forgiveAfter. The
-	// cooldown is measured in accepted rate-limited calls. It doubles each time, so that a receiver
-	// with a limit on all events sees few extra calls.
+	// minCooldown and maxCooldown bound the cooldown, for which the bypass is suspended from its
+	// second refusal on. The cooldown is measured in accepted rate-limited calls. It doubles each
+	// time, so that a receiver with a limit on all events sees few extra calls.
 	minCooldown = 16
 	maxCooldown = 1024
 )
@@ -70,20 +66,16 @@ func (b *bypass) recordAccepted(bypassed bool) {
 	}
 }
 
-// recordRefusal excludes e's aggregate from the bypass. If the refused call was a bypassing one, it
-// also excludes all older events, and may start a cooldown.
+// recordRefusal excludes e's aggregate and all older events from the bypass.
 func (b *bypass) recordRefusal(e Event, bypassed bool) {
 	if b.refused == nil || len(b.refused) >= maxTracked {
 		b.refused = make(map[[16]byte]struct{})
 	}
 	b.refused[e.Aggregate] = struct{}{}
-	if !bypassed || e.ID <= b.horizon {
-		return
-	}
-	if b.horizon > 0 && b.accepted < forgiveAfter && b.cooldownLeft == 0 {
-		b.cooldown = min(max(2*b.cooldown, minCooldown), maxCooldown)
+	if bypassed && e.ID > b.horizon {
 		b.cooldownLeft = b.cooldown
+		b.cooldown = min(max(2*b.cooldown, minCooldown), maxCooldown)
+		b.accepted = 0
 	}
-	b.horizon = e.ID
-	b.accepted = 0
+	b.horizon = max(b.horizon, e.ID)
 }

@@ -5,7 +5,7 @@
 // The package uses these terms:
 //
 //   - The receiver is the system that the handler calls, such as a webhook or a broker.
-//   - A refusal is a response that asks for fewer calls, such as HTTP 429 or 503.
+//   - A refusal is a response that declines a call for now: HTTP 429 or 503.
 //   - The pace is the current value of the adaptive rate limit, in calls per second.
 //   - A pause is a period without calls that the receiver has requested, as with Retry-After.
 //   - A shared limit applies to all events. A per-tenant limit applies only to some aggregates.
@@ -18,11 +18,15 @@
 //
 //  1. The event caused the failure. The attempt counts, and only the event's aggregate waits.
 //  2. The receiver asked to retry the event later. The retry is free, and only the aggregate waits.
-//  3. The receiver asked for fewer calls. The retry is free. All events slow down, unless the event
-//     is a suspect, in which case only its aggregate waits.
-//  4. The receiver caused the failure. The retry is free, and all events wait.
+//  3. The receiver asked for fewer calls. The retry is free. All events slow down if most calls are
+//     refused, or a pause is requested. If the event is a suspect, only its aggregate waits.
+//  4. The receiver caused the failure. The retry is free. After a streak of them, all events wait.
 //  5. Either may have caused the failure. The attempt counts if the event has failed before and the
 //     receiver is not down.
+//
+// properties_test.go checks four properties for a family of receivers: an outage uses no attempt;
+// a requested pause is kept; refusals that do not depend on the rate cost no more than other
+// failures; and the subscriber is at full speed within 10 seconds of a recovery.
 //
 // Invariants:
 //
@@ -86,6 +90,9 @@ type Control struct {
 	// to the highest id that is waiting. It is 0 while calls are unrestricted.
 	newestID int64
 	recalls  []Recall
+
+	sharedUntil time.Time // until when the receiver's limit is known to be shared by all events
+	perTenant   refusal   // the form of the refusals that concern only one tenant, if any
 }
 
 // New returns a Control that allows at most perSecond events per second. Zero means no limit.
@@ -97,15 +104,11 @@ func New(perSecond float64) Control {
 }
 
 // Unrestricted reports whether any call may start at any time: no rate limit is in effect, and the
-// circuit breaker is closed.
+// circuit breaker is closed. The caller may then avoid reading the clock, and pass the zero time,
+// except to [Control.Ended] for a failure.
 func (c *Control) Unrestricted() bool {
-	return c.limit == nil && c.throttle.unlimited() && !c.breaker.open
+	return c.limit == nil && c.throttle.off() && !c.breaker.open
 }
-
-// NeedsClock reports whether the methods of Control currently use their now parameter. If not, the
-// caller may pass the zero time and avoid reading the clock. [Control.Ended] always needs the time
-// of a failure.
-func (c *Control) NeedsClock() bool { return !c.Unrestricted() || c.throttle.perTenant }
 
 // Permit returns which events may start a call now. If waiting would allow more, later is the time
 // to ask again. Otherwise later is zero.
@@ -113,30 +116,23 @@ func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {
 	if c.Unrestricted() {
 		return Any, later
 	}
-	configuredWait := untilToken(c.limit, now)
-	wait := max(configuredWait, c.throttle.wait(now))
+	t := &c.throttle
+	wait := max(untilToken(c.limit, now), t.pausedUntil.Sub(now))
+	paceWait := t.untilPaced(now)
 	switch {
-	case wait > 0 && c.bypassAvailable():
-		// A bypassing call still obeys the configured rate and the receiver's pauses.
-		bypassWait := max(configuredWait, c.throttle.pausedUntil.Sub(now))
-		if bypassWait > 0 {
-			return None, now.Add(bypassWait)
-		}
-		return Newest, now.Add(wait)
 	case wait > 0:
 		return None, now.Add(wait)
 	case c.breaker.open:
 		return c.breaker.permit(now)
-	case c.throttle.needsProbe():
+	case paceWait > 0 && t.limited && !t.pace.slowStart && c.bypass.hasCapacity():
+		return Newest, now.Add(paceWait)
+	case paceWait > 0:
+		return None, now.Add(paceWait)
+	case t.needsProbe():
 		return Probe, later
 	default:
 		return Any, later
 	}
-}
-
-// bypassAvailable reports whether a call may bypass the adaptive rate limit now.
-func (c *Control) bypassAvailable() bool {
-	return c.throttle.allowsBypass() && !c.breaker.open && c.bypass.hasCapacity()
 }
 
 // MayBypass reports whether e may start under the permit [Newest].
@@ -148,9 +144,9 @@ func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
 // A refused event comes first if retesting it can show whether the receiver's limit is shared or
 // per tenant. Otherwise Pick looks for an event that is likely to succeed, and so prefers the kind
 // whose last failure is the oldest. Within that kind, probes cycle through four choices: a newly
-// arrived event, a random untried event, a newly arrived event again, and the first retry.
+// arrived event, a random untried event, a newly arrived event again, and a random retry.
 func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
-	wantsRetest := !c.breaker.open && c.throttle.shouldRetest(c.probes)
+	wantsRetest := !c.breaker.open && c.throttle.retest
 	index := -1
 	best := Event{}
 	newest := c.newestID
@@ -191,9 +187,6 @@ func (c *Control) isBetterProbe(a, b Event) bool {
 // rank scores a candidate for the next probe, and the highest score wins. The score is partly
 // pseudo-random, because any fixed position in the queue could hold a bad event every time.
 func (c *Control) rank(e Event) int64 {
-	if !e.Retry && c.history.events[e.ID] != nil { // the event failed and was requeued
-		return math.MinInt64
-	}
 	// Hash the id together with the number of the probe.
 	mixed := (uint64(e.ID) + uint64(c.probes)<<32) * 0x9e3779b97f4a7c15
 	mixed = (mixed ^ mixed>>32) * 0x9e3779b97f4a7c15
@@ -204,8 +197,6 @@ func (c *Control) rank(e Event) int64 {
 		return math.MaxInt64 - random
 	case wantsNew:
 		return e.ID
-	case e.Retry:
-		return 0 // all retries tie, so the first one wins
 	default:
 		return random
 	}
@@ -222,13 +213,10 @@ func (c *Control) Start(p Permit, now time.Time) Call {
 		c.bypass.start(c.lastCall)
 		return c.lastCall
 	}
-	takeToken(c.throttle.limiter, now)
+	c.throttle.start(c.lastCall, now)
 	if p == Probe {
 		c.probes++
-		c.throttle.retest = false
-		if c.breaker.open {
-			c.breaker.probe = c.lastCall
-		}
+		c.breaker.startProbe(c.lastCall, now)
 	}
 	return c.lastCall
 }
@@ -252,7 +240,8 @@ func (c *Control) TakeRecalls() []Recall {
 // MayBePartialOutage reports whether the receiver appears unavailable, but might accept events that
 // have not been tried. The queue must then keep memory free for new events.
 func (c *Control) MayBePartialOutage() bool {
-	return (c.breaker.open && !c.breaker.certain) || c.throttle.mayBePartialOutage()
+	uncertainOutage := c.breaker.outage(c.breaker.failedAt) && !c.breaker.certain
+	return uncertainOutage || (c.perTenant.throttled && c.throttle.limited && c.throttle.closed())
 }
 
 // parkedError is the error that is stored for an event that [Control.Park] evicts. The receiver's
@@ -273,7 +262,7 @@ func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
 
 // Resume resets the adaptive rate limit and ends any pause that the receiver has requested. It is
 // called when an operator resumes the subscriber.
-func (c *Control) Resume() { c.throttle = throttle{} }
+func (c *Control) Resume() { c.throttle = throttle{unpacedAfter: c.lastCall} }
 
 // Status is the state of a receiver, for operators.
 type Status struct {
@@ -282,9 +271,7 @@ type Status struct {
 	UnavailableSince time.Time
 	// Until is the end of the pause that an unavailable receiver has requested.
 	Until time.Time
-	// Throttled is true while the adaptive rate limit is in effect.
-	Throttled bool
-	// Rate is that limit in calls per second, or 0.
+	// Rate is the adaptive rate limit in calls per second, or 0 if none is in effect.
 	Rate float64
 	// Reason is the latest error of a receiver that is unavailable or throttling.
 	Reason string
@@ -293,36 +280,20 @@ type Status struct {
 }
 
 // Status returns the state of the receiver.
-func (c *Control) Status() Status {
-	s := Status{Throttled: !c.throttle.unlimited(), Reason: c.throttle.reason, Recoveries: c.breaker.recoveries}
-	if s.Throttled {
-		s.Rate = c.throttle.perSecond()
+func (c *Control) Status(now time.Time) Status {
+	t := &c.throttle
+	s := Status{Reason: t.reason, Recoveries: c.breaker.outages}
+	if t.inEffect {
+		s.Rate = t.pace.perSecond()
 	}
 	switch {
-	case c.breaker.open:
+	case c.breaker.outage(now):
 		s.UnavailableSince = c.breaker.openedAt
 		s.Until = c.breaker.until
 		s.Reason = c.breaker.reason
-	case !c.throttle.unavailableSince.IsZero():
-		s.UnavailableSince = c.throttle.unavailableSince
-		s.Until = c.throttle.pausedUntil
+	case t.refusedFor() >= unavailableAfter:
+		s.UnavailableSince = t.refusedSince
+		s.Until = t.pausedUntil
 	}
 	return s
 }
-
-// burst returns a token bucket size worth 10 ms of calls. At high rates, a timer cannot wake the
-// caller for every single call.
-func burst(perSecond float64) int { return int(min(math.Ceil(perSecond/100), math.MaxInt32)) }
-
-// untilToken returns the time until l has a token. A nil limiter always has one.
-func untilToken(l *rate.Limiter, now time.Time) time.Duration {
-	if l == nil {
-		return 0
-	}
-	missing := max(0, 1-l.TokensAt(now))
-	seconds := missing / float64(l.Limit())
-	return time.Duration(math.Ceil(seconds * float64(time.Second)))
-}
-
-// takeToken consumes a token if l has one, and reports whether the call is allowed.
-func takeToken(l *rate.Limiter, now time.Time) bool { return l == nil || l.AllowN(now, 1) }

@@ -1,6 +1,10 @@
 package flow
 
-import "time"
+import (
+	"time"
+
+	"github.com/outbox/outbox/dispatch"
+)
 
 // history distinguishes bad events from a bad receiver. An event that keeps failing while others
 // succeed is a suspect. Its failures are no evidence about the receiver, so they neither open the
@@ -8,10 +12,10 @@ import "time"
 //
 // The history records only failures that the receiver may have caused. It is not persisted.
 type history struct {
-	lastSuccess Call // latest call that delivered an event
-	events      map[int64]*record
-	kinds       map[Kind]failingKind
-	overflowed  bool // whether events was ever cleared because it reached maxTracked
+	lastSuccess  Call // latest call that delivered an event
+	lastRecovery Call // latest call that delivered an event that had failed
+	events       map[int64]*record
+	kinds        map[Kind]failingKind
 }
 
 // maxFlaps is the number of recoveries after which an event that still fails becomes a suspect. A
@@ -29,17 +33,20 @@ type record struct {
 	// inherited is true if the event was already a retry when this record was created.
 	inherited bool
 
-	refused bool // whether any of the failures asked for fewer calls
-	waits   int  // number of refusals for which only the event's aggregate was delayed
-
-	// paceLost is the amount by which the event's refusals have lowered the adaptive rate limit, in
-	// calls per second.
-	paceLost float64
+	// The fields above cover ambiguous failures, and these cover refusals.
+	refusals    int
+	refusedCall Call          // latest refused call
+	overtakes   int           // times that a later call succeeded between two refusals
+	refusal     refusal       // form of the latest refusal
+	backoff     time.Duration // latest delay
 
 	// notBefore is the original due time of a retry that was made due early: see [Recall]. No
 	// attempt counts before it.
 	notBefore time.Time
 }
+
+// refusal is the form of a refusal. Refusals of different forms have different causes.
+type refusal struct{ throttled, pauses bool }
 
 // failingKind holds the first and the latest failed call of a kind since that kind last succeeded.
 type failingKind struct{ first, latest Call }
@@ -52,30 +59,56 @@ func (h *history) recordSuccess(call Call, e Event) *record {
 		return nil
 	}
 	r := h.events[e.ID]
+	if e.Retry || r != nil {
+		h.lastRecovery = call
+	}
 	delete(h.events, e.ID)
 	delete(h.kinds, e.Kind)
 	return r
 }
 
 // recordFailure records a failure and returns the event's record. recoveries is the number of
-// outages that have ended. mayFlap is true if the failure is typical of a restarting receiver.
-func (h *history) recordFailure(call Call, e Event, recoveries int, mayFlap bool) *record {
-	r := h.recordOf(e, recoveries)
-	if h.overtaken(r) {
-		if mayFlap && r.recoveries != recoveries {
+// outages that have ended.
+func (h *history) recordFailure(call Call, e Event, recoveries int) *record {
+	r := h.recordOf(e)
+	if r.recoveries == recoveries {
+		r.suspect = r.suspect || h.overtaken(r.call)
+	} else {
+		r.failures = 0
+		// The outage was real if an event that had failed has succeeded since.
+		if h.overtaken(r.call) && h.lastRecovery < r.call {
 			r.flaps++
-			r.suspect = r.suspect || r.flaps >= maxFlaps
-		} else {
-			r.suspect = true
 		}
 	}
-	if r.recoveries != recoveries {
-		r.failures = 0
-	}
+	// Short-lived workers, such as those run by cron, must rely on an earlier worker's failure to
+	// identify a bad event. After an outage, a retry may stem from [Control.Park] instead.
+	inherited := r.inherited && h.lastSuccess > 0 && recoveries == 0
+	r.suspect = r.suspect || inherited || r.flaps >= maxFlaps
 	r.failures++
 	r.call = call
 	r.recoveries = recoveries
+	h.recordKind(call, e)
+	return r
+}
 
+// recordRefusal records a refusal and returns the event's record.
+func (h *history) recordRefusal(call Call, e Event, o *dispatch.Outcome) *record {
+	r := h.recordOf(e)
+	if h.overtaken(r.refusedCall) {
+		r.overtakes++
+	}
+	form := refusal{throttled: o.Scope == dispatch.ScopeRate, pauses: o.Pause > 0}
+	if form != r.refusal {
+		r.overtakes = 0
+	}
+	r.refusal = form
+	r.refusals++
+	r.refusedCall = call
+	h.recordKind(call, e)
+	return r
+}
+
+func (h *history) recordKind(call Call, e Event) {
 	kind, failing := h.kinds[e.Kind]
 	if !failing {
 		kind.first = max(call, h.lastSuccess) // calls can finish out of order
@@ -85,50 +118,34 @@ func (h *history) recordFailure(call Call, e Event, recoveries int, mayFlap bool
 		h.kinds = make(map[Kind]failingKind)
 	}
 	h.kinds[e.Kind] = kind
-	return r
 }
 
 // recordOf returns the event's record, and creates it if necessary.
-func (h *history) recordOf(e Event, recoveries int) *record {
+func (h *history) recordOf(e Event) *record {
 	if r, known := h.events[e.ID]; known {
 		return r
 	}
-	if h.events == nil || len(h.events) >= maxTracked {
-		h.overflowed = h.events != nil
+	if h.events == nil {
 		h.events = make(map[int64]*record)
 	}
-	r := &record{recoveries: recoveries, inherited: e.Retry}
-	// The event's record may have been evicted. With more than maxTracked bad events, every failure
-	// would then look like a first one, and no attempt would ever count.
-	if h.overflowed && e.Retry {
-		r.failures = 1
+	for id := range h.events { // in random order
+		if len(h.events) < maxTracked {
+			break
+		}
+		delete(h.events, id)
 	}
+	r := &record{inherited: e.Retry}
 	h.events[e.ID] = r
 	return r
 }
 
-// suspectIfInherited makes an event a suspect if the receiver has accepted other events, and the
-// event had already failed under an earlier worker or for another reason. Without this, short-lived
-// workers, such as those run by cron, would never identify a bad event.
-//
-// After an outage, being a retry does not prove an earlier failure: [Control.Park] may have evicted
-// the event as a retry without any call. So the event is then spared if its failure is typical of a
-// restarting receiver (mayFlap).
-func (h *history) suspectIfInherited(r *record, mayFlap bool) {
-	if r.inherited && h.lastSuccess > 0 && (r.recoveries == 0 || !mayFlap) {
-		r.suspect = true
-	}
-}
+// overtaken reports whether a call that started after the failed call has succeeded.
+func (h *history) overtaken(failed Call) bool { return failed > 0 && h.lastSuccess > failed }
 
-// overtaken reports whether a call that started after r's latest failed call has succeeded.
-func (h *history) overtaken(r *record) bool {
-	return r != nil && r.call > 0 && h.lastSuccess > r.call
-}
-
-// awaitsRetest reports whether the event was refused, and another refusal would make it a suspect.
+// awaitsRetest reports whether the event was throttled, and another event has succeeded since.
 func (h *history) awaitsRetest(id int64) bool {
 	r := h.events[id]
-	return h.overtaken(r) && r.refused && r.waits < conclusiveWaits
+	return r != nil && r.refusal.throttled && h.overtaken(r.refusedCall)
 }
 
 // isSuspectKind reports whether events of kind k have only failed while another kind succeeded.
@@ -138,5 +155,5 @@ func (h *history) isSuspectKind(k Kind) bool {
 	return failing && h.lastSuccess > kind.first
 }
 
-// maxTracked limits the size of each map. A full map is cleared, which only costs some extra calls.
+// maxTracked limits the size of each map. Forgetting an entry only costs some extra calls.
 const maxTracked = 1 << 15

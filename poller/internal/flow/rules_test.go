@@ -127,7 +127,7 @@ func (s *scenario) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outc
 	if must && !counts || mustNot && counts {
 		s.t.Fatalf("at %s, %+v of %+v is stored as %+v", s.now, o, e, stored)
 	}
-	if !o.Surely && (o.Unavailable || o.Scope == dispatch.ScopeRate) {
+	if o.Unavailable && !o.Free {
 		s.everFailed[e.ID] = true
 		s.failedBefore[e.ID] = s.failedBefore[e.ID] || stored != nil
 	}
@@ -257,21 +257,41 @@ func TestRestartsCountTheAttemptsOfBadEvents(t *testing.T) {
 // A receiver that accepts one event and crashes again does not prove that the other events are bad.
 func TestCrashLoopUsesNoAttempts(t *testing.T) {
 	t.Parallel()
-	w := newSimulation(t)
-	up := false
-	w.respond = func(Event) dispatch.Outcome {
-		if up {
-			up = false
-			return ok
+	for _, events := range []int{20, 100} {
+		w := newSimulation(t)
+		up := false
+		w.respond = func(Event) dispatch.Outcome {
+			if up {
+				up = false
+				return ok
+			}
+			return badGateway
 		}
-		return badGateway
+		w.publish(events, "A")
+		w.run(3 * time.Second)
+		up = true
+		w.run(time.Hour)
+		if w.counted > 0 || len(w.delivered) != 1 {
+			t.Errorf("%d events: %d attempts, %d delivered", events, w.counted, len(w.delivered))
+		}
 	}
-	w.publish(20, "A")
-	w.run(time.Minute)
-	up = true
-	w.run(time.Hour)
-	if w.counted > 0 || len(w.delivered) != 1 {
-		t.Errorf("%d attempts, %d delivered", w.counted, len(w.delivered))
+}
+
+func TestTypeThatAlwaysFailsIsNoOutage(t *testing.T) {
+	t.Parallel()
+	w := newSimulation(t)
+	w.respond = func(e Event) dispatch.Outcome {
+		if e.Kind.Type == "Broken" {
+			return badGateway
+		}
+		return ok
+	}
+	w.publish(1, "Broken")
+	w.publish(1, "A")
+	w.publish(99, "Broken")
+	w.run(5 * time.Second)
+	if w.counted != 100 || !w.Unrestricted() {
+		t.Errorf("%d attempts, %+v", w.counted, w.Status())
 	}
 }
 

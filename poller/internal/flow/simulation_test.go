@@ -100,6 +100,8 @@ func (w *simulation) enqueue(e Event) {
 	}
 }
 
+func (w *simulation) Status() Status { return w.Control.Status(noon.Add(w.now)) }
+
 // restart simulates a new worker, which loses all in-memory state.
 func (w *simulation) restart() {
 	for _, c := range w.running {
@@ -224,7 +226,7 @@ func (w *simulation) end(c timedEvent) {
 	e := c.Event
 	o := c.outcome
 	now := noon.Add(w.now)
-	if o.Kind == dispatch.Delivered && !w.NeedsClock() {
+	if o.Kind == dispatch.Delivered && w.Unrestricted() {
 		now = time.Time{}
 	}
 	stored := w.Ended(c.call, e, &c.outcome, now)

@@ -15,7 +15,7 @@ import (
 func (ls *Lanes) Receiver() flow.Status {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return ls.flow.Status()
+	return ls.flow.Status(ls.nowIfNeeded())
 }
 
 // StartAt returns the time at which flow control will allow the next waiting event to start. It
@@ -60,7 +60,7 @@ func (ls *Lanes) WantsRetries() bool {
 // nowIfNeeded returns the current time if flow control needs it, and the zero time otherwise. That
 // saves reading the clock on the hot path.
 func (ls *Lanes) nowIfNeeded() (now time.Time) {
-	if ls.flow.NeedsClock() {
+	if !ls.flow.Unrestricted() {
 		now = ls.limits.Now()
 	}
 	return now
