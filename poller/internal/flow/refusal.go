@@ -20,8 +20,10 @@ const (
 	retestDelay = 500 * time.Millisecond
 	// maxRequeues is how often a refused event is repeated at once while no limit is in effect.
 	maxRequeues = 7
-	// minBackoff is the first delay of an event that is refused repeatedly.
-	minBackoff = 25 * time.Millisecond
+	// minBackoff is the first delay of an event that is refused repeatedly, and tenantBackoff that of
+	// an event whose tenant is over a limit.
+	minBackoff    = 25 * time.Millisecond
+	tenantBackoff = 250 * time.Millisecond
 	// startupCalls is the number of calls within which a new worker is expected to reach the
 	// retries that an earlier worker has left.
 	startupCalls = 128
@@ -35,16 +37,16 @@ func (c *Control) onAccepted(call Call, r *record, now time.Time) {
 		c.sharedUntil = t.refusedUntil.Add(sharedFor)
 		c.perTenant = refusal{}
 	}
-	endsRefusals := t.limited && t.refusals > 0 && call > t.unpacedUpTo && !t.pausedUntil.After(now)
+	paced := t.limited && call > t.unpacedUpTo && !t.pausedUntil.After(now)
+	endsRefusals := paced && t.refusals > 0
 	t.recordAccepted(call, c.lastCall, now)
 	switch {
-	case !endsRefusals:
-	case c.perTenant.throttled: // the refusals came from the tenant's backlog
+	case paced && c.perTenant.throttled: // the refusals came from the tenant's backlog
 		t.lift(c.lastCall, now)
-	case now.After(c.sharedUntil):
+	case endsRefusals && now.After(c.sharedUntil):
 		t.retest = true
 		t.pausedUntil = now.Add(retestDelay)
-	default: // Renew the evidence, at most once a second.
+	case endsRefusals: // Renew the evidence, at most once a second.
 		t.retest = c.sharedUntil.Sub(now) < sharedFor-time.Second
 	}
 }
@@ -70,6 +72,8 @@ func (c *Control) onThrottled(call Call, e Event, o *dispatch.Outcome, bypassed 
 	// worker that paused again would never reach the other events.
 	inherited := o.Pause > 0 && r.inherited && r.refusals == 1 && call <= startupCalls && t.off()
 	if inherited || (perTenant && r.overtakes > 0) || r.overtakes >= conclusiveOvertakes {
+		t.debt.ignore()
+		r.backoff = max(r.backoff, tenantBackoff/2)
 		return backOff(r, o, now)
 	}
 

@@ -2,9 +2,7 @@ package flow
 
 import "time"
 
-// throttle decides whether calls are limited to the [pace]. It keeps a debt: a call without the
-// limit adds one if it is refused, and repays two if it is accepted. So the debt grows only while
-// more than two thirds of the calls are refused, and random refusals do not slow the subscriber.
+// throttle decides whether calls are limited to the [pace].
 //
 //	off      There is no limit. This is the zero value.
 //	limited  The debt has reached maxDebt, or the receiver has requested a pause.
@@ -16,7 +14,7 @@ import "time"
 // A rate limiter has no capacity at that moment, so such a trial costs a single call.
 type throttle struct {
 	pace        *pace // nil while the throttle is off
-	debt        int
+	debt        debt
 	limited     bool
 	inEffect    bool      // whether the limit has applied to a call, or a pause was requested
 	retest      bool      // whether the next call should repeat a refused event
@@ -41,9 +39,6 @@ type throttle struct {
 }
 
 const (
-	// A receiver that refuses half of the calls at random rarely reaches maxDebt.
-	maxDebt   = 24
-	repayment = 2
 	// trialGrowth is the number of further calls that each accepted call of a trial allows.
 	trialGrowth = 4
 	trialLength = 5 * time.Second
@@ -111,7 +106,7 @@ func (t *throttle) start(call Call, now time.Time) {
 // startTrial starts a trial after the call latest.
 func (t *throttle) startTrial(latest Call, now time.Time) {
 	t.limited = false
-	t.debt = maxDebt - 1
+	t.debt = debt{byResult: maxDebt - 1, byStart: maxDebt - 1, latest: latest}
 	t.unpacedAfter = latest
 	t.unpacedUpTo = latest
 	t.trialAt = now
@@ -131,11 +126,8 @@ func (t *throttle) recordAccepted(call, latest Call, now time.Time) {
 
 	switch {
 	case call <= t.unpacedUpTo:
-		t.debt = max(t.debt-repayment, 0)
+		t.debt.repay()
 		t.trialCalls += trialGrowth
-		if t.debt <= maxDebt/2 && latest == t.unpacedUpTo {
-			t.limited = false // the refusals had only returned sooner than the successes
-		}
 		if !t.off() && !t.limited && now.Sub(t.trialAt) > trialLength {
 			t.lift(latest, now)
 		}
@@ -157,7 +149,6 @@ func (t *throttle) pause(d time.Duration, now time.Time) {
 
 // recordRefusal records a refused call. No call may start for the duration pause.
 func (t *throttle) recordRefusal(call, latest Call, pause time.Duration, now time.Time) {
-	startsPause := pause > 0 && !t.pausedUntil.After(now)
 	afterAccepted := t.refusals == 0
 	if afterAccepted {
 		t.refusedSince = now
@@ -171,7 +162,7 @@ func (t *throttle) recordRefusal(call, latest Call, pause time.Duration, now tim
 	switch {
 	case call <= t.unpacedAfter || call == t.lastRefused:
 	case call <= t.unpacedUpTo:
-		t.debt++
+		t.debt.add(call)
 		if !t.off() {
 			t.trialWait = min(t.trialWait+waitPerRefusal, maxWait)
 		}
@@ -186,12 +177,11 @@ func (t *throttle) recordRefusal(call, latest Call, pause time.Duration, now tim
 	}
 	t.lastRefused = call
 
-	if startsPause { // Only calls that started after this one can show that no limit was reached.
-		t.debt = maxDebt
-		t.unpacedAfter = call
+	if t.pauses {
+		t.limited = true
 		t.inEffect = true
 	}
-	t.limited = t.limited || t.debt >= maxDebt
+	t.limited = t.limited || t.debt.amount() >= maxDebt
 	if t.limited && t.off() {
 		t.pace = newPace(now)
 		t.trialAt = t.refusedUntil

@@ -432,3 +432,34 @@ func TestProbesFindOthersAmongATenantsEvents(t *testing.T) {
 		}
 	}
 }
+
+// A proxy refuses at once, whereas a success takes time. So a backlog begins with many refusals in
+// a row, although they are random.
+func TestQuickRefusalsAmongSlowSuccesses(t *testing.T) {
+	t.Parallel()
+	const events = 4000
+	for seed := range uint64(10) {
+		for _, percent := range []int{25, 50} {
+			for _, success := range []time.Duration{50 * time.Millisecond, 300 * time.Millisecond} {
+				w := newSimulation(t)
+				w.latency = time.Millisecond
+				random := rand.New(rand.NewPCG(seed, 0))
+				var took time.Duration
+				w.delay = func() time.Duration { return took }
+				w.limit(func(time.Duration) bool {
+					took = 0
+					if random.IntN(100) >= percent {
+						took = success/2 + time.Duration(random.Int64N(int64(success)))
+					}
+					return took > 0
+				}, tooMany(0))
+				w.publish(events, "A")
+				w.runUntil(time.Hour, func() bool { return len(w.delivered) >= events*99/100 })
+				least := events * success / time.Duration(w.slots)
+				if w.now > least*10/8+time.Second {
+					t.Errorf("seed %d, %d%%: %s, but %s without refusals", seed, percent, w.now, least)
+				}
+			}
+		}
+	}
+}

@@ -416,14 +416,10 @@ func TestLanes(t *testing.T) {
 
 	run("a throttled event returns to the head of its lane", func(t *testing.T) {
 		b := newLanesFixture(t)
-		now := time.Now()
-		b.limits.Now = func() time.Time { return now }
 		b.offerAll(100, 101)
 		for range 2 {
 			b.expectStarts(100)
 			b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}})
-			b.expectStarts()
-			now = b.StartAt()
 		}
 	})
 
