@@ -152,11 +152,12 @@ func TestRepairDropsStatisticsOfData(t *testing.T) {
 	}
 }
 
-// A new column of text or JSON must either hold only names, or have no statistics.
+// A new column of text or JSON must either hold only names and settings, or have no statistics.
 func TestColumnsWithStatisticsHoldOnlyNames(t *testing.T) {
 	t.Parallel()
 	names := strings.Fields(`aggregate_type aggregate_types event_type types patterns awaited served name group_name
-		subscriber subscribers publishers source operator kept_by verb received former_names known_types moved_types moved_except`)
+		subscriber subscribers publishers source operator kept_by verb received former_names known_types moved_types moved_except
+		retry_schedule`)
 	expected, err := schema.Expected()
 	if err != nil {
 		t.Fatal(err)
