@@ -26,8 +26,10 @@ func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
 		}
 	}
 	refused := &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}
-	offer(1, 1, 1)
-	for _, result := range []*dispatch.Outcome{refused, Delivered, refused} {
+	pausing := *refused // which starts the rate limit at once
+	pausing.Pause = time.Millisecond
+	offer(9, 1, 1, 1)
+	for _, result := range []*dispatch.Outcome{&pausing, Delivered, refused, refused} {
 		now = now.Add(time.Second)
 		ls.End(Outcome{Row: ls.Next(), Result: result})
 	}
@@ -42,7 +44,7 @@ func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
 		started = append(started, r.ID)
 		ls.End(Outcome{Row: r, Result: Delivered})
 	}
-	if want := []int64{5, 7, 4, 6}; !slices.Equal(started, want) {
+	if want := []int64{6, 8, 5, 7}; !slices.Equal(started, want) {
 		t.Errorf("started %v, want %v", started, want)
 	}
 }
