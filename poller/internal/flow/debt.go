@@ -13,17 +13,20 @@ const (
 // the calls started, where a call without a result counts as accepted.
 type debt struct {
 	byResult, byStart int
-	latest            Call // the latest call that byStart covers
+	first, latest     Call // the range in which calls without a result count as accepted
 }
 
 func (d *debt) repay() { d.byResult = max(d.byResult-repayment, 0) }
 
 func (d *debt) add(call Call) {
 	if d.byResult == 0 {
-		*d = debt{latest: call - 1}
+		*d = debt{first: call, latest: call - 1}
 	}
 	d.byResult++
-	d.byStart += 1 + repayment // the call has counted, or is about to count, as accepted
+	d.byStart++
+	if call >= d.first {
+		d.byStart += repayment // the call has counted, or is about to count, as accepted
+	}
 	if call > d.latest {
 		d.byStart -= repayment * int(call-d.latest)
 		d.latest = call

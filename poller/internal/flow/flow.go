@@ -187,10 +187,7 @@ func (c *Control) isBetterProbe(a, b Event) bool {
 // rank scores a candidate for the next probe, and the highest score wins. The score is partly
 // pseudo-random, because any fixed position in the queue could hold a bad event every time.
 func (c *Control) rank(e Event) int64 {
-	// Hash the id together with the number of the probe.
-	mixed := (uint64(e.ID) + uint64(c.probes)<<32) * 0x9e3779b97f4a7c15
-	mixed = (mixed ^ mixed>>32) * 0x9e3779b97f4a7c15
-	random := int64(mixed >> 40)
+	random := scramble(uint64(e.ID) + uint64(c.probes)<<32)
 	wantsNew := c.probes%2 == 0
 	switch {
 	case wantsNew && c.newestID > 0 && e.ID > c.newestID: // new arrivals outrank all other events
@@ -200,6 +197,14 @@ func (c *Control) rank(e Event) int64 {
 	default:
 		return random
 	}
+}
+
+// scramble hashes n to a non-negative number. It replaces a random source, so that a simulation is
+// repeatable.
+func scramble(n uint64) int64 {
+	const golden = 0x9e3779b97f4a7c15
+	n *= golden
+	return int64((n ^ n>>32) * golden >> 24)
 }
 
 // Start records that a call starts under the permit p, and returns the call's number.

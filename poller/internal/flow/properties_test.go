@@ -183,3 +183,17 @@ func checkProperties(t *testing.T, r receiver, workload string, seed uint64, ful
 		t.Errorf("recovery: %s: %d events a second of %d, and %d retries are not due", name, speed, fullSpeed, len(x.stored))
 	}
 }
+
+// Faults in telling one cause of 429 from another depend on rare orders of the responses, so these
+// receivers get more seeds.
+func TestPropertiesOfAmbiguousRefusals(t *testing.T) {
+	t.Parallel()
+	tenant := fault{ofTenant, status429, 10}
+	for seed := range 20 * *seeds {
+		fullSpeed := newExperiment(t, nil, "trickle", seed).speedAfterRecovery()
+		checkProperties(t, receiver{tenant, {atRandom, status429, 25}}, "trickle", seed, fullSpeed)
+		checkProperties(t, receiver{tenant, {overLimit, pausing429, 50}}, "backlog", seed, fullSpeed)
+		checkProperties(t, receiver{{atRandom, status429, 50}}, "backlog", seed, fullSpeed)
+		checkProperties(t, receiver{{overLimit, pausing429, 5}}, "trickle", seed, fullSpeed)
+	}
+}

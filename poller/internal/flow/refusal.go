@@ -14,12 +14,12 @@ const (
 	// sharedFor is how long the success of a refused event counts as evidence of a shared limit.
 	sharedFor = 30 * time.Second
 	// conclusiveOvertakes is how often other events must succeed between an event's refusals to
-	// overrule that evidence for this event.
-	conclusiveOvertakes = 4
+	// overrule that evidence for this event. That can happen by chance, so it waives no pause.
+	conclusiveOvertakes = 3
 	// retestDelay lets a shared limit regain the capacity for a refused event.
 	retestDelay = 500 * time.Millisecond
 	// maxRequeues is how often a refused event is repeated at once while no limit is in effect.
-	maxRequeues = 7
+	maxRequeues = 6
 	// minBackoff is the first delay of an event that is refused repeatedly, and tenantBackoff that of
 	// an event whose tenant is over a limit.
 	minBackoff    = 25 * time.Millisecond
@@ -62,8 +62,10 @@ func (c *Control) onThrottled(call Call, e Event, o *dispatch.Outcome, bypassed 
 		c.bypass.recordRefusal(e, bypassed)
 	}
 
-	// A shared limit refuses many calls in a row, so only the first of them can be evidence.
-	if r.overtakes > 0 && t.accepted > 0 && now.After(c.sharedUntil) {
+	// A shared limit refuses many calls in a row, so only the first of them can be evidence. Pauses
+	// are waived only on the evidence of a paced call, because a burst exceeds a shared limit too.
+	evidence := r.overtakes > 0 && t.accepted > 0 && (t.limited || o.Pause == 0)
+	if evidence && now.After(c.sharedUntil) {
 		c.perTenant = r.refusal
 		t.lift(c.lastCall, now)
 	}
@@ -71,7 +73,8 @@ func (c *Control) onThrottled(call Call, e Event, o *dispatch.Outcome, bypassed 
 	// An earlier worker may have found that only this event's tenant is refused. A short-lived
 	// worker that paused again would never reach the other events.
 	inherited := o.Pause > 0 && r.inherited && r.refusals == 1 && call <= startupCalls && t.off()
-	if inherited || (perTenant && r.overtakes > 0) || r.overtakes >= conclusiveOvertakes {
+	conclusive := r.overtakes >= conclusiveOvertakes && o.Pause == 0
+	if inherited || (perTenant && r.overtakes > 0) || conclusive {
 		t.debt.ignore()
 		r.backoff = max(r.backoff, tenantBackoff/2)
 		return backOff(r, o, now)
@@ -100,11 +103,12 @@ func (c *Control) onThrottled(call Call, e Event, o *dispatch.Outcome, bypassed 
 }
 
 // backOff requeues an event after its first refusal, and otherwise returns a free retry with
-// exponential backoff.
+// exponential backoff and jitter.
 func backOff(r *record, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	if r.refusals == 1 && o.Pause == 0 {
 		return nil
 	}
 	r.backoff = min(max(2*r.backoff, minBackoff), maxWait)
-	return freeRetry(o, max(r.backoff, o.Pause), now)
+	jitter := time.Duration(scramble(uint64(r.refusedCall))) % (r.backoff / 2)
+	return freeRetry(o, max(r.backoff-jitter, o.Pause), now)
 }

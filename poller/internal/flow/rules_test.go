@@ -148,6 +148,17 @@ func (s *scenario) waiting() int {
 	return n
 }
 
+// uncharged returns the number of bad events that have used no attempt.
+func (s *scenario) uncharged() (n int) {
+	for id, class := range s.classes {
+		isBad := class == invalid || class == missing || class == crashing
+		if isBad && s.attempts[id] == 0 {
+			n++
+		}
+	}
+	return n
+}
+
 // healthyAttempts returns the attempts that healthy events have used.
 func (s *scenario) healthyAttempts() (n int) {
 	for id, attempts := range s.attempts {
@@ -186,18 +197,15 @@ func TestRules(t *testing.T) {
 		}
 		// A shared limit combined with a throttled tenant of many aggregates can keep the adaptive
 		// rate limit at its minimum for a long time.
-		for minutes := 0; minutes < 45 && s.waiting() > 0; minutes++ {
+		for minutes := 0; minutes < 45 && s.waiting()+s.uncharged() > 0; minutes++ {
 			s.publishMixed(1, 0)
 			s.runUntil(time.Minute, never)
 		}
 		if s.waiting() > 0 {
 			t.Fatalf("%d healthy events have not arrived, %+v", s.waiting(), s.Status())
 		}
-		for id, f := range s.classes {
-			want := f == invalid || f == missing || f == crashing
-			if want && s.attempts[id] == 0 {
-				t.Fatalf("event %d of class %d has used no attempt, %+v", id, f, s.Status())
-			}
+		if s.uncharged() > 0 {
+			t.Fatalf("%d bad events have used no attempt, %+v", s.uncharged(), s.Status())
 		}
 	})
 }

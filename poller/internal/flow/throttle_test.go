@@ -463,3 +463,23 @@ func TestQuickRefusalsAmongSlowSuccesses(t *testing.T) {
 		}
 	}
 }
+
+// If events that were refused together were also retried together, a rate limiter that responds
+// with 503 would accept one burst per backoff, and always refuse the same events.
+func TestBackoffSpreadsRetries(t *testing.T) {
+	t.Parallel()
+	const perSecond = 50
+	for _, events := range []int{100, 600, 3000} {
+		for name, takes := range limiters(perSecond) {
+			w := newSimulation(t)
+			w.latency = time.Millisecond
+			w.limit(takes, overloaded)
+			w.publish(events, "A")
+			w.run(time.Hour)
+			least := time.Duration(events) * time.Second / perSecond
+			if w.now > least*3/2+3*maxWait {
+				t.Errorf("%d events, %s: %s, but the limit allows %s", events, name, w.now, least)
+			}
+		}
+	}
+}
