@@ -87,7 +87,7 @@ type Control struct {
 	lastCall Call // most recently started call
 	probes   int  // number of probes started
 	// newestID identifies new arrivals: the events with a higher id. Every second probe raises it
-	// to the highest id that is waiting. It is 0 while calls are unrestricted.
+	// to the highest id that is waiting.
 	newestID int64
 	recalls  []Recall
 
@@ -210,9 +210,6 @@ func scramble(n uint64) int64 {
 // Start records that a call starts under the permit p, and returns the call's number.
 func (c *Control) Start(p Permit, now time.Time) Call {
 	c.lastCall++
-	if c.Unrestricted() {
-		c.newestID = 0
-	}
 	takeToken(c.limit, now)
 	if p == Newest {
 		c.bypass.start(c.lastCall)

@@ -197,3 +197,13 @@ func TestPropertiesOfAmbiguousRefusals(t *testing.T) {
 		checkProperties(t, receiver{{overLimit, pausing429, 5}}, "trickle", seed, fullSpeed)
 	}
 }
+
+// With this seed, an event gets a 503, is overtaken, and then gets a 429. That is no evidence of a
+// tenant's limit, so the pause applies to all events.
+func TestRefusalsOfDifferentFormsWaiveNoPause(t *testing.T) {
+	t.Parallel()
+	x := newExperiment(t, receiver{{overLimit, pausing429, 50}, {atRandom, status503, 25}}, "backlog", 83)
+	if x.pausedCalls > 0 {
+		t.Errorf("%d calls started during a pause", x.pausedCalls)
+	}
+}

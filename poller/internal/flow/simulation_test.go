@@ -238,6 +238,8 @@ func (w *simulation) end(c timedEvent) {
 		w.ended(e, o, stored)
 	}
 	switch {
+	case stored == nil && o.Pause > 0:
+		w.t.Fatalf("%+v is repeated without its pause", o)
 	case stored == nil:
 		w.enqueue(e)
 	case stored.Kind == dispatch.Delivered:
