@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,6 +45,34 @@ func TestNATSCreatesItsStreamLater(t *testing.T) {
 	b.Start()
 	sendUntilTaken(t, s, numbered(10, 2, "order")...)
 	receive(t, address).await(t, 10)
+}
+
+// lateDialer reports each failure on failed, and returns it only after release is closed.
+type lateDialer struct{ failed, release chan struct{} }
+
+func (d lateDialer) Dial(network, address string) (net.Conn, error) {
+	conn, err := net.Dial(network, address)
+	if err != nil {
+		select {
+		case d.failed <- struct{}{}:
+		case <-d.release:
+		}
+		<-d.release
+	}
+	return conn, err
+}
+
+func TestNATSCheckIgnoresAnEarlierAttempt(t *testing.T) {
+	t.Parallel()
+	b := startNATS(t)
+	dialer := lateDialer{failed: make(chan struct{}), release: make(chan struct{})}
+	s, _ := openWith(t, b.Address, nats.SchemeWith(natsclient.SetCustomDialer(dialer)))
+	b.Stop()
+	<-dialer.failed
+	b.Start()
+	// Check gives no signal when it begins to wait. It must also succeed if the release comes first.
+	time.AfterFunc(50*time.Millisecond, func() { close(dialer.release) })
+	must(t, s.(sink.Checker).Check(t.Context()))
 }
 
 func TestNATSToken(t *testing.T) {

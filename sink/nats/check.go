@@ -59,7 +59,7 @@ func (s *Sink) findStream(ctx context.Context) (name string, _ error) {
 }
 
 // awaitConnection waits until the client is connected, or until one attempt for each server has
-// failed.
+// failed. The first failure does not count, because that attempt may have begun earlier.
 func (s *Sink) awaitConnection(ctx context.Context) error {
 	before := s.connectFailures.Load() // ignore earlier failures: the server may have recovered
 	for !s.conn.IsConnected() {
@@ -67,7 +67,7 @@ func (s *Sink) awaitConnection(ctx context.Context) error {
 		case <-ctx.Done():
 			return s.connectionError()
 		case <-time.After(20 * time.Millisecond):
-			if s.connectFailures.Load() >= before+int64(s.serverCount) {
+			if s.connectFailures.Load() > before+int64(s.serverCount) {
 				return s.connectionError()
 			}
 		}
