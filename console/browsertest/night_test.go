@@ -120,11 +120,11 @@ func (n *night) publish(t *testing.T, eventType, aggregateType string, aggregate
 }
 
 // seedHistory inserts an hour of data for the charts, in which the warehouse has failed for 23
-// minutes.
+// minutes. It includes the current minute, which may end before the worker has written statistics.
 func (n *night) seedHistory(t *testing.T) {
 	t.Helper()
 	count := func(rate int) int { return rate + rand.IntN(1+rate/10) }
-	for ago := 59; ago > 0; ago-- {
+	for ago := 59; ago >= 0; ago-- {
 		failed := 0
 		if ago < 24 {
 			failed = 60
