@@ -201,6 +201,8 @@ func TestReaderThatGoesAway(t *testing.T) {
 		if _, err := bufio.NewReader(stdout).ReadString('\n'); err != nil {
 			t.Fatal(err)
 		}
+		// The exit cancels a handler that has written its line but not yet returned.
+		eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NULL")
 		if err := stdout.Close(); err != nil {
 			t.Fatal(err)
 		}
