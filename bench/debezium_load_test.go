@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/outbox/outbox/internal/measure/precise"
 )
 
 const (
@@ -54,7 +56,7 @@ func (l *load) payload(n int) string {
 // a random moment of its time slot.
 func (l *load) publishSteadily(ctx context.Context, conn *pgx.Conn, session int, start time.Time, slot time.Duration) error {
 	for n := session; n < len(l.sent); n += loadSessions {
-		time.Sleep(time.Until(start.Add(time.Duration(n)*slot + rand.N(slot))))
+		precise.Sleep(time.Until(start.Add(time.Duration(n)*slot + rand.N(slot))))
 		err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, l.statement, l.aggregateType, aggregateKey(n), l.payload(n))
 			l.sent[n] = time.Now()

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/outbox/outbox/internal/measure/precise"
 )
 
 const (
@@ -48,7 +50,7 @@ func measureLatency(b *testing.B, c candidate) {
 			l.add(b, await(b, arrivals, n).Sub(committed))
 		}
 		pause := max(c.timer, latencyPause)
-		time.Sleep(pause + rand.N(pause))
+		precise.Sleep(pause + rand.N(pause))
 	}
 
 	discarded := newLatencies()

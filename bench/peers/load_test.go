@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/measure/precise"
 )
 
 const (
@@ -69,7 +71,7 @@ func (l *load) run(tb testing.TB, length time.Duration, next schedule) ([]sent, 
 				if !due.Before(until) {
 					return
 				}
-				time.Sleep(time.Until(due))
+				precise.Sleep(time.Until(due))
 				var committed time.Time
 				committed, errs[i] = l.send(tb.Context(), conn, event)
 				if !due.Before(from) {

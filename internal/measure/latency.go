@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/measure/precise"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -174,7 +175,7 @@ func oneByOne(ctx context.Context, budget time.Duration, arms ...*latencyArm) er
 				return err
 			}
 			// Jitter keeps the events from synchronizing with one of the worker's timers.
-			time.Sleep(time.Millisecond + rand.N(2*time.Millisecond))
+			precise.Sleep(time.Millisecond + rand.N(2*time.Millisecond))
 		}
 	}
 	return nil
@@ -267,10 +268,7 @@ func (a *latencyArm) publishAll(ctx context.Context, start time.Time, dues []tim
 			if i >= int64(len(dues)) || !time.Now().Before(giveUp) {
 				return nil
 			}
-			err = sleepUntil(start.Add(dues[i]))
-			if err != nil {
-				return err
-			}
+			precise.Sleep(time.Until(start.Add(dues[i])))
 			events[i], err = publishOne(ctx, conn)
 			if err != nil {
 				return err

@@ -3,6 +3,7 @@
 package netcut
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/measure/precise"
 )
 
 // Proxy forwards connections to one target. Its methods are safe for concurrent use.
@@ -177,11 +179,11 @@ func (p *Proxy) pump(ctx context.Context, end func(), to, from net.Conn, rate in
 	kept := make(chan chunk, 4096)
 	p.running.Go(func() {
 		defer close(kept)
+		buf := make([]byte, 32<<10)
 		for {
-			buf := make([]byte, 32<<10)
 			n, err := from.Read(buf)
 			select {
-			case kept <- chunk{buf[:n], time.Now()}:
+			case kept <- chunk{bytes.Clone(buf[:n]), time.Now()}:
 			case <-ctx.Done():
 				return
 			}
@@ -194,9 +196,7 @@ func (p *Proxy) pump(ctx context.Context, end func(), to, from net.Conn, rate in
 		if rate > 0 {
 			_ = pause.For(ctx, time.Duration(len(c.bytes))*time.Second/time.Duration(rate))
 		}
-		if early := delay - time.Since(c.at); delay > 0 && early > 0 {
-			pause.Exactly(early)
-		}
+		precise.Sleep(delay - time.Since(c.at))
 		if !p.awaitForwarding(ctx) {
 			return
 		}
