@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -32,13 +33,13 @@ const (
 type bareSystem struct{ address string }
 
 func openBare(schema string) opener {
-	return func(ctx context.Context, address string) (system, error) {
-		conn, err := pgx.Connect(ctx, address)
+	return func(ctx context.Context, at setup) (system, error) {
+		conn, err := pgx.Connect(ctx, at.address)
 		if err != nil {
 			return nil, err
 		}
 		_, err = conn.Exec(ctx, schema)
-		return bareSystem{address}, errors.Join(err, conn.Close(ctx))
+		return bareSystem{at.address}, errors.Join(err, conn.Close(ctx))
 	}
 }
 
@@ -46,23 +47,23 @@ func (bareSystem) close() {}
 
 const bareInsert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ($1, $2, $3, $4)"
 
-func barePayload(data string) string { return `{"version":1,"data":"` + data + `"}` }
+func barePayload(n int) string { return `{"version":1,"data":"` + tinyData(n) + `"}` }
 
-func (bareSystem) publish(ctx context.Context, tx pgx.Tx, data string) error {
-	m := outboxMessage(data)
-	_, err := tx.Exec(ctx, bareInsert, m.AggregateType, [16]byte(m.AggregateID), m.EventType, barePayload(data))
+func (bareSystem) publish(ctx context.Context, tx pgx.Tx, n int) error {
+	m := outboxMessage(tiny, n)
+	_, err := tx.Exec(ctx, bareInsert, m.AggregateType, [16]byte(m.AggregateID), m.EventType, barePayload(n))
 	return err
 }
 
-func (bareSystem) queue(_ context.Context, batch *pgx.Batch, data string) error {
-	m := outboxMessage(data)
-	batch.Queue(bareInsert, m.AggregateType, [16]byte(m.AggregateID), m.EventType, barePayload(data))
+func (bareSystem) queue(_ context.Context, batch *pgx.Batch, n int) error {
+	m := outboxMessage(tiny, n)
+	batch.Queue(bareInsert, m.AggregateType, [16]byte(m.AggregateID), m.EventType, barePayload(n))
 	return nil
 }
 
-func (s bareSystem) publishMany(ctx context.Context, tx pgx.Tx, data []string) error {
-	for _, d := range data {
-		if err := s.publish(ctx, tx, d); err != nil {
+func (s bareSystem) publishMany(ctx context.Context, tx pgx.Tx, events []int) error {
+	for _, n := range events {
+		if err := s.publish(ctx, tx, n); err != nil {
 			return err
 		}
 	}
@@ -92,7 +93,11 @@ func pollBarely(running context.Context, conn *pgx.Conn, handle handler) error {
 		rows, _ := conn.Query(ctx, `SELECT id, aggregate_type, aggregate_id, event_type, payload->>'data', occurred_at FROM outbox
 			WHERE published_at IS NULL AND id > $1 ORDER BY id LIMIT $2`, e.ID, barePage)
 		_, err = pgx.ForEachRow(rows, []any{&e.ID, &e.AggregateType, (*[16]byte)(&e.AggregateID), &e.Type, &data, &e.OccurredAt}, func() error {
-			handle(data)
+			n, err := strconv.Atoi(data)
+			if err != nil {
+				return err
+			}
+			handle(n)
 			ids = append(ids, e.ID)
 			return nil
 		})

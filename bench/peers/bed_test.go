@@ -20,12 +20,21 @@ type bed struct {
 func newBed(tb testing.TB, c candidate) *bed {
 	tb.Helper()
 	db := newDatabase(tb)
-	s, err := c.open(tb.Context(), db.url)
+	if c.scene.work == transactional {
+		execAt(tb, db.url, createLedger)
+	}
+	return db.open(tb, c, setup{address: db.url, work: c.scene.work, groups: c.groups})
+}
+
+// open opens a candidate until the test ends.
+func (d *database) open(tb testing.TB, c candidate, at setup) *bed {
+	tb.Helper()
+	s, err := c.open(tb.Context(), at)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(s.close)
-	return &bed{s, db}
+	return &bed{s, d}
 }
 
 // consume runs the consumer until stop is called or the test ends.
@@ -55,7 +64,7 @@ func (d *bed) commit(ctx context.Context, conn *pgx.Conn, n int) (err error) {
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
-	if err := d.publish(ctx, tx, payload(n)); err != nil {
+	if err := d.publish(ctx, tx, n); err != nil {
 		return errors.Join(fmt.Errorf("publish: %w", err), tx.Rollback(ctx))
 	}
 	return tx.Commit(ctx)
@@ -69,7 +78,7 @@ func (d *bed) commitBatched(ctx context.Context, conn *pgx.Conn, n int) error {
 		return fmt.Errorf("begin: %w", err)
 	}
 	var batch pgx.Batch
-	err = d.system.(queuer).queue(ctx, &batch, payload(n))
+	err = d.system.(queuer).queue(ctx, &batch, n)
 	if err != nil {
 		return fmt.Errorf("queue: %w", err)
 	}
@@ -83,7 +92,7 @@ func (d *bed) rollBack(ctx context.Context, conn *pgx.Conn, n int) error {
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
-	err = d.publish(ctx, tx, payload(n))
+	err = d.publish(ctx, tx, n)
 	return errors.Join(err, tx.Rollback(ctx))
 }
 

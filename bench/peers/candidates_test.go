@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -16,19 +15,19 @@ import (
 var (
 	rounds    = flag.Int("rounds", 1, "how often every peer is measured, taking turns")
 	onlyTuned = flag.Bool("tuned", false, "measure each peer only with its tuned settings")
-	length    = flag.Duration("for", 10*time.Second, "how long one round of Latency, Steady and Publishers measures")
+	length    = flag.Duration("for", 10*time.Second, "how long one round measures, unless it drains a backlog")
 )
 
-// handler is called by a consumer as soon as it receives an event. data was created by payload.
-type handler func(data string)
+// handler is called by a consumer for event n, at the moment that its workload specifies.
+type handler func(n int)
 
 // system adapts a library that delivers events from a transaction to a handler. Each system has its
 // own database.
 type system interface {
 	// publish adds an event to the transaction.
-	publish(ctx context.Context, tx pgx.Tx, data string) error
+	publish(ctx context.Context, tx pgx.Tx, n int) error
 	// publishMany adds events to the transaction with the library's bulk API.
-	publishMany(ctx context.Context, tx pgx.Tx, data []string) error
+	publishMany(ctx context.Context, tx pgx.Tx, events []int) error
 	// start runs a consumer with handle, until stop has returned.
 	start(ctx context.Context, handle handler) (stop func() error, err error)
 	// anyPending returns a cheap query that reports whether any event has no stored outcome yet.
@@ -43,16 +42,18 @@ type candidate struct {
 	// timer is the consumer's interval between two fetches. A consumer counts as idle after this
 	// much time without events.
 	timer time.Duration
-	// groups is how many consumers get each event.
-	groups int
+	// groups each get every event. See setup.groups.
+	groups []string
 	open   opener
 	scene  scene
 }
 
 // scene describes the conditions of a benchmark under load. The zero value means one consumer
-// process, no network delay, an empty table, and no rollbacks.
+// process, tiny events, no network delay, an empty table, and no rollbacks.
 type scene struct {
-	replicas  int           // the number of consumer processes; 0 means one
+	work      workload
+	tracked   bool          // The server counts the consumers' statements.
+	replicas  int           // the number of consumer processes in each group; 0 means one
 	roundTrip time.Duration // the added delay between the consumer and the database
 	worn      bool          // The table has dead letters, and some transactions roll back.
 	batched   bool          // The event and its COMMIT share a round trip. See [queuer].
@@ -67,11 +68,11 @@ func (c candidate) in(settings string, s scene) candidate {
 
 // queuer is a system that can add an event to a batch of statements.
 type queuer interface {
-	queue(ctx context.Context, batch *pgx.Batch, data string) error
+	queue(ctx context.Context, batch *pgx.Batch, n int) error
 }
 
-// opener opens a system. If the schema is missing, it runs the library's own migrations.
-type opener func(ctx context.Context, address string) (system, error)
+// opener opens a system. Unless at.migrated is set, it runs the library's own migrations.
+type opener func(ctx context.Context, at setup) (system, error)
 
 // candidates returns the candidates for every benchmark with a single consumer.
 func candidates() []candidate {
@@ -80,36 +81,41 @@ func candidates() []candidate {
 		return tuned
 	}
 	return append(tuned, []candidate{
-		{peer: "river", settings: "defaults", timer: riverDefaults.timer, groups: 1, open: riverDefaults.open},
-		{peer: "river", settings: "tuned-5ms", timer: riverTuned5ms.timer, groups: 1, open: riverTuned5ms.open},
-		{peer: "watermill-sql", settings: "defaults", timer: watermillDefaults.timer, groups: 1, open: watermillDefaults.open("")},
-		{peer: "watermill-sql", settings: "tuned-queue", timer: watermillTunedQueue.timer, groups: 1, open: watermillTunedQueue.open("")},
+		defaultRiver,
+		{peer: "river", settings: "tuned-5ms", timer: riverTuned5ms.timer, groups: unnamed, open: riverTuned5ms.open},
+		defaultWatermill,
+		{peer: "watermill-sql", settings: "tuned-queue", timer: watermillTunedQueue.timer, groups: unnamed, open: watermillTunedQueue.open},
 	}...)
 }
 
 var (
-	loneSubscriber = candidate{peer: "outbox", settings: "defaults", groups: 1, open: openOutbox("")}
-	tunedRiver     = candidate{peer: "river", settings: "tuned", timer: riverTuned.timer, groups: 1, open: riverTuned.open}
-	tunedWatermill = candidate{peer: "watermill-sql", settings: "tuned", timer: watermillTuned.timer, groups: 1, open: watermillTuned.open("")}
-	namedGroup     = candidate{peer: "outbox", settings: "named-group", groups: 1, open: openOutbox("a")}
-	threeGroups    = []candidate{
-		{peer: "outbox", settings: "three-groups", groups: 3, open: openOutbox("a", "b", "c")},
-		{peer: "watermill-sql", settings: "three-groups", timer: watermillTuned.timer, groups: 3, open: watermillTuned.open("a", "b", "c")},
+	loneSubscriber   = candidate{peer: "outbox", settings: "defaults", groups: unnamed, open: openOutbox}
+	defaultRiver     = candidate{peer: "river", settings: "defaults", timer: riverDefaults.timer, groups: unnamed, open: riverDefaults.open}
+	defaultWatermill = candidate{peer: "watermill-sql", settings: "defaults", timer: watermillDefaults.timer, groups: unnamed, open: watermillDefaults.open}
+	tunedRiver       = candidate{peer: "river", settings: "tuned", timer: riverTuned.timer, groups: unnamed, open: riverTuned.open}
+	tunedWatermill   = candidate{peer: "watermill-sql", settings: "tuned", timer: watermillTuned.timer, groups: unnamed, open: watermillTuned.open}
+	namedGroup       = candidate{peer: "outbox", settings: "named-group", groups: groupNames(1), open: openOutbox}
+	threeGroups      = []candidate{
+		{peer: "outbox", settings: "three-groups", groups: groupNames(3), open: openOutbox},
+		{peer: "watermill-sql", settings: "three-groups", timer: watermillTuned.timer, groups: groupNames(3), open: watermillTuned.open},
 	}
 	bareTables = []candidate{
-		{peer: "bare", settings: "indexes", timer: bareInterval, groups: 1, open: openBare(bareTable + bareIndexes)},
-		{peer: "bare", settings: "primary-key", timer: bareInterval, groups: 1, open: openBare(bareTable)},
+		{peer: "bare", settings: "indexes", timer: bareInterval, groups: unnamed, open: openBare(bareTable + bareIndexes)},
+		{peer: "bare", settings: "primary-key", timer: bareInterval, groups: unnamed, open: openBare(bareTable)},
 	}
 )
+
+// farTrip is the round trip to a distant database.
+const farTrip = 2 * time.Millisecond
 
 // The candidates in other scenes.
 var (
 	besideDeadLetters = loneSubscriber.in("dead-letters", scene{worn: true})
 	threeReplicas     = namedGroup.in("three-replicas", scene{replicas: 3})
 	farAway           = []candidate{
-		loneSubscriber.in("far", scene{roundTrip: 2 * time.Millisecond}),
-		tunedRiver.in("far", scene{roundTrip: 2 * time.Millisecond}),
-		tunedWatermill.in("far", scene{roundTrip: 2 * time.Millisecond}),
+		loneSubscriber.in("far", scene{roundTrip: farTrip}),
+		tunedRiver.in("far", scene{roundTrip: farTrip}),
+		tunedWatermill.in("far", scene{roundTrip: farTrip}),
 	}
 	batched = []candidate{
 		loneSubscriber.in("batched", scene{batched: true}),
@@ -123,11 +129,11 @@ func everySystem() []candidate {
 }
 
 func everyScene() []candidate {
-	return append(slices.Concat(farAway, batched), besideDeadLetters, threeReplicas)
+	return append(slices.Concat(farAway, batched, typedNear, typedFar, txNear, txFar, fleets(2, 2)), besideDeadLetters, threeReplicas)
 }
 
 // startGroups starts a consumer for each group.
-func startGroups[G any](groups []G, start func(G) (stop func() error, err error)) (stop func() error, err error) {
+func startGroups(groups []string, start func(group string) (stop func() error, err error)) (stop func() error, err error) {
 	stop = func() error { return nil }
 	for _, group := range groups {
 		earlier := stop
@@ -158,14 +164,12 @@ func takeTurns(b *testing.B, all []candidate, measure func(b *testing.B, c candi
 	}
 }
 
-// payload returns the data of event n, which is 20 bytes long as JSON.
-func payload(n int) string { return fmt.Sprintf("%018d", n) }
+// unnamed is a library's default group.
+var unnamed = []string{""}
 
-// number is the inverse of payload.
-func number(data string) int {
-	n, err := strconv.Atoi(data)
-	if err != nil {
-		panic(err) // The benchmark did not publish this event.
+func groupNames(count int) (names []string) {
+	for i := range count {
+		names = append(names, fmt.Sprint("g", i))
 	}
-	return n
+	return names
 }

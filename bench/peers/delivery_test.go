@@ -17,11 +17,11 @@ func TestDelivery(t *testing.T) {
 			t.Parallel()
 			bed := newBed(t, c)
 			handled := make(chan int, 10*events)
-			stop := bed.consume(t, func(data string) { handled <- number(data) })
+			stop := bed.consume(t, func(n int) { handled <- n })
 			conn := bed.connect(t)
 			rolledBack := errors.New("rolled back")
 			err := pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error {
-				return errors.Join(bed.publish(t.Context(), tx, payload(events)), rolledBack)
+				return errors.Join(bed.publish(t.Context(), tx, events), rolledBack)
 			})
 			if !errors.Is(err, rolledBack) {
 				t.Fatal(err)
@@ -32,11 +32,7 @@ func TestDelivery(t *testing.T) {
 				}
 			}
 			err = pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error {
-				var data []string
-				for n := events / 2; n < events; n++ {
-					data = append(data, payload(n))
-				}
-				return bed.publishMany(t.Context(), tx, data)
+				return bed.publishMany(t.Context(), tx, numbers(events/2, events))
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -47,7 +43,7 @@ func TestDelivery(t *testing.T) {
 				select {
 				case n := <-handled:
 					seen[n]++
-					if seen[n] == c.groups {
+					if seen[n] == len(c.groups) {
 						complete++
 					}
 				case <-deadline:

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,7 +10,7 @@ import (
 )
 
 const (
-	// drainEvents is the size of the backlog.
+	// drainEvents is the size of a backlog of tiny events.
 	drainEvents = 50_000
 	// drainBatch is the number of events per transaction when the backlog is published.
 	drainBatch = 1000
@@ -18,19 +19,33 @@ const (
 )
 
 // BenchmarkDrain measures how fast a backlog is drained. See the package documentation.
-func BenchmarkDrain(b *testing.B) { takeTurns(b, append(candidates(), namedGroup), measureDrain) }
+func BenchmarkDrain(b *testing.B) {
+	takeTurnsDraining(b, drainEvents, append(candidates(), namedGroup))
+}
 
-func BenchmarkGroupsDrain(b *testing.B) { takeTurns(b, threeGroups, measureDrain) }
+func BenchmarkGroupsDrain(b *testing.B) { takeTurnsDraining(b, drainEvents, threeGroups) }
 
-func measureDrain(b *testing.B, c candidate) {
-	bed := newBed(b, c)
-	bed.preload(b)
+func takeTurnsDraining(b *testing.B, events int, all []candidate) {
+	takeTurns(b, all, func(b *testing.B, c candidate) { drain(b, c, events).report(b) })
+}
+
+// drain publishes a backlog, and then consumes it in this process.
+func drain(tb testing.TB, c candidate, events int) figures {
+	tb.Helper()
+	bed := newBed(tb, c)
+	bed.preload(tb, events)
+	writes := c.scene.work == transactional
+	var requests atomic.Int64
+	if writes {
+		address := bed.addressAt(tb, c.scene.roundTrip)
+		bed = bed.open(tb, c, setup{address: address, work: transactional, groups: c.groups, migrated: true, requests: &requests})
+	}
 	var handled atomic.Int64
 	// Consumers start one after another. With several groups, handlers wait until all have started.
 	ready := make(chan struct{})
 	began := make(chan time.Time, 1)
-	stop := bed.consume(b, func(string) {
-		if c.groups > 1 {
+	stop := bed.consume(tb, func(int) {
+		if len(c.groups) > 1 {
 			<-ready
 		}
 		if handled.Add(1) == 1 {
@@ -38,54 +53,74 @@ func measureDrain(b *testing.B, c candidate) {
 		}
 	})
 	close(ready)
+	started := time.Now()
+	requests.Store(0)
 	var first time.Time
 	select {
 	case first = <-began:
 	case <-time.After(waitTimeout):
-		b.Fatal("no event has arrived")
+		tb.Fatal("no event has arrived")
+	}
+	if writes && started.Before(first) {
+		first = started // watermill-sql commits its first effect only after a whole batch.
 	}
 	deadline := first.Add(drainFor)
-	for handled.Load() < int64(c.groups)*drainEvents && time.Now().Before(deadline) {
+	for handled.Load() < int64(len(c.groups)*events) && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
-	done := int64(drainEvents)
-	if !bed.waitNone(b, bed.anyPending(), deadline) {
-		done = handled.Load() / int64(c.groups)
+	done := int64(events)
+	if !bed.waitNone(tb, bed.anyPending(), deadline) {
+		done = handled.Load() / int64(len(c.groups))
 	}
 	ours, isOurs := bed.system.(outboxSystem)
 	if isOurs {
 		// Outbox writes outcomes without waiting for fsync. This commit flushes them.
-		if _, err := bed.pool.Exec(b.Context(), "SELECT pg_logical_emit_message(true, 'flush', '')"); err != nil {
-			b.Fatal(err)
+		if _, err := bed.pool.Exec(tb.Context(), "SELECT pg_logical_emit_message(true, 'flush', '')"); err != nil {
+			tb.Fatal(err)
 		}
 	}
-	b.ReportMetric(float64(done)/time.Since(first).Seconds(), "events/s")
+	f := figures{"events/s": float64(done) / time.Since(first).Seconds()}
+	if writes {
+		f["round-trips"] = float64(requests.Load()) / float64(done)
+	}
 	if isOurs && ours.named() {
-		if !bed.waitNone(b, anyUnpublished, first.Add(waitTimeout)) {
-			b.Fatal("events stay unpublished")
+		if !bed.waitNone(tb, anyUnpublished, first.Add(waitTimeout)) {
+			tb.Fatal("events stay unpublished")
 		}
-		b.ReportMetric(drainEvents/time.Since(first).Seconds(), "published/s")
+		f["published/s"] = float64(events) / time.Since(first).Seconds()
 	}
 	stop()
+	if writes && done == int64(events) {
+		wrong := fmt.Sprintf("SELECT count(*) <> %[1]d OR count(DISTINCT event) <> %[1]d FROM ledger", events)
+		if !bed.waitNone(tb, wrong, time.Now()) {
+			tb.Error("the events have not taken effect exactly once")
+		}
+	}
+	return f
 }
 
 // preload publishes the backlog, and leaves the tables as on a server in regular use: statistics
 // and hint bits are up to date, and the WAL is flushed.
-func (d *bed) preload(b *testing.B) {
-	b.Helper()
-	for n := 0; n < drainEvents; n += drainBatch {
-		data := make([]string, drainBatch)
-		for i := range data {
-			data[i] = payload(n + i)
-		}
-		err := pgx.BeginFunc(b.Context(), d.pool, func(tx pgx.Tx) error { return d.publishMany(b.Context(), tx, data) })
+func (d *bed) preload(tb testing.TB, events int) {
+	tb.Helper()
+	for n := 0; n < events; n += drainBatch {
+		batch := numbers(n, min(n+drainBatch, events))
+		err := pgx.BeginFunc(tb.Context(), d.pool, func(tx pgx.Tx) error { return d.publishMany(tb.Context(), tx, batch) })
 		if err != nil {
-			b.Fatal(err)
+			tb.Fatal(err)
 		}
 	}
 	for _, sql := range []string{"VACUUM (ANALYZE)", "CHECKPOINT"} {
-		if _, err := d.pool.Exec(b.Context(), sql); err != nil {
-			b.Fatal(err)
+		if _, err := d.pool.Exec(tb.Context(), sql); err != nil {
+			tb.Fatal(err)
 		}
 	}
+}
+
+// numbers returns the events from first up to, but not including, end.
+func numbers(first, end int) (events []int) {
+	for n := first; n < end; n++ {
+		events = append(events, n)
+	}
+	return events
 }

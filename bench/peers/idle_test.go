@@ -17,7 +17,7 @@ func BenchmarkIdle(b *testing.B) { takeTurns(b, candidates(), measureIdle) }
 
 func measureIdle(b *testing.B, c candidate) {
 	bed := newBed(b, c)
-	stop := bed.consume(b, func(string) {})
+	stop := bed.consume(b, func(int) {})
 	time.Sleep(idleAfter)
 	transactions, log := bed.activity(b)
 	time.Sleep(idleFor)

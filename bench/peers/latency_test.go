@@ -32,9 +32,9 @@ func BenchmarkGroupsLatency(b *testing.B) { takeTurns(b, threeGroups, measureLat
 func measureLatency(b *testing.B, c candidate) {
 	bed := newBed(b, c)
 	arrivals := make(chan arrival, 1024)
-	stop := bed.consume(b, func(data string) {
+	stop := bed.consume(b, func(n int) {
 		at := time.Now()
-		arrivals <- arrival{number(data), at}
+		arrivals <- arrival{n, at}
 	})
 	publisher := bed.connect(b)
 	n := 0

@@ -3,8 +3,10 @@ package peers
 import (
 	"context"
 	"errors"
+	"flag"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,10 +25,18 @@ const (
 // load runs publishers in this process, and a candidate's consumers in child processes.
 type load struct {
 	*bed
-	scene      scene
+	candidate
 	publishers []*pgx.Conn
 	consumers  []*consumerProcess
-	handled    map[int]time.Time // when each event first reached a handler
+	pinger     *pgx.Conn              // as far from the server as the consumers; nil if they are near
+	tracked    bool                   // whether the server counts the consumers' statements
+	handled    map[delivery]time.Time // when each event was first handled
+	last       atomic.Int64           // the number of the last event
+}
+
+type delivery struct {
+	group string
+	event int
 }
 
 // sent is an event that was committed.
@@ -35,17 +45,30 @@ type sent struct {
 	due, committed time.Time
 }
 
-// schedule returns the nth event of a publisher, and when it is due.
-type schedule func(began time.Time, publisher, n int) (event int, due time.Time)
+// schedule returns when the nth event of a publisher is due.
+type schedule func(began time.Time, publisher, n int) time.Time
 
 func newLoad(tb testing.TB, c candidate, publishers int) *load {
 	tb.Helper()
-	l := &load{bed: newBed(tb, c), scene: c.scene, handled: map[int]time.Time{}}
+	l := &load{bed: newBed(tb, c), candidate: c, handled: map[delivery]time.Time{}}
 	if c.scene.worn {
 		execAt(tb, l.url, addDeadLetters)
 	}
-	for range max(1, c.scene.replicas) {
-		l.consumers = append(l.consumers, l.startConsumer(tb, c))
+	address := l.addressAt(tb, c.scene.roundTrip)
+	if c.scene.roundTrip > 0 {
+		l.pinger = connectAt(tb, address)
+	}
+	address = withParameter(tb, address, "application_name", "consumer")
+	if c.scene.tracked || testing.Verbose() {
+		l.tracked = l.trackStatements(tb)
+		address = withParameter(tb, address, trackParameter, "top")
+	}
+	profile := flag.Lookup("test.cpuprofile").Value.String()
+	for _, group := range c.groups {
+		for range max(1, c.scene.replicas) {
+			l.consumers = append(l.consumers, startConsumer(tb, c, group, address, profile))
+			profile = "" // Only the first process writes the file.
+		}
 	}
 	for range publishers {
 		l.publishers = append(l.publishers, l.connect(tb))
@@ -53,13 +76,24 @@ func newLoad(tb testing.TB, c candidate, publishers int) *load {
 	return l
 }
 
-// run publishes by a schedule, for the warm-up and then for length. It returns the events that were
-// due after the warm-up, and their CPU time.
+// run publishes by a schedule, for the warm-up and then for length. It returns the events after the
+// warm-up, and their costs. The publishers pause while the meter starts, which would take seconds
+// on an overloaded machine.
 func (l *load) run(tb testing.TB, length time.Duration, next schedule) ([]sent, figures) {
 	tb.Helper()
+	l.publishFor(tb, loadWarmUp, next)
+	costs := l.meter(tb)
+	events, pings := l.publishFor(tb, length, next)
+	f := costs(len(events))
+	f["commits/s"] = float64(len(events)) / length.Seconds()
+	f.addPercentiles("ping-", pings)
+	return events, f
+}
+
+func (l *load) publishFor(tb testing.TB, length time.Duration, next schedule) (events []sent, pings latencies) {
+	tb.Helper()
 	began := time.Now()
-	from := began.Add(loadWarmUp)
-	until := began.Add(loadWarmUp + length)
+	until := began.Add(length)
 	lists := make([][]sent, len(l.publishers))
 	errs := make([]error, len(l.publishers))
 	var running sync.WaitGroup
@@ -67,31 +101,59 @@ func (l *load) run(tb testing.TB, length time.Duration, next schedule) ([]sent, 
 	for i, conn := range l.publishers {
 		running.Go(func() {
 			for n := 0; errs[i] == nil; n++ {
-				event, due := next(began, i, n)
+				due := next(began, i, n)
 				if !due.Before(until) {
 					return
 				}
 				precise.Sleep(time.Until(due))
+				event := int(l.last.Add(1))
 				var committed time.Time
 				committed, errs[i] = l.send(tb.Context(), conn, event)
-				if !due.Before(from) {
-					lists[i] = append(lists[i], sent{event, due, committed})
-				}
+				lists[i] = append(lists[i], sent{event, due, committed})
 			}
 		})
 	}
-	time.Sleep(time.Until(from))
-	before := l.readCPU(tb)
+	pings = l.ping(tb, until)
 	running.Wait()
-	after := l.readCPU(tb)
 	err := errors.Join(errs...)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	events := slices.Concat(lists...)
-	f := figures{}
-	f.addCPU(before, after, len(events))
-	return events, f
+	return slices.Concat(lists...), pings
+}
+
+// meter starts to measure CPU time and statements. costs ends that, after a number of events.
+func (l *load) meter(tb testing.TB) (costs func(events int) figures) {
+	tb.Helper()
+	before := l.readCPU(tb)
+	if l.tracked {
+		l.resetStatements(tb)
+	}
+	reset := time.Now()
+	return func(events int) figures {
+		f := figures{}
+		if l.tracked {
+			l.addStatements(tb, f, reset, events)
+		}
+		f.addCPU(before, l.readCPU(tb), events)
+		return f
+	}
+}
+
+// ping measures the round trip of distant consumers, which is longer than the proxy's delay.
+func (l *load) ping(tb testing.TB, until time.Time) latencies {
+	tb.Helper()
+	pings := newLatencies()
+	for l.pinger != nil && time.Now().Before(until) {
+		began := time.Now()
+		err := l.pinger.Ping(tb.Context())
+		if err != nil {
+			tb.Fatal(err)
+		}
+		pings.add(tb, time.Since(began))
+		precise.Sleep(20 * time.Millisecond)
+	}
+	return pings
 }
 
 // send commits an event as the scene specifies, and returns the time of the acknowledgement.
@@ -108,15 +170,15 @@ func (l *load) send(ctx context.Context, conn *pgx.Conn, event int) (committed t
 	return committed, err
 }
 
-// await waits up to limit for all events to be handled, and returns the handled events.
+// await waits up to limit for all events to be handled by all groups, and returns those that are.
 func (l *load) await(tb testing.TB, events []sent, limit time.Duration) []sent {
 	tb.Helper()
 	deadline := time.Now().Add(limit)
 	for {
-		for _, p := range l.consumers {
-			l.note(p.newCalls(tb))
-		}
-		arrived := slices.DeleteFunc(slices.Clone(events), func(e sent) bool { return l.handled[e.event].IsZero() })
+		l.collect(tb)
+		arrived := slices.DeleteFunc(slices.Clone(events), func(e sent) bool {
+			return slices.ContainsFunc(l.groups, func(group string) bool { return l.handled[delivery{group, e.event}].IsZero() })
+		})
 		if len(arrived) == len(events) || !time.Now().Before(deadline) {
 			return arrived
 		}
@@ -124,10 +186,15 @@ func (l *load) await(tb testing.TB, events []sent, limit time.Duration) []sent {
 	}
 }
 
-func (l *load) note(calls []call) {
-	for _, c := range calls {
-		if l.handled[c.Event].IsZero() {
-			l.handled[c.Event] = time.Unix(0, c.UnixNano)
+// collect asks the consumers which events they have handled.
+func (l *load) collect(tb testing.TB) {
+	tb.Helper()
+	for _, p := range l.consumers {
+		for _, c := range p.newCalls(tb) {
+			d := delivery{p.group, c.Event}
+			if l.handled[d].IsZero() {
+				l.handled[d] = time.Unix(0, c.UnixNano)
+			}
 		}
 	}
 }
@@ -139,12 +206,19 @@ func TestScenes(t *testing.T) {
 		if c.peer == "bare" { // it may miss events
 			continue
 		}
+		if c.scene.work != tiny && c.scene.roundTrip > 0 { // only combines two other scenes
+			continue
+		}
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
-			f := publishSteadily(t, c, 100, time.Second/2)
+			l := newLoad(t, c, steadyPublishers)
+			f := l.publishSteadily(t, 100, time.Second/2)
 			_, delivered := f["deliver-p50-us"]
 			if !delivered || f["p50-us"] < f["deliver-p50-us"] {
 				t.Errorf("the figures are %v", f)
+			}
+			if f["connections"] < float64(len(l.consumers)) {
+				t.Errorf("%d consumers have %v connections", len(l.consumers), f["connections"])
 			}
 		})
 	}

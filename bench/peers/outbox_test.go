@@ -3,12 +3,13 @@ package peers
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 	"runtime/pprof"
+	"sync"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	outbox "github.com/outbox/outbox"
 	"github.com/outbox/outbox/migrations"
@@ -19,42 +20,69 @@ const aggregates = 1000
 
 // outboxSystem is Outbox with its default settings, which need no tuning.
 type outboxSystem struct {
-	address string
-	groups  []string // either only the unnamed (default) group, or named groups
+	setup
+	pool *pgxpool.Pool // the service's pool, which only transactional handlers need
 }
 
-func openOutbox(groups ...string) opener {
-	return func(ctx context.Context, address string) (system, error) {
-		s := outboxSystem{address, groups}
-		if err := migrations.Apply(ctx, address); err != nil || !s.named() {
-			return s, err
-		}
-		// Register the groups now: a group only receives events published after its first start.
-		stop, err := s.start(ctx, func(string) {})
-		if err != nil {
-			return nil, err
-		}
-		return s, stop()
+func openOutbox(ctx context.Context, at setup) (_ system, err error) {
+	s := outboxSystem{setup: at}
+	if at.work == transactional {
+		s.pool, err = at.newPool(ctx, servicePool)
 	}
+	if err == nil && !at.migrated {
+		err = s.migrate(ctx)
+	}
+	if err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s outboxSystem) migrate(ctx context.Context) error {
+	err := migrations.Apply(ctx, s.address)
+	if err != nil || !s.named() {
+		return err
+	}
+	// Register the groups now: a group only receives events published after its first start.
+	stop, err := s.start(ctx, func(int) {})
+	if err != nil {
+		return err
+	}
+	return stop()
 }
 
 func (s outboxSystem) named() bool { return s.groups[0] != "" }
 
-func (outboxSystem) close() {}
-
-func outboxMessage(data string) outbox.Message {
-	id := uuid.UUID{15: 1} // Publish rejects the nil UUID.
-	binary.BigEndian.PutUint16(id[:], uint16(number(data)%aggregates))
-	return outbox.Message{AggregateType: "order", AggregateID: id, EventType: "OrderPlaced", Data: data}
+func (s outboxSystem) close() {
+	if s.pool != nil {
+		s.pool.Close()
+	}
 }
 
-func (outboxSystem) publish(ctx context.Context, tx pgx.Tx, data string) error {
-	_, err := outbox.Publish(ctx, tx, outboxMessage(data))
+func aggregateID(n int) uuid.UUID {
+	id := uuid.UUID{15: 1} // Publish rejects the nil UUID.
+	binary.BigEndian.PutUint16(id[:], uint16(n%aggregates))
+	return id
+}
+
+func outboxMessage(work workload, n int) outbox.Message {
+	m := outbox.Message{AggregateType: "order", AggregateID: aggregateID(n), EventType: "OrderPlaced"}
+	if work == tiny {
+		m.Data = tinyData(n)
+	} else {
+		m.Data = newOrder(n)
+	}
+	return m
+}
+
+func (s outboxSystem) publish(ctx context.Context, tx pgx.Tx, n int) error {
+	_, err := outbox.Publish(ctx, tx, outboxMessage(s.work, n))
 	return err
 }
 
-func (outboxSystem) queue(ctx context.Context, batch *pgx.Batch, data string) error {
-	return outbox.Queue(ctx, batch, outboxMessage(data))
+func (s outboxSystem) queue(ctx context.Context, batch *pgx.Batch, n int) error {
+	return outbox.Queue(ctx, batch, outboxMessage(s.work, n))
 }
 
 // addDeadLetters gives every tenth aggregate a dead letter.
@@ -63,10 +91,10 @@ const addDeadLetters = `
 	SELECT 'order', (lpad(to_hex(n), 4, '0') || lpad('1', 28, '0'))::uuid, 'OrderPlaced', '{}', 10, 'refused', 'infinity'
 	FROM generate_series(0, 999, 10) n`
 
-func (outboxSystem) publishMany(ctx context.Context, tx pgx.Tx, data []string) error {
-	messages := make([]outbox.Message, len(data))
-	for i, d := range data {
-		messages[i] = outboxMessage(d)
+func (s outboxSystem) publishMany(ctx context.Context, tx pgx.Tx, events []int) error {
+	messages := make([]outbox.Message, len(events))
+	for i, n := range events {
+		messages[i] = outboxMessage(s.work, n)
 	}
 	_, err := outbox.PublishBatch(ctx, tx, messages)
 	return err
@@ -77,18 +105,15 @@ func (s outboxSystem) start(ctx context.Context, handle handler) (stop func() er
 }
 
 func (s outboxSystem) startWorker(ctx context.Context, group string, handle handler) (stop func() error, err error) {
-	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: s.address, Group: group})
+	config := outbox.Config{Pool: s.pool, Group: group}
+	if s.pool == nil {
+		config.DatabaseURL = s.address
+	}
+	w, err := outbox.NewWorker(config)
 	if err != nil {
 		return nil, err
 	}
-	err = w.Subscribe(outbox.AnyType, "bench", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
-		var data string
-		if err := json.Unmarshal(e.Data, &data); err != nil {
-			return fmt.Errorf("decode: %w", err)
-		}
-		handle(data)
-		return nil
-	}))
+	err = s.subscribe(w, "bench"+group, handle) // Equal names would look like a renamed group.
 	if err != nil {
 		return nil, err
 	}
@@ -102,6 +127,45 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 		cancel()
 		return nil, fmt.Errorf("the worker has ended: %w", err)
 	}
+}
+
+func (s outboxSystem) subscribe(w *outbox.Worker, name string, handle handler) error {
+	switch s.work {
+	case typed:
+		return w.Subscribe("OrderPlaced", name, outbox.Typed(func(_ context.Context, _ *outbox.Event, o order) error {
+			handle(o.N)
+			return nil
+		}))
+	case transactional:
+		return s.subscribeTx(w, name, handle)
+	}
+	return w.Subscribe(outbox.AnyType, name, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+		n, err := tiny.decode(e.Data)
+		if err == nil {
+			handle(n)
+		}
+		return err
+	}))
+}
+
+// subscribeTx calls handle from a middleware, because TypedTx commits after its function returns.
+func (s outboxSystem) subscribeTx(w *outbox.Worker, name string, handle handler) error {
+	var running sync.Map // the numbers of events, by id
+	w.Use(func(next outbox.Handler) outbox.Handler {
+		return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+			err := next.Handle(ctx, e)
+			n, called := running.LoadAndDelete(e.ID)
+			if err == nil && called {
+				handle(n.(int))
+			}
+			return err
+		})
+	})
+	return w.Subscribe("OrderPlaced", name, outbox.TypedTx(s.pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, o order) error {
+		running.Store(e.ID, o.N)
+		_, err := tx.Exec(ctx, insertEffect, o.N)
+		return err
+	}))
 }
 
 // anyUnpublished uses max(id) to scan backwards, where it finds an unpublished event immediately.

@@ -31,6 +31,13 @@ func (f figures) report(b *testing.B) {
 	}
 }
 
+// add adds more figures, with prefix before their names.
+func (f figures) add(prefix string, more figures) {
+	for unit, value := range more {
+		f[prefix+unit] = value
+	}
+}
+
 // addPercentiles adds percentiles in microseconds, with prefix before their names. It omits a
 // percentile if there are so few samples that it would equal the maximum.
 func (f figures) addPercentiles(prefix string, l latencies) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/url"
@@ -27,6 +26,8 @@ const (
 	consumerVariable = "OUTBOX_PEERS_CONSUMER"
 	// addressVariable holds the consumer's connection URL.
 	addressVariable = "OUTBOX_PEERS_ADDRESS"
+	// groupVariable holds the name of the consumer's group.
+	groupVariable = "OUTBOX_PEERS_GROUP"
 	// profileVariable optionally names a file for the consumer's CPU profile.
 	profileVariable = "OUTBOX_PEERS_PROFILE"
 )
@@ -40,20 +41,20 @@ type call struct {
 // consumerProcess is a consumer in a child process, so that its CPU time is measured separately.
 type consumerProcess struct {
 	pid     int
+	group   string
 	input   io.Writer
 	answers *json.Decoder
 }
 
 // startConsumer runs a consumer until the test ends. It returns when the consumer is ready.
-func (d *bed) startConsumer(tb testing.TB, c candidate) *consumerProcess {
+func startConsumer(tb testing.TB, c candidate, group, address, profile string) *consumerProcess {
 	tb.Helper()
 	executable, err := os.Executable()
 	if err != nil {
 		tb.Fatal(err)
 	}
 	cmd := exec.Command(executable)
-	cmd.Env = append(os.Environ(), consumerVariable+"="+c.String(), addressVariable+"="+d.addressAt(tb, c.scene.roundTrip))
-	profile := flag.Lookup("test.cpuprofile").Value.String()
+	cmd.Env = append(os.Environ(), consumerVariable+"="+c.String(), addressVariable+"="+address, groupVariable+"="+group)
 	if profile != "" && c.peer == "outbox" {
 		cmd.Env = append(cmd.Env, profileVariable+"="+profile+"."+c.settings+".prof")
 	}
@@ -70,7 +71,7 @@ func (d *bed) startConsumer(tb testing.TB, c candidate) *consumerProcess {
 			tb.Errorf("the consumer: %v", err)
 		}
 	})
-	p := &consumerProcess{pid: cmd.Process.Pid, input: input, answers: json.NewDecoder(output)}
+	p := &consumerProcess{pid: cmd.Process.Pid, group: group, input: input, answers: json.NewDecoder(output)}
 	p.newCalls(tb)
 	return p
 }
@@ -117,7 +118,8 @@ func serveConsumer(ctx context.Context, name string) error {
 	if i < 0 {
 		return fmt.Errorf("%s: there is no candidate %q", consumerVariable, name)
 	}
-	s, err := all[i].open(ctx, os.Getenv(addressVariable))
+	groups := []string{os.Getenv(groupVariable)}
+	s, err := all[i].open(ctx, setup{address: os.Getenv(addressVariable), work: all[i].scene.work, groups: groups, migrated: true})
 	if err != nil {
 		return err
 	}
@@ -130,8 +132,8 @@ func serveConsumer(ctx context.Context, name string) error {
 
 	var mu sync.Mutex
 	var calls []call
-	stop, err := s.start(ctx, func(data string) {
-		c := call{Event: number(data), UnixNano: time.Now().UnixNano()}
+	stop, err := s.start(ctx, func(n int) {
+		c := call{Event: n, UnixNano: time.Now().UnixNano()}
 		mu.Lock()
 		defer mu.Unlock()
 		calls = append(calls, c)

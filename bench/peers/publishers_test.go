@@ -27,21 +27,18 @@ func measurePublishers(b *testing.B, c candidate) { publishFlatOut(b, c, *length
 func publishFlatOut(tb testing.TB, c candidate, length time.Duration) figures {
 	tb.Helper()
 	l := newLoad(tb, c, publishers)
-	events, f := l.run(tb, length, func(_ time.Time, publisher, n int) (int, time.Time) {
-		return n*publishers + publisher, time.Now()
-	})
+	events, f := l.run(tb, length, func(time.Time, int, int) time.Time { return time.Now() })
 	commits := newLatencies()
-	delivery := newLatencies()
+	fromCommit := newLatencies()
 	for _, e := range events {
 		commits.add(tb, e.committed.Sub(e.due))
 	}
 	arrived := l.await(tb, events, catchUp)
 	for _, e := range arrived {
-		delivery.add(tb, l.handled[e.event].Sub(e.committed))
+		fromCommit.add(tb, l.handled[delivery{c.groups[0], e.event}].Sub(e.committed))
 	}
-	f["commits/s"] = float64(len(events)) / length.Seconds()
 	f["handled-%"] = 100 * float64(len(arrived)) / float64(len(events))
 	f.addPercentiles("commit-", commits)
-	f.addPercentiles("deliver-", delivery)
+	f.addPercentiles("deliver-", fromCommit)
 	return f
 }

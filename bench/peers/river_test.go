@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -52,36 +53,61 @@ var (
 	}
 )
 
-// riverArgs is the event as a job.
+// riverArgs is a tiny event as a job.
 type riverArgs struct {
 	Data string `json:"data"`
 }
 
 func (riverArgs) Kind() string { return "order_placed" }
 
-type riverWorker struct {
-	river.WorkerDefaults[riverArgs]
-	handle handler
-}
+func (order) Kind() string { return "order" }
 
-func (w *riverWorker) Work(_ context.Context, job *river.Job[riverArgs]) error {
-	w.handle(job.Args.Data)
-	return nil
-}
-
-// riverSystem inserts and works jobs with one client, as River's own benchmark does.
+// riverSystem inserts and works jobs with one client, as River's own benchmark does. River has no
+// groups, so each group is a queue that gets its own job for every event.
 type riverSystem struct {
+	setup
 	pool   *pgxpool.Pool
-	worker *riverWorker
 	client *river.Client[pgx.Tx]
+	handle handler
+	slots  chan struct{} // limits transactional handlers to as many connections as TypedTx uses
 }
 
-func (s riverSettings) open(ctx context.Context, address string) (system, error) {
-	pool, err := newPool(ctx, address, s.connections)
+func (s *riverSystem) workTiny(_ context.Context, job *river.Job[riverArgs]) error {
+	n, err := strconv.Atoi(job.Args.Data)
+	if err == nil {
+		s.handle(n)
+	}
+	return err
+}
+
+func (s *riverSystem) workOrder(ctx context.Context, job *river.Job[order]) (err error) {
+	if s.work == transactional {
+		s.slots <- struct{}{}
+		err = pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, insertEffect, job.Args.N)
+			if err == nil {
+				_, err = river.JobCompleteTx[*riverpgxv5.Driver](ctx, tx, job)
+			}
+			return err
+		})
+		<-s.slots
+	}
+	if err == nil {
+		s.handle(job.Args.N)
+	}
+	return err
+}
+
+func (s riverSettings) open(ctx context.Context, at setup) (system, error) {
+	pool, err := at.newPool(ctx, s.connections)
 	if err != nil {
 		return nil, err
 	}
-	system, err := s.migrate(ctx, pool)
+	system := &riverSystem{setup: at, pool: pool, slots: make(chan struct{}, servicePool/2)}
+	system.client, err = s.newClient(system)
+	if err == nil && !at.migrated {
+		err = system.migrate(ctx)
+	}
 	if err != nil {
 		pool.Close()
 		return nil, err
@@ -89,48 +115,47 @@ func (s riverSettings) open(ctx context.Context, address string) (system, error)
 	return system, nil
 }
 
-func (s riverSettings) migrate(ctx context.Context, pool *pgxpool.Pool) (*riverSystem, error) {
-	driver := riverpgxv5.New(pool)
-	migrator, err := rivermigrate.New(driver, nil)
-	if err != nil {
-		return nil, err
+func (s *riverSystem) migrate(ctx context.Context) error {
+	migrator, err := rivermigrate.New(riverpgxv5.New(s.pool), nil)
+	if err == nil {
+		_, err = migrator.Migrate(ctx, rivermigrate.DirectionUp, nil)
 	}
-	if _, err := migrator.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
-		return nil, err
-	}
-	worker := &riverWorker{}
+	return err
+}
+
+func (s riverSettings) newClient(system *riverSystem) (*river.Client[pgx.Tx], error) {
 	workers := river.NewWorkers()
-	river.AddWorker(workers, worker)
-	client, err := river.NewClient(driver, &river.Config{
+	river.AddWorker(workers, river.WorkFunc(system.workTiny))
+	river.AddWorker(workers, river.WorkFunc(system.workOrder))
+	queues := map[string]river.QueueConfig{}
+	for _, group := range system.groups {
+		queues[cmp.Or(group, river.QueueDefault)] = river.QueueConfig{MaxWorkers: s.maxWorkers}
+	}
+	return river.NewClient(riverpgxv5.New(system.pool), &river.Config{
 		FetchCooldown:     s.fetchCooldown,
 		FetchPollInterval: s.fetchPollInterval,
-		Queues:            map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: s.maxWorkers}},
+		Queues:            queues,
 		Workers:           workers,
 		// By default River logs to standard output, which would mix with the results.
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
-	return &riverSystem{pool, worker, client}, err
 }
 
 func (s *riverSystem) close() { s.pool.Close() }
 
-func (s *riverSystem) publish(ctx context.Context, tx pgx.Tx, data string) error {
-	_, err := s.client.InsertTx(ctx, tx, riverArgs{data}, nil)
+func (s *riverSystem) publish(ctx context.Context, tx pgx.Tx, n int) error {
+	_, err := s.client.InsertManyTx(ctx, tx, s.jobs(n))
 	return err
 }
 
 // publishMany uses COPY: https://riverqueue.com/docs/batch-job-insertion, "An even faster variant".
-func (s *riverSystem) publishMany(ctx context.Context, tx pgx.Tx, data []string) error {
-	params := make([]river.InsertManyParams, len(data))
-	for i, d := range data {
-		params[i].Args = riverArgs{d}
-	}
-	_, err := s.client.InsertManyFastTx(ctx, tx, params)
+func (s *riverSystem) publishMany(ctx context.Context, tx pgx.Tx, events []int) error {
+	_, err := s.client.InsertManyFastTx(ctx, tx, s.jobs(events...))
 	return err
 }
 
 func (s *riverSystem) start(ctx context.Context, handle handler) (stop func() error, err error) {
-	s.worker.handle = handle
+	s.handle = handle
 	if err := s.client.Start(ctx); err != nil {
 		return nil, err
 	}
@@ -143,12 +168,16 @@ func (s *riverSystem) anyPending() string {
 		WHERE state IN ('available', 'pending', 'retryable', 'running', 'scheduled', 'cancelled', 'discarded'))`
 }
 
-// newPool opens a pool of the given size. A size of 0 selects the default.
-func newPool(ctx context.Context, address string, connections int32) (*pgxpool.Pool, error) {
-	config, err := pgxpool.ParseConfig(address)
-	if err != nil {
-		return nil, err
+// jobs returns a job for each event and group.
+func (s *riverSystem) jobs(events ...int) (jobs []river.InsertManyParams) {
+	for _, n := range events {
+		var args river.JobArgs = newOrder(n)
+		if s.work == tiny {
+			args = riverArgs{tinyData(n)}
+		}
+		for _, group := range s.groups {
+			jobs = append(jobs, river.InsertManyParams{Args: args, InsertOpts: &river.InsertOpts{Queue: group}})
+		}
 	}
-	config.MaxConns = cmp.Or(connections, config.MaxConns)
-	return pgxpool.NewWithConfig(ctx, config)
+	return jobs
 }

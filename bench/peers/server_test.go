@@ -69,12 +69,34 @@ func newDatabase(tb testing.TB) *database {
 	tb.Cleanup(func() { execAt(tb, admin.String(), "DROP DATABASE "+name+" WITH (FORCE)") })
 	address := *admin
 	address.Path = "/" + name
-	pool, err := pgxpool.New(tb.Context(), address.String())
+	own := withParameter(tb, address.String(), "application_name", ownSessions)
+	own = withParameter(tb, own, trackParameter, "none")
+	pool, err := pgxpool.New(tb.Context(), own)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(pool.Close)
-	return &database{address.String(), pool}
+	return &database{own, pool}
+}
+
+const (
+	// ownSessions is the application_name of all sessions that belong to no consumer process.
+	ownSessions = "bench"
+	// trackParameter decides whether pg_stat_statements counts a session's statements.
+	trackParameter = "pg_stat_statements.track"
+)
+
+// withParameter returns a connection URL with one parameter set.
+func withParameter(tb testing.TB, address, name, value string) string {
+	tb.Helper()
+	parsed, err := url.Parse(address)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	query := parsed.Query()
+	query.Set(name, value)
+	parsed.RawQuery = query.Encode()
+	return parsed.String()
 }
 
 // execAt runs one statement on a new connection. It also works during test cleanup.
@@ -95,7 +117,12 @@ func execAt(tb testing.TB, address, sql string) {
 // connect opens a new connection, which is closed when the test ends.
 func (d *database) connect(tb testing.TB) *pgx.Conn {
 	tb.Helper()
-	conn, err := pgx.Connect(tb.Context(), d.url)
+	return connectAt(tb, d.url)
+}
+
+func connectAt(tb testing.TB, address string) *pgx.Conn {
+	tb.Helper()
+	conn, err := pgx.Connect(tb.Context(), address)
 	if err != nil {
 		tb.Fatal(err)
 	}

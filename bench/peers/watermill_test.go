@@ -2,7 +2,7 @@ package peers
 
 import (
 	"context"
-	"encoding/json"
+	stdsql "database/sql"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -63,39 +63,44 @@ var (
 // watermillSystem receives messages from the subscriber's channel without a Router, which would
 // only add to the work.
 type watermillSystem struct {
-	settings    watermillSettings
-	pool        *pgxpool.Pool
-	schema      sql.SchemaAdapter
-	subscribers []*sql.Subscriber // one for each consumer group
+	setup
+	settings watermillSettings
+	pool     *pgxpool.Pool
+	schema   sql.SchemaAdapter
 }
 
-func (s watermillSettings) open(groups ...string) opener {
-	return func(ctx context.Context, address string) (system, error) {
-		pool, err := newPool(ctx, address, int32(4*len(groups)))
-		if err != nil {
-			return nil, err
-		}
-		schema, offsets := s.adapters()
-		system := &watermillSystem{settings: s, pool: pool, schema: schema}
-		for _, group := range groups {
-			subscriber, err := sql.NewSubscriber(sql.BeginnerFromPgx(pool), sql.SubscriberConfig{
-				ConsumerGroup:  group,
-				PollInterval:   s.pollInterval,
-				AckDeadline:    s.ackDeadline,
-				SchemaAdapter:  schema,
-				OffsetsAdapter: offsets,
-			}, watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))))
-			if err == nil {
-				err = subscriber.SubscribeInitialize(topic)
-			}
-			if err != nil {
-				pool.Close()
-				return nil, err
-			}
-			system.subscribers = append(system.subscribers, subscriber)
-		}
+func (s watermillSettings) open(ctx context.Context, at setup) (system, error) {
+	pool, err := at.newPool(ctx, int32(4*len(at.groups)))
+	if err != nil {
+		return nil, err
+	}
+	schema, _ := s.adapters()
+	system := &watermillSystem{setup: at, settings: s, pool: pool, schema: schema}
+	if at.migrated {
 		return system, nil
 	}
+	for _, group := range at.groups {
+		subscriber, err := s.newSubscriber(sql.BeginnerFromPgx(pool), group)
+		if err == nil {
+			err = subscriber.SubscribeInitialize(topic)
+		}
+		if err != nil {
+			pool.Close()
+			return nil, err
+		}
+	}
+	return system, nil
+}
+
+func (s watermillSettings) newSubscriber(db sql.Beginner, group string) (*sql.Subscriber, error) {
+	schema, offsets := s.adapters()
+	return sql.NewSubscriber(db, sql.SubscriberConfig{
+		ConsumerGroup:  group,
+		PollInterval:   s.pollInterval,
+		AckDeadline:    s.ackDeadline,
+		SchemaAdapter:  schema,
+		OffsetsAdapter: offsets,
+	}, watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))))
 }
 
 func (s watermillSettings) adapters() (sql.SchemaAdapter, sql.OffsetsAdapter) {
@@ -107,20 +112,20 @@ func (s watermillSettings) adapters() (sql.SchemaAdapter, sql.OffsetsAdapter) {
 
 func (s *watermillSystem) close() { s.pool.Close() }
 
-func (s *watermillSystem) publish(ctx context.Context, tx pgx.Tx, data string) error {
-	return s.publishMany(ctx, tx, []string{data})
+func (s *watermillSystem) publish(ctx context.Context, tx pgx.Tx, n int) error {
+	return s.publishMany(ctx, tx, []int{n})
 }
 
 // publishMany makes a publisher for the transaction: "you have to create one publisher for each
 // transaction" (https://watermill.io/pubsubs/sql).
-func (s *watermillSystem) publishMany(ctx context.Context, tx pgx.Tx, data []string) error {
+func (s *watermillSystem) publishMany(ctx context.Context, tx pgx.Tx, events []int) error {
 	publisher, err := sql.NewPublisher(sql.TxFromPgx(tx), sql.PublisherConfig{SchemaAdapter: s.schema}, nil)
 	if err != nil {
 		return err
 	}
-	messages := make([]*message.Message, len(data))
-	for i, d := range data {
-		text, err := json.Marshal(d)
+	messages := make([]*message.Message, len(events))
+	for i, n := range events {
+		text, err := s.work.encode(n)
 		if err != nil {
 			return err
 		}
@@ -130,10 +135,18 @@ func (s *watermillSystem) publishMany(ctx context.Context, tx pgx.Tx, data []str
 }
 
 func (s *watermillSystem) start(ctx context.Context, handle handler) (stop func() error, err error) {
-	return startGroups(s.subscribers, func(group *sql.Subscriber) (func() error, error) { return subscribe(ctx, group, handle) })
+	return startGroups(s.groups, func(group string) (func() error, error) { return s.subscribe(ctx, group, handle) })
 }
 
-func subscribe(ctx context.Context, subscriber *sql.Subscriber, handle handler) (stop func() error, err error) {
+func (s *watermillSystem) subscribe(ctx context.Context, group string, handle handler) (stop func() error, err error) {
+	db := sql.BeginnerFromPgx(s.pool)
+	if s.work == transactional {
+		db = effectBeginner{db, handle}
+	}
+	subscriber, err := s.settings.newSubscriber(db, group)
+	if err != nil {
+		return nil, err
+	}
 	messages, err := subscriber.Subscribe(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -142,12 +155,7 @@ func subscribe(ctx context.Context, subscriber *sql.Subscriber, handle handler) 
 	go func() {
 		var failed error
 		for m := range messages {
-			var data string
-			if err := json.Unmarshal(m.Payload, &data); err != nil {
-				failed = fmt.Errorf("decode: %w", err)
-			} else {
-				handle(data)
-			}
+			failed = errors.Join(failed, s.receive(m, handle))
 			m.Ack()
 		}
 		ended <- failed
@@ -156,6 +164,52 @@ func subscribe(ctx context.Context, subscriber *sql.Subscriber, handle handler) 
 		err := subscriber.Close()
 		return errors.Join(err, <-ended)
 	}, nil
+}
+
+// receive handles a message. A transactional handler writes in the transaction that stores the
+// offset, so all effects of a batch commit together.
+func (s *watermillSystem) receive(m *message.Message, handle handler) error {
+	n, err := s.work.decode(m.Payload)
+	if err != nil {
+		return fmt.Errorf("decode: %w", err)
+	}
+	if s.work != transactional {
+		handle(n)
+		return nil
+	}
+	tx, _ := sql.TxFromContext(m.Context())
+	batch := tx.(*effectTx)
+	batch.events = append(batch.events, n)
+	_, err = batch.ExecContext(m.Context(), insertEffect, n)
+	return err
+}
+
+// effectBeginner begins transactions that call handle for their events after the commit.
+type effectBeginner struct {
+	sql.Beginner
+	handle handler
+}
+
+func (b effectBeginner) BeginTx(ctx context.Context, options *stdsql.TxOptions) (sql.Tx, error) {
+	tx, err := b.Beginner.BeginTx(ctx, options)
+	return &effectTx{Tx: tx, handle: b.handle}, err
+}
+
+type effectTx struct {
+	sql.Tx
+	handle handler
+	events []int
+}
+
+func (tx *effectTx) Commit() error {
+	err := tx.Tx.Commit()
+	if err != nil {
+		return err
+	}
+	for _, n := range tx.events {
+		tx.handle(n)
+	}
+	return nil
 }
 
 func (s *watermillSystem) anyPending() string {

@@ -27,6 +27,11 @@ var settings = map[string]string{
 	"min_wal_size":       "1GB",
 	"max_wal_size":       "8GB",
 	"checkpoint_timeout": "1h",
+
+	// Thirty workers must fit. Their sessions turn the counting of statements on.
+	"max_connections":          "400",
+	"shared_preload_libraries": "pg_stat_statements",
+	"pg_stat_statements.track": "none",
 }
 
 // Server is a PostgreSQL server that starts on the first call of Address.
@@ -65,7 +70,12 @@ func (s *Server) start() error {
 	ctx, cancel := context.WithTimeout(context.Background(), s.StartTimeout)
 	defer cancel()
 	progress := func(line string) { fmt.Fprintf(os.Stderr, "%s: %s\n", s.Name, line) }
-	private, err := temppg.Start(ctx, temppg.Options{Durable: true, Settings: all, Progress: progress, Instead: Variable})
+	options := temppg.Options{Durable: true, Settings: all, Progress: progress, Instead: Variable}
+	private, err := temppg.Start(ctx, options)
+	if err != nil && strings.Contains(err.Error(), "pg_stat_statements") { // not installed
+		delete(all, "shared_preload_libraries")
+		private, err = temppg.Start(ctx, options)
+	}
 	if err != nil {
 		return err
 	}
