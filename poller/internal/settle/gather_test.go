@@ -9,15 +9,22 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
+
+var receipt = &dispatch.Outcome{Kind: dispatch.Delivered, Receipt: true}
 
 // Under a steady load, batching keeps the number of writes independent of the event rate. No
 // outcome waits longer than the documented 80 ms.
 func TestMarksPerSecond(t *testing.T) {
 	t.Parallel()
 	const seconds = 5
-	for _, rate := range []int{300, 1000, 3000, 5000} {
+	plain := queue.Delivered
+	for rate, result := range map[int]*dispatch.Outcome{
+		300: plain, 1000: plain, 3000: plain, 5000: plain,
+		20: receipt, 50: receipt, 100: receipt, 2000: receipt,
+	} {
 		t.Run(fmt.Sprint(rate, " events a second"), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -40,7 +47,7 @@ func TestMarksPerSecond(t *testing.T) {
 					s.Run(t.Context(), drain)
 				}()
 				for id := range int64(seconds * rate) {
-					s.Add(queue.Outcome{Row: &queue.Row{ID: id}, Result: queue.Delivered})
+					s.Add(queue.Outcome{Row: &queue.Row{ID: id}, Result: result})
 					time.Sleep(interval)
 				}
 				close(drain)
@@ -59,5 +66,26 @@ func TestEndOfABacklogWaitsBriefly(t *testing.T) {
 	wait := nextLinger(maxLinger, several, true)
 	if wait != minLinger {
 		t.Errorf("after a full batch the settler waits for %s", wait)
+	}
+}
+
+// The order of an event's subscribers does not matter.
+func TestOnlyReceiptsLingerAfterOneEvent(t *testing.T) {
+	t.Parallel()
+	results := []*dispatch.Outcome{receipt, queue.Delivered, {Kind: dispatch.Retry}}
+	for _, first := range results {
+		for _, second := range results {
+			for _, full := range []bool{false, true} {
+				want := minLinger
+				if first == receipt && second == receipt && !full {
+					want = maxLinger
+				}
+				row := &queue.Row{ID: 1}
+				got := nextLinger(minLinger, []queue.Outcome{{Row: row, Result: first}, {Row: row, Result: second}}, full)
+				if got != want {
+					t.Errorf("after %+v and %+v (full: %t), the settler waits for %s", first, second, full, got)
+				}
+			}
+		}
 	}
 }

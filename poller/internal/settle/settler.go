@@ -170,7 +170,14 @@ func (s *Settler) take() []queue.Outcome {
 // nextLinger doubles the linger time for as long as lingering collects several events. The time
 // drops back to minLinger after a batch of one event, whose publisher may be waiting for the
 // outcome. It also drops back after a full batch, so that the end of a backlog is written promptly.
+//
+// While only transactional handlers succeed, an early write gains little: their effects are
+// committed, and their receipts prevent a repeat after a crash.
 func nextLinger(last time.Duration, batch []queue.Outcome, full bool) time.Duration {
+	lacksReceipt := func(o queue.Outcome) bool { return !o.Result.Receipt }
+	if !full && !slices.ContainsFunc(batch, lacksReceipt) {
+		return maxLinger
+	}
 	single := batch[0].Row.ID == batch[len(batch)-1].Row.ID
 	if single || full {
 		return minLinger
