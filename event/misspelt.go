@@ -9,9 +9,6 @@ import (
 // {"version": 1, "dtaa": {}} it returns `"dtaa" instead of "data"`. It returns "" for a valid
 // envelope, and for a payload that does not resemble one.
 func Misspelt(payload []byte) string {
-	if _, err := ParseEnvelope(payload); err == nil {
-		return ""
-	}
 	var version, data []byte
 	var mistakes []string
 	for quoted, value := range members(payload) {
@@ -33,8 +30,9 @@ func Misspelt(payload []byte) string {
 			mistakes = append(mistakes, fmt.Sprintf("%q instead of %q", name, meant))
 		}
 	}
+	_, err := ParseEnvelope(payload) // This scan comes last, since most payloads never get here.
 	switch {
-	case data == nil || version == nil && len(mistakes) > 0:
+	case err == nil || data == nil || version == nil && len(mistakes) > 0:
 		return ""
 	case version == nil:
 		mistakes = append(mistakes, `"version" is missing`)
