@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -184,4 +185,19 @@ func bookOnce(ctx context.Context, tx pgx.Tx, e *outbox.Event) error {
 	}
 	_, err = tx.Exec(ctx, "INSERT INTO effect VALUES ($1)", e.ID)
 	return err
+}
+
+// A call that times out behind another transaction's receipt has not run the service's function.
+func TestWaitForAnOpenReceiptCostsNoAttempt(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	backlog(t, db, "Paid", 1)
+	other := db.Connect(t)
+	if _, err := other.Exec(t.Context(), "BEGIN; SELECT events.outbox_complete(1, 'ledger')"); err != nil {
+		t.Fatal(err)
+	}
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 200 * time.Millisecond}, func(w *outbox.Worker) {
+		w.Subscribe("Paid", "ledger", outbox.TypedTx(db.Pool, succeed))
+	})
+	eventually(t, db.Pool, 1, "last_error LIKE '%for a lock%' AND retry_count = 0")
 }

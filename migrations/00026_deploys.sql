@@ -86,6 +86,18 @@ BEGIN
                   AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
                       SELECT FROM events.outbox_receipt c
                       WHERE c.outbox_id = r.id AND c.subscriber = r.name));$q$);
+    -- If the id now belongs to an event of another time, no receipt is written, and `first` is NULL.
+    -- The caller gives the time in a setting, because another signature would need new grants.
+    EXECUTE replace(pg_get_functiondef('events.outbox_complete'::regproc),
+        'ORDER BY o.id OFFSET 0) THEN',
+        $q$AND (extract(epoch FROM o.occurred_at) * 1000000
+            <> NULLIF(current_setting('outbox.occurred_at', true), '')::bigint) IS NOT TRUE
+        ORDER BY o.id OFFSET 0)
+    THEN
+        IF EXISTS (SELECT FROM events.outbox o WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0) THEN
+            SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+            RETURN;
+        END IF;$q$);
     -- A DELETE skips the backlog of a dropped type.
     EXECUTE replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
         'NOT EXISTS (SELECT FROM events.outbox_owed)',
@@ -136,9 +148,10 @@ SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     token CONSTANT TEXT := current_setting('outbox.registration', true);
+    passed BOOLEAN;
 BEGIN
     IF token <> '' AND TG_RELID = to_regclass('events.outbox_receipt') THEN
-        PERFORM events.outbox_fence(NEW.subscriber, token::bigint);
+        passed := events.outbox_fence(NEW.subscriber, token::bigint); -- PERFORM would run a query
     END IF;
     RETURN NULL;
 END
@@ -334,6 +347,8 @@ BEGIN
         $q$IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
        OR EXISTS (SELECT FROM events.outbox_subscriber$q$,
         $q$IF EXISTS (SELECT FROM events.outbox_subscriber$q$);
+    EXECUTE regexp_replace(pg_get_functiondef('events.outbox_complete'::regproc),
+        'AND [(]extract.*?END IF;', 'ORDER BY o.id OFFSET 0) THEN');
     -- Earlier migrations take a role that may delete subscribers for an operator.
     FOR worker IN
         SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a

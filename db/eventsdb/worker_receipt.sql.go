@@ -11,11 +11,10 @@ import (
 
 const HasReceipt = `-- name: HasReceipt :one
 
-SELECT EXISTS (
-    SELECT FROM events.outbox_receipt r
-    WHERE r.outbox_id = $1::bigint
-        AND r.subscriber = $2::text
-)
+SELECT true AS committed
+FROM events.outbox_receipt r
+WHERE r.outbox_id = $1::bigint
+    AND r.subscriber = $2::text
 `
 
 type HasReceiptParams struct {
@@ -25,13 +24,14 @@ type HasReceiptParams struct {
 
 // A receipt records that a transactional handler has committed its work for an event. The handler's
 // transaction writes it through events.outbox_complete, and settling the success deletes it.
-// Reports whether the subscriber's receipt for the event is committed.
+// Returns a row if the subscriber's receipt for the event is committed. The query is planned for
+// each event, and EXISTS would make that slower.
 // Index: outbox_receipt_pkey.
 func (q *Queries) HasReceipt(ctx context.Context, arg HasReceiptParams) (bool, error) {
 	row := q.db.QueryRow(ctx, HasReceipt, arg.ID, arg.Subscriber)
-	var exists bool
-	err := row.Scan(&exists)
-	return exists, err
+	var committed bool
+	err := row.Scan(&committed)
+	return committed, err
 }
 
 const UnsettledReceipts = `-- name: UnsettledReceipts :many

@@ -2,13 +2,13 @@
 -- transaction writes it through events.outbox_complete, and settling the success deletes it.
 
 -- name: HasReceipt :one
--- Reports whether the subscriber's receipt for the event is committed.
+-- Returns a row if the subscriber's receipt for the event is committed. The query is planned for
+-- each event, and EXISTS would make that slower.
 -- Index: outbox_receipt_pkey.
-SELECT EXISTS (
-    SELECT FROM events.outbox_receipt r
-    WHERE r.outbox_id = sqlc.arg(id)::bigint
-        AND r.subscriber = sqlc.arg(subscriber)::text
-);
+SELECT true AS committed
+FROM events.outbox_receipt r
+WHERE r.outbox_id = sqlc.arg(id)::bigint
+    AND r.subscriber = sqlc.arg(subscriber)::text;
 
 -- name: UnsettledReceipts :many
 -- Returns the events for which a subscriber has a receipt, and whose type matches its stored

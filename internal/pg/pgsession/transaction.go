@@ -78,7 +78,7 @@ func kind(mode string) Kind {
 // caller's transaction it creates a savepoint, and leaves the caller's settings unchanged.
 func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
 	outermost, hasBeginTx := on.(txBeginner)
-	if hasBeginTx && (k == Snapshot || !isCustomType(on)) {
+	if hasBeginTx && (k == Snapshot || !IsCustomType(on)) {
 		return outermost.BeginTx(ctx, pgx.TxOptions{BeginQuery: string(k)})
 	}
 	tx, err := on.Begin(ctx)
@@ -91,9 +91,9 @@ func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
 	return tx, nil
 }
 
-// isCustomType reports whether on is a service's own wrapper rather than a pgx pool or connection.
+// IsCustomType reports whether on is a service's own wrapper rather than a pgx pool or connection.
 // A wrapper's Begin method may do extra work, such as selecting a tenant.
-func isCustomType(on Beginner) bool {
+func IsCustomType(on Beginner) bool {
 	switch on.(type) {
 	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
 		return false

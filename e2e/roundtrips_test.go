@@ -1,0 +1,121 @@
+package e2e_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// countingConn counts requests. pgx sends each with one write, and then waits for the response.
+type countingConn struct {
+	net.Conn
+	requests *atomic.Int64
+}
+
+func (c countingConn) Write(p []byte) (int, error) {
+	c.requests.Add(1)
+	return c.Conn.Write(p)
+}
+
+// transactionalHandlers returns a handler of each kind that runs stepBook on pool.
+func transactionalHandlers(t *testing.T, pool *pgxpool.Pool) map[string]outbox.Handler {
+	book := func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
+		_, err := tx.Exec(ctx, stepBook)
+		return err
+	}
+	sqlDB := stdlib.OpenDBFromPool(pool)
+	t.Cleanup(func() { _ = sqlDB.Close() })
+	return map[string]outbox.Handler{
+		"pgx":    outbox.TypedTx(pool, book),
+		"custom": outbox.TypedTx(tenantPool{pool}, book),
+		"sql": outbox.TypedSQLTx(sqlDB, func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, _ any) error {
+			_, err := tx.ExecContext(ctx, stepBook)
+			return err
+		}),
+		"own": outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+			return pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+				if err := outbox.Complete(ctx, tx); err != nil {
+					return err
+				}
+				return book(ctx, tx, e, nil)
+			})
+		}),
+	}
+}
+
+// TestRoundTripsOfATransaction counts the requests on the handler's own connection.
+func TestRoundTripsOfATransaction(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		handler  string
+		mode     pgx.QueryExecMode
+		poolSize int32
+		pooler   bool
+		want     int64
+	}{
+		{"pgx", pgx.QueryExecModeCacheStatement, 2, false, 3},
+		{"pgx", pgx.QueryExecModeCacheStatement, 1, false, 3}, // no connection is reserved
+		{"pgx", pgx.QueryExecModeCacheDescribe, 2, true, 3},
+		{"pgx", pgx.QueryExecModeExec, 2, true, 3},
+		{"pgx", pgx.QueryExecModeSimpleProtocol, 2, true, 3},
+		{"pgx", pgx.QueryExecModeDescribeExec, 2, true, 4},
+		{"custom", pgx.QueryExecModeCacheStatement, 2, false, 5},
+		{"sql", pgx.QueryExecModeCacheStatement, 1, false, 4},
+		{"own", pgx.QueryExecModeCacheStatement, 2, false, 4},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			t.Parallel()
+			const events = 3 // The first one prepares the statements.
+			db := pgtest.Database(t)
+			db.Exec(t, "CREATE TABLE effect (event BIGINT)")
+			backlog(t, db, "Paid", events)
+			name := pgx.Identifier{db.Pool.Config().ConnConfig.Database}.Sanitize()
+			db.Exec(t, "ALTER DATABASE "+name+" SET default_transaction_isolation = serializable")
+			address := db.URL
+			if c.pooler {
+				address = db.PgBouncer(t).URL
+			}
+			var requests atomic.Int64
+			pool := poolOf(t, address, c.poolSize, func(config *pgxpool.Config) {
+				config.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
+				config.ConnConfig.DefaultQueryExecMode = c.mode
+				dial := config.ConnConfig.DialFunc
+				config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+					conn, err := dial(ctx, network, address)
+					return countingConn{conn, &requests}, err
+				}
+			})
+
+			w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Concurrency: 1, Retry: dispatch.Ladder(never)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			w.Use(func(next outbox.Handler) outbox.Handler {
+				return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+					requests.Store(0)
+					return next.Handle(ctx, e)
+				})
+			})
+			w.Subscribe("Paid", "ledger", transactionalHandlers(t, pool)[c.handler], outbox.Transactional())
+			_, err = w.Drain(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := requests.Load(); got != c.want {
+				t.Errorf("the last event took %d round trips, want %d", got, c.want)
+			}
+			eventually(t, db.Pool, events, fmt.Sprint("published_at IS NOT NULL AND (SELECT count(*) FROM effect) = ", events))
+		})
+	}
+}
