@@ -98,6 +98,24 @@ BEGIN
             SELECT m.namespace INTO namespace FROM events.outbox_meta m;
             RETURN;
         END IF;$q$);
+    -- events.publish does the work of events.aggregate_id itself, which saves a call and a second
+    -- test for a UUID. The masks set the version and the variant; varbit_send begins with a length.
+    EXECUTE replace(replace(replace(
+        pg_get_functiondef('events.publish(text,text,text,jsonb,int,text,text,text)'::regprocedure),
+        'UUID := events.aggregate_id(aggregate_type, aggregate_id);', 'UUID; hashed_key TEXT;'),
+        'CASE WHEN about::text <> lower(publish.aggregate_id) THEN publish.aggregate_id END', 'hashed_key'),
+        'BEGIN', $q$BEGIN
+    IF translate(aggregate_id, '123456789abcdefABCDEF', repeat('0', 21))
+        = '00000000-0000-0000-0000-000000000000' COLLATE "C"
+    THEN
+        about := aggregate_id::uuid;
+    ELSE
+        hashed_key := aggregate_id;
+        about := encode(substring(varbit_send(
+            ('x' || encode(sha256(decode('5f247d1b53064155b2347b437821234e', 'hex')
+                || convert_to(aggregate_type || '/' || aggregate_id, 'UTF8')), 'hex'))::bit(128)
+            & x'ffffffffffff0fff3fffffffffffffff' | x'00000000000080008000000000000000') FROM 5), 'hex')::uuid;
+    END IF;$q$);
     -- A DELETE skips the backlog of a dropped type.
     EXECUTE replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
         'NOT EXISTS (SELECT FROM events.outbox_owed)',
@@ -349,6 +367,11 @@ BEGIN
         $q$IF EXISTS (SELECT FROM events.outbox_subscriber$q$);
     EXECUTE regexp_replace(pg_get_functiondef('events.outbox_complete'::regproc),
         'AND [(]extract.*?END IF;', 'ORDER BY o.id OFFSET 0) THEN');
+    EXECUTE replace(replace(regexp_replace(
+        pg_get_functiondef('events.publish(text,text,text,jsonb,int,text,text,text)'::regprocedure),
+        'BEGIN.*?END IF;', 'BEGIN'),
+        'UUID; hashed_key TEXT;', 'UUID := events.aggregate_id(aggregate_type, aggregate_id);'),
+        'hashed_key', 'CASE WHEN about::text <> lower(publish.aggregate_id) THEN publish.aggregate_id END');
     -- Earlier migrations take a role that may delete subscribers for an operator.
     FOR worker IN
         SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
