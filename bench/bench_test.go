@@ -22,7 +22,6 @@ func BenchmarkCosts(b *testing.B)        { run(b, "Costs") }
 func BenchmarkIdle(b *testing.B)         { run(b, "Idle") }
 func BenchmarkRest(b *testing.B)         { run(b, "Rest") }
 func BenchmarkMemory(b *testing.B)       { run(b, "Memory") }
-func BenchmarkGroups(b *testing.B)       { run(b, "Groups") }
 func BenchmarkDown(b *testing.B)         { runEach(b, measure.Down(eventsOr(b, 1_000_000))) }
 func BenchmarkAged(b *testing.B)         { runEach(b, measure.Aged(eventsOr(b, 10_000_000))) }
 

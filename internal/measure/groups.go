@@ -17,51 +17,6 @@ func inGroup(name string) Option {
 	}
 }
 
-// idleGroups compares the latency of three groups with the latency of a single group. Each delivery
-// to a group is one sample.
-func idleGroups(ctx context.Context, t *trial) ([]Figure, error) {
-	var arms []*latencyArm
-	for _, groups := range [][]string{{"a", "b", "c"}, {"a"}} {
-		a, db, err := latency{}.newArm(ctx, t, migrations.NotifyGated)
-		if err != nil {
-			return nil, err
-		}
-		if err := a.startGroups(ctx, t, db, 0, groups...); err != nil {
-			return nil, err
-		}
-		arms = append(arms, a)
-	}
-	err := oneByOne(ctx, t.budget, arms...)
-	return percentiles(arms[0].fromCommit, arms[1].fromCommit), err
-}
-
-// startGroups starts a worker for each group. Arrivals are only recorded for ids above backlog.
-func (a *latencyArm) startGroups(ctx context.Context, t *trial, db *Database, backlog int, groups ...string) error {
-	for n, group := range groups {
-		arrived := a.arrivals
-		if n > 0 {
-			arrived = newArrivals()
-			a.others = append(a.others, arrived)
-		}
-		w, err := startWorker(ctx, db, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
-			if e.ID > int64(backlog) {
-				arrived.add(e.ID)
-			}
-			return nil
-		}), inGroup(group))
-		if err != nil {
-			return err
-		}
-		t.atEnd(w.stop)
-		if err := w.waitReady(ctx); err != nil {
-			return err
-		}
-		earlier := a.settled
-		a.settled = func(ctx context.Context) error { return errors.Join(earlier(ctx), w.waitUntil(ctx, w.settled)) }
-	}
-	return nil
-}
-
 // Down returns a workload in which one group is stopped while another handles the given number of
 // events. It measures the running group's latency, and then how fast the stopped group catches up.
 func Down(events int) Workload {
@@ -111,7 +66,7 @@ func (d down) startFloor(ctx context.Context, t *trial) (*latencyArm, error) {
 	if err := db.preloadPublished(ctx, int(d)); err != nil {
 		return nil, err
 	}
-	return a, a.startGroups(ctx, t, db, int(d), "running")
+	return a, a.start(ctx, t, db, int64(d), inGroup("running"))
 }
 
 // startBesideStopped registers one group and stops it, inserts the backlog, and starts a second
@@ -131,7 +86,7 @@ func (d down) startBesideStopped(ctx context.Context, t *trial) (*latencyArm, *D
 	if _, err := db.preload(ctx, drain{bytes: 20, aggregates: 100_000, events: int(d)}, 0); err != nil {
 		return nil, nil, err
 	}
-	return a, db, a.startGroups(ctx, t, db, int(d), "running")
+	return a, db, a.start(ctx, t, db, int64(d), inGroup("running"))
 }
 
 // catchUp runs the stopped group in a child process, and measures it until all events are marked as

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -21,13 +22,13 @@ func idle(ctx context.Context, t *trial) ([]Figure, error) {
 		return nil, err
 	}
 	debug.FreeOSMemory() // Keep the garbage of earlier workloads out of the measurement.
-	if err := wait(ctx, t.budget/4); err != nil {
+	if err := pause.For(ctx, t.budget/4); err != nil {
 		return nil, err
 	}
 	began := time.Now()
 	statements := w.statements.n.Load()
 	cpu := processTime()
-	if err := wait(ctx, t.budget*3/4); err != nil {
+	if err := pause.For(ctx, t.budget*3/4); err != nil {
 		return nil, err
 	}
 	took := time.Since(began).Seconds()
@@ -36,13 +37,4 @@ func idle(ctx context.Context, t *trial) ([]Figure, error) {
 		figures = append(figures, Figure{Unit: "cpu-%", Value: 100 * (processTime() - cpu).Seconds() / took})
 	}
 	return figures, nil
-}
-
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -41,7 +41,7 @@ type latencyArm struct {
 	others     []*arrivals                 // the arrivals of any additional groups
 	wake       func()                      // called after each commit
 	settled    func(context.Context) error // waits until all delivered events are settled
-	complete   bool                        // false for the floor, which may miss events
+	worker     *worker                     // nil for the floor, which may miss events
 
 	fromDue    *durations // latencies from the time at which each event was due
 	fromCommit *durations // latencies from the acknowledgement of each commit
@@ -61,6 +61,9 @@ func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
 	worker, _, err := l.startWorker(ctx, t, nil)
 	if err != nil {
 		return nil, err
+	}
+	if l.wakes == woken {
+		worker.wake = worker.worker.Wake
 	}
 	floor, err := l.startFloor(ctx, t)
 	if err != nil {
@@ -87,20 +90,24 @@ func (l latency) startWorker(ctx context.Context, t *trial, option Option) (*lat
 	if err != nil {
 		return nil, nil, err
 	}
+	return a, db, a.start(ctx, t, db, 0, option)
+}
+
+// start starts the arm's worker. Arrivals are only recorded for ids above backlog.
+func (a *latencyArm) start(ctx context.Context, t *trial, db *Database, backlog int64, option Option) error {
 	w, err := startWorker(ctx, db, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
-		a.arrivals.add(e.ID)
+		if e.ID > backlog {
+			a.arrivals.add(e.ID)
+		}
 		return nil
 	}), option)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	t.atEnd(w.stop)
-	a.complete = true
+	a.worker = w
 	a.settled = func(ctx context.Context) error { return w.waitUntil(ctx, w.settled) }
-	if l.wakes == woken {
-		a.wake = w.Wake
-	}
-	return a, db, w.waitReady(ctx)
+	return w.waitReady(ctx)
 }
 
 // startFloor starts a session that only reads new events. It is woken the same way as the worker.
@@ -235,7 +242,7 @@ func (a *latencyArm) publishBySchedule(ctx context.Context, dues []time.Duration
 	for i, event := range events {
 		due := start.Add(dues[i])
 		at, arrived := a.arrivals.lookup(event.id)
-		if !arrived && event.id != 0 && a.complete {
+		if !arrived && event.id != 0 && a.worker != nil {
 			at, err = a.arrivals.wait(ctx, event.id)
 			if err != nil {
 				return err

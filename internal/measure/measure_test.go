@@ -210,12 +210,10 @@ func once(d drain) workload {
 
 func TestPublish(t *testing.T) {
 	t.Parallel()
-	for _, apart := range []bool{false, true} {
-		all := figures(t, 500*time.Millisecond, publish{sessions: 3, apart: apart}.run)
-		compared(t, all, "commits/s", "p50-us", "p99-us")
-		if all["always-commits/s"].Value <= 0 || all["ratio-always"].Value <= 0 {
-			t.Errorf("%+v", all)
-		}
+	all := figures(t, 500*time.Millisecond, publish{sessions: 3}.run)
+	compared(t, all, "commits/s", "p50-us", "p99-us")
+	if all["always-commits/s"].Value <= 0 || all["ratio-always"].Value <= 0 {
+		t.Errorf("%+v", all)
 	}
 	compared(t, figures(t, 100*time.Millisecond, publishBatch(10).run), "events/s")
 }
@@ -274,13 +272,6 @@ func TestSubscribers(t *testing.T) {
 	t.Parallel()
 	all := figures(t, 0, fanOut{3, drain{events: 500, aggregates: 10, bytes: 20}}.run)
 	positive(t, all, "cpu-us", "worker-cpu-us", "server-cpu-us", "events/s")
-}
-
-func TestGroups(t *testing.T) {
-	t.Parallel()
-	if f := figures(t, 100*time.Millisecond, idleGroups)["samples"]; f.Floor == 0 || f.Value != 3*f.Floor {
-		t.Errorf("three groups must have three deliveries for each of the floor: %+v", f)
-	}
 }
 
 func TestDown(t *testing.T) {

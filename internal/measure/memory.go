@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -45,7 +46,7 @@ func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := wait(ctx, t.budget/2); err != nil {
+	if err := pause.For(ctx, t.budget/2); err != nil {
 		return nil, err
 	}
 	blocked, err := p.mebibytes("VmRSS")
@@ -55,7 +56,7 @@ func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err := p.release(); err != nil {
 		return nil, err
 	}
-	if err := wait(ctx, t.budget/2); err != nil {
+	if err := pause.For(ctx, t.budget/2); err != nil {
 		return nil, err
 	}
 	if m.repeated > 0 {

@@ -64,7 +64,6 @@ func Plan() []Workload {
 		{Name: "Drain/published=1000000/open-writer", Budget: 60 * second, run: hindered{1_000_000, openWriter}.run},
 
 		{Name: "Publish/sessions=1", Budget: 18 * second, Share: 3, run: publish{sessions: 1}.run},
-		{Name: "Publish/sessions=1/apart", Budget: 18 * second, run: publish{sessions: 1, apart: true}.run},
 		{Name: "Publish/sessions=16", Budget: 18 * second, Share: 3, publishers: 16, run: publish{sessions: 16}.run},
 		{Name: "Publish/sessions=64", Budget: 18 * second, Share: 3, publishers: 64, run: publish{sessions: 64}.run},
 
@@ -72,8 +71,6 @@ func Plan() []Workload {
 		{Name: "PublishBatch/events=10", Budget: 3 * second, Share: 0.5, run: publishBatch(10).run},
 		{Name: "PublishBatch/events=100", Budget: 3 * second, Share: 0.5, run: publishBatch(100).run},
 		{Name: "PublishBatch/events=1000", Budget: 3 * second, run: publishBatch(1000).run},
-
-		{Name: "Groups/idle", Budget: 12 * second, run: idleGroups},
 
 		{Name: "Idle", Budget: 20 * second, Share: 3, run: idle},
 		{Name: "Rest", Budget: 64 * second, run: rest},

@@ -92,10 +92,7 @@ type publishArm struct {
 func (a *publishArm) rate() float64 { return Median(a.rates) }
 
 // publish measures the outbox's overhead for sessions that publish one event per transaction.
-type publish struct {
-	sessions int
-	apart    bool // whether the worker runs in a child process
-}
+type publish struct{ sessions int }
 
 func (p publish) run(ctx context.Context, t *trial) ([]Figure, error) {
 	arm := func(mode migrations.NotifyMode) *publishArm {
@@ -167,7 +164,7 @@ func takeTurns(ctx context.Context, t *trial, p publish, arms ...*publishArm) er
 	length := t.budget / time.Duration(slices*len(arms))
 	for range slices {
 		for _, a := range arms {
-			if err := a.runSlice(ctx, &trial{server: t.server, budget: length}, db, conns, p.apart); err != nil {
+			if err := a.runSlice(ctx, &trial{server: t.server, budget: length}, db, conns); err != nil {
 				return err
 			}
 		}
@@ -176,20 +173,12 @@ func takeTurns(ctx context.Context, t *trial, p publish, arms ...*publishArm) er
 }
 
 // runSlice publishes in all sessions as fast as possible, while a worker delivers the events.
-func (a *publishArm) runSlice(ctx context.Context, t *trial, db *Database, conns []*pgx.Conn, apart bool) (err error) {
+func (a *publishArm) runSlice(ctx context.Context, t *trial, db *Database, conns []*pgx.Conn) (err error) {
 	defer func() { err = errors.Join(err, t.end()) }()
 	if err := db.setNotify(ctx, a.mode); err != nil {
 		return err
 	}
-	if apart {
-		var worker *process
-		worker, err = t.process(ctx, db)
-		if err == nil {
-			err = worker.release()
-		}
-	} else {
-		_, err = t.worker(ctx, db, outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
-	}
+	_, err = t.worker(ctx, db, outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 	if err != nil {
 		return err
 	}

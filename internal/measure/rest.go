@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 // rest measures the server load of a worker that has delivered one event and is then idle. WAL is
@@ -26,7 +28,7 @@ func rest(ctx context.Context, t *trial) ([]Figure, error) {
 	var transactions, wal, ids [2]float64
 	var at [2]time.Time
 	for i := range at {
-		if err := wait(ctx, t.budget/2); err != nil {
+		if err := pause.For(ctx, t.budget/2); err != nil {
 			return nil, err
 		}
 		err := observer.QueryRow(ctx, `

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -175,7 +176,7 @@ func (d *Database) waitPublished(ctx context.Context) error {
 		if !pending {
 			return nil
 		}
-		if err := wait(ctx, 10*time.Millisecond); err != nil {
+		if err := pause.For(ctx, 10*time.Millisecond); err != nil {
 			return context.Cause(ctx)
 		}
 	}

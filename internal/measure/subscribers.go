@@ -1,8 +1,5 @@
 package measure
 
-// tools/bench-compare.sh copies this file into older commits, so it may only use identifiers that
-// exist in the last release.
-
 import (
 	"context"
 	"errors"
