@@ -140,14 +140,15 @@ stress: ## look for lost wake-ups, for minutes (STRESS=5m), and for repetitions 
 bench: ## measure, in lines for benchstat; about an hour (BENCH=Latency COUNT=10)
 	go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -count $(COUNT) -timeout 0 ./bench
 
-bench/compare: ## measure in turn with an older commit, and print medians and ratios (REF=d6a5c46 BENCH=Subscribers ROUNDS=3)
-	@tools/bench-compare.sh '$(REF)' '$(value BENCH)' '$(ROUNDS)'
+bench/compare: ## measure in turn with an older commit, and print medians and ratios (REF=main BENCH=Subscribers ROUNDS=3)
+	@go run ./bench/table -ref '$(REF)' -bench '$(value BENCH)' -rounds '$(ROUNDS)'
 
-bench/table: ## print medians for rows of docs/performance.md (ROWS='idle steady' ROUNDS=5 PROFILE=cpu.prof)
-	@go run ./bench/table -rounds '$(ROUNDS)' -profile '$(PROFILE)' $(ROWS)
+bench/table bench/report: FOR = 0
+bench/table: ## print medians for rows of docs/performance.md, or compare them with a commit (ROWS='typed tx' ROUNDS=5 FOR=3s REF=main PROFILE=cpu.prof ARGS=-test.v)
+	@go run ./bench/table -rounds '$(ROUNDS)' -for '$(FOR)' -ref '$(REF)' -profile '$(PROFILE)' -args '$(ARGS)' $(ROWS)
 
-bench/report: ## the same, written into that page; all rows take about an hour (ROWS='idle steady')
-	@go run ./bench/table -write -rounds '$(ROUNDS)' $(ROWS)
+bench/report: ## the same, written into that page; all rows take over an hour (ROWS='idle steady')
+	@go run ./bench/table -write -rounds '$(ROUNDS)' -for '$(FOR)' $(ROWS)
 
 bench/costs: ## measure what each index and trigger costs an insert and a mark; about 2 minutes
 	@$(MAKE) --no-print-directory bench BENCH=Costs
@@ -156,8 +157,8 @@ bench/debezium: ROUNDS = 3
 bench/debezium: jars ## measure `outbox run` beside Debezium; about 10 minutes (ROUNDS=3 RELAYS='outbox tuned old=bin/outbox-old' PROFILE=cpu)
 	go test -vet=off -run '^$$' -bench '^BenchmarkDebezium$$' -benchtime 1x -timeout 0 ./bench -args -rounds='$(ROUNDS)' -relays='$(RELAYS)' -relay-profile='$(PROFILE)'
 
-bench/peers: ## measure other libraries beside it, in a module of its own (BENCH=Latency ROUNDS=3)
-	cd bench/peers && GOWORK=off go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 0 . -args -rounds=$(ROUNDS)
+bench/peers: ## measure other libraries beside it, in a module of its own (BENCH=Latency ROUNDS=3 ARGS=-test.v)
+	cd bench/peers && GOWORK=off go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 0 . -args -rounds=$(ROUNDS) $(ARGS)
 
 # These tools spend much of their time collecting garbage.
 lint build/checks: export GOGC = 400

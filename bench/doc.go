@@ -3,11 +3,23 @@
 //	make bench/table ROWS='idle drain'              # medians, for rows of docs/performance.md
 //	make bench/report ROWS='idle drain'             # the same, written into that page
 //	make bench BENCH=Latency COUNT=10               # any benchmark, in lines for benchstat
-//	make bench/compare REF=main BENCH=Subscribers   # in turn with an older commit
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
 // OUTBOX_BENCH_EVENTS changes the number of events of Subscribers, Down, Aged and Console.
+//
+// # Comparing commits
+//
+//	make bench/table REF=main ROWS='typed tx' ROUNDS=3 FOR=3s
+//	make bench/compare REF=main BENCH=Subscribers
+//
+// Both run the commit REF and the working tree in turn, and print both medians and their ratio.
+// bench/table leaves out the other libraries, and ends each row with the figures of the page. It
+// builds both sides with the working tree's benchmarks, so REF must have the API that they use.
+// bench/compare runs each side's own benchmarks of this package.
+//
+// FOR shortens the rounds, except those of rest and snapshot. ARGS passes flags to the benchmarks
+// of bench/table: ARGS=-for=2m shortens snapshot too.
 //
 // # Profiles
 //
@@ -15,7 +27,7 @@
 //	go tool pprof -top -tagfocus side=outbox cpu.prof
 //
 // The tag leaves out floors, peers, publishers and the runtime's own threads. Under load, as in
-// steady and publishers, the worker has its own process, and writes cpu.prof.defaults.prof.
+// steady and publishers, the worker has its own process, and writes cpu.prof.SETTINGS.prof.
 //
 // # Floor and ratio
 //
@@ -61,11 +73,6 @@
 // the worker and of its sessions on the server, until the last event is marked as published. The
 // server must run on the same machine, under Linux.
 //
-// # Groups
-//
-// Latency/idle of three groups on one outbox. The delivery to each group counts. The floor is one
-// group. All workers share a process.
-//
 // # Down
 //
 // One group is stopped while another one handles a million events. p50-us is the idle latency of
@@ -107,10 +114,6 @@
 // and its worker polls. always-commits/s is the rate with a NOTIFY in every transaction: those
 // commits wait for each other, because NOTIFY takes a lock of the whole server. p50-us is the time
 // of a COMMIT.
-//
-// With sessions=1/apart the worker runs in a separate process, on the same cores. If that ratio is
-// better than the ratio of sessions=1, the difference is the cost of sharing a process with a busy
-// worker. The remaining overhead is an upper bound on the cost of the trigger.
 //
 // # PublishBatch
 //

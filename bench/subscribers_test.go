@@ -1,7 +1,5 @@
 package bench
 
-// tools/bench-compare.sh copies this file into older commits that do not have it.
-
 import (
 	"os"
 	"strconv"

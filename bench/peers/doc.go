@@ -23,6 +23,15 @@
 // alternate. Ignore the ns/op column, which is the duration of a whole measurement. A percentile is
 // omitted if there are too few samples for any to lie above it.
 //
+//	Typed          orders of 1.5 kB at random times, decoded into a struct
+//	TypedFar       Typed at 1,000 events a second, with 2 ms between consumer and database
+//	TypedDrain     Drain of 20,000 orders
+//	Tx, TxFar      Drain, and Typed at 50 events a second, until the handler's row is committed
+//	Fleet          Typed with many groups and replicas; see below
+//	Function       the server's CPU time for events.publish and for a direct insert
+//
+// The other benchmarks have events of 20 bytes:
+//
 //	Latency        one event at a time, from the acknowledgement of its commit to its handler
 //	Steady         events at a fixed rate from eight connections, from the time that each was due
 //	Replicas       Steady at 3,000 events a second, with three processes that share them
@@ -44,9 +53,25 @@
 //	cpu-publisher           in the publishers' process, which also runs the proxy of Far
 //	cpu-publisher-sessions  in their sessions on the server
 //	cpu-publishing          the sum of those two
+//	commits/s               the rate that the publishers achieved
+//	connections             the consumers' sessions at the end
+//	connects/s              new sessions; the CPU time of sessions that have ended is not counted
+//	ping-p50-us             the measured round trip of a distant consumer
 //	steal-%                 the time that the host gave to other machines: distrust such a round
 //
 // CPU time needs Linux, and that of sessions a server on the same machine.
+//
+// With ARGS=-test.v, these benchmarks also print the consumers' statements by name, with counts and
+// execution times. That needs pg_stat_statements, which a private server loads if it is installed.
+//
+// # Fleet
+//
+//	make bench/peers BENCH=Fleet/round/outbox ROUNDS=1 ARGS='-groups=1 -replicas=3 -for=4s -test.v'
+//
+// Fleet has three phases. The first publishes 50 events a second. The units of the second begin
+// with idle-, and are measured after a pause (-rest). Those of the third begin with overload-: the
+// publishers attempt 1,000 events a second (-offered), and overload-events/s counts the events that
+// the average group handles meanwhile. The server must allow about 250 connections.
 //
 // The README of this folder says how each peer was configured and why, what each does that the
 // others do not, and what a figure does not mean.

@@ -24,6 +24,11 @@ func measureFunction(b *testing.B, c candidate) {
 	if !cputime.IsSession(pid, conn.Config().Database) {
 		b.Skip("CPU time needs Linux and a local server")
 	}
+	// The CPU time of a flush depends on the disk, and would hide the difference.
+	_, err := conn.Exec(b.Context(), "SET synchronous_commit = off")
+	if err != nil {
+		b.Fatal(err)
+	}
 	data, err := typed.encode(0)
 	if err != nil {
 		b.Fatal(err)

@@ -16,7 +16,11 @@ const (
 // BenchmarkPublishers measures what publishing costs while a consumer is at work: see the package's
 // documentation.
 func BenchmarkPublishers(b *testing.B) {
-	takeTurns(b, slices.Concat(bareTables, candidates()), measurePublishers)
+	floors := bareTables
+	if *onlyTuned {
+		floors = floors[:1] // The page has no figure of the other.
+	}
+	takeTurns(b, slices.Concat(floors, candidates()), measurePublishers)
 }
 
 // BenchmarkBatched is BenchmarkPublishers with each event and its COMMIT in one round trip.

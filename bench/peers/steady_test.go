@@ -3,6 +3,7 @@ package peers
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -36,21 +37,21 @@ func evenly(rate int) schedule {
 	}
 }
 
-// randomly schedules rate events a second as a Poisson process, the same for every candidate. A
+// randomly schedules rate events a second at independent random times, the same for every
+// candidate. The times repeat after four seconds, so that even a short round has the exact rate. A
 // late event is due now, so a round ends on time even if the publishers cannot keep up.
 func randomly(rate int) schedule {
-	var offsets [steadyPublishers]time.Duration
-	var sources [steadyPublishers]*rand.Rand
-	for i := range sources {
-		sources[i] = rand.New(rand.NewPCG(uint64(i), 1))
+	const cycle = 4 * time.Second
+	random := rand.New(rand.NewPCG(1, 1))
+	offsets := make([]time.Duration, rate*int(cycle/time.Second))
+	for i := range offsets {
+		offsets[i] = time.Duration(random.Int64N(int64(cycle)))
 	}
-	mean := float64(steadyPublishers*time.Second) / float64(rate)
+	slices.Sort(offsets)
 	return func(began time.Time, publisher, n int) time.Time {
-		if n == 0 {
-			offsets[publisher] = 0
-		}
-		offsets[publisher] += time.Duration(sources[publisher].ExpFloat64() * mean)
-		return began.Add(max(offsets[publisher], time.Since(began)))
+		event := n*steadyPublishers + publisher
+		due := time.Duration(event/len(offsets))*cycle + offsets[event%len(offsets)]
+		return began.Add(max(due, time.Since(began)))
 	}
 }
 

@@ -19,6 +19,23 @@ type line struct {
 
 func newLine(label string, cells ...cell) line { return line{label: label, cells: cells} }
 
+// orDash makes l optional. CPU times need Linux and a local server, and counts of statements need
+// pg_stat_statements.
+func (l line) orDash() line {
+	l.optional = true
+	return l
+}
+
+// missing stands for a figure that was not measured.
+const missing = "–"
+
+func number(value float64) string {
+	if math.IsNaN(value) || math.IsInf(value, 0) {
+		return missing
+	}
+	return report.Number("", value)
+}
+
 // cell computes the value of one table cell.
 type cell func(results) float64
 
@@ -49,15 +66,11 @@ func (row row) fill(r results) (lines []string, err error) {
 		text := row.head(l)
 		for _, c := range l.cells {
 			if c != nil {
-				value := c(r)
-				switch {
-				case !math.IsNaN(value) && !math.IsInf(value, 0):
-					text += report.Number("", value)
-				case l.optional:
-					text += "–"
-				default:
+				figure := number(c(r))
+				if figure == missing && !l.optional {
 					return nil, fmt.Errorf("no figure for %q: the benchmark was skipped, or had too few samples", l.label)
 				}
+				text += figure
 			}
 			text += "|"
 		}

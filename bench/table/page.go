@@ -16,9 +16,9 @@ const (
 	chartFile = "docs/performance.svg"
 	// readmeFile repeats a few lines of the page.
 	readmeFile = "README.md"
-	// machineHead is the prefix of the line that describes the hardware.
+	// machineHead is the prefix of a line that describes the hardware for the tables below it.
 	machineHead = "Last run: "
-	// peersHead is the header of the table that the chart shows.
+	// peersHead is the header of the tables with all libraries. The chart shows the first.
 	peersHead = "|row|Outbox|River|watermill-sql|"
 )
 
@@ -42,32 +42,33 @@ func writePage(lines []string, machine string) error {
 	)
 }
 
-// refreshQuotes returns readme with new figures. Each of lines replaces the table line that has the
+// refreshQuotes returns text with new figures. Each of lines replaces the table line that has the
 // same first cell, if there is one.
-func refreshQuotes(readme string, lines []string) string {
+func refreshQuotes(text string, lines []string) string {
 	for _, line := range lines {
 		quote := regexp.MustCompile(`(?m)^\|` + regexp.QuoteMeta(cellsOf(line)[0]) + `\|.*$`)
-		readme = quote.ReplaceAllLiteralString(readme, line)
+		text = quote.ReplaceAllLiteralString(text, line)
 	}
-	return readme
+	return text
 }
 
 // update returns page with a new description of the hardware. Each of lines replaces the table line
 // that has the same first cell.
 func update(page string, lines []string, machine string) (string, error) {
-	byHead := map[string]string{machineHead: machineHead + machine}
 	for _, line := range lines {
-		byHead["|"+cellsOf(line)[0]+"|"] = line
-	}
-	for head, line := range byHead {
+		head := "|" + cellsOf(line)[0] + "|"
 		if n := strings.Count(page, "\n"+head); n != 1 {
 			return "", fmt.Errorf("%s has %d lines that begin with %q, want 1", pageFile, n, head)
 		}
-		before, rest, _ := strings.Cut(page, "\n"+head)
-		_, after, _ := strings.Cut(rest, "\n")
-		page = before + "\n" + line + "\n" + after
+		before, _, _ := strings.Cut(page, "\n"+head)
+		start := strings.LastIndex(before, machineHead)
+		if start < 0 {
+			return "", fmt.Errorf("%s has no %q above %q", pageFile, machineHead, head)
+		}
+		_, after, _ := strings.Cut(page[start:], "\n")
+		page = page[:start] + machineHead + machine + "\n" + after
 	}
-	return page, nil
+	return refreshQuotes(page, lines), nil
 }
 
 func cellsOf(line string) []string { return strings.Split(strings.Trim(line, "|\r\n"), "|") }

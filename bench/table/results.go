@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/internal/measure"
-	"github.com/outbox/outbox/internal/measure/report"
 )
 
 // results holds a benchmark's values, one per round. A key is a unit, such as "p50-us". For
@@ -21,8 +20,9 @@ type results map[string][]float64
 // suffix that go test appends.
 var candidate = regexp.MustCompile(`/peer=([^/]+)/settings=(.+?)(-\d+)?$`)
 
-// parseResults reads the output of go test -bench.
-func parseResults(output string) results {
+// parseResults reads the output of go test -bench. With byName, the benchmark's name follows each
+// unit.
+func parseResults(output string, byName bool) results {
 	r := results{}
 	for line := range strings.Lines(output) {
 		if !strings.HasPrefix(line, "Benchmark") {
@@ -32,6 +32,8 @@ func parseResults(output string) results {
 		suffix := ""
 		if m := candidate.FindStringSubmatch(fields[0]); m != nil {
 			suffix = " " + m[1] + "/" + m[2]
+		} else if byName {
+			suffix = " " + strings.TrimPrefix(fields[0], "Benchmark")
 		}
 		for i := 3; i < len(fields); i += 2 {
 			if value, err := strconv.ParseFloat(fields[i-1], 64); err == nil && fields[i] != "ns/op" {
@@ -50,16 +52,23 @@ func (r results) median(key string) float64 {
 	return measure.Median(r[key])
 }
 
+// span returns the range of all rounds.
+func (r results) span(key string) string {
+	if len(r[key]) == 0 {
+		return missing
+	}
+	return number(slices.Min(r[key])) + " to " + number(slices.Max(r[key]))
+}
+
 // String lists each median with its range, and then every round.
 func (r results) String() string {
 	var b strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(r)) {
 		var rounds []string
 		for _, value := range r[key] {
-			rounds = append(rounds, report.Number("", value))
+			rounds = append(rounds, number(value))
 		}
-		fmt.Fprintf(&b, "  %-48s %10s   (%s to %s)   %s\n", key, report.Number("", r.median(key)),
-			report.Number("", slices.Min(r[key])), report.Number("", slices.Max(r[key])), strings.Join(rounds, " "))
+		fmt.Fprintf(&b, "  %-48s %10s   (%s)   %s\n", key, number(r.median(key)), r.span(key), strings.Join(rounds, " "))
 	}
 	return b.String()
 }

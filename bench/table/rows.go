@@ -20,6 +20,7 @@ type row struct {
 	name       string
 	module     module
 	benchmark  string
+	pattern    string        // replaces benchmark for -bench, and may match several
 	length     time.Duration // the duration of a round; 0 means until the backlog is drained
 	once       bool          // whether to run a single round, regardless of -rounds
 	autovacuum bool          // whether autovacuum is on; for bench/peers it always is
@@ -40,14 +41,47 @@ const (
 // determine the p99.
 const underLoad = 10 * time.Second
 
+// short is the duration of a round with real events: 200 of them at the lowest rate.
+const short = 4 * time.Second
+
 var allRows = []row{
-	latency("latency", "Latency", 2*time.Second),
+	typed(50),
+	typed(1000, newLine("p50 ÷ watermill-sql's", ratio("deliver-p50-us outbox/typed", "deliver-p50-us watermill-sql/typed"))),
+	{name: "typed-backlog", module: peers, benchmark: "TypedDrain", lines: []line{
+		inScene("typed", "events/s", "events/s"),
+		newLine("rate ÷ watermill-sql's", ratio("events/s outbox/typed", "events/s watermill-sql/typed")),
+		newLine("`published_at`/s", median("published/s outbox/typed")),
+	}},
+	{name: "far-typed", module: peers, benchmark: "TypedFar", length: short, lines: []line{
+		inScene("typed-far", "commit to handler, p50, ms", "deliver-p50-us"),
+		inScene("typed-far", "measured round trip, ms", "ping-p50-us"),
+		newLine("p50 in measured round trips", ratio("deliver-p50-us outbox/typed-far", "ping-p50-us outbox/typed-far")),
+	}},
+	tx("tx", "Tx", inScene("tx", "round trips per event", "round-trips")),
+	tx("tx-far", "TxFar", inScene("tx-far", "measured round trip, ms", "ping-p50-us")),
+	{name: "fleet", module: peers, benchmark: "Fleet", length: short, lines: []line{
+		inScene("fleet", "idle, statements/s", "idle-statements/s").orDash(),
+		inScene("fleet", "idle, connections", "idle-connections"),
+		inScene("fleet", "idle, server CPU, % of a core", "idle-cpu-worker-sessions-%").orDash(),
+		inScene("fleet", "at 50/s, statements per event", "statements/event").orDash(),
+		inScene("fleet", "at 50/s, with the transaction, p50, ms", "p50-us"),
+		inScene("fleet", "at 50/s, with the transaction, p99, ms", "p99-us"),
+		inScene("fleet", "sustained events/s", "overload-events/s"),
+		newLine("sustained rate ÷ River's", ratio("overload-events/s outbox/fleet", "overload-events/s river/fleet")),
+	}},
+	{name: "sql-publish", module: peers, benchmark: "Function", lines: []line{
+		newLine("server CPU ÷ a direct insert, UUID key", ratio("cpu-uuid"+ours, "cpu-insert"+ours)),
+		newLine("server CPU ÷ a direct insert, numeric key", ratio("cpu-number"+ours, "cpu-insert"+ours)),
+	}},
+	{name: "latency", module: peers, benchmark: "Latency", length: 2 * time.Second, lines: []line{
+		besidePeers("commit to handler, p50, ms", "p50-us"), besidePeers("commit to handler, p99, ms", "p99-us"),
+	}},
 	steady(100), steady(1000, cpuLines()...), steady(3000),
 	{name: "replicas", module: peers, benchmark: "Replicas", length: underLoad, lines: []line{
 		newLine("commit to handler, p50, ms", median("deliver-p50-us outbox/three-replicas")),
 	}},
 	{name: "far", module: peers, benchmark: "Far", length: underLoad, lines: []line{
-		newLine("commit to handler, p50, ms", median("deliver-p50-us outbox/far"), median("deliver-p50-us river/far"), median("deliver-p50-us watermill-sql/far")),
+		inScene("far", "commit to handler, p50, ms", "deliver-p50-us"),
 	}},
 	{name: "backlog", module: peers, benchmark: "Drain", lines: []line{
 		besidePeers("events/s", "events/s"),
@@ -90,12 +124,26 @@ var allRows = []row{
 	}},
 	{name: "snapshot", module: floors, benchmark: "Snapshot/group=unnamed", length: 10 * time.Minute, once: true, autovacuum: true, lines: []line{
 		byMinute("p50, ms", "p50-us"), byMinute("p99, ms", "p99-us"), byMinute("tables, MiB", "MiB"),
+		newLine("p99 of minute 10 ÷ minute 1", ratio("t10-p99-us", "t1-p99-us")),
 	}},
 }
 
-func latency(name, benchmark string, length time.Duration) row {
-	lines := []line{besidePeers("commit to handler, p50, ms", "p50-us"), besidePeers("commit to handler, p99, ms", "p99-us")}
-	return row{name: name, module: peers, benchmark: benchmark, length: length, lines: lines}
+func typed(rate int, more ...line) row {
+	lines := []line{
+		inScene("typed", "commit to handler, p50, ms", "deliver-p50-us"),
+		inScene("typed", "commit to handler, p99, ms", "deliver-p99-us"),
+		inScene("typed", "CPU of worker and server, µs per event", "cpu-consuming").orDash(),
+	}
+	return row{name: fmt.Sprint("typed-", rate), module: peers, benchmark: fmt.Sprint("Typed/rate=", rate), length: short, lines: append(lines, more...)}
+}
+
+func tx(name, benchmark string, more line) row {
+	return row{name: name, module: peers, benchmark: benchmark, length: short, lines: []line{
+		inScene(name, "events/s", "events/s"),
+		inScene(name, "commit to committed effect, p50, ms", "deliver-p50-us"),
+		newLine("rate ÷ River's", ratio("events/s outbox/"+name, "events/s river/"+name)),
+		more,
+	}}
 }
 
 func steady(rate int, more ...line) row {
@@ -109,18 +157,12 @@ func steady(rate int, more ...line) row {
 	return row{name: fmt.Sprint("steady-", rate), module: peers, benchmark: fmt.Sprint("Steady/rate=", rate), length: underLoad, lines: append(lines, more...)}
 }
 
-// cpuLines returns the lines for CPU time. They are optional, because they need Linux and a local
-// server.
 func cpuLines() []line {
-	lines := []line{
-		besidePeers("worker", "cpu-worker"),
-		besidePeers("the worker's server sessions", "cpu-worker-sessions"),
-		besidePeers("publisher, with its server session", "cpu-publishing"),
+	return []line{
+		besidePeers("worker", "cpu-worker").orDash(),
+		besidePeers("the worker's server sessions", "cpu-worker-sessions").orDash(),
+		besidePeers("publisher, with its server session", "cpu-publishing").orDash(),
 	}
-	for i := range lines {
-		lines[i].optional = true
-	}
-	return lines
 }
 
 func drain(name string, aggregates, events int) row {
@@ -135,6 +177,11 @@ func sink(name string) row {
 
 func besidePeers(label, unit string) line {
 	return newLine(label, median(unit+ours), median(unit+river), median(unit+watermill))
+}
+
+// inScene is besidePeers for candidates whose settings are named after a scene.
+func inScene(scene, label, unit string) line {
+	return newLine(label, median(unit+" outbox/"+scene), median(unit+" river/"+scene), median(unit+" watermill-sql/"+scene))
 }
 
 func threeGroups(label, unit string) line {
@@ -166,5 +213,5 @@ func selectRows(names []string) (selected []row, err error) {
 		}
 		selected = append(selected, matching...)
 	}
-	return selected, nil
+	return slices.CompactFunc(selected, func(a, b row) bool { return a.name == b.name }), nil
 }

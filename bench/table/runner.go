@@ -39,8 +39,16 @@ func (r *runner) close() error {
 	return errors.Join(r.vacuumed.Close(), r.noVacuum.Close(), os.RemoveAll(r.folder))
 }
 
-func (r *runner) program(m module) string {
-	return filepath.Join(r.folder, filepath.Base(string(m))+".test")
+// side names the source tree that a test binary is built from.
+type side string
+
+const (
+	working side = "working"
+	older   side = "older"
+)
+
+func (r *runner) program(s side, m module) string {
+	return filepath.Join(r.folder, string(s), filepath.Base(string(m))+".test")
 }
 
 func (r *runner) build(ctx context.Context, rows []row) error {
@@ -51,16 +59,27 @@ func (r *runner) build(ctx context.Context, rows []row) error {
 			r.commit += "-dirty"
 		}
 	}
+	err := r.compile(ctx, rows, working, ".")
+	if err != nil || r.ref == "" {
+		return err
+	}
+	if r.bench != "" {
+		return r.buildRef(ctx, rows, nil)
+	}
+	return r.buildRef(ctx, rows, harness)
+}
+
+func (r *runner) compile(ctx context.Context, rows []row, s side, tree string) error {
 	for _, m := range []module{floors, peers} {
 		if !slices.ContainsFunc(rows, func(row row) bool { return row.module == m }) {
 			continue
 		}
-		cmd := exec.CommandContext(ctx, "go", "-C", string(m), "test", "-vet=off", "-c", "-o", r.program(m))
+		cmd := exec.CommandContext(ctx, "go", "-C", filepath.Join(tree, string(m)), "test", "-trimpath", "-vet=off", "-c", "-o", r.program(s, m))
 		if m == peers {
 			cmd.Env = append(os.Environ(), "GOWORK=off")
 		}
 		if output, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("build %s: %w\n%s", m, err, output)
+			return fmt.Errorf("build %s in the %s tree: %w\n%s", m, s, err, output)
 		}
 	}
 	return nil
@@ -79,20 +98,43 @@ func (r *runner) address(ctx context.Context, row row) (string, error) {
 	return server.Address()
 }
 
-func (r *runner) measure(ctx context.Context, row row) (results, error) {
-	address, err := r.address(ctx, row)
-	if err != nil {
-		return nil, err
+func (r *runner) roundsOf(row row) int {
+	if row.once {
+		return 1
 	}
-	pattern := "^Benchmark" + strings.ReplaceAll(row.benchmark, "/", "$/^") + "$"
-	args := []string{"-test.run=^$", "-test.benchtime=1x", "-test.bench=" + pattern, "-test.cpuprofile=" + r.profile, fmt.Sprint("-for=", row.length)}
-	if row.module == peers {
-		args = append(args, "-tuned", fmt.Sprint("-rounds=", r.rounds))
-	} else if !row.once {
-		args = append(args, fmt.Sprint("-test.count=", r.rounds))
+	return r.rounds
+}
+
+// flags returns the flags with which a test binary runs a row.
+func (r *runner) flags(row row, rounds int) []string {
+	if row.pattern != "" {
+		return []string{"-test.bench=" + row.pattern}
 	}
-	cmd := exec.CommandContext(ctx, r.program(row.module), args...)
-	cmd.Env = append(os.Environ(), benchserver.Variable+"="+address)
+	if r.length > 0 && !row.once {
+		row.length = min(row.length, r.length)
+	}
+	bench := "-test.bench=^Benchmark" + strings.ReplaceAll(row.benchmark, "/", "$/^") + "$"
+	length := fmt.Sprint("-for=", row.length)
+	if row.module == floors {
+		return []string{bench, length, fmt.Sprint("-test.count=", rounds)}
+	}
+	if r.ref != "" { // only Outbox, and the floors that the page divides by
+		bench += "/round/peer=(outbox|bare)"
+	}
+	return []string{bench, length, "-tuned", fmt.Sprint("-rounds=", rounds)}
+}
+
+// measure runs a row's benchmark, and returns its output.
+func (r *runner) measure(ctx context.Context, row row, s side, rounds int) (string, error) {
+	cmd := exec.CommandContext(ctx, r.program(s, row.module), "-test.run=^$", "-test.benchtime=1x", "-test.cpuprofile="+r.profile)
+	cmd.Args = slices.Concat(cmd.Args, r.flags(row, rounds), strings.Fields(r.args))
+	if row.pattern == "" { // Other benchmarks start the server that they need.
+		address, err := r.address(ctx, row)
+		if err != nil {
+			return "", err
+		}
+		cmd.Env = append(os.Environ(), benchserver.Variable+"="+address)
+	}
 	cmd.Stderr = os.Stderr
 	output, err := cmd.Output()
 	// A benchmark that fails after its first round leaves the exit status at 0.
@@ -100,9 +142,9 @@ func (r *runner) measure(ctx context.Context, row row) (results, error) {
 		err = errors.New("a round failed")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, output)
+		return "", fmt.Errorf("%w\n%s", err, output)
 	}
-	return parseResults(string(output)), nil
+	return string(output), nil
 }
 
 // describe returns the date, commit, machine and PostgreSQL version of a row's measurement.
@@ -121,5 +163,5 @@ func (r *runner) describe(ctx context.Context, row row) (string, error) {
 		facts[f.Name] = f.Value
 	}
 	postgres, _, _ := strings.Cut(facts["PostgreSQL"], " ")
-	return fmt.Sprintf("%s, commit %s; %s; PostgreSQL %s.", time.Now().UTC().Format(time.DateOnly), r.commit, facts["machine"], postgres), err
+	return fmt.Sprintf("%s, commit %s, rounds: %d; %s; PostgreSQL %s.", time.Now().UTC().Format(time.DateOnly), r.commit, r.rounds, facts["machine"], postgres), err
 }

@@ -40,7 +40,7 @@ func TestPageHasEveryLineAndItsChart(t *testing.T) {
 
 func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 	rows, _ := selectRows([]string{"groups-backlog"})
-	lines, err := rows[0].fill(parseResults(output))
+	lines, err := rows[0].fill(parseResults(output, false))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,14 +82,14 @@ func TestRunRefreshesOnlyQuotedLines(t *testing.T) {
 
 func TestMissingFigureIsAnError(t *testing.T) {
 	for _, row := range allRows {
-		if lines, err := row.fill(parseResults("PASS\n")); err == nil {
+		if lines, err := row.fill(parseResults("PASS\n", false)); err == nil {
 			t.Errorf("%s has %q", row.name, lines)
 		}
 	}
 }
 
 func TestSelectRows(t *testing.T) {
-	rows, err := selectRows([]string{"drain-100", "groups"})
+	rows, err := selectRows([]string{"drain-100", "groups", "groups-backlog"})
 	var names []string
 	for _, r := range rows {
 		names = append(names, r.name)
@@ -105,7 +105,7 @@ func TestSelectRows(t *testing.T) {
 func FuzzParseResults(f *testing.F) {
 	f.Add(output)
 	f.Fuzz(func(t *testing.T, output string) {
-		if r := parseResults(output); strings.Count(r.String(), "\n") != len(r) {
+		if r := parseResults(output, false); strings.Count(r.String(), "\n") != len(r) {
 			t.Errorf("%d figures are printed as %q", len(r), r)
 		}
 	})
@@ -115,5 +115,29 @@ func TestCPUTimeMayBeMissing(t *testing.T) {
 	lines, err := row{name: "load", lines: cpuLines()[:1]}.fill(results{})
 	if err != nil || !slices.Equal(lines, []string{"|`load` worker|–|–|–|"}) {
 		t.Errorf("%q, %v", lines, err)
+	}
+}
+
+func TestRunDescribesOnlyItsOwnPart(t *testing.T) {
+	page, err := update("Last run: x\n|a|1|\nLast run: y\n|b|2|\nLast run: z\n", []string{"|b|3|"}, "here")
+	if want := "Last run: x\n|a|1|\nLast run: here\n|b|3|\nLast run: z\n"; page != want || err != nil {
+		t.Errorf("got %q (%v), want %q", page, err, want)
+	}
+}
+
+func TestComparison(t *testing.T) {
+	r := row{name: "row", lines: []line{newLine("label", median("a"), nil, median("peer"))}}
+	text := r.comparison("v1", results{"a": {100, 900, 200}}, results{"a": {400}, "new": {500}})
+	want := "v1 now now÷then 200 400 2 a (100 to 900; now 400 to 400) " +
+		"– 500 – new (–; now 500 to 500) 200 400 2 |`row` label| column 1"
+	if got := strings.Join(strings.Fields(text), " "); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestBenchmarksOfAPatternStayApart(t *testing.T) {
+	r := parseResults("BenchmarkA 1 5 rows\nBenchmarkB 1 7 rows\n", true)
+	if r.median("rows A") != 5 || r.median("rows B") != 7 {
+		t.Error(r)
 	}
 }
