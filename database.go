@@ -170,6 +170,10 @@ var ErrOtherDatabase = pgsession.ErrOtherDatabase
 // Set [Config.ListenURL] or [Config.Pooled].
 var ErrPooled = pgsession.ErrPooled
 
+// poolIdleTime is how long the worker's own pool keeps an unused connection. It exceeds the ten
+// seconds between Kubernetes' readiness probes, which would otherwise each open a connection.
+const poolIdleTime = 12 * time.Second
+
 // openPool opens a pool for [Config.DatabaseURL]. A small pool is enough: writing outcomes uses one
 // connection at a time, and the probe another.
 func openPool(ctx context.Context, cfg Config) (*pgxpool.Pool, error) {
@@ -179,6 +183,12 @@ func openPool(ctx context.Context, cfg Config) (*pgxpool.Pool, error) {
 	}
 	if !strings.Contains(cfg.DatabaseURL, "pool_max_conns") {
 		config.MaxConns = 4
+	}
+	if !strings.Contains(cfg.DatabaseURL, "pool_max_conn_idle_time") {
+		config.MaxConnIdleTime = poolIdleTime
+	}
+	if !strings.Contains(cfg.DatabaseURL, "pool_health_check_period") {
+		config.HealthCheckPeriod = poolIdleTime / 3 // Only this check closes idle connections.
 	}
 	config.MaxConnLifetimeJitter = max(config.MaxConnLifetimeJitter, config.MaxConnLifetime/10)
 	config.PingTimeout = max(config.PingTimeout, 5*time.Second)

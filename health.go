@@ -201,20 +201,26 @@ func (w *Worker) Check(ctx context.Context) error {
 	return nil
 }
 
-// obstacleInterval is how often a worker checks whether row-level security has been enabled.
-// Row-level security would make its fetches return no events, without an error.
-const obstacleInterval = 15 * time.Second
+const (
+	// obstacleInterval is how often a group's leader checks whether row-level security has been
+	// enabled. Row-level security would make fetches return no events, without an error.
+	obstacleInterval = 15 * time.Second
+	// obstacleIntervalOthers applies to the other replicas, so that their pools can close.
+	obstacleIntervalOthers = 5 * time.Minute
+)
 
-// watchObstacles calls [Worker.checkObstacles] periodically until ctx is done. It ignores errors,
-// because other tasks report a database outage.
-func (w *Worker) watchObstacles(ctx context.Context, db *database) {
+// watchObstacles calls [Worker.checkObstacles] and reads the database's clock periodically, until
+// ctx is done. It ignores errors, because other tasks report a database outage.
+func (w *Worker) watchObstacles(ctx context.Context, db *database, p *poller.Poller) {
+	checkedAt := time.Now()
 	for pause.For(ctx, obstacleInterval) == nil {
+		if !p.Keeper() && w.obstacle.Load() == nil && time.Since(checkedAt) < obstacleIntervalOthers {
+			continue
+		}
+		checkedAt = time.Now()
 		queryCtx, cancel := context.WithTimeout(ctx, readyTimeout)
 		_ = w.checkObstacles(queryCtx, eventsdb.New(pgsession.Statements(db.pool)))
-		// The listener's probes normally keep the clock offset up to date.
-		if w.listener.Load() == nil {
-			_ = w.clock.Sync(queryCtx, db.pool, w.cfg.Log)
-		}
+		_ = w.clock.Sync(queryCtx, db.pool, w.cfg.Log)
 		cancel()
 	}
 }

@@ -26,17 +26,13 @@ func TestSweep(t *testing.T) {
 	add(t, d.Pool, 5, isPublished)
 	add(t, d.Pool, 6, "id = -1") // an id that did not come from the sequence
 
-	var reached int64 // the id at which the first pass stopped, or 0 if it finished
+	var reached int64 // the id at which the scan stopped, or lowest if it finished
 	sweep := func(after, upTo int64, most int32, holdBack bool) (ids []int64) {
 		t.Helper()
-		p := eventsdb.SweepParams{AfterIds: []int64{after, after}, UpTo: upTo, Most: most, HoldBack: holdBack}
-		for _, r := range must(eventsdb.New(d.Pool).Sweep(t.Context(), p))(t) {
-			if r.Pass == 1 {
-				reached = r.ID
-			}
-			if r.Pass > 0 {
-				continue
-			}
+		p := eventsdb.SweepParams{AfterID: after, UpTo: upTo, Most: most, HoldBack: holdBack}
+		rows := must(eventsdb.New(d.Pool).Sweep(t.Context(), p))(t)
+		reached = rows[0].ID
+		for _, r := range rows[1:] {
 			ids = append(ids, r.ID)
 			if r.Retry != (r.ID == due) {
 				t.Errorf("event %d: a retry: %t", r.ID, r.Retry)
@@ -55,7 +51,7 @@ func TestSweep(t *testing.T) {
 	equal(t, "after the first, up to the second", sweep(pending, due, 100, true), []int64{due})
 	equal(t, "of a range without any", sweep(due, waiting, 100, true), nil)
 	equal(t, "from above the watermark", sweep(highest, due, 100, true), nil)
-	equal(t, "the end of that", []int64{reached}, []int64{0})
+	equal(t, "the end of that", []int64{reached}, []int64{lowest})
 	equal(t, "four rows", sweep(due, highest, 4, true), nil)
 	equal(t, "the end of four rows", []int64{reached}, []int64{dead})
 }

@@ -40,11 +40,11 @@ func TestReaderPlans(t *testing.T) {
 			}))
 		}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 700},
 		{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.Sweep(ctx, eventsdb.SweepParams{Subscriber: name, Named: true, HoldBack: true, AfterIds: []int64{29_950, 0, 0}, UpTo: 30_050, Most: 100}))
+			return ignored(q.Sweep(ctx, eventsdb.SweepParams{Subscriber: name, Named: true, HoldBack: true, AfterID: 29_950, UpTo: 30_050, Most: 100}))
 		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 500},
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names, Named: true}))
-		}, []string{"outbox_subscriber_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
+		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
 		{"UnreadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.UnreadEvents(ctx, eventsdb.UnreadEventsParams{Subscriber: name, AfterID: 29_950, Included: all, Excluded: []string{}, PageSize: 100}))
 		}, []string{"outbox_subscriber_pkey", "outbox_pkey", "outbox_mark_pkey"}, 350},

@@ -130,7 +130,7 @@ var ownerCases = []planCase{
 		}))
 	}, []string{"outbox_retry_due_idx", "outbox_owed_due_idx"}, 800},
 	{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.Sweep(ctx, eventsdb.SweepParams{AfterIds: []int64{0, 0, 0}, UpTo: end, Most: 50, HoldBack: true}))
+		return ignored(q.Sweep(ctx, eventsdb.SweepParams{UpTo: end, Most: 50, HoldBack: true}))
 	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 900},
 	{"ReadSequence", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ReadSequence(ctx, sequence))

@@ -46,14 +46,8 @@ func (l *fetchLoop) choose() (schedule.Task, *reader, time.Time) {
 
 	a := agenda{now: now, next: l.statesDueAt}
 	fetchAt, _ := l.nextFetch(now)
-	anyCanFetch := false
 	for _, r := range l.readers {
-		canFetch := l.planReader(&a, r, fetchAt)
-		anyCanFetch = anyCanFetch || canFetch
-	}
-	if !anyCanFetch {
-		relayAt := l.relayWhileFull(now)
-		a.wakeAt(relayAt)
+		l.planReader(&a, r, fetchAt)
 	}
 	rebalanceNow, rebalanceAt := l.needsRebalance(now)
 	a.ready[schedule.Rebalancing] = rebalanceNow
@@ -68,12 +62,12 @@ func (l *fetchLoop) choose() (schedule.Task, *reader, time.Time) {
 	return task, r, a.next
 }
 
-// planReader adds r's tasks to the agenda, and reports whether r is able to fetch. A task that
-// needs more queue capacity sets no timer, because the loop is woken when settled events free some.
-func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) (canFetch bool) {
+// planReader adds r's tasks to the agenda. A task that needs more queue capacity sets no timer,
+// because the loop is woken when settled events free some.
+func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	if r.backfilling {
 		a.add(schedule.Preparing, r, r.prepareAt)
-		return false
+		return
 	}
 	a.wakeAt(r.lanes.StartAt())
 	rows, bytes := r.lanes.Capacity()
@@ -81,8 +75,7 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) (canFetc
 	if waiting > 0 && rows > 0 && bytes > 0 {
 		a.add(schedule.Reloading, r, a.now)
 	}
-	canFetch = (l.held.active() != 0 || l.held.keeper) && r.hasCapacity(rows, bytes)
-	if canFetch {
+	if (l.held.active() != 0 || l.held.keeper) && r.hasCapacity(rows, bytes) {
 		switch {
 		case r.behind:
 			fetchAt = r.nextPageAt(a.now, l.wakePending)
@@ -97,7 +90,7 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) (canFetc
 		if l.sweeping == r && len(l.readers) > 1 {
 			l.sweeping = nil // Let the other readers be swept.
 		}
-		return canFetch
+		return
 	}
 	switch {
 	case r.resumed || len(r.recalls) > 0:
@@ -111,7 +104,6 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) (canFetc
 	if l.sweeping == nil || l.sweeping == r {
 		a.add(schedule.Sweeping, r, l.sweepAt)
 	}
-	return canFetch
 }
 
 // nextFetch returns the time and the reason of the next fetch for all readers.

@@ -71,7 +71,8 @@
 //	mailbox.go     signals from other goroutines
 //	statements.go  the loop's interface to the database
 //	reader.go      per-subscriber state, lane reloads and retry scans
-//	subscriber.go  pauses, replay requests and receiver outages
+//	states.go      the periodic read of pauses, replay requests and the peers' activity
+//	subscriber.go  receiver outages
 //	fetch.go       fetching new events
 //	late.go        queueing late commits
 //	sequence.go    advancing the watermark

@@ -56,29 +56,24 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 		events = max(events, int(min(advanced, int64(req.Limit))))
 	}
 	if isRound {
-		if reason == schedule.ForWake && notifications == 0 && l.held.shared && !l.held.keeper {
-			// The leading replica has relayed this wake-up. Count the events as notifications, so
-			// that this worker also switches to polling under load.
+		if reason != schedule.ForBacklog && notifications == 0 && !l.held.leads() {
+			// The keeper has opened the gate. Count the events as notifications, so that this
+			// worker also polls at the full rate under load.
 			l.pace.RecordNotifications(now, events)
 		}
-		l.endRound(now, found.took, events)
+		l.pace.RestartFallback(now, l.cfg.Listening())
+		l.pace.RecordServed(now, notifications)
+		l.pace.RecordFetch(now, found.took, events, found.bytes)
 		notified := notifications > 0 || l.mailbox.hasNotifications()
 		l.checkNotifications(found.newEvents, notified, reason == schedule.ForFallbackPoll)
 	}
 
 	// A wake-up that finds nothing can mean that the id sequence was set back.
-	if l.needsSequenceRead(readers, now) || reason == schedule.ForWake && found.empty {
+	l.emptyWake = found.empty && (l.emptyWake || reason == schedule.ForWake)
+	if l.needsSequenceRead(readers, now) {
 		return l.readSequence(ctx, readers)
 	}
 	return nil
-}
-
-// endRound updates the poll timers after a fetch for all readers. events includes the events of
-// other workers.
-func (l *fetchLoop) endRound(now time.Time, took time.Duration, events int) {
-	l.pace.RestartFallback(now, l.cfg.Listening())
-	l.pace.RecordFetch(now, took, events)
-	l.relayAfterFetch(now)
 }
 
 // planFetch builds the request for first's next page, and returns the readers that will share it. A
@@ -151,6 +146,7 @@ type fetchResult struct {
 	used      bool          // at least one reader could use the page
 	empty     bool          // the page had neither new rows nor late commits
 	newEvents int           // events that were new to the first reader that used the page
+	bytes     int           // size of the new rows' payloads
 	took      time.Duration // duration of the query
 }
 
@@ -174,6 +170,10 @@ func (l *fetchLoop) fetchAndQueue(
 		l.cfg.Observer.Fetched(len(page.Rows), took)
 	}
 
+	if len(page.Rows) == req.Limit {
+		l.stamper.Backlog()
+	}
+
 	ended, err := l.checkDetached(ctx, readers)
 	if ended || err != nil {
 		return result, err
@@ -187,6 +187,7 @@ func (l *fetchLoop) fetchAndQueue(
 	ids := make([]int64, len(page.Rows))
 	for i, e := range page.Rows {
 		ids[i] = e.ID
+		result.bytes += len(e.Payload)
 	}
 	for i, rows := range queue.FanOut(page.Rows, len(readers)) {
 		r := readers[i]

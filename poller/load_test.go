@@ -224,24 +224,6 @@ func TestOnlyALastingGapNeedsTheSequence(t *testing.T) {
 
 func TestRelaysUnderLoad(t *testing.T) {
 	t.Parallel()
-	t.Run("the keeper sends few, and one when the load ends", func(t *testing.T) {
-		t.Parallel()
-		loop := newTestLoop(t, &modelDB{}, smallPages)
-		relays := 0
-		now := time.Now()
-		loop.relay = func() { relays++ }
-		loop.gate.LeaveOpen()
-		loop.pace.Open = true
-		for range 1000 {
-			now = now.Add(time.Millisecond)
-			loop.relayAfterFetch(now)
-		}
-		loop.pace.Open = false
-		loop.relayAfterFetch(now)
-		if want := int(time.Second/relayInterval) + 1; relays != want {
-			t.Errorf("%d relays, want %d", relays, want)
-		}
-	})
 	t.Run("a replica that finds many events after a relay polls by itself", func(t *testing.T) {
 		t.Parallel()
 		for events, polls := range map[int]bool{1: false, 5: true} {
@@ -260,4 +242,20 @@ func TestRelaysUnderLoad(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The periodic count of the replicas is too rare to move a killed replica's partitions in time.
+func TestSilentPeerTriggersARebalance(t *testing.T) {
+	t.Parallel()
+	for _, peers := range [][]int32{nil, {7}} { // In the model, no peer is active.
+		loop := newTestLoop(t, &modelDB{}, smallPages)
+		loop.held = &heldPartitions{shared: true, peers: peers, rebalanceAt: time.Now().Add(never)}
+		loop.statesPolledAt = time.Time{}
+		if err := loop.readStates(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if due, _ := loop.needsRebalance(time.Now()); due != (peers != nil) {
+			t.Errorf("with the silent peers %v, a rebalance is due: %t", peers, due)
+		}
+	}
 }

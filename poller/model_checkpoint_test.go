@@ -79,32 +79,42 @@ func (db *modelDB) ForgetCheckpoints(_ context.Context, lastValue int64) error {
 // sweep must then find the events.
 func (db *modelDB) ReopenCheckpoints(context.Context, []int64) error { return nil }
 
-// Sweep advances each pass by up to limit rows.
-func (db *modelDB) Sweep(
-	_ context.Context, subscriber string, after fetch.Passes, upTo int64, limit int,
-) (fetch.Slice, error) {
-	slice := fetch.Slice{Next: fetch.NewPasses()}
-	for pass := range after {
-		left := limit
-		for _, r := range db.visible(cursor.Span{First: after[pass] + 1, Last: upTo}) {
-			if db.inCheckpoint(subscriber, r.id) != (pass == fetch.Checkpoint) {
-				continue
-			}
-			if pass == fetch.Unpublished && (r.published || !db.named()) {
-				continue
-			}
-			state := db.state(r)
-			found := fetch.Unmarked{ID: r.id, Aggregate: r.key, Type: r.eventType, Retry: state == queue.Due}
-			waits := db.blocked(subscriber, r.key, r.id) || !found.Retry && db.mustWait(subscriber, r)
-			deliverable := state <= queue.Due && !db.marked(r, subscriber) && !waits
-			if deliverable && !db.inOtherPartition(r.key) && !slices.Contains(slice.Events, found) {
-				slice.Events = append(slice.Events, found)
-			}
-			left--
-			if left == 0 && r.id < upTo {
-				slice.Next[pass] = r.id
-				break
-			}
+// sweepOutside adds the unmarked events to the subscriber's checkpoint, as the keeper's sweep does.
+func (db *modelDB) sweepOutside(subscriber string) {
+	for _, r := range db.records {
+		closed := db.closed[subscriber]
+		i := slices.IndexFunc(closed, func(c cursor.Span) bool { return c.First <= r.id && r.id <= c.Last })
+		if i >= 0 && db.unmarked(subscriber, r) {
+			closed = slices.Replace(closed, i, i+1, cursor.Span{First: closed[i].First, Last: r.id - 1}, cursor.Span{First: r.id + 1, Last: closed[i].Last})
+			db.closed[subscriber] = slices.DeleteFunc(closed, func(c cursor.Span) bool { return c.First > c.Last })
+		}
+	}
+}
+
+// caughtUp reports whether all events are below the subscriber's checkpoint.
+func (db *modelDB) caughtUp(subscriber string) bool {
+	first := db.checkpoint(subscriber)[0].First
+	return !slices.ContainsFunc(db.records, func(r *record) bool { return r.id >= first })
+}
+
+// Sweep scans up to limit rows of the checkpoint.
+func (db *modelDB) Sweep(_ context.Context, subscriber string, after, upTo int64, limit int) (fetch.Slice, error) {
+	slice := fetch.Slice{Next: checkpoint.BeforeAll}
+	for _, r := range db.visible(cursor.Span{First: after + 1, Last: upTo}) {
+		if !db.inCheckpoint(subscriber, r.id) {
+			continue
+		}
+		state := db.state(r)
+		found := fetch.Unmarked{ID: r.id, Aggregate: r.key, Type: r.eventType, Retry: state == queue.Due}
+		waits := db.blocked(subscriber, r.key, r.id) || !found.Retry && db.mustWait(subscriber, r)
+		deliverable := state <= queue.Due && !db.marked(r, subscriber) && !waits
+		if deliverable && !db.inOtherPartition(r.key) {
+			slice.Events = append(slice.Events, found)
+		}
+		limit--
+		if limit == 0 && r.id < upTo {
+			slice.Next = r.id
+			break
 		}
 	}
 	return slice, nil

@@ -9,7 +9,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -168,7 +167,7 @@ func (db *modelDB) Backfill(_ context.Context, s roster.Subscriber, _ int64, _ i
 	return eventsdb.WalkRow{Ended: true}, true, nil
 }
 
-func (db *modelDB) States(context.Context) (list []eventsdb.ReaderStatesRow, err error) {
+func (db *modelDB) States(context.Context, []int32) (list []eventsdb.ReaderStatesRow, err error) {
 	for _, sub := range db.program.Subscribers {
 		s := eventsdb.ReaderStatesRow{
 			Name:     sub.Name,
@@ -177,7 +176,7 @@ func (db *modelDB) States(context.Context) (list []eventsdb.ReaderStatesRow, err
 			Paused:   slices.Contains(db.pausedNames, sub.Name),
 			Walking:  db.absentee == sub.Name,
 			Since:    timestamp(deadLetter),
-			Swept:    checkpoint.BeforeAll,
+			CaughtUp: db.caughtUp(sub.Name),
 			Now:      timestamp(db.now),
 		}
 		if db.named() {
@@ -202,6 +201,8 @@ func (db *modelDB) States(context.Context) (list []eventsdb.ReaderStatesRow, err
 	}
 	return list, nil
 }
+
+func (db *modelDB) Workers(context.Context) (int64, error) { return 1, nil }
 
 // settleOwed models the SQL function events.outbox_settle.
 func (db *modelDB) settleOwed(p eventsdb.SettleParams) (written []eventsdb.SettleRow) {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/poller/internal/cursor"
-	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
@@ -26,7 +25,8 @@ type reader struct {
 
 	behind       bool                   // there may be more rows to fetch
 	crowdedSince time.Time              // zero unless the lanes are crowded; see pageSize
-	swept        fetch.Passes           // where the sweep (the scan for missed events) resumes
+	caughtUp     bool                   // at the last read of the states, the checkpoint contained no event
+	swept        int64                  // where the sweep (the scan for missed events) resumes
 	since        queue.Moment           // events published before this time are skipped
 	replaying    bool                   // the last reload returned replayed events
 	payloadBytes int                    // mean payload size in the last read
@@ -44,7 +44,7 @@ func newReader(sub *subscriber, c cursor.Cursor) *reader {
 	return &reader{
 		subscriber:   sub,
 		cursor:       c,
-		swept:        fetch.NewPasses(),
+		swept:        checkpoint.BeforeAll,
 		since:        queue.Always,
 		backfilledTo: checkpoint.BeforeAll,
 	}

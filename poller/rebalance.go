@@ -26,10 +26,11 @@ type heldPartitions struct {
 	locked  partition.Set // held or leaving
 	leaving partition.Set
 
-	shared  bool // [Config.Share]; if false, the worker always holds all partitions
-	members int  // number of replicas, including this one
-	joined  bool // the other replicas count this session as a member
-	keeper  bool // this worker is the leader among the replicas
+	shared  bool    // [Config.Share]; if false, the worker always holds all partitions
+	members int     // number of replicas, including this one
+	peers   []int32 // the process ids of the others' sessions
+	joined  bool    // the other replicas count this session as a member
+	keeper  bool    // this worker is the leader among the replicas
 
 	rebalanceAt time.Time // when to count the replicas again
 	stableAt    time.Time // the last rebalance at which no partition was leaving
@@ -45,25 +46,35 @@ func newHeldPartitions(shared bool) *heldPartitions {
 	return &heldPartitions{locked: partition.All, members: 1}
 }
 
+// leads reports whether this worker operates the gate for its group.
+func (h *heldPartitions) leads() bool { return h.keeper || !h.shared }
+
 // active returns the partitions whose events this worker fetches and handles.
 func (h *heldPartitions) active() partition.Set { return h.locked.Without(h.leaving) }
 
 const (
-	// rebalanceInterval is how often a worker counts the replicas. It has to poll, because a
-	// replica that is killed sends no notification.
+	// rebalanceInterval is how often a worker counts the replicas while partitions are moving.
 	rebalanceInterval = 250 * time.Millisecond
-	// rebalanceIntervalAlone applies to the only replica. It can be long, because a replica that
-	// joins sends a notification.
-	rebalanceIntervalAlone = 5 * time.Second
+	// rebalanceIntervalStable applies otherwise. It can be long, because a replica that joins or
+	// leaves sends a notification, and watchPeers notices one that is killed.
+	rebalanceIntervalStable = 5 * time.Second
 )
 
 // scheduleRebalance sets the time of the next rebalance, with 20% jitter.
-func (h *heldPartitions) scheduleRebalance(now time.Time) {
+func (h *heldPartitions) scheduleRebalance(now time.Time, stable bool) {
 	interval := rebalanceInterval
-	if h.members == 1 && h.locked == partition.All {
-		interval = rebalanceIntervalAlone
+	if stable {
+		interval = rebalanceIntervalStable
 	}
 	h.rebalanceAt = now.Add(interval*4/5 + rand.N(interval*2/5))
+}
+
+// watchPeers requests a rebalance unless all other replicas are active. Checking their sessions
+// costs far less than a rebalance, which reads all locks of the server.
+func (l *fetchLoop) watchPeers(active int) {
+	silent := active < len(l.held.peers)
+	l.stats.peerSilent.Store(silent)
+	l.membersChanged = l.membersChanged || silent
 }
 
 // needsRebalance reports whether a rebalance is due now, and returns the time of the next periodic
@@ -108,21 +119,25 @@ func (l *fetchLoop) rebalance(ctx context.Context) error {
 		held.keeper = true
 		l.becomeKeeper()
 	}
+	held.peers = members.Peers
 	if members.Count != held.members {
+		l.statesFresh = false // The interval between reads depends on the number.
 		held.members = members.Count
 		l.stats.members.Store(int64(members.Count))
 		l.relay() // A new replica has missed the earlier wake-ups.
 	}
-	if held.locked != partition.All && now.Sub(held.inspectedAt) > member.InspectInterval {
+	quota := partition.Quota(members.Rank, members.Count)
+	if err := l.applyQuota(ctx, quota); err != nil {
+		return err
+	}
+	stable := held.leaving == 0 && held.locked.Count() == quota
+	if (!stable || l.stats.peerSilent.Load()) && now.Sub(held.inspectedAt) > member.InspectInterval {
 		held.inspectedAt = now
 		if err := l.replica.TerminateStalled(ctx); err != nil {
 			return err
 		}
 	}
-	if err := l.applyQuota(ctx, partition.Quota(members.Rank, members.Count)); err != nil {
-		return err
-	}
-	held.scheduleRebalance(now)
+	held.scheduleRebalance(now, stable)
 	l.warnIfStuck(now)
 	l.markStarted()
 	return nil

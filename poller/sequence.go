@@ -7,28 +7,31 @@ import (
 )
 
 const (
-	// sequenceInterval is the minimum time between two reads of the id sequence while events are
-	// frequent.
-	sequenceInterval = 20 * time.Millisecond
-	// sequenceIntervalBusy applies instead under load, as long as all gaps are filled quickly.
+	// sequenceIntervalBusy is the minimum time between two reads of the id sequence while events
+	// are frequent.
 	sequenceIntervalBusy = 250 * time.Millisecond
+	// sequenceInterval applies instead while a gap lasts, or publishers contend.
+	sequenceInterval = 20 * time.Millisecond
 )
 
 // needsSequenceRead reports whether to read the id sequence and its lock holders. Such a read lets
 // the cursors stop rechecking gaps, the ids that they have passed without seeing a row. It costs
 // the server more than a fetch.
 //
-// Under load there is nearly always a gap, but a commit soon fills it. Only a lasting gap, such as
-// one left by a rollback, needs an early read. While notifications are frequent, the read is useful
-// even without gaps: it shows whether publishers are contending for the NOTIFY lock.
+// While events are frequent there is nearly always a gap, but a commit soon fills it. Only a
+// lasting gap, such as one left by a rollback, needs an early read. The worker that operates the
+// gate reads even without gaps, to see whether publishers are contending for the NOTIFY lock.
 func (l *fetchLoop) needsSequenceRead(readers []*reader, now time.Time) bool {
-	intervalPassed := now.Sub(l.sequenceReadAt) >= sequenceInterval
-	wanted := slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.NeedsSequenceRead() })
-	if !l.pace.Open {
-		return wanted || l.pace.Frequent && intervalPassed
+	wanted := l.emptyWake || slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.NeedsSequenceRead() })
+	if !l.pace.Open && !l.pace.Frequent {
+		return wanted
 	}
-	lastingGap := slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.HasLastingGap() })
-	return wanted && (lastingGap && intervalPassed || now.Sub(l.sequenceReadAt) >= sequenceIntervalBusy)
+	interval := sequenceIntervalBusy
+	if l.pace.Contended() || slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.HasLastingGap() }) {
+		interval = sequenceInterval
+	}
+	sampling := l.pace.Contended() || !l.pace.Open && l.held.leads()
+	return (wanted || sampling) && now.Sub(l.sequenceReadAt) >= l.pace.Fleet.Stretch(interval)
 }
 
 // readSequence reads the id sequence to advance the watermarks, the ids below which no more events
@@ -40,6 +43,7 @@ func (l *fetchLoop) readSequence(ctx context.Context, readers []*reader) error {
 		return err
 	}
 	l.sequenceReadAt = time.Now()
+	l.emptyWake = false
 	l.pace.RecordContention(l.sequenceReadAt, sequence.Notifying)
 	for _, r := range l.readers {
 		if !r.cursor.NeedsSequenceRead() && !slices.Contains(readers, r) {

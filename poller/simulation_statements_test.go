@@ -86,14 +86,16 @@ func (s *simulation) Due(
 	return s.view().Due(ctx, subscriber, r, limit)
 }
 
-func (s *simulation) States(ctx context.Context) ([]eventsdb.ReaderStatesRow, error) {
+func (s *simulation) States(ctx context.Context, peers []int32) ([]eventsdb.ReaderStatesRow, error) {
 	if err := s.beginStatement("read the subscribers' states"); err != nil {
 		return nil, err
 	}
 	defer func(n int64) { s.erasuresRead = n }(s.db.erasures)
 	defer s.interleave()
-	return s.view().States(ctx)
+	return s.view().States(ctx, peers)
 }
+
+func (s *simulation) Workers(ctx context.Context) (int64, error) { return s.db.Workers(ctx) }
 
 func (s *simulation) MakeDue(context.Context, string, int) (int64, error) { return 0, nil }
 
@@ -157,7 +159,7 @@ func (s *simulation) Expand(
 
 // Sweep sometimes uses a tiny row limit, so that a pass takes several steps as in a large table.
 func (s *simulation) Sweep(
-	ctx context.Context, subscriber string, after fetch.Passes, upTo int64, rows int,
+	ctx context.Context, subscriber string, after, upTo int64, rows int,
 ) (fetch.Slice, error) {
 	if err := s.beginStatement("sweep"); err != nil {
 		return fetch.Slice{}, err

@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/internal/worker/roster"
-	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/schedule"
@@ -272,6 +272,7 @@ func (s *simulation) forceTask(t schedule.Task) {
 	r := pick(s, loop.readers)
 	if t == schedule.Sweeping {
 		r = cmp.Or(loop.sweeping, r)
+		s.db.sweepOutside(r.Name)
 	}
 	rows, bytes := r.lanes.Capacity()
 	switch {
@@ -296,11 +297,13 @@ func (s *simulation) sweepAll() {
 	s.loop.readMailbox()
 	s.loop.statesFresh = false
 	for _, r := range s.loop.readers {
-		r.swept = fetch.NewPasses()
+		s.db.sweepOutside(r.Name)
+		r.caughtUp = s.db.caughtUp(r.Name)
+		r.swept = checkpoint.BeforeAll
 		for range len(s.db.records)/2 + 1 {
 			s.must(s.loop.sweepSlice(context.Background(), r))
 		}
-		stored, _ := s.view().States(context.Background())
+		stored, _ := s.view().States(context.Background(), nil)
 		r.pollRetries(stored[r.index], time.Now().Add(time.Minute))
 		if !r.retries.Next.IsZero() {
 			r.retries.Next = time.Now()

@@ -234,42 +234,38 @@ func (c *comparison) compareReads() {
 	})
 	sliceRows := []int{3, sweepRows}[uniform(2).Draw(c.T, "slice")]
 	c.requireSame("sweep", func(s statements) (string, error) {
-		events, err := sweepToEnd(ctx, s, subscriber.Name, fetch.Passes{after, checkpoint.BeforeAll, -2}, upTo, sliceRows)
+		events, err := sweepToEnd(ctx, s, subscriber.Name, after, upTo, sliceRows)
 		return fmt.Sprint(events), err
 	})
 	c.requireSame("states", func(s statements) (text string, err error) {
-		list, err := s.States(ctx)
+		list, err := s.States(ctx, nil)
 		for _, s := range list {
-			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Patterns, s.Onward, s.Swept, queue.MomentOf(s.Since), s.FirstRetryAt.Valid, queue.MomentOf(s.FirstRetryAt))
+			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Patterns, s.Onward, s.CaughtUp, queue.MomentOf(s.Since), s.FirstRetryAt.Valid, queue.MomentOf(s.FirstRetryAt))
 		}
 		return text, err
 	})
 }
 
-// sweepToEnd runs each pass of the sweep (the scan for missed events) to its end, and returns the
+// sweepToEnd runs the sweep (the scan for missed events) to its end, and returns the
 // events sorted by id. The results of a single Sweep call cannot be compared, because the database
 // counts the rows of events.outbox_mark against the row limit and the model does not.
 func sweepToEnd(
-	ctx context.Context, s statements, subscriber string, after fetch.Passes, upTo int64, rows int,
+	ctx context.Context, s statements, subscriber string, after, upTo int64, rows int,
 ) ([]fetch.Unmarked, error) {
 	var events []fetch.Unmarked
-	ended := make([]bool, len(after))
-	for slices.Contains(ended, false) {
+	for {
 		slice, err := s.Sweep(ctx, subscriber, after, upTo, rows)
 		if err != nil {
 			return nil, err
 		}
 		events = append(events, slice.Events...)
-		for pass, next := range slice.Next {
-			switch {
-			case next == checkpoint.BeforeAll || next == upTo:
-				ended[pass] = true // This pass repeats its last slice until the others finish.
-			case next <= after[pass] || next > upTo:
-				return nil, fmt.Errorf("pass %d went from %d to %d, and should end at %d", pass, after[pass], next, upTo)
-			default:
-				after[pass] = next
-			}
+		if slice.Next == checkpoint.BeforeAll || slice.Next == upTo {
+			break
 		}
+		if slice.Next <= after || slice.Next > upTo {
+			return nil, fmt.Errorf("the sweep went from %d to %d, and should end at %d", after, slice.Next, upTo)
+		}
+		after = slice.Next
 	}
 	slices.SortFunc(events, func(a, b fetch.Unmarked) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.Compact(events), nil
@@ -317,7 +313,7 @@ func (c *comparison) compareWrites() {
 	if len(batch) > 0 {
 		_, err := c.conn.Exec(ctx, "UPDATE events.outbox_subscriber SET registration = $1", c.origin.Registration)
 		c.must(err)
-		got, err := settle.NewStore(to, settle.NewStamper(to, nil, c.cfg.Log)).Settle(ctx, batch)
+		got, err := settle.NewStore(to, settle.NewStamper(to, nil, nil, c.cfg.Log)).Settle(ctx, batch)
 		c.must(err)
 		for i, want := range c.model.settle(batch) {
 			if got[i].Applied != want.Applied || got[i].Orphaned != want.Orphaned {
@@ -390,7 +386,7 @@ func TestLargeBatchMarksOnlyItsEvents(t *testing.T) {
 			}
 		}
 		to := settle.Target{Pool: d.Pool, Subscribers: []string{"only"}, Lone: lone, Observe: func(settle.Written) {}}
-		if _, err := settle.NewStore(to, settle.NewStamper(to, nil, zerolog.Nop())).Settle(t.Context(), batch); err != nil {
+		if _, err := settle.NewStore(to, settle.NewStamper(to, nil, nil, zerolog.Nop())).Settle(t.Context(), batch); err != nil {
 			t.Fatal(err)
 		}
 		var wrong []int64

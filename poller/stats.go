@@ -21,6 +21,8 @@ type stats struct {
 	members     atomic.Int64
 	partitions  atomic.Int64
 	keeper      atomic.Bool
+	peerSilent  atomic.Bool  // another replica may be frozen or gone
+	fleet       atomic.Int64 // the workers of all groups
 	wakes       wakeCounters
 }
 

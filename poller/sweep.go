@@ -14,11 +14,9 @@ import (
 // can happen if an id was allocated outside the inserting transaction, or if another process
 // resolved the failure that was blocking an event. Normal delivery never waits for the sweep.
 //
-// The sweep makes several passes over different sets of ids; see [fetch.Passes]. Each statement
-// advances every pass by one slice of rows. The readers, one per subscriber, take turns. A turn
-// ends when the [fetch.Checkpoint] pass is complete, and the other passes resume in the reader's
-// next turn. An idle worker therefore reads a fixed number of rows per second, however large the
-// table is.
+// The fetch loop sweeps only the checkpoints, one slice of rows per statement. The readers, one per
+// subscriber, take turns. The cost of scanning the other ids grows with the table's old rows, so
+// [checkpoint.Writer] does that on the pool, and adds the events that it finds to the checkpoints.
 const (
 	// sweepRows is the size of one slice.
 	sweepRows = 1000
@@ -28,29 +26,23 @@ const (
 	sweepTurnInterval = time.Second
 )
 
-// sweepSlice runs one sweep statement for r, and rescues the missed events that it finds.
-func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) error {
-	watermark := r.cursor.SafeWatermark()
-	limit := l.sizes[schedule.Sweeping].Next(sweepRows)
-	slice, err := l.source.Sweep(ctx, r.Name, r.swept, watermark, limit)
-	if err != nil {
-		return err
+// sweepSlice sweeps the next slice of r's checkpoint, and rescues the missed events that it finds.
+func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
+	slice := fetch.Slice{Next: checkpoint.BeforeAll}
+	if !r.caughtUp {
+		limit := l.sizes[schedule.Sweeping].Next(sweepRows)
+		slice, err = l.source.Sweep(ctx, r.Name, r.swept, r.cursor.SafeWatermark(), limit)
+		if err != nil {
+			return err
+		}
 	}
-	next := slice.Next
-	if r.behind && r.swept[fetch.History] >= watermark {
-		// The pass is ahead of the cursor. Keep its position until the cursor catches up.
-		next[fetch.History] = r.swept[fetch.History]
-	}
-	if next[fetch.History] != r.swept[fetch.History] {
-		l.checkpoints.Swept(r.Name, next[fetch.History])
-	}
-	r.swept = next
+	r.swept = slice.Next
 
 	l.sweeping = r
 	l.sweepAt = time.Now().Add(sweepSliceInterval)
-	if next[fetch.Checkpoint] == checkpoint.BeforeAll {
+	if r.swept == checkpoint.BeforeAll {
 		l.sweeping = nil
-		l.sweepAt = time.Now().Add(sweepTurnInterval)
+		l.sweepAt = time.Now().Add(l.pace.Fleet.Stretch(sweepTurnInterval))
 		l.stats.lastSweep.Store(int64(time.Since(epoch)))
 	}
 	return l.rescue(ctx, r, slice.Events)

@@ -144,7 +144,6 @@ func (p *Poller) runTerm(
 	}
 
 	p.session.Store(s)
-	p.checkpoints.Wake() // An older release or a crashed worker may have left stale checkpoints.
 	if !p.cfg.Share {
 		switch {
 		case p.drain != nil: // A drain never waits for new events, so it needs no gate.
@@ -191,7 +190,10 @@ func (p *Poller) newGate() *gate.Gate {
 		p.mailbox.post(func(pending *signals) { pending.wakePending = true })
 		p.relay()
 	}
-	onChange := func() { p.mailbox.post(func(pending *signals) { pending.gateChanged = true }) }
+	onChange := func() {
+		p.mailbox.post(func(pending *signals) { pending.gateChanged = true })
+		p.relay()
+	}
 	return gate.New(p.cfg.ConnectGate, wake, onChange, p.log)
 }
 
@@ -201,7 +203,7 @@ func (p *Poller) becomeKeeper(ctx context.Context, g *gate.Gate) {
 	p.log.Info().Msg("keeper")
 	p.stats.keeper.Store(true)
 	g.Start(ctx, &p.gates)
-	p.gates.Go(func() { p.runRelay(ctx) })
+	p.gates.Go(func() { p.runRelay(ctx, g) })
 	// Events may have been committed without a notification while there was no keeper.
 	p.mailbox.post(func(pending *signals) { pending.wakePending = true })
 }

@@ -10,7 +10,7 @@ import (
 var (
 	fleetGroups   = flag.Int("groups", 10, "the number of groups in Fleet")
 	fleetReplicas = flag.Int("replicas", 3, "the number of processes in each group of Fleet")
-	fleetRest     = flag.Duration("rest", 10*time.Second, "how long Outbox rests in Fleet before it counts as idle")
+	fleetRest     = flag.Duration("rest", 18*time.Second, "how long Outbox rests in Fleet before it counts as idle")
 	fleetOffered  = flag.Int("offered", 1000, "the events a second that overload Fleet; 0 skips that phase")
 )
 

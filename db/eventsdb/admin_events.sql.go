@@ -1010,6 +1010,7 @@ SELECT
     set_config('enable_seqscan', 'off', true),
     set_config('enable_bitmapscan', 'off', true),
     set_config('enable_sort', 'off', true),
+    set_config('random_page_cost', '0', true),
     set_config('jit', 'off', true)
 `
 

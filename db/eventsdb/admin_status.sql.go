@@ -374,6 +374,7 @@ SELECT
     set_config('enable_seqscan', 'off', true) AS enable_seqscan,
     set_config('enable_bitmapscan', 'off', true) AS enable_bitmapscan,
     set_config('enable_sort', 'off', true) AS enable_sort,
+    set_config('random_page_cost', '0', true) AS random_page_cost,
     set_config('enable_nestloop', 'off', true) AS enable_nestloop,
     set_config('jit', 'off', true) AS jit
 `
@@ -382,6 +383,7 @@ type TuneTransactionRow struct {
 	EnableSeqscan    string
 	EnableBitmapscan string
 	EnableSort       string
+	RandomPageCost   string
 	EnableNestloop   string
 	Jit              string
 }
@@ -414,6 +416,7 @@ func (q *Queries) TuneTransaction(ctx context.Context) (TuneTransactionRow, erro
 		&i.EnableSeqscan,
 		&i.EnableBitmapscan,
 		&i.EnableSort,
+		&i.RandomPageCost,
 		&i.EnableNestloop,
 		&i.Jit,
 	)

@@ -11,8 +11,40 @@ import (
 
 const CloseGate = `-- name: CloseGate :one
 
-SELECT events.outbox_close_gate()::boolean AS closed
+WITH wait AS MATERIALIZED (
+    SELECT EXISTS (
+        SELECT FROM generate_series(1, $2::int)
+        WHERE events.outbox_close_gate()
+    ) AS closed
+)
+SELECT
+    w.closed::boolean AS closed,
+    (NOT w.closed AND EXISTS (
+        SELECT FROM pg_catalog.pg_locks l
+        WHERE l.locktype = 'advisory'
+            AND l.granted
+            AND l.objsubid = 2
+            AND l.mode = 'ExclusiveLock'
+            AND l.database = (
+                SELECT d.oid
+                FROM pg_catalog.pg_database d
+                WHERE d.datname = current_database()
+            )
+            AND l.classid::bigint = $1::bigint
+            AND l.objid = 'events.outbox'::regclass::oid
+    ))::boolean AS held_by_other
+FROM wait w
 `
+
+type CloseGateParams struct {
+	LockKey  int64
+	Attempts int32
+}
+
+type CloseGateRow struct {
+	Closed      bool
+	HeldByOther bool
+}
 
 // The gate is an advisory lock that lets publishers skip NOTIFY while the worker is polling anyway.
 // NOTIFY is costly because it serialises their commits. poller/internal/gate runs these queries.
@@ -21,40 +53,15 @@ SELECT events.outbox_close_gate()::boolean AS closed
 //	open    The worker polls. Publishers share the lock until they commit, and do not notify.
 //
 // All groups (worker programs) use the same gate. Migration 00009 has the publishers' side.
-// Takes the gate's lock. It waits up to 200 ms for the transactions that hold the lock, and returns
-// false on a timeout.
-func (q *Queries) CloseGate(ctx context.Context) (bool, error) {
-	row := q.db.QueryRow(ctx, CloseGate)
-	var closed bool
-	err := row.Scan(&closed)
-	return closed, err
-}
-
-const GateHeld = `-- name: GateHeld :one
-SELECT EXISTS (
-    SELECT FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory'
-        AND l.granted
-        AND l.objsubid = 2
-        AND l.mode = 'ExclusiveLock'
-        AND l.database = (
-            SELECT d.oid
-            FROM pg_catalog.pg_database d
-            WHERE d.datname = current_database()
-        )
-        AND l.classid::bigint = $1::bigint
-        AND l.objid = 'events.outbox'::regclass::oid
-        AND EXISTS (SELECT FROM events.outbox_group)
-)::boolean AS held
-`
-
-// Reports whether the worker of another group has closed the gate. That is only possible if
-// events.outbox_group lists a group. pg_locks shows the lock's two keys as classid and objid.
-func (q *Queries) GateHeld(ctx context.Context, lockKey int64) (bool, error) {
-	row := q.db.QueryRow(ctx, GateHeld, lockKey)
-	var held bool
-	err := row.Scan(&held)
-	return held, err
+// Takes the gate's lock. Each attempt waits up to 200 ms for the sessions that hold the lock. If all
+// attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
+// shows the lock's two keys as classid and objid. The query must read no table, because it would
+// hold the table's lock while it waits.
+func (q *Queries) CloseGate(ctx context.Context, arg CloseGateParams) (CloseGateRow, error) {
+	row := q.db.QueryRow(ctx, CloseGate, arg.LockKey, arg.Attempts)
+	var i CloseGateRow
+	err := row.Scan(&i.Closed, &i.HeldByOther)
+	return i, err
 }
 
 const OpenGate = `-- name: OpenGate :one

@@ -25,6 +25,29 @@ func (q *Queries) BackendPID(ctx context.Context) (int32, error) {
 	return pg_backend_pid, err
 }
 
+const CountOwners = `-- name: CountOwners :one
+SELECT count(*)
+FROM pg_catalog.pg_locks l
+WHERE l.locktype = 'advisory'
+    AND l.granted
+    AND l.objsubid = 2
+    AND l.database = (
+        SELECT d.oid
+        FROM pg_catalog.pg_database d
+        WHERE d.datname = current_database()
+    )
+    AND l.classid::bigint - $1::bigint BETWEEN 0 AND 32767
+    AND l.objid = 0
+`
+
+// Counts the owners of all groups. A group's lock key is lock_key plus its number, a smallint.
+func (q *Queries) CountOwners(ctx context.Context, lockKey int64) (int64, error) {
+	row := q.db.QueryRow(ctx, CountOwners, lockKey)
+	var count int64
+	err := row.Scan(&count)
+	return count, err
+}
+
 const ForgetPlans = `-- name: ForgetPlans :exec
 DISCARD PLANS
 `
@@ -717,6 +740,7 @@ SELECT
     set_config('enable_seqscan', 'off', true),
     set_config('enable_bitmapscan', 'off', true),
     set_config('enable_sort', 'off', true),
+    set_config('random_page_cost', '0', true),
     set_config('jit', 'off', true),
     set_config('lock_timeout', '20s', true),
     1 / (pg_postmaster_start_time() = $1::timestamptz)::int
@@ -737,6 +761,7 @@ SELECT
     set_config('enable_seqscan', 'off', false) AS enable_seqscan,
     set_config('enable_bitmapscan', 'off', false) AS enable_bitmapscan,
     set_config('enable_sort', 'off', false) AS enable_sort,
+    set_config('random_page_cost', '0', false) AS random_page_cost,
     set_config('jit', 'off', false) AS jit,
     pg_postmaster_start_time()::timestamptz AS server_started
 `
@@ -746,6 +771,7 @@ type TuneSessionRow struct {
 	EnableSeqscan    string
 	EnableBitmapscan string
 	EnableSort       string
+	RandomPageCost   string
 	Jit              string
 	ServerStarted    pgtype.Timestamptz
 }
@@ -761,6 +787,7 @@ func (q *Queries) TuneSession(ctx context.Context) (TuneSessionRow, error) {
 		&i.EnableSeqscan,
 		&i.EnableBitmapscan,
 		&i.EnableSort,
+		&i.RandomPageCost,
 		&i.Jit,
 		&i.ServerStarted,
 	)

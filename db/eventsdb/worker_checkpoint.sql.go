@@ -129,40 +129,70 @@ SELECT
                 OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)
         )
     )::boolean AS wrong,
-    COALESCE(s.swept, -9223372036854775807)::bigint AS was_swept,
-    COALESCE(slice.reached, -9223372036854775807)::bigint AS swept
+    (unpublished.unmarked || slice.unmarked)::bigint[] AS missed,
+    COALESCE($2::bigint, s.swept, -9223372036854775807)::bigint AS was_swept,
+    COALESCE(slice.reached, -9223372036854775807)::bigint AS swept,
+    COALESCE(unpublished.reached, -9223372036854775807)::bigint AS swept_unpublished
 FROM
     events.outbox_subscriber s,
     events.outbox_checkpoint(s.name) AS c (ids),
     events.outbox_scan(
-        s.name, '{(,)}' - c.ids, true, $2::int
+        s.name,
+        int8multirange(int8range($3::bigint, NULL, '()')) - c.ids,
+        true,
+        $4::int
     ) AS unpublished (unmarked, reached),
     events.outbox_scan(
-        s.name, int8multirange(int8range(s.swept, NULL, '()')) - c.ids, false, $2::int
+        s.name,
+        int8multirange(int8range(COALESCE($2::bigint, s.swept), NULL, '()'))
+            - c.ids,
+        false,
+        $4::int
     ) AS slice (unmarked, reached)
-WHERE s.name = $3::text
+WHERE s.name = $5::text
 `
 
 type CheckCheckpointParams struct {
-	Sequence   string
-	Most       int32
-	Subscriber string
+	Sequence         string
+	AfterID          *int64
+	AfterUnpublished *int64
+	Most             int32
+	Subscriber       string
 }
 
 type CheckCheckpointRow struct {
-	Wrong    bool
-	WasSwept int64
-	Swept    int64
+	Wrong            bool
+	Missed           []int64
+	WasSwept         int64
+	Swept            int64
+	SweptUnpublished int64
 }
 
 // Checks whether ids outside a subscriber's checkpoint have been reused. `wrong` is true if the
 // sequence is below the anchor, or if a pending event lies outside the checkpoint. The query
-// searches the first unpublished events and the sweep's next slice, about `most` rows each.
-// was_swept and `swept` are the sweep's positions before and after that slice.
+// scans two slices outside the checkpoint, of about `most` rows each, and returns their unmarked
+// events as `missed`:
+//   - All events after the id was_swept, up to `swept`. was_swept is after_id or, if that is NULL,
+//     the stored position.
+//   - The unpublished events after the id after_unpublished, up to swept_unpublished.
+//
+// A scan that has reached the end returns the position before all ids.
 func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams) (CheckCheckpointRow, error) {
-	row := q.db.QueryRow(ctx, CheckCheckpoint, arg.Sequence, arg.Most, arg.Subscriber)
+	row := q.db.QueryRow(ctx, CheckCheckpoint,
+		arg.Sequence,
+		arg.AfterID,
+		arg.AfterUnpublished,
+		arg.Most,
+		arg.Subscriber,
+	)
 	var i CheckCheckpointRow
-	err := row.Scan(&i.Wrong, &i.WasSwept, &i.Swept)
+	err := row.Scan(
+		&i.Wrong,
+		&i.Missed,
+		&i.WasSwept,
+		&i.Swept,
+		&i.SweptUnpublished,
+	)
 	return i, err
 }
 
@@ -347,46 +377,35 @@ func (q *Queries) SaveSweep(ctx context.Context, arg SaveSweepParams) error {
 }
 
 const Sweep = `-- name: Sweep :many
-WITH
-slices AS MATERIALIZED (
-    SELECT p.pass, s.unmarked, s.reached
-    FROM
-        events.outbox_checkpoint($1::text) AS c (ids),
-        (SELECT generate_series(1, CASE WHEN $2::boolean THEN 3 ELSE 2 END) AS pass) p,
-        events.outbox_scan(
-            $1::text,
-            CASE p.pass WHEN 1 THEN c.ids ELSE '{(,)}' - c.ids END
-                * int8multirange(
-                    int8range(
-                        LEAST(
-                            ($3::bigint[])[p.pass],
-                            $4::bigint,
-                            9223372036854775806
-                        ),
-                        NULLIF($4::bigint, 9223372036854775807),
-                        '(]'
-                    )
-                ),
-            p.pass = 3,
-            $5::int
-        ) AS s (unmarked, reached)
+WITH slice AS MATERIALIZED (
+    SELECT s.unmarked, s.reached
+    FROM events.outbox_scan(
+        $1::text,
+        events.outbox_checkpoint($1::text) * int8multirange(
+            int8range(
+                LEAST($2::bigint, $3::bigint, 9223372036854775806),
+                NULLIF($3::bigint, 9223372036854775807),
+                '(]'
+            )
+        ),
+        false,
+        $4::int
+    ) AS s (unmarked, reached)
 )
 SELECT
-    s.pass::int AS pass,
-    (s.reached IS NULL)::boolean AS ended,
-    COALESCE(s.reached, 0)::bigint AS id,
+    COALESCE(s.reached, -9223372036854775807)::bigint AS id,
     ''::text AS aggregate_type,
     '00000000-0000-0000-0000-000000000000'::uuid AS aggregate_id,
     ''::text AS event_type,
     false AS retry
-FROM slices s
+FROM slice s
 UNION ALL
-SELECT 0, false, e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry
-FROM (SELECT DISTINCT unnest(s.unmarked) AS id FROM slices s) u
+SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry
+FROM (SELECT unnest(s.unmarked) AS id FROM slice s) u
 CROSS JOIN LATERAL (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.next_retry_at,
-        o.next_retry_at IS NOT NULL AND NOT $2::boolean AS retry
+        o.next_retry_at IS NOT NULL AND NOT $5::boolean AS retry
     FROM events.outbox o
     WHERE o.id = ANY (ARRAY[u.id])
     ORDER BY o.id
@@ -399,7 +418,7 @@ WHERE ($6::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
         AND EXISTS (
             SELECT FROM events.outbox_blockers(
                 $1::text,
-                $2::boolean,
+                $5::boolean,
                 e.aggregate_type, e.aggregate_id,
                 -- An event in retry does not block itself.
                 e.id - e.retry::int
@@ -410,17 +429,15 @@ WHERE ($6::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
 
 type SweepParams struct {
 	Subscriber string
-	Named      bool
-	AfterIds   []int64
+	AfterID    int64
 	UpTo       int64
 	Most       int32
+	Named      bool
 	Others     int64
 	HoldBack   bool
 }
 
 type SweepRow struct {
-	Pass          int32
-	Ended         bool
 	ID            int64
 	AggregateType string
 	AggregateID   uuid.UUID
@@ -428,27 +445,20 @@ type SweepRow struct {
 	Retry         bool
 }
 
-// Scans the next slice, of about `most` rows, for each pass of a subscriber's sweep:
+// Scans about `most` rows of a subscriber's checkpoint, above after_id and up to up_to. The first
+// row has only the id that the scan has reached, or the position before all ids if it got to up_to.
 //
-//	1  The ids in the checkpoint.
-//	2  The ids outside it. The unnamed group scans only unpublished events.
-//	3  For a named group, the unpublished events outside it.
-//
-// Each pass starts after its entry in after_ids. It returns one row with its number and the id that
-// it has reached, or with `ended` set if it got to up_to.
-//
-// Rows with pass 0 are unmarked events that the subscriber could handle now. The caller treats
-// those that it does not already know as missed. poller_fetch.sql explains `named`, `others`,
-// hold_back and the planner hints.
+// The other rows are unmarked events that the subscriber could handle now. The caller treats those
+// that it does not already know as missed. poller_fetch.sql explains `named`, `others`, hold_back
+// and the planner hints.
 // Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
-// slices: for each pass, the unmarked events found and the id reached.
 func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error) {
 	rows, err := q.db.Query(ctx, Sweep,
 		arg.Subscriber,
-		arg.Named,
-		arg.AfterIds,
+		arg.AfterID,
 		arg.UpTo,
 		arg.Most,
+		arg.Named,
 		arg.Others,
 		arg.HoldBack,
 	)
@@ -460,8 +470,6 @@ func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error
 	for rows.Next() {
 		var i SweepRow
 		if err := rows.Scan(
-			&i.Pass,
-			&i.Ended,
 			&i.ID,
 			&i.AggregateType,
 			&i.AggregateID,

@@ -414,7 +414,20 @@ SELECT
     (s.paused_at IS NOT NULL)::boolean AS paused,
     (s.walked IS NOT NULL)::boolean AS walking,
     s.erasures, s.patterns, s.since,
-    COALESCE(s.swept, -9223372036854775807)::bigint AS swept,
+    (
+        NOT EXISTS (
+            SELECT FROM events.outbox e
+            WHERE e.id >= COALESCE(lower(events.outbox_checkpoint(s.name)), -9223372036854775807)
+            ORDER BY e.id
+            OFFSET 0
+        )
+    )::boolean AS caught_up,
+    (
+        SELECT count(*)
+        FROM unnest($1::int[]) AS p (pid), pg_stat_get_activity(p.pid) a
+        WHERE starts_with(a.application_name, 'outbox/owner')
+            AND a.state_change > now() - interval '2 seconds'
+    ) AS active_peers,
     now()::timestamptz AS now,
     LEAST(
         (
@@ -427,7 +440,7 @@ SELECT
         (
             SELECT e.next_retry_at
             FROM events.outbox e
-            WHERE NOT $1::boolean
+            WHERE NOT $2::boolean
                 AND e.published_at IS NULL
                 AND e.next_retry_at IS NOT NULL
             ORDER BY e.next_retry_at
@@ -439,16 +452,17 @@ SELECT
         WHERE o.subscriber = ANY (ARRAY[s.name])
             AND o.onward
             AND isfinite(o.next_retry_at)
-            AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+            AND ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
         ORDER BY o.subscriber, o.outbox_id
         OFFSET 0
     )::boolean AS onward
 FROM events.outbox_subscriber s
-WHERE s.name = ANY ($3::text[])
+WHERE s.name = ANY ($4::text[])
     AND s.types IS NOT NULL
 `
 
 type ReaderStatesParams struct {
+	Peers  []int32
 	Named  bool
 	Others int64
 	Names  []string
@@ -461,7 +475,8 @@ type ReaderStatesRow struct {
 	Erasures     int64
 	Patterns     []string
 	Since        pgtype.Timestamptz
-	Swept        int64
+	CaughtUp     bool
+	ActivePeers  int64
 	Now          pgtype.Timestamptz
 	FirstRetryAt pgtype.Timestamptz
 	Onward       bool
@@ -471,13 +486,21 @@ type ReaderStatesRow struct {
 // explains the parameters `named` and `others`.
 //
 //	erasures        A counter. When it changes, the worker reads its queued events again.
-//	swept           The id after which the background scan for missed events resumes.
+//	caught_up       Whether all events are below the subscriber's checkpoint.
 //	first_retry_at  The earliest next_retry_at of any event that is owed, in retry or dead.
 //	onward          Whether this worker's partitions have onward rows to expand.
+//	active_peers    How many of the sessions in `peers` are owners, and have begun or ended a
+//	                statement in the last two seconds. Sessions that this role may not inspect do
+//	                not count.
 //
-// Indexes: outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
+// Indexes: outbox_pkey, outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
 func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]ReaderStatesRow, error) {
-	rows, err := q.db.Query(ctx, ReaderStates, arg.Named, arg.Others, arg.Names)
+	rows, err := q.db.Query(ctx, ReaderStates,
+		arg.Peers,
+		arg.Named,
+		arg.Others,
+		arg.Names,
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -492,7 +515,8 @@ func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]R
 			&i.Erasures,
 			&i.Patterns,
 			&i.Since,
-			&i.Swept,
+			&i.CaughtUp,
+			&i.ActivePeers,
 			&i.Now,
 			&i.FirstRetryAt,
 			&i.Onward,

@@ -61,6 +61,9 @@
 --
 --   ORDER BY the columns of an index
 --       Sorting is disabled (TuneSession, TuneLookups), so only that index can provide the order.
+--   random_page_cost = 0, in the same settings
+--       Of two indexes with that order, picks the one with fewer rows. After a backlog, the empty
+--       pages of outbox_unpublished_idx would otherwise make outbox_pkey look cheaper.
 --   column = ANY (ARRAY[value])
 --       An equality test that keeps the ORDER BY. PostgreSQL drops a sort key that is compared with
 --       a plain =. BETWEEN x AND x and >= 'infinity' serve the same purpose.

@@ -7,32 +7,37 @@
 -- All groups (worker programs) use the same gate. Migration 00009 has the publishers' side.
 
 -- name: CloseGate :one
--- Takes the gate's lock. It waits up to 200 ms for the transactions that hold the lock, and returns
--- false on a timeout.
-SELECT events.outbox_close_gate()::boolean AS closed;
+-- Takes the gate's lock. Each attempt waits up to 200 ms for the sessions that hold the lock. If all
+-- attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
+-- shows the lock's two keys as classid and objid. The query must read no table, because it would
+-- hold the table's lock while it waits.
+WITH wait AS MATERIALIZED (
+    SELECT EXISTS (
+        SELECT FROM generate_series(1, sqlc.arg(attempts)::int)
+        WHERE events.outbox_close_gate()
+    ) AS closed
+)
+SELECT
+    w.closed::boolean AS closed,
+    (NOT w.closed AND EXISTS (
+        SELECT FROM pg_catalog.pg_locks l
+        WHERE l.locktype = 'advisory'
+            AND l.granted
+            AND l.objsubid = 2
+            AND l.mode = 'ExclusiveLock'
+            AND l.database = (
+                SELECT d.oid
+                FROM pg_catalog.pg_database d
+                WHERE d.datname = current_database()
+            )
+            AND l.classid::bigint = sqlc.arg(lock_key)::bigint
+            AND l.objid = 'events.outbox'::regclass::oid
+    ))::boolean AS held_by_other
+FROM wait w;
 
 -- name: OpenGate :one
 -- Releases the gate's lock.
 SELECT pg_advisory_unlock(sqlc.arg(lock_key)::int, 'events.outbox'::regclass::oid::int);
-
--- name: GateHeld :one
--- Reports whether the worker of another group has closed the gate. That is only possible if
--- events.outbox_group lists a group. pg_locks shows the lock's two keys as classid and objid.
-SELECT EXISTS (
-    SELECT FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory'
-        AND l.granted
-        AND l.objsubid = 2
-        AND l.mode = 'ExclusiveLock'
-        AND l.database = (
-            SELECT d.oid
-            FROM pg_catalog.pg_database d
-            WHERE d.datname = current_database()
-        )
-        AND l.classid::bigint = sqlc.arg(lock_key)::bigint
-        AND l.objid = 'events.outbox'::regclass::oid
-        AND EXISTS (SELECT FROM events.outbox_group)
-)::boolean AS held;
 
 -- name: WakeGroups :exec
 -- Wakes the workers of other groups, if there are any, after this worker has closed the gate. One

@@ -170,6 +170,21 @@ SELECT
         ELSE pg_try_advisory_lock(sqlc.arg(keeper_key)::int, 0)
     END)::boolean AS keeper;
 
+-- name: CountOwners :one
+-- Counts the owners of all groups. A group's lock key is lock_key plus its number, a smallint.
+SELECT count(*)
+FROM pg_catalog.pg_locks l
+WHERE l.locktype = 'advisory'
+    AND l.granted
+    AND l.objsubid = 2
+    AND l.database = (
+        SELECT d.oid
+        FROM pg_catalog.pg_database d
+        WHERE d.datname = current_database()
+    )
+    AND l.classid::bigint - sqlc.arg(lock_key)::bigint BETWEEN 0 AND 32767
+    AND l.objid = 0;
+
 -- name: TakePartitions :many
 -- Locks up to `most` of the given partitions, skipping those that are taken, and returns them.
 SELECT p::int AS partition
@@ -338,6 +353,7 @@ SELECT
     set_config('enable_seqscan', 'off', false) AS enable_seqscan,
     set_config('enable_bitmapscan', 'off', false) AS enable_bitmapscan,
     set_config('enable_sort', 'off', false) AS enable_sort,
+    set_config('random_page_cost', '0', false) AS random_page_cost,
     set_config('jit', 'off', false) AS jit,
     pg_postmaster_start_time()::timestamptz AS server_started;
 
@@ -351,6 +367,7 @@ SELECT
     set_config('enable_seqscan', 'off', true),
     set_config('enable_bitmapscan', 'off', true),
     set_config('enable_sort', 'off', true),
+    set_config('random_page_cost', '0', true),
     set_config('jit', 'off', true),
     set_config('lock_timeout', '20s', true),
     1 / (pg_postmaster_start_time() = sqlc.narg(server_started)::timestamptz)::int;

@@ -91,8 +91,13 @@ WHERE pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
 -- name: CheckCheckpoint :one
 -- Checks whether ids outside a subscriber's checkpoint have been reused. `wrong` is true if the
 -- sequence is below the anchor, or if a pending event lies outside the checkpoint. The query
--- searches the first unpublished events and the sweep's next slice, about `most` rows each.
--- was_swept and `swept` are the sweep's positions before and after that slice.
+-- scans two slices outside the checkpoint, of about `most` rows each, and returns their unmarked
+-- events as `missed`:
+--   - All events after the id was_swept, up to `swept`. was_swept is after_id or, if that is NULL,
+--     the stored position.
+--   - The unpublished events after the id after_unpublished, up to swept_unpublished.
+--
+-- A scan that has reached the end returns the position before all ids.
 SELECT
     (
         COALESCE(
@@ -110,16 +115,25 @@ SELECT
                 OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)
         )
     )::boolean AS wrong,
-    COALESCE(s.swept, -9223372036854775807)::bigint AS was_swept,
-    COALESCE(slice.reached, -9223372036854775807)::bigint AS swept
+    (unpublished.unmarked || slice.unmarked)::bigint[] AS missed,
+    COALESCE(sqlc.narg(after_id)::bigint, s.swept, -9223372036854775807)::bigint AS was_swept,
+    COALESCE(slice.reached, -9223372036854775807)::bigint AS swept,
+    COALESCE(unpublished.reached, -9223372036854775807)::bigint AS swept_unpublished
 FROM
     events.outbox_subscriber s,
     events.outbox_checkpoint(s.name) AS c (ids),
     events.outbox_scan(
-        s.name, '{(,)}' - c.ids, true, sqlc.arg(most)::int
+        s.name,
+        int8multirange(int8range(sqlc.narg(after_unpublished)::bigint, NULL, '()')) - c.ids,
+        true,
+        sqlc.arg(most)::int
     ) AS unpublished (unmarked, reached),
     events.outbox_scan(
-        s.name, int8multirange(int8range(s.swept, NULL, '()')) - c.ids, false, sqlc.arg(most)::int
+        s.name,
+        int8multirange(int8range(COALESCE(sqlc.narg(after_id)::bigint, s.swept), NULL, '()'))
+            - c.ids,
+        false,
+        sqlc.arg(most)::int
     ) AS slice (unmarked, reached)
 WHERE s.name = sqlc.arg(subscriber)::text;
 
@@ -186,55 +200,38 @@ FROM
 WHERE c.ids <> '{(,)}';
 
 -- name: Sweep :many
--- Scans the next slice, of about `most` rows, for each pass of a subscriber's sweep:
---   1  The ids in the checkpoint.
---   2  The ids outside it. The unnamed group scans only unpublished events.
---   3  For a named group, the unpublished events outside it.
+-- Scans about `most` rows of a subscriber's checkpoint, above after_id and up to up_to. The first
+-- row has only the id that the scan has reached, or the position before all ids if it got to up_to.
 --
--- Each pass starts after its entry in after_ids. It returns one row with its number and the id that
--- it has reached, or with `ended` set if it got to up_to.
---
--- Rows with pass 0 are unmarked events that the subscriber could handle now. The caller treats
--- those that it does not already know as missed. poller_fetch.sql explains `named`, `others`,
--- hold_back and the planner hints.
+-- The other rows are unmarked events that the subscriber could handle now. The caller treats those
+-- that it does not already know as missed. poller_fetch.sql explains `named`, `others`, hold_back
+-- and the planner hints.
 -- Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
-WITH
--- slices: for each pass, the unmarked events found and the id reached.
-slices AS MATERIALIZED (
-    SELECT p.pass, s.unmarked, s.reached
-    FROM
-        events.outbox_checkpoint(sqlc.arg(subscriber)::text) AS c (ids),
-        (SELECT generate_series(1, CASE WHEN sqlc.arg(named)::boolean THEN 3 ELSE 2 END) AS pass) p,
-        events.outbox_scan(
-            sqlc.arg(subscriber)::text,
-            CASE p.pass WHEN 1 THEN c.ids ELSE '{(,)}' - c.ids END
-                * int8multirange(
-                    int8range(
-                        LEAST(
-                            (sqlc.arg(after_ids)::bigint[])[p.pass],
-                            sqlc.arg(up_to)::bigint,
-                            9223372036854775806
-                        ),
-                        NULLIF(sqlc.arg(up_to)::bigint, 9223372036854775807),
-                        '(]'
-                    )
-                ),
-            p.pass = 3,
-            sqlc.arg(most)::int
-        ) AS s (unmarked, reached)
+WITH slice AS MATERIALIZED (
+    SELECT s.unmarked, s.reached
+    FROM events.outbox_scan(
+        sqlc.arg(subscriber)::text,
+        events.outbox_checkpoint(sqlc.arg(subscriber)::text) * int8multirange(
+            int8range(
+                LEAST(sqlc.arg(after_id)::bigint, sqlc.arg(up_to)::bigint, 9223372036854775806),
+                NULLIF(sqlc.arg(up_to)::bigint, 9223372036854775807),
+                '(]'
+            )
+        ),
+        false,
+        sqlc.arg(most)::int
+    ) AS s (unmarked, reached)
 )
 SELECT
-    s.pass::int AS pass,
-    (s.reached IS NULL)::boolean AS ended,
-    COALESCE(s.reached, 0)::bigint AS id,
+    COALESCE(s.reached, -9223372036854775807)::bigint AS id,
     ''::text AS aggregate_type,
     '00000000-0000-0000-0000-000000000000'::uuid AS aggregate_id,
     ''::text AS event_type,
     false AS retry
-FROM slices s
+FROM slice s
 UNION ALL
-SELECT 0, false, e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry
-FROM (SELECT DISTINCT unnest(s.unmarked) AS id FROM slices s) u
+SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry
+FROM (SELECT unnest(s.unmarked) AS id FROM slice s) u
 CROSS JOIN LATERAL (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.next_retry_at,

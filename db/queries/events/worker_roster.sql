@@ -299,17 +299,33 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
 -- explains the parameters `named` and `others`.
 --
 --   erasures        A counter. When it changes, the worker reads its queued events again.
---   swept           The id after which the background scan for missed events resumes.
+--   caught_up       Whether all events are below the subscriber's checkpoint.
 --   first_retry_at  The earliest next_retry_at of any event that is owed, in retry or dead.
 --   onward          Whether this worker's partitions have onward rows to expand.
+--   active_peers    How many of the sessions in `peers` are owners, and have begun or ended a
+--                   statement in the last two seconds. Sessions that this role may not inspect do
+--                   not count.
 --
--- Indexes: outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
+-- Indexes: outbox_pkey, outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
 SELECT
     s.name,
     (s.paused_at IS NOT NULL)::boolean AS paused,
     (s.walked IS NOT NULL)::boolean AS walking,
     s.erasures, s.patterns, s.since,
-    COALESCE(s.swept, -9223372036854775807)::bigint AS swept,
+    (
+        NOT EXISTS (
+            SELECT FROM events.outbox e
+            WHERE e.id >= COALESCE(lower(events.outbox_checkpoint(s.name)), -9223372036854775807)
+            ORDER BY e.id
+            OFFSET 0
+        )
+    )::boolean AS caught_up,
+    (
+        SELECT count(*)
+        FROM unnest(sqlc.arg(peers)::int[]) AS p (pid), pg_stat_get_activity(p.pid) a
+        WHERE starts_with(a.application_name, 'outbox/owner')
+            AND a.state_change > now() - interval '2 seconds'
+    ) AS active_peers,
     now()::timestamptz AS now,
     LEAST(
         (

@@ -23,9 +23,11 @@ func Alive(ctx context.Context, pool *pgxpool.Pool, conn *pgx.Conn) bool {
 	visible, err := eventsdb.New(Statements(pool)).SessionHere(ctx, eventsdb.SessionHereParams{
 		Pid: int32(conn.PgConn().PID()), ApplicationPrefix: pgnames.Application,
 	})
-	if err != nil || !visible {
-		return false
-	}
+	return err == nil && visible && Responds(ctx, conn)
+}
+
+// Responds is like [Alive], but does not check which server responds.
+func Responds(ctx context.Context, conn *pgx.Conn) bool {
 	// The server answers Sync with ReadyForQuery, which WaitForNotification reads and skips.
 	sync, _ := (&pgproto3.Sync{}).Encode(nil) // never fails
 	waiting := Waiting(conn)

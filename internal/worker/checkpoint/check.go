@@ -18,25 +18,22 @@ import (
 // scan for events that a checkpoint has missed. So the sweep eventually covers the table even if
 // workers only ever run briefly.
 func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string, pageSize func() int64) (discarded bool, err error) {
-	var moved eventsdb.SaveSweepParams
-	for _, name := range subscribers {
-		result, err := q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: name, Sequence: sequence, Most: int32(pageSize())})
+	s := newSweep(sequence, subscribers)
+	for _, p := range s.next {
+		p.Most = int32(pageSize())
+		result, err := q.CheckCheckpoint(ctx, p)
 		if errors.Is(err, pgx.ErrNoRows) { // The subscriber is not registered yet.
 			continue
 		}
 		if err != nil {
-			return false, fmt.Errorf("check the checkpoint of %s: %w", name, err)
+			return false, fmt.Errorf("check the checkpoint of %s: %w", p.Subscriber, err)
 		}
 		if result.Wrong {
 			return true, q.ForgetCheckpoints(ctx)
 		}
 		if result.Swept != result.WasSwept {
-			moved.Names = append(moved.Names, name)
-			moved.Swept = append(moved.Swept, result.Swept)
+			s.unsaved[p.Subscriber] = result.Swept
 		}
 	}
-	if len(moved.Names) == 0 {
-		return false, nil
-	}
-	return false, q.SaveSweep(ctx, moved)
+	return false, s.save(ctx, q)
 }

@@ -3,7 +3,7 @@ package checkpoint
 import (
 	"context"
 	"math"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -16,48 +16,41 @@ const (
 	// interval is the minimum time between two rounds of checkpoint updates. After a crash, the
 	// next worker rereads the events that were handled since the last round.
 	interval = 5 * time.Second
-	// startDelay postpones the first round, because a starting worker has more urgent work.
-	startDelay = time.Second
+	// tick is how often the writer checks whether a round or a sweep is due.
+	tick = time.Second
 	// shutdownTimeout is how long the final round may delay a shutdown.
 	shutdownTimeout = 2 * time.Second
 )
 
-// Writer advances the checkpoints of a worker's subscribers in the background, after the worker has
-// marked events. An idle worker runs no statement for it.
+// Writer maintains the checkpoints of a worker's subscribers in the background. It advances them
+// after events were marked, and sweeps the ids outside them. Only the group's leader does this
+// periodically.
 type Writer struct {
 	q           *eventsdb.Queries
 	subscribers []string
+	leads       func() bool
 	log         zerolog.Logger
-	wake        chan struct{}
+	requested   atomic.Bool
 	advancer    Advancer
 	failing     bool
-
-	mu    sync.Mutex
-	swept map[string]int64 // the unsaved sweep positions, by subscriber
+	sweep       sweep
 }
 
 // NewWriter returns a writer for subscribers, which are the names as the database stores them.
-func NewWriter(q *eventsdb.Queries, sequence string, subscribers []string, log zerolog.Logger) *Writer {
+// leads reports whether the worker is the leader of its group.
+func NewWriter(q *eventsdb.Queries, sequence string, subscribers []string, leads func() bool, log zerolog.Logger) *Writer {
 	return &Writer{
 		q:           q,
 		subscribers: subscribers,
+		leads:       leads,
 		log:         log,
-		wake:        make(chan struct{}, 1),
 		advancer:    Advancer{Horizon: Horizon{Sequence: sequence}},
-		swept:       make(map[string]int64),
+		sweep:       newSweep(sequence, subscribers),
 	}
 }
 
 // Wake requests a round of checkpoint updates. It never blocks.
-func (w *Writer) Wake() { pause.Signal(w.wake) }
-
-// Swept records the id after which a subscriber's sweep resumes. The sweep is the slow background
-// scan for events that the checkpoint has missed. The next round saves the id.
-func (w *Writer) Swept(subscriber string, id int64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.swept[subscriber] = id
-}
+func (w *Writer) Wake() { w.requested.Store(true) }
 
 // Run writes checkpoints until the stopping context ends, and then writes any pending changes.
 func (w *Writer) Run(stopping context.Context) {
@@ -69,25 +62,27 @@ func (w *Writer) Run(stopping context.Context) {
 	unregister := context.AfterFunc(stopping, func() { deadline.Reset(shutdownTimeout) })
 	defer unregister()
 
-	_ = pause.For(stopping, startDelay) // The loop condition handles cancellation.
-	for stopping.Err() == nil {
-		select {
-		case <-w.wake:
-			w.logResult(ctx, w.round(ctx))
-			_ = pause.For(stopping, interval)
-		case <-stopping.Done():
+	var roundAt time.Time
+	for pause.For(stopping, tick) == nil {
+		if !w.leads() {
+			continue
 		}
+		if w.requested.Load() && time.Since(roundAt) >= interval {
+			w.logResult(ctx, w.round(ctx))
+			roundAt = time.Now()
+		}
+		w.sweep.step(ctx, w.q, w.log)
 	}
 
-	select {
-	case <-w.wake:
+	if w.requested.Load() {
 		w.logResult(ctx, w.round(ctx))
-	default:
-		w.logResult(ctx, w.saveSweep(ctx))
+	} else {
+		w.logResult(ctx, w.sweep.save(ctx, w.q))
 	}
 }
 
 func (w *Writer) round(ctx context.Context) error {
+	w.requested.Store(false)
 	upToDate, err := w.advancer.Round(ctx, w.q, w.subscribers)
 	if !upToDate {
 		w.Wake()
@@ -95,25 +90,7 @@ func (w *Writer) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return w.saveSweep(ctx)
-}
-
-// saveSweep stores the sweep's positions. If that fails, the next start sweeps some ids again.
-func (w *Writer) saveSweep(ctx context.Context) error {
-	var p eventsdb.SaveSweepParams
-	w.mu.Lock()
-	for name, id := range w.swept {
-		p.Names = append(p.Names, name)
-		p.Swept = append(p.Swept, id)
-	}
-	clear(w.swept)
-	w.mu.Unlock()
-	if len(p.Names) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
-	defer cancel()
-	return w.q.SaveSweep(ctx, p)
+	return w.sweep.save(ctx, w.q)
 }
 
 // logResult logs only the transitions between failing and working.

@@ -6,6 +6,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/session"
@@ -44,14 +45,25 @@ func (s *Source) SetPartitions(partitions partition.Set) {
 }
 
 // States returns each subscriber's stored state, such as whether it is paused or has retries.
-func (s *Source) States(ctx context.Context) (list []eventsdb.ReaderStatesRow, err error) {
+// Each row also says how many of peers, the other replicas' process ids, are active.
+func (s *Source) States(ctx context.Context, peers []int32) (list []eventsdb.ReaderStatesRow, err error) {
 	err = s.session.Run(ctx, "read the subscribers' states", func(ctx context.Context) (err error) {
 		list, err = s.session.Queries.ReaderStates(ctx, eventsdb.ReaderStatesParams{
 			Names:  s.Subscribers,
 			Named:  s.Named,
+			Peers:  peers,
 			Others: int64(s.others),
 		})
 		return err
 	})
 	return list, err
+}
+
+// Workers counts the active workers of all groups.
+func (s *Source) Workers(ctx context.Context) (workers int64, err error) {
+	err = s.session.Run(ctx, "count the workers", func(ctx context.Context) (err error) {
+		workers, err = s.session.Queries.CountOwners(ctx, int64(pgnames.OwnerLock))
+		return err
+	})
+	return workers, err
 }

@@ -62,9 +62,11 @@ type Gate struct {
 }
 
 const (
-	// statementTimeout limits each operation on the gate's session. Waiting for the lock takes at
-	// most 200 ms of it.
-	statementTimeout = 2 * time.Second
+	// statementTimeout limits each operation on the gate's session, including its lock waits.
+	statementTimeout = 3 * time.Second
+	// queuedAttempts is the number of waits of 200 ms in one statement, while another group holds
+	// the lock. Together they stay below a second, a common threshold for logging slow statements.
+	queuedAttempts = 4
 	// minReconnectDelay and maxReconnectDelay bound the backoff between connection attempts.
 	minReconnectDelay = 50 * time.Millisecond
 	maxReconnectDelay = 2 * time.Second
@@ -168,12 +170,7 @@ func (g *Gate) serve(ctx context.Context, conn *pgx.Conn) error {
 		case closed && (wantOpen || wantReclose):
 			// After Reclose, the next iteration takes the lock again, possibly with a new key. The
 			// key contains the table's OID, which changes if an administrator replaces the table.
-			g.setState(Open) // The loop must know before publishers stop notifying.
-			g.holdsLock = false
-			err = g.withTimeout(func(ctx context.Context) error {
-				_, err := queries.OpenGate(ctx, pgnames.GateLock)
-				return err
-			})
+			err = g.open(queries)
 		case !wantOpen && !closed:
 			err = g.tryClose(queries)
 		default:
@@ -195,28 +192,44 @@ func (g *Gate) takeRequest() (wantOpen, closed, wantReclose bool) {
 	return g.wantOpen, g.holdsLock, wantReclose
 }
 
-// tryClose waits for the lock for up to 200 ms. If another group holds the lock, the gate already
-// counts as closed: publishers are notifying, and the lock will pass directly to a waiting session.
+func (g *Gate) wantsOpen() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.wantOpen
+}
+
+// open releases the lock.
+func (g *Gate) open(queries *eventsdb.Queries) error {
+	g.setState(Open) // The loop must know before publishers stop notifying.
+	g.holdsLock = false
+	return withTimeout(func(ctx context.Context) error {
+		_, err := queries.OpenGate(ctx, pgnames.GateLock)
+		return err
+	})
+}
+
+// tryClose waits briefly for the lock. If another group holds the lock, the gate already counts as
+// closed: publishers are notifying, and the lock will pass directly to a waiting session.
 func (g *Gate) tryClose(queries *eventsdb.Queries) error {
-	return g.withTimeout(func(ctx context.Context) error {
-		heldByOther, err := queries.GateHeld(ctx, int64(pgnames.GateLock))
+	attempts := queuedAttempts
+	if g.State() != Closed {
+		attempts = 1
+		// This informs the fetch loop even if the state was already Closing, because silent
+		// transactions can begin between two attempts.
+		g.setState(Closing)
+	}
+	return withTimeout(func(ctx context.Context) error {
+		result, err := queries.CloseGate(ctx, eventsdb.CloseGateParams{Attempts: int32(attempts), LockKey: int64(pgnames.GateLock)})
 		if err != nil {
 			return err
 		}
-		if heldByOther {
-			changed := g.setState(Closed)
-			if changed {
-				g.wake()
-			}
-		} else {
-			// This informs the fetch loop even if the state was already Closing, because silent
-			// transactions can begin between two attempts.
-			g.setState(Closing)
-		}
-
-		g.holdsLock, err = queries.CloseGate(ctx)
+		g.holdsLock = result.Closed
 		if !g.holdsLock {
-			return err
+			g.recordQueued(result.HeldByOther)
+			return nil
+		}
+		if g.wantsOpen() { // Pass the lock on at once. The group that keeps it wakes the others.
+			return g.open(queries)
 		}
 		g.setState(Closed)
 		g.wake() // Fetch the events of the last silent transactions.
@@ -228,6 +241,17 @@ func (g *Gate) tryClose(queries *eventsdb.Queries) error {
 		}
 		return nil // The server's notification queue is full. The other groups fall back on polls.
 	})
+}
+
+// recordQueued updates the state after a wait for the lock has timed out.
+func (g *Gate) recordQueued(heldByOther bool) {
+	switch {
+	case heldByOther && g.State() != Closed:
+		g.setState(Closed)
+		g.wake()
+	case !heldByOther && g.State() == Closed:
+		g.setState(Closing)
+	}
 }
 
 // watch blocks in a read on the idle session, until the request changes or the connection fails.
@@ -256,7 +280,7 @@ func (g *Gate) watch(ctx context.Context, conn *pgx.Conn) error {
 
 // withTimeout runs statement with statementTimeout. It needs no parent context, because serve
 // interrupts the socket when its own context is done.
-func (g *Gate) withTimeout(statement func(context.Context) error) error {
+func withTimeout(statement func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), statementTimeout, errGateSilent)
 	defer cancel()
 	if err := statement(ctx); err != nil {

@@ -37,9 +37,10 @@ type partitionLocks struct {
 
 // Membership is a worker's view of the replicas that share the outbox.
 type Membership struct {
-	Rank   int  // this worker's zero-based position among them
-	Count  int  // their number, including this worker
-	Keeper bool // this worker is their leader
+	Rank   int     // this worker's zero-based position among them
+	Count  int     // their number, including this worker
+	Keeper bool    // this worker is their leader
+	Peers  []int32 // the process ids of the others
 }
 
 // Members counts the replicas, and makes this worker the keeper (their leader) if there is none.
@@ -60,6 +61,7 @@ func (r *Replica) Members(ctx context.Context, keeper bool) (m Membership, err e
 		Count:  len(found.Pids),
 		Keeper: found.Keeper,
 	}
+	m.Peers = slices.DeleteFunc(found.Pids, func(pid int32) bool { return pid == r.held.PID })
 	if err == nil && m.Rank < 0 {
 		err = errors.New("list the replicas: this session is no longer among them")
 	}

@@ -19,6 +19,10 @@ type congestion struct {
 const (
 	// maxCongestedInterval limits the latency that congestion control adds to an event.
 	maxCongestedInterval = 5 * time.Millisecond
+	// byteTime is the time to convert and send a byte of JSON. A slow server needed 42 ns.
+	byteTime = 50 * time.Nanosecond
+	// maxJitter limits the delay that is attributed to the network.
+	maxJitter = 500 * time.Microsecond
 	// intervalDivisor sets the step to an eighth of the interval. About 25 steps lead from the
 	// shortest interval to the longest.
 	intervalDivisor = 8
@@ -27,16 +31,19 @@ const (
 	baselineDivisor = 256
 )
 
-// nextInterval records that a poll took the given time, and returns the wait before the next one.
-// The result is at least shortest.
-func (c *congestion) nextInterval(took, shortest time.Duration) time.Duration {
+// nextInterval records a poll's duration and the size of its payloads, and returns the wait before
+// the next poll. The result is at least shortest.
+func (c *congestion) nextInterval(took time.Duration, bytes int, shortest time.Duration) time.Duration {
 	if c.baseline == 0 {
 		c.baseline = took
 	}
 	c.baseline = min(took, c.baseline+c.baseline/baselineDivisor)
 	// After a longer wait, a poll is slower even on an idle server, because it returns more rows
-	// and finds colder caches. Tolerate that, or the interval would never shrink again.
-	tolerated := shortest/2 + c.interval/16
+	// and finds colder caches. Tolerate that, or the interval would never shrink again. A long route
+	// also has more jitter, which says nothing about the server.
+	tolerated := shortest/2 + c.interval/16 + min(c.travel(shortest)/4, maxJitter)
+	// Sending payloads is work, and a longer wait would only bring more of them.
+	tolerated += time.Duration(bytes) * byteTime
 	if took-c.baseline > tolerated {
 		c.interval += c.interval / intervalDivisor
 	} else {
@@ -44,4 +51,10 @@ func (c *congestion) nextInterval(took, shortest time.Duration) time.Duration {
 	}
 	c.interval = max(shortest, min(c.interval, maxCongestedInterval))
 	return c.interval
+}
+
+// travel estimates the part of a poll that is spent on the network, while the server rests. The
+// server's own part of an empty poll is less than shortest.
+func (c *congestion) travel(shortest time.Duration) time.Duration {
+	return max(0, c.baseline-shortest)
 }

@@ -31,7 +31,7 @@ func TestPauseFollowsCongestion(t *testing.T) {
 			var pause time.Duration
 			for range 40 {
 				for _, queued := range phase.queued {
-					pause = c.nextInterval(baseline+queued, shortest)
+					pause = c.nextInterval(baseline+queued, 0, shortest)
 				}
 			}
 			if pause != phase.want {
@@ -44,9 +44,9 @@ func TestPauseFollowsCongestion(t *testing.T) {
 func TestLongerRouteBecomesNormal(t *testing.T) {
 	t.Parallel()
 	var c congestion
-	pause := c.nextInterval(100*time.Microsecond, DefaultPace.MinInterval)
+	pause := c.nextInterval(100*time.Microsecond, 0, DefaultPace.MinInterval)
 	for range 1000 {
-		pause = c.nextInterval(2*time.Millisecond, DefaultPace.MinInterval)
+		pause = c.nextInterval(2*time.Millisecond, 0, DefaultPace.MinInterval)
 	}
 	if pause != DefaultPace.MinInterval {
 		t.Errorf("the pause stays at %s", pause)
@@ -59,10 +59,25 @@ func TestPauseStaysWithinItsBounds(t *testing.T) {
 		shortest := rapid.SampledFrom([]time.Duration{0, DefaultPace.MinInterval, time.Second}).Draw(t, "shortest")
 		var c congestion
 		for _, took := range rapid.SliceOf(rapid.Int64Range(0, int64(time.Hour))).Draw(t, "round trips") {
-			pause := c.nextInterval(time.Duration(took), shortest)
+			pause := c.nextInterval(time.Duration(took), 0, shortest)
 			if pause < shortest || pause > max(shortest, maxCongestedInterval) {
 				t.Fatalf("the pause is %s", pause)
 			}
 		}
 	})
+}
+
+// On a server with time to spare, the interval returns to its minimum for any size of events.
+func TestLargeEventsAreNoCongestion(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{80, 1500, 10_000} {
+		c := congestion{baseline: 100 * time.Microsecond, interval: maxCongestedInterval}
+		for range 50 {
+			bytes := size * int(1+c.interval.Milliseconds()) // 1,000 events a second
+			c.nextInterval(200*time.Microsecond+time.Duration(bytes)*40, bytes, DefaultPace.MinInterval)
+		}
+		if c.interval != DefaultPace.MinInterval {
+			t.Errorf("with events of %d bytes the interval stays at %s", size, c.interval)
+		}
+	}
 }

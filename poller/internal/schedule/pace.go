@@ -6,24 +6,42 @@ import "time"
 //
 // NOTIFY gives the lowest latency and costs an idle worker nothing, but PostgreSQL serialises the
 // commits that use it. Publishers therefore notify only while an advisory lock, the gate, is
-// closed. Pace opens the gate when notifications arrive quickly or publishers are seen waiting for
-// one another. The worker then polls actively, until the event rate drops again.
+// closed. Pace opens the gate when notifications arrive quickly, the worker lags behind them, or
+// publishers wait for one another. The worker then polls actively, until the event rate drops.
 type Pace struct {
 	// Open is true while the gate should be open, so that publishers do not notify.
 	Open bool
 	// Frequent is true while notifications arrive often enough to check for contention.
 	Frequent bool
+	// Fleet stretches the time between polls under load. The gate then opens at a lower event rate.
+	Fleet Fleet
 
 	limits     PaceLimits
 	congestion congestion
 	pollAt     time.Time     // the next active poll
 	interval   time.Duration // the current interval between active polls
 	fallback   fallback
+	relayUntil time.Time // when the latest relay expires
 
 	windowStart time.Time // start of the window in which the rate is measured
 	count       int       // notifications in the window, or events while Open
 	notifiedAt  time.Time // the latest notification
-	contended   int       // samples with contention minus those without, at least 0
+	contention  evidence  // that publishers wait for the NOTIFY lock
+	lag         evidence  // that notifications arrive faster than the worker can fetch
+}
+
+// evidence counts the samples that show a condition, minus those that do not. It stays between 0
+// and conclusive.
+type evidence int
+
+const conclusive evidence = 4
+
+func (e *evidence) add(shown bool) {
+	if shown {
+		*e = min(*e+1, conclusive)
+	} else {
+		*e = max(*e-1, 0)
+	}
 }
 
 // NewPace returns a Pace whose fallback poll uses the slow interval while notifications arrive, and
@@ -77,10 +95,13 @@ const (
 	// contendedPublishers is the number of publishers waiting to notify that counts as contention.
 	// Contention opens the gate at any rate, because with a slow fsync the rate never gets high.
 	contendedPublishers = 2
-	// contendedSamples opens the gate once this many more samples show contention than do not.
-	contendedSamples = 4
 	// frequentWithin is the time between two notifications below which they count as frequent.
 	frequentWithin = 50 * time.Millisecond
+	// RelayInterval is how often the replica that operates the gate tells the others that it is
+	// still open. Such a relay is costly, because PostgreSQL wakes all sessions that listen.
+	RelayInterval = 100 * time.Millisecond
+	// relayedPollInterval is the time between the polls that follow a relay.
+	relayedPollInterval = 10 * time.Millisecond
 )
 
 // Reason is the reason for a fetch.
@@ -111,7 +132,7 @@ func (p *Pace) Next(now time.Time, c Conditions) (at time.Time, why Reason) {
 		return now, ForWake
 	}
 	at = p.fallback.nextAt(c.Listening, now)
-	if c.GateClosed {
+	if c.GateClosed && !p.pollAt.Before(p.relayUntil) {
 		return at, ForFallbackPoll
 	}
 	if p.pollAt.Before(at) {
@@ -120,14 +141,19 @@ func (p *Pace) Next(now time.Time, c Conditions) (at time.Time, why Reason) {
 	return at, ForActivePoll
 }
 
+// RecordRelay starts active polls, which end unless another relay follows.
+func (p *Pace) RecordRelay(now time.Time) {
+	p.relayUntil = now.Add(p.Fleet.Stretch(2 * RelayInterval))
+}
+
 // RecordNotifications records n notifications, and opens the gate if their rate is high enough.
 func (p *Pace) RecordNotifications(now time.Time, n int) {
 	if n == 0 || p.Open {
 		return
 	}
-	p.Frequent = n > 1 || now.Sub(p.notifiedAt) < frequentWithin
+	p.Frequent = n > 1 || now.Sub(p.notifiedAt) < p.Fleet.Stretch(frequentWithin)
 	p.notifiedAt = now
-	if now.Sub(p.windowStart) > p.limits.OpenWithin {
+	if now.Sub(p.windowStart) > p.Fleet.Stretch(p.limits.OpenWithin) {
 		p.windowStart = now
 		p.count = 0
 	}
@@ -140,28 +166,42 @@ func (p *Pace) RecordNotifications(now time.Time, n int) {
 // RecordContention records how many publishers are waiting to commit a NOTIFY, and opens the gate
 // if contention persists.
 func (p *Pace) RecordContention(now time.Time, publishers int) {
-	if publishers < contendedPublishers {
-		p.contended = max(0, p.contended-1)
-		return
-	}
-	p.contended++
-	if p.contended >= contendedSamples && !p.Open {
+	p.contention.add(publishers >= contendedPublishers)
+	if p.contention == conclusive && !p.Open {
 		p.startWindow(now, true)
 	}
 }
 
-// RecordFetch records the duration of a fetch and the number of new events that it found. It closes
-// the gate if the event rate has dropped, and schedules the next active poll.
-func (p *Pace) RecordFetch(now time.Time, took time.Duration, events int) {
+// RecordServed records how many notifications one fetch has served, and opens the gate if most
+// fetches serve several. The worker then never sleeps, so notifications only cost CPU time. With
+// many workers, that cost can keep the publishers below the rate that would open the gate.
+func (p *Pace) RecordServed(now time.Time, notifications int) {
+	p.lag.add(notifications > 1)
+	if p.lag == conclusive && !p.Open {
+		p.startWindow(now, true)
+	}
+}
+
+// Contended reports whether recent samples have shown contention.
+func (p *Pace) Contended() bool { return p.contention > 0 }
+
+// RecordFetch records the duration of a fetch, the number of new events that it found, and the size
+// of its payloads. It closes the gate if the event rate has dropped, and schedules the next poll.
+func (p *Pace) RecordFetch(now time.Time, took time.Duration, events, bytes int) {
 	if p.Open {
 		p.count += events
-		if now.Sub(p.windowStart) > p.limits.KeepWithin {
-			p.startWindow(now, p.count >= p.limits.KeepAt)
+		if now.Sub(p.windowStart) > p.Fleet.Stretch(p.limits.KeepWithin) {
+			// Until all groups have opened the gate, notifications can still hold the rate down.
+			heldDown := p.count > 0 && (p.contention > 0 || p.lag > 0)
+			p.startWindow(now, p.count >= p.limits.KeepAt || heldDown)
 		}
 	}
 	switch {
 	case p.Open:
-		p.interval = p.congestion.nextInterval(took, p.limits.MinInterval)
+		rest := p.Fleet.Stretch(p.congestion.nextInterval(took, bytes, p.limits.MinInterval))
+		p.interval = max(0, rest-p.congestion.travel(p.limits.MinInterval))
+	case now.Before(p.relayUntil):
+		p.interval = p.Fleet.Stretch(relayedPollInterval)
 	case events > 0:
 		p.interval = p.limits.MinInterval
 	default:
@@ -183,5 +223,4 @@ func (p *Pace) startWindow(now time.Time, open bool) {
 	p.Open = open
 	p.windowStart = now
 	p.count = 0
-	p.contended = 0
 }

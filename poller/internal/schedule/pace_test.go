@@ -51,11 +51,44 @@ func TestPace(t *testing.T) {
 		if p.Open {
 			t.Error("open although they mostly do not wait")
 		}
-		for range contendedSamples {
+		for range conclusive {
 			p.RecordContention(start, contendedPublishers)
 		}
 		if !p.Open {
 			t.Error("closed")
+		}
+	})
+	t.Run("contention keeps it open until the other groups have followed", func(t *testing.T) {
+		t.Parallel()
+		p := Pace{limits: l}
+		now := start
+		for _, publishers := range []int{contendedPublishers, 0} {
+			for range 2 * conclusive {
+				p.RecordContention(now, publishers)
+				now = now.Add(2 * l.KeepWithin)
+				p.RecordFetch(now, 0, 1, 0)
+			}
+			if p.Open != (publishers > 0) {
+				t.Errorf("%d publishers wait, and it is open: %t", publishers, p.Open)
+			}
+		}
+	})
+	t.Run("a worker that cannot keep up with notifications opens it at any rate", func(t *testing.T) {
+		t.Parallel()
+		p := Pace{limits: l}
+		now := start
+		for _, phase := range []struct {
+			served []int
+			open   bool
+		}{{[]int{1, 5}, false}, {[]int{2, 3, 1}, true}, {[]int{0}, false}} {
+			for i := range 20 {
+				now = now.Add(l.KeepWithin)
+				p.RecordServed(now, phase.served[i%len(phase.served)])
+				p.RecordFetch(now, 0, 1, 0)
+			}
+			if p.Open != phase.open {
+				t.Errorf("fetches serve %v notifications, and it is open: %t", phase.served, p.Open)
+			}
 		}
 	})
 	t.Run("contention is checked while notifications are frequent", func(t *testing.T) {
@@ -82,13 +115,13 @@ func TestPace(t *testing.T) {
 		now := start
 		for range 500 { // Each poll finds one event.
 			now = now.Add(l.KeepWithin / time.Duration(l.KeepAt+1))
-			p.RecordFetch(now, 0, 1)
+			p.RecordFetch(now, 0, 1, 0)
 			if !p.Open {
 				t.Fatalf("closed after %s", now.Sub(start))
 			}
 		}
 		for end := now.Add(2*l.KeepWithin + 2*l.MinInterval); p.Open; now = now.Add(l.MinInterval) {
-			p.RecordFetch(now, 0, 0)
+			p.RecordFetch(now, 0, 0, 0)
 			if now.After(end) {
 				t.Fatal("open although nothing comes")
 			}
@@ -98,12 +131,12 @@ func TestPace(t *testing.T) {
 		t.Parallel()
 		p := Pace{limits: l, Open: true, windowStart: start}
 		for range 3 {
-			p.RecordFetch(start, l.MinInterval, 0)
+			p.RecordFetch(start, l.MinInterval, 0, 0)
 			if p.pollAt.Sub(start) != l.MinInterval {
 				t.Errorf("the next poll is in %s, want %s", p.pollAt.Sub(start), l.MinInterval)
 			}
 		}
-		p.RecordFetch(start, 10*l.MinInterval, 0)
+		p.RecordFetch(start, 10*l.MinInterval, 0, 0)
 		if p.pollAt.Sub(start) <= l.MinInterval {
 			t.Errorf("after a slow poll the next is in %s", p.pollAt.Sub(start))
 		}
@@ -114,7 +147,7 @@ func TestPace(t *testing.T) {
 		interval := func() time.Duration { return p.pollAt.Sub(start) }
 		last := time.Duration(0)
 		for range 20 {
-			p.RecordFetch(start, 0, 0)
+			p.RecordFetch(start, 0, 0, 0)
 			if interval() < last {
 				t.Fatalf("%s after %s", interval(), last)
 			}
@@ -127,8 +160,8 @@ func TestPace(t *testing.T) {
 		if interval() != l.MinInterval {
 			t.Errorf("after a change the next poll is in %s, want %s", interval(), l.MinInterval)
 		}
-		p.RecordFetch(start, 0, 0)
-		p.RecordFetch(start, 0, 1)
+		p.RecordFetch(start, 0, 0, 0)
+		p.RecordFetch(start, 0, 1, 0)
 		if interval() != l.MinInterval {
 			t.Errorf("after an event the next poll is in %s, want %s", interval(), l.MinInterval)
 		}
@@ -146,12 +179,12 @@ func TestPace(t *testing.T) {
 				case 1:
 					p.RecordContention(now, rapid.IntRange(0, 5).Draw(t, "publishers"))
 				case 2:
-					p.RecordFetch(now, 0, rapid.IntRange(0, 100).Draw(t, "events"))
+					p.RecordFetch(now, 0, rapid.IntRange(0, 100).Draw(t, "events"), 0)
 				}
 			}
 			for range 500 {
 				now = now.Add(l.MinInterval)
-				p.RecordFetch(now, 0, 0)
+				p.RecordFetch(now, 0, 0, 0)
 			}
 			if p.Open {
 				t.Fatal("open")

@@ -89,3 +89,11 @@ func TestOnlyReceiptsLingerAfterOneEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestSkippedEventsLinger(t *testing.T) {
+	t.Parallel()
+	skipped := queue.Outcome{Row: &queue.Row{ID: 1, Unwanted: true}, Result: queue.Delivered}
+	if wait := nextLinger(minLinger, []queue.Outcome{skipped}, false); wait != maxLinger {
+		t.Errorf("after a skipped event the settler waits for %s", wait)
+	}
+}

@@ -2,7 +2,13 @@ package settle
 
 import (
 	"context"
+	"errors"
+	"math"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
 )
 
 // ReviewAll scans all unpublished events without sleeping, and sets published_at on those that
@@ -16,4 +22,74 @@ func (s *Stamper) ReviewAll(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// reviewUntil starts a review if one is due, and advances it block by block until the deadline.
+func (s *Stamper) reviewUntil(ctx context.Context, deadline time.Time) error {
+	if s.reviewFrom == noReview {
+		requested := s.reviewRequested.Swap(false)
+		if !requested && (time.Now().Before(s.reviewAt) || !s.isKeeper()) {
+			if time.Now().After(s.reviewAt) {
+				s.endReview() // another replica runs this review, so only schedule the next one
+			}
+			return nil
+		}
+		s.reviewAt = time.Now()
+		s.reviewFrom = reviewStart
+	}
+
+	for began := time.Now(); s.reviewAt.Before(deadline) && began.Before(deadline); began = time.Now() {
+		block, err := s.nextBlock(ctx)
+		s.slowestSearch = max(s.slowestSearch, time.Since(began))
+		if errors.Is(err, pgx.ErrNoRows) {
+			s.endReview()
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		n, err := s.stampBlock(ctx, block)
+		s.reviewFrom = (block + 1) << blockBits
+		if s.reviewFrom == math.MinInt64 { // overflow: this block holds the highest possible id
+			s.endReview()
+			return err
+		}
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + reviewIdleDelay)
+		}
+	}
+	return nil
+}
+
+// endReview ends the running review, if any, and schedules the next one.
+func (s *Stamper) endReview() {
+	s.reviewFrom = noReview
+	rest := s.rest.After(s.slowestSearch)
+	s.slowestSearch = 0
+	switch {
+	case s.reviewRequested.Load():
+		rest = shortReviewInterval
+	case s.Group != "" && s.OnPublished != nil:
+		rest = max(rest, shortReviewInterval)
+	default:
+		rest = max(rest, reviewInterval)
+	}
+	s.reviewAt = time.Now().Add(rest)
+}
+
+// nextBlock returns the next block that the review must visit, or pgx.ErrNoRows at the end.
+func (s *Stamper) nextBlock(ctx context.Context) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	block, err := s.queries().NextToStamp(ctx, eventsdb.NextToStampParams{
+		FromID:    s.reviewFrom,
+		GroupName: s.Group,
+		Hooked:    s.OnPublished != nil,
+		PageSize:  int64(s.reviewSize.Next(reviewRows)),
+	})
+	s.reviewSize.Record(err)
+	return block, err
 }

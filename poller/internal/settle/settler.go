@@ -26,6 +26,9 @@ import (
 //
 // Only one write runs at a time, so the outcomes of an aggregate are committed in order.
 type Settler struct {
+	// Stretch lengthens the linger time if there are many workers. Set it before Run.
+	Stretch func(time.Duration) time.Duration
+
 	write   func(context.Context, []queue.Outcome) ([]queue.Settlement, error)
 	settled func([]queue.Settlement)
 	log     zerolog.Logger
@@ -73,6 +76,7 @@ func New(
 	log zerolog.Logger,
 ) *Settler {
 	return &Settler{
+		Stretch: func(linger time.Duration) time.Duration { return linger },
 		write:   write,
 		settled: settled,
 		flushAt: flushAt,
@@ -127,7 +131,7 @@ func (s *Settler) Run(ctx context.Context, drain <-chan struct{}) {
 
 // gather lets outcomes accumulate until the linger time has elapsed or a write becomes urgent.
 func (s *Settler) gather(ctx context.Context, drain <-chan struct{}) {
-	timer := time.NewTimer(time.Until(s.lastWriteAt.Add(s.linger)))
+	timer := time.NewTimer(time.Until(s.lastWriteAt.Add(s.Stretch(s.linger))))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -172,10 +176,10 @@ func (s *Settler) take() []queue.Outcome {
 // outcome. It also drops back after a full batch, so that the end of a backlog is written promptly.
 //
 // While only transactional handlers succeed, an early write gains little: their effects are
-// committed, and their receipts prevent a repeat after a crash.
+// committed, and their receipts prevent a repeat after a crash. The same holds for skipped events.
 func nextLinger(last time.Duration, batch []queue.Outcome, full bool) time.Duration {
-	lacksReceipt := func(o queue.Outcome) bool { return !o.Result.Receipt }
-	if !full && !slices.ContainsFunc(batch, lacksReceipt) {
+	couldRepeat := func(o queue.Outcome) bool { return !o.Result.Receipt && !o.Row.Unwanted }
+	if !full && !slices.ContainsFunc(batch, couldRepeat) {
 		return maxLinger
 	}
 	single := batch[0].Row.ID == batch[len(batch)-1].Row.ID

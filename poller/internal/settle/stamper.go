@@ -33,6 +33,7 @@ import (
 type Stamper struct {
 	Target
 	isKeeper func() bool // reports whether this worker runs its group's periodic reviews
+	stretch  func(time.Duration) time.Duration
 	log      zerolog.Logger
 	Condition
 
@@ -40,20 +41,23 @@ type Stamper struct {
 	blocks          map[int64]struct{} // blocks with new bits; guarded by mu
 	wake            chan struct{}
 	reviewRequested atomic.Bool
+	backlog         atomic.Bool // set by Backlog
 
 	stampSize, reviewSize pagesize.Limit
 
 	lockedAt   time.Time // last time that a stamp failed on a locked event
 	reviewAt   time.Time // time of the next review, or of the running review's next step
 	reviewFrom int64     // id at which the running review resumes, or noReview
+
+	slowestSearch time.Duration // the running review's longest search for a block
+	rest          pause.Rest
 }
 
 const (
 	// stampInterval is the minimum time between two visits to the same block.
 	stampInterval = 100 * time.Millisecond
-	// backlogBlocks is the number of new blocks per stampInterval that indicates a backlog. It
-	// corresponds to more than 20,000 events per second.
-	backlogBlocks = 3
+	// yieldInterval is how long a sign of a backlog postpones stamping.
+	yieldInterval = 250 * time.Millisecond
 	// maxYield limits how long a backlog can postpone stamping.
 	maxYield = 2 * time.Second
 	// stampRetryDelay replaces stampInterval after a failure.
@@ -78,11 +82,13 @@ const (
 )
 
 // NewStamper returns a stamper that writes to t. isKeeper reports whether this worker is the leader
-// among its group's replicas.
-func NewStamper(t Target, isKeeper func() bool, log zerolog.Logger) *Stamper {
+// among its group's replicas. stretch lengthens the time between stamps if there are many workers,
+// each of whose stamps covers the events of all.
+func NewStamper(t Target, isKeeper func() bool, stretch func(time.Duration) time.Duration, log zerolog.Logger) *Stamper {
 	return &Stamper{
 		Target:     t,
 		isKeeper:   isKeeper,
+		stretch:    stretch,
 		log:        log,
 		blocks:     make(map[int64]struct{}),
 		wake:       make(chan struct{}, 1),
@@ -106,6 +112,9 @@ func (s *Stamper) Review() {
 	pause.Signal(s.wake)
 }
 
+// Backlog reports that more events are waiting to be fetched. It never blocks.
+func (s *Stamper) Backlog() { s.backlog.Store(true) }
+
 // Run stamps events until ctx is done. Once drain is closed, it stamps the queued blocks and
 // returns.
 func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
@@ -119,8 +128,11 @@ func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
 
 		// Sleep for the minimum interval, and then until there is more work.
 		interval := stampInterval
-		if err != nil {
+		switch {
+		case err != nil:
 			interval = stampRetryDelay
+		case s.reviewFrom == noReview:
+			interval = s.stretch(stampInterval)
 		}
 		running := sleepUntil(ctx, began.Add(interval), nil, drain)
 		if running {
@@ -142,19 +154,12 @@ func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
 		return
 	}
 	deadline := time.Now().Add(maxYield)
-	before := 0
-	for time.Now().Before(deadline) {
-		s.mu.Lock()
-		blocks := len(s.blocks)
-		s.mu.Unlock()
-		if blocks-before < backlogBlocks {
-			return
-		}
-		running := sleepUntil(ctx, time.Now().Add(stampInterval), nil, drain)
+	for s.backlog.Load() && time.Now().Before(deadline) {
+		s.backlog.Store(false)
+		running := sleepUntil(ctx, time.Now().Add(yieldInterval), nil, drain)
 		if !running {
 			return
 		}
-		before = blocks
 	}
 }
 
@@ -189,69 +194,6 @@ func (s *Stamper) stampQueued(ctx context.Context) (failure error) {
 		}
 	}
 	return failure
-}
-
-// reviewUntil starts a review if one is due, and advances it block by block until the deadline.
-func (s *Stamper) reviewUntil(ctx context.Context, deadline time.Time) error {
-	if s.reviewFrom == noReview {
-		requested := s.reviewRequested.Swap(false)
-		if !requested && (time.Now().Before(s.reviewAt) || !s.isKeeper()) {
-			if time.Now().After(s.reviewAt) {
-				s.endReview() // another replica runs this review, so only schedule the next one
-			}
-			return nil
-		}
-		s.reviewAt = time.Now()
-		s.reviewFrom = reviewStart
-	}
-
-	for began := time.Now(); s.reviewAt.Before(deadline) && began.Before(deadline); began = time.Now() {
-		block, err := s.nextBlock(ctx)
-		if errors.Is(err, pgx.ErrNoRows) {
-			s.endReview()
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		n, err := s.stampBlock(ctx, block)
-		s.reviewFrom = (block + 1) << blockBits
-		if s.reviewFrom == math.MinInt64 { // overflow: this block holds the highest possible id
-			s.endReview()
-			return err
-		}
-		if err != nil {
-			return err
-		}
-		if n == 0 {
-			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + reviewIdleDelay)
-		}
-	}
-	return nil
-}
-
-// endReview ends the running review, if any, and schedules the next one.
-func (s *Stamper) endReview() {
-	s.reviewFrom = noReview
-	s.reviewAt = time.Now().Add(reviewInterval)
-	stampsForAllGroups := s.Group != "" && s.OnPublished != nil
-	if stampsForAllGroups || s.reviewRequested.Load() {
-		s.reviewAt = time.Now().Add(shortReviewInterval)
-	}
-}
-
-// nextBlock returns the next block that the review must visit, or pgx.ErrNoRows at the end.
-func (s *Stamper) nextBlock(ctx context.Context) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	block, err := s.queries().NextToStamp(ctx, eventsdb.NextToStampParams{
-		FromID:    s.reviewFrom,
-		GroupName: s.Group,
-		Hooked:    s.OnPublished != nil,
-		PageSize:  int64(s.reviewSize.Next(reviewRows)),
-	})
-	s.reviewSize.Record(err)
-	return block, err
 }
 
 // stampBlock stamps one block, and requeues it on failure. After a timeout, blocks are stamped in

@@ -12,20 +12,20 @@ import (
 func TestStampsYieldToABacklog(t *testing.T) {
 	for _, c := range []struct {
 		group string
-		steps int64 // duration of the backlog, in multiples of stampInterval
+		steps int64 // duration of the backlog, in multiples of yieldInterval
 		want  time.Duration
-	}{{"named", 0, 0}, {"named", 3, 3 * stampInterval}, {"named", 1000, maxYield}, {"", 3, 0}} {
+	}{{"named", 0, 0}, {"named", 3, 3 * yieldInterval}, {"named", 1000, maxYield}, {"", 3, 0}} {
 		synctest.Test(t, func(t *testing.T) {
-			s := NewStamper(Target{Group: c.group}, nil, zerolog.Nop())
+			s := NewStamper(Target{Group: c.group}, nil, nil, zerolog.Nop())
 			var settler sync.WaitGroup
 			defer settler.Wait()
 			settler.Go(func() {
-				for i := range c.steps {
-					s.enqueue(3*i, 3*i+1, 3*i+2)
-					time.Sleep(stampInterval)
+				for range c.steps {
+					s.Backlog()
+					time.Sleep(yieldInterval)
 				}
 			})
-			time.Sleep(stampInterval / 2)
+			time.Sleep(yieldInterval / 2)
 			began := time.Now()
 			s.yieldToBacklog(t.Context(), nil)
 			if time.Since(began) != c.want {

@@ -3654,6 +3654,10 @@ BEGIN
 END
 $$;
 
+-- After a backlog, outbox_unpublished_idx has many pages and few rows. The planner charges a lookup
+-- with a large share of those pages, and would prefer outbox_pkey, which reads every event.
+ALTER FUNCTION events.outbox_scan SET random_page_cost = 0;
+
 -- Roles keep their jobs. Workers insert subscribers, and both workers and operators update them.
 DO $$
 DECLARE
@@ -3913,6 +3917,7 @@ ALTER TABLE events.outbox_subscriber
     DROP retry_schedule;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
 ALTER TABLE events.outbox_period DROP backlog_to;
+ALTER FUNCTION events.outbox_scan RESET random_page_cost;
 
 CREATE OR REPLACE FUNCTION events.aggregate_id(aggregate_type TEXT, key TEXT) RETURNS UUID
 LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE

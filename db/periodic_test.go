@@ -1,0 +1,160 @@
+package db_test
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// periodicQueries maps names to the statements that a worker repeats.
+type periodicQueries map[string]func(*eventsdb.Queries) error
+
+// requireCheap fails if a query reads more pages than a few index lookups need.
+func (queries periodicQueries) requireCheap(t *testing.T, session *explainer, situation string) {
+	t.Helper()
+	const maxPages = 150
+	for name, query := range queries {
+		session.explain(t, query) // The first call also reads the catalogues.
+		if p := session.explain(t, query); p.buffers() > maxPages {
+			t.Errorf("%s: %s read %d pages, want at most %d\n%s", situation, name, p.buffers(), maxPages, p)
+		}
+	}
+}
+
+// outboxWithDeadLetters has three dead letters, and the subscriber "mail" in the given group.
+func outboxWithDeadLetters(t *testing.T, group string) (*pgtest.DB, *pgx.Conn) {
+	d := pgtest.Database(t)
+	conn := d.Connect(t)
+	exec(t, conn, "ALTER TABLE events.outbox SET (autovacuum_enabled = off)",
+		fmt.Sprintf("INSERT INTO events.outbox_subscriber (name, group_name, types, patterns) VALUES ('mail', '%s', '{*}', '{%%}')", group),
+		"INSERT INTO events.outbox_mark SELECT 'mail', i, ~0::bit(1024) FROM generate_series(0, 80) i")
+	for i := range 3 {
+		add(t, d.Pool, byte(i), isDead)
+	}
+	return d, conn
+}
+
+// deliverBacklog inserts and publishes n events, advances the checkpoint, and returns the last id.
+func deliverBacklog(t *testing.T, conn *pgx.Conn, n int) (last int64) {
+	exec(t, conn, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+			SELECT 'order', md5((i / 100)::text)::uuid, 'Placed', '{"data": 1}' FROM generate_series(1, %d) i`, n),
+		"UPDATE events.outbox SET published_at = now() WHERE published_at IS NULL AND next_retry_at IS NULL",
+		"SELECT events.outbox_advance('mail', -9223372036854775806, 1000000, false, 1000000)")
+	if err := conn.QueryRow(t.Context(), "SELECT max(id) FROM events.outbox").Scan(&last); err != nil {
+		t.Fatal(err)
+	}
+	return last
+}
+
+// loopQueries are the periodic queries of the fetch loop, with its cursor at the id last.
+func loopQueries(ctx context.Context, group string, last int64) periodicQueries {
+	named := group != ""
+	return periodicQueries{
+		"ReaderStates": func(q *eventsdb.Queries) error {
+			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: []string{"mail"}, Named: named}))
+		},
+		"Sweep": func(q *eventsdb.Queries) error {
+			return ignored(q.Sweep(ctx, eventsdb.SweepParams{Subscriber: "mail", Named: named, UpTo: last, Most: 1000, HoldBack: true}))
+		},
+		"UnmarkedSpans": func(q *eventsdb.Queries) error {
+			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: "mail", Named: named, FromID: 4, Most: 2000}))
+		},
+		"FetchNew": func(q *eventsdb.Queries) error {
+			return ignored(q.FetchNew(ctx, eventsdb.FetchNewParams{Cursor: last, PageSize: 100}))
+		},
+		"FetchDue": func(q *eventsdb.Queries) error {
+			start := pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
+			return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{AfterTime: start, PageSize: 100}))
+		},
+	}
+}
+
+// After a backlog and a vacuum, outbox_unpublished_idx has many pages and only the dead letters.
+// The planner is then tempted to read all events through outbox_pkey.
+func TestPeriodicPlansAfterABacklog(t *testing.T) {
+	t.Parallel()
+	for _, group := range []string{"", "shop"} {
+		ctx := t.Context()
+		d, conn := outboxWithDeadLetters(t, group)
+		for _, backlog := range []int{5_000, 15_000, 20_000} {
+			last := deliverBacklog(t, conn, backlog)
+			exec(t, conn, "VACUUM ANALYZE events.outbox")
+			situation := fmt.Sprintf("group %q, %d events", group, last)
+			loopQueries(ctx, group, last).requireCheap(t, ownerSession(t, d), situation)
+
+			pool := poolSession(t, d, "force_custom_plan")
+			periodicQueries{
+				"CheckCheckpoint": func(q *eventsdb.Queries) error {
+					return ignored(q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: "mail", Sequence: sequence, Most: 200}))
+				},
+				"NextToStamp": func(q *eventsdb.Queries) error {
+					return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{FromID: math.MinInt64 + 1, GroupName: group, PageSize: 10_000}))
+				},
+				"Stamp": func(q *eventsdb.Queries) error {
+					return ignored(q.Stamp(ctx, eventsdb.StampParams{FromID: 1024, ToID: 2047, GroupName: group}))
+				},
+				"Publishers": func(q *eventsdb.Queries) error { return ignored(q.Publishers(ctx, sequence)) },
+				"Anchors":    func(q *eventsdb.Queries) error { return ignored(q.Anchors(ctx, []string{"mail"})) },
+				"MoveDue":    func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, 1000)) },
+			}.requireCheap(t, pool, situation)
+
+			pool.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
+			periodicQueries{
+				"LookOldest": func(q *eventsdb.Queries) error {
+					return match("unpublished", func(*eventsdb.LookOldestParams) {})(ctx, q, 0)
+				},
+			}.requireCheap(t, pool, situation)
+
+			if group == "" { // Without a checkpoint, the unnamed group still reads only unpublished events.
+				exec(t, conn, "UPDATE events.outbox_subscriber SET unread = '{(,)}', anchor_id = NULL")
+				loopQueries(ctx, group, 3).requireCheap(t, ownerSession(t, d), situation+", no checkpoint")
+			}
+		}
+	}
+}
+
+// An old snapshot keeps the index entries of delivered events alive. The fetch loop must not visit
+// them, because new events wait for its statements.
+func TestLoopIgnoresOldRowVersions(t *testing.T) {
+	t.Parallel()
+	for _, group := range []string{"", "shop"} {
+		d, conn := outboxWithDeadLetters(t, group)
+		exec(t, d.Connect(t), "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT 1")
+		last := deliverBacklog(t, conn, 15_000)
+		loopQueries(t.Context(), group, last).requireCheap(t, ownerSession(t, d), fmt.Sprintf("group %q", group))
+	}
+}
+
+func TestActivePeers(t *testing.T) {
+	t.Parallel()
+	d, conn := outboxWithDeadLetters(t, "")
+	peer := d.Connect(t)
+	p := eventsdb.ReaderStatesParams{Names: []string{"mail"}, Peers: []int32{int32(peer.PgConn().PID()), math.MaxInt32}}
+	for _, step := range []struct {
+		name       string
+		statements []string
+		want       int64
+	}{
+		{"an owner", []string{"SET application_name = '" + pgnames.OwnerApplication + "'"}, 1},
+		{"a frozen owner", nil, 0},
+		{"a thawed owner", []string{"SELECT 1"}, 1},
+		{"a session that a pooler has reset", []string{"RESET ALL"}, 0},
+	} {
+		pgtest.Eventually(t, func() error {
+			exec(t, peer, step.statements...)
+			states := must(eventsdb.New(conn).ReaderStates(t.Context(), p))(t)
+			if states[0].ActivePeers != step.want {
+				return fmt.Errorf("%s: %d peers are active, want %d", step.name, states[0].ActivePeers, step.want)
+			}
+			return nil
+		})
+	}
+}

@@ -1,0 +1,161 @@
+package poller
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
+)
+
+// errUnregistered makes the worker register its subscribers again.
+var errUnregistered = errors.New("this worker's subscribers are no longer registered")
+
+const (
+	// statesInterval is how often the subscribers' states are read if no notification arrives.
+	statesInterval = time.Second
+	// statesIntervalShared applies instead to a replica with peers, which must take over the
+	// partitions of a killed peer within a second.
+	statesIntervalShared = 600 * time.Millisecond
+	// fleetInterval is how often the workers of all groups are counted while there are events.
+	fleetInterval = 5 * time.Second
+)
+
+// readStates reads the subscribers' stored states, to learn of pauses, resumptions, replays and
+// erasures. Once per interval it also checks for due retries and updates [Stats.OldestPending].
+//
+// This is the only frequent statement of an idle loop. Its result shows whether a fetch, a sweep or
+// a rebalance could find anything.
+func (l *fetchLoop) readStates(ctx context.Context) error {
+	states, err := l.source.States(ctx, l.held.peers)
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	interval := statesInterval
+	if len(l.held.peers) > 0 {
+		interval = statesIntervalShared
+	}
+	// During a replay, readStates runs far more often than once per interval.
+	pollDue := now.Sub(l.statesPolledAt) >= interval
+	activePeers := 0
+	var oldest time.Duration
+	for _, r := range l.readers {
+		i := slices.IndexFunc(states, func(s eventsdb.ReaderStatesRow) bool { return s.Name == r.Name })
+		if i < 0 && r.Name != "" {
+			return errUnregistered
+		}
+		if i < 0 {
+			continue
+		}
+		if states[i].FirstRetryAt.InfinityModifier == pgtype.Infinity && l.source.ListensForRetries() {
+			// There are only dead letters. Ignore them, because a notification will arrive if one
+			// is retried.
+			states[i].FirstRetryAt = pgtype.Timestamptz{}
+		}
+		l.applyState(r, states[i])
+		activePeers = int(states[i].ActivePeers)
+		if pollDue {
+			r.pollRetries(states[i], now)
+			oldest = max(oldest, r.oldestAge(states[i].Now.Time))
+		}
+	}
+	if pollDue {
+		l.statesPolledAt = now
+		l.stats.oldestUS.Store(oldest.Microseconds())
+		l.watchPeers(activePeers)
+	}
+	l.statesFresh = true
+	l.redriven = false
+	l.statesDueAt = l.statesPolledAt.Add(interval)
+
+	if slices.ContainsFunc(l.readers, func(r *reader) bool { return !r.caughtUp }) {
+		l.checkpoints.Wake()
+		return l.countFleet(ctx, now)
+	}
+	if !l.emptyWake {
+		l.skipPoll(now)
+	}
+	return nil
+}
+
+// skipPoll lets a read of the states that has found no event serve as the fallback poll.
+func (l *fetchLoop) skipPoll(now time.Time) {
+	l.pace.RestartFallback(now, l.cfg.Listening())
+	if now.Sub(l.pollSkippedAt) >= l.cfg.PollInterval {
+		l.pollSkippedAt = now
+		l.stats.wakes.countPoll(schedule.ForFallbackPoll)
+	}
+}
+
+// countFleet updates the number of workers of all groups, unless it has done so recently.
+func (l *fetchLoop) countFleet(ctx context.Context, now time.Time) error {
+	if now.Sub(l.fleetCountedAt) < fleetInterval {
+		return nil
+	}
+	workers, err := l.source.Workers(ctx)
+	if err != nil {
+		return err
+	}
+	l.fleetCountedAt = now
+	l.pace.Fleet = schedule.Fleet(workers)
+	l.stats.fleet.Store(workers)
+	return nil
+}
+
+// pollRetries schedules a scan for retries that were made due without a notification. A worker
+// behind a transaction pooler, for example, receives none.
+func (r *reader) pollRetries(state eventsdb.ReaderStatesRow, now time.Time) {
+	inFlight, _ := r.lanes.Counts()
+	due := !queue.MomentOf(state.Now).Before(queue.MomentOf(state.FirstRetryAt))
+	r.retries.Poll(now, schedule.Stored{Any: state.FirstRetryAt.Valid, Due: due}, inFlight == 0)
+}
+
+// oldestAge returns the age of the reader's oldest event in flight, or 0 if there is none. now must
+// come from the database's clock.
+func (r *reader) oldestAge(now time.Time) time.Duration {
+	oldest := r.lanes.Oldest()
+	if oldest.IsZero() {
+		return 0
+	}
+	return now.Sub(oldest)
+}
+
+// applyState updates r from the subscriber's stored state.
+func (l *fetchLoop) applyState(r *reader, state eventsdb.ReaderStatesRow) {
+	changed := r.lanes.NoteErasures(state.Erasures)
+	if changed { // An operator may have set the bit of an event that is not fetched yet.
+		r.cursor.ForgetSpans()
+	}
+	r.since = queue.MomentOf(state.Since)
+	r.caughtUp = state.CaughtUp
+	if state.FirstRetryAt.Valid && r.retries.None() {
+		r.retries.Restart(time.Now())
+	}
+	if state.Onward && (!r.replayRequested || l.redriven || r.paused && !state.Paused) {
+		r.lanes.Unload() // Replayed events must come before those that are already queued.
+	}
+	backfilling := state.Walking || !slices.Equal(state.Patterns, r.Patterns)
+	if r.backfilling && !backfilling {
+		r.restart()
+		l.stamper.Review()
+	}
+	r.replayRequested = state.Onward
+	r.backfilling = backfilling
+	if state.Paused == r.paused {
+		return
+	}
+	r.paused = state.Paused
+	r.resumed = !state.Paused
+	r.lanes.Pause(r.paused)
+	event := "subscriber_resumed"
+	if r.paused {
+		event = "subscriber_paused"
+	}
+	l.log.Info().Str("subscriber", r.Name).Msg(event)
+}
