@@ -198,10 +198,19 @@ func runScript(t *testing.T, db *pgtest.DB, script string) {
 	t.Helper()
 	conn := db.Connect(t)
 	var statement strings.Builder
+	open := "" // the tag of the outermost dollar quote
 	for line := range strings.Lines(script) {
+		for _, tag := range dollarQuote.FindAllString(line, -1) {
+			switch open {
+			case "":
+				open = tag
+			case tag:
+				open = ""
+			}
+		}
 		statement.WriteString(line)
 		text := statement.String()
-		if strings.HasSuffix(strings.TrimSpace(line), ";") && len(dollarQuote.FindAllString(text, -1))%2 == 0 {
+		if strings.HasSuffix(strings.TrimSpace(line), ";") && open == "" {
 			if _, err := conn.Exec(t.Context(), text); err != nil {
 				t.Fatalf("%v in %s", err, text)
 			}
