@@ -170,9 +170,7 @@ func (l *fetchLoop) fetchAndQueue(
 		l.cfg.Observer.Fetched(len(page.Rows), took)
 	}
 
-	if len(page.Rows) == req.Limit {
-		l.stamper.Backlog()
-	}
+	l.stamper.Fetched(len(page.Rows) == req.Limit)
 
 	ended, err := l.checkDetached(ctx, readers)
 	if ended || err != nil {

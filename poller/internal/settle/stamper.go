@@ -41,7 +41,7 @@ type Stamper struct {
 	blocks          map[int64]struct{} // blocks with new bits; guarded by mu
 	wake            chan struct{}
 	reviewRequested atomic.Bool
-	backlog         atomic.Bool // set by Backlog
+	fullPageAt      atomic.Pointer[time.Time] // nil unless the last page was full
 
 	stampSize, reviewSize pagesize.Limit
 
@@ -56,8 +56,9 @@ type Stamper struct {
 const (
 	// stampInterval is the minimum time between two visits to the same block.
 	stampInterval = 100 * time.Millisecond
-	// yieldInterval is how long a sign of a backlog postpones stamping.
-	yieldInterval = 250 * time.Millisecond
+	// fullPageYield is how long a full page postpones stamping. A worker that fetches less often is
+	// waiting for its handlers, and not for the server.
+	fullPageYield = 250 * time.Millisecond
 	// maxYield limits how long a backlog can postpone stamping.
 	maxYield = 2 * time.Second
 	// stampRetryDelay replaces stampInterval after a failure.
@@ -112,8 +113,14 @@ func (s *Stamper) Review() {
 	pause.Signal(s.wake)
 }
 
-// Backlog reports that more events are waiting to be fetched. It never blocks.
-func (s *Stamper) Backlog() { s.backlog.Store(true) }
+// Fetched reports whether the latest page of events was full, which indicates a backlog.
+func (s *Stamper) Fetched(full bool) {
+	var at *time.Time
+	if full {
+		at = new(time.Now())
+	}
+	s.fullPageAt.Store(at)
+}
 
 // Run stamps events until ctx is done. Once drain is closed, it stamps the queued blocks and
 // returns.
@@ -154,9 +161,11 @@ func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
 		return
 	}
 	deadline := time.Now().Add(maxYield)
-	for s.backlog.Load() && time.Now().Before(deadline) {
-		s.backlog.Store(false)
-		running := sleepUntil(ctx, time.Now().Add(yieldInterval), nil, drain)
+	for time.Now().Before(deadline) {
+		if at := s.fullPageAt.Load(); at == nil || time.Since(*at) >= fullPageYield {
+			return
+		}
+		running := sleepUntil(ctx, time.Now().Add(stampInterval), nil, drain)
 		if !running {
 			return
 		}

@@ -11,21 +11,29 @@ import (
 
 func TestStampsYieldToABacklog(t *testing.T) {
 	for _, c := range []struct {
-		group string
-		steps int64 // duration of the backlog, in multiples of yieldInterval
-		want  time.Duration
-	}{{"named", 0, 0}, {"named", 3, 3 * yieldInterval}, {"named", 1000, maxYield}, {"", 3, 0}} {
+		group  string
+		steps  int64 // duration of the backlog, in multiples of stampInterval
+		stalls bool  // the last page is full too, and no fetch follows
+		want   time.Duration
+	}{
+		{"named", 0, false, 0},
+		{"named", 3, false, 3 * stampInterval},
+		{"named", 3, true, 5 * stampInterval},
+		{"named", 1000, false, maxYield},
+		{"", 3, false, 0},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := NewStamper(Target{Group: c.group}, nil, nil, zerolog.Nop())
 			var settler sync.WaitGroup
 			defer settler.Wait()
 			settler.Go(func() {
 				for range c.steps {
-					s.Backlog()
-					time.Sleep(yieldInterval)
+					s.Fetched(true)
+					time.Sleep(stampInterval)
 				}
+				s.Fetched(c.stalls)
 			})
-			time.Sleep(yieldInterval / 2)
+			time.Sleep(stampInterval / 2)
 			began := time.Now()
 			s.yieldToBacklog(t.Context(), nil)
 			if time.Since(began) != c.want {
