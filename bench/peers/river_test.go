@@ -171,9 +171,11 @@ func (s *riverSystem) anyPending() string {
 // jobs returns a job for each event and group.
 func (s *riverSystem) jobs(events ...int) (jobs []river.InsertManyParams) {
 	for _, n := range events {
-		var args river.JobArgs = newOrder(n)
+		var args river.JobArgs
 		if s.work == tiny {
 			args = riverArgs{tinyData(n)}
+		} else {
+			args = newOrder(n)
 		}
 		for _, group := range s.groups {
 			jobs = append(jobs, river.InsertManyParams{Args: args, InsertOpts: &river.InsertOpts{Queue: group}})
