@@ -154,8 +154,8 @@ func TestStatementBudget(t *testing.T) {
 	})
 }
 
-// A replica that is not the leader closes its pool while it is idle. It still moves scheduled events
-// when the leader freezes, and takes over when the leader is killed.
+// A replica that is not the leader closes its pool while it is idle. It still moves scheduled
+// events when the leader freezes, and takes over when the leader is killed.
 func TestIdleReplica(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

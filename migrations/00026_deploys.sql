@@ -86,7 +86,7 @@ BEGIN
                   AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
                       SELECT FROM events.outbox_receipt c
                       WHERE c.outbox_id = r.id AND c.subscriber = r.name));$q$);
-    -- If the id now belongs to an event of another time, no receipt is written, and `first` is NULL.
+    -- If the id now belongs to an event of another time, there is no receipt, and `first` is NULL.
     -- The caller gives the time in a setting, because another signature would need new grants.
     EXECUTE replace(pg_get_functiondef('events.outbox_complete'::regproc),
         'ORDER BY o.id OFFSET 0) THEN',

@@ -25,7 +25,7 @@ type reader struct {
 
 	behind       bool                   // there may be more rows to fetch
 	crowdedSince time.Time              // zero unless the lanes are crowded; see pageSize
-	caughtUp     bool                   // at the last read of the states, the checkpoint contained no event
+	caughtUp     bool                   // the checkpoint had no event when it was last read
 	swept        int64                  // where the sweep (the scan for missed events) resumes
 	since        queue.Moment           // events published before this time are skipped
 	replaying    bool                   // the last reload returned replayed events

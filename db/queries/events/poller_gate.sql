@@ -7,8 +7,8 @@
 -- All groups (worker programs) use the same gate. Migration 00009 has the publishers' side.
 
 -- name: CloseGate :one
--- Takes the gate's lock. Each attempt waits up to 200 ms for the sessions that hold the lock. If all
--- attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
+-- Takes the gate's lock. Each attempt waits up to 200 ms for the sessions that hold the lock. If
+-- all attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
 -- shows the lock's two keys as classid and objid. The query must read no table, because it would
 -- hold the table's lock while it waits.
 WITH wait AS MATERIALIZED (

@@ -39,8 +39,8 @@ func (c *congestion) nextInterval(took time.Duration, bytes int, shortest time.D
 	}
 	c.baseline = min(took, c.baseline+c.baseline/baselineDivisor)
 	// After a longer wait, a poll is slower even on an idle server, because it returns more rows
-	// and finds colder caches. Tolerate that, or the interval would never shrink again. A long route
-	// also has more jitter, which says nothing about the server.
+	// and finds colder caches. Tolerate that, or the interval would never shrink again. A long
+	// route also has more jitter, which says nothing about the server.
 	tolerated := shortest/2 + c.interval/16 + min(c.travel(shortest)/4, maxJitter)
 	// Sending payloads is work, and a longer wait would only bring more of them.
 	tolerated += time.Duration(bytes) * byteTime
