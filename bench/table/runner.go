@@ -163,5 +163,5 @@ func (r *runner) describe(ctx context.Context, row row) (string, error) {
 		facts[f.Name] = f.Value
 	}
 	postgres, _, _ := strings.Cut(facts["PostgreSQL"], " ")
-	return fmt.Sprintf("%s, commit %s, rounds: %d; %s; PostgreSQL %s.", time.Now().UTC().Format(time.DateOnly), r.commit, r.rounds, facts["machine"], postgres), err
+	return fmt.Sprintf("%s, commit %s, rounds: %d; %s; PostgreSQL %s.", time.Now().UTC().Format(time.DateOnly), r.commit, r.roundsOf(row), facts["machine"], postgres), err
 }
