@@ -170,8 +170,6 @@ func (l *fetchLoop) fetchAndQueue(
 		l.cfg.Observer.Fetched(len(page.Rows), took)
 	}
 
-	l.stamper.Fetched(len(page.Rows) == req.Limit)
-
 	ended, err := l.checkDetached(ctx, readers)
 	if ended || err != nil {
 		return result, err

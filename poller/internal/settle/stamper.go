@@ -41,7 +41,6 @@ type Stamper struct {
 	blocks          map[int64]struct{} // blocks with new bits; guarded by mu
 	wake            chan struct{}
 	reviewRequested atomic.Bool
-	fullPageAt      atomic.Pointer[time.Time] // nil unless the last page was full
 
 	stampSize, reviewSize pagesize.Limit
 
@@ -56,9 +55,9 @@ type Stamper struct {
 const (
 	// stampInterval is the minimum time between two visits to the same block.
 	stampInterval = 100 * time.Millisecond
-	// fullPageYield is how long a full page postpones stamping. A worker that fetches less often is
-	// waiting for its handlers, and not for the server.
-	fullPageYield = 250 * time.Millisecond
+	// backlogBlocks is the number of new blocks per stampInterval that indicates a backlog. It
+	// corresponds to more than 20,000 events per second.
+	backlogBlocks = 3
 	// maxYield limits how long a backlog can postpone stamping.
 	maxYield = 2 * time.Second
 	// stampRetryDelay replaces stampInterval after a failure.
@@ -113,15 +112,6 @@ func (s *Stamper) Review() {
 	pause.Signal(s.wake)
 }
 
-// Fetched reports whether the latest page of events was full, which indicates a backlog.
-func (s *Stamper) Fetched(full bool) {
-	var at *time.Time
-	if full {
-		at = new(time.Now())
-	}
-	s.fullPageAt.Store(at)
-}
-
 // Run stamps events until ctx is done. Once drain is closed, it stamps the queued blocks and
 // returns.
 func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
@@ -161,14 +151,19 @@ func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
 		return
 	}
 	deadline := time.Now().Add(maxYield)
+	before := 0
 	for time.Now().Before(deadline) {
-		if at := s.fullPageAt.Load(); at == nil || time.Since(*at) >= fullPageYield {
+		s.mu.Lock()
+		blocks := len(s.blocks)
+		s.mu.Unlock()
+		if blocks-before < backlogBlocks {
 			return
 		}
 		running := sleepUntil(ctx, time.Now().Add(stampInterval), nil, drain)
 		if !running {
 			return
 		}
+		before = blocks
 	}
 }
 

@@ -11,27 +11,19 @@ import (
 
 func TestStampsYieldToABacklog(t *testing.T) {
 	for _, c := range []struct {
-		group  string
-		steps  int64 // duration of the backlog, in multiples of stampInterval
-		stalls bool  // the last page is full too, and no fetch follows
-		want   time.Duration
-	}{
-		{"named", 0, false, 0},
-		{"named", 3, false, 3 * stampInterval},
-		{"named", 3, true, 5 * stampInterval},
-		{"named", 1000, false, maxYield},
-		{"", 3, false, 0},
-	} {
+		group string
+		steps int64 // duration of the backlog, in multiples of stampInterval
+		want  time.Duration
+	}{{"named", 0, 0}, {"named", 3, 3 * stampInterval}, {"named", 1000, maxYield}, {"", 3, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			s := NewStamper(Target{Group: c.group}, nil, nil, zerolog.Nop())
 			var settler sync.WaitGroup
 			defer settler.Wait()
 			settler.Go(func() {
-				for range c.steps {
-					s.Fetched(true)
+				for i := range c.steps {
+					s.enqueue(3*i, 3*i+1, 3*i+2)
 					time.Sleep(stampInterval)
 				}
-				s.Fetched(c.stalls)
 			})
 			time.Sleep(stampInterval / 2)
 			began := time.Now()
