@@ -70,6 +70,8 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 
 	// A wake-up that finds nothing can mean that the id sequence was set back.
 	l.emptyWake = found.empty && (l.emptyWake || reason == schedule.ForWake)
+	hasGaps := slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.NeedsSequenceRead() })
+	l.sequenceReadPending = l.emptyWake || hasGaps
 	if l.needsSequenceRead(readers, now) {
 		return l.readSequence(ctx, readers)
 	}

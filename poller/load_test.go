@@ -213,11 +213,45 @@ func TestOnlyALastingGapNeedsTheSequence(t *testing.T) {
 			}
 		}
 		loop.pace.Open = true
+		loop.sequenceReadPending = loop.readers[0].cursor.NeedsSequenceRead()
 		loop.sequenceReadAt = time.Now()
 		soon := loop.needsSequenceRead(loop.readers, loop.sequenceReadAt.Add(sequenceInterval))
 		later := loop.needsSequenceRead(loop.readers, loop.sequenceReadAt.Add(sequenceIntervalBusy))
 		if soon != rolledBack || !later {
 			t.Errorf("beside a rollback: %t; a reading is wanted soon: %t, later: %t", rolledBack, soon, later)
+		}
+	}
+}
+
+// The last fetch of a burst can be too early for a read of the sequence. The sweep stops at the
+// watermark, so the read must not wait for another fetch.
+func TestPostponedSequenceReadHappens(t *testing.T) {
+	t.Parallel()
+	for _, reason := range []string{"a gap", "an empty wake-up", "none"} {
+		db := &modelDB{blockOnFailure: true, now: 1}
+		loop := newTestLoop(t, db, smallPages)
+		db.commit(db.beginWithEvent(0))
+		fetchOnce(t, loop)
+		if reason == "a gap" {
+			db.rollback(db.beginWithEvent(1))
+		}
+		if reason != "an empty wake-up" {
+			db.commit(db.beginWithEvent(2))
+		}
+		loop.held.keeper = true
+		loop.pace.Frequent = true
+		loop.wakePending = true
+		loop.sequenceReadAt = time.Now().Add(never)
+		fetchOnce(t, loop)
+
+		for i, want := range []bool{reason != "none", false} {
+			loop.sequenceReadAt = time.Time{}
+			if err := loop.readStates(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if read := !loop.sequenceReadAt.IsZero(); read != want {
+				t.Errorf("reason: %s; idle tick %d read the sequence: %t", reason, i, read)
+			}
 		}
 	}
 }

@@ -525,15 +525,17 @@ func TestForeignIds(t *testing.T) {
 	t.Run("an id allocated before its transaction is found by the sweep and counted", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil)
 		var preallocated int64
 		if err := db.Pool.QueryRow(t.Context(), "SELECT nextval('events.outbox_id_seq')").Scan(&preallocated); err != nil {
 			t.Fatal(err)
 		}
-		for i := range 5 { // Move the watermark past the preallocated id.
-			insert(t, db.Pool, 1)
-			b.Wake()
-			b.waitCalls(i + 1)
+		// No publisher is active beside the worker, so the watermark passes the id at once.
+		insertMany(t, db.Pool, 1, 5)
+		b := start(t, db, nil)
+		b.waitCalls(5)
+		for range 2 { // Tasks take turns, so the fetch that confirms the watermark has run by then.
+			last := b.Stats().LastSweep
+			b.wait("a sweep", func() bool { return b.Stats().LastSweep.After(last) })
 		}
 		b.exec(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
 			VALUES ($1, 'thing', gen_random_uuid(), 'Drawn', '{}')`, preallocated)

@@ -22,7 +22,7 @@ const (
 // lasting gap, such as one left by a rollback, needs an early read. The worker that operates the
 // gate reads even without gaps, to see whether publishers are contending for the NOTIFY lock.
 func (l *fetchLoop) needsSequenceRead(readers []*reader, now time.Time) bool {
-	wanted := l.emptyWake || slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.NeedsSequenceRead() })
+	wanted := l.sequenceReadPending
 	if !l.pace.Open && !l.pace.Frequent {
 		return wanted
 	}
@@ -44,6 +44,7 @@ func (l *fetchLoop) readSequence(ctx context.Context, readers []*reader) error {
 	}
 	l.sequenceReadAt = time.Now()
 	l.emptyWake = false
+	l.sequenceReadPending = false
 	l.pace.RecordContention(l.sequenceReadAt, sequence.Notifying)
 	for _, r := range l.readers {
 		if !r.cursor.NeedsSequenceRead() && !slices.Contains(readers, r) {

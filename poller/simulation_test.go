@@ -262,7 +262,7 @@ func (s *simulation) step() {
 func (s *simulation) forceTask(t schedule.Task) {
 	loop := s.loop
 	loop.readMailbox()
-	if !loop.statesFresh {
+	if !loop.statesFresh || loop.sequenceReadPending && rapid.Bool().Draw(s.T, "idle tick") {
 		if err := loop.readStates(context.Background()); err != nil {
 			s.must(err)
 			return
@@ -286,6 +286,13 @@ func (s *simulation) forceTask(t schedule.Task) {
 		// Treat all open transactions as long-running.
 		xids, _ := s.db.Transactions(context.Background(), s.db.holders())
 		r.cursor.Detach(xids)
+	case t == schedule.Fetching && uniform(4).Draw(s.T, "postpone the sequence read") == 3:
+		loop.pace.Frequent = true
+		loop.sequenceReadAt = time.Now().Add(never)
+		defer func() {
+			loop.pace.Frequent = false
+			loop.sequenceReadAt = time.Time{}
+		}()
 	}
 	s.must(loop.runTask(context.Background(), t, r))
 	s.Logf("task %d for %s, position %d, watermark %d", t, r.Name, r.cursor.Position(), r.cursor.SafeWatermark())

@@ -74,6 +74,13 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 	l.redriven = false
 	l.statesDueAt = l.statesPolledAt.Add(interval)
 
+	// The last fetch of a burst may have postponed its read of the sequence.
+	if l.sequenceReadPending && l.needsSequenceRead(l.readers, now) {
+		err = l.readSequence(ctx, l.readers)
+		if err != nil {
+			return err
+		}
+	}
 	if slices.ContainsFunc(l.readers, func(r *reader) bool { return !r.caughtUp }) {
 		l.checkpoints.Wake()
 		return l.countFleet(ctx, now)
