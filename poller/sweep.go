@@ -29,7 +29,9 @@ const (
 // sweepSlice sweeps the next slice of r's checkpoint, and rescues the missed events that it finds.
 func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 	slice := fetch.Slice{Next: checkpoint.BeforeAll}
-	if !r.caughtUp {
+	// The first sweep runs even if it can find nothing. The server needs milliseconds to plan the
+	// statement, which would otherwise delay an event later.
+	if !r.caughtUp || l.sweepAt.IsZero() {
 		limit := l.sizes[schedule.Sweeping].Next(sweepRows)
 		slice, err = l.source.Sweep(ctx, r.Name, r.swept, r.cursor.SafeWatermark(), limit)
 		if err != nil {
