@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -38,6 +39,19 @@ func (d *drill) drain(args ...string) {
 	d.succeeds(append([]string{"run", "--once", "--sink", "mail=" + d.mail.url}, args...)...)
 }
 
+// freeze stops a process. It waits until the signal has taken effect and the server has finished
+// any attempt to take the lock, because a standby can take over until then.
+func (d *drill) freeze(cmd *exec.Cmd) {
+	d.t.Helper()
+	send(d.t, cmd, syscall.SIGSTOP)
+	_, err := syscall.Wait4(cmd.Process.Pid, nil, syscall.WUNTRACED, nil)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	eventually(d.t, d.db, 0, `SELECT count(*) FROM pg_stat_activity
+		WHERE datname = current_database() AND state = 'active' AND query LIKE '-- name: TryOwn%'`)
+}
+
 // Status says "Nobody delivers" exactly if doctor fails because of the workers.
 func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 	t.Parallel()
@@ -47,16 +61,20 @@ func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 			d := newDrill(t, pgtest.Database(t))
 			expect := func(verdict admin.Verdict, texts ...string) {
 				t.Helper()
-				v := d.observe(expectedTexts{status: texts, console: texts, doctor: []string{"PostgreSQL"}})
-				fails := slices.ContainsFunc(v.findings, func(f doctor.Finding) bool {
-					return f.Check == "workers" && f.Result == doctor.ResultProblem
+				// The tools read at different moments, so they can differ while a session ends.
+				d.eventually(func() error {
+					v := d.observe(expectedTexts{status: texts, console: texts, doctor: []string{"PostgreSQL"}})
+					fails := slices.ContainsFunc(v.findings, func(f doctor.Finding) bool {
+						return f.Check == "workers" && f.Result == doctor.ResultProblem
+					})
+					if v.report.Verdict != verdict || fails != (verdict == admin.Bad) {
+						return fmt.Errorf("want the verdict %s: %s", verdict, v)
+					}
+					if strings.Contains(v.doctor, "nobody delivers") && !strings.Contains(v.doctor, v.report.Summary[1:20]) {
+						return fmt.Errorf("the causes differ: %s", v)
+					}
+					return nil
 				})
-				if v.report.Verdict != verdict || fails != (verdict == admin.Bad) {
-					t.Fatalf("want the verdict %s: %s", verdict, v)
-				}
-				if strings.Contains(v.doctor, "nobody delivers") && !strings.Contains(v.doctor, v.report.Summary[1:20]) {
-					t.Fatalf("the causes differ: %s", v)
-				}
 			}
 			name := "mail"
 			if slices.Contains(mode, "--group=shop") {
@@ -79,7 +97,7 @@ func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 			d.startWorker(d.db, mode...)
 			expect(admin.Warn, "is paused", "!between runs")
 			standby := d.startProcess(d.db, append(mode, "--sink", "mail="+d.mail.url)...)
-			send(t, standby, syscall.SIGSTOP)
+			d.freeze(standby)
 			d.stopWorker()
 			expect(admin.Bad, "Nobody delivers", "has not taken over", "!No worker", "!program again")
 		})
