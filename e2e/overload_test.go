@@ -19,8 +19,9 @@ var overloadEvents = flag.Int("overload.events", 300, "the backlog of TestManySu
 
 // A database that 199 subscribers share is down. Their failures are far more than one statement can
 // write. The other subscriber gets all events, and the stop writes every outcome.
+//
+// The test is not parallel, because its thousands of handler goroutines would starve other tests.
 func TestManySubscribersFailTogether(t *testing.T) {
-	t.Parallel()
 	db := pgtest.Database(t)
 	events := *overloadEvents
 	db.Exec(t, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -37,12 +38,7 @@ func TestManySubscribersFailTogether(t *testing.T) {
 			return nil
 		}))
 	})
-	pgtest.Eventually(t, func() error {
-		if n, _ := healthy.total("healthy"); n < events {
-			return fmt.Errorf("the healthy subscriber has %d of %d events", n, events)
-		}
-		return nil
-	})
+	healthy.wait(t, "healthy", events)
 	err := w.stop()
 	if err != nil {
 		t.Errorf("the stop is not clean: %v", err)

@@ -58,9 +58,12 @@ func (g *got) total(subscriber string) (n int, inOrder bool) {
 	return n, inOrder
 }
 
+// wait returns when the subscriber has n events. Each delivery restarts the timeout, so a stalled
+// worker fails the test and a slow machine does not.
 func (g *got) wait(t *testing.T, subscriber string, n int) {
 	t.Helper()
 	deadline := time.Now().Add(waitTimeout)
+	had := 0
 	for {
 		have, inOrder := g.total(subscriber)
 		switch {
@@ -68,6 +71,9 @@ func (g *got) wait(t *testing.T, subscriber string, n int) {
 			t.Fatalf("%s got events out of order", subscriber)
 		case have >= n:
 			return
+		case have > had:
+			had = have
+			deadline = time.Now().Add(waitTimeout)
 		case time.Now().After(deadline):
 			t.Fatalf("%s got %d events, want %d", subscriber, have, n)
 		}
