@@ -166,7 +166,10 @@ func TestRunToWebhook(t *testing.T) {
 		t.Parallel()
 		headers := make(chan http.Header, 1)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			headers <- r.Header
+			select {
+			case headers <- r.Header:
+			default: // a retry
+			}
 			w.WriteHeader(http.StatusUnauthorized)
 		}))
 		t.Cleanup(server.Close)
