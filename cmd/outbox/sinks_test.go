@@ -117,8 +117,10 @@ func (m *flakyReceiver) waitFor(t *testing.T, n int) (again int) {
 
 // One receiver fails, and the worker is killed. The healthy receiver gets every event, with
 // duplicates only of those in flight. The other receiver gets every event once it recovers.
+//
+// The test is not parallel. Its load saturates this process's scheduler, which slows the in-process
+// proxies of other tests until their connections time out.
 func TestSinksWhenKilled(t *testing.T) {
-	t.Parallel()
 	db := pgtest.Database(t)
 	receipts := newFlakyReceiver(t)
 	analytics := newFlakyReceiver(t)
@@ -198,8 +200,9 @@ func TestDryRun(t *testing.T) {
 
 // Replicas are stopped and killed in turn under load. Every event arrives in order, with duplicates
 // only of those that a killed replica had in flight.
+//
+// The test is not parallel, for the same reason as [TestSinksWhenKilled].
 func TestReplicasWhenKilled(t *testing.T) {
-	t.Parallel()
 	db := pgtest.Database(t)
 	receipts := newFlakyReceiver(t)
 	type replica struct {
