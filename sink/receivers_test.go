@@ -65,8 +65,11 @@ func TestReceivers(t *testing.T) {
 		t.Run("in "+language, func(t *testing.T) {
 			t.Parallel()
 			documented.Require(t, language)
-			if language == "python" || language == "ruby" {
-				documented.RequireLibrary(t, language, "standardwebhooks")
+			if language == "ruby" {
+				err := exec.CommandContext(t.Context(), "ruby", "-r", "standardwebhooks", "-e", "").Run()
+				if err != nil { // also in CI, because Debian has no such package
+					t.Skip("the Rails receiver needs `gem install rails puma standardwebhooks`")
+				}
 			}
 			db := pgtest.EmptyDatabase(t)
 			if _, err := db.Pool.Exec(t.Context(), code["Handle each event once"]["sql"]); err != nil {

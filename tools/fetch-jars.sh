@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Fetches the jars of a Java server with Maven, into the folder that .ci/install fills.
+# Fetches the jars of a Java server or library with Maven, into the folder that .ci/install fills.
+# They go to NAME-VERSION, and the link NAME leads to the version that was last asked for.
 #
-#   tools/fetch-jars.sh kafka|connect|debezium [VERSION]
+#   tools/fetch-jars.sh kafka|connect|debezium|flyway|liquibase [VERSION]
 set -euo pipefail
 
 logger=org.slf4j:slf4j-simple:1.7.36
+driver=org.postgresql:postgresql:42.7.15
 case ${1:-} in
 kafka)
 	version=${2:-4.4.0}
@@ -18,15 +20,24 @@ debezium)
 	version=${2:-3.7.1.Final}
 	artifacts=(io.debezium:debezium-connector-postgres:"$version")
 	;;
+flyway)
+	version=${2:-13.13.0}
+	artifacts=(org.flywaydb:flyway-{core,database-postgresql}:"$version" "$driver")
+	;;
+liquibase)
+	version=${2:-4.33.0}
+	artifacts=(org.liquibase:liquibase-core:"$version" "$driver")
+	;;
 *)
-	echo "usage: $0 kafka|connect|debezium [VERSION]" >&2
+	echo "usage: $0 kafka|connect|debezium|flyway|liquibase [VERSION]" >&2
 	exit 2
 	;;
 esac
 
 target=${XDG_CACHE_HOME:-$HOME/.cache}/outbox-tests/$1-$version
-[ ! -d "$target" ] || exit 0
 mkdir -p "$(dirname "$target")"
+ln -sfn "$1-$version" "$(dirname "$target")/$1"
+[ ! -d "$target" ] || exit 0
 work=$(mktemp -d "$target.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 

@@ -63,8 +63,6 @@ func buildConsumers(t *testing.T) string {
 	return program
 }
 
-var pythonClients = map[string]string{"kafka": "confluent_kafka", "nats": "nats", "rabbitmq": "pika", "redis": "redis"}
-
 // TestConsumers runs the examples of docs/consumers.md one after another, each as another service.
 // Each reads all events from the beginning. It prints only those that no earlier one has handled.
 func TestConsumers(t *testing.T) {
@@ -90,9 +88,6 @@ func TestConsumers(t *testing.T) {
 			for i, language := range []string{"go", "go", "js", "python"} {
 				t.Run("in "+language, func(t *testing.T) {
 					documented.Require(t, language)
-					if language == "python" {
-						documented.RequireLibrary(t, language, pythonClients[name])
-					}
 					first := last + 1
 					last += 3
 					if _, err := db.Pool.Exec(t.Context(), publish, first, last, 1); err != nil {

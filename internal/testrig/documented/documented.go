@@ -6,18 +6,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-// The defaults are those of Debian's packages.
-var (
-	python = cmp.Or(os.Getenv("OUTBOX_TEST_PYTHON"), "/usr/bin/python3")
-	jdbc   = cmp.Or(os.Getenv("OUTBOX_TEST_JDBC"), "/usr/share/java/postgresql.jar")
-)
+// The default is the path in Debian's package.
+var jdbc = cmp.Or(os.Getenv("OUTBOX_TEST_JDBC"), "/usr/share/java/postgresql.jar")
 
 // Require calls [installed.Missing] unless the language and its PostgreSQL driver are installed.
 func Require(t *testing.T, language string) {
@@ -27,11 +23,11 @@ func Require(t *testing.T, language string) {
 		installed.Program(t, "node")
 		installed.File(t, "node/node_modules")
 	case "python":
-		RequireLibrary(t, language, "psycopg")
+		installed.Python(t)
 	case "ruby":
-		RequireLibrary(t, language, "pg")
+		requireDriver(t, "ruby", "-r", "pg", "-e", "")
 	case "php":
-		RequireLibrary(t, language, "pdo_pgsql")
+		requireDriver(t, "php", "--ri", "pdo_pgsql")
 	case "java":
 		installed.Program(t, "javac")
 		installed.File(t, jdbc)
@@ -41,25 +37,13 @@ func Require(t *testing.T, language string) {
 	}
 }
 
-// unpackaged lists the libraries that neither Debian nor conda-forge provides. .ci/install omits
-// them, so their tests are skipped even in CI.
-var unpackaged = []string{"standardwebhooks", "nats"}
-
-// RequireLibrary skips or fails the test unless Python, Ruby or PHP can load the library.
-func RequireLibrary(t *testing.T, language, library string) {
+// requireDriver calls [installed.Missing] unless the command, which loads a driver, succeeds.
+func requireDriver(t *testing.T, program string, args ...string) {
 	t.Helper()
-	load := map[string][]string{
-		"python": {python, "-c", "import " + library},
-		"ruby":   {"ruby", "-r", library, "-e", ""},
-		"php":    {"php", "--ri", library},
-	}[language]
-	if exec.CommandContext(t.Context(), installed.Program(t, load[0]), load[1:]...).Run() == nil {
-		return
+	err := exec.CommandContext(t.Context(), installed.Program(t, program), args...).Run()
+	if err != nil {
+		installed.Missing(t, "the PostgreSQL driver for "+program)
 	}
-	if slices.Contains(unpackaged, library) {
-		t.Skipf("%s lacks %s: install the example's libraries with pip or gem", load[0], library)
-	}
-	installed.Missing(t, library+" for "+load[0])
 }
 
 // Command returns a command that runs the source code in program. Call [Require] first.
@@ -77,7 +61,7 @@ func Command(t *testing.T, language, program string) *exec.Cmd {
 		// Node.js looks for node_modules next to the script.
 		return exec.Command("node", write(t, installed.File(t, "node"), "*.mjs", program))
 	case "python":
-		return exec.Command(python, "-u", write(t, folder, "*.py", program))
+		return exec.Command(installed.Python(t), "-u", write(t, folder, "*.py", program))
 	case "ruby":
 		return exec.Command("ruby", write(t, folder, "*.rb", program))
 	case "php":

@@ -47,3 +47,21 @@ func File(t testing.TB, name string) string {
 	}
 	return name
 }
+
+// Python returns the path of a Python that has the libraries of tools/requirements.txt, or calls
+// [Missing]. The environment variable OUTBOX_TEST_PYTHON names another one.
+func Python(t testing.TB) string {
+	t.Helper()
+	if other := os.Getenv("OUTBOX_TEST_PYTHON"); other != "" {
+		return Program(t, other)
+	}
+	return File(t, "python/bin/python")
+}
+
+// Jars returns the class path of a set of tools/fetch-jars.sh, such as "flyway". It calls [Missing]
+// unless the set and a JDK are installed.
+func Jars(t testing.TB, set string) string {
+	t.Helper()
+	Program(t, "javac")
+	return filepath.Join(File(t, set), "*")
+}
