@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/insert"
@@ -65,7 +66,7 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 // type makes the message invalid.
 func (m Message) withAggregate(aggregate any) Message {
 	v := reflect.ValueOf(aggregate)
-	id, isID := aggregate.(uuid.UUID)
+	id, isID := uuidOf(v)
 	switch {
 	case isID:
 		m.AggregateID = id
@@ -76,4 +77,27 @@ func (m Message) withAggregate(aggregate any) Message {
 		m.keyErr = fmt.Errorf("is a %T: name the aggregate by a UUID, a text or a whole number", aggregate)
 	}
 	return m
+}
+
+// uuidOf returns the UUID in v, which is the nil UUID for a NULL. ok is false if v has none of the
+// UUID types that [Definition.Message] lists.
+func uuidOf(v reflect.Value) (id uuid.UUID, ok bool) {
+	if v.Kind() != reflect.Array && v.Kind() != reflect.Struct {
+		return id, false
+	}
+	switch t := v.Type(); {
+	case t.ConvertibleTo(reflect.TypeFor[uuid.UUID]()):
+		for i := range id {
+			id[i] = byte(v.Index(i).Uint())
+		}
+		return id, true
+	case t.ConvertibleTo(reflect.TypeFor[pgtype.UUID]()), t.ConvertibleTo(reflect.TypeFor[uuid.NullUUID]()):
+		if !v.FieldByName("Valid").Bool() {
+			return id, true
+		}
+		return uuidOf(v.Field(0))
+	case t.Kind() == reflect.Struct && t.NumField() == 1 && t.Field(0).Anonymous:
+		return uuidOf(v.Field(0))
+	}
+	return id, false
 }

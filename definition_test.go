@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -121,6 +122,39 @@ func TestDefinitionMessage(t *testing.T) {
 	for key, says := range map[any]string{nil: "aggregate_id: is a <nil>", 1.5: "is a float64: name the aggregate by", uuid.Nil: "is the nil UUID"} {
 		if _, problems := placed3.Message(key, total3{}).toRow(t.Context(), -1); len(problems) != 1 || !strings.Contains(problems[0].Error(), says) {
 			t.Errorf("%v: %v", key, problems)
+		}
+	}
+}
+
+func TestDefinitionTakesEveryUUID(t *testing.T) {
+	t.Parallel()
+	type (
+		named     uuid.UUID
+		namedNull pgtype.UUID
+		embedding struct{ named }
+		composite struct {
+			uuid.UUID
+			Line int
+		}
+	)
+	id := uuid.New()
+	for key, valid := range map[any]bool{
+		named(id):                            true,
+		[16]byte(id):                         true,
+		embedding{named(id)}:                 true,
+		pgtype.UUID{Bytes: id, Valid: true}:  true,
+		namedNull{Bytes: id, Valid: true}:    true,
+		uuid.NullUUID{UUID: id, Valid: true}: true,
+		pgtype.UUID{Bytes: id}:               false,
+		uuid.NullUUID{UUID: id}:              false,
+		named{}:                              false,
+		composite{id, 1}:                     false,
+		[12]byte{1}:                          false,
+		(*uuid.UUID)(nil):                    false,
+	} {
+		r, problems := placed3.Message(key, total3{}).toRow(t.Context(), -1)
+		if (problems == nil) != valid || valid && r.aggregateID != id.String() {
+			t.Errorf("%#v: %q, %v", key, r.aggregateID, problems)
 		}
 	}
 }
