@@ -30,6 +30,7 @@ type eventPage struct {
 	EnvelopeVersion   int
 	Size              string
 	Content           template.HTML // the formatted payload; empty if it is hidden
+	Attributes        template.HTML // hidden with the payload
 	CanRequestPayload bool
 
 	AggregateEvents []neighbour // the nearby events of the same aggregate
@@ -330,6 +331,7 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	p.CanRequestPayload = c.cfg.Payloads == PayloadsAsked
 	if c.cfg.Payloads == PayloadsShown || p.CanRequestPayload && asked {
 		p.Content = formatJSON(data)
+		p.Attributes = formatAttributes(envelope)
 	}
 	if p.CanRequestPayload && asked {
 		p.RefreshSeconds = 0 // Each refresh would log another access.
@@ -353,6 +355,14 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	if parts := strings.Split(envelope.Metadata.TraceParent, "-"); len(parts) == 4 {
 		add("Trace", parts[1])
 	}
+}
+
+// formatAttributes returns "" for an event without attributes.
+func formatAttributes(envelope event.Envelope) template.HTML {
+	if envelope.Metadata.Attributes == "" {
+		return ""
+	}
+	return formatJSON([]byte(envelope.Metadata.Attributes))
 }
 
 func formatSize(bytes int) string {

@@ -27,6 +27,7 @@ type scheduledEventPage struct {
 	layout
 	admin.ScheduledEvent
 	Content           template.HTML // the formatted payload; empty if it is hidden
+	Attributes        template.HTML // hidden with the payload
 	CanRequestPayload bool
 }
 
@@ -103,6 +104,7 @@ func (c *Console) showScheduledEvent(w http.ResponseWriter, r *http.Request, key
 	if withPayload {
 		if envelope, err := event.ParseEnvelope(payload); err == nil {
 			payload = envelope.Data
+			p.Attributes = formatAttributes(envelope)
 		}
 		p.Content = formatJSON(payload)
 	}
