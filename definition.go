@@ -25,6 +25,7 @@ import (
 type Definition[T any] struct {
 	eventType, aggregateType string
 	lifts                    []Lift
+	lockAggregate            bool
 }
 
 // Define defines an event type whose data is a T. Without lifts, the data has version 1. With lifts
@@ -52,7 +53,16 @@ func Define[T any](eventType, aggregateType string, lifts ...Lift) *Definition[T
 	if err != nil {
 		panic(fmt.Sprintf("outbox: define %q: %v", eventType, err))
 	}
-	return &Definition[T]{eventType, aggregateType, lifts}
+	return &Definition[T]{eventType: eventType, aggregateType: aggregateType, lifts: lifts}
+}
+
+// WithAggregateLock returns a copy of d whose messages have [Message.LockAggregate] set:
+//
+//	var OrderPaid = outbox.Define[Payment]("OrderPaid", "order").WithAggregateLock()
+func (d *Definition[T]) WithAggregateLock() *Definition[T] {
+	locking := *d
+	locking.lockAggregate = true
+	return &locking
 }
 
 func prefixError(subject string, err error) error {
@@ -125,15 +135,17 @@ func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 	return types
 }
 
-// Message returns an event to publish. aggregate identifies the aggregate by a uuid.UUID, or by
-// your own string or integer key (see [AggregateID]). Any other type fails when the message is
-// published.
+// Message returns an event to publish. aggregate identifies the aggregate by your own string or
+// integer key (see [AggregateID]), or by a UUID: a uuid.UUID, a uuid.NullUUID, a pgtype.UUID, a
+// type that is defined as one of those, or a struct that only embeds one. Any other type, or a
+// NULL, fails when the message is published.
 func (d *Definition[T]) Message(aggregate any, data T) Message {
 	m := Message{
 		AggregateType: d.aggregateType,
 		EventType:     d.eventType,
 		Version:       d.Version(),
 		Data:          data,
+		LockAggregate: d.lockAggregate,
 	}
 	return m.withAggregate(aggregate)
 }

@@ -144,8 +144,9 @@
 //
 // Each subscriber handles the events of an aggregate one at a time, in the order of their ids.
 // Different aggregates are handled concurrently, in no particular order. If two transactions can
-// publish for the same aggregate at once, lock its row before publishing, so that id order is
-// commit order. A dead letter no longer blocks its aggregate, so retrying it breaks the order.
+// publish for the same aggregate at once, set [Message.LockAggregate] or lock its row before
+// publishing, so that id order is commit order. A dead letter no longer blocks its aggregate, so
+// retrying it breaks the order.
 //
 // Subscribers are independent: a slow or failing subscriber delays no other. The repository's
 // docs/guarantees.md has the full list, with the exceptions.

@@ -15,9 +15,6 @@ type Event = event.Event
 // Metadata links an [Event] to its cause, its workflow and its trace.
 type Metadata = event.Metadata
 
-// Attributes are the subject, content type and extensions of a received CloudEvent.
-type Attributes = event.Attributes
-
 // Handler handles one event at a time. It has a single method:
 //
 //	Handle(ctx context.Context, e *Event) error

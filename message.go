@@ -53,6 +53,16 @@ type Message struct {
 	// OccurredAt is when the event happened. It must be in the years 1 to 9999, and is stored with
 	// microsecond precision. Defaults to the start of the transaction, by the database's clock.
 	OccurredAt time.Time
+	// Attributes are your own named values, such as a tenant. Set them with
+	// [Message.WithAttribute], which describes their limits. They are added to the context's.
+	Attributes Attributes `json:",omitempty"`
+	// LockAggregate makes the publish wait for other transactions that have locked the aggregate in
+	// this way, so that its events are delivered in commit order. It takes an advisory lock until
+	// the transaction ends, and needs no round trip of its own. [Schedule] takes no lock.
+	//
+	// Each locked aggregate occupies a slot in PostgreSQL's lock table, and transactions that take
+	// locks in different orders can fail with a deadlock. Defaults to false.
+	LockAggregate bool `json:",omitempty"`
 
 	// definedKey is the string or integer key that was passed to [Definition.Message], as text.
 	definedKey string
@@ -119,6 +129,7 @@ type row struct {
 	envelope                              event.Envelope
 	hasOwnTrace                           bool    // whether Message.TraceParent was set
 	occurredAt                            *string // nil for the database's now()
+	lockAggregate                         bool
 }
 
 // payload returns the envelope as JSON.
@@ -168,6 +179,8 @@ func (m Message) toRow(ctx context.Context, index int) (row, []FieldError) {
 	check("correlation_id", insert.CheckText(envelope.Metadata.CorrelationID))
 	check("causation_id", insert.CheckText(envelope.Metadata.CausationID))
 	check("traceparent", insert.CheckText(envelope.Metadata.TraceParent))
+	envelope.Metadata.Attributes, err = mergeAttributes(AttributesFromContext(ctx), m.Attributes)
+	check("attributes", err)
 	occurredAt, err := insert.Timestamp(m.OccurredAt)
 	check("occurred_at", err)
 	if problems != nil {
@@ -181,6 +194,7 @@ func (m Message) toRow(ctx context.Context, index int) (row, []FieldError) {
 		envelope:      envelope,
 		hasOwnTrace:   m.TraceParent != "",
 		occurredAt:    occurredAt,
+		lockAggregate: m.LockAggregate,
 	}, nil
 }
 

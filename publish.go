@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
 	"github.com/google/uuid"
@@ -16,53 +16,6 @@ import (
 	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/internal/pg/insert"
 )
-
-// These statements must run on any driver, so they are not sqlc queries: sqlc generates code for
-// one driver. The inserts take only strings, because lib/pq, pgx and the execution modes of pgx
-// encode other types differently.
-const (
-	// The parameters have their final types, so the server parses them when it binds them. A cast
-	// from text would have to be set up again for each execution.
-	insertSQL = `
-INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
-VALUES ($1::text, $2::uuid, $3::text, $4::jsonb, COALESCE($5::timestamptz, now()))
-RETURNING id`
-
-	// The ids follow the order of the messages, because they are allocated after the sort.
-	insertBatchSQL = `
-WITH inserted AS (
-    INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
-    SELECT m.aggregate_type, m.aggregate_id::uuid, m.event_type, m.payload::jsonb, COALESCE(m.occurred_at::timestamptz, now())
-    FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[])
-        WITH ORDINALITY AS m (aggregate_type, aggregate_id, event_type, payload, occurred_at, position)
-    ORDER BY m.position
-    RETURNING id
-)
-SELECT COALESCE(json_agg(id), '[]')::text FROM inserted`
-
-	publicIDSQL = `
-SELECT meta.namespace::text, outbox.occurred_at
-FROM events.outbox AS outbox, events.outbox_meta AS meta
-WHERE outbox.id = $1::bigint`
-)
-
-// asUTF8 rewrites a statement so that it decodes the aggregate type ($1), the event type ($3) and
-// the payload ($4) as UTF-8. pgx always sends UTF-8, but leaves client_encoding at the database's
-// encoding, such as LATIN1. convert_to recovers the bytes that were sent.
-var asUTF8 = strings.NewReplacer(
-	"$1", "convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8')",
-	"$3", "convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8')",
-	"$4", "convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')",
-)
-
-// withUTF8Params applies [asUTF8] to statement if any of texts has a non-ASCII character. ASCII is
-// the same in all encodings, so it needs no conversion.
-func withUTF8Params(statement string, texts ...string) string {
-	if slices.ContainsFunc(texts, insert.Multibyte) {
-		return asUTF8.Replace(statement)
-	}
-	return statement
-}
 
 // Querier runs a query through pgx. It is implemented by pgx.Tx, *pgx.Conn and *pgxpool.Pool.
 type Querier interface {
@@ -102,7 +55,8 @@ type SQLTx interface {
 // commit tx, and never if you roll it back.
 //
 // The events of one aggregate are delivered in the order of the Publish calls. If two transactions
-// can write one aggregate at the same time, lock its row (SELECT … FOR UPDATE) before you publish.
+// can write one aggregate at the same time, set [Message.LockAggregate], or lock its row
+// (SELECT … FOR UPDATE) before you publish.
 //
 // An invalid message returns an [InvalidMessageError] before anything is sent. Any other error may
 // have aborted the transaction: roll it back.
@@ -123,7 +77,8 @@ func PublishSQL(ctx context.Context, tx SQLTx, m Message) (int64, error) {
 }
 
 // PublishBatch writes events in one round trip and returns their ids in the order of the messages.
-// If any message is invalid, nothing is sent.
+// If any message is invalid, nothing is sent. The locks of [Message.LockAggregate] are taken first,
+// in an order that does not depend on the order of the messages.
 //
 // The batch is one SQL statement. A few thousand messages are fine, but PostgreSQL rejects a
 // statement of a gigabyte or more.
@@ -180,7 +135,7 @@ func publish(ctx context.Context, query insert.Query, source publisher, m Messag
 
 	var id int64
 	payload := r.payload()
-	statement := withUTF8Params(insertSQL, r.aggregateType, r.eventType, payload)
+	statement := r.insertStatement(payload)
 	err := query(ctx, statement, r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt).Scan(&id)
 	if err != nil {
 		return 0, failPublishSpan(span, insert.Explain("publish", publishPrivileges, err))
@@ -231,11 +186,19 @@ func insertBatch(ctx context.Context, query insert.Query, rows []row) ([]int64, 
 	aggregateTypesText := aggregateTypes.String()
 	eventTypesText := eventTypes.String()
 	payloadsText := payloads.String()
-	statement := withUTF8Params(insertBatchSQL, aggregateTypesText, eventTypesText, payloadsText)
+	statement := insertBatchSQL
+	args := []any{aggregateTypesText, aggregateIDs.String(), eventTypesText, payloadsText, occurredAts.String()}
+	if slices.ContainsFunc(rows, func(r row) bool { return r.lockAggregate }) {
+		var locks insert.Array
+		for i := range rows {
+			locks.Add(new(strconv.FormatBool(rows[i].lockAggregate)))
+		}
+		statement = lockingInsertBatchSQL
+		args = append(args, locks.String())
+	}
+	statement = withUTF8Params(statement, aggregateTypesText, eventTypesText, payloadsText)
 	var idsJSON string
-	err := query(ctx, statement,
-		aggregateTypesText, aggregateIDs.String(), eventTypesText, payloadsText, occurredAts.String(),
-	).Scan(&idsJSON)
+	err := query(ctx, statement, args...).Scan(&idsJSON)
 	if err != nil {
 		return nil, insert.Explain("publish batch", publishPrivileges, err)
 	}

@@ -12,9 +12,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/insert"
 )
 
-// queueSQL is [insertSQL] without RETURNING, which saves work for both client and server.
-var queueSQL = strings.TrimSuffix(insertSQL, "\nRETURNING id")
-
 // Queue adds an event to a batch of statements, so that it needs no round trip of its own. Nothing
 // is written until you send the batch. If you need the event's id, use [Publish].
 //
@@ -25,7 +22,8 @@ var queueSQL = strings.TrimSuffix(insertSQL, "\nRETURNING id")
 // implicit transaction.
 //
 // The events of one aggregate are delivered in the order of the Queue calls. If two transactions
-// can write one aggregate at the same time, queue the statement that locks its row first.
+// can write one aggregate at the same time, queue the statement that locks its row first, or set
+// [Message.LockAggregate]. Those locks are taken in the order of the Queue calls.
 //
 // An invalid message returns an [InvalidMessageError] and leaves the batch unchanged.
 //
@@ -55,7 +53,8 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 	traceCreation(ctx, &r)
 
 	payload := r.payload()
-	statement := withUTF8Params(queueSQL, r.aggregateType, r.eventType, payload)
+	// Leaving out RETURNING saves work for both client and server.
+	statement := strings.TrimSuffix(r.insertStatement(payload), "\nRETURNING id")
 	queued := batch.Queue(statement, r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt)
 	queued.Fn = readQueued // QueuedQuery.Exec would not pass errors to its callback
 	return nil

@@ -3,14 +3,16 @@ package event
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"iter"
+	"strings"
 )
 
-// Attributes holds attributes of a CloudEvent as the text of a JSON object, or is empty. It is not
+// Attributes holds the attributes of an event as the text of a JSON object, or is empty. It is not
 // a map, so that [Metadata] can be compared with ==.
 type Attributes string
 
-// Get returns an attribute, such as "subject", or "" if there is none. A value that is not a string
+// Get returns an attribute, such as "tenant", or "" if there is none. A value that is not a string
 // is returned as JSON.
 func (a Attributes) Get(name string) string {
 	for n, value := range a.All() {
@@ -23,6 +25,36 @@ func (a Attributes) Get(name string) string {
 		return string(value)
 	}
 	return ""
+}
+
+// With returns a copy of a in which name has the given value. If a is neither empty nor a JSON
+// object, With returns a unchanged, and publishing reports the mistake.
+func (a Attributes) With(name, value string) Attributes {
+	isObject := strings.HasPrefix(strings.TrimSpace(string(a)), "{") && json.Valid([]byte(a))
+	if a != "" && a != "null" && !isObject {
+		return a
+	}
+	object := []byte("{")
+	for n, v := range a.All() {
+		if n != name {
+			object = fmt.Appendf(object, "%s:%s,", quote(n), v)
+		}
+	}
+	return Attributes(fmt.Appendf(object, "%s:%s}", quote(name), quote(value)))
+}
+
+// quote returns text as a JSON string. It keeps invalid UTF-8 for publishing to reject, whereas
+// encoding/json would silently replace it.
+func quote(text string) []byte {
+	quoted := []byte{'"'}
+	for _, c := range []byte(text) {
+		if c < ' ' || c == '"' || c == '\\' {
+			quoted = fmt.Appendf(quoted, `\u%04x`, c)
+		} else {
+			quoted = append(quoted, c)
+		}
+	}
+	return append(quoted, '"')
 }
 
 // All yields the decoded name and the raw JSON value of each attribute.

@@ -30,8 +30,9 @@ type Metadata struct {
 	TraceParent string `json:"traceparent,omitempty"`
 	// TraceState is the W3C tracestate that belongs to TraceParent.
 	TraceState string `json:"tracestate,omitempty"`
-	// Attributes holds the attributes of a received CloudEvent that map to no other field:
-	// datacontenttype, dataschema, extensions, and the subject unless it is the aggregate's id.
+	// Attributes holds the publisher's own attributes, such as a tenant. For a received CloudEvent,
+	// it holds all attributes that map to no other field: datacontenttype, dataschema, extensions,
+	// and the subject unless it is the aggregate's id.
 	Attributes Attributes `json:"cloudevent,omitempty"`
 	// Binary is true if the event was received with binary data. The data is then a base64 string,
 	// which encoding/json decodes into a []byte.

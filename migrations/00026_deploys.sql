@@ -278,6 +278,188 @@ END
 $$;
 -- +goose StatementEnd
 
+-- The payload of an event with attributes. The rules for attributes are those of the Go library.
+-- +goose StatementBegin
+CREATE FUNCTION events.outbox_envelope(
+    about UUID, key TEXT, data JSONB, version INTEGER, correlation_id TEXT, causation_id TEXT,
+    traceparent TEXT, attributes JSONB
+) RETURNS JSONB
+LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    -- Control characters and noncharacters, in the hexadecimal UTF-8 of a value.
+    forbidden CONSTANT TEXT := '^(..)*([01]|7f|c2[89]|efb7[9a]|(ef|f..f)bfb[ef])';
+    name TEXT COLLATE "C";
+    value TEXT COLLATE "C";
+    utf8 BYTEA;
+    kept JSONB := '{}';
+    names INTEGER := 0;
+    bytes INTEGER := 0;
+    problem TEXT;
+BEGIN
+    IF jsonb_typeof(attributes) NOT IN ('object', 'null') THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'attributes is not a JSON object';
+    END IF;
+    FOR name, value IN SELECT * FROM jsonb_each_text(NULLIF(attributes, 'null')) LOOP
+        utf8 := convert_to(value, 'UTF8');
+        IF value <> '' THEN
+            kept := kept || jsonb_build_object(name, value);
+            names := names + 1;
+            bytes := bytes + length(name) + length(utf8);
+        END IF;
+        problem := CASE
+            WHEN name !~ '^[a-z][a-z0-9]*$' OR length(name) > 20 THEN 'is not a valid name: '
+                || 'use up to 20 lower-case letters and digits, beginning with a letter'
+            WHEN name IN (
+                'specversion', 'id', 'source', 'type', 'subject', 'time', 'data', 'datacontenttype',
+                'dataschema', 'outboxid', 'aggregatetype', 'aggregatekey', 'eventversion',
+                'correlationid', 'causationid', 'traceparent', 'tracestate', 'receivedsubject',
+                'receivedcontenttype', 'receivedaggregatekey')
+                THEN 'is a reserved name'
+            WHEN jsonb_typeof(attributes -> name) IN ('object', 'array')
+                THEN 'must be a string, a number or a boolean'
+            WHEN names > 16 THEN 'brings the number of attributes to more than 16'
+            WHEN bytes > 1024 THEN 'brings the names and values to more than 1024 bytes'
+            WHEN encode(utf8, 'hex') COLLATE "C" ~ forbidden
+                THEN 'contains a control character or a noncharacter'
+            WHEN btrim(value) <> value THEN 'begins or ends with a space'
+        END;
+        IF problem IS NOT NULL THEN
+            RAISE invalid_parameter_value
+            USING MESSAGE = concat_ws(' ', 'the attribute', to_json(left(name, 40)), problem);
+        END IF;
+    END LOOP;
+    RETURN jsonb_build_object(
+        'version', version,
+        'data', COALESCE(data, 'null'),
+        'metadata', jsonb_strip_nulls(jsonb_build_object(
+            'publisher', NULLIF(current_setting('application_name'), ''),
+            'correlation_id', correlation_id,
+            'causation_id', causation_id,
+            'traceparent', traceparent,
+            'aggregate_key', CASE WHEN about::text <> lower(key) THEN key END,
+            'cloudevent', NULLIF(kept, '{}'))));
+END
+$$;
+-- +goose StatementEnd
+
+-- events.publish with attributes and the aggregate's lock. The shorter signatures stay, because
+-- users' grants and objects name them. A call that fits both is not ambiguous, since PostgreSQL
+-- prefers their TEXT to the ANYCOMPATIBLE here (manual, "Type Conversion", "Functions").
+-- +goose StatementBegin
+CREATE FUNCTION events.publish(
+    aggregate_type ANYCOMPATIBLE, aggregate_id TEXT, event_type TEXT,
+    data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
+    causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL, attributes JSONB DEFAULT NULL,
+    lock_aggregate BOOLEAN DEFAULT false
+) RETURNS BIGINT
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    kind CONSTANT TEXT COLLATE "C" := aggregate_type::text;
+    about CONSTANT UUID := events.aggregate_id(kind, aggregate_id COLLATE "C");
+    envelope CONSTANT JSONB := events.outbox_envelope(
+        about, aggregate_id, data, version, correlation_id, causation_id, traceparent, attributes);
+    event_id BIGINT;
+BEGIN
+    IF (kind <> '' AND aggregate_id <> '' AND event_type <> '' AND version >= 1) IS NOT TRUE THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'events.publish needs an aggregate_type, '
+            || 'an aggregate_id, an event_type and a version from 1 on';
+    END IF;
+    IF lock_aggregate THEN
+        PERFORM pg_advisory_xact_lock(x'61676772'::int, hashtext(kind || '/' || about)); -- "aggr"
+    END IF;
+    INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+    VALUES (kind, about, publish.event_type, envelope)
+    RETURNING id INTO event_id;
+    RETURN event_id;
+END
+$$;
+-- +goose StatementEnd
+
+-- The same for aggregates whose ids are numbers or UUIDs.
+-- +goose StatementBegin
+CREATE FUNCTION events.publish(
+    aggregate_type ANYCOMPATIBLE, aggregate_id ANYELEMENT, event_type TEXT,
+    data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
+    causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL, attributes JSONB DEFAULT NULL,
+    lock_aggregate BOOLEAN DEFAULT false
+) RETURNS BIGINT
+LANGUAGE sql
+AS $$
+    SELECT events.publish(aggregate_type, aggregate_id::text, event_type, data, version,
+        correlation_id, causation_id, traceparent, attributes, lock_aggregate)
+$$;
+-- +goose StatementEnd
+
+-- events.schedule with attributes. The shorter signature checks the arguments and writes the row.
+-- +goose StatementBegin
+CREATE FUNCTION events.schedule(
+    key TEXT, at TIMESTAMPTZ, aggregate_type ANYCOMPATIBLE, aggregate_id TEXT, event_type TEXT,
+    data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
+    causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL, attributes JSONB DEFAULT NULL
+) RETURNS TEXT
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    envelope CONSTANT JSONB := events.outbox_envelope(
+        events.aggregate_id(aggregate_type::text, aggregate_id), aggregate_id, data, version,
+        correlation_id, causation_id, traceparent, attributes);
+    chosen TEXT COLLATE "default";
+BEGIN
+    chosen := events.schedule(
+        key, at, aggregate_type::text, aggregate_id, event_type, version => version);
+    UPDATE events.outbox_scheduled s SET payload = envelope WHERE s.key = chosen;
+    RETURN chosen;
+END
+$$;
+-- +goose StatementEnd
+
+-- The same for aggregates whose ids are numbers or UUIDs.
+-- +goose StatementBegin
+CREATE FUNCTION events.schedule(
+    key TEXT, at TIMESTAMPTZ, aggregate_type ANYCOMPATIBLE, aggregate_id ANYELEMENT,
+    event_type TEXT,
+    data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
+    causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL, attributes JSONB DEFAULT NULL
+) RETURNS TEXT
+LANGUAGE sql
+AS $$
+    SELECT events.schedule(key, at, aggregate_type, aggregate_id::text, event_type, data, version,
+        correlation_id, causation_id, traceparent, attributes)
+$$;
+-- +goose StatementEnd
+
+-- The roles that may call the shorter signatures may call the longer ones. PUBLIC is no exception.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    longer RECORD;
+    grantee TEXT;
+BEGIN
+    FOR longer IN
+        SELECT p.oid::regprocedure AS signature, p.proname FROM pg_catalog.pg_proc p
+        WHERE p.pronamespace = 'events'::regnamespace AND p.proname IN ('publish', 'schedule')
+          AND 'anycompatible'::regtype = ANY (p.proargtypes)
+    LOOP
+        EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', longer.signature);
+        FOR grantee IN
+            SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+                || CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' ELSE '' END
+            FROM pg_catalog.pg_proc p, aclexplode(COALESCE(p.proacl, acldefault('f', p.proowner))) a
+            WHERE p.oid = CASE longer.proname
+                WHEN 'publish' THEN 'events.publish(text,text,text,jsonb,int,text,text,text)'
+                ELSE 'events.schedule(text,timestamptz,text,text,text,jsonb,int,text,text,text)'
+            END::regprocedure
+        LOOP
+            EXECUTE format('GRANT EXECUTE ON FUNCTION events.outbox_envelope, %s TO %s',
+                longer.signature, grantee);
+        END LOOP;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
 -- After a backlog, outbox_unpublished_idx has many pages and few rows. The planner charges a lookup
 -- with a large share of those pages, and would prefer outbox_pkey, which reads every event.
 ALTER FUNCTION events.outbox_scan SET random_page_cost = 0;
@@ -329,6 +511,13 @@ SET LOCAL lock_timeout = '300ms';
 
 DROP FUNCTION events.outbox_fence_receipt, events.outbox_end_registration,
     events.outbox_keep_dropped, events.outbox_fence, events.outbox_backlog CASCADE;
+DROP FUNCTION events.outbox_envelope,
+    events.publish(ANYCOMPATIBLE, TEXT, TEXT, JSONB, INT, TEXT, TEXT, TEXT, JSONB, BOOLEAN),
+    events.publish(ANYCOMPATIBLE, ANYELEMENT, TEXT, JSONB, INT, TEXT, TEXT, TEXT, JSONB, BOOLEAN),
+    events.schedule(
+        TEXT, TIMESTAMPTZ, ANYCOMPATIBLE, TEXT, TEXT, JSONB, INT, TEXT, TEXT, TEXT, JSONB),
+    events.schedule(
+        TEXT, TIMESTAMPTZ, ANYCOMPATIBLE, ANYELEMENT, TEXT, JSONB, INT, TEXT, TEXT, TEXT, JSONB);
 ALTER TABLE events.outbox_subscriber
     DROP registration, DROP known_types, DROP moved_types, DROP moved_except, DROP former_names,
     DROP retry_schedule;

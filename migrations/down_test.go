@@ -75,10 +75,9 @@ func TestDownAll(t *testing.T) {
 		"removes what an interrupted first migration left behind": {
 			after: []string{
 				"DROP FUNCTION events.outbox_schema_version()", "DROP TABLE events.outbox_replica, events.outbox_subscription, events.outbox_deleted, events.outbox_period, events.outbox_scheduled, events.outbox_mark, events.outbox_group, events.outbox_received, events.outbox_discarded, events.outbox_attempt, events.outbox_minute, events.outbox_type, events.outbox_action, events.outbox_owed, events.outbox_receipt, events.outbox_subscriber, events.outbox_delivery, events.outbox, events.outbox_meta",
-				"DROP FUNCTION events.outbox_notify, events.outbox_set_notify, events.outbox_notify_mode, events.outbox_close_gate, events.outbox_keep_published, events.outbox_keep_retry_count, events.outbox_unmarked, events.outbox_settle, events.outbox_clear_marks, events.outbox_check_owed, events.outbox_keep_owed, events.outbox_complete, events.publish(TEXT, TEXT, TEXT, JSONB, INTEGER, TEXT, TEXT, TEXT), events.publish(TEXT, ANYELEMENT, TEXT, JSONB, INTEGER, TEXT, TEXT, TEXT), events.aggregate_id(TEXT, TEXT), events.aggregate_id(TEXT, ANYELEMENT)",
-				"DROP FUNCTION events.outbox_ranges, events.outbox_bit, events.outbox_blockers, events.outbox_checkpoint, events.outbox_scan, events.outbox_advance, events.outbox_announce_retry, events.outbox_drop_statistics",
-				"DROP FUNCTION events.outbox_backlog, events.outbox_fence, events.outbox_fence_receipt, events.outbox_end_registration, events.outbox_keep_dropped",
-				"DROP FUNCTION events.outbox_track_subscriptions, events.outbox_record_subscription, events.outbox_follow_subscriber, events.outbox_move_due, events.cancel, events.schedule(TEXT, TIMESTAMPTZ, TEXT, TEXT, TEXT, JSONB, INTEGER, TEXT, TEXT, TEXT)", "DROP FUNCTION events.schedule",
+				`DO $$ BEGIN EXECUTE (
+					SELECT 'DROP FUNCTION ' || string_agg(oid::regprocedure::text, ', ')
+					FROM pg_proc WHERE pronamespace = 'events'::regnamespace); END $$`,
 			},
 		},
 	}

@@ -16,10 +16,12 @@ import (
 var keysThroughRabbitMQ = flag.Bool("keys.rabbitmq", false, "run TestKeysReachTheInbox on RabbitMQ too")
 
 // Every event reaches the inbox, whatever its key. The key is preserved if a header can carry it.
+// The publisher's attributes are preserved too.
 func TestKeysReachTheInbox(t *testing.T) {
 	t.Parallel()
 	carried := []string{"42", " a b ", "%41", `"a"`, "Müller€", strings.Repeat("x", 1024)}
 	leftOut := []string{"a\r\nb: c", strings.Repeat("x", 200_000)}
+	const attributes = `{"tenant": "Müller€ %41", "actor": "\"a:  b\""}`
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -31,10 +33,11 @@ func TestKeysReachTheInbox(t *testing.T) {
 			b := start(t)
 			to := open(t, b.Address)
 			consumeInto(t, b, into)
-			db.Exec(t, "SELECT events.publish('order', k, 'OrderPaid') FROM unnest($1::text[] || $2::text[]) k", carried, leftOut)
+			db.Exec(t, "SELECT events.publish('order', k, 'OrderPaid', attributes => $3) FROM unnest($1::text[] || $2::text[]) k",
+				carried, leftOut, attributes)
 			deliver(t, db, to)
 
-			waitUntil(t, into, len(carried)+len(leftOut), "event_type = 'OrderPaid'")
+			waitUntil(t, into, len(carried)+len(leftOut), "event_type = 'OrderPaid' AND payload #> '{metadata,cloudevent}' @> '"+attributes+"'")
 			var wrong []string
 			err := into.Pool.QueryRow(t.Context(), `SELECT ARRAY(
 				SELECT left(k, 40) FROM unnest($1::text[] || $2::text[]) k

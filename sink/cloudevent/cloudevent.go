@@ -27,9 +27,9 @@
 // aggregatekey is absent if the publisher gave no key, or a UUID. It is also absent for a key with
 // a control character or a noncharacter, or with more than 1,024 bytes as a [HeaderValue].
 //
-// An event that was received from another service also keeps its dataschema and extensions, which
-// come before the data. If its data is binary, it keeps its datacontenttype, and has data_base64
-// instead of data.
+// The publisher's own attributes come before the data, as extensions. So do the dataschema and the
+// extensions of an event that was received from another service. If such an event's data is binary,
+// it keeps its datacontenttype, and has data_base64 instead of data.
 //
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md and
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/formats/json-format.md

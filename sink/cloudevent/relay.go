@@ -13,8 +13,8 @@ const (
 	// maxAMQPShortString is AMQP's limit for a content type or a header name, in bytes.
 	maxAMQPShortString = 255
 	// maxRelayedHeaders and maxRelayedBytes limit the headers for relayed attributes, which a sink
-	// forwards from a received event. Some servers and brokers reject a message once it has 100
-	// headers or 8 KiB of them.
+	// forwards from the publisher or from a received event. Some servers and brokers reject a
+	// message once it has 100 headers or 8 KiB of them.
 	maxRelayedHeaders = 32
 	maxRelayedBytes   = 4 << 10
 )
@@ -58,7 +58,7 @@ func binaryData(e *event.Event) (contentType string, body []byte, ok bool) {
 	return contentType, body, ok
 }
 
-// relayed yields the attributes of a received event that a sink forwards, renamed by [relayNames].
+// relayed yields the attributes of an event that a sink forwards, renamed by [relayNames].
 // It skips attributes that CloudEvents does not allow, and an aggregatekey that equals key, the
 // event's own aggregate key.
 func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] {

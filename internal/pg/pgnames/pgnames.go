@@ -63,6 +63,9 @@ const (
 	// SubscriberLock is held in shared mode by an owner, once for each of its subscribers. The
 	// second key is the hashtext of the subscriber's name.
 	SubscriberLock int32 = 0x73756273 // "subs"
+	// AggregateLock is held by a publisher that locks an aggregate, and never by a worker. The
+	// second key is the hashtext of the aggregate's type, a slash and its UUID.
+	AggregateLock int32 = 0x61676772 // "aggr"
 )
 
 // The keys of the single-key advisory locks.

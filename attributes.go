@@ -1,0 +1,134 @@
+package outbox
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pg/insert"
+)
+
+// Attributes are the named values that an event carries beside its data, such as a tenant. They
+// come from the publisher (see [Message.WithAttribute]) or from a received CloudEvent. A handler
+// reads them with e.Metadata.Attributes.Get("tenant").
+type Attributes = event.Attributes
+
+// WithAttribute returns a copy of m with an attribute, such as a tenant or an actor. Sinks send it
+// as a CloudEvents extension. It replaces the context's attribute of that name, and an empty value
+// removes that attribute.
+//
+// A name has up to 20 lower-case ASCII letters and digits, and begins with a letter. The names that
+// Outbox sends itself, such as id and type, are reserved. A value has no control characters or
+// noncharacters, and no space at either end. A message can have 16 attributes, with 1,024 bytes of
+// names and values together. Publishing returns an [InvalidMessageError] otherwise.
+func (m Message) WithAttribute(name, value string) Message {
+	m.Attributes = m.Attributes.With(name, value)
+	return m
+}
+
+type attributesKey struct{}
+
+// WithAttribute returns a context that adds an attribute to the events published with it. See
+// [Message.WithAttribute]. A handler's context does not inherit the attributes of the event being
+// handled.
+func WithAttribute(ctx context.Context, name, value string) context.Context {
+	return context.WithValue(ctx, attributesKey{}, AttributesFromContext(ctx).With(name, value))
+}
+
+// AttributesFromContext returns the attributes that [WithAttribute] has set in ctx.
+func AttributesFromContext(ctx context.Context) Attributes {
+	attributes, _ := ctx.Value(attributesKey{}).(Attributes)
+	return attributes
+}
+
+// Within these limits, every sink can send all attributes as headers, even if each byte has to be
+// percent-encoded. The SQL function events.outbox_envelope has the same rules.
+const (
+	maxAttributes     = 16
+	maxAttributeBytes = 1024
+)
+
+// attributeName follows CloudEvents 1.0.2, "Attribute Naming Convention".
+var attributeName = regexp.MustCompile(`^[a-z][a-z0-9]{0,19}$`)
+
+// reservedAttributes are the names that CloudEvents or package cloudevent gives a meaning.
+var reservedAttributes = strings.Fields(`
+	specversion id source type subject time data datacontenttype dataschema outboxid aggregatetype
+	aggregatekey eventversion correlationid causationid traceparent tracestate receivedsubject
+	receivedcontenttype receivedaggregatekey`)
+
+// mergeAttributes validates the attributes of a context and of a message, and returns them as they
+// are stored.
+func mergeAttributes(ofContext, ofMessage Attributes) (Attributes, error) {
+	if ofContext == "" && ofMessage == "" {
+		return "", nil
+	}
+	values := make(map[string]string)
+	for _, attributes := range []Attributes{ofContext, ofMessage} {
+		if err := readAttributes(values, attributes); err != nil {
+			return "", err
+		}
+	}
+	size := 0
+	for name, value := range values {
+		size += len(name) + len(value)
+	}
+	switch {
+	case len(values) == 0:
+		return "", nil
+	case len(values) > maxAttributes:
+		return "", fmt.Errorf("has %d names, more than %d", len(values), maxAttributes)
+	case size > maxAttributeBytes:
+		return "", fmt.Errorf("has %d bytes of names and values, more than %d", size, maxAttributeBytes)
+	}
+	object, err := json.Marshal(values)
+	return Attributes(object), err
+}
+
+// readAttributes copies attributes into values. Numbers and booleans become text, because that is
+// all that a header can carry. An empty or null value deletes its name.
+func readAttributes(values map[string]string, attributes Attributes) error {
+	if attributes == "" || attributes == "null" {
+		return nil
+	}
+	if err := insert.CheckExactJSON([]byte(attributes)); err != nil {
+		return err
+	}
+	if !strings.HasPrefix(strings.TrimSpace(string(attributes)), "{") {
+		return errors.New("is not a JSON object")
+	}
+	for name, raw := range attributes.All() {
+		value := string(raw)
+		if raw[0] == '"' {
+			_ = json.Unmarshal(raw, &value) // raw is a valid JSON string
+		}
+		switch {
+		case !attributeName.MatchString(name):
+			return fmt.Errorf("%.40q is not a valid name: use up to 20 lower-case letters and digits, beginning with a letter", name)
+		case slices.Contains(reservedAttributes, name):
+			return fmt.Errorf("%q is a reserved name", name)
+		case raw[0] == '{' || raw[0] == '[':
+			return fmt.Errorf("%q must be a string, a number or a boolean", name)
+		case strings.ContainsFunc(value, forbiddenInAttribute):
+			return fmt.Errorf("%q contains a control character or a noncharacter", name)
+		case strings.Trim(value, " ") != value: // NATS would drop the space
+			return fmt.Errorf("%q begins or ends with a space", name)
+		case value == "" || string(raw) == "null":
+			delete(values, name)
+		default:
+			values[name] = value
+		}
+	}
+	return nil
+}
+
+// forbiddenInAttribute follows CloudEvents 1.0.2, "Type System".
+func forbiddenInAttribute(r rune) bool {
+	return unicode.In(r, unicode.Cc, unicode.Noncharacter_Code_Point)
+}

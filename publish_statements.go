@@ -1,0 +1,86 @@
+package outbox
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/outbox/outbox/internal/pg/insert"
+)
+
+// These statements must run on any driver, so they are not sqlc queries: sqlc generates code for
+// one driver. The inserts take only strings, because lib/pq, pgx and the execution modes of pgx
+// encode other types differently.
+const (
+	// The parameters have their final types, so the server parses them when it binds them. A cast
+	// from text would have to be set up again for each execution.
+	insertSQL = `
+INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+VALUES ($1::text, $2::uuid, $3::text, $4::jsonb, COALESCE($5::timestamptz, now()))
+RETURNING id`
+
+	// The id is allocated for the row that the FROM clause returns, and so after the lock. The key
+	// is pgnames.AggregateLock, as in events.publish.
+	lockingInsertSQL = `
+INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+SELECT $1::text, $2::uuid, $3::text, $4::jsonb, COALESCE($5::timestamptz, now())
+FROM pg_advisory_xact_lock(x'61676772'::int, hashtext($1::text || '/' || $2::uuid::text))
+RETURNING id`
+
+	// The ids follow the order of the messages, because they are allocated after the sort.
+	insertBatchSQL = `
+WITH inserted AS (
+    INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+    SELECT m.aggregate_type, m.aggregate_id::uuid, m.event_type, m.payload::jsonb, COALESCE(m.occurred_at::timestamptz, now())
+    FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[])
+        WITH ORDINALITY AS m (aggregate_type, aggregate_id, event_type, payload, occurred_at, position)
+    ORDER BY m.position
+    RETURNING id
+)
+SELECT COALESCE(json_agg(id), '[]')::text FROM inserted`
+
+	publicIDSQL = `
+SELECT meta.namespace::text, outbox.occurred_at
+FROM events.outbox AS outbox, events.outbox_meta AS meta
+WHERE outbox.id = $1::bigint`
+)
+
+// lockingInsertBatchSQL first locks the aggregates of the messages for which $6 is true. PostgreSQL
+// evaluates the condition once, before the first row. The locks are taken in the order of their
+// keys, so that two batches cannot deadlock.
+var lockingInsertBatchSQL = strings.Replace(insertBatchSQL, "ORDER BY m.position", `WHERE 0 < (
+        SELECT count(pg_advisory_xact_lock(x'61676772'::int, sorted.key))
+        FROM (
+            SELECT DISTINCT hashtext(a.type || '/' || a.id) AS key
+            FROM unnest($1::text[], $2::text[], $6::text[]) AS a (type, id, locks)
+            WHERE a.locks::boolean
+            ORDER BY key
+        ) AS sorted
+    )
+    ORDER BY m.position`, 1)
+
+// insertStatement returns the statement that inserts r, whose payload is given.
+func (r *row) insertStatement(payload string) string {
+	statement := insertSQL
+	if r.lockAggregate {
+		statement = lockingInsertSQL
+	}
+	return withUTF8Params(statement, r.aggregateType, r.eventType, payload)
+}
+
+// asUTF8 rewrites a statement so that it decodes the aggregate type ($1), the event type ($3) and
+// the payload ($4) as UTF-8. pgx always sends UTF-8, but leaves client_encoding at the database's
+// encoding, such as LATIN1. convert_to recovers the bytes that were sent.
+var asUTF8 = strings.NewReplacer(
+	"$1", "convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8')",
+	"$3", "convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8')",
+	"$4", "convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')",
+)
+
+// withUTF8Params applies [asUTF8] to statement if any of texts has a non-ASCII character. ASCII is
+// the same in all encodings, so it needs no conversion.
+func withUTF8Params(statement string, texts ...string) string {
+	if slices.ContainsFunc(texts, insert.Multibyte) {
+		return asUTF8.Replace(statement)
+	}
+	return statement
+}
