@@ -29,6 +29,16 @@ func TestPublishOne(t *testing.T) {
 			t.Errorf("%s\nwant %s", stored, want)
 		}
 	})
+	t.Run("gives attributes to a sink", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		outboxOn(t, db, append(event, "--type", "E", "--data", "1", "--lock-aggregate",
+			"--attribute", "tenant=a=b,c", "--attribute", "actor=bo")...).succeeds(t)
+		o := outboxOn(t, db, "run", "--once", "--sink", "stdout", "--log-level", "error").succeeds(t)
+		if !strings.Contains(o.stdout, `"actor":"bo","tenant":"a=b,c","data":1`) {
+			t.Error(o.stdout)
+		}
+	})
 	t.Run("takes --event-type as well", func(t *testing.T) {
 		t.Parallel()
 		o := outboxOn(t, db, append(event, "--event-type", "InvoiceSent", "--data", "null")...).succeeds(t)
@@ -40,11 +50,14 @@ func TestPublishOne(t *testing.T) {
 		args []string
 		want string
 	}{
-		"no JSON":     {[]string{"--type", "E", "--data", "{"}, "--data is not JSON"},
-		"empty data":  {[]string{"--type", "E", "--data", ""}, "--data is not JSON"},
-		"NUL":         {[]string{"--type", "E", "--data", `"\u0000"`}, "--data string at byte 0 contains NUL"},
-		"empty type":  {[]string{"--type", "", "--data", "1"}, "--type is missing"},
-		"two at once": {[]string{"--type", "", "--data", "x"}, "; --data is not JSON"},
+		"no JSON":              {[]string{"--type", "E", "--data", "{"}, "--data is not JSON"},
+		"empty data":           {[]string{"--type", "E", "--data", ""}, "--data is not JSON"},
+		"NUL":                  {[]string{"--type", "E", "--data", `"\u0000"`}, "--data string at byte 0 contains NUL"},
+		"empty type":           {[]string{"--type", "", "--data", "1"}, "--type is missing"},
+		"two at once":          {[]string{"--type", "", "--data", "x"}, "; --data is not JSON"},
+		"a bare attribute":     {[]string{"--type", "E", "--data", "1", "--attribute", "acme"}, "is not NAME=VALUE"},
+		"a reserved attribute": {[]string{"--type", "E", "--data", "1", "--attribute", "id=1"}, `--attribute "id" is a reserved name`},
+		"a repeated attribute": {[]string{"--type", "E", "--data", "1", "--attribute=a=1", "--attribute=a=2"}, "two values"},
 		"a whole envelope": {
 			[]string{"--type", "E", "--data", `{"version": 1, "data": {"n": 1}, "metadata": {}}`},
 			`--data is a whole envelope: give only what is in its "data", or add a version if you mean it`,

@@ -190,6 +190,11 @@ func (d *eventInput) set(name string, value json.RawMessage) error {
 		return decodeField(name, value, &d.CorrelationID)
 	case "causation_id":
 		return decodeField(name, value, &d.CausationID)
+	case "attributes":
+		d.Attributes = outbox.Attributes(value)
+		return nil
+	case "lock_aggregate":
+		return decodeField(name, value, &d.LockAggregate)
 	case "data":
 		d.Data = value
 		return nil

@@ -245,3 +245,12 @@ func TestLinePublisherErrors(t *testing.T) {
 }
 
 var invoice = uuid.MustParse("018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091").String()
+
+func TestLineWithAttributesAndLock(t *testing.T) {
+	t.Parallel()
+	m, err := parseLine([]byte(`{"aggregate_type": "a", "aggregate_id": 1, "type": "E", "data": 1,
+		"attributes": {"tenant": "acme"}, "lock_aggregate": true}`), nil)
+	if err != nil || m.Attributes.Get("tenant") != "acme" || !m.LockAggregate {
+		t.Errorf("%+v, %v", m, err)
+	}
+}

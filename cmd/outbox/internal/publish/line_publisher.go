@@ -16,18 +16,13 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // publishLines publishes the events on standard input.
 func publishLines(ctx context.Context, app *cli.App, conn *pgx.Conn) error {
 	p := &linePublisher{
-		publish: func(ctx context.Context, messages []outbox.Message) (ids []int64, err error) {
-			err = pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) (err error) {
-				ids, err = outbox.PublishBatch(ctx, tx, messages)
-				return err
-			})
-			return ids, err
+		publish: func(ctx context.Context, messages []outbox.Message) ([]int64, error) {
+			return outbox.PublishBatch(ctx, autocommit{conn}, messages)
 		},
 		out:      bufio.NewWriter(app.Stdout),
 		nextLine: 1,

@@ -22,6 +22,8 @@ type eventInput struct {
 	Version       *int
 	CorrelationID string
 	CausationID   string
+	Attributes    outbox.Attributes
+	LockAggregate bool
 }
 
 // message converts the input to a message, and returns its invalid fields. Publishing validates the
@@ -40,6 +42,8 @@ func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outb
 		Data:          d.Data,
 		CorrelationID: d.CorrelationID,
 		CausationID:   d.CausationID,
+		Attributes:    d.Attributes,
+		LockAggregate: d.LockAggregate,
 	}
 
 	if d.EventType == "" {

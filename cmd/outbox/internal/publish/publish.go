@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -20,7 +19,6 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/telemetry"
 	"github.com/outbox/outbox/internal/lib/input"
-	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // NewCommand returns `outbox publish`.
@@ -32,8 +30,9 @@ func NewCommand(app *cli.App) *cobra.Command {
 of each event.
 
 Standard input has one JSON object per line, with the fields aggregate_type, aggregate_id, type and
-data. The fields version, correlation_id and causation_id are optional. Each transaction publishes
-up to 500 lines. If a line is invalid, the error names it, and the line to resume from.
+data. The fields version, correlation_id, causation_id, attributes and lock_aggregate are optional.
+Each transaction publishes up to 500 lines. If a line is invalid, the error names it, and the line
+to resume from.
 
 If TRACEPARENT is set, the events belong to that trace.`,
 		Example: `  outbox publish --aggregate-type invoice --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 \
@@ -69,7 +68,7 @@ If TRACEPARENT is set, the events belong to that trace.`,
 			return publishLines(ctx, app, conn)
 		}
 		// Do not cancel the transaction, because its outcome would be unknown.
-		id, err := publishOne(context.WithoutCancel(ctx), conn, *message)
+		id, err := outbox.Publish(context.WithoutCancel(ctx), autocommit{conn}, *message)
 		if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
 			return cli.UsageErrorf("%s", fieldErrorsText(invalid.Fields, invalid.Fields[0].Index, messageFlag))
 		}
@@ -78,16 +77,6 @@ If TRACEPARENT is set, the events belong to that trace.`,
 		}
 		return app.Printf("%d\n", id)
 	})
-}
-
-// publishOne uses an explicit transaction, because behind a pooler the outbox's session settings
-// apply only within one.
-func publishOne(ctx context.Context, conn *pgx.Conn, message outbox.Message) (id int64, err error) {
-	err = pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) (err error) {
-		id, err = outbox.Publish(ctx, tx, message)
-		return err
-	})
-	return id, err
 }
 
 // warnOnce returns a function that prints only its first warning, since every input line could
@@ -99,6 +88,9 @@ func warnOnce(app *cli.App) func(text string) {
 
 // messageFlag returns the flag for a field of a message.
 func messageFlag(field string) string {
+	if field == "attributes" {
+		return "--attribute"
+	}
 	return "--" + strings.ReplaceAll(strings.TrimPrefix(field, "event_"), "_", "-")
 }
 
@@ -107,6 +99,7 @@ func messageFlag(field string) string {
 func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
 	var d eventInput
 	var data string
+	var attributes []string
 	version := flagtype.PositiveInt(1)
 	flags := cmd.Flags()
 	flags.StringVar(&d.AggregateType, "aggregate-type", "",
@@ -117,6 +110,10 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 	flags.Var(&version, "version", "the version of the data's format")
 	flags.StringVar(&d.CorrelationID, "correlation-id", "", "the request or workflow that the event belongs to")
 	flags.StringVar(&d.CausationID, "causation-id", "", "the public id of the event that caused this one")
+	flags.StringArrayVar(&attributes, "attribute", nil,
+		"an attribute of the event, as `NAME=VALUE`, such as tenant=acme; can be repeated")
+	flags.BoolVar(&d.LockAggregate, "lock-aggregate", false,
+		"wait for other publishers that have locked the aggregate")
 	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "event-type" {
 			name = "type"
@@ -131,6 +128,8 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 		"version",
 		"correlation-id",
 		"causation-id",
+		"attribute",
+		"lock-aggregate",
 	}
 	cli.MarkFlagOnly(flags, names...)
 
@@ -144,6 +143,16 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 		if flags.Changed("data") {
 			// An empty --data must not become nil, which means that the flag is missing.
 			d.Data = append(json.RawMessage{}, input.Trim([]byte(data))...)
+		}
+		for _, attribute := range attributes {
+			name, value, ok := strings.Cut(attribute, "=")
+			if !ok {
+				return nil, cli.UsageErrorf("--attribute %.40q is not NAME=VALUE", attribute)
+			}
+			if earlier := d.Attributes.Get(name); earlier != "" && earlier != value {
+				return nil, cli.UsageErrorf("--attribute has two values for %.40q", name)
+			}
+			d.Attributes = d.Attributes.With(name, value)
 		}
 		message, invalid := d.message(warn)
 		if len(invalid) > 0 {

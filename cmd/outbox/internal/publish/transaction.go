@@ -1,0 +1,35 @@
+package publish
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+// autocommit is an outbox.Tx that runs each statement in a transaction of its own. Publishing is
+// one statement, so the transaction begins only after the events are validated and encoded. For
+// large events, that work can take longer than a transaction may be idle.
+//
+// The transaction is explicit, because behind a pooler the outbox's session settings apply only
+// within one.
+type autocommit struct{ conn *pgx.Conn }
+
+func (a autocommit) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	return scanFunc(func(dest ...any) error {
+		return pgsession.Within(ctx, a.conn, pgsession.Writing, func(tx pgx.Tx) error {
+			return tx.QueryRow(ctx, sql, args...).Scan(dest...)
+		})
+	})
+}
+
+// Conn lets package outbox read the connection's application_name.
+func (a autocommit) Conn() *pgx.Conn { return a.conn }
+
+func (autocommit) Commit(context.Context) error   { return pgx.ErrTxClosed }
+func (autocommit) Rollback(context.Context) error { return pgx.ErrTxClosed }
+
+type scanFunc func(dest ...any) error
+
+func (f scanFunc) Scan(dest ...any) error { return f(dest...) }
