@@ -3,6 +3,7 @@ package schema
 import (
 	"cmp"
 	"context"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -103,9 +104,19 @@ func containsObject(objects []Object, kind, relation, name string) bool {
 	return slices.ContainsFunc(objects, func(o Object) bool { return o.Kind == kind && o.Relation == relation && o.Name == name })
 }
 
-// sameDefinition compares two functions and ignores white space, which some migration tools change.
+// sameDefinition compares two functions. It ignores white space and comments, which some migration
+// tools change or remove.
 func sameDefinition(a, b Object) bool {
-	return slices.Equal(strings.Fields(a.Definition), strings.Fields(b.Definition))
+	return a.Definition == b.Definition || slices.Equal(codeWords(a.Definition), codeWords(b.Definition))
+}
+
+// quoteOrComment matches quoted text as its first group, so that no comment can begin inside it.
+// Dollar quotes do not count, because in our functions they enclose code.
+var quoteOrComment = regexp.MustCompile(`('[^']*'|"[^"]*")|--[^\r\n]*|(?s:/\*.*?\*/)`)
+
+// codeWords splits SQL at white space, and leaves out the comments.
+func codeWords(sql string) []string {
+	return strings.Fields(quoteOrComment.ReplaceAllString(sql, "$1 "))
 }
 
 // compareSequence returns how the sequence of events.outbox.id differs, or nil. The sequence may
