@@ -73,31 +73,6 @@ $$;
 -- +goose StatementBegin
 DO $$
 BEGIN
-    -- All rows of a removed subscriber get the same forgotten_at, which tells them from the rows of
-    -- other subscribers that have had its name.
-    EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
-        '= clock_timestamp()', '= (SELECT clock_timestamp())');
-    -- A late success must not end a later request for the event, such as a resend. An owed row is
-    -- newer than the fetch if there was none then, or one with more attempts. Only a receipt proves
-    -- that such a row has been served.
-    EXECUTE replace(pg_get_functiondef('events.outbox_settle'::regproc),
-        'NOT w.onward;',
-        $q$NOT w.onward
-                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
-                      SELECT FROM events.outbox_receipt c
-                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));$q$);
-    -- If the id now belongs to an event of another time, there is no receipt, and `first` is NULL.
-    -- The caller gives the time in a setting, because another signature would need new grants.
-    EXECUTE replace(pg_get_functiondef('events.outbox_complete'::regproc),
-        'ORDER BY o.id OFFSET 0) THEN',
-        $q$AND (extract(epoch FROM o.occurred_at) * 1000000
-            <> NULLIF(current_setting('outbox.occurred_at', true), '')::bigint) IS NOT TRUE
-        ORDER BY o.id OFFSET 0)
-    THEN
-        IF EXISTS (SELECT FROM events.outbox o WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0) THEN
-            SELECT m.namespace INTO namespace FROM events.outbox_meta m;
-            RETURN;
-        END IF;$q$);
     -- events.publish does the work of events.aggregate_id itself, which saves a call and a second
     -- test for a UUID. The masks set the version and the variant; varbit_send begins with a length.
     EXECUTE replace(replace(replace(
@@ -116,18 +91,367 @@ BEGIN
                 || convert_to(aggregate_type || '/' || aggregate_id, 'UTF8')), 'hex'))::bit(128)
             & x'ffffffffffff0fff3fffffffffffffff' | x'00000000000080008000000000000000') FROM 5), 'hex')::uuid;
     END IF;$q$);
-    -- A DELETE skips the backlog of a dropped type.
-    EXECUTE replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
-        'NOT EXISTS (SELECT FROM events.outbox_owed)',
-        'NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)'),
-        $q$IF EXISTS (SELECT FROM events.outbox_subscriber$q$,
-        $q$IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
-       OR EXISTS (SELECT FROM events.outbox_subscriber$q$);
-    -- An event that a missing subscriber has handled is not nobody's dead letter. The subscriber
-    -- would claim it when it returns.
-    EXECUTE replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
-        $q$s.group_name <> ''$q$,
-        $q$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$q$);
+END
+$$;
+-- +goose StatementEnd
+
+-- All rows of a removed subscriber get the same forgotten_at, which tells them from the rows of
+-- other subscribers that have had its name.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_track_subscriptions() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+BEGIN
+    -- A TRUNCATE of the events includes their attempts. Ids can come again after it.
+    IF TG_RELID = to_regclass('events.outbox_attempt') THEN
+        IF NOT EXISTS (SELECT FROM events.outbox) THEN
+            DELETE FROM events.outbox_subscription h
+            WHERE h.forgotten_at IS NOT NULL
+               OR h.recorded_at < (SELECT max(l.recorded_at) FROM events.outbox_subscription l
+                                   WHERE l.subscriber = h.subscriber AND l.forgotten_at IS NULL);
+            UPDATE events.outbox_subscription
+            SET recorded_at = now(), registered_at = now(), published_from = now(),
+                unread = '{(,)}', maybe_unread = '{}', owed = '{}', maybe_owed = '{}', unclaimed = '{}';
+        END IF;
+        RETURN NULL;
+    END IF;
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+    IF TG_OP = 'INSERT' AND NOT NEW.claims THEN -- a row from a dump, which has its history too
+        RETURN NULL;
+    END IF;
+
+    IF NEW.name IS DISTINCT FROM OLD.name THEN -- the name's last holder is gone
+        UPDATE events.outbox_subscription h SET forgotten_at = (SELECT clock_timestamp())
+        WHERE h.subscriber = COALESCE(NEW.name, OLD.name) AND h.forgotten_at IS NULL;
+    END IF;
+    IF TG_OP = 'DELETE' THEN
+        RETURN NULL;
+    END IF;
+
+    IF TG_OP = 'INSERT' THEN -- it has had no types since the history began
+        INSERT INTO events.outbox_subscription (subscriber, name, group_name, types, published_from, unread)
+        SELECT NEW.name, NEW.name, NEW.group_name, CASE WHEN NEW.types IS NOT NULL THEN '{}'::text[] END,
+               COALESCE(min(h.registered_at), now()), '{(,)}'
+        FROM events.outbox_subscription h;
+    ELSIF NEW.name <> OLD.name THEN -- the new row only has the name, and takes no events
+        UPDATE events.outbox_subscription h SET subscriber = NEW.name WHERE h.subscriber = OLD.name AND h.forgotten_at IS NULL;
+        INSERT INTO events.outbox_subscription (subscriber, name, group_name, types, received, published_from, unread)
+        SELECT NEW.name, NEW.name, NEW.group_name, h.types, h.received, 'infinity', '{}'
+        FROM events.outbox_subscription h
+        WHERE h.subscriber = NEW.name AND h.forgotten_at IS NULL
+        ORDER BY h.recorded_at DESC LIMIT 1;
+    END IF;
+
+    IF NEW.missing_since IS NULL
+       AND (NEW.types, NEW.received, NEW.missing_since) IS DISTINCT FROM (OLD.types, OLD.received, OLD.missing_since)
+    THEN
+        PERFORM events.outbox_record_subscription(NEW.name);
+    END IF;
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+
+-- A late success must not end a later request for the event, such as a resend. An owed row is
+-- newer than the fetch if there was none then, or one with more attempts. Only a receipt proves
+-- that such a row has been served.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_settle(
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[], delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    r RECORD;
+    owed TID[];
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY (ARRAY(SELECT o.id FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                                WHERE o.old_count < 0 AND o.delay_us > -2))
+        ORDER BY e.id FOR KEY SHARE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
+        -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block) JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity' ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                      SELECT FROM events.outbox_receipt c
+                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));
+                DELETE FROM events.outbox_receipt c
+                WHERE c.outbox_id = r.id AND c.subscriber = r.name
+                  AND NOT EXISTS (SELECT FROM events.outbox_owed w
+                                  WHERE w.ctid = r.place AND w.subscriber || '' = c.subscriber AND NOT w.onward OFFSET 0)
+                  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s
+                                  WHERE s.name = c.subscriber AND s.types IS NOT NULL AND NOT (
+                                      SELECT e.event_type FROM events.outbox e WHERE e.id = ANY (ARRAY[r.id]) ORDER BY e.id
+                                  ) LIKE ANY (ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                                      SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                                      FROM unnest(s.types) t (name)
+                                  )) OFFSET 0);
+                CONTINUE;
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+                INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false, r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0 FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits) JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
+-- +goose StatementEnd
+
+-- If the id now belongs to an event of another time, there is no receipt, and `first` is NULL.
+-- The caller gives the time in a setting, because another signature would need new grants.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_complete(event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED' USING ERRCODE = 'feature_not_supported';
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = ANY (ARRAY[event_id]) AND (extract(epoch FROM o.occurred_at) * 1000000
+            <> NULLIF(current_setting('outbox.occurred_at', true), '')::bigint) IS NOT TRUE
+        ORDER BY o.id OFFSET 0)
+    THEN
+        IF EXISTS (SELECT FROM events.outbox o WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0) THEN
+            SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+            RETURN;
+        END IF;
+        RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database() USING ERRCODE = 'no_data_found';
+    END IF;
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber) VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
+    first := FOUND;
+    SELECT m.namespace, first AND EXISTS (
+        SELECT FROM events.outbox o
+        WHERE o.id = ANY (ARRAY[event_id])
+          AND ((o.published_at IS NULL OR EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = subscriber_name AND s.group_name <> ''))
+               AND NOT EXISTS (SELECT FROM events.outbox_mark k
+                               WHERE k.subscriber = subscriber_name AND k.block = event_id >> 10 AND get_bit(k.bits, (event_id & 1023)::int) = 1)
+               OR EXISTS (SELECT FROM events.outbox_owed w
+                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity' AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
+                          ORDER BY w.aggregate_type OFFSET 0))
+        ORDER BY o.id OFFSET 0)
+    INTO namespace, first
+    FROM events.outbox_meta m;
+END
+$$;
+-- +goose StatementEnd
+
+-- A DELETE skips the backlog of a dropped type.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN
+        IF NOT EXISTS (SELECT FROM pg_catalog.pg_constraint k
+                       WHERE k.conrelid = to_regclass('events.outbox_owed') AND k.confrelid = TG_RELID) THEN
+            RETURN OLD;
+        END IF;
+    END IF;
+    IF current_setting('outbox.erasing', true) = 'on' THEN
+        RETURN OLD;
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '') AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period) THEN
+        RETURN OLD;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
+       OR EXISTS (SELECT FROM events.outbox_subscriber s
+               WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns) AND COALESCE(OLD.published_at, 'infinity') >= s.since
+                 AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
+                               WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
+       OR EXISTS (SELECT FROM ((SELECT o.subscriber FROM events.outbox_owed o WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+                               UNION ALL
+                               (SELECT o.subscriber FROM events.outbox_owed o
+                                WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type]) AND o.aggregate_id = OLD.aggregate_id
+                                  AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+                                ORDER BY o.aggregate_type OFFSET 0)) w
+                  WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
+                     OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')))
+    THEN
+        IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity' AND TG_RELID = to_regclass('events.outbox') THEN
+            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL WHERE e.ctid = OLD.ctid;
+        END IF;
+        IF current_setting('outbox.warned_at', true) IS DISTINCT FROM extract(epoch FROM statement_timestamp())::text THEN
+            PERFORM set_config('outbox.warned_at', extract(epoch FROM statement_timestamp())::text, true);
+            RAISE WARNING 'DELETE skips events that a subscriber has yet to get, such as event %', OLD.id
+                USING HINT = '`outbox erase --aggregate TYPE/ID` deletes all data of an aggregate. `outbox events show ID` says who lacks an event.';
+        END IF;
+        RETURN NULL;
+    END IF;
+    RETURN OLD;
+END
+$$;
+-- +goose StatementEnd
+
+-- An event that a missing subscriber has handled is not nobody's dead letter. The subscriber
+-- would claim it when it returns.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    plain RECORD;
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_owed') THEN
+        RETURN NEW;
+    END IF;
+    IF NEW.subscriber = '' THEN
+        RETURN CASE WHEN NOT EXISTS (
+            SELECT FROM (SELECT o.event_type FROM events.outbox o WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e, events.outbox_subscriber s
+            WHERE (s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id))) AND e.event_type LIKE ANY (s.patterns)) THEN NEW END;
+    END IF;
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber AND NOT w.onward
+    ORDER BY w.outbox_id FOR UPDATE;
+    IF FOUND THEN
+        DELETE FROM events.outbox_owed w WHERE w.ctid = plain.place;
+    END IF;
+    IF plain.next_retry_at < 'infinity' THEN
+        NEW.retry_count := plain.retry_count;
+        NEW.last_error := plain.last_error;
+        NEW.next_retry_at := plain.next_retry_at;
+    END IF;
+    RETURN NEW;
+END
+$$;
+-- +goose StatementEnd
+
+-- Only the spaces in the array slices are new. Without them, Alembic takes the upper bounds for
+-- parameters, and its offline mode has installed this function with NULL in their place.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_move_due(OUT moved INTEGER, OUT refused INTEGER, OUT more BOOLEAN, OUT next_at TIMESTAMPTZ)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET lock_timeout = '10s'
+AS $$
+DECLARE
+    keys TEXT[];
+    size INTEGER;
+    inserted INTEGER;
+BEGIN
+    moved := 0;
+    refused := 0;
+    SELECT min(COALESCE(s.retry_at, s.due_at)) INTO next_at FROM events.outbox_scheduled s;
+    more := COALESCE(next_at <= now(), false);
+    IF NOT more THEN
+        RETURN;
+    END IF;
+
+    PERFORM pg_advisory_xact_lock(x'6c617465'::int, 0); -- "late": two movers would mix up the order
+    LOCK TABLE events.outbox IN ROW EXCLUSIVE MODE; -- first, so that no cancel waits for that table
+    IF pg_current_xact_id_if_assigned() IS NULL THEN -- the caller has no deferred trigger pending
+        SET CONSTRAINTS ALL IMMEDIATE; -- a refusal at COMMIT would not say which event it means
+    END IF;
+    keys := ARRAY(
+        SELECT b.key FROM (
+            SELECT d.key, sum(d.bytes) OVER (ROWS UNBOUNDED PRECEDING) - d.bytes AS bytes_before FROM (
+                SELECT s.key, pg_column_size(s.payload) AS bytes FROM events.outbox_scheduled s
+                WHERE COALESCE(s.retry_at, s.due_at) <= now()
+                ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at
+                LIMIT LEAST(NULLIF(current_setting('outbox.move_at_most', true), '')::int, 1000) FOR UPDATE SKIP LOCKED) d) b
+        WHERE b.bytes_before < 16 << 20);
+    size := cardinality(keys);
+    WHILE keys <> '{}' LOOP
+        BEGIN
+            WITH due AS (DELETE FROM events.outbox_scheduled s WHERE s.key = ANY (keys[: size]) RETURNING s.*)
+            INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+            SELECT d.aggregate_type, d.aggregate_id, d.event_type, d.payload FROM due d ORDER BY d.due_at, d.scheduled_at;
+            GET DIAGNOSTICS inserted = ROW_COUNT;
+            IF inserted < size THEN
+                RAISE EXCEPTION 'a trigger on events.outbox skipped the event';
+            END IF;
+            moved := moved + size;
+        EXCEPTION
+            WHEN lock_not_available OR transaction_rollback OR insufficient_resources THEN
+                RAISE; -- not the fault of an event
+            WHEN OTHERS OR assert_failure THEN
+                IF size > 1 THEN
+                    -- Go on one by one. More than 64 subtransactions would slow down other sessions.
+                    size := 1;
+                    keys := keys[: 50];
+                    CONTINUE;
+                END IF;
+                UPDATE events.outbox_scheduled s
+                SET last_error = left(SQLERRM, 1000), retry_at = clock_timestamp() + LEAST(GREATEST(now() - s.due_at, '5 s'), '5 min')
+                WHERE s.key = keys[1];
+                refused := refused + 1;
+        END;
+        keys := keys[size + 1:];
+    END LOOP;
+
+    SELECT COALESCE(min(COALESCE(s.retry_at, s.due_at)) <= now(), false) INTO more FROM events.outbox_scheduled s;
+    SELECT min(COALESCE(s.retry_at, s.due_at)) INTO next_at FROM events.outbox_scheduled s WHERE COALESCE(s.retry_at, s.due_at) > now();
 END
 $$;
 -- +goose StatementEnd
@@ -542,25 +866,21 @@ DO $$
 DECLARE
     worker REGROLE;
 BEGIN
+    -- These edits undo those of the definitions above. No pattern depends on a comment or a line
+    -- ending, which migration tools change.
     EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
         '= (SELECT clock_timestamp())', '= clock_timestamp()');
-    EXECUTE replace(pg_get_functiondef('events.outbox_settle'::regproc),
-        $q$NOT w.onward
-                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
-                      SELECT FROM events.outbox_receipt c
-                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));$q$,
-        'NOT w.onward;');
+    EXECUTE regexp_replace(pg_get_functiondef('events.outbox_settle'::regproc),
+        'NOT w.onward[^;(]*[(]r.old_count BETWEEN[^;]*', 'NOT w.onward');
+    EXECUTE regexp_replace(pg_get_functiondef('events.outbox_complete'::regproc),
+        'AND [(]extract[^;]*;[^;]*RETURN;[^;]*END IF;', 'ORDER BY o.id OFFSET 0) THEN');
+    EXECUTE regexp_replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
+        ' UNION ALL SELECT FROM events.outbox_period)', ')'),
+        'EXISTS [(]SELECT FROM events.outbox_backlog[(][^(]* OR ', '');
     EXECUTE replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
         $q$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$q$,
         $q$s.group_name <> ''$q$);
-    EXECUTE replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
-        'NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)',
-        'NOT EXISTS (SELECT FROM events.outbox_owed)'),
-        $q$IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
-       OR EXISTS (SELECT FROM events.outbox_subscriber$q$,
-        $q$IF EXISTS (SELECT FROM events.outbox_subscriber$q$);
-    EXECUTE regexp_replace(pg_get_functiondef('events.outbox_complete'::regproc),
-        'AND [(]extract.*?END IF;', 'ORDER BY o.id OFFSET 0) THEN');
+    EXECUTE replace(pg_get_functiondef('events.outbox_move_due'::regproc), '[: ', '[:');
     EXECUTE replace(replace(regexp_replace(
         pg_get_functiondef('events.publish(text,text,text,jsonb,int,text,text,text)'::regprocedure),
         'BEGIN.*?END IF;', 'BEGIN'),

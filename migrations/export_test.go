@@ -13,12 +13,12 @@ func UpOnce(ctx context.Context, config *pgx.ConnConfig) error {
 	return up(ctx, config, 1, reporter{done: ignore, adoption: ignore})
 }
 
-// UpOnly is [Up] without the repairs, which need objects.json.
-func UpOnly(ctx context.Context, config *pgx.ConnConfig) error {
+// UpTo migrates to a version, without the repairs, which need objects.json.
+func UpTo(ctx context.Context, config *pgx.ConnConfig, version int) error {
 	return withLockedDB(ctx, config, func(ctx context.Context, db *sql.DB) error {
 		if err := createSchema(ctx, db); err != nil {
 			return err
 		}
-		return apply(ctx, db, Latest, lockTries, func(string) {})
+		return apply(ctx, db, version, lockTries, func(string) {})
 	})
 }

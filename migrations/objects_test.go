@@ -21,7 +21,7 @@ func TestObjects(t *testing.T) {
 	t.Parallel()
 	const file = "../internal/schema/objects.json"
 	db := pgtest.EmptyDatabase(t)
-	if err := migrations.UpOnly(t.Context(), config(t, db)); err != nil {
+	if err := migrations.UpTo(t.Context(), config(t, db), migrations.Latest); err != nil {
 		t.Fatal(err)
 	}
 	tables := query[[]string](t, db, "SELECT array_agg(tablename::text) FROM pg_tables WHERE schemaname = 'events' AND tablename <> 'outbox_migrations'")

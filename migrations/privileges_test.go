@@ -55,7 +55,7 @@ func assertClosedToPublic(t *testing.T, db *pgtest.DB) {
 func busy(t *testing.T) *pgtest.DB {
 	t.Helper()
 	db := pgtest.EmptyDatabase(t)
-	if err := migrations.UpOnly(t.Context(), config(t, db)); err != nil {
+	if err := migrations.UpTo(t.Context(), config(t, db), migrations.Latest); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := audit.Create(t.Context(), db.Pool); err != nil {
@@ -220,7 +220,7 @@ func TestWorkersKeepExecute(t *testing.T) {
 		"the upgrade": func(t *testing.T, db *pgtest.DB) {
 			down(t, db, lastOpenVersion)
 			exec(t, db, open)
-			if err := migrations.UpOnly(t.Context(), config(t, db)); err != nil {
+			if err := migrations.UpTo(t.Context(), config(t, db), migrations.Latest); err != nil {
 				t.Fatal(err)
 			}
 		},

@@ -76,63 +76,6 @@ func psqlScript(steps []source) string {
 	return script.String()
 }
 
-// oneQueryScript returns the steps from version 0 without CONCURRENTLY, which PostgreSQL rejects in
-// a multi-statement query. It omits the comments between statements, so that the script fits into
-// the argument of psql -c, which Linux limits to 128 KiB.
-func oneQueryScript(steps []source) string {
-	var script strings.Builder
-	script.WriteString(heading(steps) + "-- It can run as one query, and in a transaction.\n" + stopAtFirstError)
-	if hasConcurrentStep(steps) {
-		script.WriteString(unlessLarge("") + "\n")
-	}
-	script.WriteString(precondition(steps[0]))
-	for _, step := range steps {
-		script.WriteString("\n-- " + step.name + "\n" + plainSQL(forOneQuery(step)))
-	}
-	return script.String()
-}
-
-// forOneQuery returns the statements of a step's Up section, rewritten so that they can run in a
-// transaction. Each index build rechecks the table's size, because psql continues after an error
-// unless ON_ERROR_STOP is set.
-func forOneQuery(step source) string {
-	var rewritten []string
-	if step.concurrent() {
-		rewritten = append(rewritten, "SET LOCAL lock_timeout = '1s';\n")
-	}
-	for _, s := range splitStatements(step.up) {
-		text := string(s)
-		if s.index() != "" {
-			text = strings.Replace(text, "INDEX CONCURRENTLY", "INDEX", 1)
-		}
-		if s.buildsIndex() {
-			text = unlessLarge(text)
-		}
-		rewritten = append(rewritten, text)
-	}
-	return strings.Join(rewritten, "\n")
-}
-
-// unlessLarge returns a block that fails if an index build on events.outbox would block publishers
-// for more than about a second, and runs statements otherwise.
-func unlessLarge(statements string) string {
-	return `DO $$
-BEGIN
-    IF pg_catalog.pg_relation_size(pg_catalog.to_regclass('events.outbox')) > 256 * 1024 * 1024 THEN
-        RAISE EXCEPTION 'events.outbox is larger than 256 MB, and this script would block publishers while it builds indexes: '
-            'use outbox migrate sql with --format psql, --format goose or --dir, which build them concurrently';
-    END IF;
-` + indent(statements) + "END\n$$;\n"
-}
-
-func indent(text string) string {
-	var indented strings.Builder
-	for line := range strings.Lines(text) {
-		indented.WriteString("    " + line)
-	}
-	return indented.String()
-}
-
 func hasConcurrentStep(steps []source) bool { return slices.ContainsFunc(steps, source.concurrent) }
 
 // heading returns the first line of a file, which names its versions.
@@ -147,11 +90,30 @@ func heading(steps []source) string {
 
 const createEventsSchema = "CREATE SCHEMA IF NOT EXISTS events;\n"
 
-// precondition returns the statement to run before step. For the first step it creates the schema.
-// For later steps it fails unless the database is at the preceding version.
+// refuseExisting returns a statement that fails if the schema's version is above highest. An ORM's
+// reset causes that: it drops only the schema public, and runs all migrations again. The advice is
+// part of the message, because many tools do not print hints.
+func refuseExisting(highest int) string {
+	return fmt.Sprintf(`DO $$
+BEGIN
+    IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NULL THEN
+        RETURN;
+    END IF;
+    IF events.outbox_schema_version() > %d THEN
+        RAISE EXCEPTION 'the outbox schema exists already, and has version %%. '
+            'If you are resetting this database, first run DROP SCHEMA events CASCADE, which deletes all events. '
+            'To upgrade it, use outbox migrate sql --from with that version', events.outbox_schema_version();
+    END IF;
+END
+$$;
+`, highest)
+}
+
+// precondition returns the statements to run before step. They fail unless the database is at the
+// preceding version. For the first step they also create the schema.
 func precondition(step source) string {
 	if step.version == 1 {
-		return createEventsSchema
+		return refuseExisting(0) + createEventsSchema
 	}
 	return fmt.Sprintf(`DO $$
 BEGIN
@@ -163,14 +125,35 @@ $$;
 `, step.version-1)
 }
 
-var setLocal = regexp.MustCompile(`(?m)^SET LOCAL lock_timeout`)
+var setLocal = regexp.MustCompile(`(?m)^SET LOCAL lock_timeout = (.*);`)
 
-// plainSQL converts the Up or Down section of a goose file to plain SQL. SET LOCAL needs a
-// transaction, so it becomes SET, with a RESET at the end.
+// saveLockTimeout remembers the caller's lock_timeout. The setting outbox.local is still on in the
+// next statement only if the script runs in a transaction.
+const saveLockTimeout = `DO $$
+BEGIN
+    PERFORM set_config('outbox.lock_timeout', current_setting('lock_timeout'), false);
+    SET LOCAL outbox.local = on;
+END
+$$;
+`
+
+// setLockTimeout returns a statement that acts as SET LOCAL in a transaction, and as SET outside.
+// The saved settings can be missing, because a pooler may give each statement another session.
+func setLockTimeout(value string) string {
+	return "DO $$ BEGIN PERFORM set_config('lock_timeout', " + value +
+		", current_setting('outbox.local', true) = 'on'); END $$;"
+}
+
+// plainSQL converts the Up or Down section of a goose file to SQL that runs with or without a
+// transaction. It restores the caller's lock_timeout, which protects the caller's next migrations.
 func plainSQL(section string) string {
 	text := withoutAnnotations(section)
 	if !setLocal.MatchString(text) {
 		return text
 	}
-	return setLocal.ReplaceAllString(text, "SET lock_timeout") + "\nRESET lock_timeout;\n"
+	text = setLocal.ReplaceAllStringFunc(text, func(line string) string {
+		return setLockTimeout(setLocal.FindStringSubmatch(line)[1])
+	})
+	restore := setLockTimeout("NULLIF(current_setting('outbox.lock_timeout', true), '')")
+	return saveLockTimeout + text + "\n" + restore + "\n"
 }

@@ -19,9 +19,10 @@ func gooseScript(steps []source) string {
 -- If goose fails, run it again: the file skips the steps that the schema has.
 
 ` + gooseNoTransaction + gooseUp)
-	script.WriteString(enclose(requireVersionBetween(first.version-1, last.version)))
 	if first.version == 1 {
-		script.WriteString(createEventsSchema)
+		script.WriteString(enclose(refuseExisting(last.version)) + createEventsSchema)
+	} else {
+		script.WriteString(enclose(requireVersionBetween(first.version-1, last.version)))
 	}
 	for _, step := range steps {
 		script.WriteString(resumable(step, step.up, step.version-1))

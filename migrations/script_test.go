@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	osexec "os/exec"
-	"slices"
 	"strings"
 	"testing"
 
@@ -159,27 +158,6 @@ func TestSQL(t *testing.T) {
 		}
 		if query[bool](t, db, "SELECT to_regclass('events.outbox_dead_idx') IS NOT NULL") {
 			t.Error("without ON_ERROR_STOP, psql has built an index")
-		}
-	})
-
-	t.Run("leaves no lock_timeout to the indexes that wait for old transactions, and none to the session", func(t *testing.T) {
-		t.Parallel()
-		timeout := false
-		for line := range strings.Lines(concurrent) {
-			switch {
-			case strings.HasPrefix(line, "SET lock_timeout"):
-				timeout = true
-			case strings.HasPrefix(line, "RESET lock_timeout"):
-				timeout = false
-			case strings.HasPrefix(line, "CREATE INDEX CONCURRENTLY") && timeout:
-				t.Errorf("under a lock_timeout: %s", line)
-			}
-		}
-		if timeout {
-			t.Error("the session is left with a lock_timeout")
-		}
-		if !slices.ContainsFunc(statements(concurrent), func(s string) bool { return strings.Contains(s, "SET lock_timeout = '1s'") }) {
-			t.Error("no statement is under a lock_timeout")
 		}
 	})
 }

@@ -42,6 +42,7 @@ func readSources(from, to int) ([]source, error) {
 		}
 		// Git may have converted the line endings on checkout.
 		text := strings.ReplaceAll(string(content), "\r\n", "\n")
+		text = withoutParameters(text)
 		up, down, _ := strings.Cut(text, gooseDown)
 		list = append(list, source{
 			version:       int(step.Version),
@@ -54,6 +55,29 @@ func readSources(from, to int) ([]source, error) {
 	}
 	return list, nil
 }
+
+// withoutParameters rewrites the functions of a goose file that have an array slice such as
+// keys[:size], in which SQLAlchemy sees a parameter. Such a function is created with a space after
+// the colon. A second statement removes the space, because earlier releases compare the text.
+func withoutParameters(text string) string {
+	const restore = `DO $$
+BEGIN
+    EXECUTE replace(pg_get_functiondef('%s'::regproc), '[: ', '[:');
+END
+$$;
+`
+	for _, s := range splitStatements(text) {
+		name, _, isFunction := strings.Cut(s.function(), "(")
+		spaced := sliceBound.ReplaceAllString(string(s), "[: $1")
+		if isFunction && spaced != string(s) {
+			rewritten := enclose(spaced) + enclose(fmt.Sprintf(restore, name))
+			text = strings.Replace(text, enclose(string(s)), rewritten, 1)
+		}
+	}
+	return text
+}
+
+var sliceBound = regexp.MustCompile(`\[:(\w)`)
 
 // title returns the file's name without its number and extension.
 func (s source) title() string {
@@ -114,6 +138,18 @@ func (s statement) index() string {
 // buildsIndex reports whether the statement is a CREATE INDEX CONCURRENTLY.
 func (s statement) buildsIndex() bool {
 	return s.index() != "" && strings.HasPrefix(string(s), "CREATE")
+}
+
+var functionHeader = regexp.MustCompile(`^CREATE (?:OR REPLACE )?FUNCTION ([^)]*\))`)
+
+// function returns the name and the parameter list of the function that the statement defines, as
+// they are written there, or "".
+func (s statement) function() string {
+	found := functionHeader.FindStringSubmatch(string(s))
+	if found == nil {
+		return ""
+	}
+	return found[1]
 }
 
 var annotation = regexp.MustCompile(`(?m)^-- \+goose .*\n`)
