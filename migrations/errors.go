@@ -15,6 +15,15 @@ import (
 // schema if it is at [Latest].
 var ErrForeignTool = errors.New("the outbox schema was applied by another migration tool; change it with that tool (`outbox migrate sql` prints the SQL)")
 
+// foreignToolError wraps [ErrForeignTool], and says how to upgrade the schema if it is outdated.
+func foreignToolError(version int) error {
+	if version >= Latest {
+		return fmt.Errorf("schema version %d: %w", version, ErrForeignTool)
+	}
+	return fmt.Errorf("schema version %d, this build needs %d: `outbox migrate sql --from %[1]d` prints the step: %[3]w",
+		version, Latest, ErrForeignTool)
+}
+
 // ErrNewer is returned by [Down], [DownAll] and [Status] for a schema with migrations that this
 // build does not know. [Apply] and [Up] accept such a schema, with a warning.
 var ErrNewer = schema.ErrNewer

@@ -50,13 +50,7 @@ type repairer struct {
 //
 // It works in rounds, because one repair can reveal further differences. For example, a table is
 // recreated without its constraints.
-func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(string)) (err error) {
-	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
-	if err != nil {
-		return fmt.Errorf("connect: %w", err)
-	}
-	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-
+func repair(ctx context.Context, conn *pgx.Conn, tries int, done func(string)) error {
 	r := &repairer{conn: conn, tries: tries, done: done}
 	// attempted maps each difference that has been tried to the error to report if it persists.
 	attempted := map[string]error{}

@@ -77,6 +77,16 @@ func openDB(config *pgx.ConnConfig) *sql.DB {
 	return sql.OpenDB(connector{stdlib.GetConnector(*workConfig(config))})
 }
 
+// withConn lends do the connection of a handle from [openDB], so that a migration opens no third.
+func withConn(ctx context.Context, db *sql.DB, do func(*pgx.Conn) error) error {
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return fmt.Errorf("connect: %w", err)
+	}
+	defer conn.Close()
+	return conn.Raw(func(raw any) error { return do(raw.(connection).Conn.Conn()) })
+}
+
 // connector opens connections that apply the settings of package pgsession, such as no
 // statement_timeout, to each transaction. Behind a transaction pooler they cannot be applied to the
 // session, because its next client would inherit them.

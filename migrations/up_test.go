@@ -260,3 +260,29 @@ func TestStatus(t *testing.T) {
 		t.Errorf("%s is applied after it was taken back", last.Name)
 	}
 }
+
+func TestUpNeedsTwoConnections(t *testing.T) {
+	t.Parallel()
+	db := specified(t)
+	role, limited := db.AsRole(t)
+	exec(t, db, "ALTER SCHEMA events OWNER TO "+role, "ALTER TABLE events.outbox OWNER TO "+role)
+	limitTo := func(limit string) {
+		eventually(t, db, "SELECT count(*) = 0 FROM pg_stat_activity WHERE usename = $1", role)
+		exec(t, db, "ALTER ROLE "+role+" CONNECTION LIMIT "+limit)
+	}
+
+	limitTo("1")
+	before := catalog(t, db)
+	err := migrations.Up(t.Context(), config(t, limited), nil)
+	if sqlState(err) != "53300" {
+		t.Errorf("with one connection: %v", err)
+	}
+	assertCatalog(t, before, catalog(t, db))
+
+	limitTo("2")
+	up(t, limited)
+
+	exec(t, db, "DROP INDEX events.outbox_dead_idx")
+	limitTo("2")
+	assertSaid(t, repair(t, limited), "repaired index outbox_dead_idx")
+}
