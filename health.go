@@ -186,12 +186,12 @@ func (w *Worker) Check(ctx context.Context) error {
 	}
 
 	queries := eventsdb.New(pgsession.Statements(db.pool))
-	version, err := queries.SchemaVersion(ctx)
+	installed, err := schema.ReadInstalled(ctx, queries)
 	if err != nil {
 		return fmt.Errorf("reach the database: %w", err)
 	}
-	w.recordSchemaVersion(version)
-	if err := preflight.CheckVersion(version); err != nil {
+	w.recordSchemaVersion(installed.Version)
+	if err := preflight.CheckVersion(installed); err != nil {
 		return err
 	}
 	if err := w.checkObstacles(ctx, queries); err != nil {

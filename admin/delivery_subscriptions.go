@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/typepattern"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // subscriptionHistory holds the past subscriptions and replays that affect one event. The database
@@ -46,7 +47,11 @@ func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Detail
 	case err != nil:
 		return nil, err
 	case !access.Present:
-		h.unavailable = "the schema is too old for the history of subscriptions: run `outbox migrate up`"
+		installed, err := schema.ReadInstalled(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		h.unavailable = "the schema is too old for the history of subscriptions: " + installed.UpgradeAdvice()
 		return h, nil
 	case !access.Readable:
 		h.unavailable = "this role may not read events.outbox_subscription"

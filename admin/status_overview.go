@@ -27,6 +27,8 @@ type Overview struct {
 	// SchemaVersion is the database's schema version, and SchemaNeeded is the version that this
 	// build expects.
 	SchemaVersion, SchemaNeeded int
+	// ForeignTool is true if another migration tool owns the schema, and has to upgrade it.
+	ForeignTool bool
 	// Notify is the mode set by `outbox migrate notify`, or "missing" if the notification trigger
 	// does not exist.
 	Notify string
@@ -175,13 +177,14 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 	if err != nil {
 		return nil, err
 	}
-	version, err := q.SchemaVersion(ctx)
+	installed, err := schema.ReadInstalled(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	o.Database = database.Database
 	o.Standby = database.InRecovery
-	o.SchemaVersion = int(version)
+	o.SchemaVersion = int(installed.Version)
+	o.ForeignTool = installed.ForeignTool
 
 	o.Notify, err = q.NotifyMode(ctx)
 	if err != nil {

@@ -256,3 +256,32 @@ func TestCommandsBeforeTheMigration(t *testing.T) {
 		}
 	}
 }
+
+// `outbox migrate up` refuses to upgrade such a schema, so nothing may advise it.
+func TestAdviceForSchemaOfAnotherTool(t *testing.T) {
+	t.Parallel()
+	for version, others := range map[string][]string{
+		"13": {"events list"},
+		"14": {"receive --listen 127.0.0.1:0"},
+		"24": {"events show 1"},
+		"25": {"subscriber rename mail post"},
+	} {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.EmptyDatabase(t)
+			execSQL(t, db, outboxOn(t, db, "migrate", "sql", "--to", version).succeeds(t).stdout)
+			execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail')")
+			insert(t, db, 1)
+			if version == "24" { // Only the history of schema 25 tells what a set bit means.
+				execSQL(t, db, "INSERT INTO events.outbox_mark VALUES ('mail', 0, ~0::bit(1024))")
+			}
+			for _, command := range append(others, "doctor", "status", "run --once --sink discard", "migrate status", "migrate up") {
+				o := outboxOn(t, db, strings.Fields(command)...)
+				said := strings.Join(strings.Fields(o.stdout+o.stderr), " ")
+				if !strings.Contains(said, "outbox migrate sql --from "+version) || strings.Contains(said, "outbox migrate up") {
+					t.Errorf("%s: %s", command, said)
+				}
+			}
+		})
+	}
+}

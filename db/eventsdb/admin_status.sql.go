@@ -212,6 +212,25 @@ func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow,
 	return items, nil
 }
 
+const InstalledSchema = `-- name: InstalledSchema :one
+SELECT
+    events.outbox_schema_version()::int AS version,
+    (to_regclass('events.outbox_migrations') IS NULL)::boolean AS foreign_tool
+`
+
+type InstalledSchemaRow struct {
+	Version     int32
+	ForeignTool bool
+}
+
+// Returns the version of the outbox's schema, and whether another migration tool has applied it.
+func (q *Queries) InstalledSchema(ctx context.Context) (InstalledSchemaRow, error) {
+	row := q.db.QueryRow(ctx, InstalledSchema)
+	var i InstalledSchemaRow
+	err := row.Scan(&i.Version, &i.ForeignTool)
+	return i, err
+}
+
 const KnownGroups = `-- name: KnownGroups :many
 SELECT g.name, g.number, g.stamps
 FROM events.outbox_group g

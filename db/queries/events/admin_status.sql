@@ -33,6 +33,12 @@ SELECT
 -- Returns the version of the outbox's schema.
 SELECT events.outbox_schema_version()::int AS version;
 
+-- name: InstalledSchema :one
+-- Returns the version of the outbox's schema, and whether another migration tool has applied it.
+SELECT
+    events.outbox_schema_version()::int AS version,
+    (to_regclass('events.outbox_migrations') IS NULL)::boolean AS foreign_tool;
+
 -- name: ServerState :one
 -- Returns the server's clock, and how full its NOTIFY queue is, from 0 to 1.
 SELECT

@@ -108,11 +108,11 @@ func readVersion(ctx context.Context, q *eventsdb.Queries) (int32, error) {
 	case !state.Versioned:
 		return 0, fmt.Errorf("%w: %w", ErrNotMigrated, Unmigrated(state))
 	}
-	version, err := q.SchemaVersion(ctx)
+	installed, err := schema.ReadInstalled(ctx, q)
 	if err != nil {
 		return 0, fmt.Errorf("read the schema's version: %w", err)
 	}
-	return version, CheckVersion(version)
+	return installed.Version, CheckVersion(installed)
 }
 
 // Unmigrated returns the error that workers and commands report for a database that was never
@@ -121,13 +121,14 @@ func Unmigrated(state eventsdb.SchemaThereRow) error {
 	if state.TableThere {
 		return fmt.Errorf("database %q has a table events.outbox that can be adopted with its rows: run `outbox migrate up` to adopt it, and see docs/adopting.md", state.Database)
 	}
-	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`", state.Database)
+	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`, or add `outbox migrate sql` to your own migrations", state.Database)
 }
 
 // CheckVersion returns an error if the schema is too old for a worker of this build.
-func CheckVersion(version int32) error {
-	if version < schema.Latest {
-		return fmt.Errorf("%w: it has version %d, this build needs %d; run `outbox migrate up`", ErrNotMigrated, version, schema.Latest)
+func CheckVersion(installed schema.Installed) error {
+	if installed.Version < schema.Latest {
+		return fmt.Errorf("%w: it has version %d, this build needs %d; %s",
+			ErrNotMigrated, installed.Version, schema.Latest, installed.UpgradeAdvice())
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/preflight"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // WithOutbox calls [Client.Do] on a connection that it closes afterwards.
@@ -49,10 +50,10 @@ func (c *Client) Do(ctx context.Context, timeout time.Duration, do func(context.
 		defer stopWatching()
 	}
 
-	_, version, err := ReadSchema(ctx, Queries(c.conn))
+	_, installed, err := ReadSchema(ctx, Queries(c.conn))
 	if err == nil {
 		c.Target.warnOfHiddenRows(ctx, c.conn)
-		err = explainOldSchema(do(ctx, c.conn), version)
+		err = explainOldSchema(do(ctx, c.conn), installed)
 	}
 	timedOut := err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	if timedOut || errtext.SQLState(err) == errtext.LockNotAvailable {
@@ -104,21 +105,21 @@ func (target *Target) warnOfHiddenRows(ctx context.Context, conn *pgx.Conn) {
 }
 
 // ReadSchema returns facts about the schema and its version, or an error if commands cannot use it.
-func ReadSchema(ctx context.Context, queries *eventsdb.Queries) (schema eventsdb.SchemaThereRow, version int32, err error) {
-	schema, err = queries.SchemaThere(ctx)
+func ReadSchema(ctx context.Context, queries *eventsdb.Queries) (state eventsdb.SchemaThereRow, installed schema.Installed, err error) {
+	state, err = queries.SchemaThere(ctx)
 	if err != nil {
-		return schema, 0, fmt.Errorf("look for the schema: %w", err)
+		return state, installed, fmt.Errorf("look for the schema: %w", err)
 	}
-	if !schema.Versioned {
-		return schema, 0, preflight.Unmigrated(schema)
+	if !state.Versioned {
+		return state, installed, preflight.Unmigrated(state)
 	}
-	version, err = queries.SchemaVersion(ctx)
+	installed, err = schema.ReadInstalled(ctx, queries)
 	if err != nil {
-		return schema, 0, fmt.Errorf("read the schema's version: %w", err)
+		return state, installed, fmt.Errorf("read the schema's version: %w", err)
 	}
-	if version < MinSchemaVersion {
-		return schema, 0, fmt.Errorf("database %q has version %d of the schema, this needs %d: run `outbox migrate up`",
-			schema.Database, version, MinSchemaVersion)
+	if installed.Version < MinSchemaVersion {
+		return state, installed, fmt.Errorf("database %q has version %d of the schema, this needs %d: %s",
+			state.Database, installed.Version, MinSchemaVersion, installed.UpgradeAdvice())
 	}
-	return schema, version, nil
+	return state, installed, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/preflight"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // explainedError replaces the text of an error with advice.
@@ -121,10 +122,10 @@ func ExplainPrivilege(err error, user string) error {
 
 // explainOldSchema attributes an error about a missing column, table or function to the schema
 // version, if that is outdated.
-func explainOldSchema(err error, version int32) error {
+func explainOldSchema(err error, installed schema.Installed) error {
 	switch errtext.SQLState(err) {
 	case errtext.UndefinedColumn, errtext.UndefinedTable, errtext.UndefinedFunction:
-		return cmp.Or(preflight.CheckVersion(version), err)
+		return cmp.Or(preflight.CheckVersion(installed), err)
 	}
 	return err
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/preflight"
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -242,14 +243,18 @@ func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) 
 }
 
 func (e *Examination) checkSchema(ctx context.Context) (string, error) {
-	version, err := e.q.SchemaVersion(ctx)
+	installed, err := schema.ReadInstalled(ctx, e.q)
 	if err != nil {
 		return "", err
 	}
+	version := installed.Version
 	switch {
 	case version < migrations.Latest:
-		e.add("schema", ResultProblem, "outbox migrate up",
-			"the schema has version %d, and this program needs %d", version, migrations.Latest)
+		text := fmt.Sprintf("the schema has version %d, and this program needs %d", version, migrations.Latest)
+		if installed.ForeignTool {
+			text += ": apply the missing steps with your migration tool"
+		}
+		e.add("schema", ResultProblem, installed.UpgradeCommand(), "%s", text)
 		return "", nil
 	case version > migrations.Latest:
 		e.add("schema", ResultNote, "",

@@ -103,7 +103,7 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		return
 	}
 
-	schema, _, err := database.ReadSchema(ctx, e.q)
+	schema, installed, err := database.ReadSchema(ctx, e.q)
 	if schema.InRecovery {
 		e.add("database", ResultProblem, "",
 			"%s is a standby: give the address of the primary (with several hosts, add target_session_attrs=read-write)",
@@ -115,7 +115,7 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 	e.add("database", ResultOK, "", "%s answers: PostgreSQL %s", e.main.Server(), server)
 	if err != nil {
 		text, _, _ := strings.Cut(cli.ErrorLine(ctx, err), ": run `")
-		remedy := "outbox migrate up"
+		remedy := installed.UpgradeCommand()
 		if privilege := database.ExplainPrivilege(err, e.server.Role); strings.Contains(privilege.Error(), "docs/roles.md") {
 			text = cli.ErrorLine(ctx, privilege)
 			remedy = ""

@@ -176,10 +176,10 @@ func (f *receiveFlags) serve(
 
 // checkSchema returns an error if the schema is too old for the inbox.
 func checkSchema(ctx context.Context, conn *pgx.Conn) error {
-	_, version, err := database.ReadSchema(ctx, database.Queries(conn))
-	if err == nil && version < minSchemaVersion {
-		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: run `outbox migrate up`",
-			version, minSchemaVersion)
+	_, installed, err := database.ReadSchema(ctx, database.Queries(conn))
+	if err == nil && installed.Version < minSchemaVersion {
+		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: %s",
+			installed.Version, minSchemaVersion, installed.UpgradeAdvice())
 	}
 	return err
 }

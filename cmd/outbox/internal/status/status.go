@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // NewCommand returns `outbox status`.
@@ -214,8 +215,9 @@ func (s *statusReport) footer() string {
 	parts := []string{s.Database + " at " + s.server, "notifications " + s.Notify}
 	switch {
 	case s.SchemaVersion < s.SchemaNeeded:
-		parts = append(parts, fmt.Sprintf("schema %d, and this build needs %d: run `outbox migrate up`",
-			s.SchemaVersion, s.SchemaNeeded))
+		installed := schema.Installed{Version: int32(s.SchemaVersion), ForeignTool: s.ForeignTool}
+		parts = append(parts, fmt.Sprintf("schema %d, and this build needs %d: %s",
+			s.SchemaVersion, s.SchemaNeeded, installed.UpgradeAdvice()))
 	case s.SchemaVersion > s.SchemaNeeded:
 		parts = append(parts, fmt.Sprintf("schema %d, and this build knows %d: use a newer outbox",
 			s.SchemaVersion, s.SchemaNeeded))
