@@ -28,7 +28,8 @@ type File struct {
 // concurrently, so they can adopt or upgrade a large table while publishers keep running.
 //
 // [FormatGoose] writes one file per step. The other formats write the .up.sql and .down.sql pairs
-// that golang-migrate reads. Each of those files can be sent as one query.
+// that golang-migrate reads. Each of those files can be sent as one query. In a folder with
+// Flyway's migrations, they get names such as V42__outbox_v26_deploys.sql, and no down files.
 //
 // The file names continue the folder's numbering, whether it is sequential or by timestamp.
 // WriteFiles never overwrites a file, and leaves no file behind if it fails. It returns an error if
@@ -50,6 +51,19 @@ func WriteFiles(dir string, format Format, from, to int) ([]File, error) {
 	if err != nil {
 		return nil, err
 	}
+	ofFlyway, err := readFlywayFolder(dir, existing)
+	if err != nil {
+		return nil, err
+	}
+	layout := "%s_%s"
+	if len(ofFlyway) > 0 {
+		if format == FormatGoose {
+			return nil, fmt.Errorf("%s is a migration of Flyway: leave out --format goose", ofFlyway[0].path)
+		}
+		existing = ofFlyway
+		layout = "V%s__%s"
+		forFlyway(parts)
+	}
 	if err := checkSameFormat(existing, format); err != nil {
 		return nil, err
 	}
@@ -60,14 +74,23 @@ func WriteFiles(dir string, format Format, from, to int) ([]File, error) {
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return nil, err
 	}
-	return writeParts(dir, parts, nextNumbers(existing, len(parts), time.Now()))
+	return writeParts(dir, layout, parts, nextNumbers(existing, len(parts), time.Now()))
 }
 
 // numberedFile is an existing migration file in the target folder.
 type numberedFile struct {
 	path   string
+	major  string // what precedes the number in a version of Flyway, such as "1.2."
 	number int64
 	width  int // the number of digits, including leading zeros
+}
+
+func newNumberedFile(path, major, digits string) (numberedFile, error) {
+	number, err := strconv.ParseInt(digits, 10, 63) // The next numbers must not overflow.
+	if err != nil {
+		return numberedFile{}, fmt.Errorf("the number of %s is too large to continue", path)
+	}
+	return numberedFile{path: path, major: major, number: number, width: len(digits)}, nil
 }
 
 var numberedName = regexp.MustCompile(`^(\d+)_.*\.(?:sql|go)$`)
@@ -87,12 +110,11 @@ func readFolder(dir string) ([]numberedFile, error) {
 		if found == nil {
 			continue
 		}
-		path := filepath.Join(dir, entry.Name())
-		number, err := strconv.ParseInt(found[1], 10, 63) // The next numbers must not overflow.
+		file, err := newNumberedFile(filepath.Join(dir, entry.Name()), "", found[1])
 		if err != nil {
-			return nil, fmt.Errorf("the number of %s is too large to continue", path)
+			return nil, err
 		}
-		existing = append(existing, numberedFile{path: path, number: number, width: len(found[1])})
+		existing = append(existing, file)
 	}
 	return existing, nil
 }
@@ -143,7 +165,7 @@ const timestampLayout = "20060102150405"
 func nextNumbers(existing []numberedFile, count int, now time.Time) []string {
 	highest := numberedFile{width: 5}
 	for _, file := range existing {
-		if file.number >= highest.number {
+		if compareVersions(file, highest) >= 0 {
 			highest = file
 		}
 	}
@@ -151,7 +173,7 @@ func nextNumbers(existing []numberedFile, count int, now time.Time) []string {
 	newest, err := time.Parse(timestampLayout, strconv.FormatInt(highest.number, 10))
 	if err != nil { // The folder is numbered sequentially.
 		for i := range numbers {
-			numbers[i] = fmt.Sprintf("%0*d", highest.width, highest.number+int64(i)+1)
+			numbers[i] = fmt.Sprintf("%s%0*d", highest.major, highest.width, highest.number+int64(i)+1)
 		}
 		return numbers
 	}
@@ -161,17 +183,17 @@ func nextNumbers(existing []numberedFile, count int, now time.Time) []string {
 		start = newest
 	}
 	for i := range numbers {
-		numbers[i] = start.Add(time.Duration(i+1) * time.Second).Format(timestampLayout)
+		numbers[i] = highest.major + start.Add(time.Duration(i+1)*time.Second).Format(timestampLayout)
 	}
 	return numbers
 }
 
-// writeParts writes all files, or none.
-func writeParts(dir string, parts []part, numbers []string) ([]File, error) {
+// writeParts writes all files, or none. layout formats a number and a title as a file name.
+func writeParts(dir, layout string, parts []part, numbers []string) ([]File, error) {
 	var written []File
 	for i, p := range parts {
 		for _, c := range p.files {
-			path := filepath.Join(dir, numbers[i]+"_"+p.title+c.extension)
+			path := filepath.Join(dir, fmt.Sprintf(layout, numbers[i], p.title)+c.extension)
 			if err := writeNewFile(path, c.text); err != nil {
 				for _, file := range written {
 					_ = os.Remove(file.Path) // The write error is the one to report.

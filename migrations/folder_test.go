@@ -17,6 +17,9 @@ func folderWith(t *testing.T, text string, names ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for _, name := range names {
+		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700); err != nil {
+			t.Fatal(err)
+		}
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -74,6 +77,34 @@ func TestWriteFilesContinuesTheNumbering(t *testing.T) {
 	})
 }
 
+func TestWriteFilesForFlyway(t *testing.T) {
+	t.Parallel()
+	for existing, want := range map[string]string{
+		"V9__a.sql V41__b.sql R__views.sql":       "V42",
+		"V007__a.sql":                             "V008",
+		"V1.9.5__a.sql V1.10.0__b.sql V1__c.sql":  "V1.10.1",
+		"V1_0_9__a.sql V1_01__b.sql":              "V1_02",
+		"V0.1__a.sql":                             "V0.2",
+		"V29991231235959__a.sql":                  "V30000101000000",
+		"V1__a.sql 2026/V2__b.sql":                "V3",
+		"B5__baseline.sql":                        "V6",
+		"V1.sql V2__Fill.java":                    "V3",
+		"V41__a.sql 00001_outbox_v13_owed.up.sql": "V42",
+	} {
+		got := writeFiles(t, folderWith(t, "", strings.Fields(existing)...), migrations.FormatPlain, 12, 13)
+		if !slices.Equal(got, []string{want + "__outbox_v13_owed.sql"}) {
+			t.Errorf("after %s: %q, want %s", existing, got, want)
+		}
+	}
+
+	got := writeFiles(t, folderWith(t, "", "7_a.up.sql", "old/V1__a.sql"), migrations.FormatPlain, 12, 13)
+	if got[0] != "8_outbox_v13_owed.up.sql" {
+		t.Errorf("in a folder of golang-migrate: %q", got)
+	}
+	_, err := migrations.WriteFiles(folderWith(t, "", "7_a.up.sql", "V1__a.sql"), migrations.FormatPlain, 12, 13)
+	assertOneLine(t, err, "Flyway", "7_a.up.sql")
+}
+
 var concurrentStatement = regexp.MustCompile(`(?m)^(CREATE|DROP) INDEX CONCURRENTLY`)
 
 func TestWriteFilesSaysWhatCannotRunInATransaction(t *testing.T) {
@@ -106,6 +137,8 @@ func TestWriteFilesRefuses(t *testing.T) {
 		"a folder that is whole":  {"00007_outbox_v14_history.up.sql", "", migrations.FormatPlain, "up to date"},
 		"a folder of goose":       {"00001_a.sql", "-- +goose Up", migrations.FormatPlain, "add --format goose"},
 		"a folder of another":     {"000001_a.up.sql", "", migrations.FormatGoose, "leave out --format goose"},
+		"a folder of Flyway":      {"V1__a.sql", "", migrations.FormatGoose, "leave out --format goose"},
+		"a step that Flyway has":  {"V2__outbox_v13_owed.sql", "", migrations.FormatPlain, "add --from 13"},
 		"a number beyond 64 bits": {"99999999999999999999_a.sql", "", migrations.FormatPlain, "too large"},
 		"an unknown format":       {"00001_a.sql", "", "flyway", `unknown format "flyway"`},
 	} {

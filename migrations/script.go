@@ -24,7 +24,7 @@ const (
 
 func (f Format) validate() error {
 	if f != FormatPlain && f != FormatPSQL && f != FormatGoose {
-		return fmt.Errorf("unknown format %q: use plain (for golang-migrate, Rails and Django), psql or goose", string(f))
+		return fmt.Errorf("unknown format %q: use plain, psql or goose", string(f))
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ const stopAtFirstError = "-- Stop at the first error: psql -v ON_ERROR_STOP=1 -f
 func psqlScript(steps []source) string {
 	var script strings.Builder
 	script.WriteString(heading(steps))
-	const filePerStep = "-- For golang-migrate, Rails and Django, `outbox migrate sql --dir` writes a file per step.\n"
+	const filePerStep = "-- For migration tools, `outbox migrate sql --dir` writes a file per step.\n"
 	switch {
 	case hasConcurrentStep(steps):
 		script.WriteString("-- Do not wrap it in a transaction or send it as one query: it creates indexes concurrently.\n" + filePerStep)

@@ -25,13 +25,14 @@ func newSQLCommand(app *cli.App) *cobra.Command {
 an upgrade, --from prints only the new part. ` + "`outbox migrate status`" + ` shows the version
 that a database has.
 
-  plain   runs as one query, as golang-migrate, Rails and Django send it; rejects an existing table of more than 256 MB
+  plain   runs as one query, for Alembic, Django, Flyway, Liquibase and others; rejects an existing table of more than 256 MB
   psql    runs one statement at a time, and adopts a table of any size while publishers keep running
   goose   a goose migration, which adopts a table of any size too
 
 --dir writes a file per step instead, for a table of any size. The names continue the numbering of
 the folder, and no file is overwritten. Without --format goose, they are the .up.sql and .down.sql
-files of golang-migrate.
+files of golang-migrate, or V42__….sql in a folder with Flyway's migrations. Other tools do not
+find these files by themselves: see docs/schema.md.
 
 The first lines of each file say if it cannot run in a transaction.`,
 		Example: `  outbox migrate sql > db/migrations/000042_outbox.up.sql
@@ -58,7 +59,7 @@ The first lines of each file say if it cannot run in a transaction.`,
 		"the `VERSION` that the database has; without it, the script creates the whole schema")
 	cmd.Flags().Var(&to, "to", "the `VERSION` to end at")
 	format = flagtype.AddChoice(cmd, "format", "", string(migrations.FormatPlain),
-		"the form that your tool runs; plain is for golang-migrate, Rails and Django",
+		"the form that your tool runs; plain is for all but goose",
 		string(migrations.FormatPlain), string(migrations.FormatPSQL), string(migrations.FormatGoose))
 
 	cmd.Flags().StringVar(&dir, "dir", "",
