@@ -81,10 +81,11 @@ test/modules: ## check that the modules are tidy, and install from git with and 
 test/compat: ## fail on an incompatible change since the last release
 	tools/compat/check.sh
 
-test/databases: ## run the worker and every command on awkward databases (MATRIX="15 18")
+test/databases: ## run the worker and every command on awkward databases, and docs/roles.md (MATRIX="15 18")
 	@for version in $(MATRIX); do \
 		echo "== PostgreSQL $$version"; \
 		OUTBOX_PG_VERSION=$$version $(TEST) -count=1 ./cmd/outbox -run TestAwkwardDatabases || exit 1; \
+		OUTBOX_PG_VERSION=$$version $(TEST) -count=1 ./db -run TestRoleLimits || exit 1; \
 	done
 
 test/failover: ## fail over ten times to a standby that lacks the last transactions

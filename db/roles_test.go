@@ -42,10 +42,11 @@ func documentedSQL(t *testing.T) map[string]string {
 	for _, section := range strings.Split(string(text), "\n## ")[1:] {
 		heading, body, _ := strings.Cut(section, "\n")
 		for i, block := range regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(body, -1) {
+			key := heading
 			if i > 0 {
-				heading = fmt.Sprintf("%s, %d", heading, i+1)
+				key = fmt.Sprintf("%s, %d", heading, i+1)
 			}
-			blocks[heading] = block[1]
+			blocks[key] = block[1]
 		}
 	}
 	return blocks
@@ -68,6 +69,23 @@ func connectAs(t *testing.T, server *temppg.Server, database, role, application 
 	return conn
 }
 
+// createRoles runs the administrator's statements as a role that is no superuser, like the one that
+// a managed server provides. It returns that role's session.
+func createRoles(t *testing.T, server *temppg.Server, database string) *pgx.Conn {
+	t.Helper()
+	documented := documentedSQL(t)
+	provider := connectAs(t, server, database, "postgres", "")
+	exec(t, provider, "CREATE ROLE administrator LOGIN CREATEROLE", "GRANT CREATE ON DATABASE "+database+" TO administrator")
+	administrator := connectAs(t, server, database, "administrator", "")
+	exec(t, administrator, documented["Roles"], documented["Operator, 2"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
+	if value[int](t, provider, "SELECT current_setting('server_version_num')::int") >= 160000 {
+		denied(t, administrator, documented["Operator, 3"])
+		exec(t, provider, "GRANT pg_monitor, pg_signal_backend TO administrator WITH ADMIN OPTION")
+	}
+	exec(t, administrator, documented["Operator, 3"])
+	return administrator
+}
+
 // denied fails the test unless each statement is rejected with insufficient_privilege.
 func denied(t *testing.T, conn *pgx.Conn, statements ...string) {
 	t.Helper()
@@ -86,7 +104,7 @@ func TestRoles(t *testing.T) {
 	server := pgtest.Cluster(t) // a separate server, because all databases share its roles
 	documented := documentedSQL(t)
 
-	exec(t, connectAs(t, server, database, "postgres", ""), documented["Roles"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
+	createRoles(t, server, database)
 	owner := connectAs(t, server, database, "outbox_owner", "")
 	if err := migrations.Up(t.Context(), owner.Config(), nil); err != nil {
 		t.Fatalf("the owner cannot migrate: %v", err)
@@ -97,7 +115,6 @@ func TestRoles(t *testing.T) {
 	// Hardened databases revoke this default privilege.
 	exec(t, owner, "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA events FROM PUBLIC")
 	exec(t, owner, documented["Publisher"], documented["Publisher, 2"], documented["Inbox"], documented["Worker"], documented["Operator"], documented["Viewer"], documented["Audit"])
-	exec(t, connectAs(t, server, database, "postgres", ""), documented["Operator, 2"])
 	publisher := connectAs(t, server, database, "outbox_publisher", "")
 	worker := connectAs(t, server, database, "outbox_worker", pgnames.OwnerApplication)
 	operator := connectAs(t, server, database, "outbox_operator", "")
@@ -499,8 +516,7 @@ func TestRoleLimits(t *testing.T) {
 	const database = "postgres"
 	server := pgtest.Cluster(t)
 	documented := documentedSQL(t)
-	administrator := connectAs(t, server, database, "postgres", "")
-	exec(t, administrator, documented["Roles"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
+	administrator := createRoles(t, server, database)
 	owner := connectAs(t, server, database, "outbox_owner", "")
 	if err := migrations.Up(t.Context(), owner.Config(), nil); err != nil {
 		t.Fatal(err)
@@ -509,7 +525,6 @@ func TestRoleLimits(t *testing.T) {
 	for _, heading := range []string{"Publisher", "Publisher, 2", "Inbox", "Worker", "Operator", "Viewer", "Audit", "Erasing"} {
 		exec(t, owner, documented[heading])
 	}
-	exec(t, administrator, documented["Operator, 2"])
 
 	const ours = "relnamespace IN ('events'::regnamespace, 'audit'::regnamespace)"
 	names := func(query, role string) []string {

@@ -35,6 +35,17 @@ func doctorFindings(t *testing.T, o outcome) (wrong []doctor.Finding) {
 	return wrong
 }
 
+// findingOf returns the first finding of a check that is not ok, or else one that is ok.
+func findingOf(t *testing.T, o outcome, check string) doctor.Finding {
+	t.Helper()
+	for _, f := range doctorFindings(t, o) {
+		if f.Check == check {
+			return f
+		}
+	}
+	return doctor.Finding{Check: check, Result: doctor.ResultOK}
+}
+
 func TestDoctor(t *testing.T) {
 	t.Parallel()
 
@@ -119,6 +130,21 @@ func TestDoctor(t *testing.T) {
 		o := execute(t, "", []string{"DATABASE_URL=" + db.ClockAhead(t, "10 minutes")}, "doctor")
 		if !strings.Contains(o.stdout, "this machine's clock is 10m behind the database's") && !strings.Contains(o.stdout, "this machine's clock is 9m behind the database's") {
 			t.Errorf("%s", o.stdout)
+		}
+	})
+
+	t.Run("advises the grant of docs/roles.md to see other roles' sessions", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		_, worker := db.AsWorker(t)
+		grant := findingOf(t, outboxOn(t, worker, "doctor", "-o", "json"), "transactions").Do
+		role, _, _ := strings.Cut(grant, " TO ")
+		if documented := printedSteps(t, "docs/roles.md")["Operator"][2]; !strings.HasPrefix(documented, role+",") {
+			t.Errorf("doctor advises %q, and the page %q", grant, documented)
+		}
+		db.Exec(t, grant)
+		if f := findingOf(t, outboxOn(t, worker, "doctor", "-o", "json"), "transactions"); f.Result != doctor.ResultOK {
+			t.Errorf("after the grant: %+v", f)
 		}
 	})
 

@@ -143,7 +143,7 @@ func (w *walkthrough) asOperator() {
 	w.t.Helper()
 	role, as := w.db.AsRole(w.t)
 	w.db.Exec(w.t, strings.ReplaceAll(printedSteps(w.t, "docs/roles.md")["Operator"][0], "outbox_operator", role))
-	w.db.Exec(w.t, "GRANT pg_read_all_stats, pg_signal_backend TO "+role)
+	w.db.Exec(w.t, "GRANT pg_monitor, pg_signal_backend TO "+role)
 	w.url = as.URL
 }
 
