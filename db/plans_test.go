@@ -215,6 +215,9 @@ var operatorCases = []planCase{
 	{"DiscardOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return q.DiscardOwed(ctx, eventsdb.DiscardOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)})
 	}, []string{"outbox_owed_due_idx", "outbox_owed_pkey"}, 300},
+	{"OldestPublishedDays", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.OldestPublishedDays(ctx, 50))
+	}, []string{"outbox_owed_pkey", "outbox_pkey"}, 300},
 	{"ArchiveRange", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ArchiveRange(ctx, eventsdb.ArchiveRangeParams{After: 0, RetentionUs: 1, PageSize: 50}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 500},

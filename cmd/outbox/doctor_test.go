@@ -35,15 +35,16 @@ func doctorFindings(t *testing.T, o outcome) (wrong []doctor.Finding) {
 	return wrong
 }
 
-// findingOf returns the first finding of a check that is not ok, or else one that is ok.
+// findingOf returns the first finding of a check.
 func findingOf(t *testing.T, o outcome, check string) doctor.Finding {
 	t.Helper()
-	for _, f := range doctorFindings(t, o) {
-		if f.Check == check {
-			return f
-		}
+	var e doctor.Examination
+	err := json.Unmarshal([]byte(o.stdout), &e)
+	i := slices.IndexFunc(e.Findings, func(f doctor.Finding) bool { return f.Check == check })
+	if err != nil || i < 0 {
+		t.Fatalf("no finding of the check %s in %+v: %v", check, o, err)
 	}
-	return doctor.Finding{Check: check, Result: doctor.ResultOK}
+	return e.Findings[i]
 }
 
 func TestDoctor(t *testing.T) {
@@ -229,5 +230,42 @@ func TestDoctorGoesOnAfterALostConnection(t *testing.T) {
 	findings := e.Findings[1:] // The first finding says that the database answers.
 	if len(findings) != 2 || findings[0].Result != doctor.ResultUnknown || findings[1].Result != doctor.ResultOK {
 		t.Errorf("%+v", e.Findings)
+	}
+}
+
+func TestDoctorNotesOldEvents(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	role, viewer := db.AsRole(t)
+	db.Exec(t, strings.ReplaceAll(printedSteps(t, "docs/roles.md")["Viewer"][0], "outbox_viewer", role))
+	insert(t, db, 3)
+	// Event 1 is pending, and event 2 is a dead letter. Both outlive any retention.
+	db.Exec(t, `UPDATE events.outbox SET occurred_at = '2001-01-01';
+		UPDATE events.outbox SET published_at = occurred_at WHERE id = 2;
+		INSERT INTO events.outbox_subscriber (name) VALUES ('mail');
+		INSERT INTO events.outbox_owed (subscriber, outbox_id, aggregate_type, aggregate_id, retry_count, next_retry_at, onward)
+		SELECT 'mail', id, aggregate_type, aggregate_id, 10, 'infinity', false FROM events.outbox WHERE id = 2`)
+	for _, tt := range []struct {
+		published, retention string
+		want                 doctor.Result
+	}{
+		// A trigger lets published_at move only to an earlier time.
+		{"NULL", "", doctor.ResultOK},
+		{"now() - interval '9 days'", "90m", doctor.ResultNote},
+		{"now() - interval '36 days'", "", doctor.ResultOK},
+		{"now() - interval '38 days'", "", doctor.ResultNote},
+		{"now() - interval '90 days'", "90d", doctor.ResultOK},
+		{"'0001-01-01'", "365d", doctor.ResultNote},
+		{"'-infinity'", "", doctor.ResultOK},
+	} {
+		db.Exec(t, "UPDATE events.outbox SET published_at = "+tt.published+" WHERE id = 3")
+		env := []string{"DATABASE_URL=" + viewer.URL, "OUTBOX_RETENTION=" + tt.retention}
+		f := findingOf(t, execute(t, "", env, "doctor", "-o", "json"), "retention")
+		if f.Result != tt.want {
+			t.Errorf("%+v: %+v", tt, f)
+		}
+		if f.Result == doctor.ResultNote {
+			advises(t, db, strings.TrimPrefix(f.Do, "outbox "), "1 event")
+		}
 	}
 }

@@ -1,6 +1,5 @@
 -- The server checks of `outbox doctor`. Most of them look for bloat, or for things that keep VACUUM
--- from removing dead rows. They read only the catalog and the statistics views. Names that end in
--- _s are in seconds.
+-- from removing dead rows. Names that end in _s are in seconds.
 
 -- name: DoctorServer :one
 -- Returns the server's version and the current role. sees_all reports whether the role can see the
@@ -72,3 +71,24 @@ JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
 WHERE t.relnamespace = to_regnamespace('events')
     AND starts_with(t.relname, 'outbox')
 ORDER BY bytes DESC;
+
+-- name: OldestPublishedDays :one
+-- Returns the age of the oldest published_at among the first page_size events, or 0 if there is
+-- none. published_at has no index, but events are published roughly in id order. It ignores events
+-- with a retry, dead letter or resend, which outlive any retention.
+--
+-- OFFSET 0 forces an index lookup for each event, instead of a scan of all of events.outbox_owed.
+-- Indexes: outbox_pkey, outbox_owed_pkey.
+SELECT COALESCE(extract(epoch FROM now() - min(page.published_at)) / 86400, 0)::float8 AS days
+FROM (
+    SELECT o.id, o.published_at
+    FROM events.outbox o
+    ORDER BY o.id
+    LIMIT sqlc.arg(page_size)::bigint
+) page
+WHERE isfinite(page.published_at)
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_owed w
+        WHERE w.outbox_id = page.id
+        OFFSET 0
+    );

@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -49,6 +50,7 @@ var Checks = []Check{
 	{Name: "transactions", Run: (*Examination).checkTransactions, worksWhileLocked: true},
 	{Name: "replication", Run: (*Examination).checkReplicationSlots, worksWhileLocked: true},
 	{Name: "indexes", Run: (*Examination).checkIndexes},
+	{Name: "retention", Run: (*Examination).checkRetention},
 	{Name: "clock", Run: (*Examination).checkClock, worksWhileLocked: true},
 	{Name: "start", Run: (*Examination).checkStartup},
 }
@@ -63,6 +65,8 @@ type Limits struct {
 	IndexBytes         int64
 	IndexBytesPerEntry float64
 	ClockSkew          time.Duration
+	// Retention is how long published events are meant to stay.
+	Retention time.Duration
 }
 
 // DefaultLimits are the limits that the command uses.
@@ -73,6 +77,7 @@ var DefaultLimits = Limits{
 	IndexBytes:         64 << 20,
 	IndexBytesPerEntry: 1000,
 	ClockSkew:          10 * time.Second,
+	Retention:          admin.DefaultRetention,
 }
 
 func terminateSQL(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid) }
@@ -379,6 +384,33 @@ func (e *Examination) checkIndexes(ctx context.Context) (string, error) {
 		}
 	}
 	return "no index is invalid or bloated", err
+}
+
+const (
+	// retentionSample is how many events checkRetention reads, beginning at the lowest id.
+	retentionSample = 1000
+	// archiveInterval is how long an event may outlive the retention until an archive runs.
+	archiveInterval = 7 * 24 * time.Hour
+)
+
+// checkRetention notes events that have outlived the retention. They are not a problem, because a
+// team may keep them on purpose.
+func (e *Examination) checkRetention(ctx context.Context) (string, error) {
+	if !e.canReadStatus { // Another check reports the reason.
+		return "", nil
+	}
+	days, err := e.q.OldestPublishedDays(ctx, retentionSample)
+	if err != nil {
+		return "", err
+	}
+	retention := (*flagtype.Duration)(&e.limits.Retention).String()
+	if days*24 > e.limits.Retention.Hours()+archiveInterval.Hours() {
+		e.add("retention", ResultNote, "outbox archive --dry-run --older-than "+retention,
+			"the table keeps events from %.0f days ago, and grows unless an archive runs (docs/retention.md). "+
+				"If your retention is longer than %s, pass --retention. To count the events that can be deleted:",
+			days, retention)
+	}
+	return "the oldest events are not overdue for the archive", nil
 }
 
 // formatBytes returns a number of bytes with a unit.

@@ -16,6 +16,7 @@ import (
 func NewCommand(app *cli.App) *cobra.Command {
 	var listenURL string
 	var pooled bool
+	limits := DefaultLimits
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check the database and the workers, and suggest fixes",
@@ -31,6 +32,8 @@ It changes nothing. It sends one notification, on a channel of its own.`,
 	cmd.Flags().BoolVar(&pooled, "pooled", false, "check for workers with --pooled, which need no notifications")
 	cmd.Flags().StringVar(&listenURL, "listen-url", "",
 		"the workers' direct connection `URL`, if it differs from --database-url")
+	cmd.Flags().Var((*flagtype.Duration)(&limits.Retention), "retention",
+		"how long you keep delivered events; events that are a week older get a note")
 	output := flagtype.AddOutput(cmd, "text", "json")
 	var direct *database.Target
 	check := func(*cobra.Command, []string) (err error) {
@@ -46,7 +49,7 @@ It changes nothing. It sends one notification, on a channel of its own.`,
 		}
 		ctx, cancel := context.WithTimeout(ctx, database.QueryTimeout)
 		defer cancel()
-		e := NewExamination(target, DefaultLimits)
+		e := NewExamination(target, limits)
 		e.direct = direct
 		e.pooled = pooled
 		e.Run(ctx, Checks)
