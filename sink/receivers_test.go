@@ -2,6 +2,7 @@ package sink
 
 import (
 	"bufio"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net"
@@ -115,6 +116,20 @@ func TestReceivers(t *testing.T) {
 			}
 			if len(got) != 3 || got[0] != "PaymentSucceeded amount 1" || !strings.HasPrefix(got[1], "PaymentSucceeded") || got[2] != "PaymentSucceeded amount 3" {
 				t.Errorf("the receiver handled %q", got)
+			}
+
+			if language == "ruby" { // docs/receivers.md says that it expects JSON
+				return
+			}
+			w := newWebhook(t, WebhookConfig{URL: "http://" + address + "/events", Secrets: []string{newSecret}})
+			for i, data := range []string{"\x00\x01", "\xff\xfe is not UTF-8", "\xef\xbb\xbf{", ""} {
+				event := newEvent(int64(4 + i))
+				event.Data = fmt.Appendf(nil, "%q", base64.StdEncoding.EncodeToString([]byte(data)))
+				event.Metadata.Binary = true
+				if err := w.Handle(t.Context(), event); err != nil {
+					t.Fatalf("with the binary data %q: %v", data, err)
+				}
+				receive(t, lines, "line of the receiver")
 			}
 		})
 	}

@@ -2,7 +2,7 @@
 # Fetches the jars of a Java server or library with Maven, into the folder that .ci/install fills.
 # They go to NAME-VERSION, and the link NAME leads to the version that was last asked for.
 #
-#   tools/fetch-jars.sh kafka|connect|debezium|flyway|liquibase [VERSION]
+#   tools/fetch-jars.sh kafka|connect|debezium|flyway|liquibase|hibernate [VERSION]
 set -euo pipefail
 
 logger=org.slf4j:slf4j-simple:1.7.36
@@ -28,8 +28,12 @@ liquibase)
 	version=${2:-4.33.0}
 	artifacts=(org.liquibase:liquibase-core:"$version" "$driver")
 	;;
+hibernate) # with Spring's JdbcTemplate and its transaction manager for JPA
+	version=${2:-7.4.18.Final}
+	artifacts=(org.hibernate.orm:hibernate-core:"$version" org.springframework:spring-{orm,context}:7.1.0 "$driver")
+	;;
 *)
-	echo "usage: $0 kafka|connect|debezium|flyway|liquibase [VERSION]" >&2
+	echo "usage: $0 kafka|connect|debezium|flyway|liquibase|hibernate [VERSION]" >&2
 	exit 2
 	;;
 esac

@@ -1,5 +1,6 @@
 # pip install fastapi uvicorn 'psycopg[binary,pool]' standardwebhooks
 # uvicorn receiver:app --port 3000
+import json
 import os
 
 from fastapi import Depends, FastAPI, Header, HTTPException, Request
@@ -11,10 +12,14 @@ webhook = Webhook(os.environ["WEBHOOK_SECRET"])
 app = FastAPI()
 
 async def verified(request: Request):
+    body = await request.body()
     try:
-        return webhook.verify(await request.body(), dict(request.headers))
+        webhook.verify(body, dict(request.headers), json_parse=False)
     except WebhookVerificationError as error:
         raise HTTPException(401, str(error))
+    if request.headers.get("content-type") == "application/json":
+        return json.loads(body)
+    return body  # binary data that an inbox has received
 
 @app.post("/events")
 def receive(data=Depends(verified), webhook_id: str = Header(), ce_type: str = Header()):

@@ -1,4 +1,4 @@
-# pip install 'psycopg[binary]' pika
+# pip install 'psycopg[binary]' 'pika<2'
 import pika
 from handle import handle
 
