@@ -23,7 +23,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/debezium bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/frameworks test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/debezium bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -74,6 +74,9 @@ test/migrators: ## follow docs/schema.md with Alembic, Django, Flyway and Liquib
 # The pages lie outside the module, where Go's test cache sees no change.
 test/orms: ## run the programs of docs/recipes with sqlc, GORM, Bun and ent, in a module of its own
 	cd e2e/ormtest && GOWORK=off $(TEST) -count=1 -timeout 10m ./...
+
+test/frameworks: ## run the calls of docs/languages.md with Django, SQLAlchemy, asyncpg, Spring, Hibernate and Rails
+	$(TEST) -count=1 -timeout 5m ./e2e -run '^TestFrameworks' -args -frameworks
 
 test/modules: ## check that the modules are tidy, and install from git with and without a release
 	tools/check-modules.sh

@@ -86,14 +86,7 @@ func payOrder(t *testing.T, language, program, idType, id string) {
 // runner returns a function that runs a program on a database, as the service "shop".
 func runner(t *testing.T, db *pgtest.DB, language, program string) func() error {
 	t.Helper()
-	// Use TCP, because not every client supports Unix sockets.
-	address, err := url.Parse(db.Through(t, db.Proxy(t)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	query := address.Query()
-	query.Set("application_name", "shop")
-	address.RawQuery = query.Encode()
+	address := shopAddress(t, db)
 	if language == "sql" {
 		return func() error {
 			conn, err := pgx.Connect(t.Context(), address.String())
@@ -105,14 +98,8 @@ func runner(t *testing.T, db *pgtest.DB, language, program string) func() error 
 			return err
 		}
 	}
-	user := address.User.Username()
-	host := address.Hostname()
-	port := address.Port()
-	password, _ := address.User.Password()
 	cmd := documented.Command(t, language, program)
-	cmd.Env = append(os.Environ(), "DATABASE_URL="+address.String(),
-		fmt.Sprintf("JDBC_DATABASE_URL=jdbc:postgresql://%s:%s/%s?user=%s&password=%s&ApplicationName=shop", host, port, db.Name, user, password),
-		fmt.Sprintf("DATABASE_DSN=pgsql:host=%s;port=%s;dbname=%s;user=%s;password='%s';application_name=shop", host, port, db.Name, user, password))
+	cmd.Env = shopEnvironment(address)
 	return func() error {
 		again := *cmd
 		if out, err := again.CombinedOutput(); err != nil {
@@ -120,6 +107,32 @@ func runner(t *testing.T, db *pgtest.DB, language, program string) func() error 
 		}
 		return nil
 	}
+}
+
+// shopAddress returns the URL with which the service "shop" connects to a database.
+func shopAddress(t *testing.T, db *pgtest.DB) *url.URL {
+	t.Helper()
+	// Use TCP, because not every client supports Unix sockets.
+	address, err := url.Parse(db.Through(t, db.Proxy(t)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	query := address.Query()
+	query.Set("application_name", "shop")
+	address.RawQuery = query.Encode()
+	return address
+}
+
+// shopEnvironment returns an environment that has the address in the format of each driver.
+func shopEnvironment(address *url.URL) []string {
+	name := strings.TrimPrefix(address.Path, "/")
+	user := address.User.Username()
+	host := address.Hostname()
+	port := address.Port()
+	password, _ := address.User.Password()
+	return append(os.Environ(), "DATABASE_URL="+address.String(),
+		fmt.Sprintf("JDBC_DATABASE_URL=jdbc:postgresql://%s:%s/%s?user=%s&password=%s&ApplicationName=shop", host, port, name, user, password),
+		fmt.Sprintf("DATABASE_DSN=pgsql:host=%s;port=%s;dbname=%s;user=%s;password='%s';application_name=shop", host, port, name, user, password))
 }
 
 // wantEvent checks the only event of an order in the outbox.

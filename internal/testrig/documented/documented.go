@@ -67,7 +67,7 @@ func Command(t *testing.T, language, program string) *exec.Cmd {
 	case "php":
 		return exec.Command("php", write(t, folder, "*.php", program))
 	case "java":
-		return exec.Command("java", "-XX:TieredStopAtLevel=1", "-cp", jdbc, write(t, folder, "*.java", program))
+		return Java(t, jdbc, program)
 	case "rust":
 		rust := installed.File(t, "rust")
 		examples := filepath.Join(rust, "examples")
@@ -87,6 +87,12 @@ func Command(t *testing.T, language, program string) *exec.Cmd {
 	}
 	t.Fatalf("no way to run %s", language)
 	return nil
+}
+
+// Java returns a command that runs the source code in program with the libraries of classPath.
+func Java(t *testing.T, classPath, program string) *exec.Cmd {
+	t.Helper()
+	return exec.Command("java", "-XX:TieredStopAtLevel=1", "-cp", classPath, write(t, t.TempDir(), "*.java", program))
 }
 
 // write writes text to a uniquely named file in folder, and removes it when the test ends.

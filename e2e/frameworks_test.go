@@ -1,0 +1,150 @@
+package e2e_test
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+var runFrameworks = flag.Bool("frameworks", false, "run the calls of Python's, Java's and Ruby's frameworks in docs/languages.md")
+
+// frameworkPrograms names the program in testdata/frameworks for each framework of the page. It
+// runs once for each driver. For a number, a UUID and a string as the id, it sets an order's state
+// to that id and publishes: first with a rollback, then with a commit.
+var frameworkPrograms = map[string]struct {
+	file    string
+	drivers []string
+}{
+	"Django":     {"with_django.py", []string{"psycopg", "psycopg2", "server_side_binding"}},
+	"SQLAlchemy": {"with_sqlalchemy.py", []string{"psycopg", "psycopg2", "asyncpg"}},
+	"asyncpg":    {"with_asyncpg.py", []string{"asyncpg"}},
+	"Spring":     {"WithJPA.java", []string{"jdbc"}},
+	"Hibernate":  {"WithJPA.java", []string{"jdbc"}},
+	"Rails":      {"with_rails.rb", []string{"pg"}},
+}
+
+const (
+	frameworkUUID = "018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091"
+	frameworkData = `{"note": "it's 100%s :id ? $1 \\", "amount": 4200}`
+	oneOrder      = "CREATE TABLE orders (id INTEGER PRIMARY KEY, state TEXT); INSERT INTO orders VALUES (1, 'new')"
+)
+
+// requireFlush refuses an event unless its transaction has already updated the order.
+const requireFlush = `
+CREATE FUNCTION require_flush() RETURNS TRIGGER LANGUAGE plpgsql AS $$ BEGIN
+	ASSERT (SELECT xmin = pg_current_xact_id()::xid FROM public.orders), 'the order is not locked';
+	RETURN NEW;
+END $$;
+CREATE TRIGGER require_flush BEFORE INSERT ON events.outbox FOR EACH ROW EXECUTE FUNCTION require_flush()`
+
+// frameworkCalls is a row of the table "Frameworks". The calls replace FLUSH and PUBLISH in a program.
+type frameworkCalls struct{ flush, publish string }
+
+// documentedFrameworks returns the table's rows by name, or skips the test without -frameworks.
+func documentedFrameworks(t *testing.T) map[string]frameworkCalls {
+	t.Helper()
+	if !*runFrameworks {
+		t.Skip("`make test/frameworks` runs it")
+	}
+	page, err := os.ReadFile("../docs/languages.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := map[string]frameworkCalls{}
+	row := regexp.MustCompile("(?m)^\\| (.+) \\| (?:–|`(.+)`.*) \\| `(.*events\\.publish.*)` \\|$")
+	for _, cells := range row.FindAllStringSubmatch(string(page), -1) {
+		rows[cells[1]] = frameworkCalls{flush: cells[2], publish: cells[3]}
+	}
+	if len(rows) != len(frameworkPrograms) {
+		t.Fatalf("the page has %d frameworks, and the test %d", len(rows), len(frameworkPrograms))
+	}
+	return rows
+}
+
+// run runs a program of testdata/frameworks with these calls.
+func (c frameworkCalls) run(t *testing.T, db *pgtest.DB, file string, args ...string) {
+	t.Helper()
+	source, err := os.ReadFile(filepath.Join("testdata", "frameworks", file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	program := strings.NewReplacer("FLUSH", c.flush, "PUBLISH", c.publish).Replace(string(source))
+	var cmd *exec.Cmd
+	switch filepath.Ext(file) {
+	case ".java":
+		cmd = documented.Java(t, installed.Jars(t, "hibernate"), program)
+	case ".rb":
+		documented.Require(t, "ruby")
+		cmd = documented.Command(t, "ruby", program)
+	default:
+		cmd = documented.Command(t, "python", program)
+	}
+	cmd.Args = append(cmd.Args, args...)
+	cmd.Env = append(shopEnvironment(shopAddress(t, db)), "UUID="+frameworkUUID, "DATA="+frameworkData)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+func TestFrameworks(t *testing.T) {
+	t.Parallel()
+	rows := documentedFrameworks(t)
+	var want []string
+	for _, id := range []string{outbox.AggregateID("order", "42").String(), frameworkUUID, outbox.AggregateID("order", "ord_9s6XK").String()} {
+		want = append(want, "order "+id+" OrderPaid "+frameworkData)
+	}
+	for name, program := range frameworkPrograms {
+		for _, driver := range program.drivers {
+			t.Run(name+" with "+driver, func(t *testing.T) {
+				t.Parallel()
+				db := pgtest.Database(t)
+				db.Exec(t, oneOrder+";"+requireFlush)
+				rows[name].run(t, db, program.file, driver)
+				var got []string
+				err := db.Pool.QueryRow(t.Context(), `SELECT ARRAY(
+					SELECT concat_ws(' ', aggregate_type, aggregate_id, event_type, payload -> 'data')
+					FROM events.outbox ORDER BY id)`).Scan(&got)
+				if err != nil || !slices.Equal(got, want) {
+					t.Errorf("got the events %q, want %q, %v", got, want, err)
+				}
+			})
+		}
+	}
+}
+
+// With the page's advice, an order's last event agrees with its row. Without it, the two differ.
+func TestFrameworksKeepOrder(t *testing.T) {
+	t.Parallel()
+	row := documentedFrameworks(t)["SQLAlchemy"]
+	for name, tt := range map[string]struct {
+		calls frameworkCalls
+		state string
+	}{
+		"without the advice": {frameworkCalls{publish: row.publish}, "paid"},
+		"with a flush":       {row, "cancelled"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			db.Exec(t, oneOrder)
+			tt.calls.run(t, db, "two_writers.py")
+			var events, state string
+			err := db.Pool.QueryRow(t.Context(),
+				"SELECT string_agg(payload ->> 'data', ' ' ORDER BY id), (SELECT state FROM orders) FROM events.outbox").Scan(&events, &state)
+			if err != nil || events != "paid cancelled" || state != tt.state {
+				t.Errorf("after the events %q the order is %s, want %s: %v", events, state, tt.state, err)
+			}
+		})
+	}
+}
