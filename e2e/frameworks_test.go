@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -71,6 +72,15 @@ func documentedFrameworks(t *testing.T) map[string]frameworkCalls {
 	return rows
 }
 
+// publishWith returns the publishing call with more arguments. Each ? in them is bound to the id.
+func (c frameworkCalls) publishWith(arguments string) string {
+	placeholder := regexp.MustCompile(`'order', (\S+),`).FindStringSubmatch(c.publish)[1]
+	return strings.NewReplacer(
+		`)"`, ", "+strings.ReplaceAll(arguments, "?", placeholder)+`)"`,
+		"id, data", "id, data"+strings.Repeat(", id", strings.Count(arguments, "?")), // if positional
+	).Replace(c.publish)
+}
+
 // run runs a program of testdata/frameworks with these calls.
 func (c frameworkCalls) run(t *testing.T, db *pgtest.DB, file string, args ...string) {
 	t.Helper()
@@ -97,12 +107,15 @@ func (c frameworkCalls) run(t *testing.T, db *pgtest.DB, file string, args ...st
 	}
 }
 
+// TestFrameworks runs each call as it is printed, and again with optional arguments.
 func TestFrameworks(t *testing.T) {
 	t.Parallel()
 	rows := documentedFrameworks(t)
+	const optional = "correlation_id => CAST(? AS text), attributes => jsonb_build_object('tenant', CAST(? AS text)), lock_aggregate => true"
 	var want []string
-	for _, id := range []string{outbox.AggregateID("order", "42").String(), frameworkUUID, outbox.AggregateID("order", "ord_9s6XK").String()} {
-		want = append(want, "order "+id+" OrderPaid "+frameworkData)
+	for _, id := range []string{"42", frameworkUUID, "ord_9s6XK"} {
+		event := fmt.Sprint("order ", outbox.AggregateID("order", id), " OrderPaid ", frameworkData)
+		want = append(want, event, event+" "+id+" "+id)
 	}
 	for name, program := range frameworkPrograms {
 		for _, driver := range program.drivers {
@@ -110,10 +123,13 @@ func TestFrameworks(t *testing.T) {
 				t.Parallel()
 				db := pgtest.Database(t)
 				db.Exec(t, oneOrder+";"+requireFlush)
-				rows[name].run(t, db, program.file, driver)
+				calls := rows[name]
+				calls.publish += "; " + calls.publishWith(optional)
+				calls.run(t, db, program.file, driver)
 				var got []string
 				err := db.Pool.QueryRow(t.Context(), `SELECT ARRAY(
-					SELECT concat_ws(' ', aggregate_type, aggregate_id, event_type, payload -> 'data')
+					SELECT concat_ws(' ', aggregate_type, aggregate_id, event_type, payload -> 'data',
+						payload #>> '{metadata,correlation_id}', payload #>> '{metadata,cloudevent,tenant}')
 					FROM events.outbox ORDER BY id)`).Scan(&got)
 				if err != nil || !slices.Equal(got, want) {
 					t.Errorf("got the events %q, want %q, %v", got, want, err)
@@ -133,6 +149,7 @@ func TestFrameworksKeepOrder(t *testing.T) {
 	}{
 		"without the advice": {frameworkCalls{publish: row.publish}, "paid"},
 		"with a flush":       {row, "cancelled"},
+		"with the lock":      {frameworkCalls{publish: row.publishWith("lock_aggregate => true")}, "cancelled"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
