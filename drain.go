@@ -60,7 +60,7 @@ func (w *Worker) Drain(ctx context.Context) (result Drained, err error) {
 }
 
 func (w *Worker) drain(ctx context.Context) (Drained, error) {
-	db, err := w.open(ctx)
+	db, err := w.open(ctx, checkOrBegin)
 	if err != nil {
 		return Drained{}, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/pg/preflight"
 )
 
 // DryRun returns the error that [Worker.Run] would return at start-up, or nil. It checks the
@@ -29,7 +30,7 @@ func (w *Worker) DryRun(ctx context.Context) error {
 }
 
 func (w *Worker) dryRun(ctx context.Context) error {
-	db, err := w.open(ctx)
+	db, err := w.open(ctx, preflight.Check)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // Defaults of [ArchiveOptions].
@@ -137,6 +138,12 @@ var ErrArchiving = errors.New("another archive is running")
 func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, err error) {
 	defer wrapError(&err, "archive")
 	o, err = o.withDefaults()
+	if err != nil {
+		return archived, err
+	}
+
+	// During a restore, the rows that protect an undelivered event may not be loaded yet.
+	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return schema.CheckRestored(ctx, q) })
 	if err != nil {
 		return archived, err
 	}

@@ -44,7 +44,7 @@ func TestReaderPlans(t *testing.T) {
 		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 500},
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names, Named: true}))
-		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
+		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_meta_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
 		{"UnreadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.UnreadEvents(ctx, eventsdb.UnreadEventsParams{Subscriber: name, AfterID: 29_950, Included: all, Excluded: []string{}, PageSize: 100}))
 		}, []string{"outbox_subscriber_pkey", "outbox_pkey", "outbox_mark_pkey"}, 350},

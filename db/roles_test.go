@@ -165,6 +165,9 @@ func TestRoles(t *testing.T) {
 		// A custom plan for NULL arguments could omit tables, and so skip their privilege checks.
 		exec(t, conn, "SET plan_cache_mode = force_generic_plan")
 		for name, sql := range queriesOfWorkers(t) {
+			if name == "AddNamespace" { // It is optional, and only the owner may choose the public ids.
+				continue
+			}
 			explain := fmt.Sprintf("EXPLAIN EXECUTE %q", name) // checks privileges
 			if n := len(must(conn.Prepare(ctx, name, sql))(t).ParamOIDs); n > 0 {
 				explain += "(NULL" + strings.Repeat(", NULL", n-1) + ")"

@@ -368,7 +368,7 @@ func TestWorkerRefusesToStart(t *testing.T) {
 		"without a table":     {"DROP TABLE events.outbox_delivery", "table events.outbox_delivery is missing; run `outbox migrate up`"},
 		"without a column":    {"ALTER TABLE events.outbox DROP COLUMN last_error", "column last_error of events.outbox is missing; run `outbox migrate up`"},
 		"without a function":  {"DROP FUNCTION events.outbox_close_gate", "function events.outbox_close_gate() is missing; run `outbox migrate up`"},
-		"without a namespace": {"DELETE FROM events.outbox_meta", "has lost the namespace of the public ids; `outbox migrate up` says what to do"},
+		"without a namespace": {"DELETE FROM events.outbox_meta; INSERT INTO events.outbox_subscriber (name) VALUES ('mail')", "has lost the namespace of the public ids; restore events.outbox_meta, or run `outbox migrate up`"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

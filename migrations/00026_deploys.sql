@@ -298,7 +298,7 @@ BEGIN
                           ORDER BY w.aggregate_type OFFSET 0))
         ORDER BY o.id OFFSET 0)
     INTO namespace, first
-    FROM events.outbox_meta m;
+    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true; -- a test can have emptied it
 END
 $$;
 -- +goose StatementEnd
@@ -581,6 +581,14 @@ FOR EACH ROW
 WHEN (NEW.missing_since IS NULL AND NOT OLD.types <@ NEW.types)
 EXECUTE FUNCTION events.outbox_keep_dropped();
 
+-- A running worker learns of a reset before it delivers a later event, so that the event does not
+-- get a public id from the old namespace. The UPDATE announces a schema that was created again.
+CREATE TRIGGER outbox_announce_reset
+AFTER INSERT OR UPDATE OF namespace OR DELETE OR TRUNCATE ON events.outbox_meta
+FOR EACH STATEMENT
+EXECUTE FUNCTION events.outbox_announce_retry();
+UPDATE events.outbox_meta SET namespace = namespace WHERE false;
+
 -- The same ids as before. PostgreSQL cannot inline the SQL function, and so plans it in every
 -- transaction that publishes. PL/pgSQL keeps its plans.
 -- +goose StatementBegin
@@ -847,6 +855,7 @@ ALTER TABLE events.outbox_subscriber
     DROP retry_schedule;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
 ALTER TABLE events.outbox_period DROP backlog_to;
+DROP TRIGGER outbox_announce_reset ON events.outbox_meta;
 ALTER FUNCTION events.outbox_scan RESET random_page_cost;
 
 -- +goose StatementBegin

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -247,21 +248,28 @@ func (r *repairer) createForeignKey(ctx context.Context, table, add, validate st
 }
 
 // beginNamespace generates a new namespace, the UUID from which public ids are derived, to replace
-// a lost one. It fails if that would change the public id of an event.
+// a lost one. It warns if that changes the public id of an event.
 func (r *repairer) beginNamespace(ctx context.Context) error {
+	var changesIDs bool
 	err := r.transact(ctx, func(tx pgx.Tx) error {
-		made, err := eventsdb.New(tx).BeginNamespace(ctx)
-		if err == nil && made == 0 {
-			return manualRepairError("restore events.outbox_meta from a backup; without one, give all events other public ids: " +
-				"INSERT INTO events.outbox_meta (adopted) VALUES (true), and restart the workers")
+		q := eventsdb.New(tx)
+		if _, err := q.BeginNamespace(ctx); err != nil {
+			return err
 		}
+		added, err := q.AddNamespace(ctx, eventsdb.AddNamespaceParams{Namespace: uuid.New()})
+		changesIDs = added > 0
 		return err
 	})
-	if err == nil {
-		r.done("began a new namespace, because there are no events; restart running workers; " +
-			"if you restore events later, replace the row of events.outbox_meta too, or their public ids change")
+	switch {
+	case err != nil:
+		return err
+	case changesIDs:
+		warn(ctx, "events.outbox_meta was empty, so the existing events have new public ids, and receivers cannot recognise their repeats; "+
+			"in production, replace its row with that of a backup")
+	default:
+		r.done("began a new namespace; if you restore events later, replace the row of events.outbox_meta too, or their public ids change")
 	}
-	return err
+	return nil
 }
 
 // createTable recreates a missing table with only its columns. Later rounds of the repair add its

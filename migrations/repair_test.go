@@ -166,7 +166,6 @@ func TestRepairLeaves(t *testing.T) {
 		"a table that a crash empties": {"ALTER TABLE events.outbox_delivery DROP CONSTRAINT outbox_delivery_outbox_id_fkey; ALTER TABLE events.outbox_owed DROP CONSTRAINT outbox_owed_outbox_id_fkey; ALTER TABLE events.outbox_attempt DROP CONSTRAINT outbox_attempt_outbox_id_fkey; ALTER TABLE events.outbox SET UNLOGGED", []string{"write-ahead log of table events.outbox is off: ALTER TABLE events.outbox SET LOGGED"}},
 		"a column that is gone":        {"ALTER TABLE events.outbox DROP COLUMN last_error", []string{"column last_error of events.outbox is missing: "}},
 		"a column of another type":     {"ALTER TABLE events.outbox ALTER payload TYPE json", []string{"column payload of events.outbox is json: "}},
-		"a namespace that is gone":     {"DELETE FROM events.outbox_meta", []string{"namespace of the public ids in events.outbox_meta is missing: restore", "INSERT INTO events.outbox_meta"}},
 		"an event that is there twice": {"ALTER TABLE events.outbox DROP CONSTRAINT outbox_pkey CASCADE; INSERT INTO events.outbox SELECT * FROM events.outbox WHERE id = 1", []string{"primary key outbox_pkey of events.outbox is missing: ", "could not create unique index", "(id)=(1)"}},
 		"a count below zero": {
 			"ALTER TABLE events.outbox DROP CONSTRAINT outbox_retry_nonneg; INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count) VALUES ('a', gen_random_uuid(), 'E', '{}', -1)",

@@ -68,7 +68,7 @@ func TestOneTableWithoutRows(t *testing.T) {
 	}
 
 	for _, table := range query[[]string](t, db, allTables) {
-		if table != "events.outbox_meta" { // see TestRepairLeaves
+		if table != "events.outbox_meta" {
 			exec(t, db, "TRUNCATE "+table+" RESTART IDENTITY CASCADE")
 			up(t, db)
 		}
@@ -79,11 +79,24 @@ func TestOneTableWithoutRows(t *testing.T) {
 	}
 }
 
-func TestNamespaceOfDiscardedEventsIsNotReplaced(t *testing.T) {
+func TestNewNamespaceWarnsIfPublicIDsChange(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	exec(t, db, "INSERT INTO events.outbox_discarded (id, event) VALUES (1, '{}')", "DELETE FROM events.outbox_meta")
-	assertOneLine(t, migrations.Up(t.Context(), config(t, db), nil), "restore events.outbox_meta", "other public ids")
+	for events, want := range map[string]bool{
+		"SELECT": false,
+		insert:   true,
+		"INSERT INTO events.outbox_discarded (id, event) VALUES (1, '{}')": true,
+	} {
+		emptyAll(t, db)
+		exec(t, db, events)
+		var warnings string
+		ctx := migrations.WithWarnings(t.Context(), func(w string) { warnings += w })
+		err := migrations.Up(ctx, config(t, db), nil)
+		if err != nil || strings.Contains(warnings, "new public ids") != want {
+			t.Errorf("after %s: error %v, warnings %q", events, err, warnings)
+		}
+		query[string](t, db, namespace)
+	}
 }
 
 func TestDamagedRecord(t *testing.T) {

@@ -64,7 +64,7 @@ func onSQL(db outbox.SQLQuerier) textQuery {
 func readEvents(t testing.TB, q textQuery) []*outbox.Event {
 	t.Helper()
 	text, err := q(t.Context(), `SELECT COALESCE(json_agg(o ORDER BY o.id), '[]')::text
-		FROM (SELECT outbox.*, namespace FROM events.outbox, events.outbox_meta) o`)
+		FROM (SELECT outbox.*, namespace FROM events.outbox LEFT JOIN events.outbox_meta ON true) o`)
 	var rows []row
 	if err == nil {
 		err = json.Unmarshal([]byte(text), &rows)

@@ -199,6 +199,7 @@ func (db *modelDB) visible(spans ...cursor.Span) (list []*record) {
 // the subscribers in blockable.
 func (db *modelDB) read(r *record, blockable ...string) *queue.Row {
 	found := &queue.Row{
+		Origin:     &queue.Origin{},
 		ID:         r.id,
 		Aggregate:  r.key,
 		EventType:  r.eventType,

@@ -11,6 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/gate"
 	"github.com/outbox/outbox/poller/internal/member"
@@ -72,7 +74,7 @@ func (p *Poller) serve(ctx, statementCtx context.Context, ownership *member.Owne
 		case errors.Is(err, errEventsLost):
 			p.log.Warn().Msg("events_replaced: the database has lost events that this worker had read, as in a failover; it reads everything again")
 			p.replaceMemory(ctx)
-		case errors.Is(err, errUnregistered):
+		case errors.Is(err, errUnregistered), errors.Is(err, fetch.ErrReset):
 			p.replaceMemory(ctx)
 			if err := p.register(ctx, ownership); err != nil {
 				return err
@@ -86,7 +88,14 @@ func (p *Poller) serve(ctx, statementCtx context.Context, ownership *member.Owne
 // register records this worker's subscribers in the database. If that fails on a healthy
 // connection, it waits before returning, so that the worker does not reconnect in a tight loop.
 func (p *Poller) register(ctx context.Context, ownership *member.Ownership) error {
-	registration, err := p.registrar.Register(ctx, ownership.Conn, ownership.GroupNumber)
+	var registration int64
+	err := p.identify(ctx, ownership.Conn)
+	if err == nil {
+		registration, err = p.registrar.Register(ctx, ownership.Conn, ownership.GroupNumber)
+	}
+	if errors.Is(err, roster.ErrGroupGone) || errors.Is(err, schema.ErrRestoring) {
+		return err // The elector registers the group again, or waits for the restore.
+	}
 	if err != nil && ctx.Err() == nil && !ownership.Conn.IsClosed() {
 		p.fetchFailed(err)
 		_ = pause.For(ctx, registerBackoff)
@@ -102,8 +111,8 @@ func (p *Poller) register(ctx context.Context, ownership *member.Ownership) erro
 }
 
 // runTerm sets up the session and the gate, and runs the fetch loop. It returns nil when ctx is
-// done. After [errEventsLost] or [errUnregistered] it can be called again on the same session. Any
-// other error ends the session.
+// done. After [errEventsLost], [errUnregistered] or [fetch.ErrReset] it can be called again on the
+// same session. Any other error ends the session.
 //
 // first is true for the first call on a session. The database may have failed over since the
 // previous session, so that call verifies the events in memory.
@@ -132,6 +141,8 @@ func (p *Poller) runTerm(
 	origin := &queue.Origin{
 		ServerStart:    ownership.ServerStarted,
 		Registration:   p.registration,
+		Namespace:      p.identity.Namespace,
+		TableOID:       p.identity.TableOid,
 		HandlerContext: groups.WithRegistration(pgsession.WithServer(p.handlerCtx, ownership.ServerStarted), p.registration),
 	}
 	t := term{

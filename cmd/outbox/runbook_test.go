@@ -241,10 +241,12 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.publish(2)
 
 			w.shell(`pg_dump -Fc -f backup.dump "$DATABASE_URL"`)
-			w.db.Exec(t, "DROP SCHEMA events CASCADE")
+			w.db.Exec(t, "CREATE TABLE meta AS TABLE events.outbox_meta; DROP SCHEMA events CASCADE")
 			w.do("migrate up")
+			w.do("DELETE FROM")
 			w.do("pg_restore")
 			w.do("migrate up")
+			eventually(t, w.db, "1", "SELECT count(*)::text FROM meta JOIN events.outbox_meta USING (namespace)")
 			w.publish(3)
 			eventually(t, w.db, "123", "SELECT string_agg(payload ->> 'data', '' ORDER BY id) FROM events.outbox")
 

@@ -10,12 +10,14 @@ import (
 )
 
 const ChangeNamespace = `-- name: ChangeNamespace :exec
-UPDATE events.outbox_meta
-SET namespace = gen_random_uuid()
+INSERT INTO events.outbox_meta (adopted)
+VALUES (true)
+ON CONFLICT (singleton) DO UPDATE
+SET namespace = EXCLUDED.namespace
 `
 
 // Replaces the namespace from which the events' public UUIDs are derived, so that those of the copy
-// differ from production's.
+// differ from production's. A missing row is recreated, as by AddNamespace.
 func (q *Queries) ChangeNamespace(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ChangeNamespace)
 	return err

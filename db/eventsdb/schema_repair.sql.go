@@ -14,13 +14,11 @@ INSERT INTO events.outbox_meta (singleton, namespace, adopted)
 SELECT true, gen_random_uuid(), true
 WHERE NOT EXISTS (SELECT FROM events.outbox)
     AND NOT EXISTS (SELECT FROM events.outbox_discarded)
+ON CONFLICT DO NOTHING
 `
 
-// Recreates the lost row of events.outbox_meta with a new namespace. That would change the events'
-// public UUIDs, so the query does nothing if any event exists, even a discarded one.
-//
-// The lost row also recorded whether the service itself had created events.outbox. The new row
-// assumes so (`adopted`), which keeps `migrate down` from dropping the table.
+// Is AddNamespace with a random namespace, but does nothing if that would change the public UUID of
+// an event, even a discarded one.
 func (q *Queries) BeginNamespace(ctx context.Context) (int64, error) {
 	result, err := q.db.Exec(ctx, BeginNamespace)
 	if err != nil {

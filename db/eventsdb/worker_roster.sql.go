@@ -8,6 +8,7 @@ package eventsdb
 import (
 	"context"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
@@ -414,6 +415,12 @@ SELECT
     (s.paused_at IS NOT NULL)::boolean AS paused,
     (s.walked IS NOT NULL)::boolean AS walking,
     s.erasures, s.patterns, s.since,
+    COALESCE(s.registration, 0)::bigint AS registration,
+    COALESCE(
+        (SELECT m.namespace FROM events.outbox_meta m WHERE m.singleton),
+        '00000000-0000-0000-0000-000000000000'
+    )::uuid AS namespace,
+    'events.outbox_meta'::regclass::oid::bigint AS table_oid,
     (
         NOT EXISTS (
             SELECT FROM events.outbox e
@@ -475,6 +482,9 @@ type ReaderStatesRow struct {
 	Erasures     int64
 	Patterns     []string
 	Since        pgtype.Timestamptz
+	Registration int64
+	Namespace    uuid.UUID
+	TableOid     int64
 	CaughtUp     bool
 	ActivePeers  int64
 	Now          pgtype.Timestamptz
@@ -486,6 +496,7 @@ type ReaderStatesRow struct {
 // explains the parameters `named` and `others`.
 //
 //	erasures        A counter. When it changes, the worker reads its queued events again.
+//	namespace       With table_oid, the result of OutboxIdentity.
 //	caught_up       Whether all events are below the subscriber's checkpoint.
 //	first_retry_at  The earliest next_retry_at of any event that is owed, in retry or dead.
 //	onward          Whether this worker's partitions have onward rows to expand.
@@ -515,6 +526,9 @@ func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]R
 			&i.Erasures,
 			&i.Patterns,
 			&i.Since,
+			&i.Registration,
+			&i.Namespace,
+			&i.TableOid,
 			&i.CaughtUp,
 			&i.ActivePeers,
 			&i.Now,

@@ -21,6 +21,11 @@ SELECT
     clock_timestamp()::timestamptz AS now
 FROM events.outbox_move_due() AS m (moved, refused, more, next_at)
 WHERE (SELECT set_config('outbox.move_at_most', $1::int::text, true)) IS NOT NULL
+    AND (
+        SELECT c.relhasindex
+        FROM pg_catalog.pg_class c
+        WHERE c.oid = 'events.outbox_scheduled'::regclass
+    )
 `
 
 type MoveDueRow struct {
@@ -34,8 +39,9 @@ type MoveDueRow struct {
 // Publishes scheduled events, which wait in events.outbox_scheduled until they are due. The caller
 // is internal/worker/scheduled. Migration 00017 defines the table and the function, and
 // admin_scheduled.sql has the operators' queries.
-// Moves up to `most` due events into events.outbox. The WHERE clause is always true: it only passes
-// `most` to events.outbox_move_due, through a transaction-local setting.
+// Moves up to `most` due events into events.outbox. The first condition only passes `most` to
+// events.outbox_move_due, through a transaction-local setting. The second returns no row until a
+// restore has reached the indexes, because the sequence would give out ids that are in use.
 //
 //	refused  The number of events that a constraint or trigger of events.outbox rejected.
 //	more     Whether due events remain.

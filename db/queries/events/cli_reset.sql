@@ -54,6 +54,8 @@ TRUNCATE
 
 -- name: ChangeNamespace :exec
 -- Replaces the namespace from which the events' public UUIDs are derived, so that those of the copy
--- differ from production's.
-UPDATE events.outbox_meta
-SET namespace = gen_random_uuid();
+-- differ from production's. A missing row is recreated, as by AddNamespace.
+INSERT INTO events.outbox_meta (adopted)
+VALUES (true)
+ON CONFLICT (singleton) DO UPDATE
+SET namespace = EXCLUDED.namespace;

@@ -230,15 +230,13 @@ WHERE s.group_name <> ''
 GROUP BY s.group_name;
 
 -- name: BeginNamespace :execrows
--- Recreates the lost row of events.outbox_meta with a new namespace. That would change the events'
--- public UUIDs, so the query does nothing if any event exists, even a discarded one.
---
--- The lost row also recorded whether the service itself had created events.outbox. The new row
--- assumes so (`adopted`), which keeps `migrate down` from dropping the table.
+-- Is AddNamespace with a random namespace, but does nothing if that would change the public UUID of
+-- an event, even a discarded one.
 INSERT INTO events.outbox_meta (singleton, namespace, adopted)
 SELECT true, gen_random_uuid(), true
 WHERE NOT EXISTS (SELECT FROM events.outbox)
-    AND NOT EXISTS (SELECT FROM events.outbox_discarded);
+    AND NOT EXISTS (SELECT FROM events.outbox_discarded)
+ON CONFLICT DO NOTHING;
 
 -- name: FormerTable :one
 -- Returns the old table that events.outbox_owed still refers to after a swap, and the columns that

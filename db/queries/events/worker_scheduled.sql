@@ -3,8 +3,9 @@
 -- admin_scheduled.sql has the operators' queries.
 
 -- name: MoveDue :one
--- Moves up to `most` due events into events.outbox. The WHERE clause is always true: it only passes
--- `most` to events.outbox_move_due, through a transaction-local setting.
+-- Moves up to `most` due events into events.outbox. The first condition only passes `most` to
+-- events.outbox_move_due, through a transaction-local setting. The second returns no row until a
+-- restore has reached the indexes, because the sequence would give out ids that are in use.
 --
 --   refused  The number of events that a constraint or trigger of events.outbox rejected.
 --   more     Whether due events remain.
@@ -16,4 +17,9 @@ SELECT
     m.next_at::timestamptz AS next_at,
     clock_timestamp()::timestamptz AS now
 FROM events.outbox_move_due() AS m (moved, refused, more, next_at)
-WHERE (SELECT set_config('outbox.move_at_most', sqlc.arg(most)::int::text, true)) IS NOT NULL;
+WHERE (SELECT set_config('outbox.move_at_most', sqlc.arg(most)::int::text, true)) IS NOT NULL
+    AND (
+        SELECT c.relhasindex
+        FROM pg_catalog.pg_class c
+        WHERE c.oid = 'events.outbox_scheduled'::regclass
+    );

@@ -25,6 +25,9 @@ var (
 	ErrStandby     = pgsession.ErrStandby
 )
 
+// ErrNoNamespace means that events.outbox_meta is empty.
+var ErrNoNamespace = fmt.Errorf("%w: it has lost the namespace of the public ids; restore events.outbox_meta, or run `outbox migrate up` to begin a new one", ErrNotMigrated)
+
 // DB is a pool or a connection.
 type DB interface {
 	audit.DB
@@ -54,6 +57,13 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 	if err != nil {
 		return f, err
 	}
+	err = schema.CheckRestored(ctx, q)
+	if errors.Is(err, schema.ErrRestoring) {
+		return f, fmt.Errorf("%w: %w", ErrNotMigrated, err)
+	}
+	if err != nil {
+		return f, err
+	}
 	if f.Version == schema.Latest {
 		if err := checkObjects(ctx, db, log); err != nil {
 			return f, err
@@ -70,7 +80,7 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 	}
 	f.Namespace = facts.Namespace
 	if f.Namespace == uuid.Nil {
-		return f, fmt.Errorf("%w: it has lost the namespace of the public ids; `outbox migrate up` says what to do", ErrNotMigrated)
+		return f, ErrNoNamespace
 	}
 
 	ids, err := IDSequence(ctx, q)

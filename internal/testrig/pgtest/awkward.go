@@ -86,7 +86,7 @@ func Encoded(t testing.TB, encoding string) *DB {
 }
 
 // Client runs a client program from the server's installation, such as pg_dump, on the database.
-func (d *DB) Client(t testing.TB, program string, args ...string) {
+func (d *DB) Client(t testing.TB, program string, args ...string) (output string) {
 	t.Helper()
 	var folder string
 	if err := d.Pool.QueryRow(t.Context(), "SELECT setting FROM pg_config WHERE name = 'BINDIR'").Scan(&folder); err != nil {
@@ -105,4 +105,5 @@ func (d *DB) Client(t testing.TB, program string, args ...string) {
 	if err != nil {
 		t.Fatalf("%s: %v: %s", program, err, out)
 	}
+	return string(out)
 }

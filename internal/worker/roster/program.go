@@ -28,6 +28,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
@@ -155,8 +156,11 @@ func (p *Program) conflict(s snapshot) error {
 }
 
 // Number returns the number of a group, and registers the group if it is new. The unnamed group has
-// number 0.
+// number 0. Number fails during a restore, so that the worker takes no lock.
 func Number(ctx context.Context, q *eventsdb.Queries, group string) (int16, error) {
+	if err := schema.CheckRestored(ctx, q); err != nil {
+		return 0, err
+	}
 	if group == "" {
 		return 0, nil
 	}

@@ -2,6 +2,7 @@ package roster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -152,6 +153,9 @@ func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Q
 	})
 }
 
+// ErrGroupGone means that the worker holds the locks of a number that its group no longer has.
+var ErrGroupGone = errors.New("has just been renamed or forgotten")
+
 // readAndCheck reads the roster. It returns an error if the program conflicts with the roster, or
 // if the group no longer has the given number.
 func (r *Registrar) readAndCheck(ctx context.Context, q *eventsdb.Queries, number int16) (snapshot, error) {
@@ -160,7 +164,7 @@ func (r *Registrar) readAndCheck(ctx context.Context, q *eventsdb.Queries, numbe
 		return s, err
 	}
 	if s.group(r.Group).Number != number {
-		return s, fmt.Errorf("group %s has just been renamed or forgotten", r.Group)
+		return s, fmt.Errorf("group %s %w", r.Group, ErrGroupGone)
 	}
 	return s, r.conflict(s)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/internal/worker/periods"
 )
@@ -39,6 +40,9 @@ func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) err
 		return nil
 	}
 
+	if err := schema.CheckRestored(ctx, q); err != nil {
+		return err
+	}
 	from, err := r.firstOpenID(ctx, q)
 	if err != nil {
 		return err

@@ -5,9 +5,11 @@ package scheduled
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -16,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 const (
@@ -92,6 +95,9 @@ func (m *Mover) moveBatch(ctx context.Context) (eventsdb.MoveDueRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
 	batch, err := eventsdb.New(pgsession.Statements(m.DB)).MoveDue(ctx, int32(m.size.Next(batchSize)))
+	if errors.Is(err, pgx.ErrNoRows) {
+		return batch, schema.ErrRestoring
+	}
 	if err != nil {
 		return batch, err
 	}

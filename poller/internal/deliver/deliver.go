@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
@@ -22,7 +21,6 @@ type Config struct {
 	DeliverBatch func(ctx context.Context, subscriber int, events []*event.Event, done func([]dispatch.Outcome))
 	Report       func(subscriber int, e *event.Event, stored dispatch.Outcome)
 	Unclaimed    func(e *event.Event)
-	Namespace    uuid.UUID
 
 	// Step, if positive, turns on step mode, and is the pause after each event: see [Runner.step].
 	Step time.Duration
@@ -148,7 +146,7 @@ func (h *Runner) reporter(r *queue.Row, e *event.Event) func(dispatch.Outcome) {
 
 // decode builds the event that handlers receive, and counts payloads that are not envelopes.
 func (h *Runner) decode(r *queue.Row) (e *event.Event, err error) {
-	e, isEnvelope, err := r.Decode(h.cfg.Namespace)
+	e, isEnvelope, err := r.Decode(r.Origin.Namespace)
 	if err == nil && !isEnvelope && !r.Unwanted {
 		h.notEnvelopes.Add(1)
 		h.warner.check(r, h.cfg.Log)

@@ -108,6 +108,9 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 		p = TailPage(rows, after)
 	}
 	p.Retried = err == nil && s.session.TakeRetryNotice()
+	if p.Retried { // A reset sends the same notification.
+		_, err = s.States(ctx, nil)
+	}
 	return p, err
 }
 

@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"context"
+	"errors"
 
 	"github.com/google/uuid"
 
@@ -56,7 +57,27 @@ func (s *Source) States(ctx context.Context, peers []int32) (list []eventsdb.Rea
 		})
 		return err
 	})
+	if err == nil && s.wasReset(list) {
+		return nil, ErrReset
+	}
 	return list, err
+}
+
+// ErrReset means that [Config.Origin] no longer describes the database, as after a reset or a
+// restore. The worker must register again.
+var ErrReset = errors.New("the outbox is no longer the one that this worker has registered in")
+
+func (s *Source) wasReset(states []eventsdb.ReaderStatesRow) bool {
+	if s.Origin.Registration == 0 { // The worker has no subscribers.
+		return false
+	}
+	if len(states) == 0 {
+		return true
+	}
+	state := states[0]
+	otherNamespace := state.Namespace != uuid.Nil && state.Namespace != s.Origin.Namespace
+	otherRegistration := state.Registration != 0 && state.Registration != s.Origin.Registration
+	return otherNamespace || otherRegistration || state.TableOid != s.Origin.TableOID
 }
 
 // Workers counts the active workers of all groups.

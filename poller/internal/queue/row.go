@@ -131,6 +131,10 @@ type Origin struct {
 	ServerStart time.Time
 	// Registration is the fencing token that the group's subscribers had: see events.outbox_fence.
 	Registration int64
+	// Namespace is the UUID from which the rows' public ids are derived.
+	Namespace uuid.UUID
+	// TableOID is the OID of events.outbox_meta, which changes when the schema is restored.
+	TableOID int64
 	// HandlerContext is the context for the handlers of these rows.
 	HandlerContext context.Context
 }

@@ -1,0 +1,64 @@
+-- Recognises a database that is being restored, or that was reset under a worker.
+
+-- name: RestoreSigns :one
+-- Looks for an unfinished restore. A dump creates functions, tables, rows, keys, indexes, triggers
+-- and foreign keys, in that order. The query needs no privileges, and works on an empty database.
+--
+--   bare       The schema has begun, but none of its tables has a trigger or a foreign key, which
+--              is made of triggers. Before outbox_mark was added, all triggers depended on
+--              events.outbox and could be lost with it, so a key must then be missing too.
+--   connected  pg_restore has a session in this database.
+--   unkeyed    A table lacks its primary key. A parallel restore finishes each table separately.
+WITH ours AS (
+    SELECT
+        c.relname,
+        EXISTS (SELECT FROM pg_catalog.pg_trigger t WHERE t.tgrelid = c.oid) AS has_trigger,
+        EXISTS (
+            SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary
+        ) AS has_key
+    FROM pg_catalog.pg_class c
+    WHERE c.relnamespace = to_regnamespace('events')
+        AND c.relname = ANY (sqlc.arg(keyed_tables)::text[]::name[])
+)
+SELECT
+    (
+        EXISTS (
+            SELECT FROM pg_catalog.pg_proc p
+            WHERE p.proname = 'outbox_schema_version'
+                AND p.pronamespace = to_regnamespace('events')
+        )
+        AND NOT EXISTS (SELECT FROM ours o WHERE o.has_trigger)
+        AND (
+            EXISTS (SELECT FROM ours o WHERE o.relname = 'outbox_mark')
+            OR NOT EXISTS (SELECT FROM ours o WHERE o.relname = 'outbox_meta' AND o.has_key)
+        )
+    )::boolean AS bare,
+    EXISTS (
+        SELECT FROM pg_stat_get_activity(NULL) a
+        JOIN pg_catalog.pg_database d ON d.oid = a.datid
+        WHERE d.datname = current_database()
+            AND a.application_name = 'pg_restore'
+    )::boolean AS connected,
+    EXISTS (SELECT FROM ours o WHERE NOT o.has_key)::boolean AS unkeyed;
+
+-- name: OutboxIdentity :one
+-- Returns the namespace of the public ids, or the zero UUID if it is missing, and the OID of its
+-- table. A reset changes the first, and a restore the second. ReaderStates returns both too.
+SELECT
+    COALESCE(
+        (SELECT m.namespace FROM events.outbox_meta m WHERE m.singleton),
+        '00000000-0000-0000-0000-000000000000'
+    )::uuid AS namespace,
+    'events.outbox_meta'::regclass::oid::bigint AS table_oid;
+
+-- name: AddNamespace :execrows
+-- Recreates the lost row of events.outbox_meta. With only_if_reset, it does nothing while any
+-- subscriber is registered.
+--
+-- The lost row also recorded whether the service itself had created events.outbox. The new row
+-- assumes so (`adopted`), which keeps `migrate down` from dropping the table.
+INSERT INTO events.outbox_meta (singleton, namespace, adopted)
+SELECT true, sqlc.arg(namespace)::uuid, true
+WHERE NOT (sqlc.arg(only_if_reset)::boolean AND EXISTS (SELECT FROM events.outbox_subscriber))
+    AND NOT EXISTS (SELECT FROM events.outbox_meta)
+ON CONFLICT DO NOTHING;

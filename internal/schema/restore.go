@@ -1,0 +1,60 @@
+package schema
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/google/uuid"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// ErrRestoring means that a restore has begun and not ended. Nothing may be written to the schema
+// then, because the restore would fail on the duplicate rows or objects.
+var ErrRestoring = errors.New(`the outbox is only half restored: let the restore finish, or see "An unfinished restore" in docs/operations.md`)
+
+// keyedTables returns the tables that have a primary key.
+var keyedTables = sync.OnceValues(func() (tables []string, err error) {
+	expected, err := Expected()
+	for _, o := range expected.Objects {
+		if o.Kind == KindPrimaryKey {
+			tables = append(tables, o.Relation)
+		}
+	}
+	return tables, err
+})
+
+// RestoreSigns looks for an unfinished restore.
+func RestoreSigns(ctx context.Context, q *eventsdb.Queries) (signs eventsdb.RestoreSignsRow, err error) {
+	keyed, err := keyedTables()
+	if err != nil {
+		return signs, err
+	}
+	signs, err = q.RestoreSigns(ctx, keyed)
+	if err != nil {
+		return signs, fmt.Errorf("check for an unfinished restore: %w", err)
+	}
+	return signs, nil
+}
+
+// CheckRestored returns [ErrRestoring] if a restore has yet to load some of the outbox's rows. A
+// pg_restore of other tables does not count.
+func CheckRestored(ctx context.Context, q *eventsdb.Queries) error {
+	signs, err := RestoreSigns(ctx, q)
+	switch {
+	case err != nil:
+		return err
+	case signs.Bare, signs.Connected && signs.Unkeyed:
+		return ErrRestoring
+	case !signs.Connected:
+		return nil
+	}
+	// A data-only restore leaves the keys in place.
+	identity, err := q.OutboxIdentity(ctx)
+	if err == nil && identity.Namespace == uuid.Nil {
+		return ErrRestoring
+	}
+	return nil // An unreadable table is no sign of a restore.
+}

@@ -1,0 +1,47 @@
+package poller
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/poller/internal/member"
+)
+
+// identify finds out which outbox the session has reached, since the database may have been reset
+// or restored. It returns an error while a restore is unfinished.
+func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, member.StalledAfter)
+	defer cancel()
+	q := eventsdb.New(pgsession.OwnerStatements(conn))
+	// Read the identity first. The fetch loop then notices a restore that begins after the check.
+	found, err := q.OutboxIdentity(ctx)
+	if err != nil {
+		return fmt.Errorf("read events.outbox_meta: %w", err)
+	}
+	if err := schema.CheckRestored(ctx, q); err != nil {
+		return err
+	}
+
+	switch found.Namespace {
+	case p.identity.Namespace:
+	case uuid.Nil:
+		found.Namespace = p.identity.Namespace
+		added, err := q.AddNamespace(ctx, eventsdb.AddNamespaceParams{Namespace: found.Namespace, OnlyIfReset: true})
+		p.log.Warn().Err(err).Stringer("namespace", found.Namespace).Bool("put_back", added > 0).
+			Msg("namespace_missing: events.outbox_meta was emptied; this worker keeps its public ids")
+	default:
+		p.log.Warn().Stringer("namespace", found.Namespace).Stringer("previous", p.identity.Namespace).
+			Msg("namespace_changed: the database was reset or replaced; public ids now come from its namespace")
+	}
+	if found != p.identity && p.identity.TableOid != 0 {
+		p.replaceMemory(ctx)
+	}
+	p.identity = found
+	return nil
+}
