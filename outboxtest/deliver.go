@@ -37,6 +37,9 @@ type DeadLetter struct {
 //
 // An event without a subscriber is kept for a later Deliver that subscribes to it: see
 // [RequireSubscribed]. Scheduled events are delivered only if they are due: see [Advance].
+//
+// The test also fails if a new handler is never called because an earlier Deliver has given all of
+// its events to other subscribers. Use a [Group] for each service.
 func Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
 	t.Helper()
 	Group("").Deliver(t, db, subscribe)
@@ -75,6 +78,10 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	}
 	settled := make(chan struct{}, 1)
 	failures := failureLog{t: t, last: map[failureKey]DeadLetter{}}
+	calls := callCheck{group: string(g)}
+	if err := calls.begin(t.Context(), db); err != nil {
+		t.Fatalf("outboxtest: read the subscriptions: %v", err)
+	}
 	w, err := outbox.NewWorker(outbox.Config{
 		DatabaseURL: db.URL,
 		Group:       string(g),
@@ -83,7 +90,10 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 		Log:         zerolog.Nop(), // Failures go to the test log.
 		Retry:       dispatch.ImpatientRetry{},
 		Observer: outbox.Observer{
-			Called:  failures.record,
+			Called: func(c outbox.Call) {
+				failures.record(c)
+				calls.record(c)
+			},
 			Settled: func(outbox.SettledBatch) { pause.Signal(settled) },
 		},
 	})
@@ -108,6 +118,9 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	stop()
 	<-ended
 	if err := errors.Join(runErr, err); err != nil {
+		t.Fatalf("outboxtest: %v", err)
+	}
+	if err := calls.end(t.Context(), db); err != nil {
 		t.Fatalf("outboxtest: %v", err)
 	}
 	return failures.deadLetters()
