@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -39,7 +40,8 @@ const maxSleepPerTx = time.Second
 // ArchiveOptions configures which events [Archive] deletes, and how fast. The zero value uses the
 // defaults.
 type ArchiveOptions struct {
-	// Retention is how long events are kept after they were published. Defaults to 30 days.
+	// Retention is how long events are kept after they were published. A number without its unit,
+	// such as 30, is an error. Defaults to 30 days.
 	Retention time.Duration
 	// BatchSize is the number of rows per transaction. Defaults to 1,000.
 	BatchSize int
@@ -110,6 +112,9 @@ func (a Archived) Log(log zerolog.Logger, err error, took time.Duration) {
 func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 	if o.Retention < 0 || o.BatchSize < 0 || o.Timeout < 0 {
 		return o, errors.New("the retention, batch size and timeout must not be negative")
+	}
+	if err := values.CheckUnit("Retention", o.Retention); err != nil {
+		return o, err
 	}
 	o.Retention = cmp.Or(o.Retention, DefaultRetention)
 	o.BatchSize = cmp.Or(o.BatchSize, DefaultArchiveBatch)
