@@ -264,6 +264,7 @@ $$;
 
 -- If the id now belongs to an event of another time, there is no receipt, and `first` is NULL.
 -- The caller gives the time in a setting, because another signature would need new grants.
+-- The namespace is NULL if a test has emptied events.outbox_meta.
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_complete(event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
 LANGUAGE plpgsql SECURITY DEFINER
@@ -298,7 +299,7 @@ BEGIN
                           ORDER BY w.aggregate_type OFFSET 0))
         ORDER BY o.id OFFSET 0)
     INTO namespace, first
-    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true; -- a test can have emptied it
+    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true;
 END
 $$;
 -- +goose StatementEnd
@@ -895,6 +896,8 @@ BEGIN
         '= (SELECT clock_timestamp())', '= clock_timestamp()');
     EXECUTE regexp_replace(pg_get_functiondef('events.outbox_settle'::regproc),
         'NOT w.onward[^;(]*[(]r.old_count BETWEEN[^;]*', 'NOT w.onward');
+    EXECUTE replace(pg_get_functiondef('events.outbox_complete'::regproc),
+        '(SELECT) one LEFT JOIN events.outbox_meta m ON true', 'events.outbox_meta m');
     EXECUTE regexp_replace(pg_get_functiondef('events.outbox_complete'::regproc),
         'AND [(]extract[^;]*;[^;]*RETURN;[^;]*END IF;', 'ORDER BY o.id OFFSET 0) THEN');
     EXECUTE regexp_replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),

@@ -3661,6 +3661,7 @@ $$;
 
 -- If the id now belongs to an event of another time, there is no receipt, and `first` is NULL.
 -- The caller gives the time in a setting, because another signature would need new grants.
+-- The namespace is NULL if a test has emptied events.outbox_meta.
 CREATE OR REPLACE FUNCTION events.outbox_complete(event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
@@ -3694,7 +3695,7 @@ BEGIN
                           ORDER BY w.aggregate_type OFFSET 0))
         ORDER BY o.id OFFSET 0)
     INTO namespace, first
-    FROM events.outbox_meta m;
+    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true;
 END
 $$;
 
@@ -3961,6 +3962,26 @@ AFTER UPDATE OF types ON events.outbox_subscriber
 FOR EACH ROW
 WHEN (NEW.missing_since IS NULL AND NOT OLD.types <@ NEW.types)
 EXECUTE FUNCTION events.outbox_keep_dropped();
+
+-- A running worker learns of a reset before it delivers a later event, so that the event does not
+-- get a public id from the old namespace. The UPDATE announces a schema that was created again.
+CREATE TRIGGER outbox_announce_reset
+AFTER INSERT OR UPDATE OF namespace OR DELETE OR TRUNCATE ON events.outbox_meta
+FOR EACH STATEMENT
+EXECUTE FUNCTION events.outbox_announce_retry();
+UPDATE events.outbox_meta SET namespace = namespace WHERE false;
+
+-- Goose records local times without their zone. Other migration tools do not create this table.
+DO $$
+BEGIN
+    IF to_regclass('events.outbox_migrations') IS NOT NULL THEN
+        ALTER TABLE events.outbox_migrations
+            ADD utc_offset INTERVAL DEFAULT localtimestamp - timezone('UTC', now());
+        UPDATE events.outbox_migrations SET utc_offset = tstamp - timezone('UTC', tstamp::timestamptz)
+        WHERE is_applied;
+    END IF;
+END
+$$;
 
 -- The same ids as before. PostgreSQL cannot inline the SQL function, and so plans it in every
 -- transaction that publishes. PL/pgSQL keeps its plans.
@@ -4494,6 +4515,7 @@ ALTER TABLE events.outbox_subscriber
     DROP retry_schedule;
 ALTER TABLE events.outbox_subscription DROP ceded, DROP inherited;
 ALTER TABLE events.outbox_period DROP backlog_to;
+DROP TRIGGER outbox_announce_reset ON events.outbox_meta;
 ALTER FUNCTION events.outbox_scan RESET random_page_cost;
 
 CREATE OR REPLACE FUNCTION events.aggregate_id(aggregate_type TEXT, key TEXT) RETURNS UUID
@@ -4516,6 +4538,8 @@ BEGIN
         '= (SELECT clock_timestamp())', '= clock_timestamp()');
     EXECUTE regexp_replace(pg_get_functiondef('events.outbox_settle'::regproc),
         'NOT w.onward[^;(]*[(]r.old_count BETWEEN[^;]*', 'NOT w.onward');
+    EXECUTE replace(pg_get_functiondef('events.outbox_complete'::regproc),
+        '(SELECT) one LEFT JOIN events.outbox_meta m ON true', 'events.outbox_meta m');
     EXECUTE regexp_replace(pg_get_functiondef('events.outbox_complete'::regproc),
         'AND [(]extract[^;]*;[^;]*RETURN;[^;]*END IF;', 'ORDER BY o.id OFFSET 0) THEN');
     EXECUTE regexp_replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
@@ -4530,6 +4554,7 @@ BEGIN
         'BEGIN.*?END IF;', 'BEGIN'),
         'UUID; hashed_key TEXT;', 'UUID := events.aggregate_id(aggregate_type, aggregate_id);'),
         'hashed_key', 'CASE WHEN about::text <> lower(publish.aggregate_id) THEN publish.aggregate_id END');
+    ALTER TABLE IF EXISTS events.outbox_migrations DROP IF EXISTS utc_offset;
     -- Earlier migrations take a role that may delete subscribers for an operator.
     FOR worker IN
         SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
