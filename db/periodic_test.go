@@ -158,3 +158,16 @@ func TestActivePeers(t *testing.T) {
 		})
 	}
 }
+
+// A restore loads the events before it builds their key, and must wait for running statements.
+func TestReaderStatesWithoutAKey(t *testing.T) {
+	t.Parallel()
+	_, conn := outboxWithDeadLetters(t, "shop")
+	exec(t, conn, "ALTER TABLE events.outbox DROP CONSTRAINT outbox_pkey CASCADE", "SET track_functions = pl", "BEGIN")
+	must(eventsdb.New(conn).ReaderStates(t.Context(), eventsdb.ReaderStatesParams{Names: []string{"mail"}}))(t)
+	var calls int
+	err := conn.QueryRow(t.Context(), "SELECT pg_stat_get_xact_function_calls('events.outbox_checkpoint'::regproc)").Scan(&calls)
+	if err != nil || calls != 1 {
+		t.Errorf("the checkpoint, which scans the table, was read %d times: %v", calls, err)
+	}
+}
