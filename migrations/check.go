@@ -58,6 +58,10 @@ func examineRecord(ctx context.Context, config *pgx.ConnConfig) (int, []schema.D
 
 // findDifferences checks first the schema's objects, and then the consistency of the rows.
 func findDifferences(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, error) {
+	// Without their indexes, a check of the rows could delay the restore for long.
+	if err := schema.CheckRestored(ctx, eventsdb.New(conn)); err != nil {
+		return nil, err
+	}
 	differences, err := schema.Differences(ctx, conn)
 	if err != nil {
 		return differences, err

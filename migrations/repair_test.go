@@ -246,6 +246,20 @@ func TestRepairOnALockedTable(t *testing.T) {
 	repair(t, db)
 }
 
+// TestAbandonedRestore follows "An unfinished restore" in docs/operations.md.
+func TestAbandonedRestore(t *testing.T) {
+	t.Parallel()
+	db := used(t)
+	dump := filepath.Join(t.TempDir(), "dump")
+	db.Client(t, "pg_dump", "-Fc", "-n", "events", "-f", dump)
+	exec(t, db, "DROP SCHEMA events CASCADE")
+	db.Client(t, "pg_restore", "--section=pre-data", "--section=data", dump)
+	_, err := migrations.Check(t.Context(), config(t, db))
+	assertOneLine(t, err, "half restored")
+	exec(t, db, "CREATE TRIGGER outbox_notify AFTER INSERT ON events.outbox EXECUTE FUNCTION events.outbox_notify()")
+	repair(t, db)
+}
+
 // TestRepairAfterPgRestore restores only the outbox table, as an operator would to recover its
 // rows.
 func TestRepairAfterPgRestore(t *testing.T) {

@@ -3,7 +3,6 @@ package migrations
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -21,13 +20,7 @@ const (
 )
 
 // refuseDuringRestore returns an error if a restore may yet create what [Up] finds missing.
-func refuseDuringRestore(ctx context.Context, config *pgx.ConnConfig) (err error) {
-	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
-	if err != nil {
-		return fmt.Errorf("connect: %w", err)
-	}
-	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-
+func refuseDuringRestore(ctx context.Context, conn *pgx.Conn) error {
 	for range restoreChecks {
 		signs, err := schema.RestoreSigns(ctx, eventsdb.New(conn))
 		switch {
