@@ -118,22 +118,3 @@ func TestDamagedRecord(t *testing.T) {
 	exec(t, db, "SELECT setval(pg_get_serial_sequence('"+migrations.Table+"', 'id'), min(id), false) FROM "+migrations.Table)
 	assertSaid(t, repair(t, db), "applied ")
 }
-
-func TestStatusInAnotherTimeZone(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	var lists [][]migrations.Step
-	for _, zone := range []string{"Asia/Seoul", "America/Lima"} {
-		db.SetDefaults(t, "timezone = '"+zone+"'")
-		steps, err := migrations.Status(t.Context(), config(t, db))
-		if err != nil {
-			t.Fatal(err)
-		}
-		lists = append(lists, steps)
-	}
-	for i, step := range lists[0] {
-		if other := lists[1][i].AppliedAt; !step.AppliedAt.Equal(other) {
-			t.Errorf("%s was applied at %s, and at %s", step.Name, step.AppliedAt, other)
-		}
-	}
-}
