@@ -23,7 +23,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/orms test/frameworks test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/debezium bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/migrators test/orms test/frameworks test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/debezium bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -67,8 +67,7 @@ test/peers: ## check that the libraries that are measured beside it still work
 test/tools: ## run the SQL of `outbox migrate sql` with goose, golang-migrate and sqlc, in a module of its own
 	cd migrations/tooltest && GOWORK=off $(TEST) -skip TestManual -timeout 5m ./...
 
-.PHONY: test/migrators
-test/migrators: ## follow docs/schema.md with Alembic, Django, Flyway and Liquibase; about a minute
+test/migrators: ## follow docs/schema.md with Alembic, Django, Flyway and Liquibase
 	cd migrations/tooltest && GOWORK=off $(TEST) -run TestManual -count=1 -timeout 10m ./...
 
 # The pages lie outside the module, where Go's test cache sees no change.
