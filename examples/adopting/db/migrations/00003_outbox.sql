@@ -3971,18 +3971,6 @@ FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_announce_retry();
 UPDATE events.outbox_meta SET namespace = namespace WHERE false;
 
--- Goose records local times without their zone. Other migration tools do not create this table.
-DO $$
-BEGIN
-    IF to_regclass('events.outbox_migrations') IS NOT NULL THEN
-        ALTER TABLE events.outbox_migrations
-            ADD utc_offset INTERVAL DEFAULT localtimestamp - timezone('UTC', now());
-        UPDATE events.outbox_migrations SET utc_offset = tstamp - timezone('UTC', tstamp::timestamptz)
-        WHERE is_applied;
-    END IF;
-END
-$$;
-
 -- The same ids as before. PostgreSQL cannot inline the SQL function, and so plans it in every
 -- transaction that publishes. PL/pgSQL keeps its plans.
 CREATE OR REPLACE FUNCTION events.aggregate_id(aggregate_type TEXT, key TEXT) RETURNS UUID
@@ -4554,7 +4542,6 @@ BEGIN
         'BEGIN.*?END IF;', 'BEGIN'),
         'UUID; hashed_key TEXT;', 'UUID := events.aggregate_id(aggregate_type, aggregate_id);'),
         'hashed_key', 'CASE WHEN about::text <> lower(publish.aggregate_id) THEN publish.aggregate_id END');
-    ALTER TABLE IF EXISTS events.outbox_migrations DROP IF EXISTS utc_offset;
     -- Earlier migrations take a role that may delete subscribers for an operator.
     FOR worker IN
         SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
