@@ -212,6 +212,39 @@ func TestPublishLines(t *testing.T) {
 	})
 }
 
+// --lock-aggregate and --attribute apply to an event from flags and to each line of the input.
+func TestPublishWaitsForTheLockUntilInterrupted(t *testing.T) {
+	t.Parallel()
+	for _, event := range [][]string{nil, {"--aggregate-type=invoice", "--aggregate-id", invoice, "--type=E", "--data=1"}} {
+		args := append([]string{"publish", "--lock-aggregate", "--attribute=tenant=acme"}, event...)
+		db := pgtest.Database(t)
+		holder := db.Connect(t)
+		_, err := holder.Exec(t.Context(), "BEGIN; SELECT events.publish('invoice', '"+invoice+"', 'E', lock_aggregate => true)")
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := start(t, db, strings.NewReader(eventLines(1)), args...)
+		pgtest.Eventually(t, func() error {
+			if query[int](t, db, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'") == 0 {
+				return errors.New("the command does not wait")
+			}
+			return nil
+		})
+		r.stop()
+		code := r.ends(t)
+		if code != cli.ExitFailure || r.stderr.String() != "outbox: interrupted; nothing was published\n" {
+			t.Errorf("exit code %d: %s", code, r.stderr.String())
+		}
+
+		_ = holder.Close(t.Context())
+		execute(t, eventLines(1), []string{"DATABASE_URL=" + db.URL}, args...).succeeds(t)
+		tenants := query[string](t, db, "SELECT array_agg(payload #>> '{metadata,cloudevent,tenant}')::text FROM events.outbox")
+		if tenants != "{acme}" {
+			t.Errorf("the events have the tenants %s", tenants)
+		}
+	}
+}
+
 type brokenWriter struct{}
 
 func (brokenWriter) Write([]byte) (int, error) { return 0, errors.New("broken") }

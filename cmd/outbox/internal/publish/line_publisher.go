@@ -18,10 +18,13 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// publishLines publishes the events on standard input.
-func publishLines(ctx context.Context, app *cli.App, conn *pgx.Conn) error {
+// publishLines publishes the events on standard input. lock makes each of them lock its aggregate.
+func publishLines(ctx context.Context, app *cli.App, conn *pgx.Conn, lock bool) error {
 	p := &linePublisher{
 		publish: func(ctx context.Context, messages []outbox.Message) ([]int64, error) {
+			for i := range messages {
+				messages[i].LockAggregate = messages[i].LockAggregate || lock
+			}
 			return outbox.PublishBatch(ctx, autocommit{conn}, messages)
 		},
 		out:      bufio.NewWriter(app.Stdout),
@@ -57,8 +60,7 @@ func (p *linePublisher) run(ctx context.Context, b batchReader) error {
 		if len(batch.messages) == 0 {
 			return p.brokenPipe
 		}
-		// Do not cancel the transaction, because its outcome would be unknown.
-		ids, err := p.publish(context.WithoutCancel(ctx), batch.messages)
+		ids, err := p.publish(ctx, batch.messages)
 		if err != nil {
 			return p.withResumeHint(ctx, batch.wrapError(err))
 		}

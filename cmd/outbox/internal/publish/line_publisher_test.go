@@ -18,7 +18,7 @@ func TestLostCommitIsUnconfirmed(t *testing.T) {
 
 	app := &cli.App{}
 	app.Stdin = strings.NewReader(eventLines(3))
-	err := publishLines(t.Context(), app, conn)
+	err := publishLines(t.Context(), app, conn, false)
 	if !errors.Is(err, errUnconfirmed) {
 		t.Errorf("the outcome is not reported as unknown: %v", err)
 	}

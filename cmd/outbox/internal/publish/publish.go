@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -43,10 +44,20 @@ If TRACEPARENT is set, the events belong to that trace.`,
 
 	var message *outbox.Message // nil if the events come from standard input
 	messageFromFlags := addMessageFlags(cmd, warnOnce(app))
+	var attributes outbox.Attributes
+	pairs := cmd.Flags().StringArray("attribute", nil,
+		"an attribute for each event, as `NAME=VALUE`, such as tenant=acme; can be repeated")
+	lock := cmd.Flags().Bool("lock-aggregate", false,
+		"lock each event's aggregate, and wait for other publishers that have locked it")
+	cli.MarkFlagOnly(cmd.Flags(), "attribute", "lock-aggregate")
 	complete.Flag(app, cmd, "type", complete.EventTypes)
 	complete.Flag(app, cmd, "aggregate-type", complete.AggregateTypes)
 
 	check := func(cmd *cobra.Command, _ []string) (err error) {
+		attributes, err = parseAttributes(*pairs)
+		if err != nil {
+			return err
+		}
 		message, err = messageFromFlags()
 		if err == nil && message == nil && screen.IsTerminal(app.Stdin) {
 			err = cli.UsageErrorf("nothing to publish: describe an event with flags, or send lines to standard input (see `outbox publish --help`)")
@@ -64,11 +75,17 @@ If TRACEPARENT is set, the events belong to that trace.`,
 		defer database.Close(ctx, conn)
 
 		ctx = traces.PublishContext(ctx, app.Env)
-		if message == nil {
-			return publishLines(ctx, app, conn)
+		for name := range attributes.All() {
+			ctx = outbox.WithAttribute(ctx, name, attributes.Get(name))
 		}
-		// Do not cancel the transaction, because its outcome would be unknown.
-		id, err := outbox.Publish(context.WithoutCancel(ctx), autocommit{conn}, *message)
+		if message == nil {
+			return publishLines(ctx, app, conn, *lock)
+		}
+		message.LockAggregate = *lock
+		id, err := outbox.Publish(ctx, autocommit{conn}, *message)
+		if errors.Is(err, context.Canceled) {
+			return errors.New("interrupted; nothing was published")
+		}
 		if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
 			return cli.UsageErrorf("%s", fieldErrorsText(invalid.Fields, invalid.Fields[0].Index, messageFlag))
 		}
@@ -77,6 +94,21 @@ If TRACEPARENT is set, the events belong to that trace.`,
 		}
 		return app.Printf("%d\n", id)
 	})
+}
+
+// parseAttributes reads the values of --attribute. Publishing validates the names and values.
+func parseAttributes(pairs []string) (attributes outbox.Attributes, err error) {
+	for _, pair := range pairs {
+		name, value, ok := strings.Cut(pair, "=")
+		if !ok || !utf8.ValidString(pair) {
+			return "", cli.UsageErrorf("--attribute %.40q is not NAME=VALUE in UTF-8", pair)
+		}
+		if earlier := attributes.Get(name); earlier != "" && earlier != value {
+			return "", cli.UsageErrorf("--attribute has two values for %.40q", name)
+		}
+		attributes = attributes.With(name, value)
+	}
+	return attributes, nil
 }
 
 // warnOnce returns a function that prints only its first warning, since every input line could
@@ -99,7 +131,6 @@ func messageFlag(field string) string {
 func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
 	var d eventInput
 	var data string
-	var attributes []string
 	version := flagtype.PositiveInt(1)
 	flags := cmd.Flags()
 	flags.StringVar(&d.AggregateType, "aggregate-type", "",
@@ -110,10 +141,6 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 	flags.Var(&version, "version", "the version of the data's format")
 	flags.StringVar(&d.CorrelationID, "correlation-id", "", "the request or workflow that the event belongs to")
 	flags.StringVar(&d.CausationID, "causation-id", "", "the public id of the event that caused this one")
-	flags.StringArrayVar(&attributes, "attribute", nil,
-		"an attribute of the event, as `NAME=VALUE`, such as tenant=acme; can be repeated")
-	flags.BoolVar(&d.LockAggregate, "lock-aggregate", false,
-		"wait for other publishers that have locked the aggregate")
 	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "event-type" {
 			name = "type"
@@ -128,8 +155,6 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 		"version",
 		"correlation-id",
 		"causation-id",
-		"attribute",
-		"lock-aggregate",
 	}
 	cli.MarkFlagOnly(flags, names...)
 
@@ -143,16 +168,6 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 		if flags.Changed("data") {
 			// An empty --data must not become nil, which means that the flag is missing.
 			d.Data = append(json.RawMessage{}, input.Trim([]byte(data))...)
-		}
-		for _, attribute := range attributes {
-			name, value, ok := strings.Cut(attribute, "=")
-			if !ok {
-				return nil, cli.UsageErrorf("--attribute %.40q is not NAME=VALUE", attribute)
-			}
-			if earlier := d.Attributes.Get(name); earlier != "" && earlier != value {
-				return nil, cli.UsageErrorf("--attribute has two values for %.40q", name)
-			}
-			d.Attributes = d.Attributes.With(name, value)
 		}
 		message, invalid := d.message(warn)
 		if len(invalid) > 0 {

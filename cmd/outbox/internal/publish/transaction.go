@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/jackc/pgx/v5"
@@ -18,8 +19,11 @@ type autocommit struct{ conn *pgx.Conn }
 
 func (a autocommit) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	return scanFunc(func(dest ...any) error {
-		return pgsession.Within(ctx, a.conn, pgsession.Writing, func(tx pgx.Tx) error {
-			return tx.QueryRow(ctx, sql, args...).Scan(dest...)
+		// A signal cancels the statement, which may be waiting for a lock. It does not cancel the
+		// COMMIT, whose outcome would then be unknown.
+		return pgsession.Within(context.WithoutCancel(ctx), a.conn, pgsession.Writing, func(tx pgx.Tx) error {
+			err := tx.QueryRow(ctx, sql, args...).Scan(dest...)
+			return cmp.Or(ctx.Err(), err)
 		})
 	})
 }
