@@ -73,6 +73,8 @@ func withAdvice(err error) error {
 		return fmt.Errorf("the role lacks a privilege: migrate as the owner of schema events, or as a role that may create the schema: %w", err)
 	case pg.Code == errtext.UndefinedTable, pg.Code == errtext.UndefinedFunction, pg.Code == errtext.UndefinedObject:
 		return fmt.Errorf("part of the outbox schema is missing: run `outbox migrate up` of the version that made it, which repairs it or says how: %w", err)
+	case pg.Code == errtext.DuplicateTable, pg.Code == errtext.DuplicateFunction:
+		return fmt.Errorf("schema events has an object of a later version; if you restored an older backup over it, restore into an empty database instead: %w", err)
 	case pg.Code == refusedByDown && pg.Hint != "":
 		return fmt.Errorf("%s; %s", pg.Message, pg.Hint)
 	case pg.Code == refusedByAdoption && pg.Hint != "":

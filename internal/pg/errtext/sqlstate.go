@@ -30,6 +30,7 @@ const (
 	UndefinedFunction            = "42883"
 	UndefinedTable               = "42P01"
 	UndefinedParameter           = "42P02"
+	DuplicateFunction            = "42723"
 	DuplicatePreparedStatement   = "42P05"
 	DuplicateTable               = "42P07"
 	OutOfMemory                  = "53200"

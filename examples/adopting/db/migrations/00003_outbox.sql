@@ -3408,6 +3408,8 @@ BEGIN
             EXECUTE $outbox_sql$
 -- A deploy gives no event up and repeats none: a dropped type waits, a moved type takes its
 -- progress along, and a worker of a replaced release can no longer write.
+--
+-- New functions have OR REPLACE too, because pg_restore --clean of an older backup leaves them.
 
 -- Handlers lock the receipts before the subscribers, and workers do the opposite. But a worker that
 -- deletes receipts locks owed rows first, so it is stopped there. Each try gets all locks or
@@ -3461,7 +3463,7 @@ ALTER TABLE events.outbox_period ADD backlog_to BIGINT;
 
 -- The subscribers that had yet to read an event when they dropped its type, and still wait for it.
 -- Unlike later events of the type, such an event cannot be deleted.
-CREATE FUNCTION events.outbox_backlog(event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
+CREATE OR REPLACE FUNCTION events.outbox_backlog(event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
 RETURNS TABLE (subscriber TEXT)
 LANGUAGE sql STABLE
 AS $$
@@ -3849,7 +3851,7 @@ $$;
 -- Fails unless a subscriber still has the given registration, which then cannot end before the
 -- caller's transaction does. A worker without subscribers has the name '' and no registration. It
 -- may write for as long as the unnamed group runs no subscriber.
-CREATE FUNCTION events.outbox_fence(subscriber_name TEXT, token BIGINT) RETURNS BOOLEAN
+CREATE OR REPLACE FUNCTION events.outbox_fence(subscriber_name TEXT, token BIGINT) RETURNS BOOLEAN
 LANGUAGE plpgsql
 AS $$
 BEGIN
@@ -3871,7 +3873,7 @@ $$;
 
 -- A handler's transaction names its registration in a setting. The check runs at COMMIT, so a
 -- handler that hangs does not delay the next release.
-CREATE FUNCTION events.outbox_fence_receipt() RETURNS TRIGGER
+CREATE OR REPLACE FUNCTION events.outbox_fence_receipt() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
 AS $$
@@ -3896,7 +3898,7 @@ EXECUTE FUNCTION events.outbox_fence_receipt();
 -- Ends a group's registration when its subscriptions change, and waits for the transactions that
 -- have passed outbox_fence. This is a trigger, because workers and commands can be of earlier
 -- releases. Triggers fire in the order of their names, so this one precedes those that read bits.
-CREATE FUNCTION events.outbox_end_registration() RETURNS TRIGGER
+CREATE OR REPLACE FUNCTION events.outbox_end_registration() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
 AS $$
@@ -3932,7 +3934,7 @@ EXECUTE FUNCTION events.outbox_end_registration();
 -- earlier release drops them. Types that only earlier releases have had are left out, because those
 -- releases cannot tell a drop from a move. In the unnamed group, the period also gets the events
 -- that were published while the subscriber was missing.
-CREATE FUNCTION events.outbox_keep_dropped() RETURNS TRIGGER
+CREATE OR REPLACE FUNCTION events.outbox_keep_dropped() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
 AS $$
@@ -3991,7 +3993,7 @@ END
 $$;
 
 -- The payload of an event with attributes. The rules for attributes are those of the Go library.
-CREATE FUNCTION events.outbox_envelope(
+CREATE OR REPLACE FUNCTION events.outbox_envelope(
     about UUID, key TEXT, data JSONB, version INTEGER, correlation_id TEXT, causation_id TEXT,
     traceparent TEXT, attributes JSONB
 ) RETURNS JSONB
@@ -4056,7 +4058,7 @@ $$;
 -- events.publish with attributes and the aggregate's lock. The shorter signatures stay, because
 -- users' grants and objects name them. A call that fits both is not ambiguous, since PostgreSQL
 -- prefers their TEXT to the ANYCOMPATIBLE here (manual, "Type Conversion", "Functions").
-CREATE FUNCTION events.publish(
+CREATE OR REPLACE FUNCTION events.publish(
     aggregate_type ANYCOMPATIBLE, aggregate_id TEXT, event_type TEXT,
     data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
     causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL, attributes JSONB DEFAULT NULL,
@@ -4086,7 +4088,7 @@ END
 $$;
 
 -- The same for aggregates whose ids are numbers or UUIDs.
-CREATE FUNCTION events.publish(
+CREATE OR REPLACE FUNCTION events.publish(
     aggregate_type ANYCOMPATIBLE, aggregate_id ANYELEMENT, event_type TEXT,
     data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
     causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL, attributes JSONB DEFAULT NULL,
@@ -4099,7 +4101,7 @@ AS $$
 $$;
 
 -- events.schedule with attributes. The shorter signature checks the arguments and writes the row.
-CREATE FUNCTION events.schedule(
+CREATE OR REPLACE FUNCTION events.schedule(
     key TEXT, at TIMESTAMPTZ, aggregate_type ANYCOMPATIBLE, aggregate_id TEXT, event_type TEXT,
     data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
     causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL, attributes JSONB DEFAULT NULL
@@ -4120,7 +4122,7 @@ END
 $$;
 
 -- The same for aggregates whose ids are numbers or UUIDs.
-CREATE FUNCTION events.schedule(
+CREATE OR REPLACE FUNCTION events.schedule(
     key TEXT, at TIMESTAMPTZ, aggregate_type ANYCOMPATIBLE, aggregate_id ANYELEMENT,
     event_type TEXT,
     data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
