@@ -372,8 +372,8 @@ func TestEnvironment(t *testing.T) {
 		})
 		want := []string{
 			"bench --for", "bench --html", "catalogue --check", "demo --console", "demo --database-url", "demo --for", "demo --services", "demo --via", "migrate down --all", "migrate down --yes", "migrate sql --dir", "migrate sql --format", "migrate sql --from", "migrate sql --to",
-			"publish --aggregate-id", "publish --aggregate-type", "publish --causation-id", "publish --correlation-id",
-			"publish --data", "publish --type", "publish --version", "events list --state", "events retry --state", "status --watch", "tail --aggregate", "tail --error-contains", "tail --failed", "tail --follow", "tail --lines", "tail --state", "tail --type", "archive --dry-run", "archive --older-than", "archive --to", "archive --require-audit", "audit backfill --dry-run",
+			"publish --aggregate-id", "publish --aggregate-type", "publish --attribute", "publish --causation-id", "publish --correlation-id",
+			"publish --data", "publish --lock-aggregate", "publish --type", "publish --version", "events list --state", "events retry --state", "status --watch", "tail --aggregate", "tail --error-contains", "tail --failed", "tail --follow", "tail --lines", "tail --state", "tail --type", "archive --dry-run", "archive --older-than", "archive --to", "archive --require-audit", "audit backfill --dry-run",
 			"scheduled list --key-prefix", "scheduled list --limit", "scheduled list --overdue", "scheduled list --watch",
 			"erase --aggregate", "erase --dry-run", "erase --yes",
 			"group forget --yes", "group list --watch", "reset-copy --confirm", "reset-copy --database-url",

@@ -410,7 +410,7 @@ func (e *Examination) checkRetention(ctx context.Context) (string, error) {
 				"If your retention is longer than %s, pass --retention. To count the events that can be deleted:",
 			days, retention)
 	}
-	return "the oldest events are not overdue for the archive", nil
+	return "the oldest events have not outlived the retention", nil
 }
 
 // formatBytes returns a number of bytes with a unit.
