@@ -48,7 +48,8 @@ CREATE FUNCTION require_flush() RETURNS TRIGGER LANGUAGE plpgsql AS $$ BEGIN
 END $$;
 CREATE TRIGGER require_flush BEFORE INSERT ON events.outbox FOR EACH ROW EXECUTE FUNCTION require_flush()`
 
-// frameworkCalls is a row of the table "Frameworks". The calls replace FLUSH and PUBLISH in a program.
+// frameworkCalls is a row of the table "Frameworks". The calls replace FLUSH and PUBLISH in a
+// program.
 type frameworkCalls struct{ flush, publish string }
 
 // documentedFrameworks returns the table's rows by name, or skips the test without -frameworks.

@@ -353,7 +353,8 @@ func (e *Examination) checkTransactions(ctx context.Context) (string, error) {
 	}
 
 	if len(open)+len(prepared) == 0 && !e.server.SeesAll {
-		// pg_read_all_stats would do, but a managed server's administrator may be unable to grant it.
+		// pg_read_all_stats would do, but a managed server's administrator may be unable to grant
+		// it.
 		e.add("transactions", ResultUnknown, fmt.Sprintf("GRANT pg_monitor TO %s;",
 			pgx.Identifier{e.server.Role}.Sanitize()),
 			"role %s does not see how long the transactions of others are open", e.server.Role)
