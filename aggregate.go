@@ -65,6 +65,10 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 // withAggregate returns m with its aggregate set from a UUID, a string or an integer. Any other
 // type makes the message invalid.
 func (m Message) withAggregate(aggregate any) Message {
+	if id, ok := aggregate.(uuid.UUID); ok { // The usual type needs no reflection.
+		m.AggregateID = id
+		return m
+	}
 	v := reflect.ValueOf(aggregate)
 	id, isID := uuidOf(v)
 	switch {
