@@ -9,10 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
@@ -78,7 +76,7 @@ type database struct {
 
 // connect opens the pool and runs the start-up checks of the schema, the privileges and the
 // subscribers. It also verifies that the direct URL and the pool reach the same database.
-func (w *Worker) connect(ctx context.Context, check startCheck) (db *database, err error) {
+func (w *Worker) connect(ctx context.Context, ifReset preflight.ResetPolicy) (db *database, err error) {
 	db = &database{
 		pool:              w.cfg.Pool,
 		pooled:            w.cfg.Pooled,
@@ -121,8 +119,8 @@ func (w *Worker) connect(ctx context.Context, check startCheck) (db *database, e
 			return db, err
 		}
 	}
-	needs := preflight.Needs{Audit: w.cfg.Audit, Archive: w.cfg.ArchiveAt != ""}
-	db.facts, err = check(checkCtx, db.pool, needs, w.cfg.Log)
+	needs := preflight.Needs{Audit: w.cfg.Audit, Archive: w.cfg.ArchiveAt != "", IfReset: ifReset}
+	db.facts, err = preflight.Check(checkCtx, db.pool, needs, w.cfg.Log)
 	if err != nil {
 		return db, err
 	}
@@ -145,27 +143,6 @@ func (w *Worker) connect(ctx context.Context, check startCheck) (db *database, e
 	}
 	err = db.checkDirect(checkCtx, conn)
 	return db, errors.Join(err, conn.Close(checkCtx))
-}
-
-// startCheck is [checkOrBegin], or [preflight.Check] if nothing may be written.
-type startCheck func(context.Context, preflight.DB, preflight.Needs, zerolog.Logger) (preflight.Facts, error)
-
-// checkOrBegin is [preflight.Check], but begins a new namespace after all tables were emptied or a
-// schema dump was loaded, if the role may.
-func checkOrBegin(ctx context.Context, db preflight.DB, needs preflight.Needs, log zerolog.Logger) (preflight.Facts, error) {
-	facts, checkErr := preflight.Check(ctx, db, needs, log)
-	if !errors.Is(checkErr, preflight.ErrNoNamespace) {
-		return facts, checkErr
-	}
-	q := eventsdb.New(pgsession.Statements(db))
-	added, err := q.AddNamespace(ctx, eventsdb.AddNamespaceParams{Namespace: uuid.New(), OnlyIfReset: true})
-	if err != nil {
-		return facts, checkErr // It names the cure.
-	}
-	if added > 0 {
-		log.Warn().Msg("namespace_begun: events.outbox_meta was empty, so any existing events have new public ids")
-	}
-	return preflight.Check(ctx, db, needs, log)
 }
 
 // checkPool returns an error unless the pool provides a connection to the primary before ctx is

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/worker/scheduled"
 	"github.com/outbox/outbox/poller"
 )
@@ -60,7 +61,7 @@ func (w *Worker) Drain(ctx context.Context) (result Drained, err error) {
 }
 
 func (w *Worker) drain(ctx context.Context) (Drained, error) {
-	db, err := w.open(ctx, checkOrBegin)
+	db, err := w.open(ctx, preflight.Begin)
 	if err != nil {
 		return Drained{}, err
 	}

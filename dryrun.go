@@ -30,7 +30,7 @@ func (w *Worker) DryRun(ctx context.Context) error {
 }
 
 func (w *Worker) dryRun(ctx context.Context) error {
-	db, err := w.open(ctx, preflight.Check)
+	db, err := w.open(ctx, preflight.DryBegin)
 	if err != nil {
 		return err
 	}

@@ -40,6 +40,42 @@ func TestDryRunFailsAsTheWorkerDoes(t *testing.T) {
 	})
 }
 
+// A worker begins a new namespace only if its role may, and no subscriber has used the lost one.
+func TestDryRunWithoutNamespace(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		registered, restricted bool
+		starts                 bool
+	}{
+		"after a reset":         {starts: true},
+		"with a subscriber":     {registered: true},
+		"without the privilege": {restricted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			owner := pgtest.Database(t)
+			db := owner
+			args := []string{"run", "--once", "--group", "mail", "--sink", "discard", "--log-level", "warn"}
+			if tt.registered {
+				outboxOn(t, db, args...).succeeds(t)
+			}
+			if tt.restricted {
+				var role string
+				role, db = owner.AsWorker(t)
+				owner.Exec(t, "REVOKE INSERT ON events.outbox_meta FROM "+role)
+			}
+			owner.Exec(t, "DELETE FROM events.outbox_meta")
+
+			dry := outboxOn(t, db, append(args, "--dry-run")...)
+			owner.Exec(t, "DO 'BEGIN ASSERT NOT EXISTS (SELECT FROM events.outbox_meta); END'")
+			worker := outboxOn(t, db, args...)
+			if dry.code != worker.code || (worker.code == cli.ExitOK) != tt.starts {
+				t.Errorf("the worker ends with %+v, and the dry run with %+v", worker, dry)
+			}
+		})
+	}
+}
+
 func TestDryRunSaysWhatItDidNotCheck(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -37,6 +37,22 @@ func (q *Queries) AddNamespace(ctx context.Context, arg AddNamespaceParams) (int
 	return result.RowsAffected(), nil
 }
 
+const CanAddNamespace = `-- name: CanAddNamespace :one
+SELECT (
+    has_table_privilege('events.outbox_meta', 'INSERT')
+    AND (EXISTS (SELECT FROM events.outbox_meta) OR NOT EXISTS (SELECT FROM events.outbox_subscriber))
+)::boolean
+`
+
+// Reports whether AddNamespace with only_if_reset would leave a row in events.outbox_meta. Another
+// worker may just have added that row.
+func (q *Queries) CanAddNamespace(ctx context.Context) (bool, error) {
+	row := q.db.QueryRow(ctx, CanAddNamespace)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
+}
+
 const OutboxIdentity = `-- name: OutboxIdentity :one
 SELECT
     COALESCE(

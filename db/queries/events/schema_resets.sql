@@ -51,6 +51,14 @@ SELECT
     )::uuid AS namespace,
     'events.outbox_meta'::regclass::oid::bigint AS table_oid;
 
+-- name: CanAddNamespace :one
+-- Reports whether AddNamespace with only_if_reset would leave a row in events.outbox_meta. Another
+-- worker may just have added that row.
+SELECT (
+    has_table_privilege('events.outbox_meta', 'INSERT')
+    AND (EXISTS (SELECT FROM events.outbox_meta) OR NOT EXISTS (SELECT FROM events.outbox_subscriber))
+)::boolean;
+
 -- name: AddNamespace :execrows
 -- Recreates the lost row of events.outbox_meta. With only_if_reset, it does nothing while any
 -- subscriber is registered.

@@ -25,9 +25,6 @@ var (
 	ErrStandby     = pgsession.ErrStandby
 )
 
-// ErrNoNamespace means that events.outbox_meta is empty.
-var ErrNoNamespace = fmt.Errorf("%w: it has lost the namespace of the public ids; restore events.outbox_meta, or run `outbox migrate up` to begin a new one", ErrNotMigrated)
-
 // DB is a pool or a connection.
 type DB interface {
 	audit.DB
@@ -35,7 +32,10 @@ type DB interface {
 }
 
 // Needs lists the optional features of a worker that require further privileges.
-type Needs struct{ Audit, Archive bool }
+type Needs struct {
+	Audit, Archive bool
+	IfReset        ResetPolicy
+}
 
 // Facts holds the properties of the database that a worker reads at startup.
 type Facts struct {
@@ -80,7 +80,10 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 	}
 	f.Namespace = facts.Namespace
 	if f.Namespace == uuid.Nil {
-		return f, ErrNoNamespace
+		f.Namespace, err = beginNamespace(ctx, q, needs.IfReset, log)
+		if err != nil {
+			return f, err
+		}
 	}
 
 	ids, err := IDSequence(ctx, q)
