@@ -1,8 +1,10 @@
 // Package bench compares the outbox's performance with the limits of PostgreSQL itself.
 //
-//	make bench/table ROWS='idle drain'              # medians, for rows of docs/performance.md
-//	make bench/report ROWS='idle drain'             # the same, written into that page
+//	make bench/table ROWS='idle drain'              # medians, for rows of the pages of figures
+//	make bench/report ROWS='idle drain'             # the same, written into those pages
 //	make bench BENCH=Latency COUNT=10               # any benchmark, in lines for benchstat
+//
+// The figures are in docs/performance.md, and in README.md in this folder.
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
@@ -141,7 +143,7 @@
 //	make bench/debezium RELAYS='outbox tuned old=bin/outbox-old'   # also another binary
 //	make bench/debezium RELAYS=outbox ROUNDS=1 PROFILE=cpu         # cpu.drain.prof, cpu.at500.prof
 //
-// `outbox run` beside Debezium, with its defaults and tuned. docs/performance.md has the method.
+// `outbox run` beside Debezium, with its defaults and tuned. README.md has the method.
 // It needs Linux, Java and the jars of tools/fetch-jars.sh, and always starts a private PostgreSQL.
 //
 // A round's units begin with the step: drain, at10 or at500. relay-us, server-us and broker-us are

@@ -9,8 +9,8 @@ import (
 	"github.com/outbox/outbox/internal/measure/report"
 )
 
-// line is one line of a Markdown table in docs/performance.md. The name of its row and its label
-// together identify it.
+// line is one line of a Markdown table in pageFile or detailsFile. The name of its row and its
+// label together identify it.
 type line struct {
 	label    string
 	cells    []cell // A nil cell is left empty.

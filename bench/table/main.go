@@ -1,5 +1,5 @@
-// Table measures rows of docs/performance.md, prints their medians, and can write them into that
-// page. Run it in the repository's root:
+// Table measures rows of docs/performance.md and bench/README.md, prints their medians, and can
+// write them into those pages. Run it in the repository's root:
 //
 //	go run ./bench/table [-write | -ref COMMIT] [-rounds 5] [-profile cpu.prof] [ROW...]
 //
@@ -29,7 +29,7 @@ type options struct {
 func main() {
 	var o options
 	flag.IntVar(&o.rounds, "rounds", 5, "how often the sides take turns")
-	flag.BoolVar(&o.write, "write", false, "write the figures into "+pageFile)
+	flag.BoolVar(&o.write, "write", false, "write the figures into "+pageFile+" and "+detailsFile)
 	flag.StringVar(&o.profile, "profile", "", "write a CPU profile of one row to this `file`")
 	flag.DurationVar(&o.length, "for", 0, "shorten longer rounds to this, except those of rest and snapshot")
 	flag.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of the other libraries")
@@ -91,7 +91,7 @@ func run(o options, names []string) (err error) {
 	return nil
 }
 
-// show measures a row and prints it. With -write, it also updates the page.
+// show measures a row and prints it. With -write, it also updates the pages.
 func show(ctx context.Context, r *runner, row row) error {
 	if r.ref != "" {
 		return r.compare(ctx, row)
@@ -114,5 +114,5 @@ func show(ctx context.Context, r *runner, row row) error {
 	if err != nil {
 		return err
 	}
-	return writePage(lines, machine)
+	return writePages(lines, machine, r.commit)
 }

@@ -14,6 +14,8 @@ import (
 const (
 	pageFile  = "docs/performance.md"
 	chartFile = "docs/performance.svg"
+	// detailsFile has the lines that the page does not have.
+	detailsFile = "bench/README.md"
 	// readmeFile repeats a few lines of the page.
 	readmeFile = "README.md"
 	// machineHead is the prefix of a line that describes the hardware for the tables below it.
@@ -22,24 +24,43 @@ const (
 	peersHead = "|row|Outbox|River|watermill-sql|"
 )
 
-func writePage(lines []string, machine string) error {
-	old, err := os.ReadFile(pageFile)
+// writePages writes each of lines into the file that has it, and updates the chart and the README.
+// Only the details name the measured commit.
+func writePages(lines []string, machine, commit string) error {
+	oldPage, pageErr := os.ReadFile(pageFile)
+	oldDetails, detailsErr := os.ReadFile(detailsFile)
+	readme, readmeErr := os.ReadFile(readmeFile)
+	err := errors.Join(pageErr, detailsErr, readmeErr)
 	if err != nil {
 		return err
 	}
-	page, err := update(string(old), lines, machine)
+	pageLines, detailLines := splitLines(string(oldPage), lines)
+	page, err := update(string(oldPage), pageLines, machine+".")
 	if err != nil {
-		return err
+		return fmt.Errorf("update %s: %w", pageFile, err)
 	}
-	readme, err := os.ReadFile(readmeFile)
+	details, err := update(string(oldDetails), detailLines, machine+"; commit "+commit+".")
 	if err != nil {
-		return err
+		return fmt.Errorf("update %s: %w", detailsFile, err)
 	}
 	return errors.Join(
 		os.WriteFile(pageFile, []byte(page), 0o644),
+		os.WriteFile(detailsFile, []byte(details), 0o644),
 		os.WriteFile(chartFile, []byte(chart(page)), 0o644),
 		os.WriteFile(readmeFile, []byte(refreshQuotes(string(readme), lines)), 0o644),
 	)
+}
+
+// splitLines separates the lines whose first cell is in a table of page from the others.
+func splitLines(page string, lines []string) (inPage, others []string) {
+	for _, line := range lines {
+		if strings.Contains(page, "\n|"+cellsOf(line)[0]+"|") {
+			inPage = append(inPage, line)
+		} else {
+			others = append(others, line)
+		}
+	}
+	return inPage, others
 }
 
 // refreshQuotes returns text with new figures. Each of lines replaces the table line that has the
@@ -58,12 +79,12 @@ func update(page string, lines []string, machine string) (string, error) {
 	for _, line := range lines {
 		head := "|" + cellsOf(line)[0] + "|"
 		if n := strings.Count(page, "\n"+head); n != 1 {
-			return "", fmt.Errorf("%s has %d lines that begin with %q, want 1", pageFile, n, head)
+			return "", fmt.Errorf("%d lines begin with %q, want 1", n, head)
 		}
 		before, _, _ := strings.Cut(page, "\n"+head)
 		start := strings.LastIndex(before, machineHead)
 		if start < 0 {
-			return "", fmt.Errorf("%s has no %q above %q", pageFile, machineHead, head)
+			return "", fmt.Errorf("there is no %q above %q", machineHead, head)
 		}
 		_, after, _ := strings.Cut(page[start:], "\n")
 		page = page[:start] + machineHead + machine + "\n" + after

@@ -147,7 +147,7 @@ func (r *runner) measure(ctx context.Context, row row, s side, rounds int) (stri
 	return string(output), nil
 }
 
-// describe returns the date, commit, machine and PostgreSQL version of a row's measurement.
+// describe returns the date, rounds, machine and PostgreSQL version of a row's measurement.
 func (r *runner) describe(ctx context.Context, row row) (string, error) {
 	address, err := r.address(ctx, row)
 	if err != nil {
@@ -163,5 +163,5 @@ func (r *runner) describe(ctx context.Context, row row) (string, error) {
 		facts[f.Name] = f.Value
 	}
 	postgres, _, _ := strings.Cut(facts["PostgreSQL"], " ")
-	return fmt.Sprintf("%s, commit %s, rounds: %d; %s; PostgreSQL %s.", time.Now().UTC().Format(time.DateOnly), r.commit, r.roundsOf(row), facts["machine"], postgres), err
+	return fmt.Sprintf("%s, rounds: %d; %s; PostgreSQL %s", time.Now().UTC().Format(time.DateOnly), r.roundsOf(row), facts["machine"], postgres), err
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 const output = `cpu: Some 7 Processor
@@ -26,9 +27,10 @@ func read(t *testing.T, file string) string {
 
 func TestPageHasEveryLineAndItsChart(t *testing.T) {
 	page := read(t, pageFile)
+	bothPages := page + read(t, detailsFile)
 	for _, row := range allRows {
 		for _, l := range row.lines {
-			if _, err := update(page, []string{row.head(l)}, ""); err != nil {
+			if _, err := update(bothPages, []string{row.head(l)}, ""); err != nil {
 				t.Error(err)
 			}
 		}
@@ -56,6 +58,36 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 	}
 	if _, err := update("\nLast run: there"+others, lines, "here"); err == nil {
 		t.Error("a page without the line is accepted")
+	}
+}
+
+func TestRunWritesEachLineToItsPage(t *testing.T) {
+	t.Chdir(t.TempDir())
+	err := os.CopyFS(".", fstest.MapFS{
+		pageFile:    {Data: []byte("Last run: there\n|`a` ms|1|\n")},
+		detailsFile: {Data: []byte("Last run: there\n|`a` CPU|2|\n")},
+		readmeFile:  {Data: []byte("|`a` ms|1|\n")},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = writePages([]string{"|`a` ms|3|", "|`a` CPU|4|"}, "here", "abc")
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = writePages([]string{"|`a` ms|5|", "|`b` ms|6|"}, "elsewhere", "def")
+	if err == nil {
+		t.Error("a line that neither page has is accepted")
+	}
+	for file, want := range map[string]string{
+		pageFile:    "Last run: here.\n|`a` ms|3|\n",
+		detailsFile: "Last run: here; commit abc.\n|`a` CPU|4|\n",
+		readmeFile:  "|`a` ms|3|\n",
+	} {
+		got, err := os.ReadFile(file)
+		if err != nil || string(got) != want {
+			t.Errorf("%s has %q (%v), want %q", file, got, err, want)
+		}
 	}
 }
 
