@@ -70,13 +70,65 @@ func TestDocumentedLinks(t *testing.T) {
 	}
 }
 
-// TestDocumentedIndex fails for a page that readers cannot find from the README.
+// TestDocumentedIndex fails for a page that is more than two links away from the README.
 func TestDocumentedIndex(t *testing.T) {
 	t.Parallel()
-	_, index, _ := strings.Cut(proseOf(t, "README.md"), "\n## Documentation\n")
+	const indexPage = "docs/README.md"
+	if !strings.Contains(proseOf(t, "README.md"), "]("+indexPage+")") {
+		t.Errorf("the README does not link to %s", indexPage)
+	}
+	index := proseOf(t, indexPage)
 	for _, page := range documented.Pages(t, "..") {
-		if !strings.Contains(index, "("+page+")") {
-			t.Errorf("the README's table lacks %s", page)
+		link := "](" + strings.TrimPrefix(page, "docs/") + ")"
+		if page != indexPage && !strings.Contains(index, link) {
+			t.Errorf("%s does not list %s", indexPage, page)
+		}
+	}
+}
+
+// releasedLinks lists the pages under docs, with their anchors, that the messages, alerts and godoc
+// of past releases name. Users still run those releases, so never remove an entry.
+var releasedLinks = map[string][]string{
+	"adopting.md":      nil,
+	"brokers.md":       nil,
+	"catalogue.md":     nil,
+	"configuration.md": nil,
+	"consumers.md":     nil,
+	"failures.md":      nil,
+	"groups.md":        {"naming-a-running-program"},
+	"guarantees.md":    nil,
+	"logs.md":          nil,
+	"operations.md": {
+		"a-group-is-down",
+		"a-receiver-refuses-everything",
+		"a-subscriber-is-behind",
+		"a-subscriber-is-missing",
+		"backlog-grows",
+		"cannot-mark",
+		"dead-letters",
+		"degraded",
+		"failover",
+		"ids-above-the-sequence",
+		"locked-table",
+		"nobody-delivers",
+		"one-aggregate-is-stuck",
+		"programs-differ",
+		"putting-an-event-back",
+		"rescued-events",
+		"scheduled-events-are-overdue",
+	},
+	"performance.md": nil,
+	"roles.md":       {"erasing"},
+	"schema.md":      nil,
+}
+
+func TestDocumentedLinksOfReleases(t *testing.T) {
+	t.Parallel()
+	for name, anchors := range releasedLinks {
+		page := path.Join("docs", name)
+		followLink(t, "a past release", page, "")
+		for _, anchor := range anchors {
+			followLink(t, "a past release", page, anchor)
 		}
 	}
 }
