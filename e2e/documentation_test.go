@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // fragment is the template that wraps a Go snippet from the documentation in a complete file. It
@@ -29,6 +31,8 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/google/uuid"
@@ -58,6 +62,8 @@ var (
 
 func sendReceipt(ctx context.Context, id uuid.UUID, p Payment) error { return nil }
 
+func reportError(ctx context.Context, err error, subscriber string, eventID int64) {}
+
 func requireOperator(next http.Handler) http.Handler { return next }
 
 func _(
@@ -73,7 +79,8 @@ func _(
 `
 
 // TestDocumentedCode type-checks every Go snippet in README.md and docs/. Unused declarations are
-// allowed. TestPage in outboxtest runs the snippets of docs/testing.md.
+// allowed. A snippet may instead be an excerpt of a program in examples/, which is compiled there.
+// TestPage in outboxtest runs the snippets of docs/testing.md.
 func TestDocumentedCode(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../docs/*.md")
@@ -82,6 +89,7 @@ func TestDocumentedCode(t *testing.T) {
 	}
 	files := token.NewFileSet()
 	packages := importer.ForCompiler(files, "gc", exported(t))
+	examples := exampleSources(t)
 	pieces := 0
 	for _, page := range append(pages, "../README.md") {
 		if page == "../docs/testing.md" {
@@ -107,6 +115,9 @@ func TestDocumentedCode(t *testing.T) {
 			line += strings.Count(piece, "\n") + 2
 			rest = after
 			pieces++
+			if strings.Contains(examples, words.SingleSpaced(piece)) {
+				continue
+			}
 
 			file, err := parser.ParseFile(files, "", source, parser.SkipObjectResolution)
 			if err != nil {
@@ -125,6 +136,24 @@ func TestDocumentedCode(t *testing.T) {
 	if pieces < 10 {
 		t.Errorf("found only %d pieces of Go", pieces)
 	}
+}
+
+// exampleSources returns the Go files of the programs in examples/ as one single-spaced text.
+func exampleSources(t *testing.T) string {
+	t.Helper()
+	paths, err := filepath.Glob("../examples/*/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var sources strings.Builder
+	for _, path := range paths {
+		source, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sources.Write(source)
+	}
+	return words.SingleSpaced(sources.String())
 }
 
 // exported finds the compiled packages that the documentation may import.
