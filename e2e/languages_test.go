@@ -27,10 +27,12 @@ var (
 	}
 )
 
-// TestLanguages runs the examples of docs/languages.md, with ids that are numbers and texts.
+// TestLanguages runs the examples of docs/languages.md, and the SQL example of docs/publishing.md,
+// with ids that are numbers and texts.
 func TestLanguages(t *testing.T) {
 	t.Parallel()
 	code := documented.Code(t, "../docs/languages.md")
+	code["SQL"] = documented.Code(t, "../docs/publishing.md")["From any language"]
 	for language, heading := range headings {
 		program := code[heading][language]
 		t.Run("in "+language, func(t *testing.T) {

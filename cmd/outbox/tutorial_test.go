@@ -64,12 +64,18 @@ func TestDocumentedReadmeProgram(t *testing.T) {
 	if first < 0 {
 		t.Fatal("the README has no Go program")
 	}
-	r := newTutorialReader(t)
-	program := r.start(documented.Command(t, "go", blocks[first].Text).Path)
-	program.screen.waitFor(t, contains("send a receipt for 4200"))
-	eventually(t, r.db, 1, "SELECT count(published_at) FROM events.outbox")
-	if err := program.interrupt(); err != nil {
-		t.Errorf("after Ctrl-C: %v\n%s", err, program.screen)
+	path := documented.Command(t, "go", blocks[first].Text).Path
+	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
+		t.Run(signal.String(), func(t *testing.T) {
+			r := newTutorialReader(t)
+			program := r.start(path)
+			program.screen.waitFor(t, contains("send a receipt for 4200"))
+			eventually(t, r.db, 1, "SELECT count(published_at) FROM events.outbox")
+			err := program.stop(signal)
+			if err != nil {
+				t.Errorf("after the signal: %v\n%s", err, program.screen)
+			}
+		})
 	}
 }
 
@@ -135,7 +141,7 @@ func (r *tutorialReader) read(paragraph string) {
 	if pressed := tutorialCtrlC.FindStringSubmatch(paragraph); pressed != nil {
 		for terminal, program := range r.programs {
 			if strings.Contains(pressed[1], terminal) {
-				_ = program.interrupt() // go run can report Ctrl-C as a failure
+				_ = program.stop(syscall.SIGINT) // go run can report Ctrl-C as a failure
 				r.history += program.screen.String()
 				delete(r.programs, terminal)
 			}
@@ -312,9 +318,10 @@ type tutorialProgram struct {
 	screen *output
 }
 
-// interrupt presses Ctrl-C, and waits until the program has ended.
-func (p *tutorialProgram) interrupt() error {
-	if err := syscall.Kill(-p.cmd.Process.Pid, syscall.SIGINT); err != nil {
+// stop sends a signal, and waits until the program has ended.
+func (p *tutorialProgram) stop(signal syscall.Signal) error {
+	err := syscall.Kill(-p.cmd.Process.Pid, signal)
+	if err != nil {
 		return err
 	}
 	return p.cmd.Wait()
