@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 #
-# docker build -f deploy/Dockerfile --build-arg VERSION=v1.2.3 -t outbox:v1.2.3 .
+# docker build -f deploy/Dockerfile --build-arg VERSION="$(git describe --always)" -t outbox .
 FROM --platform=$BUILDPLATFORM golang:1.26-alpine AS build
 WORKDIR /src
 # The modules first: they change less often than the source, and are a layer of their own.
@@ -12,7 +12,8 @@ ARG TARGETARCH
 ARG VERSION
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w -X main.version=$VERSION" -o /out/outbox ./cmd/outbox
 
-# The binary is static and has the time zones in it. What it lacks is whom to trust: the certificates for https sinks and verified databases.
+# The binary is static and contains the time zones. It needs only the CA certificates, to verify
+# HTTPS sinks and the database.
 FROM scratch
 ARG VERSION
 LABEL org.opencontainers.image.title="outbox" \

@@ -79,7 +79,11 @@ func TestSystemdUnit(t *testing.T) {
 			t.Errorf("%s=%s, want %q", name, got, want)
 		}
 	}
-	for name := range settings(t, "../systemd/outbox.env") {
+	environment := settings(t, "../systemd/outbox.env")
+	if len(environment["OUTBOX_GROUP"]) != 1 {
+		t.Error("outbox.env must name one group")
+	}
+	for name := range environment {
 		if flag, ok := strings.CutPrefix(name, "OUTBOX_"); ok {
 			mustKnow(t, []string{"run", "--" + strings.ReplaceAll(strings.ToLower(flag), "_", "-")})
 		} else if !strings.HasPrefix(name, "OTEL_") {
@@ -210,6 +214,9 @@ func TestKubernetes(t *testing.T) {
 	}
 	if grace, err := time.ParseDuration(argument("--shutdown-grace")); err != nil || time.Duration(worker.Template.Spec.Grace)*time.Second < grace+afterGrace {
 		t.Errorf("terminationGracePeriodSeconds %d, --shutdown-grace %s", worker.Template.Spec.Grace, grace)
+	}
+	if argument("--group") == "" {
+		t.Error("the workers have no group")
 	}
 	port := strconv.Itoa(c.Ports[0].Port)
 	if address := argument("--admin-addr"); address != "0.0.0.0:"+port {

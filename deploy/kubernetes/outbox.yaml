@@ -1,4 +1,5 @@
-# One outbox on Kubernetes: the schema, and two workers that share the work. Replace what is in capitals, and the image.
+# One outbox on Kubernetes: the schema, and two workers that share the work. Replace the words in
+# capitals, the image, the group and the sink.
 ---
 apiVersion: v1
 kind: Secret
@@ -11,7 +12,8 @@ stringData:
   # The owner of the schema, for migrations only.
   migrate-url: postgres://billing_owner:PASSWORD@db.example.com/billing?sslmode=verify-full
 ---
-# A job cannot be changed: delete it before another version is applied. Workers that start before it has ended exit, and are started again.
+# A job cannot be changed: delete it before another version is applied. Workers that start before
+# it has ended exit, and are started again.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -33,7 +35,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: migrate
-          image: registry.example.com/outbox:v1.2.3
+          image: registry.example.com/outbox:TAG
           args: [migrate, up]
           env:
             - name: OUTBOX_DATABASE_URL
@@ -62,7 +64,8 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: outbox}
       annotations:
-        # For a Prometheus that goes by annotations. Its jobs often mix all pods: then have it take the label job from app.kubernetes.io/name.
+        # For a Prometheus that discovers pods by their annotations. If one job scrapes all pods,
+        # set the label job from app.kubernetes.io/name.
         prometheus.io/scrape: "true"
         prometheus.io/port: "9090"
         prometheus.io/path: /metrics
@@ -82,9 +85,11 @@ spec:
             matchLabels: {app.kubernetes.io/name: outbox}
       containers:
         - name: outbox
-          image: registry.example.com/outbox:v1.2.3
+          image: registry.example.com/outbox:TAG
           args:
             - run
+            # Choose the name before the first start. To add or change it, see deploy/README.md.
+            - --group=relay
             - --sink=https://example.com/events
             - --shutdown-grace=30s
             - --admin-addr=0.0.0.0:9090 # without a host, probes could not reach it
@@ -95,13 +100,14 @@ spec:
             - {name: GOMEMLIMIT, value: 512MiB} # without it, garbage doubles the peak of large events
           ports:
             - {name: admin, containerPort: 9090}
-          # The process answers. It asks nothing of the database, so that an outage there restarts nobody.
+          # /livez does not query the database, so a database outage restarts no worker.
           livenessProbe:
             httpGet: {path: /livez, port: admin}
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
-          # Owner or standby, with a database that answers. It decides how a roll-out goes on; no traffic depends on it.
+          # A worker is ready while it delivers or stands by, and the database responds. Readiness
+          # paces a rollout; no traffic depends on it.
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 5
@@ -112,8 +118,9 @@ spec:
             capabilities: {drop: [ALL]}
           resources:
             requests: {cpu: 100m, memory: 64Mi}
-            # Events of the largest size, 256 MiB of JSON, take about 800 MiB with this GOMEMLIMIT and one sink.
-            # If large events are common, raise the request too. See "Memory" in docs/limits.md.
+            # Events of the largest size, 256 MiB of JSON, take about 800 MiB with this GOMEMLIMIT
+            # and one sink. If large events are common, raise the request too.
+            # See "Memory" in docs/limits.md.
             limits: {memory: 1536Mi}
 ---
 apiVersion: policy/v1
@@ -125,7 +132,8 @@ spec:
   minAvailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: outbox}
-# With the Prometheus operator, instead of the annotations. The job is namespace/outbox then: one job, one outbox.
+# With the Prometheus operator, instead of the annotations. The job is then namespace/outbox, so
+# each group has its own job.
 # ---
 # apiVersion: monitoring.coreos.com/v1
 # kind: PodMonitor
