@@ -12,25 +12,26 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
 
-// connectionRow is a table row of docs/recipes/connections.md.
+// connectionRow is a table row of docs/connections.md.
 type connectionRow struct {
 	label   string
 	numbers [3]int
 }
 
-// connectionTable returns a section of docs/recipes/connections.md, and its rows of three numbers.
+// connectionTable returns a section of docs/connections.md, and its rows of three numbers.
 func connectionTable(t *testing.T, heading string) (section string, rows []connectionRow) {
 	t.Helper()
-	page, err := os.ReadFile("../docs/recipes/connections.md")
+	page, err := os.ReadFile("../docs/connections.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ = strings.Cut(string(page), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+	_, section, _ = strings.Cut(string(page), "\n### "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
 	for _, cells := range regexp.MustCompile(`\| (.+) \| (\d+) \| (\d+) \| (\d+) \|`).FindAllStringSubmatch(section, -1) {
 		row := connectionRow{label: cells[1]}
 		for i, cell := range cells[2:] {
@@ -50,8 +51,8 @@ func connectionTable(t *testing.T, heading string) (section string, rows []conne
 // TestDocumentedConnections starts one worker of each kind, and counts the sessions that it adds.
 func TestDocumentedConnections(t *testing.T) {
 	t.Parallel()
-	page := recipeBlocks(t, "connections.md")
-	query := strings.TrimSuffix(page["sql"][0], ";\n")
+	page := documented.Code(t, "../docs/connections.md")["Counting connections"]
+	query := strings.TrimSuffix(page["sql"], ";\n")
 	_, rows := connectionTable(t, "Connections of each process")
 	db := pgtest.Database(t)
 	var dedicated, pool int
@@ -69,9 +70,9 @@ func TestDocumentedConnections(t *testing.T) {
 			sum(count) FILTER (WHERE session = 'outbox/pool') <= %d FROM (%s) AS sessions`, pool, query),
 			fmt.Sprintf("%d | t", dedicated))
 	}
-	add(rows[0], "keeper", outbox.Config{Group: "shop"})
+	add(rows[0], "leader", outbox.Config{Group: "shop"})
 	add(rows[1], "further replica", outbox.Config{Group: "shop"})
-	waitForResult(t, db, query, page["text"][0])
+	waitForResult(t, db, query, page["text"])
 	add(rows[2], "standby", outbox.Config{Group: "shop", Setup: "the next release"})
 	// Without a pooler in between, pg_stat_activity shows each of the worker's client connections.
 	add(rows[3], "--pooled", outbox.Config{Group: "relay", Pooled: true})
