@@ -148,9 +148,9 @@ func TestDiscard(t *testing.T) {
 		}
 	})
 
-	t.Run("a copied line can be restored as docs/operations.md describes", func(t *testing.T) {
+	t.Run("a copied line can be restored as docs/recovery.md describes", func(t *testing.T) {
 		t.Parallel()
-		text, err := os.ReadFile("../docs/operations.md")
+		text, err := os.ReadFile("../docs/recovery.md")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -274,13 +274,13 @@ func TestDiscardForASubscriber(t *testing.T) {
 	}
 
 	// Restore the dead letter with the SQL from the runbook.
-	text, err := os.ReadFile("../docs/operations.md")
+	text, err := os.ReadFile("../docs/recovery.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	exec(t, db, "CREATE TABLE kept AS SELECT id, $1::jsonb AS event, now() AS kept_at FROM events.outbox WHERE id = "+fmt.Sprint(part), kept.String())
 	insert := regexp.MustCompile("(?s)INSERT INTO events.outbox_owed\n.*?;").FindString(string(text))
-	exec(t, db, strings.NewReplacer("4711", fmt.Sprint(part), "analytics", "mail").Replace(insert))
+	exec(t, db, strings.NewReplacer("4711", fmt.Sprint(part), "billing/analytics", "mail").Replace(insert))
 	want[admin.Part{Event: part, Subscriber: "mail"}] = false
 	if got := owedRows(t, db); !maps.Equal(got, want) {
 		t.Errorf("restored: %v, want %v", got, want)

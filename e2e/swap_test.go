@@ -18,19 +18,19 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// swap replaces events.outbox with a copy, as docs/operations.md describes. Triggers, settings and
+// swap replaces events.outbox with a copy, as docs/recovery.md describes. Triggers, settings and
 // references stay with the old table.
 func swap(t *testing.T, db *pgtest.DB) {
 	t.Helper()
-	text, err := os.ReadFile("../docs/operations.md")
+	text, err := os.ReadFile("../docs/recovery.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, text, _ = bytes.Cut(text, []byte("**Swapping the table**"))
+	_, text, _ = bytes.Cut(text, []byte("### Swapping the table"))
 	_, text, _ = bytes.Cut(text, []byte("```sql\n"))
 	statements, _, found := bytes.Cut(text, []byte("```"))
 	if !found {
-		t.Fatal("docs/operations.md has no SQL for it")
+		t.Fatal("docs/recovery.md has no SQL for it")
 	}
 	if _, err := db.Pool.Exec(t.Context(), string(statements)); err != nil {
 		t.Fatal(err)

@@ -51,8 +51,10 @@ func TestDocumentedDeadLetters(t *testing.T) {
 
 func TestDocumentedSupport(t *testing.T) {
 	t.Parallel()
-	const page = "docs/support.md"
-	walkThrough(t, printedSteps(t, page), map[string]func(*testing.T, *walkthrough){
+	const page = "docs/console.md"
+	steps := printedSteps(t, page)
+	delete(steps, "Console") // Its command needs a fixed port.
+	walkThrough(t, steps, map[string]func(*testing.T, *walkthrough){
 		"Answer a customer": func(t *testing.T, w *walkthrough) {
 			mail := newEndpointWithMessage(t, 500, sampleMessage)
 			startWorker(t, w.db, "--group", "billing", "--sink", "mail="+mail.url, "--sink", "receipts=discard")
@@ -78,7 +80,17 @@ func TestDocumentedRetention(t *testing.T) {
 			w.db.Exec(t, backdate)
 			w.doAndCompare("archive", printedSamples(t, page, "Delete old events")[0])
 		},
+		"Deleting rows": func(t *testing.T, w *walkthrough) {
+			analytics, _ := w.failing(422, "--group", "billing")
+			analytics.status.Store(200)
+			w.publish(2)
+			w.settled(1)
+			w.db.Exec(t, backdate)
+			w.psql(w.take("DELETE"), "WARNING", "DELETE 1")
+			eventually(t, w.db, 4711, "SELECT id FROM events.outbox")
+		},
 		"Keep an audit": func(t *testing.T, w *walkthrough) {
+			w.fill("https://example.com", newEndpoint(t, 200).url)
 			w.publish(1)
 			w.db.Exec(t, backdate)
 			w.publish(2)

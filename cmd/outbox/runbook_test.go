@@ -70,26 +70,41 @@ func TestDocumentedRunbook(t *testing.T) {
 			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox_group")
 		},
 		"A subscriber is missing": func(t *testing.T, w *walkthrough) {
-			_, worker := w.failing(500)
+			_, worker := w.failing(500, "--group", "billing")
 			w.stop(worker)
 			w.asOperator()
 			w.do("rename")
 			w.do("forget")
-			eventually(t, w.db, "reports", "SELECT string_agg(name, ' ') FROM events.outbox_subscriber")
+			eventually(t, w.db, "billing/reports", "SELECT string_agg(name, ' ') FROM events.outbox_subscriber")
+		},
+		"A subscription was misspelt": func(t *testing.T, w *walkthrough) {
+			analytics := newEndpoint(t, 200)
+			worker := w.twoSinks(analytics, "--group", "billing", "--sink-types", "analytics=InvoicePayed")
+			w.db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+				VALUES ('order', events.aggregate_id('order', 42), 'InvoicePaid', '1', now() - interval '3 hours')`)
+			w.settled(0)
+			w.stop(worker)
+			w.twoSinks(analytics, "--group", "billing", "--sink-types", "analytics=InvoicePaid")
+			w.publish(2)
+			w.settled(0)
+			analytics.gets(t, "2")
+			w.asOperator()
+			w.do("resend", "sending 1 event again")
+			analytics.gets(t, "2 1")
 		},
 		"Events wait for a new release": func(t *testing.T, w *walkthrough) {
-			worker := startWorker(t, w.db, "--sink", "analytics=discard")
-			canary := startWorker(t, w.db, "--sink", "canary=discard")
+			worker := startWorker(t, w.db, "--group", "billing", "--sink", "analytics=discard")
+			canary := startWorker(t, w.db, "--group", "billing", "--sink", "canary=discard")
 			canary.stop()
 			canary.ends(t)
 			w.stop(worker)
-			eventually(t, w.db, "canary", "SELECT string_agg(subscriber, ' ') FROM events.outbox_period")
+			eventually(t, w.db, "billing/canary", "SELECT string_agg(subscriber, ' ') FROM events.outbox_period")
 			w.asOperator()
 			w.do("forget-standby", "canary")
 			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox_period")
 		},
 		"One aggregate is stuck": func(t *testing.T, w *walkthrough) {
-			analytics, _ := w.failing(500)
+			analytics, _ := w.failing(500, "--group", "billing")
 			w.publish(2)
 			w.asOperator()
 			w.do("list", "4711", "4712")
@@ -102,7 +117,7 @@ func TestDocumentedRunbook(t *testing.T) {
 		},
 		"The service crashes at each start": drillCrashingEvent,
 		"A subscriber is behind": func(t *testing.T, w *walkthrough) {
-			analytics, _ := w.failing(500)
+			analytics, _ := w.failing(500, "--group", "billing")
 			w.asOperator()
 			w.do("list", "4711", "500")
 			analytics.status.Store(200)
@@ -117,7 +132,7 @@ func TestDocumentedRunbook(t *testing.T) {
 			analytics.gets(t, "1 1 1")
 		},
 		"A receiver refuses everything": func(t *testing.T, w *walkthrough) {
-			analytics, _ := w.failing(401)
+			analytics, _ := w.failing(401, "--group", "billing")
 			w.asOperator()
 			w.do("list", "401", "; check ")
 			analytics.status.Store(200)
@@ -127,10 +142,6 @@ func TestDocumentedRunbook(t *testing.T) {
 		"Degraded": func(t *testing.T, w *walkthrough) {
 			w.asOperator()
 			w.psql(w.take("pg_stat_activity"), w.culprit("BEGIN"))
-		},
-		"Locked table": func(t *testing.T, w *walkthrough) {
-			w.asOperator()
-			w.psql(w.take("pg_locks"), w.culprit("BEGIN; LOCK events.outbox"), "AccessExclusiveLock", "(1 row)")
 		},
 		"Dead letters": func(t *testing.T, w *walkthrough) {
 			w.publish(1)
@@ -148,68 +159,6 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.db.Exec(t, "UPDATE events.outbox_scheduled SET due_at = now() - interval '1 hour'")
 			w.asOperator()
 			w.do("list", "remind-42")
-		},
-		"Putting an event back": func(t *testing.T, w *walkthrough) {
-			load := w.take(`\copy`) + "\n"
-			whole := w.take("INSERT")
-			part := w.take("outbox_owed")
-			cut := w.take("zcat")
-			null := w.take("BEGIN")
-			const discard = "outbox dead discard 4711 --to discarded.ndjson"
-			const rows = "SELECT coalesce(jsonb_agg(o)::text, '') FROM events.outbox o"
-			putBack := func(discard, script string) {
-				t.Helper()
-				before := query[string](t, w.db, rows)
-				w.shell(discard)
-				w.psql(script, "INSERT 0 1")
-				eventually(t, w.db, before, rows)
-			}
-			w.publish(1)
-			makeDeadLetters(t, w.db, "no such invoice", 4711)
-			putBack(discard, load+whole)
-			// The file may have been saved on Windows.
-			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+whole)
-			putBack("outbox dead discard 4711", strings.Replace(whole, "FROM kept", "FROM events.outbox_discarded", 1))
-			w.db.Exec(t, "UPDATE events.outbox SET payload = 'null'")
-			putBack(discard, load+null)
-
-			w.db.Exec(t, "TRUNCATE events.outbox CASCADE; SELECT setval('events.outbox_id_seq', 4710)")
-			analytics, _ := w.failing(422)
-			w.shell(discard + ` --subscriber analytics && printf '{"id": 47' >> discarded.ndjson`)
-			w.shell(cut)
-			w.psql(strings.Replace(load, "discarded.ndjson", "whole.ndjson", 1)+part, "INSERT 0 1")
-			analytics.status.Store(200)
-			w.shell("outbox dead retry 4711")
-			analytics.gets(t, "1")
-		},
-		"Table too large": func(t *testing.T, w *walkthrough) {
-			w.publish(1)
-			w.db.Exec(t, "UPDATE events.outbox SET published_at = now() - interval '31 days'")
-			w.asOperator()
-			w.do("--dry-run", "1 event")
-			w.do("--to")
-			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox")
-			w.url = w.db.URL
-			w.psql(w.take("REINDEX"), "kB", "REINDEX")
-		},
-		"Restoring": func(t *testing.T, w *walkthrough) {
-			_, worker := w.failing(500)
-			w.stop(worker)
-			w.fill("postgres://staging-db/billing", `"$DATABASE_URL"`)
-			w.fill("billing", w.db.Name)
-			w.db.Pool.Reset() // the command refuses while others are connected
-			eventually(t, pgtest.EmptyDatabase(t), 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = $1", w.db.Name)
-			w.do("reset-copy")
-			w.settled(0)
-		},
-		"Emptying the outbox": func(t *testing.T, w *walkthrough) {
-			analytics, worker := w.failing(500)
-			w.stop(worker)
-			w.psql(w.take("TRUNCATE"))
-			analytics.status.Store(200)
-			w.publish(2)
-			w.twoSinks(analytics)
-			analytics.gets(t, "2")
 		},
 		"Ids above the sequence": func(t *testing.T, w *walkthrough) {
 			w.publish(1)
@@ -229,33 +178,38 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.shell("outbox events retry 4711")
 			analytics.gets(t, "7")
 		},
-		"Damaged schema": func(t *testing.T, w *walkthrough) {
-			w.publish(1)
-			w.db.Exec(t, "DROP INDEX events.outbox_unpublished_idx")
-			w.shell(w.take("migrate status")+" || test $? = 1", "outbox_unpublished_idx")
-			w.do("migrate up", "outbox_unpublished_idx")
-
-			w.psql(w.take("outbox_new"))
-			w.shell("outbox migrate up")
-			w.db.Exec(t, "DROP TABLE events.outbox_old")
-			w.publish(2)
-
-			w.shell(`pg_dump -Fc -f backup.dump "$DATABASE_URL"`)
-			w.db.Exec(t, "CREATE TABLE meta AS TABLE events.outbox_meta; DROP SCHEMA events CASCADE")
-			w.do("migrate up")
-			w.do("DELETE FROM")
-			w.do("pg_restore")
-			w.do("migrate up")
-			eventually(t, w.db, "1", "SELECT count(*)::text FROM meta JOIN events.outbox_meta USING (namespace)")
-			w.publish(3)
-			eventually(t, w.db, "123", "SELECT string_agg(payload ->> 'data', '' ORDER BY id) FROM events.outbox")
-
-			w.db.Exec(t, "DROP TABLE events.outbox CASCADE")
-			w.do("DROP SCHEMA")
-			w.do("migrate up")
-			w.publish(4)
-		},
 	})
+}
+
+// TestDocumentedSymptoms checks that the tables of symptoms lead to every entry of both pages.
+func TestDocumentedSymptoms(t *testing.T) {
+	t.Parallel()
+	_, runbook, _ := strings.Cut(manualPage(t, "docs/operations.md"), "\n## Find your symptom\n")
+	tables, _, _ := strings.Cut(runbook, "\n## ")
+	entries := runbook + manualPage(t, "docs/recovery.md")
+	for _, heading := range regexp.MustCompile(`(?m)^##+ (.*)$`).FindAllStringSubmatch(entries, -1) {
+		anchor := strings.ReplaceAll(strings.ToLower(heading[1]), " ", "-")
+		if !strings.Contains(tables, "#"+anchor+")") {
+			t.Errorf("no symptom leads to %q", heading[1])
+		}
+	}
+}
+
+// TestDocumentedReleasedHeadings keeps the headings that released messages and alerts name.
+func TestDocumentedReleasedHeadings(t *testing.T) {
+	t.Parallel()
+	runbook := manualPage(t, "docs/operations.md")
+	for _, heading := range []string{
+		"A group is down", "A receiver refuses everything", "A subscriber is behind",
+		"A subscriber is missing", "An unfinished restore", "Backlog grows", "Cannot mark",
+		"Dead letters", "Degraded", "Failover", "Ids above the sequence", "Locked table",
+		"Nobody delivers", "One aggregate is stuck", "Programs differ", "Putting an event back",
+		"Rescued events", "Scheduled events are overdue", "The service crashes at each start",
+	} {
+		if !strings.Contains(runbook, "## "+heading+"\n") {
+			t.Errorf("the runbook has no heading %q", heading)
+		}
+	}
 }
 
 func TestDocumentedDeployment(t *testing.T) {
@@ -291,7 +245,10 @@ func TestDocumentedFirstEvent(t *testing.T) {
 			w.db.Exec(t, "DROP SCHEMA events CASCADE")
 			w.do("migrate up")
 			w.do("psql")
-			w.leaveRunning("run").waitFor(t, contains(`"amount"`))
+			receiver := newEndpoint(t, http.StatusOK)
+			w.fill("http://localhost:8080/events", receiver.url)
+			w.leaveRunning("run")
+			receiver.taken.waitFor(t, contains(`"amount"`))
 		},
 	})
 }

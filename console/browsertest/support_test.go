@@ -88,7 +88,7 @@ func (c *complaint) waitForDeadLetters(t *testing.T, n int) {
 	})
 }
 
-// TestSupport goes from "customer 17 got no mail" to the retry, by the steps of docs/support.md.
+// TestSupport goes from "customer 17 got no mail" to the retry, by the steps of docs/console.md.
 func TestSupport(t *testing.T) {
 	displays := []display{{1280, "light"}, {1280, "dark"}, {390, "light"}, {390, "dark"}}
 	b := open(t, console.Config{DB: pgtest.Database(t).Pool})

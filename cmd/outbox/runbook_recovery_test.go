@@ -1,0 +1,110 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// TestDocumentedRecovery causes the incident of each section, follows the section, and checks the
+// effect.
+func TestDocumentedRecovery(t *testing.T) {
+	t.Parallel()
+	walkThrough(t, printedSteps(t, "docs/recovery.md"), map[string]func(*testing.T, *walkthrough){
+		"Locked table": func(t *testing.T, w *walkthrough) {
+			w.asOperator()
+			w.psql(w.take("pg_locks"), w.culprit("BEGIN; LOCK events.outbox"), "AccessExclusiveLock", "(1 row)")
+		},
+		"Table too large": func(t *testing.T, w *walkthrough) {
+			w.publish(1)
+			w.db.Exec(t, "UPDATE events.outbox SET published_at = now() - interval '31 days'")
+			w.asOperator()
+			w.do("--dry-run", "1 event")
+			w.do("--to")
+			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox")
+			w.url = w.db.URL
+			w.psql(w.take("REINDEX"), "kB", "REINDEX")
+		},
+		"Restoring": func(t *testing.T, w *walkthrough) {
+			_, worker := w.failing(500)
+			w.stop(worker)
+			w.fill("postgres://staging-db/billing", `"$DATABASE_URL"`)
+			w.fill("billing", w.db.Name)
+			w.db.Pool.Reset() // the command refuses while others are connected
+			eventually(t, pgtest.EmptyDatabase(t), 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = $1", w.db.Name)
+			w.do("reset-copy")
+			w.settled(0)
+		},
+		"Putting an event back": func(t *testing.T, w *walkthrough) {
+			load := w.take(`\copy`) + "\n"
+			whole := w.take("INSERT")
+			part := w.take("outbox_owed")
+			cut := w.take("zcat")
+			null := w.take("BEGIN")
+			const discard = "outbox dead discard 4711 --to discarded.ndjson"
+			const rows = "SELECT coalesce(jsonb_agg(o)::text, '') FROM events.outbox o"
+			putBack := func(discard, script string) {
+				t.Helper()
+				before := query[string](t, w.db, rows)
+				w.shell(discard)
+				w.psql(script, "INSERT 0 1")
+				eventually(t, w.db, before, rows)
+			}
+			w.publish(1)
+			makeDeadLetters(t, w.db, "no such invoice", 4711)
+			putBack(discard, load+whole)
+			// The file may have been saved on Windows.
+			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+whole)
+			putBack("outbox dead discard 4711", strings.Replace(whole, "FROM kept", "FROM events.outbox_discarded", 1))
+			w.db.Exec(t, "UPDATE events.outbox SET payload = 'null'")
+			putBack(discard, load+null)
+
+			w.db.Exec(t, "TRUNCATE events.outbox CASCADE; SELECT setval('events.outbox_id_seq', 4710)")
+			analytics, _ := w.failing(422, "--group", "billing")
+			w.shell(discard + ` --subscriber billing/analytics && printf '{"id": 47' >> discarded.ndjson`)
+			w.shell(cut)
+			w.psql(strings.Replace(load, "discarded.ndjson", "whole.ndjson", 1)+part, "INSERT 0 1")
+			analytics.status.Store(200)
+			w.shell("outbox dead retry 4711")
+			analytics.gets(t, "1")
+		},
+		"Emptying the outbox": func(t *testing.T, w *walkthrough) {
+			analytics, worker := w.failing(500)
+			w.stop(worker)
+			w.psql(w.take("TRUNCATE"))
+			analytics.status.Store(200)
+			w.publish(2)
+			w.twoSinks(analytics)
+			analytics.gets(t, "2")
+		},
+		"Damaged schema": func(t *testing.T, w *walkthrough) {
+			w.publish(1)
+			w.db.Exec(t, "DROP INDEX events.outbox_unpublished_idx")
+			w.shell(w.take("migrate status")+" || test $? = 1", "outbox_unpublished_idx")
+			w.do("migrate up", "outbox_unpublished_idx")
+
+			w.psql(w.take("outbox_new"))
+			w.shell("outbox migrate up")
+			w.db.Exec(t, "DROP TABLE events.outbox_old")
+			w.publish(2)
+
+			w.shell(`pg_dump -Fc -f backup.dump "$DATABASE_URL"`)
+			w.db.Exec(t, "CREATE TABLE meta AS TABLE events.outbox_meta; DROP SCHEMA events CASCADE")
+			w.do("migrate up")
+			w.do("DELETE FROM")
+			w.do("pg_restore")
+			w.do("migrate up")
+			eventually(t, w.db, "1", "SELECT count(*)::text FROM meta JOIN events.outbox_meta USING (namespace)")
+			w.publish(3)
+			eventually(t, w.db, "123", "SELECT string_agg(payload ->> 'data', '' ORDER BY id) FROM events.outbox")
+
+			w.db.Exec(t, "DROP TABLE events.outbox CASCADE")
+			w.do("DROP SCHEMA")
+			w.do("migrate up")
+			w.publish(4)
+		},
+	})
+}
