@@ -13,10 +13,10 @@ import (
 
 func TestDocumentedHTTPServer(t *testing.T) {
 	t.Parallel()
-	page := recipeBlocks(t, "http-server.md")
-	program := documented.Command(t, "go", page["go"][0])
+	page := recipeBlocks(t, "recipes/http-server.md")
+	program := buildExample(t, "http-server", page["go"]...)
 	db := pgtest.Database(t)
-	db.Exec(t, page["sql"][0])
+	db.Exec(t, documented.Read(t, "../examples/http-server/schema.sql"))
 	shop := startRecipe(t, program, "DATABASE_URL="+db.URL, "ADDR=127.0.0.1:0")
 	shop.prints("… serving on …")
 	address := regexp.MustCompile(`serving on (\S+)`).FindStringSubmatch(shop.output.String())[1]

@@ -16,14 +16,24 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// recipeBlocks returns the code blocks of a page in docs/recipes, by language and in order.
+// recipeBlocks returns the code blocks of a page in docs, by language and in order.
 func recipeBlocks(t *testing.T, page string) map[string][]string {
 	t.Helper()
 	blocks := map[string][]string{}
-	for _, block := range documented.Blocks(t, "../docs/recipes/"+page) {
+	for _, block := range documented.Blocks(t, "../docs/"+page) {
 		blocks[block.Language] = append(blocks[block.Language], block.Text)
 	}
 	return blocks
+}
+
+// buildExample builds a program of examples/, and checks that it contains a page's excerpts.
+func buildExample(t *testing.T, name string, excerpts ...string) *exec.Cmd {
+	t.Helper()
+	source := "../examples/" + name + "/main.go"
+	for _, excerpt := range excerpts {
+		documented.CheckExcerpt(t, excerpt, source)
+	}
+	return documented.Command(t, "go", documented.Read(t, source))
 }
 
 // recipeProcess is a running program of a recipe.

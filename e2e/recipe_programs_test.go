@@ -10,8 +10,7 @@ import (
 
 func TestDocumentedNeonAndSupabase(t *testing.T) {
 	t.Parallel()
-	page := recipeBlocks(t, "neon-and-supabase.md")
-	program := documented.Command(t, "go", page["go"][0])
+	program := buildExample(t, "neon")
 	for name, directURL := range map[string]func(*testing.T, *pgtest.DB) string{
 		"direct connection": func(_ *testing.T, db *pgtest.DB) string { return db.URL },
 		"session pooler": func(t *testing.T, db *pgtest.DB) string {
@@ -22,7 +21,7 @@ func TestDocumentedNeonAndSupabase(t *testing.T) {
 			db := pgtest.Database(t)
 			pooler := db.PgBouncer(t, "pool_mode = transaction")
 			shop := startRecipe(t, program, "DATABASE_URL="+pooler.URL, "DIRECT_URL="+directURL(t, db))
-			shop.prints(page["text"][0])
+			shop.prints("… receipt for order/42: 4200")
 			eventually(t, db.Pool, 1, "published_at IS NOT NULL")
 			shop.terminate()
 			shop.exitsWith(0)
@@ -32,15 +31,19 @@ func TestDocumentedNeonAndSupabase(t *testing.T) {
 		pooler := pgtest.Database(t).PgBouncer(t, "pool_mode = transaction")
 		shop := startRecipe(t, program, "DATABASE_URL="+pooler.URL, "DIRECT_URL="+pooler.URL)
 		shop.exitsWith(1)
-		shop.prints(page["text"][1])
+		refusal, found := documented.Code(t, "../docs/connections.md")["Neon and Supabase"]["text"]
+		if !found {
+			t.Fatal("the page does not show the refusal")
+		}
+		shop.prints(refusal)
 	})
 }
 
 func TestDocumentedEventVersions(t *testing.T) {
 	t.Parallel()
-	page := recipeBlocks(t, "event-versions.md")
+	page := recipeBlocks(t, "catalogue.md")
 	db := pgtest.Database(t)
-	shop := startRecipe(t, documented.Command(t, "go", page["go"][0]), "DATABASE_URL="+db.URL)
+	shop := startRecipe(t, buildExample(t, "event-versions", page["go"][0]), "DATABASE_URL="+db.URL)
 	shop.exitsWith(0)
 	shop.printsInAnyOrder(page["text"][0])
 	waitForResult(t, db, page["sql"][0], page["text"][1])
@@ -54,14 +57,16 @@ func TestDocumentedEventVersions(t *testing.T) {
 
 func TestDocumentedTenantsInOneDatabase(t *testing.T) {
 	t.Parallel()
-	page := recipeBlocks(t, "tenants.md")
+	page := recipeBlocks(t, "recipes/tenants.md")
 	db := pgtest.Database(t)
 	role, asRole := db.AsWorker(t)
-	db.Exec(t, page["sql"][0])
+	const schema = "../examples/tenants/schema.sql"
+	documented.CheckExcerpt(t, page["sql"][0], schema)
+	db.Exec(t, documented.Read(t, schema))
 	db.Exec(t, "ALTER TABLE ledger OWNER TO "+role)
 	// Without row-level security, this row would be part of both balances.
 	db.Exec(t, "INSERT INTO ledger VALUES ('initech', 1000)")
-	billing := startRecipe(t, documented.Command(t, "go", page["go"][0]), "DATABASE_URL="+asRole.URL)
+	billing := startRecipe(t, buildExample(t, "tenants", page["go"]...), "DATABASE_URL="+asRole.URL)
 	billing.exitsWith(0)
 	billing.printsInAnyOrder(page["text"][0])
 	waitForResult(t, db, "SELECT count(*) FROM ledger", "3")
@@ -69,10 +74,10 @@ func TestDocumentedTenantsInOneDatabase(t *testing.T) {
 
 func TestDocumentedDatabasePerTenant(t *testing.T) {
 	t.Parallel()
-	page := recipeBlocks(t, "tenants.md")
+	page := recipeBlocks(t, "recipes/tenants.md")
 	acme := pgtest.Database(t)
 	globex := pgtest.Database(t)
-	program := documented.Command(t, "go", page["go"][1])
+	program := buildExample(t, "shards")
 	program.Args = append(program.Args, "acme="+acme.URL, "globex="+globex.URL, "gone="+acme.URL+"&dbname=no_such_tenant")
 	billing := startRecipe(t, program)
 	billing.prints("… worker failed tenant=gone …")

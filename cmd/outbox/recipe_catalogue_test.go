@@ -3,34 +3,45 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/documented"
 )
 
-// TestDocumentedCatalogueCheck follows the part of the recipe for event versions that needs the
-// binary. Package e2e runs the recipe's program.
+// TestDocumentedCatalogueCheck creates the catalogue of docs/catalogue.md, and checks the page's
+// two changes against it. Package e2e runs the page's program.
 func TestDocumentedCatalogueCheck(t *testing.T) {
 	t.Parallel()
-	const page = "../../docs/recipes/event-versions.md"
-	var blocks []string
+	const page = "../../docs/catalogue.md"
+	blocks := map[string][]string{}
 	for _, block := range documented.Blocks(t, page) {
-		if block.Heading == "Catch breaking changes in CI" {
-			blocks = append(blocks, block.Text)
+		blocks[block.Language] = append(blocks[block.Language], block.Text)
+	}
+	blockWith := func(language, part string) string {
+		i := slices.IndexFunc(blocks[language], contains(part))
+		if i < 0 {
+			t.Fatalf("the page has no block with %q", part)
 		}
+		return blocks[language][i]
 	}
-	if len(blocks) != 4 {
-		t.Fatalf("the section has %d blocks, want a test, two lists of commands and an output", len(blocks))
-	}
+	test := blockWith("go", "catalogue.Test(")
+	update := blockWith("", "OUTBOX_UPDATE=1")
+	const check = "outbox catalogue --check - events.json < before.json"
 
 	r := newTutorialReader(t)
 	r.terminal = "1"
 	r.enter("go mod init example.com/shop")
-	r.write("main.go", documented.Code(t, page)["The program"]["go"])
-	r.write("catalogue_test.go", blocks[0])
-	r.enter(blocks[1])
-	r.write("catalogue_test.go", strings.Replace(blocks[0], "OrderPlacedV1", "OrderPlaced", 1))
-	r.enter(blocks[2])
-	r.expect(blocks[3])
+	r.write("catalogue_test.go", test)
+	r.enter(update + "cp events.json before.json")
+
+	r.write("catalogue_test.go", strings.Replace(test, "Euros int", "Euros string", 1))
+	r.enter(update + check + "; test $? = 1")
+	r.expect(blockWith("text", "would break subscribers"))
+
+	version1 := test[strings.Index(test, "type Order"):strings.Index(test, "func Test")]
+	r.write("catalogue_test.go", strings.Replace(test, version1, blockWith("go", "LiftFrom"), 1))
+	r.enter(update + check)
+	r.expect(blockWith("text", "deploy its subscribers"))
 }

@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -34,7 +35,7 @@ func main() {
 
 // runOnTemporaryServer is the only part that you cannot copy. Call run with your database's URL.
 func runOnTemporaryServer() error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	server, err := temppg.Start(ctx, temppg.Options{RemoveDownload: true, Progress: func(step string) { fmt.Println(step) }})
 	if err != nil {

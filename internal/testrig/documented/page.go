@@ -3,6 +3,7 @@ package documented
 import (
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,20 +31,19 @@ type Block struct {
 	Text     string
 }
 
-var fenced = regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```")
+// headingOrBlock matches both at once, so that a line within a block is never taken for a heading.
+var headingOrBlock = regexp.MustCompile("(?m)^##? (.+)|^```(\\w*)\n((?s:.*?)\n)```")
 
 // Blocks returns the code blocks of a Markdown page, in order. It ignores indented blocks.
 func Blocks(t *testing.T, page string) (blocks []Block) {
 	t.Helper()
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for section := range strings.SplitSeq(strings.TrimPrefix(string(text), "# "), "\n## ") {
-		heading, body, _ := strings.Cut(section, "\n")
-		for _, found := range fenced.FindAllStringSubmatch(body, -1) {
-			blocks = append(blocks, Block{Heading: heading, Language: found[1], Text: found[2]})
+	var heading string
+	for _, found := range headingOrBlock.FindAllStringSubmatch(Read(t, page), -1) {
+		if found[1] != "" {
+			heading = found[1]
+			continue
 		}
+		blocks = append(blocks, Block{Heading: heading, Language: found[2], Text: found[3]})
 	}
 	return blocks
 }
@@ -59,6 +59,32 @@ func Code(t *testing.T, page string) map[string]map[string]string {
 		code[block.Heading][block.Language] = block.Text
 	}
 	return code
+}
+
+// CheckExcerpt fails the test unless excerpt is part of a file that matches the glob pattern,
+// regardless of indentation.
+func CheckExcerpt(t *testing.T, excerpt, pattern string) {
+	t.Helper()
+	files, err := filepath.Glob(pattern)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		if strings.Contains(words.SingleSpaced(Read(t, file)), words.SingleSpaced(excerpt)) {
+			return
+		}
+	}
+	t.Errorf("this excerpt is not part of %s:\n%s", pattern, excerpt)
+}
+
+// Read returns the text of a page or an example.
+func Read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }
 
 // varying matches the parts of an output that differ between runs: UUIDs, dates, times of day and

@@ -1,4 +1,4 @@
-module github.com/outbox/outbox/e2e/ormtest
+module github.com/outbox/outbox/examples/orms
 
 go 1.26.0
 
@@ -6,6 +6,7 @@ replace github.com/outbox/outbox => ../..
 
 require (
 	entgo.io/ent v0.14.6
+	github.com/jackc/pgx/v5 v5.12.0
 	github.com/outbox/outbox v0.0.0
 	github.com/uptrace/bun v1.3.0
 	github.com/uptrace/bun/dialect/pgdialect v1.3.0
@@ -33,7 +34,6 @@ require (
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/pgx/v5 v5.12.0 // indirect
 	github.com/jackc/pgxlisten v0.0.0-20250802141604-12b92425684c // indirect
 	github.com/jackc/puddle/v2 v2.2.3 // indirect
 	github.com/jinzhu/inflection v1.0.0 // indirect

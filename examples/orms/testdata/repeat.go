@@ -8,7 +8,7 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// newRepeatingWorker replaces outbox.NewWorker in a recipe. Its worker calls each handler three
+// newRepeatingWorker replaces outbox.NewWorker in a program. Its worker calls each handler three
 // times. The test's trigger fails the first call, the second succeeds, and the third is a
 // duplicate.
 func newRepeatingWorker(cfg outbox.Config) (*outbox.Worker, error) {

@@ -1,0 +1,84 @@
+//go:build ent
+
+// This program publishes an event with ent, and handles the event exactly once.
+//
+// The build tag lets the rest of the module compile before ent's client is generated.
+package main
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+
+	"entgo.io/ent/dialect"
+	entsql "entgo.io/ent/dialect/sql"
+	_ "github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/examples/orms/ent/ent"
+	"github.com/outbox/outbox/examples/orms/internal/shop"
+)
+
+func main() { shop.Main(run) }
+
+func run(ctx context.Context, databaseURL string) error {
+	sqlDB, err := sql.Open("pgx", databaseURL)
+	if err != nil {
+		return err
+	}
+	defer sqlDB.Close()
+	sqlDB.SetMaxOpenConns(10)
+	client := ent.NewClient(ent.Driver(entsql.OpenDB(dialect.Postgres, sqlDB)))
+	return shop.Run(ctx, databaseURL, service{client})
+}
+
+type service struct{ client *ent.Client }
+
+func (s service) PlaceOrder(ctx context.Context, total int64) error {
+	return withTx(ctx, s.client, func(tx *ent.Tx, sqlTx *sql.Tx) error {
+		order, err := tx.Order.Create().SetTotal(total).Save(ctx)
+		if err != nil {
+			return err
+		}
+		_, err = outbox.PublishSQL(ctx, sqlTx, shop.OrderPlaced(int64(order.ID), total))
+		if err != nil {
+			return err
+		}
+		return shop.CheckCredit(total)
+	})
+}
+
+func (s service) Subscribe(worker *outbox.Worker) error {
+	return worker.Subscribe("OrderPlaced", "invoices", outbox.Typed(s.createInvoice),
+		outbox.Transactional(), outbox.WithConcurrency(5))
+}
+
+func (s service) createInvoice(ctx context.Context, _ *outbox.Event, order shop.Order) error {
+	err := withTx(ctx, s.client, func(tx *ent.Tx, sqlTx *sql.Tx) error {
+		if err := outbox.CompleteSQL(ctx, sqlTx); err != nil {
+			return err
+		}
+		return tx.Invoice.Create().SetOrderID(order.ID).Exec(ctx)
+	})
+	if errors.Is(err, outbox.ErrAlreadyDelivered) {
+		return nil // An earlier call created the invoice.
+	}
+	return err
+}
+
+// withTx runs fn in a transaction, and commits unless fn fails.
+func withTx(ctx context.Context, client *ent.Client, fn func(*ent.Tx, *sql.Tx) error) error {
+	tx, err := client.Tx(ctx)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback() // After a commit, there is nothing to roll back.
+	sqlTx, err := tx.SQLTx()
+	if err != nil {
+		return err
+	}
+	if err := fn(tx, sqlTx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
