@@ -118,7 +118,7 @@ func TestReceivers(t *testing.T) {
 				t.Errorf("the receiver handled %q", got)
 			}
 
-			if language == "ruby" { // docs/receivers.md says that it expects JSON
+			if language == "ruby" { // docs/webhooks.md says that it expects JSON
 				return
 			}
 			w := newWebhook(t, WebhookConfig{URL: "http://" + address + "/events", Secrets: []string{newSecret}})
