@@ -1,4 +1,4 @@
-//go:build ent
+//go:build entclient
 
 // This program publishes an event with ent, and handles the event exactly once.
 //

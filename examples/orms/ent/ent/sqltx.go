@@ -1,4 +1,4 @@
-//go:build ent
+//go:build entclient
 
 package ent
 
