@@ -21,20 +21,48 @@ PARALLEL ?= $(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n < 4 ? 4 : n)))
 TEST     = go test -vet=off -parallel $(PARALLEL)
 # The same, but it ends by naming the tests that were skipped.
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
+# Only the race detector needs a C compiler.
+export CGO_ENABLED ?= 0
+
+# `make test` runs all tests of CORE, and the SAMPLE of the END_TO_END packages. `make test/rest` is
+# defined as the complement, so a new package or test needs no entry here.
+CORE       = . ./dispatch ./event ./listener ./migrations ./poller/... ./sink ./internal/schema ./internal/worker/...
+END_TO_END = ./cmd/outbox ./e2e
+SAMPLE     = ^Test(Worker|GroupThatIsDown|SubscribersMakeTheirOwnProgress|Complete|RunTo.*|PublishOne|Documented(Tutorial|ReadmeProgram|FirstEvent))$$
+OTHERS     = $(filter-out $(shell go list $(CORE) $(END_TO_END)),$(shell go list work))
 
 .DEFAULT_GOAL := help
-.PHONY: help demo picture test test/quick test/race test/matrix test/peers test/tools test/migrators test/orms test/frameworks test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/debezium bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo picture test test/rest test/all test/quick test/race test/matrix test/peers test/tools test/migrators test/orms test/frameworks test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/kafka test/debezium test/deploy test/deploys test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/debezium bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: ## watch events travel from a transaction to a handler, or through a broker (FOR=10s VIA=nats)
-	@go run ./cmd/outbox demo --for $(FOR) $(if $(VIA),--via $(VIA))
+	@echo "Building the demo. The first build downloads and compiles its dependencies, which can take minutes ..."
+ifdef VIA
+	@go run ./cmd/outbox demo --for $(FOR) --via $(VIA)
+else
+	@GOWORK=off GOGC=400 go build -buildvcs=false -o bin/demo ./internal/demo/standalone
+	@bin/demo --for $(FOR)
+endif
 
 picture: ## take docs/console.png from the demo, with Chromium, in five minutes
 	tools/console-picture.sh
 
-test: bin/testreport ## run all tests on a temporary PostgreSQL, and name those that were skipped
+test: bin/testreport ## test the library, the engine, the schema and delivery by the binary, on a temporary PostgreSQL
+	@echo "== The library, the engine and the schema"
+	@$(REPORT) -timeout 20m $(CORE)
+	@echo "== From publish to a handler, and through the binary to a sink"
+	@$(REPORT) -timeout 20m -run '$(SAMPLE)' $(END_TO_END)
+	@echo
+	@echo "Passed. 'make test/all' adds the other commands and end-to-end scenarios, admin, the console,"
+	@echo "brokers, the inbox, query plans, chaos, the manual's examples, and the test and benchmark tools."
+
+test/rest: bin/testreport ## run the tests that `make test` leaves out
+	@$(REPORT) -timeout 20m -skip '$(SAMPLE)' $(END_TO_END)
+	@$(REPORT) -timeout 20m $(OTHERS)
+
+test/all: bin/testreport ## run both, and name the tests that were skipped for a missing program (PACKAGES=./poller)
 	$(REPORT) -timeout 20m $(PACKAGES)
 
 # These packages need no program except PostgreSQL. Property tests try 10 cases instead of 100.
@@ -45,6 +73,7 @@ test/quick: bin/testreport ## test publishing and the delivery engine, in under 
 # `go run` would replace the exit code. Go knows whether the program is up to date.
 .PHONY: bin/testreport
 bin/testreport:
+	@echo "Building the tests. The first build downloads and compiles their dependencies, which can take minutes ..."
 	@go build -buildvcs=false -o $@ ./internal/testrig/testreport
 
 # Only the detector needs cgo, and not the programs that tests build. By default, each process with
@@ -71,8 +100,8 @@ test/migrators: ## follow docs/schema.md with Alembic, Django, Flyway and Liquib
 	cd migrations/tooltest && GOWORK=off $(TEST) -run TestManual -count=1 -timeout 10m ./...
 
 # The pages lie outside the module, where Go's test cache sees no change.
-test/orms: ## run the programs of docs/recipes with sqlc, GORM, Bun and ent, in a module of its own
-	cd e2e/ormtest && GOWORK=off $(TEST) -count=1 -timeout 10m ./...
+test/orms: ## run the examples for sqlc, GORM, Bun and ent, in a module of its own
+	cd examples/orms && GOWORK=off $(TEST) -count=1 -timeout 10m ./...
 
 test/frameworks: ## run the calls of docs/languages.md with Django, SQLAlchemy, asyncpg, Spring, Hibernate and Rails
 	$(TEST) -count=1 -timeout 5m ./e2e -run '^TestFrameworks' -args -frameworks
@@ -177,7 +206,7 @@ lint: ## vet, staticcheck, gofumpt, and one effect per statement
 	cd bench/peers && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
 	cd deploy/check && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
 	cd migrations/tooltest && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
-	cd e2e/ormtest && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
+	cd examples/orms && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
 	cd tools/compat && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../go.mod staticcheck ./...
 	cd tools && export GOWORK=off CGO_ENABLED=0 && go vet ./effects && go tool staticcheck ./effects && go test ./effects
 	GOWORK=off go -C tools run ./effects ..
@@ -197,9 +226,9 @@ generate: ## write what is generated: db/eventsdb, the list of the schema's obje
 	go run ./cmd/outbox migrate sql --format goose > examples/adopting/db/migrations/00003_outbox.sql
 	$(TOOL) sqlc generate -f examples/adopting/sqlc.yaml
 
+# Tests check the other generated files.
 generate/check: ## fail if the generated files are not up to date
 	$(TOOL) sqlc diff
-	go test ./migrations -run '^TestObjects$$' -count=1
 	go run ./cmd/outbox migrate sql --format goose | diff examples/adopting/db/migrations/00003_outbox.sql -
 	$(TOOL) sqlc diff -f examples/adopting/sqlc.yaml
 
@@ -212,8 +241,8 @@ build: ## build bin/outbox
 build/checks: # fills the build cache for the last steps of .ci/run
 	$(TOOL) -n sqlc > /dev/null
 	for module in bench/peers deploy/check migrations/tooltest tools/compat; do GOWORK=off go -C $$module list -export -test ./... > /dev/null || exit 1; done
-	GOWORK=off go -C e2e/ormtest list -export -test -tags recipes ./... > /dev/null
-	GOWORK=off go -C e2e/ormtest tool -n ent > /dev/null
+	GOWORK=off go -C examples/orms list -export -test -tags recipes ./... > /dev/null
+	GOWORK=off go -C examples/orms tool -n ent > /dev/null
 
 release: ## commit and tag a release of all modules, and push nothing (VERSION=v1.2.3)
 	tools/release.sh '$(VERSION)'

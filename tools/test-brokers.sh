@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tests of sink/brokertest on the versions of the brokers that docs/brokers.md lists, or on
+# Runs the tests of sink/brokertest on the versions of the brokers that docs/limits.md lists, or on
 # those in the arguments, such as redis-server=8.8.0.
 #
 # NATS is built from its Go module, and Kafka comes from Maven Central. The others come from

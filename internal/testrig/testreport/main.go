@@ -1,4 +1,5 @@
-// Command testreport runs `go test`, prints its results, and then lists the skipped tests.
+// Command testreport runs `go test`, prints its progress and results, and then lists the skipped
+// tests.
 //
 // Plain `go test` reports a package as "ok" even if a missing program made it skip most tests. Only
 // its verbose output has the skips, so testreport reads that as JSON and leaves out the rest.
@@ -44,8 +45,11 @@ func run(args []string, stdout, stderr io.Writer) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	r := newReport(stdout)
+	r := newReport(stdout, os.Stderr)
+	done := make(chan struct{})
+	go r.showProgress(done)
 	readErr := r.read(events)
+	close(done)
 	waitErr := cmd.Wait()
 	r.finish(waitErr == nil)
 	return errors.Join(waitErr, readErr)

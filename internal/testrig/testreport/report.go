@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // module is left out of the package names in the summary.
@@ -26,17 +27,22 @@ type event struct {
 
 // report prints each package when it ends, as `go test` does without -v, and collects the skips.
 type report struct {
-	out     io.Writer
+	out      io.Writer
+	progress io.Writer
+
+	mu      sync.Mutex                     // guards passed and running
+	passed  int                            // the number of tests, without subtests
 	running map[string]*transcript         // by package
 	skipped map[string]map[string][]string // the names of tests, by reason and package
 	failed  []string                       // the names of failed packages
 }
 
-func newReport(out io.Writer) *report {
+func newReport(out, progress io.Writer) *report {
 	return &report{
-		out:     out,
-		running: make(map[string]*transcript),
-		skipped: make(map[string]map[string][]string),
+		out:      out,
+		progress: progress,
+		running:  make(map[string]*transcript),
+		skipped:  make(map[string]map[string][]string),
 	}
 }
 
@@ -61,6 +67,8 @@ func (r *report) read(events io.Reader) error {
 }
 
 func (r *report) handle(e event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if e.Package == "" { // the compiler's events have no package
 		fmt.Fprint(r.out, e.Output)
 		return
@@ -76,7 +84,12 @@ func (r *report) handle(e event) {
 	case e.Action == "skip" && e.Test != "":
 		r.addSkip(e.Package, e.Test, t.reasons[e.Test])
 	case e.Test != "":
-	case e.Action == "pass", e.Action == "skip":
+		if e.Action == "pass" && !strings.Contains(e.Test, "/") {
+			r.passed++
+		}
+	case e.Action == "skip": // The package has no tests.
+		delete(r.running, e.Package)
+	case e.Action == "pass":
 		fmt.Fprint(r.out, t.lastLine())
 		delete(r.running, e.Package)
 	case e.Action == "fail":
