@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -89,9 +90,18 @@ type output struct {
 	mu      sync.Mutex
 	text    bytes.Buffer
 	written chan struct{} // holds a token after a write
+	ended   chan struct{} // closed when the command has ended
 }
 
-func newOutput() *output { return &output{written: make(chan struct{}, 1)} }
+func newOutput() *output {
+	return &output{written: make(chan struct{}, 1), ended: make(chan struct{})}
+}
+
+// ReadFrom copies the whole output of a process. os/exec calls it, through io.Copy.
+func (o *output) ReadFrom(pipe io.Reader) (int64, error) {
+	defer close(o.ended)
+	return io.Copy(struct{ io.Writer }{o}, pipe) // The struct hides this method.
+}
 
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
@@ -110,18 +120,35 @@ func (o *output) String() string {
 	return o.text.String()
 }
 
-// waitFor waits until enough was written, and returns it.
+// waitFor waits until enough was written, and returns it. It fails if the command ends first.
 func (o *output) waitFor(t *testing.T, enough func(text string) bool) string {
 	t.Helper()
+	text, err := o.wait(enough)
+	if err != nil {
+		t.Fatalf("%v; so far: %s", err, text)
+	}
+	return text
+}
+
+var errCommandEnded = errors.New("the command has ended without the expected output")
+
+func (o *output) wait(enough func(text string) bool) (string, error) {
 	deadline := time.After(testTimeout)
+	var failure error
 	for {
-		if text := o.String(); enough(text) {
-			return text
+		text := o.String()
+		if enough(text) {
+			return text, nil
+		}
+		if failure != nil {
+			return text, failure
 		}
 		select {
 		case <-o.written:
+		case <-o.ended:
+			failure = errCommandEnded
 		case <-deadline:
-			t.Fatalf("not written in time; so far: %s", o.String())
+			failure = errors.New("not written in time")
 		}
 	}
 }
@@ -150,6 +177,8 @@ func start(t *testing.T, db *pgtest.DB, stdin io.Reader, args ...string) *runnin
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		defer close(r.stdout.ended)
+		defer close(r.stderr.ended)
 		r.code <- runCommandLine(ctx, args, []string{"DATABASE_URL=" + db.URL, "OUTBOX_CONNECT_TIMEOUT=2m"}, stdin, r.stdout, r.stderr)
 	}()
 	t.Cleanup(func() {

@@ -53,6 +53,23 @@ func send(t *testing.T, cmd *exec.Cmd, signal os.Signal) {
 	}
 }
 
+func TestWaitEndsWithItsCommand(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	cmd := process(t, nil, "run", "--nonsense")
+	for name, out := range map[string]*output{
+		"in this process":    start(t, db, nil, "run", "--nonsense").stderr,
+		"in another process": begin(t, cmd),
+		"on a terminal":      startOnTerminal(t, db, 80, nil, "run", "--nonsense").stdout,
+	} {
+		text, err := out.wait(contains(`"ready"`))
+		if !errors.Is(err, errCommandEnded) || !strings.Contains(text, "--nonsense") {
+			t.Errorf("%s: %v after %q", name, err, text)
+		}
+	}
+	exitCode(t, cmd)
+}
+
 func TestSignals(t *testing.T) {
 	t.Parallel()
 	// hanging answers no request before the test is over.

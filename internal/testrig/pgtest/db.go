@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,8 +20,23 @@ import (
 // closeTimeout is how long closing a connection may take.
 const closeTimeout = 5 * time.Second
 
-// DB is a test's own database.
+// DB is a test's own database. Its URL always has a query, so a test can append "&name=value".
 type DB struct{ *testdb.DB }
+
+// newDB adds libpq's default sslmode to a URL without one, because other drivers have other
+// defaults.
+func newDB(t testing.TB, db *testdb.DB) *DB {
+	t.Helper()
+	u, err := url.Parse(db.URL)
+	if err != nil {
+		t.Fatalf("pgtest: %v", err)
+	}
+	if !u.Query().Has("sslmode") {
+		u.RawQuery = strings.TrimPrefix(u.RawQuery+"&sslmode=prefer", "&")
+	}
+	db.URL = u.String()
+	return &DB{db}
+}
 
 // Connect opens a dedicated connection, which is closed when the test ends.
 func (d *DB) Connect(t testing.TB) *pgx.Conn {

@@ -62,13 +62,13 @@ func shared(t testing.TB) *testdb.Server {
 // of foreign.sql. It is dropped when the test ends.
 func Database(t testing.TB) *DB {
 	t.Helper()
-	return &DB{shared(t).New(t, mimicProduction)}
+	return newDB(t, shared(t).New(t, mimicProduction))
 }
 
 // EmptyDatabase returns a new database without anything in it. It is dropped when the test ends.
 func EmptyDatabase(t testing.TB) *DB {
 	t.Helper()
-	return &DB{shared(t).Empty(t)}
+	return newDB(t, shared(t).Empty(t))
 }
 
 // Cluster starts a private server for a test that needs to stop, restart or configure it. The
@@ -122,7 +122,7 @@ func DatabaseOn(t testing.TB, server *temppg.Server) *DB {
 	if err != nil {
 		t.Fatalf("pgtest: %v", err)
 	}
-	return &DB{s.New(t, mimicProduction)}
+	return newDB(t, s.New(t, mimicProduction))
 }
 
 // Run starts a worker and waits until it is ready. The worker stops when the test ends.

@@ -144,6 +144,7 @@ func TestChild(t *testing.T) {
 	case "pass":
 		db := pgtest.Database(t)
 		run(t, db, insertEvent)
+		db.At(db.URL + "&application_name=child").Connect(t)
 		t.Log(db.URL)
 	case "fail":
 		t.Error(pgtest.EmptyDatabase(t).URL)
@@ -245,6 +246,17 @@ func TestGivenServer(t *testing.T) {
 		}
 		if after := databases(); after != before {
 			t.Errorf("databases before: %s, after: %s", before, after)
+		}
+	})
+	t.Run("needs no query", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.DatabaseOn(t, pgtest.Cluster(t))
+		server := "postgres://postgres@" + db.Proxy(t).Addr()
+		for _, rest := range []string{"", "/", "/postgres", "/postgres?", "/postgres?connect_timeout=60", "?dbname=postgres"} {
+			out, code := runChild(t, "pass", "OUTBOX_TEST_DATABASE_URL="+server+rest)
+			if code != 0 {
+				t.Errorf("%q: exit code %d:\n%s", rest, code, out)
+			}
 		}
 	})
 	t.Run("must be a URL", func(t *testing.T) {
