@@ -196,10 +196,14 @@ func (d *Definition[T]) withLifts(h Handler) Handler {
 		l := d.lifts[i]
 		versions[l.version] = l.handler(versions[l.version+1])
 	}
+	supported := fmt.Sprintf("version %d", newest)
+	if len(d.lifts) > 0 {
+		supported = fmt.Sprintf("versions %d to %d", newest-len(d.lifts), newest)
+	}
 	return HandlerFunc(func(ctx context.Context, e *Event) error {
 		next := versions[max(1, e.Version)] // Version is 0 if the payload is not an envelope.
 		if next == nil {
-			return fmt.Errorf("%w: %s has version %d, and this program knows %d to %d", ErrDecode, e.Type, e.Version, newest-len(d.lifts), newest)
+			return fmt.Errorf("%w: %s has version %d, but this program supports only %s", ErrDecode, e.Type, e.Version, supported)
 		}
 		return next.Handle(ctx, e)
 	})

@@ -2,15 +2,18 @@ package outbox
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -79,11 +82,57 @@ func TestDefinition(t *testing.T) {
 	}
 }
 
+// Each event fails once after its write. Only the write of the second attempt may remain.
+func TestDefinitionSubscribeSQLTx(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, "CREATE TABLE ledger (n serial, entry text)")
+	ledger := stdlib.OpenDBFromPool(db.Pool)
+	t.Cleanup(func() { _ = ledger.Close() })
+
+	worker, err := NewWorker(Config{DatabaseURL: db.URL, Group: "billing", Retry: Ladder(time.Hour)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	book := func(ctx context.Context, tx *sql.Tx, e *Event, data total3) error {
+		_, err := tx.ExecContext(ctx, "INSERT INTO ledger (entry) VALUES ($1)", fmt.Sprint(e.Attempt, data))
+		if err == nil && e.Attempt == 1 {
+			return errors.New("failed after the write")
+		}
+		return err
+	}
+	err = placed3.SubscribeSQLTx(worker, "ledger", ledger, book, WithRetry(Ladder(time.Millisecond)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pgtest.Run(t, worker)
+
+	err = pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
+		_, err := PublishBatch(t.Context(), tx, []Message{
+			placed1.Message(7, total1{4200}),
+			Define[total3]("OrderRefunded", "order").Message(7, total3{"1.00", "EUR"}),
+			placed3.Message(7, total3{"44.00", "SEK"}),
+		})
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pgtest.Eventually(t, func() error {
+		var got string
+		err := ledger.QueryRow("SELECT string_agg(entry, ', ' ORDER BY n) FROM ledger").Scan(&got)
+		if err == nil && got != "2 {42.00 EUR}, 2 {44.00 SEK}" {
+			return fmt.Errorf("the ledger has %s", got)
+		}
+		return err
+	})
+}
+
 // An event of a version that this build cannot decode waits for a build that can.
 func TestDefinitionOfAnotherVersion(t *testing.T) {
 	t.Parallel()
 	handler := later3.withLifts(HandlerFunc(func(context.Context, *Event) error { return nil }))
-	for version, says := range map[int]string{0: "has version 0", 1: "this program knows 2 to 3", 2: "", 3: "", 4: "has version 4"} {
+	for version, says := range map[int]string{0: "has version 0", 1: "this program supports only versions 2 to 3", 2: "", 3: "", 4: "has version 4"} {
 		err := handler.Handle(t.Context(), &Event{Type: "OrderPlaced", Version: version, Data: []byte(`{"Amount": "1", "Net": "1"}`)})
 		if says == "" && err != nil || says != "" && (!errors.Is(err, ErrDecode) || !strings.Contains(err.Error(), says)) {
 			t.Errorf("version %d: %v", version, err)

@@ -197,6 +197,9 @@ func AddBehind(ctx context.Context, db DB, events []Event) (err error) {
 	}
 
 	current, err := Read(ctx, db, slices.Collect(maps.Keys(byID)))
+	if err != nil {
+		return err
+	}
 	for _, fresh := range current {
 		e := byID[fresh.ID]
 		for _, l := range fresh.LackedBy {
@@ -209,5 +212,5 @@ func AddBehind(ctx context.Context, db DB, events []Event) (err error) {
 			e.State = fresh.State
 		}
 	}
-	return err
+	return nil
 }
