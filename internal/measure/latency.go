@@ -169,21 +169,30 @@ func (l latency) newArm(ctx context.Context, t *trial, mode migrations.NotifyMod
 
 // oneByOne publishes single events to each arm in turn, and measures from commit to handler.
 func oneByOne(ctx context.Context, budget time.Duration, arms ...*latencyArm) error {
+	for range warmUp {
+		if err := publishToEach(ctx, arms); err != nil {
+			return err
+		}
+	}
+	for _, a := range arms {
+		a.reset()
+	}
 	began := time.Now()
-	for n := 0; n <= warmUp || time.Since(began) < budget; n++ {
-		if n == warmUp {
-			began = time.Now()
+	for {
+		err := publishToEach(ctx, arms)
+		if err != nil || time.Since(began) >= budget {
+			return err
 		}
-		for _, a := range arms {
-			if n == warmUp {
-				a.reset()
-			}
-			if err := a.publishAndWait(ctx); err != nil {
-				return err
-			}
-			// Jitter keeps the events from synchronizing with one of the worker's timers.
-			precise.Sleep(time.Millisecond + rand.N(2*time.Millisecond))
+	}
+}
+
+func publishToEach(ctx context.Context, arms []*latencyArm) error {
+	for _, a := range arms {
+		if err := a.publishAndWait(ctx); err != nil {
+			return err
 		}
+		// Jitter keeps the events from synchronizing with one of the worker's timers.
+		precise.Sleep(time.Millisecond + rand.N(2*time.Millisecond))
 	}
 	return nil
 }
@@ -205,21 +214,27 @@ func (a *latencyArm) publishAndWait(ctx context.Context) error {
 	return a.settled(ctx)
 }
 
-// steady publishes at l.rate, to each arm in turn. The first slice of each arm is a warm-up.
+// steady publishes at l.rate to the two arms in turn: first for a warm-up, and then in several
+// measured rounds. The arms share the budget equally.
 func (l latency) steady(ctx context.Context, budget time.Duration, arms ...*latencyArm) error {
-	const slices = 3
-	length := budget / 10
-	for slice := range 1 + slices {
-		dues := schedule(l.rate, length, uint64(slice))
+	const rounds = 3
+	perArm := budget / 2
+	warmUpTime := perArm / 5
+	roundTime := (perArm - warmUpTime) / rounds
+
+	for _, a := range arms {
+		if err := a.publishBySchedule(ctx, schedule(l.rate, warmUpTime, 0)); err != nil {
+			return err
+		}
+		a.reset()
+	}
+	for round := range uint64(rounds) {
+		dues := schedule(l.rate, roundTime, 1+round)
 		for _, a := range arms {
-			if slice == 1 {
-				a.reset()
-			}
 			if err := a.publishBySchedule(ctx, dues); err != nil {
 				return err
 			}
 		}
-		length = budget * 8 / 10 / (slices * 2)
 	}
 	return nil
 }

@@ -11,36 +11,36 @@ import (
 // batchSize is the maximum number of events in one handler call.
 const batchSize = 500
 
-// isBatchable reports whether r may be delivered in a batch. Retries, and events from a batch that
+// isBatchable reports whether row may be delivered in a batch. Retries, and events from a batch that
 // failed as a whole, are delivered alone.
-func (h *Runner) isBatchable(r *queue.Row) bool {
-	if r.State != queue.Pending || r.Suspect || r.Unwanted {
+func (r *Runner) isBatchable(row *queue.Row) bool {
+	if row.State != queue.Pending || row.Suspect || row.Unwanted {
 		return false
 	}
-	return h.cfg.TakesBatches != nil && h.cfg.TakesBatches(r.Subscriber, r.EventType)
+	return r.cfg.TakesBatches != nil && r.cfg.TakesBatches(row.Subscriber, row.EventType)
 }
 
 // deliverBatch delivers first together with other events that are ready. It does not wait for the
 // batch to fill, because the next batch accumulates while this one is being handled.
 //
 // A batch consists of runs. A run is a sequence of consecutive events of one aggregate.
-func (h *Runner) deliverBatch(first *queue.Row) {
+func (r *Runner) deliverBatch(first *queue.Row) {
 	origin := first.Origin // provides the call's context, so all events must share it
-	runs := first.Queue().Gather(first, batchSize, func(r *queue.Row) bool {
-		return r.Origin == origin && h.isBatchable(r)
+	runs := first.Queue().Gather(first, batchSize, func(row *queue.Row) bool {
+		return row.Origin == origin && r.isBatchable(row)
 	})
-	h.Start() // another goroutine takes the events that did not fit
+	r.Start() // another goroutine takes the events that did not fit
 	if first.Paced {
-		h.cfg.WakeLoop()
+		r.cfg.WakeLoop()
 	}
 
-	events := h.decodeRuns(runs)
+	events := r.decodeRuns(runs)
 	if len(events) == 0 {
 		return
 	}
-	h.cfg.DeliverBatch(origin.HandlerContext, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
+	r.cfg.DeliverBatch(origin.HandlerContext, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
 		for _, run := range runs {
-			h.finishRun(run, events[:len(run)], outcomes[:len(run)])
+			r.finishRun(run, events[:len(run)], outcomes[:len(run)])
 			events = events[len(run):]
 			outcomes = outcomes[len(run):]
 		}
@@ -48,29 +48,29 @@ func (h *Runner) deliverBatch(first *queue.Row) {
 }
 
 // finishRun returns the outcomes of a run to the queue, which passes them on to be committed.
-func (h *Runner) finishRun(run queue.Run, events []*event.Event, outcomes []dispatch.Outcome) {
+func (r *Runner) finishRun(run queue.Run, events []*event.Event, outcomes []dispatch.Outcome) {
 	var report func(dispatch.Outcome)
 	failed := slices.IndexFunc(outcomes, func(o dispatch.Outcome) bool { return o.Kind != dispatch.Delivered })
 	if failed >= 0 {
-		report = h.reporter(run[failed], events[failed])
+		report = r.reporter(run[failed], events[failed])
 	}
 	wakeLoop := run.EndAndReport(outcomes, report)
 	if wakeLoop {
-		h.cfg.WakeLoop()
+		r.cfg.WakeLoop()
 	}
 }
 
 // decodeRuns returns the decoded events of a batch. It truncates each run, in place, before the
 // run's first undecodable event. That event is processed alone, and becomes a dead letter.
-func (h *Runner) decodeRuns(runs []queue.Run) (events []*event.Event) {
+func (r *Runner) decodeRuns(runs []queue.Run) (events []*event.Event) {
 	for i, run := range runs {
-		for j, r := range run {
-			e, err := r.Event(h.decode)
+		for j, row := range run {
+			e, err := row.Event(r.decode)
 			if err != nil {
 				runs[i] = run[:j]
 				run.Keep(max(1, j))
 				if j == 0 {
-					h.pool.spawn(func() { h.deliverOne(r) })
+					r.pool.spawn(func() { r.deliverOne(row) })
 				}
 				break
 			}

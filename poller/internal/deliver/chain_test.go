@@ -36,7 +36,7 @@ func TestOneStartFillsAllSlots(t *testing.T) {
 		queues := readyLanes()
 		release := make(chan struct{})
 		var started atomic.Int32
-		h := New(Config{
+		runner := New(Config{
 			Queues: func() *queue.Set { return queues }, Owns: func() bool { return true }, WakeLoop: func() {},
 			Deliver: func(_ context.Context, _ int, _ *event.Event, done func(dispatch.Outcome)) {
 				started.Add(1)
@@ -44,13 +44,13 @@ func TestOneStartFillsAllSlots(t *testing.T) {
 				done(dispatch.Outcome{Kind: dispatch.Delivered})
 			},
 		})
-		h.Start()
+		runner.Start()
 		synctest.Wait()
 		if started.Load() != slots {
 			t.Errorf("%d slow handlers run, want %d", started.Load(), slots)
 		}
 		close(release)
-		h.Stop()
+		runner.Stop()
 		if started.Load() != 2*slots {
 			t.Errorf("%d events were handled, want %d", started.Load(), 2*slots)
 		}
@@ -62,11 +62,11 @@ func TestStartCallsOneGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queues := readyLanes()
 		var called atomic.Int32
-		h := New(Config{Queues: func() *queue.Set { return queues }})
-		h.pool = newGoroutinePool(func() { called.Add(1) }) // this job never polls the queue
-		h.Start()
-		h.Start()
-		h.Stop()
+		runner := New(Config{Queues: func() *queue.Set { return queues }})
+		runner.pool = newGoroutinePool(func() { called.Add(1) }) // this job never polls the queue
+		runner.Start()
+		runner.Start()
+		runner.Stop()
 		if called.Load() != 1 {
 			t.Errorf("%d goroutines were called", called.Load())
 		}

@@ -47,124 +47,130 @@ type Runner struct {
 
 // New returns a runner. It starts goroutines only when [Runner.Start] is called.
 func New(cfg Config) *Runner {
-	h := &Runner{cfg: cfg}
-	job := h.work
+	r := &Runner{cfg: cfg}
+	job := r.work
 	if cfg.Step > 0 {
-		job = h.step
+		job = r.step
 	}
-	h.pool = newGoroutinePool(job)
-	return h
+	r.pool = newGoroutinePool(job)
+	return r
 }
 
 // Stop prevents new goroutines from starting, and waits for the running ones. Call it only once.
-func (h *Runner) Stop() { h.pool.stop() }
+func (r *Runner) Stop() { r.pool.stop() }
 
 // NotEnvelopes returns the number of decoded events whose payload was not an envelope.
-func (h *Runner) NotEnvelopes() int64 { return h.notEnvelopes.Load() }
+func (r *Runner) NotEnvelopes() int64 { return r.notEnvelopes.Load() }
 
 // Start starts handlers for the events that are ready, up to the concurrency limit. It wakes only
 // one goroutine, and each goroutine that gets an event wakes the next. So slow handlers reach the
 // full concurrency, while fast ones share a few goroutines.
-func (h *Runner) Start() {
-	if h.wakePending.Load() || h.cfg.Queues().Startable() == 0 {
+func (r *Runner) Start() {
+	if r.wakePending.Load() || r.cfg.Queues().Startable() == 0 {
 		return
 	}
-	first := h.wakePending.CompareAndSwap(false, true)
+	first := r.wakePending.CompareAndSwap(false, true)
 	if first {
-		h.pool.start()
+		r.pool.start()
 	}
 }
 
 // work delivers events until none can start. If a handler ends this goroutine with runtime.Goexit,
 // the fetch loop starts another one when that event's outcome is committed.
-func (h *Runner) work() {
+func (r *Runner) work() {
 	// Clear the flag before polling. A Start that saw it set relies on this poll to find its event.
-	h.wakePending.Store(false)
-	for h.cfg.Owns() {
-		r := h.cfg.Queues().Next()
-		if r == nil {
+	r.wakePending.Store(false)
+	for r.cfg.Owns() {
+		row := r.cfg.Queues().Next()
+		if row == nil {
 			return
 		}
-		h.deliver(r)
+		r.deliver(row)
 	}
 }
 
-// deliver delivers r, in a batch if possible, and wakes the next goroutine.
-func (h *Runner) deliver(r *queue.Row) {
-	if h.isBatchable(r) {
-		h.deliverBatch(r)
+// deliver delivers row, in a batch if possible, and wakes the next goroutine.
+func (r *Runner) deliver(row *queue.Row) {
+	if r.isBatchable(row) {
+		r.deliverBatch(row)
 		return
 	}
-	h.Start()
-	if r.Paced { // the fetch loop sets a timer if flow control delays the next call
-		h.cfg.WakeLoop()
+	r.Start()
+	if row.Paced { // the fetch loop sets a timer if flow control delays the next call
+		r.cfg.WakeLoop()
 	}
-	h.deliverOne(r)
+	r.deliverOne(row)
 }
 
 // deliverOne delivers a single event. If the event cannot be decoded, or the subscriber does not
 // subscribe to its type, the outcome is recorded without a handler call.
-func (h *Runner) deliverOne(r *queue.Row) {
+func (r *Runner) deliverOne(row *queue.Row) {
 	// A retry or replay cannot be delivered if the subscriber no longer subscribes to its type.
-	if r.Unwanted && r.Owed {
-		h.cfg.Log.Error().Int64("event_id", r.ID).Str("event_type", r.EventType).Str("error", roster.Unwanted).Msg("event_dead")
-		h.finish(r, &dispatch.Outcome{Kind: dispatch.Dead, Error: roster.Unwanted, Passed: true})
+	if row.Unwanted && row.Owed {
+		r.cfg.Log.Error().Int64("event_id", row.ID).Str("event_type", row.EventType).Str("error", roster.Unwanted).Msg("event_dead")
+		r.finishWithoutHandler(row, dispatch.Dead, roster.Unwanted)
 		return
 	}
-	if r.Unwanted {
-		h.finish(r, &dispatch.Outcome{Kind: dispatch.Delivered, Passed: true})
+	if row.Unwanted {
+		r.finishWithoutHandler(row, dispatch.Delivered, "")
 		return
 	}
 
-	e, err := r.Event(h.decode)
+	e, err := row.Event(r.decode)
 	if err != nil {
-		h.cfg.Log.Error().Int64("event_id", r.ID).Str("event_type", r.EventType).Err(err).Msg("event_dead")
-		h.finish(r, &dispatch.Outcome{Kind: dispatch.Dead, Error: dispatch.CleanError(err.Error()), Passed: true})
+		r.cfg.Log.Error().Int64("event_id", row.ID).Str("event_type", row.EventType).Err(err).Msg("event_dead")
+		r.finishWithoutHandler(row, dispatch.Dead, dispatch.CleanError(err.Error()))
 		return
 	}
 
-	h.cfg.Deliver(r.Origin.HandlerContext, r.Subscriber, e, func(o dispatch.Outcome) {
+	r.cfg.Deliver(row.Origin.HandlerContext, row.Subscriber, e, func(o dispatch.Outcome) {
 		if o.Kind == dispatch.Delivered && !o.Receipt {
-			h.finish(r, queue.Delivered) // the shared result avoids an allocation
+			r.finish(row, queue.Delivered) // the shared result avoids an allocation
 			return
 		}
 		result := o // copied here, so that o does not escape to the heap on the path above
-		wakeLoop := r.Queue().EndAndReport(queue.Outcome{Row: r, Result: &result}, h.reporter(r, e))
+		wakeLoop := row.Queue().EndAndReport(queue.Outcome{Row: row, Result: &result}, r.reporter(row, e))
 		if wakeLoop {
-			h.cfg.WakeLoop()
+			r.cfg.WakeLoop()
 		}
 	})
 }
 
 // reporter returns the function that logs a failure of an event, or nil if Deliver logs it.
-func (h *Runner) reporter(r *queue.Row, e *event.Event) func(dispatch.Outcome) {
-	if h.cfg.Report == nil {
+func (r *Runner) reporter(row *queue.Row, e *event.Event) func(dispatch.Outcome) {
+	if r.cfg.Report == nil {
 		return nil
 	}
-	return func(stored dispatch.Outcome) { h.cfg.Report(r.Subscriber, e, stored) }
+	return func(stored dispatch.Outcome) { r.cfg.Report(row.Subscriber, e, stored) }
 }
 
 // decode builds the event that handlers receive, and counts payloads that are not envelopes.
-func (h *Runner) decode(r *queue.Row) (e *event.Event, err error) {
-	e, isEnvelope, err := r.Decode(r.Origin.Namespace)
-	if err == nil && !isEnvelope && !r.Unwanted {
-		h.notEnvelopes.Add(1)
-		h.warner.check(r, h.cfg.Log)
+func (r *Runner) decode(row *queue.Row) (e *event.Event, err error) {
+	e, isEnvelope, err := row.Decode(row.Origin.Namespace)
+	if err == nil && !isEnvelope && !row.Unwanted {
+		r.notEnvelopes.Add(1)
+		r.warner.check(row, r.cfg.Log)
 	}
 	return e, err
 }
 
 // ReportUnclaimed passes an event that has no subscriber to [Config.Unclaimed].
-func (h *Runner) ReportUnclaimed(r *queue.Row) {
-	if e, err := r.Event(h.decode); err == nil {
-		h.cfg.Unclaimed(e)
+func (r *Runner) ReportUnclaimed(row *queue.Row) {
+	if e, err := row.Event(r.decode); err == nil {
+		r.cfg.Unclaimed(e)
 	}
 }
 
+// finishWithoutHandler finishes an event for which no handler was called. Flow control ignores such
+// an outcome, because it says nothing about the receiver.
+func (r *Runner) finishWithoutHandler(row *queue.Row, kind dispatch.Kind, reason string) {
+	r.finish(row, &dispatch.Outcome{Kind: kind, Error: reason, Passed: true})
+}
+
 // finish returns an outcome to the queue, which passes it on to be committed.
-func (h *Runner) finish(r *queue.Row, result *dispatch.Outcome) {
-	wakeLoop := r.Queue().End(queue.Outcome{Row: r, Result: result})
+func (r *Runner) finish(row *queue.Row, result *dispatch.Outcome) {
+	wakeLoop := row.Queue().End(queue.Outcome{Row: row, Result: result})
 	if wakeLoop {
-		h.cfg.WakeLoop()
+		r.cfg.WakeLoop()
 	}
 }

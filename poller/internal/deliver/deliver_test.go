@@ -18,12 +18,12 @@ func TestHandlersNeedTheOwnership(t *testing.T) {
 		queues := &queue.Set{}
 		handled := false
 		queues.Add(ls)
-		h := New(Config{
+		runner := New(Config{
 			Queues: func() *queue.Set { return queues }, Owns: func() bool { return owns },
 			Deliver: func(context.Context, int, *event.Event, func(dispatch.Outcome)) { handled = true },
 		})
-		h.Start()
-		h.Stop()
+		runner.Start()
+		runner.Stop()
 		if handled != owns {
 			t.Errorf("owns: %t, handled: %t", owns, handled)
 		}

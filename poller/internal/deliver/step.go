@@ -10,21 +10,21 @@ var stepping sync.Mutex
 
 // step replaces [Runner.work] in step mode. It names one event, and delivers it while no other
 // handler runs.
-func (h *Runner) step() {
+func (r *Runner) step() {
 	stepping.Lock()
 	defer stepping.Unlock()
-	h.wakePending.Store(false) // under the lock, so that at most one goroutine waits for it
-	if !h.cfg.Owns() {
+	r.wakePending.Store(false) // under the lock, so that at most one goroutine waits for it
+	if !r.cfg.Owns() {
 		return
 	}
-	r := h.cfg.Queues().Next()
-	if r == nil {
+	row := r.cfg.Queues().Next()
+	if row == nil {
 		return
 	}
-	h.cfg.AnnounceStep(r)
-	h.deliverOne(r)
+	r.cfg.AnnounceStep(row)
+	r.deliverOne(row)
 
 	// The deferred calls of a panicking goroutine can let the handler return before the process dies.
-	time.Sleep(h.cfg.Step)
-	h.cfg.WakeLoop() // which starts the next step
+	time.Sleep(r.cfg.Step)
+	r.cfg.WakeLoop() // which starts the next step
 }

@@ -65,11 +65,14 @@ func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 			return slices.Contains(found, id)
 		})
 		rows, err := t.readStates(ctx, tx, others)
+		if err != nil {
+			return err
+		}
 		now := time.Now()
 		t.tracker.add(others, true, now)
 		t.tracker.update(others, rows, now, 0, t.matches)
 		t.tracker.add(found, false, now)
-		return err
+		return nil
 	})
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return database.Explainf(err,
@@ -79,26 +82,29 @@ func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 }
 
 // newest returns the ids of the newest n matching events, in ascending order.
-func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) (ids []int64, err error) {
+func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) ([]int64, error) {
+	if n == 0 {
+		return nil, nil
+	}
 	states := t.states
 	if len(states) == 0 {
 		states = []admin.State{admin.All}
 	}
+	var ids []int64
 	for _, state := range states {
-		if n == 0 || err != nil {
-			return nil, err
-		}
 		filter := t.filter
 		filter.State = state
-		var list admin.Listing
-		list, err = admin.List(ctx, tx, filter, admin.Page{Limit: n, Newest: true})
+		list, err := admin.List(ctx, tx, filter, admin.Page{Limit: n, Newest: true})
+		if err != nil {
+			return nil, err
+		}
 		for _, e := range list.Events {
 			ids = append(ids, e.ID)
 		}
 	}
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
-	return ids[max(0, len(ids)-n):], err
+	return ids[max(0, len(ids)-n):], nil
 }
 
 // pollNew starts to track new events, and events whose retry is imminent.
