@@ -54,9 +54,9 @@
 // # Subscribing
 //
 // A [Worker] reads committed events and calls handlers. It can run in the publishing service or in
-// a separate process, and its [Config] needs only a database:
+// a separate process. Give its [Config] a database, and the name of your service as the group:
 //
-//	worker, err := outbox.NewWorker(outbox.Config{Pool: pool})
+//	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "billing"})
 //	if err != nil {
 //		log.Fatal(err)
 //	}
@@ -119,7 +119,7 @@
 //	Undeliverable(err)  the event cannot be sent,   yes      nothing: dead letter at once
 //	                    e.g. it is too large
 //
-// For a malformed event, return Permanent if your own validation or the receiver rejects its data.
+// Return Undeliverable if your own validation rejects the data, and Permanent if the receiver does.
 // Data that cannot be decoded never reaches a typed handler: it fails with [ErrDecode] and is
 // retried like a plain error, because a newer build may decode it.
 //
@@ -179,7 +179,9 @@
 //	}
 //	outboxtest.RequirePublished(t, db, OrderPlaced, 17, Order{Total: 4200})
 //
-// # Where to go next
+// # Which packages to use
+//
+// Most services import only this package, migrations, and outboxtest. These are optional:
 //
 //   - [github.com/outbox/outbox/sink] has ready-made subscribers for webhooks and brokers.
 //   - [github.com/outbox/outbox/inbox] receives events from other services.
@@ -188,6 +190,10 @@
 //   - [github.com/outbox/outbox/metrics] exports Prometheus metrics.
 //   - [github.com/outbox/outbox/tracing] records OpenTelemetry spans.
 //   - [github.com/outbox/outbox/cmd/outbox] is the CLI, and a worker that needs no Go code.
+//
+// The packages audit, asynqarchive and catalogue each serve one feature, and the manual names them
+// where you need them. The packages poller, listener, dispatch, event and db, and those below them,
+// are the parts from which [Worker] is built. A service does not need to import them.
 //
 // Delivered events stay in the table until they are archived: see [Config.ArchiveAt]. The manual in
 // the repository's docs folder covers deployment, database roles and operations.

@@ -68,7 +68,7 @@ func Example() {
 	}
 
 	// Subscribe to it.
-	worker, err := outbox.NewWorker(outbox.Config{Pool: pool})
+	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "billing"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func ExampleWorker_Drain() {
 	defer drop()
 	publishPayment(databaseURL)
 
-	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: databaseURL})
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: databaseURL, Group: "billing"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func ExampleTypedTx() {
 		log.Fatal(err)
 	}
 
-	worker, err := outbox.NewWorker(outbox.Config{Pool: pool})
+	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "billing"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -384,7 +384,7 @@ func ExampleWorker_Use() {
 	publishPayment(databaseURL)
 	ctx, stop := context.WithCancel(context.Background())
 
-	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: databaseURL})
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: databaseURL, Group: "billing"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -422,7 +422,7 @@ func ExampleWorker_Subscribe_causation() {
 	}
 	defer pool.Close()
 
-	worker, err := outbox.NewWorker(outbox.Config{Pool: pool})
+	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "billing"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -467,6 +467,7 @@ func ExampleLadder() {
 
 	worker, err := outbox.NewWorker(outbox.Config{
 		Pool:        pool,
+		Group:       "billing",
 		Retry:       outbox.Ladder(10*time.Millisecond, 10*time.Second, time.Minute),
 		MaxAttempts: 4,
 		Observer: outbox.Observer{Called: func(c outbox.Call) {
@@ -527,7 +528,7 @@ func ExampleWorker_ReadyHandler() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
 	ctx, stop := context.WithCancel(context.Background())
-	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: databaseURL})
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: databaseURL, Group: "billing"})
 	if err != nil {
 		log.Fatal(err)
 	}

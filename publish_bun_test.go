@@ -40,3 +40,37 @@ func TestPublishExplainsDroppedArguments(t *testing.T) {
 		})
 	}
 }
+
+func TestCompleteExplainsDroppedArguments(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	pool, err := sql.Open("pgx", db.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = pool.Close() })
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: "billing"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	result := make(chan error, 1)
+	handler := outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
+		tx, err := pool.BeginTx(ctx, nil)
+		if err == nil {
+			err = outbox.CompleteSQL(ctx, bunTx{tx})
+			_ = tx.Rollback()
+		}
+		result <- err
+		return outbox.Undeliverable(err)
+	})
+	if err := worker.Subscribe("OrderPlaced", "ledger", handler, outbox.Transactional()); err != nil {
+		t.Fatal(err)
+	}
+	pgtest.Run(t, worker)
+	db.Exec(t, "SELECT events.publish('order', 1, 'OrderPlaced', '{}')")
+
+	err = <-result
+	if err == nil || !strings.Contains(err.Error(), "with bun, pass tx.Tx") {
+		t.Errorf("got %v", err)
+	}
+}

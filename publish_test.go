@@ -64,19 +64,12 @@ var drivers = map[string]func(t *testing.T, url string) session{
 	},
 	"database/sql over pgx": func(t *testing.T, url string) session { return beginSQL(t, "pgx", url) },
 	"database/sql over pgx, simple_protocol": func(t *testing.T, url string) session {
-		return beginSQL(t, "pgx", withParameter(url, "default_query_exec_mode=simple_protocol"))
+		return beginSQL(t, "pgx", url+"&default_query_exec_mode=simple_protocol")
 	},
 	"database/sql over lib/pq": func(t *testing.T, url string) session { return beginSQL(t, "postgres", url) },
 	"database/sql over lib/pq, binary_parameters": func(t *testing.T, url string) session {
-		return beginSQL(t, "postgres", withParameter(url, "binary_parameters=yes"))
+		return beginSQL(t, "postgres", url+"&binary_parameters=yes")
 	},
-}
-
-func withParameter(url, parameter string) string {
-	if strings.Contains(url, "?") {
-		return url + "&" + parameter
-	}
-	return url + "?" + parameter
 }
 
 func beginPGX(t *testing.T, url string, mode pgx.QueryExecMode) session {

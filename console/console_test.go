@@ -130,7 +130,7 @@ func (s *site) state(t *testing.T, id int64) admin.State {
 func TestPages(t *testing.T) {
 	t.Parallel()
 	s := open(t, func(c *console.Config) { c.Label = "production" })
-	s.shows(t, "", "Nobody delivers", "outbox run --sink", "production")
+	s.shows(t, "", "Nobody delivers", "outbox run --group relay --sink", "production")
 	s.shows(t, "events", "There are no events")
 	s.shows(t, "catalogue", "No event type yet")
 

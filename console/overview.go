@@ -99,7 +99,7 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil && len(o.Groups) == 0:
 		// No worker has ever run.
-		p.Command = "outbox run --sink https://example.com/events"
+		p.Command = "outbox run --group relay --sink https://example.com/events"
 	case o.Headline == "Ready for the first event":
 		p.Command = `outbox publish --type OrderPlaced --aggregate-type order --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 --data '{"total": 4200}'`
 	}

@@ -33,7 +33,7 @@ func Example() {
 	server := httptest.NewServer(in)
 	defer server.Close()
 
-	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL})
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: "billing"})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func Example() {
 	}
 	defer webhook.CloseIdleConnections()
 
-	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL})
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: "billing"})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -45,8 +45,8 @@ once, and in order per aggregate.`,
 
   export DATABASE_URL=postgres://app:secret@db.example.com/billing
   outbox migrate up             create the table
-  outbox run --sink stdout      print events as they are committed
-  outbox run --sink https://example.com/events       or post them
+  outbox run --group relay --sink https://example.com/events
+  outbox tail                   watch events as they are committed
   outbox status                 backlog, failures and workers
   outbox doctor                 diagnose problems`,
 		Version: cli.Version(),

@@ -79,6 +79,6 @@ func TestAdviceOnAnAdoptedTable(t *testing.T) {
 	insert(t, db, 2)
 	execSQL(t, db, "UPDATE events.outbox SET published_at = now() WHERE id = 1")
 	outboxOn(t, db, "migrate", "up").succeeds(t)
-	advises(t, db, "status", "your own poller delivers", "!outbox run --sink")
-	advises(t, db, "doctor", "!outbox run --sink", "!0 workers deliver")
+	advises(t, db, "status", "your own poller delivers", "!--sink URL")
+	advises(t, db, "doctor", "!--sink URL", "!0 workers deliver")
 }

@@ -35,7 +35,7 @@ func TestStatus(t *testing.T) {
 		db := pgtest.Database(t)
 		insert(t, db, 2)
 		text := onTerminal(t, db, 80, "status")
-		if !strings.HasPrefix(text, "Nobody delivers\n") || !strings.Contains(text, "\n    outbox run --sink URL\n") || !strings.Contains(text, "PENDING  HELD  ") {
+		if !strings.HasPrefix(text, "Nobody delivers\n") || !strings.Contains(text, "\n    outbox run --group NAME --sink URL\n") || !strings.Contains(text, "PENDING  HELD  ") {
 			t.Errorf("%s", text)
 		}
 		s := statusOf(t, db)

@@ -204,7 +204,7 @@ func TestHelp(t *testing.T) {
 	t.Run("without arguments it is shown", func(t *testing.T) {
 		t.Parallel()
 		o := execute(t, "", nil).succeeds(t)
-		if !strings.Contains(o.stdout, "outbox run --sink stdout") || !strings.Contains(o.stdout, "OUTBOX_CONNECT_TIMEOUT") {
+		if !strings.Contains(o.stdout, "outbox run --group relay --sink https://") || !strings.Contains(o.stdout, "OUTBOX_CONNECT_TIMEOUT") {
 			t.Errorf("no example, or nothing about variables: %s", o.stdout)
 		}
 	})

@@ -42,7 +42,7 @@ func TestWaitForTheOutcome(t *testing.T) {
 		return outboxOn(t, db, append([]string{"events", "retry", "--all", "--yes", "--wait"}, args...)...)
 	}
 	const noWorker = "retrying 2 events\nno worker is connected: they wait for one\n"
-	if o := retry("--timeout", "1ms"); o.code != cli.ExitWaitTimeout || o.stdout != noWorker+"0 of 2 published, 2 still waiting\n" || o.stderr != "outbox: 2 events still wait after 1ms\n" {
+	if o := retry("--timeout", "1ms"); o.code != cli.ExitWaitTimeout || o.stdout != noWorker+"0 of 2 delivered, 2 still waiting\n" || o.stderr != "outbox: still waiting for 2 events after 1ms\n" {
 		t.Errorf("%+v", o)
 	}
 
@@ -50,11 +50,11 @@ func TestWaitForTheOutcome(t *testing.T) {
 	startWorker(t, db, "--sink", r.URL)
 	eventually(t, db, 2, "SELECT count(*) FROM events.outbox WHERE next_retry_at = 'infinity'")
 	o := retry()
-	if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "\n0 of 2 published, 2 failed again\n  1 InvoicePaid: 422 amount must be positive\n") || o.stderr != "outbox: 2 events failed again\n" {
+	if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "\n0 of 2 delivered, 2 failed again\n  1 InvoicePaid: 422 amount must be positive\n") || o.stderr != "outbox: 2 events failed again\n" {
 		t.Errorf("%+v", o)
 	}
 	r.status.Store(http.StatusOK)
-	if o := retry().succeeds(t); !strings.HasSuffix(o.stdout, "\n2 of 2 published\n") {
+	if o := retry().succeeds(t); !strings.HasSuffix(o.stdout, "\n2 of 2 delivered\n") {
 		t.Errorf("%s", o.stdout)
 	}
 	if got := query[string](t, db, "SELECT string_agg(DISTINCT verb || ': ' || about, ';') FROM events.outbox_action WHERE operator LIKE '%@%'"); got != "retry: failed events" {
@@ -73,7 +73,7 @@ func TestResend(t *testing.T) {
 	if o := outboxOn(t, db, "events", "resend", "--type", "InvoicePaid", "--dry-run").succeeds(t); o.stdout != "would resend 2 published events\n" {
 		t.Errorf("%s", o.stdout)
 	}
-	if o := outboxOn(t, db, "events", "resend", first, "--subscriber", "receipts", "--yes", "--wait").succeeds(t); o.stdout != "sending 1 event again\n1 of 1 published\n" {
+	if o := outboxOn(t, db, "events", "resend", first, "--subscriber", "receipts", "--yes", "--wait").succeeds(t); o.stdout != "sending 1 event again\n1 of 1 delivered\n" {
 		t.Errorf("%s", o.stdout)
 	}
 	if n := r.got.Load(); n != 3 {

@@ -13,7 +13,7 @@ import (
 
 // ErrRestoring means that a restore has begun and not ended. Nothing may be written to the schema
 // then, because the restore would fail on the duplicate rows or objects.
-var ErrRestoring = errors.New(`the outbox is only half restored: let the restore finish, or see "An unfinished restore" in docs/operations.md`)
+var ErrRestoring = errors.New(`the outbox is only half restored: let the restore finish, or see "An unfinished restore" in docs/recovery.md`)
 
 // keyedTables returns the tables that have a primary key.
 var keyedTables = sync.OnceValues(func() (tables []string, err error) {

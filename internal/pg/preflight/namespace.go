@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // errNoNamespace means that events.outbox_meta is empty.
@@ -25,9 +26,15 @@ const (
 
 // beginNamespace returns the namespace for a database that has none.
 func beginNamespace(ctx context.Context, q *eventsdb.Queries, policy ResetPolicy, log zerolog.Logger) (uuid.UUID, error) {
-	// Without the privilege to ask, the cure is the same.
+	if policy == Refuse {
+		return uuid.Nil, errNoNamespace
+	}
 	possible, err := q.CanAddNamespace(ctx)
-	if err != nil || !possible || policy == Refuse {
+	// Without the privilege to ask, the cure is the same.
+	if err != nil && errtext.SQLState(err) != errtext.InsufficientPrivilege {
+		return uuid.Nil, fmt.Errorf("check events.outbox_meta: %w", err)
+	}
+	if !possible {
 		return uuid.Nil, errNoNamespace
 	}
 	if policy == DryBegin {

@@ -21,7 +21,7 @@ var (
 	playFor    = flag.Duration("for", 0, "begin no history after this time; 0 is no limit")
 	atOnce     = flag.Int("at-once", 6, "how many histories play at once")
 	shrinkFor  = flag.Duration("shrink", 3*time.Minute, "how long to shrink the first history that fails")
-	patience   = flag.Duration("patience", 30*time.Second, "how long to wait for something that must happen")
+	waitTimeout = flag.Duration("wait", 30*time.Second, "how long to wait for something that must happen")
 	ownStory   = flag.String("story", "", "a story for TestStories to play instead of its own")
 	showLogs   = flag.Bool("logs", false, "print the steps, the bookings and the workers' logs")
 	shows      = flag.Int("shows", 3, "how many events a random history shows at each inspection; 0 checks only bookings")

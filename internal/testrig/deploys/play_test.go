@@ -147,11 +147,11 @@ func (p *player) do(s step) error {
 	return errors.New("no such verb")
 }
 
-// await polls until condition holds, and reports false if the patience runs out.
+// await polls until condition holds, and reports false after the timeout.
 func await(condition func() bool) bool {
 	began := time.Now()
 	for !condition() {
-		if time.Since(began) > *patience {
+		if time.Since(began) > *waitTimeout {
 			return false
 		}
 		time.Sleep(5*time.Millisecond + time.Since(began)/5)

@@ -111,7 +111,7 @@ func (r *replica) awaitReady() error {
 		return nil
 	case <-r.ended:
 		return fmt.Errorf("%w: replica %d has ended: %w", errWorker, r.number, r.err)
-	case <-time.After(*patience):
+	case <-time.After(*waitTimeout):
 		return fmt.Errorf("%w: replica %d is not ready: %s", errWorker, r.number, r.worker.Health().Reason)
 	}
 }

@@ -43,7 +43,7 @@ func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries,
 		case other.Name == groups.OwnPoller && s.hasOwnPoller() && r.Hooked:
 			text = "own_poller_publishes: the audit and OnPublished see only the events that are still unpublished when `outbox subscriber forget own-poller` retires your poller"
 		case other.GroupName == r.Group && other.Missing:
-			text = "subscriber_missing: this program does not have it, and its events wait; if it was renamed, run `outbox subscriber rename`, and if it was removed permanently, `outbox subscriber forget`"
+			text = "subscriber_missing: this program does not have the subscriber, so its events are not delivered; if it was renamed, run `outbox subscriber rename`, and if it was removed permanently, `outbox subscriber forget`"
 		case other.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), groups.Stored(r.Group, other.Name)):
 			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: other.Name})
 			if err != nil {
@@ -52,7 +52,7 @@ func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries,
 			if !stopped { // Another running program has a subscriber of the same name.
 				continue
 			}
-			text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/groups.md"
+			text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/unnamed-group.md"
 		}
 		if text != "" && !slices.Contains(r.warned, other.Name) {
 			r.warned = append(r.warned, other.Name)

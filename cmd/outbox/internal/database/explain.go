@@ -49,7 +49,7 @@ var (
 	}
 	queryAdvice = map[string]string{
 		errtext.ReadOnlyTransaction:        `{server} is a standby or read-only: connect to the primary (with several hosts in {source}, add target_session_attrs=read-write)`,
-		errtext.LockNotAvailable:           `another session has locked events.outbox, or one of its events: "Locked table" in docs/operations.md finds it`,
+		errtext.LockNotAvailable:           `another session has locked events.outbox, or one of its events: "Locked table" in docs/recovery.md finds it`,
 		errtext.DuplicatePreparedStatement: poolerAdvice,
 		errtext.InvalidStatementName:       poolerAdvice,
 	}

@@ -138,7 +138,7 @@ func noWorkerRemedy(o *admin.Overview) string {
 	case len(o.Subscribers) > 0: // `outbox run` would take the existing subscribers' events.
 		return "start the worker's program again"
 	}
-	return "outbox run --sink URL     or start the service that has the worker"
+	return "outbox run --group NAME --sink URL     or start the service that has the worker"
 }
 
 // checkSubscriptions notes the subscribed types that no worker has seen. They are not problems,
@@ -194,7 +194,7 @@ func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
 		e.add("notifications", ResultProblem, "",
 			"%s and %s lead to different databases: correct one of them", e.main.Source, e.direct.Source)
 	case errors.Is(err, errNoEcho):
-		e.add("notifications", ResultProblem, "", "%s: what is between here and %s?", err, e.direct.Server())
+		e.add("notifications", ResultProblem, "", "%s: check for a pooler or proxy in front of %s", err, e.direct.Server())
 	case connecting, errors.Is(err, pgsession.ErrNoSession):
 		e.add("notifications", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.direct.Explain(err)))
 	case err != nil:

@@ -75,7 +75,7 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 		case p.Failed > 0:
 			return errors.New(words.Quantity(p.Failed, "event") + " failed again")
 		case timedOut:
-			return cli.WithExitCode(cli.ExitWaitTimeout, fmt.Errorf("%s still wait after %s",
+			return cli.WithExitCode(cli.ExitWaitTimeout, fmt.Errorf("still waiting for %s after %s",
 				words.Quantity(p.Left, "event"), (*flagtype.Duration)(&timeout)))
 		}
 		return nil
@@ -84,7 +84,7 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 
 // outcomeSummary counts the events of an action by outcome.
 func outcomeSummary(p admin.Progress) string {
-	text := words.Count(p.Published) + " of " + words.Count(p.Events) + " published"
+	text := words.Count(p.Published) + " of " + words.Count(p.Events) + " delivered"
 	for _, part := range []struct {
 		n    int64
 		what string

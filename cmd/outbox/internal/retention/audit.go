@@ -37,7 +37,7 @@ func NewAuditCommand(app *cli.App) *cobra.Command {
 database. A worker with --audit writes the copy in the transaction that marks the event as
 published.`,
 		Example: `  outbox audit create                  create the table, once
-  outbox run --audit --sink …          copy from now on
+  outbox run --group relay --audit …   copy from now on
   outbox audit backfill                copy the events that were processed before
   outbox archive --require-audit       delete old events that have a copy`,
 	}, database.OutboxCommand(app, create, func(ctx context.Context, conn *pgx.Conn) error {

@@ -42,13 +42,12 @@ SIGINT, SIGTERM or SIGHUP stops the worker after the deliveries in progress. A s
 it at once.
 
 OTEL_EXPORTER_OTLP_ENDPOINT and the other OpenTelemetry variables enable tracing.`,
-		Example: `  outbox run --sink stdout
-  outbox run --sink https://example.com/events --webhook-secret-file /run/secrets/webhook
-  outbox run --sink receipts=https://example.com/events --sink analytics=https://example.org/in
-  outbox run --sink stdout --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
-  outbox run --once --sink https://example.com/events
+		Example: `  outbox run --group relay --sink https://example.com/events --webhook-secret-file /run/secrets/webhook
   outbox run --group relay --sink kafka://broker:9092
-  OUTBOX_SINK=stdout OUTBOX_LOG_LEVEL=debug outbox run`,
+  outbox run --group hooks --sink receipts=https://example.com/events --sink analytics=https://example.org/in
+  outbox run --group relay --sink nats://broker --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
+  outbox run --group nightly --once --sink https://example.com/events
+  OUTBOX_GROUP=relay OUTBOX_SINK=https://example.com/events outbox run`,
 		Args: cli.NoArguments,
 	}
 	f := addRunFlags(cmd)

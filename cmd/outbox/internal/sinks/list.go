@@ -17,7 +17,7 @@ func NewCommand(app *cli.App) *cobra.Command {
 		Long: `List the sinks of ` + "`outbox run`" + `, with the query parameters that their URLs
 accept. Quote the URL, because a shell interprets "?" and "&".`,
 		Example: `  outbox sinks
-  outbox run --sink 'kafka://a:9092,b:9092/outbox.event.{aggregate_type}?create=true' --dry-run`,
+  outbox run --group relay --sink 'kafka://a:9092,b:9092/outbox.event.{aggregate_type}?create=true' --dry-run`,
 		Args: cli.NoArguments,
 		RunE: func(*cobra.Command, []string) error {
 			var text strings.Builder

@@ -107,7 +107,7 @@ func (s *statusReport) verdictText(display screen.Screen) string {
 	paragraph(0, s.Summary)
 	// Suggest a command only if no worker has ever run.
 	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" {
-		b.WriteString("    " + display.Paint(screen.Bold, "outbox run --sink URL") + "\n")
+		b.WriteString("    " + display.Paint(screen.Bold, "outbox run --group NAME --sink URL") + "\n")
 	}
 
 	for _, p := range s.Problems {
