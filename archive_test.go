@@ -69,8 +69,8 @@ func TestWorkerArchives(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := w.newArchiver(*at, &database{pool: db.Pool}, w.poller.Load())
-	if !a.IsKeeper() {
-		t.Error("the worker is not the keeper")
+	if !a.IsLeader() {
+		t.Error("the worker is not the leader")
 	}
 	a.RunOnce(t.Context())
 	waitRows(t, db, 9, "true")

@@ -8,8 +8,8 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Event is the event that a handler receives. See [event.Event] for its fields. All handlers of an
-// event share one value, so they must not modify it.
+// Event is the event that a handler receives. See [event.Event] for its fields. A handler must not
+// modify the event, because other calls may share the event or its data.
 type Event = event.Event
 
 // Metadata links an [Event] to its cause, its workflow and its trace.
@@ -94,8 +94,9 @@ func WithFormerName(name string) SubscribeOption { return dispatch.WithFormerNam
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Permanent].
 func Permanent(err error) error { return dispatch.Permanent(err) }
 
-// Undeliverable is [Permanent] for an error that cannot be the handler's fault, such as an event
-// that is too large. Every such event becomes a dead letter at once, even several in a row.
+// Undeliverable is [Permanent] for an error that is certainly the event's fault, such as data that
+// is too large or fails your validation. Every such event becomes a dead letter at once, even
+// several in a row.
 //
 // "Failures" in the package documentation compares the wrappers.
 func Undeliverable(err error) error { return dispatch.Undeliverable(err) }

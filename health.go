@@ -32,7 +32,7 @@ type Health struct {
 	// Partitions is the number of partitions, out of 64, that this worker holds. Aggregates are
 	// hashed into partitions, which replicas divide among themselves. It is 0 on a standby.
 	Partitions int
-	// Keeper is true for the leader among a group's replicas. The keeper also counts the backlog,
+	// Keeper is true for the leader among a group's replicas. The leader also counts the backlog,
 	// runs the daily archive, and controls whether publishers send NOTIFY.
 	Keeper bool
 	// Connected is true while the LISTEN session is open. It is always false with [Config.Pooled]

@@ -153,27 +153,27 @@ const DefaultSampleInterval = 15 * time.Second
 const sampleTimeout = 15 * time.Second
 
 // sampler periodically counts the backlog for [Observer.Sampled]. It counts only while this worker
-// is the keeper, the leader among its group's replicas.
+// is the leader among its group's replicas.
 type sampler struct {
 	interval time.Duration
-	isKeeper func() bool
+	isLeader func() bool
 	count    func(context.Context) (admin.Backlog, error)
 	sampled  func(admin.Backlog, error)
 }
 
-// keeperCheckInterval is how often a sampler checks whether this worker has become the keeper. The
+// leaderCheckInterval is how often a sampler checks whether this worker has become the leader. The
 // check runs no query.
-const keeperCheckInterval = time.Second
+const leaderCheckInterval = time.Second
 
 // run samples once per interval until ctx is done. It takes the first sample as soon as this worker
-// becomes the keeper.
+// becomes the leader.
 func (s *sampler) run(ctx context.Context) {
-	tick := time.NewTicker(min(keeperCheckInterval, s.interval))
+	tick := time.NewTicker(min(leaderCheckInterval, s.interval))
 	defer tick.Stop()
 	var next time.Time
 	for {
 		now := time.Now()
-		if !s.isKeeper() {
+		if !s.isLeader() {
 			next = now
 		} else if !now.Before(next) {
 			next = now.Add(s.interval)
@@ -211,5 +211,5 @@ func (w *Worker) newSampler(db *database, p *poller.Poller) *sampler {
 		})
 		return b, err
 	}
-	return &sampler{interval: o.SampleInterval, isKeeper: p.Keeper, count: count, sampled: o.Sampled}
+	return &sampler{interval: o.SampleInterval, isLeader: p.Keeper, count: count, sampled: o.Sampled}
 }

@@ -19,7 +19,7 @@ func TestSampler(t *testing.T) {
 		var samples, failures atomic.Int64
 		s := &sampler{
 			interval: time.Minute,
-			isKeeper: owner.Load,
+			isLeader: owner.Load,
 			// The database does not respond.
 			count: func(ctx context.Context) (admin.Backlog, error) {
 				<-ctx.Done()
@@ -38,15 +38,15 @@ func TestSampler(t *testing.T) {
 			s.run(ctx)
 		}()
 		// Offset by half a tick, so that the checks below never coincide with the sampler's ticks.
-		time.Sleep(2*sampleTimeout + keeperCheckInterval/2)
+		time.Sleep(2*sampleTimeout + leaderCheckInterval/2)
 		for minute, want := range []int64{0, 1, 2, 2} {
 			owner.Store(minute == 1 || minute == 2)
-			time.Sleep(keeperCheckInterval + sampleTimeout) // A new keeper samples at once.
+			time.Sleep(leaderCheckInterval + sampleTimeout) // A new leader samples at once.
 			synctest.Wait()
 			if n := samples.Load(); n != want {
 				t.Errorf("when minute %d began there were %d samples, want %d", minute, n, want)
 			}
-			time.Sleep(time.Minute - keeperCheckInterval - sampleTimeout)
+			time.Sleep(time.Minute - leaderCheckInterval - sampleTimeout)
 			synctest.Wait()
 			if n := samples.Load(); n != want || failures.Load() != want {
 				t.Errorf("after minute %d there were %d samples and %d failures, want %d", minute, n, failures.Load(), want)

@@ -225,12 +225,12 @@ func TestQueueInLatin1(t *testing.T) {
 	db := pgtest.Encoded(t, "LATIN1")
 	must(t, migrations.Apply(t.Context(), db.URL))
 	renamed := outbox.Define[string]("Geändert", "Käufer")
-	reader := connectInMode(t, withParameter(db.URL, "client_encoding=UTF8"), pgx.QueryExecModeExec)
+	reader := connectInMode(t, db.URL+"&client_encoding=UTF8", pgx.QueryExecModeExec)
 	var id int64
 	for _, mode := range execModes {
 		url := db.URL
 		if mode == pgx.QueryExecModeSimpleProtocol { // pgx refuses this mode in any other encoding
-			url = withParameter(url, "client_encoding=UTF8")
+			url += "&client_encoding=UTF8"
 		}
 		conn := connectInMode(t, url, mode)
 		// LATIN1 cannot store the second key.

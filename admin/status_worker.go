@@ -224,7 +224,7 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 			h.partitionMask = math.MaxUint64
 		case key == keys.Owner && second == 0:
 			h.isOwner = true
-		case key == keys.Keeper:
+		case key == keys.Leader:
 			h.Keeper = true
 		case key == keys.Program:
 			h.program = &second

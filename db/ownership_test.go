@@ -19,7 +19,7 @@ func TestOwnerSession(t *testing.T) {
 			ApplicationPrefix: pgnames.OwnerApplication,
 			LockKey:           int64(pgnames.OwnerLock),
 			PartitionKey:      int64(pgnames.PartitionLock),
-			KeeperKey:         int64(pgnames.KeeperLock),
+			KeeperKey:         int64(pgnames.LeaderLock),
 		})
 		if err != nil || len(found) != 1 {
 			return eventsdb.OwnerSessionsRow{}, cmp.Or(err, fmt.Errorf("%d sessions", len(found)))

@@ -229,7 +229,7 @@ func TestRoles(t *testing.T) {
 			ApplicationPrefix: pgnames.OwnerApplication,
 			LockKey:           int64(pgnames.OwnerLock),
 			PartitionKey:      int64(pgnames.PartitionLock),
-			KeeperKey:         int64(pgnames.KeeperLock),
+			KeeperKey:         int64(pgnames.LeaderLock),
 		}))(t)[0]
 		if session.Pid != int32(worker.PgConn().PID()) || !session.Ours {
 			t.Errorf("%+v, want pid %d, ours", session, worker.PgConn().PID())

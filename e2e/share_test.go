@@ -144,7 +144,7 @@ func TestReplicasShare(t *testing.T) {
 		}
 	})
 
-	t.Run("after a silence no wake-up is lost, also while the keeper changes", func(t *testing.T) {
+	t.Run("after a silence no wake-up is lost, also while the leader changes", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		j := newJournal()
@@ -163,7 +163,7 @@ func TestReplicasShare(t *testing.T) {
 				})
 			}
 			if round%8 == 7 {
-				if err := workers[round/8].stop(); err != nil { // the oldest is the keeper
+				if err := workers[round/8].stop(); err != nil { // the oldest is the leader
 					t.Error(err)
 				}
 				workers = append(workers, start())

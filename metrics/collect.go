@@ -92,8 +92,8 @@ func wakesByKind(h outbox.Health) map[string]int64 {
 	}
 }
 
-// backlogMetrics come from the latest sample of the database. Only the keeper, the leader among a
-// group's replicas, takes samples.
+// backlogMetrics come from the latest sample of the database. Only the leader among a
+// group's replicas takes samples.
 var backlogMetrics = []scrapedMetric[sample]{
 	gaugeOf("pending_events",
 		"Number of the group's undelivered events that have never failed. Capped at 100,001.",
@@ -128,7 +128,7 @@ var scheduledMetrics = []scrapedMetric[admin.Scheduled]{
 		func(s admin.Scheduled) float64 { return float64(s.Overdue.N) }),
 }
 
-// subscriberMetrics describe each subscriber of the keeper's group.
+// subscriberMetrics describe each subscriber of the leader's group.
 var subscriberMetrics = []scrapedMetric[admin.SubscriberBacklog]{
 	gaugeOf("subscriber_behind_aggregates",
 		"Number of aggregates with events that the subscriber has not received. Capped at 100,001.",
@@ -150,7 +150,7 @@ var subscriberMetrics = []scrapedMetric[admin.SubscriberBacklog]{
 var groupInfo = desc("group_info",
 	"Always 1. The label is the worker's group, and is empty for the unnamed group.", "group")
 
-// groupMetrics cover every group, not only the keeper's own, because a group that is down cannot
+// groupMetrics cover every group, not only the leader's own, because a group that is down cannot
 // report itself.
 var groupMetrics = []scrapedMetric[admin.GroupPresence]{
 	gaugeOf("group_partitions",
@@ -219,7 +219,7 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 		to <- prometheus.MustNewConstMetric(subscriberRateLimit, prometheus.GaugeValue, r.Rate, subscriber)
 	}
 
-	// The remaining metrics need a recent sample, which only the keeper has.
+	// The remaining metrics need a recent sample, which only the leader has.
 	s := m.sample.Load()
 	if s == nil || !h.Keeper || time.Since(s.taken) > maxSampleAge(interval) {
 		return

@@ -2,10 +2,10 @@
 //
 //	m := metrics.New()
 //	prometheus.MustRegister(m)
-//	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Observer: m.Observer()})
+//	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "billing", Observer: m.Observer()})
 //
-// A scrape never queries the database. Instead the keeper, the leader among a group's replicas,
-// counts the backlog, by default every 15 seconds. Only the keeper exports the backlog metrics.
+// A scrape never queries the database. Instead the leader among a group's replicas counts the
+// backlog, by default every 15 seconds. Only the leader exports the backlog metrics.
 //
 // No label contains an aggregate's id or key. Durations are exported as both native and classic
 // histograms.

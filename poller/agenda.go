@@ -75,7 +75,7 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	if waiting > 0 && rows > 0 && bytes > 0 {
 		a.add(schedule.Reloading, r, a.now)
 	}
-	if (l.held.active() != 0 || l.held.keeper) && r.hasCapacity(rows, bytes) {
+	if (l.held.active() != 0 || l.held.leader) && r.hasCapacity(rows, bytes) {
 		switch {
 		case r.behind:
 			fetchAt = r.nextPageAt(a.now, l.wakePending)

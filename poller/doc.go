@@ -26,7 +26,7 @@
 //     it does. A standby is a worker that waits for the lock.
 //   - A partition is one of 64 hash buckets of aggregates. With [Config.Share], several replicas
 //     are owners at once and divide the partitions among themselves.
-//   - The keeper is the leader among the replicas. It operates the gate.
+//   - The leader is the replica that operates the gate. Exported names call it the Keeper.
 //   - The gate is an advisory lock that tells publishers whether to send NOTIFY. While it is
 //     closed, publishers notify and the worker sleeps. While it is open, the worker polls.
 //
@@ -79,7 +79,7 @@
 //	prepare.go     replays and backfills
 //	sweep.go       the sweep
 //	rebalance.go   dividing partitions among replicas
-//	relay.go       wake-ups from the keeper to the other replicas
+//	relay.go       wake-ups from the leader to the other replicas
 //
 // Each stage of the pipeline is a package under internal. ARCHITECTURE.md, at the root of the
 // repository, lists them and explains the design.

@@ -57,7 +57,7 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 	}
 	if isRound {
 		if reason != schedule.ForBacklog && notifications == 0 && !l.held.leads() {
-			// The keeper has opened the gate. Count the events as notifications, so that this
+			// The leader has opened the gate. Count the events as notifications, so that this
 			// worker also polls at the full rate under load.
 			l.pace.RecordNotifications(now, events)
 		}

@@ -238,7 +238,7 @@ func TestPostponedSequenceReadHappens(t *testing.T) {
 		if reason != "an empty wake-up" {
 			db.commit(db.beginWithEvent(2))
 		}
-		loop.held.keeper = true
+		loop.held.leader = true
 		loop.pace.Frequent = true
 		loop.wakePending = true
 		loop.sequenceReadAt = time.Now().Add(never)

@@ -22,7 +22,7 @@ type mailbox struct {
 type signals struct {
 	notifications  int                  // number of calls to Wake and Notified
 	wakePending    bool                 // there may be new events
-	relayed        bool                 // the keeper reports that publishers may not be notifying
+	relayed        bool                 // the leader reports that publishers may not be notifying
 	redriven       bool                 // events were made due, or a subscriber was changed
 	membersChanged bool                 // a replica has joined, left or released partitions
 	gateChanged    bool                 // the [GateState] has changed, or closing is being retried

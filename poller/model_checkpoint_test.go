@@ -79,7 +79,7 @@ func (db *modelDB) ForgetCheckpoints(_ context.Context, lastValue int64) error {
 // sweep must then find the events.
 func (db *modelDB) ReopenCheckpoints(context.Context, []int64) error { return nil }
 
-// sweepOutside adds the unmarked events to the subscriber's checkpoint, as the keeper's sweep does.
+// sweepOutside adds the unmarked events to the subscriber's checkpoint, as the leader's sweep does.
 func (db *modelDB) sweepOutside(subscriber string) {
 	for _, r := range db.records {
 		closed := db.closed[subscriber]

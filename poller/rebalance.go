@@ -30,7 +30,7 @@ type heldPartitions struct {
 	members int     // number of replicas, including this one
 	peers   []int32 // the process ids of the others' sessions
 	joined  bool    // the other replicas count this session as a member
-	keeper  bool    // this worker is the leader among the replicas
+	leader  bool    // this worker is the leader among the replicas
 
 	rebalanceAt time.Time // when to count the replicas again
 	stableAt    time.Time // the last rebalance at which no partition was leaving
@@ -47,7 +47,7 @@ func newHeldPartitions(shared bool) *heldPartitions {
 }
 
 // leads reports whether this worker operates the gate for its group.
-func (h *heldPartitions) leads() bool { return h.keeper || !h.shared }
+func (h *heldPartitions) leads() bool { return h.leader || !h.shared }
 
 // active returns the partitions whose events this worker fetches and handles.
 func (h *heldPartitions) active() partition.Set { return h.locked.Without(h.leaving) }
@@ -99,7 +99,7 @@ func (l *fetchLoop) applyPartitions() {
 }
 
 // rebalance moves this worker towards its quota, an equal share of the partitions. It also takes
-// over as keeper if there is none, and terminates the sessions of frozen replicas.
+// over as leader if there is none, and terminates the sessions of frozen replicas.
 func (l *fetchLoop) rebalance(ctx context.Context) error {
 	held := l.held
 	now := time.Now()
@@ -111,13 +111,13 @@ func (l *fetchLoop) rebalance(ctx context.Context) error {
 	}
 	l.membersChanged = false
 
-	members, err := l.replica.Members(ctx, held.keeper)
+	members, err := l.replica.Members(ctx, held.leader)
 	if err != nil {
 		return err
 	}
-	if members.Keeper && !held.keeper {
-		held.keeper = true
-		l.becomeKeeper()
+	if members.Leader && !held.leader {
+		held.leader = true
+		l.becomeLeader()
 	}
 	held.peers = members.Peers
 	if members.Count != held.members {
@@ -232,7 +232,7 @@ func (l *fetchLoop) restartReaders() {
 // the end are released with the session.
 func (p *Poller) handOver(ctx context.Context, replica *member.Replica, held *heldPartitions) error {
 	remaining := held.locked
-	if err := replica.Leave(ctx, held.keeper); err != nil {
+	if err := replica.Leave(ctx, held.leader); err != nil {
 		return err
 	}
 

@@ -14,18 +14,18 @@ import (
 
 // Relayed requests a fetch because the leading replica has relayed a wake-up.
 //
-// Publishers send no NOTIFY while the gate is open (see [GateState]). Only the keeper, the leader
-// among the replicas, knows when that is the case. So the keeper sends a notification of its own,
-// called a relay, which makes the other replicas poll for a while.
+// Publishers send no NOTIFY while the gate is open (see [GateState]). Only the leader knows when
+// that is the case. So the leader sends a notification of its own, called a relay, which makes the
+// other replicas poll for a while.
 func (p *Poller) Relayed() {
-	if p.session.Load() != nil && !p.stats.keeper.Load() {
+	if p.session.Load() != nil && !p.stats.leader.Load() {
 		p.mailbox.post(func(pending *signals) { pending.relayed = true })
 	}
 }
 
-// relay requests a wake-up of the other replicas, if this worker is the keeper. It never blocks.
+// relay requests a wake-up of the other replicas, if this worker is the leader. It never blocks.
 func (p *Poller) relay() {
-	if p.stats.keeper.Load() && p.stats.members.Load() > 1 {
+	if p.stats.leader.Load() && p.stats.members.Load() > 1 {
 		pause.Signal(p.relays)
 	}
 }

@@ -20,7 +20,7 @@ type stats struct {
 	unannounced atomic.Bool  // events arrive without notifications
 	members     atomic.Int64
 	partitions  atomic.Int64
-	keeper      atomic.Bool
+	leader      atomic.Bool
 	peerSilent  atomic.Bool  // another replica may be frozen or gone
 	fleet       atomic.Int64 // the workers of all groups
 	wakes       wakeCounters
@@ -32,7 +32,7 @@ func (s *stats) endTerm() {
 	s.oldestUS.Store(0)
 	s.members.Store(0)
 	s.partitions.Store(0)
-	s.keeper.Store(false)
+	s.leader.Store(false)
 }
 
 // Stats is a snapshot of what the poller is doing.

@@ -27,7 +27,7 @@ type term struct {
 	replica      partitionLocks
 	gate         *gate.Gate
 	held         *heldPartitions
-	becomeKeeper func()
+	becomeLeader func()
 	drain        *drain // nil unless started by [Poller.Drain]
 }
 
@@ -151,7 +151,7 @@ func (p *Poller) runTerm(
 		gate:         g,
 		held:         held,
 		drain:        p.drain,
-		becomeKeeper: func() { p.becomeKeeper(ctx, g) },
+		becomeLeader: func() { p.becomeLeader(ctx, g) },
 	}
 
 	p.session.Store(s)
@@ -208,23 +208,23 @@ func (p *Poller) newGate() *gate.Gate {
 	return gate.New(p.cfg.ConnectGate, wake, onChange, p.log)
 }
 
-// becomeKeeper makes this worker the keeper until ctx is done. The keeper is the leader among the
-// replicas, and operates the gate for all of them.
-func (p *Poller) becomeKeeper(ctx context.Context, g *gate.Gate) {
+// becomeLeader makes this worker the leader until ctx is done. The leader operates the gate for all
+// replicas.
+func (p *Poller) becomeLeader(ctx context.Context, g *gate.Gate) {
 	p.log.Info().Msg("keeper")
-	p.stats.keeper.Store(true)
+	p.stats.leader.Store(true)
 	g.Start(ctx, &p.gates)
 	p.gates.Go(func() { p.runRelay(ctx, g) })
-	// Events may have been committed without a notification while there was no keeper.
+	// Events may have been committed without a notification while there was no leader.
 	p.mailbox.post(func(pending *signals) { pending.wakePending = true })
 }
 
 // joinReplicas adds the session to the replicas that share the outbox. A session that has already
-// joined keeps its partitions and, if it was the keeper, that role.
+// joined keeps its partitions and, if it was the leader, that role.
 func (p *Poller) joinReplicas(ctx context.Context, replica *member.Replica, t term) error {
 	t.held.members = 0 // unknown until the first rebalance
-	if t.held.keeper {
-		t.becomeKeeper()
+	if t.held.leader {
+		t.becomeLeader()
 		return nil
 	}
 	if !t.held.joined {

@@ -12,7 +12,7 @@
 --   (setup_key, setup)      Advertises a fingerprint of the replica's configuration.
 --   (program_key, program)  Advertises which program the worker runs.
 --   (member_key, 0)         Shared by the working replicas, so that they can be counted.
---   (keeper_key, 0)         Held by the keeper, the leader among the replicas.
+--   (keeper_key, 0)         Held by the leader among the replicas.
 --   (partition_key, 0..63)  One of the 64 partitions into which events are hashed.
 --   (partition_key, 64)     The "whole" lock, which stands for all partitions.
 --
@@ -145,9 +145,9 @@ SELECT EXISTS (
 SELECT pg_try_advisory_lock_shared(sqlc.arg(member_key)::int, 0) AS joined;
 
 -- name: Members :one
--- Returns the process ids of the working replicas, and whether this session is the keeper. The
--- session becomes the keeper if there is none. Pass keeper = true if the session is already the
--- keeper, so that the lock is not taken twice.
+-- Returns the process ids of the working replicas, and whether this session is the leader. The
+-- session becomes the leader if there is none. Pass keeper = true if the session is already the
+-- leader, so that the lock is not taken twice.
 SELECT
     ARRAY(
         SELECT l.pid::int
@@ -216,7 +216,7 @@ SELECT pg_advisory_unlock(sqlc.arg(partition_key)::int, p) AS given
 FROM unnest(sqlc.arg(partitions)::int[]) AS p;
 
 -- name: Leave :one
--- Removes this session from the working replicas, and resigns as keeper. The session keeps its
+-- Removes this session from the working replicas, and resigns as leader. The session keeps its
 -- partitions until it releases them.
 SELECT (
     CASE

@@ -1,8 +1,8 @@
 // Package pgnames defines the names through which database sessions coordinate: notification
 // channels, advisory lock keys and application names. The migrations use some of the same values.
 //
-// An owner is a worker whose session holds its group's ownership lock. The keeper is the leader
-// among a group's replicas. The gate is the lock that tells publishers whether they must notify.
+// An owner is a worker whose session holds its group's ownership lock. One of a group's owners is
+// the leader. The gate is the lock that tells publishers whether they must notify.
 package pgnames
 
 import (
@@ -20,7 +20,7 @@ const (
 	WakeChannel = "events_outbox_wake"
 	// ReleaseChannel is notified by an owner that releases its ownership.
 	ReleaseChannel = "events_outbox_release"
-	// RelayChannel is notified by the keeper, to wake the other replicas while the gate lets
+	// RelayChannel is notified by the leader, to wake the other replicas while the gate lets
 	// publishers skip their own NOTIFY.
 	RelayChannel = "events_outbox_relay"
 	// RetryChannel is notified by package admin, and by a trigger when a dead letter is retried.
@@ -41,8 +41,8 @@ const (
 	SetupLock int32 = 0x73657475 // "setu"
 	// MemberLock is shared by all workers that want partitions.
 	MemberLock int32 = 0x6d656d62 // "memb"
-	// KeeperLock is held by the keeper.
-	KeeperLock int32 = 0x6b656570 // "keep"
+	// LeaderLock is held by the leader.
+	LeaderLock int32 = 0x6b656570 // "keep"
 	// PartitionLock grants a partition to a worker. The second key is the partition.
 	PartitionLock int32 = 0x70617274 // "part"
 	// ProgramLock is held in shared mode by every worker, including standbys. The second key is a
@@ -90,7 +90,7 @@ const (
 )
 
 // Keys holds the first keys of one group's advisory locks.
-type Keys struct{ Owner, Setup, Member, Keeper, Partition, Program int32 }
+type Keys struct{ Owner, Setup, Member, Leader, Partition, Program int32 }
 
 // KeysOf returns a group's lock keys. number is the group's number in events.outbox_group, or 0 for
 // the unnamed group.
@@ -100,7 +100,7 @@ func KeysOf(number int16) Keys {
 		Owner:     OwnerLock + n,
 		Setup:     SetupLock + n,
 		Member:    MemberLock + n,
-		Keeper:    KeeperLock + n,
+		Leader:    LeaderLock + n,
 		Partition: PartitionLock + n,
 		Program:   ProgramLock + n,
 	}

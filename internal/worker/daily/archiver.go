@@ -15,9 +15,9 @@ import (
 // Archiver calls Archive once a day, at the time At.
 type Archiver struct {
 	At TimeOfDay
-	// IsKeeper reports whether this worker is the leader among its replicas. The others skip the
+	// IsLeader reports whether this worker is the leader among its replicas. The others skip the
 	// archive.
-	IsKeeper func() bool
+	IsLeader func() bool
 	Archive  func(context.Context) (admin.Archived, error)
 	Log      zerolog.Logger
 }
@@ -33,7 +33,7 @@ func (a *Archiver) Run(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		if a.IsKeeper() {
+		if a.IsLeader() {
 			a.RunOnce(ctx)
 		}
 	}

@@ -73,7 +73,7 @@ func TestArchiver(t *testing.T) {
 		stop := make(chan struct{})
 		a := &Archiver{
 			At:       TimeOfDay{4, 0, time.UTC},
-			IsKeeper: owner.Load,
+			IsLeader: owner.Load,
 			Archive: func(ctx context.Context) (admin.Archived, error) {
 				if runs.Add(1) <= 2 {
 					// The next day's run still happens.

@@ -93,7 +93,7 @@ func (e *Elector) lockHolders(ctx context.Context, db pgsession.Beginner) ([]eve
 		ApplicationPrefix: pgnames.OwnerApplication,
 		LockKey:           int64(e.keys.Owner),
 		PartitionKey:      int64(e.keys.Partition),
-		KeeperKey:         int64(e.keys.Keeper),
+		KeeperKey:         int64(e.keys.Leader),
 	})
 }
 

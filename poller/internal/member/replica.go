@@ -39,27 +39,27 @@ type partitionLocks struct {
 type Membership struct {
 	Rank   int     // this worker's zero-based position among them
 	Count  int     // their number, including this worker
-	Keeper bool    // this worker is their leader
+	Leader bool    // this worker is their leader
 	Peers  []int32 // the process ids of the others
 }
 
-// Members counts the replicas, and makes this worker the keeper (their leader) if there is none.
-// keeper says whether it already has that role. If the worker is alone and holds all partitions,
+// Members counts the replicas, and makes this worker their leader if there is none.
+// leader says whether it already has that role. If the worker is alone and holds all partitions,
 // Members also merges the partition locks into one.
-func (r *Replica) Members(ctx context.Context, keeper bool) (m Membership, err error) {
+func (r *Replica) Members(ctx context.Context, leader bool) (m Membership, err error) {
 	var found eventsdb.MembersRow
 	err = r.session.Run(ctx, "list the replicas", func(ctx context.Context) (err error) {
 		found, err = r.session.Queries.Members(ctx, eventsdb.MembersParams{
 			MemberKeyBig: int64(r.elector.keys.Member),
-			Keeper:       keeper,
-			KeeperKey:    r.elector.keys.Keeper,
+			Keeper:       leader,
+			KeeperKey:    r.elector.keys.Leader,
 		})
 		return err
 	})
 	m = Membership{
 		Rank:   slices.Index(found.Pids, r.held.PID),
 		Count:  len(found.Pids),
-		Keeper: found.Keeper,
+		Leader: found.Keeper,
 	}
 	m.Peers = slices.DeleteFunc(found.Pids, func(pid int32) bool { return pid == r.held.PID })
 	if err == nil && m.Rank < 0 {
@@ -185,14 +185,14 @@ func (r *Replica) Join(ctx context.Context) error {
 	})
 }
 
-// Leave stops this session from counting as a replica, and gives up the keeper's role. The session
+// Leave stops this session from counting as a replica, and gives up the leader's role. The session
 // keeps its partitions until it releases them.
-func (r *Replica) Leave(ctx context.Context, keeper bool) error {
+func (r *Replica) Leave(ctx context.Context, leader bool) error {
 	return r.session.Run(ctx, "leave the other workers", func(ctx context.Context) error {
 		_, err := r.session.Queries.Leave(ctx, eventsdb.LeaveParams{
 			MemberKey: r.elector.keys.Member,
-			Keeper:    keeper,
-			KeeperKey: r.elector.keys.Keeper,
+			Keeper:    leader,
+			KeeperKey: r.elector.keys.Leader,
 		})
 		return err
 	})

@@ -28,7 +28,7 @@ func (s *Stamper) ReviewAll(ctx context.Context) error {
 func (s *Stamper) reviewUntil(ctx context.Context, deadline time.Time) error {
 	if s.reviewFrom == noReview {
 		requested := s.reviewRequested.Swap(false)
-		if !requested && (time.Now().Before(s.reviewAt) || !s.isKeeper()) {
+		if !requested && (time.Now().Before(s.reviewAt) || !s.isLeader()) {
 			if time.Now().After(s.reviewAt) {
 				s.endReview() // another replica runs this review, so only schedule the next one
 			}

@@ -32,7 +32,7 @@ import (
 // catches those that were locked or whose worker was killed.
 type Stamper struct {
 	Target
-	isKeeper func() bool // reports whether this worker runs its group's periodic reviews
+	isLeader func() bool // reports whether this worker runs its group's periodic reviews
 	stretch  func(time.Duration) time.Duration
 	log      zerolog.Logger
 	Condition
@@ -81,13 +81,13 @@ const (
 	reviewStart = math.MinInt64 + 1 // the position at which a review starts
 )
 
-// NewStamper returns a stamper that writes to t. isKeeper reports whether this worker is the leader
+// NewStamper returns a stamper that writes to t. isLeader reports whether this worker is the leader
 // among its group's replicas. stretch lengthens the time between stamps if there are many workers,
 // each of whose stamps covers the events of all.
-func NewStamper(t Target, isKeeper func() bool, stretch func(time.Duration) time.Duration, log zerolog.Logger) *Stamper {
+func NewStamper(t Target, isLeader func() bool, stretch func(time.Duration) time.Duration, log zerolog.Logger) *Stamper {
 	return &Stamper{
 		Target:     t,
-		isKeeper:   isKeeper,
+		isLeader:   isLeader,
 		stretch:    stretch,
 		log:        log,
 		blocks:     make(map[int64]struct{}),
