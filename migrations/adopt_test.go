@@ -117,7 +117,7 @@ func TestAdoptRefuses(t *testing.T) {
 		"a sequence of another one":            {"CREATE SEQUENCE events.other; " + table + "ALTER id SET DEFAULT nextval('events.other')", "column id does not count up"},
 		"a sequence that counts down":          {"ALTER SEQUENCE events.outbox_id_seq INCREMENT -1 MINVALUE -9 START -1 RESTART", "column id does not count up"},
 		"a sequence that cycles":               {"ALTER SEQUENCE events.outbox_id_seq CYCLE", "column id does not count up"},
-		"a column that publishers do not know": {table + "ADD tenant text NOT NULL", "column tenant is not in the specification, and NOT NULL without a default"},
+		"a column that publishers do not know": {table + "ADD tenant text NOT NULL", "column tenant is unknown to Outbox, and NOT NULL without a default"},
 		"a missing primary key":                {table + "DROP CONSTRAINT outbox_pkey", "the primary key is not (id)"},
 		"another primary key":                  {table + "DROP CONSTRAINT outbox_pkey, ADD PRIMARY KEY (id, occurred_at)", "the primary key is not (id)"},
 		"a deferrable primary key":             {table + "DROP CONSTRAINT outbox_pkey, ADD PRIMARY KEY (id) DEFERRABLE", "the primary key is not (id)"},
@@ -135,16 +135,19 @@ func TestAdoptRefuses(t *testing.T) {
 		"a view":                               {table + "RENAME TO stored; CREATE VIEW events.outbox AS SELECT * FROM events.stored", "it is not a table but a view"},
 		"everything at once":                   {table + "DROP COLUMN payload, ALTER retry_count SET DEFAULT 1; DROP INDEX events.outbox_aggregate_idx", "column payload is missing; column retry_count has DEFAULT 1, not DEFAULT 0; index outbox_aggregate_idx is missing"},
 	}
+	script := scriptOf(t, migrations.FormatPlain, 0, migrations.Latest)
 	db := pgtest.EmptyDatabase(t)
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			exec(t, db, "DROP SCHEMA IF EXISTS events CASCADE", "CREATE SCHEMA events", specification, c.change)
 			before := catalog(t, db)
 			err := migrations.Up(t.Context(), config(t, db), nil)
-			assertOneLine(t, err, "events.outbox exists and differs from the specification: ", c.want, "Nothing was changed")
+			assertOneLine(t, err, "events.outbox differs from the table that Outbox needs: ", c.want, "Nothing was changed")
 			if !errors.Is(err, migrations.ErrDifferentTable) || sqlState(err) != "55000" {
 				t.Errorf("%v is not ErrDifferentTable with SQLSTATE 55000", err)
 			}
+			_, err = db.Pool.Exec(t.Context(), script)
+			assertOneLine(t, err, migrations.ErrDifferentTable.Error(), c.want, "55000")
 			assertCatalog(t, before, catalog(t, db))
 		})
 	}
@@ -170,10 +173,12 @@ func TestAdoptAccepts(t *testing.T) {
 		"a check of another name":               table + "RENAME CONSTRAINT outbox_retry_nonneg TO nonneg",
 		"another owner":                         table + "OWNER TO CURRENT_USER",
 	}
+	script := scriptOf(t, migrations.FormatPlain, 0, migrations.Latest)
 	db := pgtest.EmptyDatabase(t)
 	for name, change := range cases {
 		t.Run(name, func(t *testing.T) {
 			exec(t, db, "DROP SCHEMA IF EXISTS events CASCADE", "CREATE SCHEMA events", specification, change)
+			exec(t, db, "BEGIN;"+script+insert+"; ROLLBACK")
 			up(t, db)
 			exec(t, db, insert)
 			if query[string](t, db, "SELECT pg_get_serial_sequence('events.outbox', 'id')") == "" {

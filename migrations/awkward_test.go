@@ -78,6 +78,15 @@ func TestAwkwardDatabase(t *testing.T) {
 	}
 }
 
+func TestSQLInAnAwkwardDatabase(t *testing.T) {
+	t.Parallel()
+	c := ofPlainRole(t)
+	execOn(t, c, "DROP SCHEMA IF EXISTS events CASCADE; CREATE SCHEMA events;"+specification)
+	execOn(t, c, oldEvents+"; ANALYZE events.outbox")
+	execOn(t, c, scriptOf(t, migrations.FormatPlain, 0, migrations.Latest))
+	assertWhole(t, c)
+}
+
 // A repair must not treat events as deleted because a row security policy hides them.
 func TestRepairUnderRowSecurity(t *testing.T) {
 	t.Parallel()

@@ -3,6 +3,7 @@ package migrations
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -32,14 +33,21 @@ var ErrNewer = schema.ErrNewer
 var ErrNotMigrated = errors.New("there is no outbox schema: nothing to roll back")
 
 // ErrDifferentTable means that an existing events.outbox table cannot be adopted, because its
-// definition differs from the specified one. The error that wraps it names the differences.
-var ErrDifferentTable = errors.New("events.outbox differs from the specification")
+// definition differs from the expected one. The error that wraps it names the differences.
+var ErrDifferentTable = errors.New("events.outbox differs from the table that Outbox needs")
 
 // differentTableError shows the message that 00001_outbox.sql raises, without the text that goose
 // and the driver add.
 type differentTableError struct{ pg *pgconn.PgError }
 
-func (e *differentTableError) Error() string   { return e.pg.Message + " (" + e.pg.Hint + ")" }
+// Error replaces the migration's references to "the specification", which users do not know.
+func (e *differentTableError) Error() string {
+	reword := strings.NewReplacer(
+		"events.outbox exists and differs from the specification", ErrDifferentTable.Error(),
+		"is not in the specification", "is unknown to Outbox")
+	return reword.Replace(e.pg.Message) + " (" + e.pg.Hint + ")"
+}
+
 func (e *differentTableError) Unwrap() []error { return []error{ErrDifferentTable, e.pg} }
 
 // The SQLSTATEs that the migrations raise themselves.

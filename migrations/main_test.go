@@ -105,7 +105,8 @@ func sqlState(err error) string {
 	return ""
 }
 
-// catalog describes the user-defined objects in the database, one line for each.
+// catalog describes the user-defined objects in the database, one line for each. In functions it
+// ignores the amount of white space and nothing else, as released workers do.
 func catalog(t *testing.T, db *pgtest.DB) []string {
 	t.Helper()
 	rows, err := db.Pool.Query(t.Context(), `
@@ -127,7 +128,8 @@ func catalog(t *testing.T, db *pgtest.DB) []string {
 		UNION ALL
 		SELECT concat_ws(' ', pg_get_triggerdef(g.oid), g.tgenabled) FROM pg_trigger g JOIN relation r ON r.oid = g.tgrelid WHERE NOT g.tgisinternal
 		UNION ALL
-		SELECT pg_get_functiondef(p.oid) FROM pg_proc p JOIN schema s ON s.oid = p.pronamespace WHERE p.prokind <> 'a'
+		SELECT regexp_replace(pg_get_functiondef(p.oid), '[[:space:]]+', ' ', 'g')
+		FROM pg_proc p JOIN schema s ON s.oid = p.pronamespace WHERE p.prokind <> 'a'
 		ORDER BY 1`)
 	if err != nil {
 		t.Fatal(err)

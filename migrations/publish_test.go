@@ -83,6 +83,8 @@ func TestDownRestoresPatchedFunctions(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	down(t, db, 25)
+	// Released workers ignore the amount of white space.
+	words := func(sql string) string { return strings.Join(strings.Fields(sql), " ") }
 	for function, file := range map[string]string{
 		"events.publish(text,text,text,jsonb,int,text,text,text)": "00018_erase.sql",
 		"events.outbox_complete(bigint,text)":                     "00016_groups.sql",
@@ -92,7 +94,7 @@ func TestDownRestoresPatchedFunctions(t *testing.T) {
 			t.Fatal(err)
 		}
 		body := query[string](t, db, "SELECT prosrc FROM pg_proc WHERE oid = '"+function+"'::regprocedure")
-		if !strings.Contains(string(migration), "$$"+body+"$$") {
+		if !strings.Contains(words(string(migration)), words("$$"+body+"$$")) {
 			t.Errorf("%s differs from %s:%s", function, file, body)
 		}
 	}

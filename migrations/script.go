@@ -29,7 +29,8 @@ func (f Format) validate() error {
 	return nil
 }
 
-// SQL returns the [Script] in [FormatPlain]: SQL(0, [Latest]) is the whole schema.
+// SQL returns the [Script] in [FormatPlain]: SQL(0, [Latest]) is the whole schema, with each
+// object defined once, as in the folder db/schema.
 func SQL(from, to int) (string, error) { return Script(FormatPlain, from, to) }
 
 // Script returns the migrations after version from, up to and including version to, as one file for
@@ -51,7 +52,7 @@ func Script(format Format, from, to int) (string, error) {
 	case format == FormatGoose:
 		return gooseScript(steps), nil
 	case format == FormatPlain && from == 0:
-		return oneQueryScript(steps), nil
+		return oneQueryScript(steps)
 	}
 	return psqlScript(steps), nil
 }
@@ -101,8 +102,10 @@ BEGIN
     END IF;
     IF events.outbox_schema_version() > %d THEN
         RAISE EXCEPTION 'the outbox schema exists already, and has version %%. '
-            'If you are resetting this database, first run DROP SCHEMA events CASCADE, which deletes all events. '
-            'To upgrade it, use outbox migrate sql --from with that version', events.outbox_schema_version();
+            'If you are resetting this database, first run DROP SCHEMA events CASCADE, '
+            'which deletes all events. '
+            'To upgrade it, use outbox migrate sql --from with that version',
+            events.outbox_schema_version();
     END IF;
 END
 $$;
@@ -118,7 +121,8 @@ func precondition(step source) string {
 	return fmt.Sprintf(`DO $$
 BEGIN
     IF events.outbox_schema_version() <> %d THEN
-        RAISE EXCEPTION 'the outbox schema has version %%, and this script is for version %[1]d', events.outbox_schema_version();
+        RAISE EXCEPTION 'the outbox schema has version %%, and this script is for version %[1]d',
+            events.outbox_schema_version();
     END IF;
 END
 $$;
@@ -140,8 +144,12 @@ $$;
 // setLockTimeout returns a statement that acts as SET LOCAL in a transaction, and as SET outside.
 // The saved settings can be missing, because a pooler may give each statement another session.
 func setLockTimeout(value string) string {
-	return "DO $$ BEGIN PERFORM set_config('lock_timeout', " + value +
-		", current_setting('outbox.local', true) = 'on'); END $$;"
+	return `DO $$
+BEGIN
+    PERFORM set_config('lock_timeout', ` + value + `,
+        current_setting('outbox.local', true) = 'on');
+END
+$$;`
 }
 
 // plainSQL converts the Up or Down section of a goose file to SQL that runs with or without a

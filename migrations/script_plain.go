@@ -1,66 +1,84 @@
 package migrations
 
 import (
+	"io/fs"
 	"regexp"
 	"strings"
+
+	"github.com/outbox/outbox/db/schema"
 )
 
-// oneQueryScript returns the steps from version 0 without CONCURRENTLY, which PostgreSQL rejects in
-// a multi-statement query.
-//
-// The script must fit into the argument of psql -c, which Linux limits to 128 KiB. So it omits the
-// comments between statements, the indentation outside of functions, and the definitions of a
-// function between its first and its last.
-func oneQueryScript(steps []source) string {
-	lastDefined := map[string]int{}
-	for _, step := range steps {
-		for _, s := range splitStatements(step.up) {
-			lastDefined[s.function()] = step.version
-		}
+// oneQueryScript returns the schema that the steps from version 0 lead to, as SQL that can run in a
+// transaction. It omits the comments between statements, so that the script fits into the argument
+// of psql -c, which Linux limits to 128 KiB.
+func oneQueryScript(steps []source) (string, error) {
+	start := heading(steps) + "-- It can run as one query, and in a transaction.\n" +
+		"-- With psql, use: psql -1 -v ON_ERROR_STOP=1 -f FILE\n\n" + refuseExisting(0)
+	if hasConcurrentStep(steps) {
+		start += unlessLarge("")
 	}
-	// Each step sets the version, so that a script that has failed halfway can be continued.
-	delete(lastDefined, "events.outbox_schema_version()")
+	if len(steps) < Latest {
+		return start + plainSQL(earlierSchema(steps)), nil
+	}
+	body, err := latestSchema()
+	if err != nil {
+		return "", err
+	}
+	return start + plainSQL(body), nil
+}
 
+// shortLockTimeout keeps publishers from queueing up behind a statement that waits for a lock.
+const shortLockTimeout = "SET LOCAL lock_timeout = '1s';\n"
+
+var unindentedComment = regexp.MustCompile(`(?m)^--.*\n+`)
+
+// latestSchema concatenates the files of db/schema.
+func latestSchema() (string, error) {
+	names, err := fs.Glob(schema.Files, "*.sql")
+	if err != nil {
+		return "", err
+	}
 	var body strings.Builder
+	body.WriteString(shortLockTimeout)
+	body.WriteString("\n-- Each heading names the file of Outbox's source that explains the statements.\n")
+	for _, name := range names {
+		text, err := readSQL(schema.Files, name)
+		if err != nil {
+			return "", err
+		}
+		body.WriteString("\n-- db/schema/" + name + "\n")
+		body.WriteString(unindentedComment.ReplaceAllString(text, ""))
+	}
+	return body.String(), nil
+}
+
+// earlierSchema concatenates the steps.
+func earlierSchema(steps []source) string {
+	var body strings.Builder
+	body.WriteString(createEventsSchema)
 	for _, step := range steps {
 		body.WriteString("\n-- " + step.name + "\n")
 		if step.concurrent() {
-			body.WriteString("SET LOCAL lock_timeout = '1s';\n")
+			body.WriteString(shortLockTimeout)
 		}
 		for _, s := range splitStatements(step.up) {
-			replaces := strings.HasPrefix(string(s), "CREATE OR REPLACE FUNCTION")
-			if replaces && step.version < lastDefined[s.function()] {
-				continue
-			}
 			body.WriteString(forOneQuery(s))
 		}
 	}
-
-	checks := precondition(steps[0])
-	if hasConcurrentStep(steps) {
-		checks += unlessLarge("")
-	}
-	return heading(steps) + "-- It can run as one query, and in a transaction.\n" + stopAtFirstError +
-		checks + plainSQL(body.String())
+	return body.String()
 }
-
-var indentation = regexp.MustCompile(`(?m)^ +`)
 
 // forOneQuery rewrites a statement so that it can run in a transaction. Each index build rechecks
 // the table's size, because psql continues after an error unless ON_ERROR_STOP is set.
 func forOneQuery(s statement) string {
 	text := string(s)
-	if s.function() != "" || strings.Contains(text, "pg_get_functiondef") {
-		return text // PostgreSQL stores the text of a function.
-	}
 	if s.index() != "" {
 		text = strings.Replace(text, "INDEX CONCURRENTLY", "INDEX", 1)
 	}
 	if s.buildsIndex() {
 		text = unlessLarge(text)
 	}
-	// One space stays, by which [plainSQL] tells a line in a DO block from a statement.
-	return indentation.ReplaceAllString(text, " ")
+	return text
 }
 
 // unlessLarge returns a block that fails if an index build on events.outbox would block publishers
@@ -69,8 +87,10 @@ func unlessLarge(statements string) string {
 	return `DO $$
 BEGIN
     IF pg_catalog.pg_relation_size(pg_catalog.to_regclass('events.outbox')) > 256 * 1024 * 1024 THEN
-        RAISE EXCEPTION 'events.outbox is larger than 256 MB, and this script would block publishers while it builds indexes: '
-            'use outbox migrate sql with --format psql, --format goose or --dir, which build them concurrently';
+        RAISE EXCEPTION 'events.outbox is larger than 256 MB, '
+            'and this script would block publishers while it builds indexes: '
+            'use outbox migrate sql with --format psql, --format goose or --dir, '
+            'which build them concurrently';
     END IF;
 ` + statements + "END\n$$;\n"
 }

@@ -36,12 +36,10 @@ func readSources(from, to int) ([]source, error) {
 	}
 	var list []source
 	for _, step := range steps[from:to] {
-		content, err := fs.ReadFile(files, step.Name)
+		text, err := readSQL(files, step.Name)
 		if err != nil {
 			return nil, err
 		}
-		// Git may have converted the line endings on checkout.
-		text := strings.ReplaceAll(string(content), "\r\n", "\n")
 		text = withoutParameters(text)
 		up, down, _ := strings.Cut(text, gooseDown)
 		list = append(list, source{
@@ -56,6 +54,12 @@ func readSources(from, to int) ([]source, error) {
 	return list, nil
 }
 
+// readSQL returns a file with Unix line endings, which Git may have converted on checkout.
+func readSQL(folder fs.FS, name string) (string, error) {
+	content, err := fs.ReadFile(folder, name)
+	return strings.ReplaceAll(string(content), "\r\n", "\n"), err
+}
+
 // withoutParameters rewrites the functions of a goose file that have an array slice such as
 // keys[:size], in which SQLAlchemy sees a parameter. Such a function is created with a space after
 // the colon. A second statement removes the space, because earlier releases compare the text.
@@ -67,9 +71,9 @@ END
 $$;
 `
 	for _, s := range splitStatements(text) {
-		name, _, isFunction := strings.Cut(s.function(), "(")
+		name := s.function()
 		spaced := sliceBound.ReplaceAllString(string(s), "[: $1")
-		if isFunction && spaced != string(s) {
+		if name != "" && spaced != string(s) {
 			rewritten := enclose(spaced) + enclose(fmt.Sprintf(restore, name))
 			text = strings.Replace(text, enclose(string(s)), rewritten, 1)
 		}
@@ -140,10 +144,9 @@ func (s statement) buildsIndex() bool {
 	return s.index() != "" && strings.HasPrefix(string(s), "CREATE")
 }
 
-var functionHeader = regexp.MustCompile(`^CREATE (?:OR REPLACE )?FUNCTION ([^)]*\))`)
+var functionHeader = regexp.MustCompile(`^CREATE (?:OR REPLACE )?FUNCTION ([\w.]+)`)
 
-// function returns the name and the parameter list of the function that the statement defines, as
-// they are written there, or "".
+// function returns the name of the function that the statement defines, or "".
 func (s statement) function() string {
 	found := functionHeader.FindStringSubmatch(string(s))
 	if found == nil {

@@ -75,10 +75,7 @@ func TestUpgradeOfChangedText(t *testing.T) {
 
 	// Workers of schema 25 expect the functions as the embedded files define them.
 	reference := pgtest.EmptyDatabase(t)
-	if err := migrations.UpTo(t.Context(), config(t, reference), 25); err != nil {
-		t.Fatal(err)
-	}
-	exec(t, reference, "DROP TABLE "+migrations.Table, "COMMENT ON SCHEMA events IS NULL")
+	migrateWithoutRecord(t, reference, 25)
 	functions := func(t *testing.T, db *pgtest.DB) []string {
 		return query[[]string](t, db, `SELECT array_agg(regexp_replace(pg_get_functiondef(oid), '(\s|-- [^\n]*)+', ' ', 'g'))
 			FROM pg_proc WHERE pronamespace = 'events'::regnamespace`)

@@ -186,7 +186,7 @@ func TestMigrate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		execSQL(t, db, "CREATE SCHEMA events; CREATE TABLE events.outbox (id int)")
-		outboxOn(t, db, "migrate", "up").fails(t, cli.ExitFailure, "differs from the specification", "column payload is missing")
+		outboxOn(t, db, "migrate", "up").fails(t, cli.ExitFailure, "differs from the table that Outbox needs", "column payload is missing")
 	})
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// TestManual follows each tool's section of docs/schema.md: it installs schema 25, upgrades it,
-// delivers a scheduled event, and asks `outbox doctor`.
+// TestManual follows each tool's section of docs/schema.md: it installs the schema, delivers a
+// scheduled event, and asks `outbox doctor`. A second run installs schema 25, and upgrades it.
 func TestManual(t *testing.T) {
 	t.Parallel()
 	bin := t.TempDir()
@@ -28,6 +28,18 @@ func TestManual(t *testing.T) {
 		t.Fatalf("%v\n%s", err, output)
 	}
 
+	run := func(name string, upgrade bool, follow func(*project)) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newProject(t, strings.Fields(name)[0], bin)
+			p.upgrade = upgrade
+			follow(p)
+			requireCurrent(t, p.db)
+			p.db.Exec(t, "SELECT events.schedule('due', now(), 'order', 1, 'Reminded')")
+			p.shell("outbox run --once --next-run-within 1h --sink stdout | grep Reminded; outbox doctor")
+		})
+	}
+	run("Flyway with a file per step", false, (*project).flywaySteps)
 	for name, follow := range map[string]func(*project){
 		"Alembic with psycopg":         func(p *project) { p.alembic("psycopg", "generic", false) },
 		"Alembic with psycopg2":        func(p *project) { p.alembic("psycopg2", "generic", false) },
@@ -35,18 +47,11 @@ func TestManual(t *testing.T) {
 		"Alembic offline":              func(p *project) { p.alembic("psycopg2", "generic", true) },
 		"Django":                       (*project).django,
 		"Flyway":                       (*project).flyway,
-		"Flyway with a file per step":  (*project).flywaySteps,
 		"Liquibase":                    (*project).liquibase,
 		"Liquibase stripping comments": (*project).liquibaseFormatted,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := newProject(t, strings.Fields(name)[0], bin)
-			follow(p)
-			requireCurrent(t, p.db)
-			p.db.Exec(t, "SELECT events.schedule('due', now(), 'order', 1, 'Reminded')")
-			p.shell("outbox run --once --next-run-within 1h --sink stdout | grep Reminded; outbox doctor")
-		})
+		run(name, false, follow)
+		run(name+" and an upgrade", true, follow)
 	}
 }
 
@@ -58,6 +63,7 @@ type project struct {
 	dir     string
 	path    string              // the value of PATH
 	blocks  map[string][]string // the section's code by language; "" has the installation and the upgrade
+	upgrade bool                // install an earlier schema first
 }
 
 func newProject(t *testing.T, heading, bin string) *project {
@@ -102,20 +108,34 @@ func (p *project) edit(name, pattern, replacement string) {
 	writeFile(p.t, p.dir, name, regexp.MustCompile(pattern).ReplaceAllLiteralString(string(text), replacement))
 }
 
-// installAndUpgrade runs the section's two blocks of commands. After each it calls migrate with the
+// commands returns the blocks of commands to run.
+func (p *project) commands() []string {
+	blocks := p.blocks[""]
+	if !p.upgrade {
+		return blocks[:1]
+	}
+	return []string{
+		strings.Replace(blocks[0], "migrate sql", "migrate sql --to 25", 1),
+		strings.Replace(blocks[1], "--from N", "--from 25", 1),
+	}
+}
+
+var printsSQL = regexp.MustCompile(`outbox migrate sql( --\w+ \d+)?`)
+
+// installAndUpgrade runs the section's blocks of commands. After each it calls migrate with the
 // block's last word, which is a path, without ".sql". The tool must not change any function.
 func (p *project) installAndUpgrade(migrate func(path string)) {
 	const functions = `SELECT md5(string_agg(prosrc, '' ORDER BY prosrc)) FROM pg_proc WHERE pronamespace = 'events'::regnamespace`
 	reference := pgtest.EmptyDatabase(p.t)
-	for i, versions := range []string{"--to=25", "--from=25"} {
-		commands := p.blocks[""][i]
+	for _, commands := range p.commands() {
 		p.shell(commands)
 		words := strings.Fields(commands)
 		migrate(strings.TrimSuffix(words[len(words)-1], ".sql"))
 
-		p.shell(`outbox migrate sql "$1" | "$2" -X1 -v ON_ERROR_STOP=1 -f - "$3"`, versions, installed.Program(p.t, "psql"), reference.URL)
+		export := printsSQL.FindString(commands)
+		p.shell(export+` | "$1" -X1 -v ON_ERROR_STOP=1 -f - "$2"`, installed.Program(p.t, "psql"), reference.URL)
 		if query[string](p.t, p.db, functions) != query[string](p.t, reference, functions) {
-			p.t.Fatalf("after %s, the functions differ from those that psql creates", versions)
+			p.t.Fatalf("after %s, the functions differ from those that psql creates", export)
 		}
 	}
 }
@@ -134,7 +154,7 @@ func (p *project) alembic(driver, template string, offline bool) {
 			return
 		}
 		p.shell(`alembic upgrade "$1" --sql | "$2" -X -v ON_ERROR_STOP=1`, revisions, installed.Program(p.t, "psql"))
-		revisions = "outbox25:head"
+		revisions = "outbox1:head"
 	})
 }
 
@@ -179,17 +199,21 @@ func (p *project) liquibase() {
 	p.shell("mkdir -p db/changelog")
 	changelog := "databaseChangeLog:\n"
 	p.installAndUpgrade(func(path string) {
-		changelog += strings.ReplaceAll(p.blocks["yaml"][0], "outbox25", filepath.Base(path))
+		changelog += strings.ReplaceAll(p.blocks["yaml"][0], "outbox1", filepath.Base(path))
 		writeFile(p.t, p.dir, "db/changelog/root.yaml", changelog)
 		p.java("Liquibase", "root.yaml")
 	})
 }
 
-// liquibaseFormatted installs schema 25 with the default of formatted SQL, which strips comments.
+// liquibaseFormatted installs the schema with the default of formatted SQL, which strips comments.
 func (p *project) liquibaseFormatted() {
-	p.shell("mkdir -p db/changelog\n" + strings.Join(p.blocks[""], ""))
+	p.shell("mkdir -p db/changelog\n" + strings.Join(p.commands(), ""))
 	header := p.blocks["sql"][0]
-	p.edit("db/changelog/outbox25.sql", `^`, strings.Replace(header, " stripComments:false", "", 1))
-	p.edit("db/changelog/outbox26.sql", `^`, header)
-	p.java("Liquibase", "outbox25.sql", "outbox26.sql")
+	p.edit("db/changelog/outbox1.sql", `^`, strings.Replace(header, " stripComments:false", "", 1))
+	if !p.upgrade {
+		p.java("Liquibase", "outbox1.sql")
+		return
+	}
+	p.edit("db/changelog/outbox2.sql", `^`, header)
+	p.java("Liquibase", "outbox1.sql", "outbox2.sql")
 }

@@ -1,0 +1,33 @@
+-- OVERVIEW
+--
+-- The files of db/schema create the whole schema, in the order of their names. docs/glossary.md
+-- defines their terms, and docs/schema.md has a diagram of the tables.
+--
+-- The life of an event:
+--   1. A publisher inserts a row into events.outbox, in its own transaction (04_publishing.sql).
+--   2. The insert fires one trigger, outbox_notify, which sends a NOTIFY if a worker is asleep
+--      (05_notifications.sql). An insert writes to no other table.
+--   3. A worker hands the event to each of its subscribers (06_subscribers.sql), and sets their
+--      bits in outbox_mark. A failure also adds a row to outbox_owed (07_progress.sql).
+--   4. A worker sets published_at once the event has the bits of all subscribers.
+--   5. The archive deletes the event, unless a subscriber still needs it (10_deleting.sql).
+--
+-- Planner hints. A queue's statistics are often stale, and may say that a large table is empty.
+-- Many functions therefore switch off sorts and sequential scans, and force an index:
+--   ORDER BY          only the intended index can provide the order
+--   = ANY (ARRAY[x])  PostgreSQL drops a sort key that is compared with =
+--   OFFSET 0          keeps the subquery's ORDER BY, and prevents a rewrite into a join
+--   column || ''      keeps a condition from using another index
+--
+-- A SECURITY DEFINER function runs as the schema's owner, so it must never run its caller's code:
+--   1. PUBLIC may not execute it. A trigger fires without that privilege.
+--   2. Its search path is pg_catalog, pg_temp. The exception is outbox_notify.
+--   3. A trigger function checks TG_RELID before it reads a row. The columns of another table can
+--      have types whose casts call any function. Rule 1 does not replace this check, because
+--      PostgreSQL checks EXECUTE only when a trigger is created.
+--   4. It does not fire the deferred triggers of its caller.
+--
+-- Workers compare each function with the text that they expect, so only its white space may change.
+-- That is why a few long messages and comments stand further left than their statements.
+
+CREATE SCHEMA IF NOT EXISTS events;

@@ -1,0 +1,60 @@
+-- GROUPS AND SUBSCRIBERS
+
+-- The named groups. A group is the workers of one service.
+CREATE TABLE events.outbox_group (
+    name    TEXT PRIMARY KEY,
+    number  SMALLINT NOT NULL,  -- added to the keys of its advisory locks; the unnamed group uses 0
+
+    -- Only this group may set published_at, because it runs the audit or OnPublished when it does.
+    stamps  BOOLEAN NOT NULL DEFAULT false
+);
+
+CREATE UNIQUE INDEX outbox_group_number_idx
+ON events.outbox_group (number);
+
+-- The registered subscribers. A worker writes its subscribers here when it takes over.
+CREATE TABLE events.outbox_subscriber (
+    name            TEXT PRIMARY KEY,               -- group/subscriber in a named group
+    paused_at       TIMESTAMPTZ,                    -- when an operator paused it
+    group_name      TEXT NOT NULL DEFAULT '',       -- empty in the unnamed group
+    types           TEXT[],                         -- as subscribed; NULL: not known
+    patterns        TEXT[] NOT NULL DEFAULT '{%}',  -- the types as patterns for LIKE ANY
+
+    -- The subscriber skips events whose published_at is before `since`. That is normally infinity
+    -- in the unnamed group, and -infinity in a named group. A finite time asks for a backfill, a
+    -- walk through the table that turns the time into bits or owed rows. The backfill also removes
+    -- dropped types from `patterns`.
+    since           TIMESTAMPTZ NOT NULL DEFAULT 'infinity',
+    walked          BIGINT,       -- the id that the backfill has reached
+    missing_since   TIMESTAMPTZ,  -- when its group started without it
+
+    -- Each erasure raises this number. A worker that sees a new number drops its queued events.
+    erasures        BIGINT NOT NULL DEFAULT 0,
+
+    -- The adopted dead letters that a subscriber of a named group has skipped. It gets them when an
+    -- operator retries them.
+    withheld        INT8MULTIRANGE NOT NULL DEFAULT '{}',
+
+    -- The checkpoint (08_checkpoints.sql).
+    unread          INT8MULTIRANGE NOT NULL DEFAULT '{(,)}',
+    anchor_id       BIGINT,
+    anchor_at       TIMESTAMPTZ,  -- the anchor's occurred_at
+    swept           BIGINT,       -- the id after which the sweep continues
+
+    -- True until the subscriber has claimed the events of its types that had no subscriber.
+    claims          BOOLEAN NOT NULL DEFAULT true,
+
+    -- For each type, whether the subscriber gets events from the inbox. Workers of earlier releases
+    -- do not update the column, so it is valid only while its keys equal `types`.
+    received        JSONB,
+
+    -- Deploys (09_deploys.sql).
+    registration    BIGINT,                        -- the group's fencing token
+    known_types     TEXT[] NOT NULL DEFAULT '{}',  -- its present and its dropped types
+    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- the types that have moved to it or from it
+    moved_except    TEXT[] NOT NULL DEFAULT '{}',  -- the exceptions to those patterns
+    former_names    TEXT[] NOT NULL DEFAULT '{}',  -- without the group
+
+    -- Its attempts and delays, for display only. Workers use their own configuration.
+    retry_schedule  JSONB
+);

@@ -1,0 +1,404 @@
+-- PROGRESS AND FAILURES
+--
+-- An event is undelivered to a subscriber in three cases:
+--   pending  the subscriber's patterns match the type, COALESCE(published_at, 'infinity') is not
+--            before its `since`, and its bit is not set
+--   owed     outbox_owed has a row for the event and the subscriber
+--   onward   the patterns match the type, and an earlier event of the aggregate has an onward row
+
+-- One bit for each subscriber and event. A worker sets the bit when the subscriber has handled,
+-- skipped or failed the event. A lone subscriber needs no bits, because the event's own row records
+-- its progress. Half of each page stays free for the frequent updates.
+CREATE TABLE events.outbox_mark (
+    subscriber  TEXT NOT NULL
+                REFERENCES events.outbox_subscriber (name) ON UPDATE CASCADE ON DELETE CASCADE,
+    block       BIGINT NOT NULL,     -- id >> 10
+    bits        BIT(1024) NOT NULL,  -- at id & 1023
+    PRIMARY KEY (subscriber, block)
+) WITH (fillfactor = 50);
+
+-- Each subscriber's retries, dead letters and replays. They are kept apart from the event, so that
+-- a failing subscriber holds up no other.
+CREATE TABLE events.outbox_owed (
+    outbox_id       BIGINT NOT NULL REFERENCES events.outbox (id) ON DELETE CASCADE,
+    subscriber      TEXT NOT NULL,     -- empty: the event had no subscriber
+    aggregate_type  TEXT NOT NULL,
+    aggregate_id    UUID NOT NULL,
+    onward          BOOLEAN NOT NULL,  -- the row also stands for the aggregate's later events
+    retry_count     INTEGER NOT NULL DEFAULT 0,
+    last_error      TEXT,
+    next_retry_at   TIMESTAMPTZ NOT NULL DEFAULT NOW(),  -- infinity: a dead letter
+    PRIMARY KEY (outbox_id, subscriber)
+);
+
+-- For finding a subscriber's due retries, and its dead letters.
+CREATE INDEX outbox_owed_due_idx
+ON events.outbox_owed (subscriber, next_retry_at, outbox_id);
+
+-- For checking whether an earlier owed row blocks an event.
+CREATE INDEX outbox_owed_aggregate_idx
+ON events.outbox_owed (aggregate_type, aggregate_id, subscriber, outbox_id)
+WHERE next_retry_at < 'infinity';
+
+-- For expanding onward rows. isfinite keeps other queries from choosing this index.
+CREATE INDEX outbox_owed_onward_idx
+ON events.outbox_owed (subscriber, outbox_id)
+WHERE onward AND isfinite(next_retry_at);
+
+-- Enforces two rules for new owed rows, whichever release writes them:
+--   1. An event does not count as having no subscriber if a named group wants it, or if a missing
+--      subscriber has handled it. That subscriber would claim the event again when it returns.
+--   2. An onward row replaces a plain row. ON CONFLICT DO NOTHING would lose the later events.
+CREATE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    plain RECORD;
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_owed') THEN
+        RETURN NEW;
+    END IF;
+    IF NEW.subscriber = '' THEN
+        RETURN CASE WHEN NOT EXISTS (
+            SELECT FROM (SELECT o.event_type FROM events.outbox o
+                         WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e,
+                        events.outbox_subscriber s
+            WHERE (s.group_name <> ''
+                   OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))
+              AND e.event_type LIKE ANY (s.patterns))
+        THEN NEW END;
+    END IF;
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain
+    FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber
+      AND NOT w.onward
+    ORDER BY w.outbox_id FOR UPDATE;
+    IF FOUND THEN
+        DELETE FROM events.outbox_owed w WHERE w.ctid = plain.place;
+    END IF;
+    IF plain.next_retry_at < 'infinity' THEN
+        NEW.retry_count := plain.retry_count;
+        NEW.last_error := plain.last_error;
+        NEW.next_retry_at := plain.next_retry_at;
+    END IF;
+    RETURN NEW;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_check_owed() FROM PUBLIC;
+
+CREATE TRIGGER outbox_check_owed
+BEFORE INSERT ON events.outbox_owed
+FOR EACH ROW
+WHEN (NEW.subscriber = '' OR NEW.onward)
+EXECUTE FUNCTION events.outbox_check_owed();
+
+-- The counterpart of the trigger outbox_announce_retry (05_notifications.sql).
+CREATE TRIGGER outbox_announce_owed_retry
+AFTER UPDATE OF next_retry_at ON events.outbox_owed
+FOR EACH ROW
+WHEN (OLD.next_retry_at = 'infinity' AND NEW.next_retry_at < 'infinity')
+EXECUTE FUNCTION events.outbox_announce_retry();
+
+-- A transactional handler commits a receipt together with its own writes, so that it does not take
+-- effect twice. The worker deletes the receipt when it marks the event.
+CREATE TABLE events.outbox_receipt (
+    outbox_id   BIGINT NOT NULL,
+    subscriber  TEXT NOT NULL,
+    PRIMARY KEY (outbox_id, subscriber)
+);
+
+-- Progress as schema 10 stored it. A worker converts such rows after an upgrade, and adds none.
+CREATE TABLE events.outbox_delivery (
+    outbox_id   BIGINT NOT NULL REFERENCES events.outbox (id) ON DELETE CASCADE,
+    subscriber  TEXT NOT NULL,
+    dead        BOOLEAN NOT NULL DEFAULT false,  -- false: delivered
+    settled_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
+    PRIMARY KEY (outbox_id, subscriber)
+);
+
+-- The next three functions are parts of queries. PostgreSQL inlines them, because they are plain
+-- SQL without settings, and return tables.
+
+-- Returns the ranges of `ids` in ascending order. The two lowest BIGINT values are not valid ids.
+CREATE FUNCTION events.outbox_ranges(ids INT8MULTIRANGE)
+RETURNS TABLE (first_id BIGINT, last_id BIGINT)
+LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT GREATEST(lower(r.ids), -9223372036854775806),
+           COALESCE(upper(r.ids) - 1, 9223372036854775807)
+    FROM unnest(ids) AS r (ids)
+$$;
+
+-- Returns a row if the subscriber's bit for the event is set.
+CREATE FUNCTION events.outbox_bit(subscriber_name TEXT, event_id BIGINT)
+RETURNS TABLE (block BIGINT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT m.block FROM events.outbox_mark m
+    WHERE m.subscriber = subscriber_name AND m.block = event_id >> 10
+      AND get_bit(m.bits, (event_id & 1023)::int) = 1
+    OFFSET 0
+$$;
+
+-- Returns the events of an aggregate, up to last_id, that block its later events for a subscriber.
+-- Those are the owed events, and in the unnamed group also the events whose own row is in retry.
+-- `replayed` means that the event has not failed, and is due. The caller must switch sorting off.
+CREATE FUNCTION events.outbox_blockers(
+    subscriber_name TEXT, named BOOLEAN, of_type TEXT, of_id UUID, last_id BIGINT)
+RETURNS TABLE (event_id BIGINT, replayed BOOLEAN)
+LANGUAGE sql STABLE
+AS $$
+    (SELECT w.outbox_id,
+            NOT w.onward AND w.retry_count = 0 AND w.last_error IS NULL AND w.next_retry_at <= now()
+     FROM events.outbox_owed w
+     WHERE w.aggregate_type = ANY (ARRAY[of_type]) AND w.aggregate_id = of_id
+       AND w.subscriber = subscriber_name
+       AND w.outbox_id <= last_id AND w.next_retry_at < 'infinity'
+     ORDER BY w.aggregate_type, w.outbox_id OFFSET 0)
+    UNION ALL
+    (SELECT e.id, false FROM events.outbox e
+     WHERE NOT named AND e.aggregate_type = ANY (ARRAY[of_type]) AND e.aggregate_id = of_id
+       AND e.id <= last_id AND e.published_at IS NULL AND e.next_retry_at < 'infinity'
+       AND NOT EXISTS (SELECT FROM events.outbox_bit(subscriber_name, e.id))
+     ORDER BY e.aggregate_type, e.id OFFSET 0)
+$$;
+
+-- Returns the first `most` ranges of ids without the subscriber's bit, in ascending order.
+CREATE FUNCTION events.outbox_unmarked(
+    subscriber_name TEXT, from_id BIGINT, to_id BIGINT, most INTEGER)
+RETURNS TABLE (first_id BIGINT, last_id BIGINT)
+LANGUAGE plpgsql STABLE STRICT ROWS 1
+SET enable_sort = off SET jit = off
+AS $$
+DECLARE
+    base BIGINT;
+    digits BYTEA; -- the bits of a block, and a 0; NULL: all are set
+    ones INTEGER; -- where a run of set bits begins
+    zero INTEGER; -- the position after it
+BEGIN
+    first_id := from_id;
+    <<blocks>>
+    FOR base, digits IN
+        SELECT m.block << 10,
+               CASE WHEN bit_count(m.bits) < 1024
+                    THEN convert_to(m.bits::text || '0', 'SQL_ASCII') END
+        FROM events.outbox_mark m
+        WHERE m.subscriber = subscriber_name AND m.block BETWEEN from_id >> 10 AND to_id >> 10
+        ORDER BY m.block
+    LOOP
+        zero := GREATEST(first_id, base) - base;
+        WHILE zero < 1024 LOOP
+            ones := zero + COALESCE(position('1' IN substr(digits, zero + 1)) - 1, 0);
+            EXIT WHEN ones < zero;
+            EXIT blocks WHEN base + ones > to_id;
+            zero := COALESCE(ones + position('0' IN substr(digits, ones + 1)) - 1, 1024);
+            IF base + ones > first_id THEN
+                last_id := base + ones - 1;
+                RETURN NEXT;
+                most := most - 1;
+            END IF;
+            IF most <= 0 OR base + (zero - 1) >= to_id THEN
+                RETURN;
+            END IF;
+            first_id := base + zero;
+        END LOOP;
+    END LOOP;
+    IF first_id <= to_id THEN
+        last_id := to_id;
+        RETURN NEXT;
+    END IF;
+END
+$$;
+
+-- Records outcomes in one round trip, so that a frozen worker holds no lock on a row of bits. It
+-- locks events, then owed rows, then bits, each in the order of their keys. It returns the owed
+-- rows that it has written. The arguments are:
+--   the first four  The events as they were fetched (see the query MarkRecognised). If one differs,
+--                   nothing is written, and the result is one row without a subscriber.
+--   mark_*          The bits to set, as hexadecimal digits.
+--   the others      The outcomes that concern owed rows or receipts. old_counts is -1 if no owed
+--                   row was fetched. delays_us is -1 for a dead letter, and -2 for a success.
+--
+-- A success can arrive late. It must not delete an owed row that is newer than its fetch, such as a
+-- resend, unless a receipt proves that the row was served. The receipt stays if the event is still
+-- owed or its type was dropped, because the subscriber can then get the event again.
+CREATE FUNCTION events.outbox_settle(
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[],
+    delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    r RECORD;
+    owed TID[];
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY
+            (ARRAY(SELECT o.id
+                   FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                   WHERE o.old_count < 0 AND o.delay_us > -2))
+        ORDER BY e.id FOR KEY SHARE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity'))
+                                   || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                 ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
+    -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block)
+        JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                              ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
+                             ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                      SELECT FROM events.outbox_receipt c
+                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));
+                DELETE FROM events.outbox_receipt c
+                WHERE c.outbox_id = r.id AND c.subscriber = r.name
+                  AND NOT EXISTS (SELECT FROM events.outbox_owed w
+                                  WHERE w.ctid = r.place AND w.subscriber || '' = c.subscriber
+                                    AND NOT w.onward OFFSET 0)
+                  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s
+                      WHERE s.name = c.subscriber AND s.types IS NOT NULL AND NOT (
+                          SELECT e.event_type FROM events.outbox e
+                          WHERE e.id = ANY (ARRAY[r.id]) ORDER BY e.id
+                      ) LIKE ANY (ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                          SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'),
+                                         '*', '%')
+                          FROM unnest(s.types) t (name)
+                      )) OFFSET 0);
+                CONTINUE;
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+                INSERT INTO events.outbox_owed
+                    (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                     retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false,
+                       r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i
+                      WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns)
+                          AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0
+                                   FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits)
+    JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
+
+-- Writes a transactional handler's receipt. `first` says whether the event is still undelivered to
+-- the subscriber. That check is a statement of its own, so that it sees what was committed while
+-- the INSERT waited. `namespace` lets the caller verify that this is the event's database.
+--
+-- The caller passes the event's time in the setting outbox.occurred_at. If the id now belongs to an
+-- event of another time, no receipt is written, and `first` is NULL.
+CREATE FUNCTION events.outbox_complete(
+    event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
+            USING ERRCODE = 'feature_not_supported';
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox o
+        WHERE o.id = ANY (ARRAY[event_id])
+          AND (extract(epoch FROM o.occurred_at) * 1000000
+               <> NULLIF(current_setting('outbox.occurred_at', true), '')::bigint) IS NOT TRUE
+        ORDER BY o.id OFFSET 0)
+    THEN
+        IF EXISTS (SELECT FROM events.outbox o
+                   WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0)
+        THEN
+            SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+            RETURN;
+        END IF;
+        RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database()
+            USING ERRCODE = 'no_data_found';
+    END IF;
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber)
+    VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
+    first := FOUND;
+    SELECT m.namespace, first AND EXISTS (
+        SELECT FROM events.outbox o
+        WHERE o.id = ANY (ARRAY[event_id])
+          AND ((o.published_at IS NULL
+                OR EXISTS (SELECT FROM events.outbox_subscriber s
+                           WHERE s.name = subscriber_name AND s.group_name <> ''))
+               AND NOT EXISTS (SELECT FROM events.outbox_mark k
+                               WHERE k.subscriber = subscriber_name AND k.block = event_id >> 10
+                                 AND get_bit(k.bits, (event_id & 1023)::int) = 1)
+               OR EXISTS (SELECT FROM events.outbox_owed w
+                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity'
+                            AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
+                          ORDER BY w.aggregate_type OFFSET 0))
+        ORDER BY o.id OFFSET 0)
+    INTO namespace, first
+    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_complete(BIGINT, TEXT) FROM PUBLIC;

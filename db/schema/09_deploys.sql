@@ -1,0 +1,222 @@
+-- DEPLOYS
+--
+-- During a deploy, releases with different subscriptions run side by side. Periods keep the events
+-- that only one of them wants, and fencing keeps a replaced release from writing.
+--
+-- Triggers on outbox_subscriber do this work, because the worker that registers can be of an
+-- earlier release. They rely on firing in the order of their names: outbox_end_registration,
+-- outbox_follow_subscriber, outbox_keep_dropped, outbox_track_subscriptions.
+
+-- A period is a span of time in which the working replicas skip types that a standby subscribes to,
+-- or that their release has dropped. It lasts until the subscriber's next period begins. An event
+-- belongs to the last period at whose start it was unread: its id is in `unread`, and it had no
+-- published_at before published_from. The table has no foreign key, because a standby can bring a
+-- subscriber that is not registered yet.
+CREATE TABLE events.outbox_period (
+    subscriber      TEXT NOT NULL,
+    number          INTEGER NOT NULL,
+    group_name      TEXT NOT NULL,
+    since           TIMESTAMPTZ NOT NULL,
+    served          TEXT[] NOT NULL,  -- the types whose events the subscriber got, or is owed
+    awaited         TEXT[] NOT NULL,  -- the types that standbys asked for, or that were dropped
+    unread          INT8MULTIRANGE NOT NULL,
+    published_from  TIMESTAMPTZ NOT NULL,
+    unpublished     INT8MULTIRANGE,   -- the unpublished ids when a standby brought a new subscriber
+    backlog_to      BIGINT,           -- the highest id at the start, if a drop began the period
+    PRIMARY KEY (subscriber, number)
+);
+
+-- Returns the subscribers that had yet to read an event when they dropped its type, and still wait
+-- for it. Unlike later events of the type, such an event cannot be deleted.
+CREATE FUNCTION events.outbox_backlog(event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
+RETURNS TABLE (subscriber TEXT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT p.subscriber FROM events.outbox_period p
+    WHERE event_id <= p.backlog_to AND event_id <@ p.unread
+      AND COALESCE(published_at, 'infinity') >= p.published_from
+      AND (SELECT bool_and(t.name <> ALL (p.served)) FROM unnest(p.awaited || p.served) t (name)
+           WHERE event_type
+               LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%'))
+$$;
+
+-- Begins the next period when a subscriber returns or changes its types, and lets it claim events
+-- again. A dropped type begins a period even if no standby has asked for the type, because a
+-- replica that has it may be reconnecting.
+--
+-- The function also retires the service's own poller (16_adoption.sql) when a worker of the unnamed
+-- group takes over, and reports that poller as missing.
+CREATE FUNCTION events.outbox_follow_subscriber() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    last_number INTEGER;
+    last_awaited TEXT[];
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+
+    IF TG_OP = 'DELETE' THEN
+        IF OLD.name = 'own-poller' AND OLD.types IS NULL THEN
+            UPDATE events.outbox SET next_retry_at = 'infinity'
+            WHERE published_at IS NULL AND retry_count >= 10
+              AND next_retry_at IS DISTINCT FROM 'infinity';
+            UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)
+            WHERE singleton;
+        END IF;
+        RETURN NULL;
+    END IF;
+    IF NEW.missing_since IS NOT NULL THEN
+        DELETE FROM events.outbox_subscriber s
+        WHERE s.name = NEW.name AND s.name = 'own-poller' AND s.types IS NULL;
+        RETURN NULL;
+    END IF;
+    IF NEW.types IS NULL OR NEW.types = OLD.types AND OLD.missing_since IS NULL THEN
+        RETURN NULL;
+    END IF;
+
+    UPDATE events.outbox_subscriber s SET claims = true WHERE s.name = NEW.name AND NOT s.claims;
+
+    SELECT p.number, p.awaited INTO last_number, last_awaited
+    FROM events.outbox_period p WHERE p.subscriber = NEW.name ORDER BY p.number DESC LIMIT 1;
+    IF FOUND OR NOT OLD.types <@ NEW.types THEN
+        INSERT INTO events.outbox_period
+            (subscriber, number, group_name, since, served, awaited, unread, published_from)
+        SELECT NEW.name, COALESCE(last_number, 0) + 1, NEW.group_name, now(), NEW.types,
+               COALESCE(last_awaited, '{}'),
+               COALESCE(range_agg(int8range(u.first_id, NULLIF(u.last_id, 9223372036854775807),
+                                            '[]')), '{}'),
+               CASE NEW.group_name WHEN '' THEN now() ELSE NEW.since END
+        FROM events.outbox_ranges(events.outbox_checkpoint(NEW.name)) r,
+             events.outbox_unmarked(NEW.name, r.first_id, r.last_id, 2147483647) u;
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_follow_subscriber() FROM PUBLIC;
+
+CREATE TRIGGER outbox_follow_subscriber
+AFTER INSERT OR UPDATE OF types, missing_since OR DELETE ON events.outbox_subscriber
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_follow_subscriber();
+
+-- Makes the period that outbox_follow_subscriber has just begun await the dropped types, even if an
+-- earlier release drops them. Types that only earlier releases have had are left out, because those
+-- releases cannot tell a drop from a move. In the unnamed group, the period also gets the events
+-- that were published while the subscriber was missing.
+CREATE FUNCTION events.outbox_keep_dropped() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+    UPDATE events.outbox_period p
+    SET backlog_to = (SELECT max(e.id) FROM events.outbox e),
+        awaited = ARRAY(
+            SELECT unnest(p.awaited)
+            UNION
+            (SELECT unnest(OLD.types) INTERSECT SELECT unnest(OLD.known_types))),
+        published_from = CASE NEW.group_name
+            WHEN '' THEN LEAST(NEW.since, clock_timestamp())
+            ELSE p.published_from
+        END
+    WHERE p.subscriber = NEW.name AND p.number = (
+        SELECT max(l.number) FROM events.outbox_period l WHERE l.subscriber = NEW.name);
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_keep_dropped() FROM PUBLIC;
+
+CREATE TRIGGER outbox_keep_dropped
+AFTER UPDATE OF types ON events.outbox_subscriber
+FOR EACH ROW
+WHEN (NEW.missing_since IS NULL AND NOT OLD.types <@ NEW.types)
+EXECUTE FUNCTION events.outbox_keep_dropped();
+
+-- The registration is a fencing token. A worker gives all its subscribers the same random number,
+-- and any change of the group's subscriptions resets it to NULL.
+--
+-- This function fails unless the subscriber still has the registration `token`, which then cannot
+-- end before the caller's transaction does. A worker without subscribers passes an empty name. It
+-- may write for as long as the unnamed group runs no subscriber.
+CREATE FUNCTION events.outbox_fence(subscriber_name TEXT, token BIGINT) RETURNS BOOLEAN
+LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF subscriber_name = '' THEN
+        PERFORM WHERE NOT EXISTS (
+            SELECT FROM events.outbox_subscriber s
+            WHERE s.group_name = '' AND s.missing_since IS NULL AND s.types IS NOT NULL);
+    ELSIF pg_try_advisory_xact_lock_shared(x'66656e63'::int, hashint8(token)) THEN -- "fenc"
+        PERFORM FROM events.outbox_subscriber s
+        WHERE s.name = subscriber_name AND s.registration = token;
+    END IF;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'another release has taken over since this worker fetched the event'
+        USING ERRCODE = '55X01';
+    END IF;
+    RETURN true;
+END
+$$;
+
+-- A handler's transaction names its registration in a setting. The check runs at COMMIT, so a
+-- handler that hangs does not delay the next release.
+CREATE FUNCTION events.outbox_fence_receipt() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    token CONSTANT TEXT := current_setting('outbox.registration', true);
+    passed BOOLEAN;
+BEGIN
+    IF token <> '' AND TG_RELID = to_regclass('events.outbox_receipt') THEN
+        passed := events.outbox_fence(NEW.subscriber, token::bigint); -- PERFORM would run a query
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_fence_receipt() FROM PUBLIC;
+
+CREATE CONSTRAINT TRIGGER outbox_fence_receipt
+AFTER INSERT ON events.outbox_receipt
+DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_fence_receipt();
+
+-- Ends a group's registration when its subscriptions change, and waits for the transactions that
+-- have passed outbox_fence.
+CREATE FUNCTION events.outbox_end_registration() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+    IF OLD.registration IS DISTINCT FROM NEW.registration THEN
+        PERFORM pg_advisory_xact_lock(x'66656e63'::int, hashint8(OLD.registration));
+    END IF;
+    -- An operator can rename or forget a missing subscriber while its group runs.
+    IF OLD.missing_since IS NOT NULL AND (TG_OP = 'DELETE' OR NEW.missing_since IS NOT NULL) THEN
+        RETURN NULL;
+    END IF;
+    IF (NEW.name, NEW.types, NEW.missing_since)
+        IS DISTINCT FROM (OLD.name, OLD.types, OLD.missing_since)
+    THEN
+        UPDATE events.outbox_subscriber s SET registration = NULL
+        WHERE s.group_name IN (OLD.group_name, NEW.group_name) AND s.registration IS NOT NULL;
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_end_registration() FROM PUBLIC;
+
+CREATE TRIGGER outbox_end_registration
+AFTER INSERT OR UPDATE OF name, types, missing_since, registration OR DELETE
+ON events.outbox_subscriber
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_end_registration();
