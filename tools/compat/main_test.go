@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -44,6 +45,10 @@ func New() Set { return Set{} }
 func Clean(text string) {}
 func Unused() {}
 func ForProgram() {}
+-- internal/schema/objects.json --
+{"Objects": [{"Kind": "table"}, {"Kind": "column"}, {"Kind": "function"}, {"Kind": "function"}]}
+-- size.json --
+{"PublicNames": 10, "Tables": 1, "Functions": 1, "Triggers": 1}
 -- db/eventsdb/db.go --
 package eventsdb
 func Fetch() {}
@@ -67,22 +72,29 @@ import "` + module + `/internal/label"
 func main() { label.ForProgram() }
 `
 
-// checkTree unpacks a workspace and checks it. It returns the baseline as it is afterwards.
-func checkTree(t *testing.T, tree string, baseline []byte, update bool) ([]byte, error) {
+// unpack writes a workspace and its baseline into a new folder.
+func unpack(t *testing.T, tree string, baseline []byte) (workFile, baselineFile string) {
 	t.Helper()
 	folder := t.TempDir()
 	files, err := txtar.FS(txtar.Parse([]byte(tree)))
 	if err == nil {
 		err = os.CopyFS(folder, files)
 	}
-	file := filepath.Join(folder, "api.txt")
+	baselineFile = filepath.Join(folder, "api.txt")
 	if err == nil {
-		err = os.WriteFile(file, baseline, 0o644)
+		err = os.WriteFile(baselineFile, baseline, 0o644)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	verdict := check(filepath.Join(folder, "go.work"), file, update)
+	return filepath.Join(folder, "go.work"), baselineFile
+}
+
+// checkTree unpacks a workspace and checks it. It returns the baseline as it is afterwards.
+func checkTree(t *testing.T, tree string, baseline []byte, update bool) ([]byte, error) {
+	t.Helper()
+	workFile, file := unpack(t, tree, baseline)
+	verdict := check(io.Discard, workFile, file, options{update: update})
 	after, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -151,5 +163,27 @@ func TestUpdateKeepsBorrowedNames(t *testing.T) {
 	after, err := checkTree(t, independent, baseline, true)
 	if err != nil || !bytes.Equal(after, baseline) {
 		t.Errorf("the baseline has become (%v):\n%s", err, after)
+	}
+}
+
+func TestOnlyAReleaseRecordsTheSize(t *testing.T) {
+	t.Parallel()
+	workFile, baselineFile := unpack(t, released, nil)
+	const grown = "public names 10 16 +6 tables 1 1 +0 functions 1 2 +1 triggers 1 0 -1"
+	for _, step := range []struct {
+		options options
+		want    string
+	}{
+		{options{update: true}, grown},
+		{options{}, grown},
+		{options{release: true}, ""},
+		{options{}, "public names 16 16 +0 tables 1 1 +0 functions 2 2 +0 triggers 0 0 +0"},
+	} {
+		var out strings.Builder
+		err := check(&out, workFile, baselineFile, step.options)
+		got := strings.Join(strings.Fields(out.String()), " ")
+		if err != nil || !strings.HasSuffix(got, step.want) {
+			t.Errorf("with %+v: got %q and %v, want %q", step.options, got, err, step.want)
+		}
 	}
 }
