@@ -12,8 +12,10 @@ BEGIN
     END IF;
     IF events.outbox_schema_version() > 26 THEN
         RAISE EXCEPTION 'the outbox schema exists already, and has version %. '
-            'If you are resetting this database, first run DROP SCHEMA events CASCADE, which deletes all events. '
-            'To upgrade it, use outbox migrate sql --from with that version', events.outbox_schema_version();
+            'If you are resetting this database, first run DROP SCHEMA events CASCADE, '
+            'which deletes all events. '
+            'To upgrade it, use outbox migrate sql --from with that version',
+            events.outbox_schema_version();
     END IF;
 END
 $$;
@@ -3463,7 +3465,8 @@ ALTER TABLE events.outbox_period ADD backlog_to BIGINT;
 
 -- The subscribers that had yet to read an event when they dropped its type, and still wait for it.
 -- Unlike later events of the type, such an event cannot be deleted.
-CREATE OR REPLACE FUNCTION events.outbox_backlog(event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
+CREATE OR REPLACE FUNCTION events.outbox_backlog(
+    event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
 RETURNS TABLE (subscriber TEXT)
 LANGUAGE sql STABLE
 AS $$
@@ -3475,15 +3478,20 @@ AS $$
                LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%'))
 $$;
 
-DO $$
+-- events.publish does the work of events.aggregate_id itself, which saves a call and a second
+-- test for a UUID. The masks set the version and the variant; varbit_send begins with a length.
+CREATE OR REPLACE FUNCTION events.publish(
+    aggregate_type TEXT, aggregate_id TEXT, event_type TEXT,
+    data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
+    causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL
+) RETURNS BIGINT
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    about UUID;
+    hashed_key TEXT;
+    event_id BIGINT;
 BEGIN
-    -- events.publish does the work of events.aggregate_id itself, which saves a call and a second
-    -- test for a UUID. The masks set the version and the variant; varbit_send begins with a length.
-    EXECUTE replace(replace(replace(
-        pg_get_functiondef('events.publish(text,text,text,jsonb,int,text,text,text)'::regprocedure),
-        'UUID := events.aggregate_id(aggregate_type, aggregate_id);', 'UUID; hashed_key TEXT;'),
-        'CASE WHEN about::text <> lower(publish.aggregate_id) THEN publish.aggregate_id END', 'hashed_key'),
-        'BEGIN', $q$BEGIN
     IF translate(aggregate_id, '123456789abcdefABCDEF', repeat('0', 21))
         = '00000000-0000-0000-0000-000000000000' COLLATE "C"
     THEN
@@ -3493,8 +3501,28 @@ BEGIN
         about := encode(substring(varbit_send(
             ('x' || encode(sha256(decode('5f247d1b53064155b2347b437821234e', 'hex')
                 || convert_to(aggregate_type || '/' || aggregate_id, 'UTF8')), 'hex'))::bit(128)
-            & x'ffffffffffff0fff3fffffffffffffff' | x'00000000000080008000000000000000') FROM 5), 'hex')::uuid;
-    END IF;$q$);
+            & x'ffffffffffff0fff3fffffffffffffff'
+            | x'00000000000080008000000000000000') FROM 5), 'hex')::uuid;
+    END IF;
+    IF (aggregate_type <> '' AND aggregate_id <> '' AND event_type <> '' AND version >= 1)
+        IS NOT TRUE
+    THEN
+        RAISE EXCEPTION
+    'events.publish needs an aggregate_type, an aggregate_id, an event_type and a version from 1 on'
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+    VALUES (publish.aggregate_type, about, publish.event_type, jsonb_build_object(
+        'version', version,
+        'data', COALESCE(data, 'null'),
+        'metadata', jsonb_strip_nulls(jsonb_build_object(
+            'publisher', NULLIF(current_setting('application_name'), ''),
+            'correlation_id', correlation_id,
+            'causation_id', causation_id,
+            'traceparent', traceparent,
+            'aggregate_key', hashed_key))))
+    RETURNING id INTO event_id;
+    RETURN event_id;
 END
 $$;
 
@@ -3514,7 +3542,8 @@ BEGIN
                                    WHERE l.subscriber = h.subscriber AND l.forgotten_at IS NULL);
             UPDATE events.outbox_subscription
             SET recorded_at = now(), registered_at = now(), published_from = now(),
-                unread = '{(,)}', maybe_unread = '{}', owed = '{}', maybe_owed = '{}', unclaimed = '{}';
+                unread = '{(,)}', maybe_unread = '{}', owed = '{}', maybe_owed = '{}',
+                unclaimed = '{}';
         END IF;
         RETURN NULL;
     END IF;
@@ -3534,13 +3563,17 @@ BEGIN
     END IF;
 
     IF TG_OP = 'INSERT' THEN -- it has had no types since the history began
-        INSERT INTO events.outbox_subscription (subscriber, name, group_name, types, published_from, unread)
-        SELECT NEW.name, NEW.name, NEW.group_name, CASE WHEN NEW.types IS NOT NULL THEN '{}'::text[] END,
+        INSERT INTO events.outbox_subscription
+            (subscriber, name, group_name, types, published_from, unread)
+        SELECT NEW.name, NEW.name, NEW.group_name,
+               CASE WHEN NEW.types IS NOT NULL THEN '{}'::text[] END,
                COALESCE(min(h.registered_at), now()), '{(,)}'
         FROM events.outbox_subscription h;
     ELSIF NEW.name <> OLD.name THEN -- the new row only has the name, and takes no events
-        UPDATE events.outbox_subscription h SET subscriber = NEW.name WHERE h.subscriber = OLD.name AND h.forgotten_at IS NULL;
-        INSERT INTO events.outbox_subscription (subscriber, name, group_name, types, received, published_from, unread)
+        UPDATE events.outbox_subscription h SET subscriber = NEW.name
+        WHERE h.subscriber = OLD.name AND h.forgotten_at IS NULL;
+        INSERT INTO events.outbox_subscription
+            (subscriber, name, group_name, types, received, published_from, unread)
         SELECT NEW.name, NEW.name, NEW.group_name, h.types, h.received, 'infinity', '{}'
         FROM events.outbox_subscription h
         WHERE h.subscriber = NEW.name AND h.forgotten_at IS NULL
@@ -3548,7 +3581,8 @@ BEGIN
     END IF;
 
     IF NEW.missing_since IS NULL
-       AND (NEW.types, NEW.received, NEW.missing_since) IS DISTINCT FROM (OLD.types, OLD.received, OLD.missing_since)
+       AND (NEW.types, NEW.received, NEW.missing_since)
+           IS DISTINCT FROM (OLD.types, OLD.received, OLD.missing_since)
     THEN
         PERFORM events.outbox_record_subscription(NEW.name);
     END IF;
@@ -3562,7 +3596,8 @@ $$;
 CREATE OR REPLACE FUNCTION events.outbox_settle(
     first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
     mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
-    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[], delays_us BIGINT[], errors TEXT[]
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[],
+    delays_us BIGINT[], errors TEXT[]
 ) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
 LANGUAGE plpgsql
 SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
@@ -3574,13 +3609,16 @@ DECLARE
 BEGIN
     IF cardinality(owed_ids) > 0 THEN
         PERFORM FROM events.outbox e
-        WHERE e.id = ANY (ARRAY(SELECT o.id FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
-                                WHERE o.old_count < 0 AND o.delay_us > -2))
+        WHERE e.id = ANY
+            (ARRAY(SELECT o.id
+                   FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                   WHERE o.old_count < 0 AND o.delay_us > -2))
         ORDER BY e.id FOR KEY SHARE;
     END IF;
 
     IF server <> pg_postmaster_start_time() OR identities <> (
-        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id), ''), '')
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity'))
+                                   || uuid_send(e.aggregate_id), ''), '')
         FROM unnest(first_ids, last_ids) s (first_id, last_id),
              LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
                       WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
@@ -3591,20 +3629,24 @@ BEGIN
 
     IF cardinality(owed_ids) > 0 THEN
         PERFORM (SELECT true FROM events.outbox_owed w
-                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                 ORDER BY w.outbox_id FOR UPDATE)
         FROM unnest(owed_ids, subscribers) o (id, name);
-        -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+    -- Two workers can have one event for a moment. The second one must see the first one's outcome.
         INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
         SELECT b.name, b.block, 0::bit(1024)
-        FROM unnest(mark_subscribers, mark_blocks) b (name, block) JOIN events.outbox_subscriber s ON s.name = b.name
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block)
+        JOIN events.outbox_subscriber s ON s.name = b.name
         ORDER BY 1, 2
         ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
         owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
-                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                              ORDER BY w.outbox_id FOR UPDATE)
                       FROM unnest(owed_ids, subscribers) o (id, name));
 
         FOR r IN
-            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity' ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
+                             ELSE now() + o.delay_us * interval '1 microsecond' END AS due
             FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
                  o (id, name, place, old_count, new_count, delay_us, error)
         LOOP
@@ -3617,14 +3659,17 @@ BEGIN
                 DELETE FROM events.outbox_receipt c
                 WHERE c.outbox_id = r.id AND c.subscriber = r.name
                   AND NOT EXISTS (SELECT FROM events.outbox_owed w
-                                  WHERE w.ctid = r.place AND w.subscriber || '' = c.subscriber AND NOT w.onward OFFSET 0)
+                                  WHERE w.ctid = r.place AND w.subscriber || '' = c.subscriber
+                                    AND NOT w.onward OFFSET 0)
                   AND NOT EXISTS (SELECT FROM events.outbox_subscriber s
-                                  WHERE s.name = c.subscriber AND s.types IS NOT NULL AND NOT (
-                                      SELECT e.event_type FROM events.outbox e WHERE e.id = ANY (ARRAY[r.id]) ORDER BY e.id
-                                  ) LIKE ANY (ARRAY( -- s.patterns keeps a dropped type until the walk ends
-                                      SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
-                                      FROM unnest(s.types) t (name)
-                                  )) OFFSET 0);
+                      WHERE s.name = c.subscriber AND s.types IS NOT NULL AND NOT (
+                          SELECT e.event_type FROM events.outbox e
+                          WHERE e.id = ANY (ARRAY[r.id]) ORDER BY e.id
+                      ) LIKE ANY (ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                          SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'),
+                                         '*', '%')
+                          FROM unnest(s.types) t (name)
+                      )) OFFSET 0);
                 CONTINUE;
             END IF;
             UPDATE events.outbox_owed w
@@ -3632,14 +3677,20 @@ BEGIN
             WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
               AND w.retry_count = r.old_count;
             IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
-                INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
-                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false, r.new_count, r.error, r.due
-                FROM (SELECT * FROM events.outbox i WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                INSERT INTO events.outbox_owed
+                    (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                     retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false,
+                       r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i
+                      WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
                 WHERE CASE r.name
                     WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
                         SELECT FROM events.outbox_subscriber s
-                        WHERE e.event_type LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL))
-                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0 FROM events.outbox_mark m
+                        WHERE e.event_type LIKE ANY (s.patterns)
+                          AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0
+                                   FROM events.outbox_mark m
                                    WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
                          AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
                 ON CONFLICT (outbox_id, subscriber) DO NOTHING;
@@ -3655,7 +3706,8 @@ BEGIN
 
     INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
     SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
-    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits) JOIN events.outbox_subscriber s ON s.name = b.name
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits)
+    JOIN events.outbox_subscriber s ON s.name = b.name
     ORDER BY 1, 2
     ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
 END
@@ -3664,36 +3716,50 @@ $$;
 -- If the id now belongs to an event of another time, there is no receipt, and `first` is NULL.
 -- The caller gives the time in a setting, because another signature would need new grants.
 -- The namespace is NULL if a test has emptied events.outbox_meta.
-CREATE OR REPLACE FUNCTION events.outbox_complete(event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+CREATE OR REPLACE FUNCTION events.outbox_complete(
+    event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
-        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED' USING ERRCODE = 'feature_not_supported';
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
+            USING ERRCODE = 'feature_not_supported';
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = ANY (ARRAY[event_id]) AND (extract(epoch FROM o.occurred_at) * 1000000
-            <> NULLIF(current_setting('outbox.occurred_at', true), '')::bigint) IS NOT TRUE
+    IF NOT EXISTS (SELECT FROM events.outbox o
+        WHERE o.id = ANY (ARRAY[event_id])
+          AND (extract(epoch FROM o.occurred_at) * 1000000
+               <> NULLIF(current_setting('outbox.occurred_at', true), '')::bigint) IS NOT TRUE
         ORDER BY o.id OFFSET 0)
     THEN
-        IF EXISTS (SELECT FROM events.outbox o WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0) THEN
+        IF EXISTS (SELECT FROM events.outbox o
+                   WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0)
+        THEN
             SELECT m.namespace INTO namespace FROM events.outbox_meta m;
             RETURN;
         END IF;
-        RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database() USING ERRCODE = 'no_data_found';
+        RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database()
+            USING ERRCODE = 'no_data_found';
     END IF;
-    INSERT INTO events.outbox_receipt (outbox_id, subscriber) VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber)
+    VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
     first := FOUND;
     SELECT m.namespace, first AND EXISTS (
         SELECT FROM events.outbox o
         WHERE o.id = ANY (ARRAY[event_id])
-          AND ((o.published_at IS NULL OR EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = subscriber_name AND s.group_name <> ''))
+          AND ((o.published_at IS NULL
+                OR EXISTS (SELECT FROM events.outbox_subscriber s
+                           WHERE s.name = subscriber_name AND s.group_name <> ''))
                AND NOT EXISTS (SELECT FROM events.outbox_mark k
-                               WHERE k.subscriber = subscriber_name AND k.block = event_id >> 10 AND get_bit(k.bits, (event_id & 1023)::int) = 1)
+                               WHERE k.subscriber = subscriber_name AND k.block = event_id >> 10
+                                 AND get_bit(k.bits, (event_id & 1023)::int) = 1)
                OR EXISTS (SELECT FROM events.outbox_owed w
-                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
-                            AND w.next_retry_at < 'infinity' AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
+                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity'
+                            AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
                           ORDER BY w.aggregate_type OFFSET 0))
         ORDER BY o.id OFFSET 0)
     INTO namespace, first
@@ -3704,43 +3770,61 @@ $$;
 -- A DELETE skips the backlog of a dropped type.
 CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN
         IF NOT EXISTS (SELECT FROM pg_catalog.pg_constraint k
-                       WHERE k.conrelid = to_regclass('events.outbox_owed') AND k.confrelid = TG_RELID) THEN
+                       WHERE k.conrelid = to_regclass('events.outbox_owed')
+                         AND k.confrelid = TG_RELID)
+        THEN
             RETURN OLD;
         END IF;
     END IF;
     IF current_setting('outbox.erasing', true) = 'on' THEN
         RETURN OLD;
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '') AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period) THEN
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '')
+       AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
+    THEN
         RETURN OLD;
     END IF;
     IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
        OR EXISTS (SELECT FROM events.outbox_subscriber s
-               WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns) AND COALESCE(OLD.published_at, 'infinity') >= s.since
-                 AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
-                               WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
-       OR EXISTS (SELECT FROM ((SELECT o.subscriber FROM events.outbox_owed o WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
-                               UNION ALL
-                               (SELECT o.subscriber FROM events.outbox_owed o
-                                WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type]) AND o.aggregate_id = OLD.aggregate_id
-                                  AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
-                                ORDER BY o.aggregate_type OFFSET 0)) w
-                  WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
-                     OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')))
+           WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns)
+             AND COALESCE(OLD.published_at, 'infinity') >= s.since
+             AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
+                           WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
+       OR EXISTS (SELECT
+           FROM ((SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+                 UNION ALL
+                 (SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
+                    AND o.aggregate_id = OLD.aggregate_id
+                    AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+                  ORDER BY o.aggregate_type OFFSET 0)) w
+           WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
+              OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s
+                                           WHERE s.group_name <> '')))
     THEN
-        IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity' AND TG_RELID = to_regclass('events.outbox') THEN
-            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL WHERE e.ctid = OLD.ctid;
+        IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity'
+           AND TG_RELID = to_regclass('events.outbox')
+        THEN
+            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL
+            WHERE e.ctid = OLD.ctid;
         END IF;
-        IF current_setting('outbox.warned_at', true) IS DISTINCT FROM extract(epoch FROM statement_timestamp())::text THEN
-            PERFORM set_config('outbox.warned_at', extract(epoch FROM statement_timestamp())::text, true);
-            RAISE WARNING 'DELETE skips events that a subscriber has yet to get, such as event %', OLD.id
-                USING HINT = '`outbox erase --aggregate TYPE/ID` deletes all data of an aggregate. `outbox events show ID` says who lacks an event.';
+        IF current_setting('outbox.warned_at', true)
+            IS DISTINCT FROM extract(epoch FROM statement_timestamp())::text
+        THEN
+            PERFORM set_config('outbox.warned_at',
+                               extract(epoch FROM statement_timestamp())::text, true);
+            RAISE WARNING 'DELETE skips events that a subscriber has yet to get, such as event %',
+                OLD.id
+                USING HINT = '`outbox erase --aggregate TYPE/ID` deletes all data of an aggregate. '
+                    || '`outbox events show ID` lists the subscribers that still need an event.';
         END IF;
         RETURN NULL;
     END IF;
@@ -3748,11 +3832,12 @@ BEGIN
 END
 $$;
 
--- An event that a missing subscriber has handled is not nobody's dead letter. The subscriber
--- would claim it when it returns.
+-- An event that a missing subscriber has handled does not count as having no subscriber. That
+-- subscriber would claim it when it returns.
 CREATE OR REPLACE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
@@ -3763,11 +3848,18 @@ BEGIN
     END IF;
     IF NEW.subscriber = '' THEN
         RETURN CASE WHEN NOT EXISTS (
-            SELECT FROM (SELECT o.event_type FROM events.outbox o WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e, events.outbox_subscriber s
-            WHERE (s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id))) AND e.event_type LIKE ANY (s.patterns)) THEN NEW END;
+            SELECT FROM (SELECT o.event_type FROM events.outbox o
+                         WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e,
+                        events.outbox_subscriber s
+            WHERE (s.group_name <> ''
+                   OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))
+              AND e.event_type LIKE ANY (s.patterns))
+        THEN NEW END;
     END IF;
-    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain FROM events.outbox_owed w
-    WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber AND NOT w.onward
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain
+    FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber
+      AND NOT w.onward
     ORDER BY w.outbox_id FOR UPDATE;
     IF FOUND THEN
         DELETE FROM events.outbox_owed w WHERE w.ctid = plain.place;
@@ -3783,9 +3875,11 @@ $$;
 
 -- Only the spaces in the array slices are new. Without them, Alembic takes the upper bounds for
 -- parameters, and its offline mode has installed this function with NULL in their place.
-CREATE OR REPLACE FUNCTION events.outbox_move_due(OUT moved INTEGER, OUT refused INTEGER, OUT more BOOLEAN, OUT next_at TIMESTAMPTZ)
+CREATE OR REPLACE FUNCTION events.outbox_move_due(
+    OUT moved INTEGER, OUT refused INTEGER, OUT more BOOLEAN, OUT next_at TIMESTAMPTZ)
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 SET lock_timeout = '10s'
 AS $$
 DECLARE
@@ -3808,18 +3902,22 @@ BEGIN
     END IF;
     keys := ARRAY(
         SELECT b.key FROM (
-            SELECT d.key, sum(d.bytes) OVER (ROWS UNBOUNDED PRECEDING) - d.bytes AS bytes_before FROM (
+            SELECT d.key, sum(d.bytes) OVER (ROWS UNBOUNDED PRECEDING) - d.bytes AS bytes_before
+            FROM (
                 SELECT s.key, pg_column_size(s.payload) AS bytes FROM events.outbox_scheduled s
                 WHERE COALESCE(s.retry_at, s.due_at) <= now()
                 ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at
-                LIMIT LEAST(NULLIF(current_setting('outbox.move_at_most', true), '')::int, 1000) FOR UPDATE SKIP LOCKED) d) b
+                LIMIT LEAST(NULLIF(current_setting('outbox.move_at_most', true), '')::int, 1000)
+                FOR UPDATE SKIP LOCKED) d) b
         WHERE b.bytes_before < 16 << 20);
     size := cardinality(keys);
     WHILE keys <> '{}' LOOP
         BEGIN
-            WITH due AS (DELETE FROM events.outbox_scheduled s WHERE s.key = ANY (keys[: size]) RETURNING s.*)
+            WITH due AS (DELETE FROM events.outbox_scheduled s
+                         WHERE s.key = ANY (keys[: size]) RETURNING s.*)
             INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-            SELECT d.aggregate_type, d.aggregate_id, d.event_type, d.payload FROM due d ORDER BY d.due_at, d.scheduled_at;
+            SELECT d.aggregate_type, d.aggregate_id, d.event_type, d.payload FROM due d
+            ORDER BY d.due_at, d.scheduled_at;
             GET DIAGNOSTICS inserted = ROW_COUNT;
             IF inserted < size THEN
                 RAISE EXCEPTION 'a trigger on events.outbox skipped the event';
@@ -3830,21 +3928,24 @@ BEGIN
                 RAISE; -- not the fault of an event
             WHEN OTHERS OR assert_failure THEN
                 IF size > 1 THEN
-                    -- Go on one by one. More than 64 subtransactions would slow down other sessions.
+                  -- Go on one by one. More than 64 subtransactions would slow down other sessions.
                     size := 1;
                     keys := keys[: 50];
                     CONTINUE;
                 END IF;
                 UPDATE events.outbox_scheduled s
-                SET last_error = left(SQLERRM, 1000), retry_at = clock_timestamp() + LEAST(GREATEST(now() - s.due_at, '5 s'), '5 min')
+                SET last_error = left(SQLERRM, 1000),
+                    retry_at = clock_timestamp() + LEAST(GREATEST(now() - s.due_at, '5 s'), '5 min')
                 WHERE s.key = keys[1];
                 refused := refused + 1;
         END;
         keys := keys[size + 1:];
     END LOOP;
 
-    SELECT COALESCE(min(COALESCE(s.retry_at, s.due_at)) <= now(), false) INTO more FROM events.outbox_scheduled s;
-    SELECT min(COALESCE(s.retry_at, s.due_at)) INTO next_at FROM events.outbox_scheduled s WHERE COALESCE(s.retry_at, s.due_at) > now();
+    SELECT COALESCE(min(COALESCE(s.retry_at, s.due_at)) <= now(), false) INTO more
+    FROM events.outbox_scheduled s;
+    SELECT min(COALESCE(s.retry_at, s.due_at)) INTO next_at FROM events.outbox_scheduled s
+    WHERE COALESCE(s.retry_at, s.due_at) > now();
 END
 $$;
 
@@ -4370,6 +4471,52 @@ BEGIN
 END
 $$;
 
+CREATE OR REPLACE FUNCTION events.publish(
+    aggregate_type TEXT, aggregate_id TEXT, event_type TEXT,
+    data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,
+    causation_id TEXT DEFAULT NULL, traceparent TEXT DEFAULT NULL
+) RETURNS BIGINT
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    about UUID;
+    hashed_key TEXT;
+    event_id BIGINT;
+BEGIN
+    IF translate(aggregate_id, '123456789abcdefABCDEF', repeat('0', 21))
+        = '00000000-0000-0000-0000-000000000000' COLLATE "C"
+    THEN
+        about := aggregate_id::uuid;
+    ELSE
+        hashed_key := aggregate_id;
+        about := encode(substring(varbit_send(
+            ('x' || encode(sha256(decode('5f247d1b53064155b2347b437821234e', 'hex')
+                || convert_to(aggregate_type || '/' || aggregate_id, 'UTF8')), 'hex'))::bit(128)
+            & x'ffffffffffff0fff3fffffffffffffff'
+            | x'00000000000080008000000000000000') FROM 5), 'hex')::uuid;
+    END IF;
+    IF (aggregate_type <> '' AND aggregate_id <> '' AND event_type <> '' AND version >= 1)
+        IS NOT TRUE
+    THEN
+        RAISE EXCEPTION
+    'events.publish needs an aggregate_type, an aggregate_id, an event_type and a version from 1 on'
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+    VALUES (publish.aggregate_type, about, publish.event_type, jsonb_build_object(
+        'version', version,
+        'data', COALESCE(data, 'null'),
+        'metadata', jsonb_strip_nulls(jsonb_build_object(
+            'publisher', NULLIF(current_setting('application_name'), ''),
+            'correlation_id', correlation_id,
+            'causation_id', causation_id,
+            'traceparent', traceparent,
+            'aggregate_key', hashed_key))))
+    RETURNING id INTO event_id;
+    RETURN event_id;
+END
+$$;
+
 CREATE OR REPLACE FUNCTION events.aggregate_id(aggregate_type TEXT, key TEXT) RETURNS UUID
 LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
@@ -4513,9 +4660,11 @@ LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
     SELECT CASE
         WHEN key ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN key::uuid
-        ELSE encode(set_byte(set_byte(substring(hash FOR 16), 6, get_byte(hash, 6) & 15 | 128), 8, get_byte(hash, 8) & 63 | 128), 'hex')::uuid
+        ELSE encode(set_byte(set_byte(substring(hash FOR 16), 6, get_byte(hash, 6) & 15 | 128),
+                             8, get_byte(hash, 8) & 63 | 128), 'hex')::uuid
     END
-    FROM sha256(decode('5f247d1b53064155b2347b437821234e', 'hex') || convert_to(aggregate_type || '/' || key, 'UTF8')) AS hash
+    FROM sha256(decode('5f247d1b53064155b2347b437821234e', 'hex')
+        || convert_to(aggregate_type || '/' || key, 'UTF8')) AS hash
 $$;
 
 DO $$
@@ -4523,7 +4672,7 @@ DECLARE
     worker REGROLE;
 BEGIN
     -- These edits undo those of the definitions above. No pattern depends on a comment or a line
-    -- ending, which migration tools change.
+    -- ending, which migration tools change. The patterns fit the text of db/schema too.
     EXECUTE replace(pg_get_functiondef('events.outbox_track_subscriptions'::regproc),
         '= (SELECT clock_timestamp())', '= clock_timestamp()');
     EXECUTE regexp_replace(pg_get_functiondef('events.outbox_settle'::regproc),
@@ -4535,15 +4684,17 @@ BEGIN
     EXECUTE regexp_replace(replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
         ' UNION ALL SELECT FROM events.outbox_period)', ')'),
         'EXISTS [(]SELECT FROM events.outbox_backlog[(][^(]* OR ', '');
-    EXECUTE replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
-        $q$(s.group_name <> '' OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))$q$,
-        $q$s.group_name <> ''$q$);
+    EXECUTE regexp_replace(pg_get_functiondef('events.outbox_keep_owed'::regproc),
+        '[^.]*`outbox events show ID`[^.]*', ' `outbox events show ID` says who lacks an event');
+    EXECUTE regexp_replace(pg_get_functiondef('events.outbox_check_owed'::regproc),
+        '[(]s.group_name[^)]*NEW.outbox_id[)]+', $q$s.group_name <> ''$q$);
     EXECUTE replace(pg_get_functiondef('events.outbox_move_due'::regproc), '[: ', '[:');
-    EXECUTE replace(replace(regexp_replace(
+    EXECUTE replace(regexp_replace(regexp_replace(
         pg_get_functiondef('events.publish(text,text,text,jsonb,int,text,text,text)'::regprocedure),
         'BEGIN.*?END IF;', 'BEGIN'),
-        'UUID; hashed_key TEXT;', 'UUID := events.aggregate_id(aggregate_type, aggregate_id);'),
-        'hashed_key', 'CASE WHEN about::text <> lower(publish.aggregate_id) THEN publish.aggregate_id END');
+        'UUID;[^;]*hashed_key TEXT;', 'UUID := events.aggregate_id(aggregate_type, aggregate_id);'),
+        'hashed_key',
+        'CASE WHEN about::text <> lower(publish.aggregate_id) THEN publish.aggregate_id END');
     -- Earlier migrations take a role that may delete subscribers for an operator.
     FOR worker IN
         SELECT a.grantee FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
