@@ -14,7 +14,7 @@ import (
 // eventState is an event together with its delivery state for each subscriber. No column stores
 // that state, so it is derived here for all lists, counts and status reports.
 //
-// A delivery to a subscriber is outstanding in three cases (see migrations/00016_groups.sql):
+// A delivery to a subscriber is outstanding in three cases (see db/schema/07_progress.sql):
 //
 //   - The subscriber wants the event's type and has not marked the event. A mark is the
 //     subscriber's bit for the event in events.outbox_mark.

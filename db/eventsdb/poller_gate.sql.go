@@ -52,7 +52,8 @@ type CloseGateRow struct {
 //	closed  The worker sleeps, and holds the lock exclusively. Publishers send a NOTIFY.
 //	open    The worker polls. Publishers share the lock until they commit, and do not notify.
 //
-// All groups (worker programs) use the same gate. Migration 00009 has the publishers' side.
+// All groups (worker programs) use the same gate. db/schema/05_notifications.sql has the
+// publishers' side.
 // Takes the gate's lock. Each attempt waits up to 200 ms for the sessions that hold the lock. If
 // all attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
 // shows the lock's two keys as classid and objid. The query must read no table, because it would

@@ -156,8 +156,8 @@ type SettleRow struct {
 // Writes a batch of delivery outcomes as marks and owed rows, and returns the owed rows that it
 // wrote. If the stored events may differ from those that were fetched, as after a failover, it
 // writes nothing and returns one row in which `recognised` is false.
-// Migration 00016 documents the parameters, at events.outbox_settle. The query Fence explains
-// `subscriber` and `registration`.
+// db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
+// explains `subscriber` and `registration`.
 func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, error) {
 	rows, err := q.db.Query(ctx, Settle,
 		arg.FirstIds,

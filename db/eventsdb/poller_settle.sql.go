@@ -118,7 +118,8 @@ type FenceParams struct {
 }
 
 // Fails if the group's subscriptions have changed since the events were fetched. `subscriber` is
-// any of the worker's subscribers, and `registration` its fencing token: see migration 00026.
+// any of the worker's subscribers, and `registration` its fencing token: see
+// db/schema/09_deploys.sql.
 func (q *Queries) Fence(ctx context.Context, arg FenceParams) error {
 	_, err := q.db.Exec(ctx, Fence, arg.Subscriber, arg.Registration)
 	return err

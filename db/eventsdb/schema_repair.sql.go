@@ -553,7 +553,7 @@ WHERE m.roleid = 'pg_write_all_data'::regrole
 `
 
 // Returns the roles of workers, quoted for GRANT. A role counts as a worker's if it may register
-// subscribers. Migration 00019 uses the same rule.
+// subscribers. db/schema/17_privileges.sql uses the same rule.
 func (q *Queries) WorkerRoles(ctx context.Context) ([]string, error) {
 	rows, err := q.db.Query(ctx, WorkerRoles)
 	if err != nil {

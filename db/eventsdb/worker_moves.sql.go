@@ -167,7 +167,8 @@ type RecordMoveParams struct {
 }
 
 // Adds a row to a subscriber's history with the events that a move has reassigned. `types` are the
-// subscriber's types after the move. Migration 00026 explains `ceded` and `inherited`.
+// subscriber's types after the move. db/schema/14_subscription_history.sql explains `ceded` and
+// `inherited`.
 func (q *Queries) RecordMove(ctx context.Context, arg RecordMoveParams) error {
 	_, err := q.db.Exec(ctx, RecordMove,
 		arg.Types,

@@ -233,7 +233,7 @@ type PeriodsOfGroupRow struct {
 //	published_from  Events published before this time do not belong to the period.
 //
 // The callers are internal/worker/roster, internal/worker/periods and admin. Run HoldRoster before
-// any query that writes. Migration 00020 defines the table.
+// any query that writes. db/schema/09_deploys.sql defines the table.
 // Returns the periods of all subscribers of a group, each subscriber's oldest first. to_jsonb lets
 // the query run on schemas that lack known_types, where groups can be renamed too.
 func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]PeriodsOfGroupRow, error) {

@@ -673,7 +673,7 @@ type SaveLineageParams struct {
 	Name        string
 }
 
-// Stores a subscriber's earlier types and names. Migration 00026 explains the columns.
+// Stores a subscriber's earlier types and names. db/schema/06_subscribers.sql explains the columns.
 func (q *Queries) SaveLineage(ctx context.Context, arg SaveLineageParams) error {
 	_, err := q.db.Exec(ctx, SaveLineage,
 		arg.KnownTypes,

@@ -37,7 +37,7 @@ type MoveDueRow struct {
 }
 
 // Publishes scheduled events, which wait in events.outbox_scheduled until they are due. The caller
-// is internal/worker/scheduled. Migration 00017 defines the table and the function, and
+// is internal/worker/scheduled. db/schema/11_scheduled.sql defines the table and the function, and
 // admin_scheduled.sql has the operators' queries.
 // Moves up to `most` due events into events.outbox. The first condition only passes `most` to
 // events.outbox_move_due, through a transaction-local setting. The second returns no row until a

@@ -3,7 +3,7 @@
 -- A subscriber's mark (its bit in events.outbox_mark) does not say whether it handled an event or
 -- skipped it. So a trigger adds a row to events.outbox_subscription whenever a subscriber starts,
 -- returns, or changes its types or name. That history shows which types the subscriber wanted when
--- it read the event. Migration 00025 defines the table.
+-- it read the event. db/schema/14_subscription_history.sql defines the table.
 
 -- name: SubscriptionsAccess :one
 -- Reports whether the history table exists in its present form, and whether the role may read and

@@ -4,7 +4,8 @@
 --   closed  The worker sleeps, and holds the lock exclusively. Publishers send a NOTIFY.
 --   open    The worker polls. Publishers share the lock until they commit, and do not notify.
 --
--- All groups (worker programs) use the same gate. Migration 00009 has the publishers' side.
+-- All groups (worker programs) use the same gate. db/schema/05_notifications.sql has the
+-- publishers' side.
 
 -- name: CloseGate :one
 -- Takes the gate's lock. Each attempt waits up to 200 ms for the sessions that hold the lock. If

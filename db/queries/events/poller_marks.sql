@@ -18,8 +18,8 @@
 -- Writes a batch of delivery outcomes as marks and owed rows, and returns the owed rows that it
 -- wrote. If the stored events may differ from those that were fetched, as after a failover, it
 -- writes nothing and returns one row in which `recognised` is false.
--- Migration 00016 documents the parameters, at events.outbox_settle. The query Fence explains
--- `subscriber` and `registration`.
+-- db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
+-- explains `subscriber` and `registration`.
 SELECT
     (s.subscriber_name IS NOT NULL)::boolean AS recognised,
     COALESCE(s.event_id, 0)::bigint AS id,

@@ -85,7 +85,8 @@ WHERE id BETWEEN sqlc.arg(first_id)::bigint AND sqlc.arg(last_id)::bigint
 
 -- name: Fence :exec
 -- Fails if the group's subscriptions have changed since the events were fetched. `subscriber` is
--- any of the worker's subscribers, and `registration` its fencing token: see migration 00026.
+-- any of the worker's subscribers, and `registration` its fencing token: see
+-- db/schema/09_deploys.sql.
 SELECT events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint);
 
 -- name: ServerStarted :one

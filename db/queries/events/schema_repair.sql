@@ -340,7 +340,7 @@ WHERE p.pronamespace = to_regnamespace('events')
 
 -- name: WorkerRoles :many
 -- Returns the roles of workers, quoted for GRANT. A role counts as a worker's if it may register
--- subscribers. Migration 00019 uses the same rule.
+-- subscribers. db/schema/17_privileges.sql uses the same rule.
 SELECT (CASE a.grantee
     WHEN 0 THEN 'PUBLIC'
     ELSE a.grantee::regrole::text

@@ -192,7 +192,8 @@ SET bits = k.bits | EXCLUDED.bits;
 
 -- name: RecordMove :exec
 -- Adds a row to a subscriber's history with the events that a move has reassigned. `types` are the
--- subscriber's types after the move. Migration 00026 explains `ceded` and `inherited`.
+-- subscriber's types after the move. db/schema/14_subscription_history.sql explains `ceded` and
+-- `inherited`.
 INSERT INTO events.outbox_subscription (
     subscriber, name, group_name, types, published_from, unread, owed, ceded, inherited
 )

@@ -11,7 +11,7 @@
 --   published_from  Events published before this time do not belong to the period.
 --
 -- The callers are internal/worker/roster, internal/worker/periods and admin. Run HoldRoster before
--- any query that writes. Migration 00020 defines the table.
+-- any query that writes. db/schema/09_deploys.sql defines the table.
 
 -- name: PeriodsOfGroup :many
 -- Returns the periods of all subscribers of a group, each subscriber's oldest first. to_jsonb lets

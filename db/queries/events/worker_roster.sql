@@ -98,7 +98,7 @@ SET types = EXCLUDED.types,
     missing_since = NULL;
 
 -- name: SaveLineage :exec
--- Stores a subscriber's earlier types and names. Migration 00026 explains the columns.
+-- Stores a subscriber's earlier types and names. db/schema/06_subscribers.sql explains the columns.
 UPDATE events.outbox_subscriber s
 SET known_types = sqlc.arg(known_types)::text[],
     moved_types = sqlc.arg(moved_types)::text[],

@@ -1,5 +1,5 @@
 -- Publishes scheduled events, which wait in events.outbox_scheduled until they are due. The caller
--- is internal/worker/scheduled. Migration 00017 defines the table and the function, and
+-- is internal/worker/scheduled. db/schema/11_scheduled.sql defines the table and the function, and
 -- admin_scheduled.sql has the operators' queries.
 
 -- name: MoveDue :one

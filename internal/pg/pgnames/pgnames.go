@@ -16,7 +16,7 @@ import (
 
 // The LISTEN/NOTIFY channels.
 const (
-	// WakeChannel is notified by the insert trigger (migration 00007_notify.sql).
+	// WakeChannel is notified by the insert trigger (db/schema/05_notifications.sql).
 	WakeChannel = "events_outbox_wake"
 	// ReleaseChannel is notified by an owner that releases its ownership.
 	ReleaseChannel = "events_outbox_release"
@@ -52,7 +52,7 @@ const (
 	RosterLock int32 = 0x726f7374 // "rost"
 	// GateLock is the gate. An owner holds it while waiting for new events. Publishers try to take
 	// it in shared mode, and notify only if that fails. The second key is the OID of events.outbox
-	// (migration 00009_gate.sql).
+	// (db/schema/05_notifications.sql).
 	GateLock int32 = 0x67617465 // "gate"
 	// ArchiveLock is held while events are archived. The second key is the OID of events.outbox.
 	ArchiveLock int32 = 0x61726368 // "arch"

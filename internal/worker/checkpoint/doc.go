@@ -1,7 +1,7 @@
 // Package checkpoint maintains the subscribers' checkpoints. A checkpoint is the set of ids at
 // which a subscriber can still have unmarked events, that is, events that it is not yet done with.
 // A starting worker and `outbox status` read only those ids, so their cost does not grow with the
-// table. Migration 00021 defines how checkpoints are stored.
+// table. db/schema/08_checkpoints.sql defines how checkpoints are stored.
 //
 // A checkpoint's anchor is the newest event that it accounts for. The horizon is the id up to which
 // no more events can be committed, so a checkpoint may advance only that far.

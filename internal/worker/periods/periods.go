@@ -2,8 +2,8 @@
 //
 // A group's workers skip the event types that only a standby subscribes to, and those that their
 // release has dropped. A period records that stretch of time for one subscriber, so that a release
-// with those types can deliver the skipped events when it takes over. Migration 00020 defines
-// periods, and package roster writes them.
+// with those types can deliver the skipped events when it takes over. db/schema/09_deploys.sql
+// defines periods, and package roster writes them.
 package periods
 
 import (

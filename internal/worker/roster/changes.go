@@ -132,7 +132,8 @@ func (p *Program) receivedColumn(subscriber int, stored []byte) (column []byte, 
 }
 
 // needsFullScan reports whether the subscriber must receive the events published after row.Since,
-// and only a scan of the whole table can find them. Migration 00016 calls that scan a walk.
+// and only a scan of the whole table can find them. db/schema/06_subscribers.sql calls that scan a
+// walk.
 func (p *Program) needsFullScan(row eventsdb.RosterSubscribersRow) bool {
 	if p.Group == "" {
 		return row.Since.InfinityModifier != pgtype.Infinity
