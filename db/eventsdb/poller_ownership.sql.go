@@ -183,7 +183,7 @@ type LeaveParams struct {
 	MemberKey int32
 }
 
-// Removes this session from the working replicas, and resigns as keeper. The session keeps its
+// Removes this session from the working replicas, and resigns as leader. The session keeps its
 // partitions until it releases them.
 func (q *Queries) Leave(ctx context.Context, arg LeaveParams) (bool, error) {
 	row := q.db.QueryRow(ctx, Leave, arg.Keeper, arg.KeeperKey, arg.MemberKey)
@@ -227,9 +227,9 @@ type MembersRow struct {
 	Keeper bool
 }
 
-// Returns the process ids of the working replicas, and whether this session is the keeper. The
-// session becomes the keeper if there is none. Pass keeper = true if the session is already the
-// keeper, so that the lock is not taken twice.
+// Returns the process ids of the working replicas, and whether this session is the leader. The
+// session becomes the leader if there is none. Pass keeper = true if the session is already the
+// leader, so that the lock is not taken twice.
 func (q *Queries) Members(ctx context.Context, arg MembersParams) (MembersRow, error) {
 	row := q.db.QueryRow(ctx, Members, arg.MemberKeyBig, arg.Keeper, arg.KeeperKey)
 	var i MembersRow
@@ -651,7 +651,7 @@ type TryOwnRow struct {
 //	(setup_key, setup)      Advertises a fingerprint of the replica's configuration.
 //	(program_key, program)  Advertises which program the worker runs.
 //	(member_key, 0)         Shared by the working replicas, so that they can be counted.
-//	(keeper_key, 0)         Held by the keeper, the leader among the replicas.
+//	(keeper_key, 0)         Held by the leader among the replicas.
 //	(partition_key, 0..63)  One of the 64 partitions into which events are hashed.
 //	(partition_key, 64)     The "whole" lock, which stands for all partitions.
 //

@@ -15,16 +15,16 @@ import (
 )
 
 var (
-	firstSeed  = flag.Uint64("seed", 1, "the seed of the first history, from which the others count up; 0 draws one")
-	histories  = flag.Uint64("histories", 6, "how many random histories to play")
-	maxDeploys = flag.Int("deploys", 4, "the most deploys in a random history")
-	playFor    = flag.Duration("for", 0, "begin no history after this time; 0 is no limit")
-	atOnce     = flag.Int("at-once", 6, "how many histories play at once")
-	shrinkFor  = flag.Duration("shrink", 3*time.Minute, "how long to shrink the first history that fails")
+	firstSeed   = flag.Uint64("seed", 1, "the seed of the first history, from which the others count up; 0 draws one")
+	histories   = flag.Uint64("histories", 6, "how many random histories to play")
+	maxDeploys  = flag.Int("deploys", 4, "the most deploys in a random history")
+	playFor     = flag.Duration("for", 0, "begin no history after this time; 0 is no limit")
+	atOnce      = flag.Int("at-once", 6, "how many histories play at once")
+	shrinkFor   = flag.Duration("shrink", 3*time.Minute, "how long to shrink the first history that fails")
 	waitTimeout = flag.Duration("wait", 30*time.Second, "how long to wait for something that must happen")
-	ownStory   = flag.String("story", "", "a story for TestStories to play instead of its own")
-	showLogs   = flag.Bool("logs", false, "print the steps, the bookings and the workers' logs")
-	shows      = flag.Int("shows", 3, "how many events a random history shows at each inspection; 0 checks only bookings")
+	ownStory    = flag.String("story", "", "a story for TestStories to play instead of its own")
+	showLogs    = flag.Bool("logs", false, "print the steps, the bookings and the workers' logs")
+	shows       = flag.Int("shows", 3, "how many events a random history shows at each inspection; 0 checks only bookings")
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
