@@ -2,6 +2,7 @@ package migrations
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,30 +18,29 @@ import (
 // changes nothing, and returns no differences unless the schema is at version [Latest]. The role
 // needs SELECT on events.outbox and events.outbox_meta.
 func Check(ctx context.Context, config *pgx.ConnConfig) (differences []schema.Difference, err error) {
-	_, differences, err = examine(ctx, config)
+	db := openDB(config)
+	defer db.Close()
+	_, differences, err = examine(ctx, db)
 	return differences, err
 }
 
 // examine returns the schema version and, if the version is [Latest], the differences.
-func examine(ctx context.Context, config *pgx.ConnConfig) (version int, differences []schema.Difference, err error) {
-	version, differences, err = examineRecord(ctx, config)
+func examine(ctx context.Context, db *sql.DB) (version int, differences []schema.Difference, err error) {
+	version, differences, err = examineRecord(ctx, db)
 	if err != nil || version != Latest {
 		return version, nil, err
 	}
-	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
-	if err != nil {
-		return version, nil, fmt.Errorf("connect: %w", err)
-	}
-	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-	others, err := findDifferences(ctx, conn)
-	return version, append(differences, others...), err
+	err = withConn(ctx, db, func(conn *pgx.Conn) error {
+		others, err := findDifferences(ctx, conn)
+		differences = append(differences, others...)
+		return err
+	})
+	return version, differences, err
 }
 
 // examineRecord returns the schema version, and a difference if goose's version table is
 // incomplete.
-func examineRecord(ctx context.Context, config *pgx.ConnConfig) (int, []schema.Difference, error) {
-	db := openDB(config)
-	defer db.Close()
+func examineRecord(ctx context.Context, db *sql.DB) (int, []schema.Difference, error) {
 	version, foreign, err := readVersion(ctx, db)
 	// A worker's role may read the schema version, but not goose's table.
 	if version > 0 && errtext.SQLState(err) == errtext.InsufficientPrivilege {

@@ -246,7 +246,7 @@ func TestRepairOnALockedTable(t *testing.T) {
 	repair(t, db)
 }
 
-// TestAbandonedRestore follows "An unfinished restore" in docs/operations.md.
+// TestAbandonedRestore follows "An unfinished restore" in docs/recovery.md.
 func TestAbandonedRestore(t *testing.T) {
 	t.Parallel()
 	db := used(t)

@@ -21,13 +21,24 @@ const secondSessionTimeout = 5 * time.Second
 var errSmallPool = errors.New("the pooler has no second session free: a migration needs one for its lock and one for its work; " +
 	"enlarge the pooler's pool, or use the direct address")
 
-// withLockedDB opens the database, and runs work under the migration lock. Goose's own lock is not
-// used, because it would not cover CREATE SCHEMA, and could be left behind in a pooler's session.
+// withLockedDB opens the database, and runs work under the migration lock.
 func withLockedDB(ctx context.Context, config *pgx.ConnConfig, work func(context.Context, *sql.DB) error) error {
-	config = withoutPreparedStatements(config)
-	config.RuntimeParams["application_name"] = pgnames.Application + "migrate"
+	config = migrationConfig(config)
 	db := openDB(config)
 	defer db.Close()
+	return runLocked(ctx, config, db, work)
+}
+
+// migrationConfig returns the configuration of a migration's two connections.
+func migrationConfig(config *pgx.ConnConfig) *pgx.ConnConfig {
+	config = withoutPreparedStatements(config)
+	config.RuntimeParams["application_name"] = pgnames.Application + "migrate"
+	return config
+}
+
+// runLocked runs work on db, while a second connection holds the migration lock. Goose's own lock
+// would not cover CREATE SCHEMA, and could be left behind in a pooler's session.
+func runLocked(ctx context.Context, config *pgx.ConnConfig, db *sql.DB, work func(context.Context, *sql.DB) error) error {
 	if err := db.PingContext(ctx); err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}

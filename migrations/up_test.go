@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -279,10 +281,44 @@ func TestUpNeedsTwoConnections(t *testing.T) {
 	}
 	assertCatalog(t, before, catalog(t, db))
 
-	limitTo("2")
-	up(t, limited)
-
+	// A closed connection counts towards the limit until its server process has exited. On a busy
+	// server, that can be after Up has returned.
+	upWithLateExits := func() (said []string) {
+		limitTo("2")
+		cfg := config(t, limited)
+		dial := cfg.DialFunc
+		var opened []net.Conn
+		cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			opened = append(opened, conn)
+			return lingeringConn{conn}, nil
+		}
+		err := migrations.Up(t.Context(), cfg, func(what string) { said = append(said, what) })
+		for _, conn := range opened {
+			_ = conn.Close()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return said
+	}
+	upWithLateExits()
 	exec(t, db, "DROP INDEX events.outbox_dead_idx")
-	limitTo("2")
-	assertSaid(t, repair(t, limited), "repaired index outbox_dead_idx")
+	assertSaid(t, strings.Join(upWithLateExits(), "\n"), "repaired index outbox_dead_idx")
+}
+
+// lingeringConn hides from the server that the client has closed the connection.
+type lingeringConn struct{ net.Conn }
+
+func (c lingeringConn) Close() error { return nil }
+
+func (c lingeringConn) Write(message []byte) (int, error) {
+	const terminate = "X\x00\x00\x00\x04"
+	if string(message) == terminate {
+		return len(message), nil
+	}
+	return c.Conn.Write(message)
 }
