@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -152,6 +154,11 @@ func (s *Server) copy(ctx context.Context, t testing.TB, template string) *DB {
 func (s *Server) url(database string) string {
 	u := *s.admin
 	u.Path = "/" + database
+	// These options would override the path. url.Values would re-encode the others' spaces as "+".
+	options := slices.DeleteFunc(strings.Split(u.RawQuery, "&"), func(option string) bool {
+		return strings.HasPrefix(option, "dbname=") || strings.HasPrefix(option, "database=")
+	})
+	u.RawQuery = strings.Join(options, "&")
 	return u.String()
 }
 

@@ -144,7 +144,10 @@ func TestChild(t *testing.T) {
 	case "pass":
 		db := pgtest.Database(t)
 		run(t, db, insertEvent)
-		db.At(db.URL + "&application_name=child").Connect(t)
+		conn := db.At(db.URL + "&application_name=child").Connect(t)
+		if name := conn.Config().Database; !strings.HasPrefix(name, "outbox_test_") {
+			t.Errorf("the test runs in the database %q", name)
+		}
 		t.Log(db.URL)
 	case "fail":
 		t.Error(pgtest.EmptyDatabase(t).URL)
@@ -252,7 +255,7 @@ func TestGivenServer(t *testing.T) {
 		t.Parallel()
 		db := pgtest.DatabaseOn(t, pgtest.Cluster(t))
 		server := "postgres://postgres@" + db.Proxy(t).Addr()
-		for _, rest := range []string{"", "/", "/postgres", "/postgres?", "/postgres?connect_timeout=60", "?dbname=postgres"} {
+		for _, rest := range []string{"", "/", "/postgres", "/postgres?", "/postgres?connect_timeout=60", "?dbname=postgres", "/postgres?database=postgres"} {
 			out, code := runChild(t, "pass", "OUTBOX_TEST_DATABASE_URL="+server+rest)
 			if code != 0 {
 				t.Errorf("%q: exit code %d:\n%s", rest, code, out)
