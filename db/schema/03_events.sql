@@ -1,6 +1,6 @@
 -- EVENTS
 
--- One row that identifies this outbox.
+-- One row that identifies this outbox. An event's public id is the UUID by which receivers know it.
 CREATE TABLE events.outbox_meta (
     singleton      BOOLEAN PRIMARY KEY DEFAULT true CHECK (singleton),
     namespace      UUID NOT NULL DEFAULT gen_random_uuid(),  -- public ids are derived from it
@@ -59,7 +59,7 @@ BEGIN
 END
 $$;
 
--- Every row is updated once, and deleted later. So autovacuum runs after a fixed number of rows,
+-- Most rows are updated once, and deleted later. So autovacuum runs after a fixed number of rows,
 -- and not after a share of a growing table. ALTER applies this to an adopted table too.
 ALTER TABLE events.outbox SET (
     autovacuum_vacuum_scale_factor = 0,
@@ -71,8 +71,8 @@ ALTER TABLE events.outbox SET (
     autovacuum_vacuum_cost_delay = 1
 );
 
--- A published event stays published, and a second mark does not move its time forward. This trigger
--- and the next run AFTER the update, because PostgreSQL locks each row for a BEFORE trigger,
+-- A published event stays published, and its published_at cannot move forward. This trigger and the
+-- next run AFTER the update, because PostgreSQL locks each row for a BEFORE trigger,
 -- whatever its WHEN says.
 CREATE FUNCTION events.outbox_keep_published() RETURNS trigger
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$

@@ -152,9 +152,12 @@ BEGIN
 END
 $$;
 
--- events.publish with attributes and the aggregate's lock. The shorter signatures stay, because
--- users' grants and objects name them. A call that fits both is not ambiguous, since PostgreSQL
--- prefers their TEXT to the ANYCOMPATIBLE here (manual, "Type Conversion", "Functions").
+-- events.publish with attributes and the aggregate's lock. The lock makes the publishers of one
+-- aggregate take turns, so that their ids follow the order of their commits.
+--
+-- The shorter signatures stay, because users' grants and objects name them. A call that fits both
+-- is not ambiguous, since PostgreSQL prefers their TEXT to the ANYCOMPATIBLE here (manual, "Type
+-- Conversion", "Functions").
 CREATE FUNCTION events.publish(
     aggregate_type ANYCOMPATIBLE, aggregate_id TEXT, event_type TEXT,
     data JSONB DEFAULT 'null', version INTEGER DEFAULT 1, correlation_id TEXT DEFAULT NULL,

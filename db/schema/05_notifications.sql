@@ -4,8 +4,8 @@
 -- Publishers therefore notify only while a worker sleeps. They learn that from the gate, an
 -- advisory lock whose keys are 1734440037 ("gate" in ASCII) and the OID of events.outbox. A
 -- sleeping worker holds the gate exclusively. A publisher tries to take it in shared mode:
---   taken      no worker sleeps, and none can fall asleep before this transaction has ended
---   not taken  a worker sleeps, or is about to, so the publisher notifies
+--   success  no worker sleeps, and none can fall asleep before this transaction has ended
+--   failure  a worker sleeps, or is about to, so the publisher notifies
 
 -- The only trigger on INSERT into events.outbox. A transaction without an id has inserted nothing.
 --
@@ -98,7 +98,8 @@ END
 $$;
 
 -- A worker calls this function before it sleeps. It waits for the publishers that hold the gate,
--- but only for 200 ms, because a waiting statement holds a snapshot. New publishers notify already.
+-- but only for 200 ms, because a waiting statement holds a snapshot.
+-- During that wait, new publishers already fail to take the gate, and notify.
 CREATE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' AS $$
 BEGIN
@@ -126,7 +127,8 @@ FOR EACH ROW
 WHEN (OLD.next_retry_at = 'infinity' AND NEW.next_retry_at < 'infinity')
 EXECUTE FUNCTION events.outbox_announce_retry();
 
--- A worker must learn of a reset before it derives another public id from the old namespace.
+-- A reset of the database replaces the namespace. A worker must learn of that before it derives
+-- another public id from the old one.
 CREATE TRIGGER outbox_announce_reset
 AFTER INSERT OR UPDATE OF namespace OR DELETE OR TRUNCATE ON events.outbox_meta
 FOR EACH STATEMENT

@@ -5,7 +5,8 @@ CREATE TABLE events.outbox_group (
     name    TEXT PRIMARY KEY,
     number  SMALLINT NOT NULL,  -- added to the keys of its advisory locks; the unnamed group uses 0
 
-    -- Only this group may set published_at, because it runs the audit or OnPublished when it does.
+    -- If true, only this group may set published_at, because it writes the audit copy or calls the
+    -- Go hook OnPublished in the same transaction.
     stamps  BOOLEAN NOT NULL DEFAULT false
 );
 
@@ -20,7 +21,7 @@ CREATE TABLE events.outbox_subscriber (
     types           TEXT[],                         -- as subscribed; NULL: not known
     patterns        TEXT[] NOT NULL DEFAULT '{%}',  -- the types as patterns for LIKE ANY
 
-    -- The subscriber skips events whose published_at is before `since`. That is normally infinity
+    -- The subscriber skips events whose published_at is before `since`, which is normally infinity
     -- in the unnamed group, and -infinity in a named group. A finite time asks for a backfill, a
     -- walk through the table that turns the time into bits or owed rows. The backfill also removes
     -- dropped types from `patterns`.
@@ -28,7 +29,8 @@ CREATE TABLE events.outbox_subscriber (
     walked          BIGINT,       -- the id that the backfill has reached
     missing_since   TIMESTAMPTZ,  -- when its group started without it
 
-    -- Each erasure raises this number. A worker that sees a new number drops its queued events.
+    -- An erasure (`outbox erase`) deletes an aggregate's data, and raises this number. A worker
+    -- that sees a new number drops its queued events.
     erasures        BIGINT NOT NULL DEFAULT 0,
 
     -- The adopted dead letters that a subscriber of a named group has skipped. It gets them when an
@@ -39,7 +41,7 @@ CREATE TABLE events.outbox_subscriber (
     unread          INT8MULTIRANGE NOT NULL DEFAULT '{(,)}',
     anchor_id       BIGINT,
     anchor_at       TIMESTAMPTZ,  -- the anchor's occurred_at
-    swept           BIGINT,       -- the id after which the sweep continues
+    swept           BIGINT,       -- where the sweep, a background scan for missed events, continues
 
     -- True until the subscriber has claimed the events of its types that had no subscriber.
     claims          BOOLEAN NOT NULL DEFAULT true,
@@ -48,7 +50,7 @@ CREATE TABLE events.outbox_subscriber (
     -- do not update the column, so it is valid only while its keys equal `types`.
     received        JSONB,
 
-    -- Deploys (09_deploys.sql).
+    -- Deploys (09_deploys.sql). A move hands a type, with its backlog, to another subscriber.
     registration    BIGINT,                        -- the group's fencing token
     known_types     TEXT[] NOT NULL DEFAULT '{}',  -- its present and its dropped types
     moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- the types that have moved to it or from it

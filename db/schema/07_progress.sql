@@ -144,8 +144,9 @@ AS $$
 $$;
 
 -- Returns the events of an aggregate, up to last_id, that block its later events for a subscriber.
--- Those are the owed events, and in the unnamed group also the events whose own row is in retry.
--- `replayed` means that the event has not failed, and is due. The caller must switch sorting off.
+-- Those are the owed events except dead letters, and in the unnamed group also the events whose own
+-- row is in retry. `replayed` means that the event has not failed, and is due. The caller must
+-- switch sorting off.
 CREATE FUNCTION events.outbox_blockers(
     subscriber_name TEXT, named BOOLEAN, of_type TEXT, of_id UUID, last_id BIGINT)
 RETURNS TABLE (event_id BIGINT, replayed BOOLEAN)
@@ -216,7 +217,7 @@ $$;
 -- Records outcomes in one round trip, so that a frozen worker holds no lock on a row of bits. It
 -- locks events, then owed rows, then bits, each in the order of their keys. It returns the owed
 -- rows that it has written. The arguments are:
---   the first four  The events as they were fetched (see the query MarkRecognised). If one differs,
+--   the first four  The events as they were fetched, for detecting reused ids. If one differs,
 --                   nothing is written, and the result is one row without a subscriber.
 --   mark_*          The bits to set, as hexadecimal digits.
 --   the others      The outcomes that concern owed rows or receipts. old_counts is -1 if no owed

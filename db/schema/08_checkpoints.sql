@@ -5,7 +5,7 @@
 -- five seconds while there are events, and each worker does so when it stops.
 --
 -- A checkpoint is only a hint, because a restore can reuse ids. A worker reads the whole table if:
---   - The anchor, which is the checkpoint's newest event, was deleted, or its id now belongs to a
+--   - The anchor, which is the newest event at the time, was deleted, or its id now belongs to a
 --     different event. The archive deletes that event last, when little is left to read.
 --   - At startup, the id sequence is below the anchor, or a spot check finds an undelivered event
 --     outside the checkpoint. The check covers the first 5,000 events without published_at, and a

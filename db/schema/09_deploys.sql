@@ -1,17 +1,18 @@
 -- DEPLOYS
 --
--- During a deploy, releases with different subscriptions run side by side. Periods keep the events
--- that only one of them wants, and fencing keeps a replaced release from writing.
+-- During a deploy, releases of a service with different subscriptions run side by side. One works,
+-- and the other's workers are standbys, which wait to take over. Periods keep the events that only
+-- one release wants, and fencing keeps a replaced release from writing.
 --
--- Triggers on outbox_subscriber do this work, because the worker that registers can be of an
--- earlier release. They rely on firing in the order of their names: outbox_end_registration,
+-- Triggers on outbox_subscriber do this work, because the worker that registers can have an older
+-- Outbox version. They rely on firing in the order of their names: outbox_end_registration,
 -- outbox_follow_subscriber, outbox_keep_dropped, outbox_track_subscriptions.
 
 -- A period is a span of time in which the working replicas skip types that a standby subscribes to,
 -- or that their release has dropped. It lasts until the subscriber's next period begins. An event
--- belongs to the last period at whose start it was unread: its id is in `unread`, and it had no
--- published_at before published_from. The table has no foreign key, because a standby can bring a
--- subscriber that is not registered yet.
+-- belongs to the last period at whose start it was unread: its id is in `unread`, and its
+-- published_at is NULL or at least published_from. The table has no foreign key, because a standby
+-- can bring a subscriber that is not registered yet.
 CREATE TABLE events.outbox_period (
     subscriber      TEXT NOT NULL,
     number          INTEGER NOT NULL,
@@ -27,7 +28,7 @@ CREATE TABLE events.outbox_period (
 );
 
 -- Returns the subscribers that had yet to read an event when they dropped its type, and still wait
--- for it. Unlike later events of the type, such an event cannot be deleted.
+-- for it. Unlike later events of the type, such an event is protected from DELETE.
 CREATE FUNCTION events.outbox_backlog(event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
 RETURNS TABLE (subscriber TEXT)
 LANGUAGE sql STABLE
@@ -45,7 +46,7 @@ $$;
 -- replica that has it may be reconnecting.
 --
 -- The function also retires the service's own poller (16_adoption.sql) when a worker of the unnamed
--- group takes over, and reports that poller as missing.
+-- group takes over and sets that poller's missing_since.
 CREATE FUNCTION events.outbox_follow_subscriber() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET jit = off
@@ -102,10 +103,10 @@ AFTER INSERT OR UPDATE OF types, missing_since OR DELETE ON events.outbox_subscr
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_follow_subscriber();
 
--- Makes the period that outbox_follow_subscriber has just begun await the dropped types, even if an
--- earlier release drops them. Types that only earlier releases have had are left out, because those
--- releases cannot tell a drop from a move. In the unnamed group, the period also gets the events
--- that were published while the subscriber was missing.
+-- Makes the period that outbox_follow_subscriber has just begun await the dropped types, even if a
+-- worker of an older Outbox version drops them. Only the types in known_types are awaited, because
+-- such workers cannot tell a drop from a move. In the unnamed group, the period also gets the
+-- events that were published while the subscriber was missing.
 CREATE FUNCTION events.outbox_keep_dropped() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp

@@ -6,8 +6,11 @@
 -- One statement checks all cases, because a failure turns a pending event into an owed one. A
 -- skipped dead letter becomes published, since the unnamed group has discarded it.
 --
--- After a table swap, outbox_owed refers to the former table until the repair. A DELETE there would
--- cascade to the owed rows, so that table stays protected.
+-- An event that is merely pending for the unnamed group is not protected.
+--
+-- If another table is renamed to events.outbox, outbox_owed refers to the former table until
+-- `outbox migrate up` repairs it. A DELETE there would cascade to the owed rows, so the former
+-- table stays protected.
 CREATE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
@@ -73,7 +76,7 @@ END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_keep_owed() FROM PUBLIC;
 
--- These two triggers together cover all rows.
+-- These two triggers together cover all rows. Released workers expect both names.
 CREATE TRIGGER outbox_keep_owed
 BEFORE DELETE ON events.outbox
 FOR EACH ROW
@@ -148,6 +151,7 @@ REFERENCING OLD TABLE AS gone
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_clear_marks();
 
+-- Nothing protects undelivered events from TRUNCATE.
 CREATE TRIGGER outbox_clear_all_marks
 AFTER TRUNCATE ON events.outbox
 FOR EACH STATEMENT

@@ -1,4 +1,6 @@
 -- INBOX
+--
+-- The inbox receives events from other services, over HTTP or from a broker.
 
 -- The ids of the events that the inbox has stored in events.outbox, for detecting duplicates. A row
 -- is deleted when its sender can no longer repeat the event.

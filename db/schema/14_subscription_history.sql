@@ -6,7 +6,7 @@
 
 -- One row for each time that a subscriber was registered, returned, or changed its types or name.
 -- The row records which events were undelivered at that moment. An event was read under the last
--- row at whose start it was unread: its id is in `unread`, and it had no published_at before
+-- row at whose start it was unread: its id is in `unread`, and its published_at is NULL or at least
 -- published_from. The archive deletes the rows that are older than all events.
 CREATE TABLE events.outbox_subscription (
     subscriber      TEXT NOT NULL,                         -- follows a rename
@@ -189,6 +189,7 @@ AFTER INSERT OR UPDATE OF name, types, received, missing_since OR DELETE ON even
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_track_subscriptions();
 
+-- Restarts the history after a TRUNCATE of events.outbox, which has to include outbox_attempt.
 CREATE TRIGGER outbox_restart_subscriptions
 AFTER TRUNCATE ON events.outbox_attempt
 FOR EACH STATEMENT

@@ -129,6 +129,7 @@ FROM unnest(ARRAY[
     'events.outbox', 'events.outbox_owed', 'events.outbox_scheduled', 'events.outbox_received',
     'events.outbox_attempt', 'events.outbox_minute', 'events.outbox_action']) AS name;
 
+-- A worker's report quotes errors, which can contain users' data.
 ALTER TABLE events.outbox_replica ALTER report SET STATISTICS 0;
 
 -- The same for the tables with copies of events: the audit, outbox_discarded, and the tables that

@@ -7,7 +7,7 @@ BEGIN
         RETURN;
     END IF;
 
-    -- Events that have used up their attempts become dead letters.
+    -- Events that have used up ten attempts, the default limit, become dead letters.
     UPDATE events.outbox SET next_retry_at = 'infinity'
     WHERE published_at IS NULL AND retry_count >= 10 AND next_retry_at IS DISTINCT FROM 'infinity';
     UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)

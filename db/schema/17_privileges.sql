@@ -1,7 +1,8 @@
 -- PRIVILEGES
 --
 -- docs/roles.md lists the grants for each job. A role can also have privileges already, on an
--- adopted table or through ALTER DEFAULT PRIVILEGES. Each of those brings related privileges.
+-- adopted table or through ALTER DEFAULT PRIVILEGES. This block grants such a role the related
+-- privileges, once, at installation.
 DO $$
 DECLARE
     readers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION events.outbox_ranges, '
