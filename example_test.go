@@ -532,6 +532,11 @@ func ExampleWorker_ReadyHandler() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	err = worker.Subscribe("PaymentSucceeded", "receipts", outbox.HandlerFunc(
+		func(context.Context, *outbox.Event) error { return nil }))
+	if err != nil {
+		log.Fatal(err)
+	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /livez", worker.LiveHandler())
 	mux.Handle("GET /readyz", worker.ReadyHandler())
@@ -540,7 +545,11 @@ func ExampleWorker_ReadyHandler() {
 
 	ended := make(chan error)
 	go func() { ended <- worker.Run(ctx) }()
-	<-worker.Ready()
+	select {
+	case <-worker.Ready():
+	case err := <-ended:
+		log.Fatal(err)
+	}
 	response, err := server.Client().Get(server.URL + "/readyz")
 	if err != nil {
 		log.Fatal(err)

@@ -24,7 +24,7 @@ change events take ids or filters, print the number of matches, and ask for conf
   outbox events retry 4711                                try it now
   outbox events retry --type InvoicePaid                  retry all failed events of a type
   outbox events pass 4711                                 give up on it, to unblock its aggregate
-  outbox events resend 4711 --subscriber receipts         send a published event once more
+  outbox events resend 4711 --subscriber shop/receipts    send a published event once more
   outbox events discard 4711                              delete a dead letter, and keep a copy`,
 	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app),
 		newResendCommand(app), newPassCommand(app))
@@ -45,7 +45,7 @@ dead letters of one subscriber.`,
   outbox dead show 4711                               one event, with its payload
   outbox dead retry 4711                              try it again
   outbox dead retry --type InvoicePaid                retry all of one type
-  outbox dead retry --subscriber analytics            retry all of one subscriber
+  outbox dead retry --subscriber billing/analytics    retry all of one subscriber
   outbox dead discard 4711                            delete it, and keep a copy`,
 	}, newListCommand(app, admin.Dead), newShowCommand(app), newRetryCommand(app, admin.Dead), newDiscardCommand(app))
 }

@@ -38,7 +38,7 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 		cmd.Example = `  outbox events list                                       undelivered events
   outbox events list --state retrying --type InvoicePaid
   outbox events list --state published --newest --limit 10
-  outbox events list --subscriber analytics                undelivered to analytics
+  outbox events list --subscriber billing/analytics        undelivered to analytics
   outbox events list --data order_id=17                    also published events
   outbox events list --correlation-id req-8f3a
   outbox events list --state dead -o json | jq -r '.events[].id'`

@@ -29,7 +29,7 @@ It also finds events that are not published yet because another subscriber is be
 to the subscribers that have handled them.
 
 To resend past events in order, use ` + "`outbox subscriber replay`.",
-		Example: `  outbox events resend 4711 --subscriber receipts
+		Example: `  outbox events resend 4711 --subscriber billing/receipts
   outbox events resend --type InvoicePaid --newer-than 2h --wait`,
 	}
 

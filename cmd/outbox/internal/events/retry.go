@@ -41,7 +41,7 @@ gets only one. Until that attempt ends, later events of its aggregate wait.
 If one of the given ids has not failed, nothing is changed.`
 		cmd.Example = `  outbox events retry 4711 4712
   outbox events retry --type InvoicePaid --error-contains timeout
-  outbox events retry --subscriber analytics --state retrying
+  outbox events retry --subscriber billing/analytics --state retrying
   outbox events retry --all --yes`
 		s.states = []admin.State{admin.Retrying, admin.Dead}
 		chosen := AddStateFlag(cmd, "", "only events in this state", s.states...)

@@ -29,7 +29,7 @@ func NewPauseCommand(app *cli.App) *cobra.Command {
 		Long: `Pause delivery to a subscriber, such as a sink, until ` + "`outbox resume`" + `. Its
 events wait without using up attempts. Other subscribers are not affected. The pause applies to all
 replicas, and survives restarts.`,
-		Example: `  outbox pause analytics
+		Example: `  outbox pause billing/analytics
   outbox status                 which subscribers are paused`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
 		since, err := admin.Pause(ctx, conn, name, admin.Order{By: cli.Operator()})
@@ -48,7 +48,7 @@ func NewResumeCommand(app *cli.App) *cobra.Command {
 		Short: "Resume delivery to a paused subscriber",
 		Long: `Resume delivery to a paused subscriber. All its waiting events become due
 immediately, including failed events that are waiting for their next attempt.`,
-		Example: `  outbox resume analytics`,
+		Example: `  outbox resume billing/analytics`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
 		if err := admin.Resume(ctx, conn, name, admin.Order{By: cli.Operator()}); err != nil {
 			return err
@@ -65,9 +65,9 @@ func NewCommand(app *cli.App) *cobra.Command {
 		Long: `List the subscribers, such as sinks. Replay events to one, rename it, or remove it.
 In a named group, a subscriber is written GROUP/NAME.`,
 		Example: `  outbox subscriber list
-  outbox subscriber replay analytics --since 7d
-  outbox subscriber rename analytics reports
-  outbox subscriber forget analytics`,
+  outbox subscriber replay billing/analytics --since 7d
+  outbox subscriber rename billing/analytics billing/reports
+  outbox subscriber forget billing/analytics`,
 	}, status.NewSubscriberListCommand(app), newReplayCommand(app), newRenameCommand(app), newForgetCommand(app))
 }
 
@@ -84,9 +84,9 @@ Archived events cannot be replayed. Handlers run again, even those that use
 
 Events that are published during the replay can arrive before the replayed ones, and are then
 delivered again.`,
-		Example: `  outbox subscriber replay analytics --since 7d --dry-run
-  outbox subscriber replay analytics --since 7d
-  outbox subscriber replay analytics --since 2026-12-01`,
+		Example: `  outbox subscriber replay billing/analytics --since 7d --dry-run
+  outbox subscriber replay billing/analytics --since 7d
+  outbox subscriber replay billing/analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
 		options := admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()}
 		if !dryRun && !yes && screen.IsTerminal(app.Stdin) && screen.IsTerminal(app.Stderr) {
@@ -162,7 +162,7 @@ already, the two names merge: an event that either has handled stays handled.
 
 To rename without a stop, declare the old name in the new release instead: use --sink-former-name,
 or outbox.WithFormerName in Go.`,
-		Example: `  outbox subscriber rename analytics reports
+		Example: `  outbox subscriber rename billing/analytics billing/reports
   outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {
 		if err := admin.Rename(ctx, conn, name, newName); err != nil {
@@ -183,7 +183,7 @@ letters. The events themselves stay, and the archive can delete them again.
 The subscriber own-poller stands for the poller of an adopted table. Forget it after that poller has
 stopped and the group that replaces it has started. Named groups then set published_at. The poller's
 dead letters stay.`,
-		Example: `  outbox subscriber forget analytics
+		Example: `  outbox subscriber forget billing/analytics
   outbox subscriber forget own-poller`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
 		all, err := database.Queries(conn).GroupsToChange(ctx)
