@@ -36,7 +36,7 @@ groups:
           runbook_url: docs/operations.md#nobody-delivers
 
       - alert: OutboxManyOwners
-        expr: | # each group has 64; workers of schema 15 have no outbox_group_info
+        expr: | # each group has 64; a worker without outbox_group_info is in the unnamed group
           sum by (namespace, job, group) (outbox_partitions * ignoring (group) group_left (group) outbox_group_info or ignoring (group) outbox_partitions) > 64
         for: 5m # a session that hangs is ended after 30 s; more for longer are two databases
         labels:
@@ -251,7 +251,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }}: no subscriber for {{ $labels.event_type }}"
-          description: "A worker runs that does not know the type. Every replica must register the same subscribers. Run: outbox events list --type {{ $labels.event_type }}"
+          description: "No subscriber takes this type. Check its spelling, or subscribe to it. Run: outbox events list --type {{ $labels.event_type }}"
           runbook_url: docs/operations.md#dead-letters
 
       - alert: OutboxDeliveriesFail

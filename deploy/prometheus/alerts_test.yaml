@@ -360,7 +360,7 @@ tests:
           - exp_labels: {severity: warning, job: billing, event_type: New}
             exp_annotations:
               summary: 'billing: no subscriber for New'
-              description: 'A worker runs that does not know the type. Every replica must register the same subscribers. Run: outbox events list --type New'
+              description: 'No subscriber takes this type. Check its spelling, or subscribe to it. Run: outbox events list --type New'
               runbook_url: docs/operations.md#dead-letters
 
   - name: marks fail, once and for long; an event is rescued; a worker has ended
