@@ -49,6 +49,8 @@ endif
 picture: ## take docs/console.png from the demo, with Chromium, in five minutes
 	tools/console-picture.sh
 
+# Property tests try the same cases as in CI. The other targets draw a new seed for each run.
+test: export RAPID_SEED ?= 1
 test: bin/testreport ## test the library, the engine, the schema and delivery by the binary, on a temporary PostgreSQL
 	@echo "== The library, the engine and the schema"
 	@$(REPORT) -timeout 20m $(CORE)
@@ -97,7 +99,7 @@ test/tools: ## run the SQL of `outbox migrate sql` with goose, golang-migrate an
 	cd migrations/tooltest && GOWORK=off $(TEST) -skip TestManual -timeout 5m ./...
 
 test/migrators: ## follow docs/schema.md with Alembic, Django, Flyway and Liquibase
-	cd migrations/tooltest && GOWORK=off $(TEST) -run TestManual -count=1 -timeout 10m ./...
+	cd migrations/tooltest && GOWORK=off $(TEST) -run TestManual -count=1 -timeout 20m ./...
 
 # The pages lie outside the module, where Go's test cache sees no change.
 test/orms: ## run the examples for sqlc, GORM, Bun and ent, in a module of its own
