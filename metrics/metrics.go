@@ -2,7 +2,9 @@
 //
 //	m := metrics.New()
 //	prometheus.MustRegister(m)
-//	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "billing", Observer: m.Observer()})
+//	worker, err := outbox.NewWorker(outbox.Config{
+//		Pool: pool, Group: "billing", Observer: m.Observer(),
+//	})
 //
 // A scrape never queries the database. Instead the leader among a group's replicas counts the
 // backlog, by default every 15 seconds. Only the leader exports the backlog metrics.

@@ -1,5 +1,5 @@
-// Command standalone is `outbox demo` without the rest of the binary. `make demo` builds it, so that
-// a first try does not have to download and compile the brokers' clients.
+// Command standalone is `outbox demo` without the rest of the binary. `make demo` builds it, so
+// that a first try does not have to download and compile the brokers' clients.
 package main
 
 import (

@@ -11,8 +11,8 @@ import (
 // batchSize is the maximum number of events in one handler call.
 const batchSize = 500
 
-// isBatchable reports whether row may be delivered in a batch. Retries, and events from a batch that
-// failed as a whole, are delivered alone.
+// isBatchable reports whether row may be delivered in a batch. Retries, and events from a batch
+// that failed as a whole, are delivered alone.
 func (r *Runner) isBatchable(row *queue.Row) bool {
 	if row.State != queue.Pending || row.Suspect || row.Unwanted {
 		return false
