@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/tempdb/aged"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var (
@@ -101,6 +102,7 @@ func retype(o *oldOutbox, subscription, eventType string) {
 // TestCostDoesNotGrowWithHistory runs the same scenarios on two old outboxes, of which one has ten
 // times the history. It compares the statements, the rows read and the buffers.
 func TestCostDoesNotGrowWithHistory(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	var costs [2][]cost
 	var deadLetters [2]int64

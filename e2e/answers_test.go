@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -126,6 +127,7 @@ func (p *programs) replayFrom(subscriber string, id int64) {
 }
 
 func TestAnswersAcrossDeploys(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		group  string

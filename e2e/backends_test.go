@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -25,8 +26,9 @@ http {
 }`
 
 func TestNginxWithOneBadBackend(t *testing.T) {
-	t.Parallel()
+	tier.In(t, tier.Gate, tier.Gateways)
 	if !*measureGateways {
+		t.Parallel()
 		deliverPastBackend(t, 240, "503", "hangs", "down")
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // A script is the body of a handler. Each step is SQL, or one of the constants below.
@@ -126,6 +127,7 @@ func openSQL(t *testing.T, db *pgtest.DB) *sql.DB {
 }
 
 func TestTypedTxDeliversOnlyWhatItCommits(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	const ended = "must not commit or roll back"
 	const nested = "remove the call of Complete"

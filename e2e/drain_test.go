@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func newDrainer(t *testing.T, cfg outbox.Config, handlers map[string]outbox.HandlerFunc) *outbox.Worker {
@@ -205,6 +206,7 @@ func TestDrainSitsOutShortPauses(t *testing.T) {
 
 // Under cron, each run has to detect the outage again.
 func TestDrainsUseNoAttemptsInAnOutage(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	failure := errors.New("bad gateway")
 	for name, tt := range map[string]struct {

@@ -22,6 +22,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -145,6 +146,7 @@ func (r *reissue) check(t *testing.T, name string, pool *pgxpool.Pool, inOrder b
 }
 
 func TestFailover(t *testing.T) {
+	tier.In(t, tier.Gate, tier.Failover)
 	t.Parallel()
 	for n := range *failovers {
 		t.Run(strconv.Itoa(n+1), func(t *testing.T) { testFailover(t, n%2 == 1) })

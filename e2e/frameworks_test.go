@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,9 +14,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
-
-var runFrameworks = flag.Bool("frameworks", false, "run the calls of Python's, Java's and Ruby's frameworks in docs/languages.md")
 
 // frameworkPrograms names the program in testdata/frameworks for each framework of the page. It
 // runs once for each driver. For a number, a UUID and a string as the id, it sets an order's state
@@ -52,12 +50,9 @@ CREATE TRIGGER require_flush BEFORE INSERT ON events.outbox FOR EACH ROW EXECUTE
 // program.
 type frameworkCalls struct{ flush, publish string }
 
-// documentedFrameworks returns the table's rows by name, or skips the test without -frameworks.
+// documentedFrameworks returns the table's rows by name.
 func documentedFrameworks(t *testing.T) map[string]frameworkCalls {
 	t.Helper()
-	if !*runFrameworks {
-		t.Skip("`make test/frameworks` runs it")
-	}
 	page, err := os.ReadFile("../docs/languages.md")
 	if err != nil {
 		t.Fatal(err)
@@ -110,6 +105,7 @@ func (c frameworkCalls) run(t *testing.T, db *pgtest.DB, file string, args ...st
 
 // TestFrameworks runs each call as it is printed, and again with optional arguments.
 func TestFrameworks(t *testing.T) {
+	tier.In(t, tier.Frameworks)
 	t.Parallel()
 	rows := documentedFrameworks(t)
 	const optional = "correlation_id => CAST(? AS text), attributes => jsonb_build_object('tenant', CAST(? AS text)), lock_aggregate => true"
@@ -142,6 +138,7 @@ func TestFrameworks(t *testing.T) {
 
 // With the page's advice, an order's last event agrees with its row. Without it, the two differ.
 func TestFrameworksKeepOrder(t *testing.T) {
+	tier.In(t, tier.Frameworks)
 	t.Parallel()
 	row := documentedFrameworks(t)["SQLAlchemy"]
 	for name, tt := range map[string]struct {

@@ -23,6 +23,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -121,6 +122,7 @@ http {
 
 // nginx answers 429 to the requests beyond its limit.
 func TestNginxRateLimit(t *testing.T) {
+	tier.In(t, tier.Gate, tier.Gateways)
 	t.Parallel()
 	type setting struct {
 		limit              string
@@ -207,6 +209,7 @@ func TestProxyOutageUsesNoAttempts(t *testing.T) {
 // One tenant always gets 429 with Retry-After. That must not repeatedly pause delivery for all
 // tenants.
 func TestThrottledTenantStopsNoOthers(t *testing.T) {
+	tier.In(t, tier.Gate, tier.Gateways)
 	const others = 500
 	// deliver returns how long the other tenants' events take to arrive.
 	deliver := func(t *testing.T, tenantEvents, pause int) time.Duration {

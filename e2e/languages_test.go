@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // refuseCommit makes the COMMIT of a transaction fail if it has updated an order.
@@ -30,6 +31,7 @@ var (
 // TestLanguages runs the examples of docs/languages.md, and the SQL example of docs/publishing.md,
 // with ids that are numbers and texts.
 func TestLanguages(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	code := documented.Code(t, "../docs/languages.md")
 	code["SQL"] = documented.Code(t, "../docs/publishing.md")["From any language"]

@@ -15,12 +15,14 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // A replica stalls in a call, and another replica of the same release delivers the event. An
 // operator then asks for the event again. Whatever the first replica does when it continues, the
 // event must take effect again.
 func TestLateOutcomeKeepsAnOperatorsRequest(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for _, group := range []string{"", "shop"} {
 		for _, request := range []string{"resend", "replay"} {

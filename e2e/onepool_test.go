@@ -21,6 +21,7 @@ import (
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // blocker makes handlers hold their connection until the test releases them.
@@ -280,6 +281,7 @@ func TestHandlersTakeTurnsOnOneConnection(t *testing.T) {
 }
 
 func TestFullPool(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	const full = "the connection pool is full: all its connections (2) are in use"
 

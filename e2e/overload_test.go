@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var overloadEvents = flag.Int("overload.events", 300, "the backlog of TestManySubscribersFailTogether")
@@ -66,6 +67,7 @@ const timeoutAbove = `
 	CREATE TRIGGER time_out AFTER %s ON events.%s REFERENCING %s TABLE AS written EXECUTE FUNCTION time_out()`
 
 func TestStatementsShrinkAfterTimeouts(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	const events = 100
 	limit := func(p *programs, operation, table, rows string) {

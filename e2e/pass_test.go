@@ -15,12 +15,14 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // Any undelivered event can become one subscriber's dead letter. The aggregate's other events then
 // arrive in order, and the event itself only after a retry. Each situation publishes the events 1
 // to 4 of one aggregate, and passes event 2.
 func TestPassAnyUndeliveredEvent(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	situations := map[string]func(*passScene){
 		"no worker": func(s *passScene) {

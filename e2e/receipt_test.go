@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // A worker can record a success late, for example after it was frozen. If a change in the meantime
@@ -91,6 +92,7 @@ func TestSuccessDeletesItsReceipt(t *testing.T) {
 // A handler that commits and then fails leaves a receipt behind. The receipt must keep a retry from
 // repeating the effect, but not a replay or a resend.
 func TestReceiptOfADeadLetter(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	type step func(ctx context.Context, db admin.DB, subscriber string) error
 	discard := func(ctx context.Context, db admin.DB, _ string) error {

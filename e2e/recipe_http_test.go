@@ -9,9 +9,11 @@ import (
 
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestDocumentedHTTPServer(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	page := recipeBlocks(t, "recipes/http-server.md")
 	program := buildExample(t, "http-server", page["go"]...)

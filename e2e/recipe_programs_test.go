@@ -6,9 +6,11 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestDocumentedNeonAndSupabase(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	program := buildExample(t, "neon")
 	for name, directURL := range map[string]func(*testing.T, *pgtest.DB) string{
@@ -40,6 +42,7 @@ func TestDocumentedNeonAndSupabase(t *testing.T) {
 }
 
 func TestDocumentedEventVersions(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	page := recipeBlocks(t, "catalogue.md")
 	db := pgtest.Database(t)
@@ -56,6 +59,7 @@ func TestDocumentedEventVersions(t *testing.T) {
 }
 
 func TestDocumentedTenantsInOneDatabase(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	page := recipeBlocks(t, "recipes/tenants.md")
 	db := pgtest.Database(t)
@@ -73,6 +77,7 @@ func TestDocumentedTenantsInOneDatabase(t *testing.T) {
 }
 
 func TestDocumentedDatabasePerTenant(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	page := recipeBlocks(t, "recipes/tenants.md")
 	acme := pgtest.Database(t)

@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/internal/worker/scheduled"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/poller"
@@ -35,6 +36,7 @@ const (
 // TestResetsAndRestores checks that no restore meets a row or object of ours, that a repeated event
 // keeps its public id, and that a new event arrives at its first attempt with the database's id.
 func TestResetsAndRestores(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	kinds := map[string]struct {
 		reset    func(*resetRig)

@@ -20,6 +20,7 @@ import (
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/internal/worker/scheduled"
 )
 
@@ -125,6 +126,7 @@ func awaitHealthyOwner(t *testing.T, w *running) {
 
 // The subtests share two servers, and run one after another.
 func TestAddressLeadsToStandby(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	db := newReplicated(t)
 

@@ -7,11 +7,13 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
 // An event whose payload the server cannot send becomes a dead letter, whichever query fetches it.
 func TestPayloadThatCannotBeFetched(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	const owed = `UPDATE events.outbox SET published_at = now();
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -156,6 +157,7 @@ func TestAdoptRefuses(t *testing.T) {
 // TestAdoptAccepts changes the specification's table in ways that change nothing for publishers and
 // workers.
 func TestAdoptAccepts(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	const table = "ALTER TABLE events.outbox "
 	cases := map[string]string{

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -54,6 +55,7 @@ func execOn(t *testing.T, c *pgx.ConnConfig, statements string) {
 // TestAwkwardDatabase adopts a table, repairs it and reverts all migrations, in each of pgx's query
 // modes.
 func TestAwkwardDatabase(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	c := ofPlainRole(t)
 	for _, c.DefaultQueryExecMode = range []pgx.QueryExecMode{

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -53,6 +54,7 @@ func TestDown(t *testing.T) {
 }
 
 func TestDownAll(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	cases := map[string]struct {
 		before []string // statements to run before Up

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -181,6 +182,7 @@ func TestDownKeepsProgress(t *testing.T) {
 // A session locks one table, and requests the others while the migration waits for that table. The
 // migration has a longer deadlock_timeout, so that a deadlock would abort the other session.
 func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	db := pgtest.Database(t)
 	other := db.Connect(t)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -19,6 +20,7 @@ const waiting = `SELECT EXISTS (
 	WHERE a.datname = current_database() AND a.application_name = 'outbox/migrate' AND NOT l.granted AND l.virtualtransaction <> $1)`
 
 func TestUpOnALockedTable(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	// publish leaves a transaction open that has inserted an event.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -73,6 +74,7 @@ func upInBackground(ctx context.Context, t *testing.T, db *pgtest.DB) <-chan err
 }
 
 func TestMigrationThroughAPooler(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	for name, suffix := range map[string]string{"the plain address": "", "Prisma's address": "&pgbouncer=true"} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -164,6 +165,7 @@ func TestSQL(t *testing.T) {
 
 // TestSQLStep prints the step from each version to the newest, and runs it as an operator does.
 func TestSQLStep(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	script := func(t *testing.T, from, to int) string {
 		t.Helper()

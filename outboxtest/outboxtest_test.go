@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/outboxtest"
 )
@@ -268,7 +269,7 @@ const childVariable = "OUTBOXTEST_TEST_CHILD"
 func TestChild(t *testing.T) {
 	what := os.Getenv(childVariable)
 	if what == "" {
-		t.Skip("another test runs it as a child process")
+		tier.Elsewhere(t, "as a child process of another test")
 	}
 	db := outboxtest.New(t, nil)
 	switch what {

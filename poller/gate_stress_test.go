@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
@@ -29,6 +30,7 @@ var stressFor = flag.Duration("stress", 0, "run the stress test of the gate for 
 // disabled, and active polling backs off almost without limit. Low thresholds make the gate open
 // and close constantly, and the worker's sessions are terminated at random.
 func TestGateStress(t *testing.T) {
+	tier.In(t, tier.Gate, tier.Stress)
 	t.Parallel()
 	t.Run("one group", func(t *testing.T) { stressGate(t, "") })
 	t.Run("three groups", func(t *testing.T) { stressGate(t, "", "billing", "relay") })

@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // railsProgram is the application around the controller of examples/receivers.
@@ -60,6 +61,7 @@ var receivers = map[string]struct{ file, program string }{
 
 // TestReceivers runs the programs of examples/receivers. They get signed events from the webhook.
 func TestReceivers(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	code := documented.Code(t, "../docs/consumers.md")
 	for language, receiver := range receivers {

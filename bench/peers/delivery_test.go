@@ -6,10 +6,13 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // TestDelivery checks that every candidate delivers committed events, and no rolled-back events.
 func TestDelivery(t *testing.T) {
+	tier.In(t, tier.Peers)
 	t.Parallel()
 	const events = 20
 	for _, c := range everySystem() {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/measure/precise"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 const (
@@ -201,6 +202,7 @@ func (l *load) collect(tb testing.TB) {
 
 // TestScenes checks that the benchmarks under load still run in every scene.
 func TestScenes(t *testing.T) {
+	tier.In(t, tier.Peers)
 	t.Parallel()
 	for _, c := range everyScene() {
 		if c.peer == "bare" { // it may miss events

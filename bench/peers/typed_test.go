@@ -3,6 +3,8 @@ package peers
 import (
 	"fmt"
 	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // everydayRate is the events a second of a busy service. A worker falls asleep between them.
@@ -46,6 +48,7 @@ func takeTurnsWriting(b *testing.B, backlog int, all []candidate) {
 // TestRoundTrips checks the count with River, which needs BEGIN, the insert, its update and COMMIT.
 // Its polls add to those.
 func TestRoundTrips(t *testing.T) {
+	tier.In(t, tier.Peers)
 	t.Parallel()
 	f := drain(t, txNear[1], 100)
 	if f["round-trips"] < 4 {

@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var (
@@ -45,6 +46,7 @@ type awkwardDatabase struct {
 
 // TestAwkwardDatabases runs the worker and every command that uses the database.
 func TestAwkwardDatabases(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	both := slices.Concat(strictDefaults, oddDefaults)
 	for name, a := range map[string]awkwardDatabase{

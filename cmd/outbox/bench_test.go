@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/measure/report"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // benchTimeout bounds a whole bench. Even the shortest one starts many workers, one after another.
@@ -34,6 +35,7 @@ func checkNoDatabaseLeft(t *testing.T, db *pgtest.DB) {
 }
 
 func TestBench(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	t.Run("answers every question, with a page of charts, and leaves no database", func(t *testing.T) {

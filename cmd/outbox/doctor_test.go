@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // doctorFindings returns the findings of `outbox doctor` that are not ok, and checks its exit code.
@@ -234,6 +235,7 @@ func TestDoctorGoesOnAfterALostConnection(t *testing.T) {
 }
 
 func TestDoctorNotesOldEvents(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	db := pgtest.Database(t)
 	role, viewer := db.AsRole(t)

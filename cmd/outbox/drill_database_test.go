@@ -16,9 +16,11 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestDrillReadOnly(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for subject, object := range map[string]string{
 		"The server":   "SYSTEM",
@@ -62,6 +64,7 @@ func TestReadOnlyViewerIsNoIncident(t *testing.T) {
 }
 
 func TestDrillNoFreeConnection(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for _, scope := range []string{"server", "database", "role"} {
 		t.Run(scope, func(t *testing.T) {
@@ -129,6 +132,7 @@ func leakConnections(t *testing.T, url string, n int) {
 
 // After a failover, the database's name leads to a standby.
 func TestDrillStandby(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	primary := pgtest.Cluster(t)
 	standby := pgtest.Standby(t, primary)
@@ -164,6 +168,7 @@ func TestDrillStandby(t *testing.T) {
 }
 
 func TestDrillInvalidIndex(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for name, tt := range map[string]struct{ statement, index, kept string }{
 		"index": {"REINDEX INDEX CONCURRENTLY events.outbox_unpublished_idx", "outbox_unpublished_idx_ccnew is invalid", ""},
@@ -198,6 +203,7 @@ func TestDrillInvalidIndex(t *testing.T) {
 }
 
 func TestDrillFailingAudit(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	const refuse = `ALTER TABLE audit.events ADD CONSTRAINT "Broken" CHECK (false) NOT VALID`
 	for name, tt := range map[string]struct {
@@ -235,6 +241,7 @@ func TestDrillFailingAudit(t *testing.T) {
 }
 
 func TestDrillMissingPrivilege(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	role, worker := d.db.AsWorker(t)

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // startTwoSinkDrill is [startDrill] with a second sink, "crm", whose receiver it returns.
@@ -161,6 +162,7 @@ func TestDrillFailingReceiver(t *testing.T) {
 
 // The incident ends without an operator, so the printed command must only list.
 func TestDrillUnavailableReceiver(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	const orders = 12 // ten failures in a row open the circuit breaker
 	d, crm := startTwoSinkDrill(t)
@@ -256,6 +258,7 @@ func TestDrillOverdueEvents(t *testing.T) {
 }
 
 func TestDrillMisspeltEnvelope(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := startDrill(t, "--sink-types", "mail=Bystander")
 	type payment struct{ Amount int }

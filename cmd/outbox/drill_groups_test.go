@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestDrillNobodyDelivers(t *testing.T) {
@@ -84,6 +85,7 @@ func TestDrillSubscriberIsMissing(t *testing.T) {
 // A canary stands by, and is rolled back. A pooled standby has no session, so only its report tells
 // the two states apart.
 func TestDrillProgramsDifferAndEventsWait(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for _, mode := range []string{"--pooled=false", "--pooled"} {
 		t.Run(mode, func(t *testing.T) {

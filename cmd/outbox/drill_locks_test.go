@@ -12,9 +12,11 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestDrillLockedTable(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		sql, table string
@@ -67,6 +69,7 @@ func TestDrillLockQueue(t *testing.T) {
 }
 
 func TestDrillLockOfPreparedTransaction(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	server := pgtest.Cluster(t, func(o *temppg.Options) { o.Settings = map[string]string{"max_prepared_transactions": "2"} })
 	d := newDrill(t, pgtest.DatabaseOn(t, server))
@@ -82,6 +85,7 @@ func TestDrillLockOfPreparedTransaction(t *testing.T) {
 }
 
 func TestDrillLockedEvent(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for name, args := range map[string][]string{"lone": nil, "several": {"--sink", "analytics=discard"}} {
 		t.Run(name, func(t *testing.T) {

@@ -10,10 +10,12 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // Publishers that wait for a lock take all sessions of the pooler.
 func TestDrillPoolerFilledByLock(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	const sessions = 3
 	d := newDrill(t, pgtest.Database(t))
@@ -47,6 +49,7 @@ func TestDrillPoolerFilledByLock(t *testing.T) {
 
 // The pooler's sessions stay read-only after the setting has ended.
 func TestDrillPoolerKeepsReadOnlySessions(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	role, worker := d.db.AsWorker(t)

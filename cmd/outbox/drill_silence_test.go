@@ -21,6 +21,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // succeeds runs a command on the drill's database, and returns its output.
@@ -54,6 +55,7 @@ func (d *drill) freeze(cmd *exec.Cmd) {
 
 // Status says "Nobody delivers" exactly if doctor fails because of the workers.
 func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for _, mode := range [][]string{{"--single"}, {"--single", "--group=shop"}, {"--pooled"}, {"--pooled", "--group=shop"}} {
 		t.Run(strings.Join(mode, " "), func(t *testing.T) {
@@ -122,6 +124,7 @@ const reportsWithAddress = "SELECT count(*) FROM events.outbox_replica WHERE rep
 
 // Without Retry-After and under a backlog, no event stores the error.
 func TestStatusNamesTheResponseThatEndedARun(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for _, status := range []int32{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
@@ -164,6 +167,7 @@ func tokenBucket(t *testing.T, lifted *atomic.Bool) (url string) {
 }
 
 func TestDrillReceiverThrottles(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	var lifted atomic.Bool

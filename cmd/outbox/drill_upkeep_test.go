@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -102,6 +103,7 @@ func (d *drill) problemsAbove(low doctor.Limits, check string) []doctor.Finding 
 // An old snapshot and a forgotten slot hold up VACUUM, and the indexes stay large after it. Slots
 // belong to the whole server, so this drill has its own.
 func TestDrillTableTooLarge(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	server := pgtest.Cluster(t, func(o *temppg.Options) {
 		o.Settings = map[string]string{"wal_level": "logical", "autovacuum": "off"}

@@ -24,6 +24,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // startProcess starts a worker as a process of its own, and waits until it is ready.
@@ -88,6 +89,7 @@ func TestOperatorsFindAWorker(t *testing.T) {
 }
 
 func TestDrillFullPool(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	pool, err := pgxpool.New(t.Context(), d.db.URL+"&pool_max_conns=2")
@@ -137,6 +139,7 @@ func TestDrillFullPool(t *testing.T) {
 }
 
 func TestDrillFailingHook(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	var broken atomic.Bool
@@ -162,6 +165,7 @@ func TestDrillFailingHook(t *testing.T) {
 }
 
 func TestDrillFrozenWorker(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := startDrill(t, "--single")
 	d.stopWorker()
@@ -188,6 +192,7 @@ func TestDrillFrozenWorker(t *testing.T) {
 
 // A handler that hangs first makes the backlog grow, and later counts as stuck.
 func TestDrillHangingHandler(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := startDrill(t)
 	d.stopWorker()
@@ -213,6 +218,7 @@ func TestDrillHangingHandler(t *testing.T) {
 }
 
 func TestDrillDirectAddressIsCut(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	direct := d.db.Proxy(t)
@@ -271,6 +277,7 @@ func TestDrillWrongClock(t *testing.T) {
 }
 
 func TestDrillStalledOutput(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := startDrill(t, "--sink", "pipe=stdout")
 	d.worker.stdout.waitFor(t, lines(1))
@@ -289,6 +296,7 @@ func TestDrillStalledOutput(t *testing.T) {
 
 // The worker's pool works through a pooler, so it can still say why it does not deliver.
 func TestDrillWorkerWithoutSession(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	direct := d.db.Proxy(t)

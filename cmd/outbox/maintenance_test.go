@@ -3,7 +3,6 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"net/http/httptest"
 	"strings"
@@ -13,17 +12,14 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
-
-var pooledMaintenance = flag.Bool("pooled.maintenance", false, "run TestMaintenanceBesidePooledReplicas, which needs pg_repack")
 
 // Operators pause PgBouncer, repack tables and build an index, while two replicas deliver a steady
 // stream of events.
 func TestMaintenanceBesidePooledReplicas(t *testing.T) {
+	tier.In(t, tier.Failover)
 	t.Parallel()
-	if !*pooledMaintenance {
-		t.Skip("it is slow: make test/faults")
-	}
 	for _, size := range []int{2, 20} {
 		t.Run(fmt.Sprint("a pool of ", size), func(t *testing.T) {
 			t.Parallel()

@@ -22,6 +22,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var pooledInFull = flag.Bool("pooled.full", false, "give TestPooledReplicas 20,000 events, wait for the server to end frozen owners, and check the p99")
@@ -121,6 +122,7 @@ func (r pooledReplica) signal(t *testing.T, s os.Signal) {
 
 // Two replicas behind PgBouncer are killed and frozen in turn, while events come.
 func TestPooledReplicas(t *testing.T) {
+	tier.In(t, tier.Gate, tier.Failover)
 	t.Parallel()
 	db := pgtest.Database(t)
 	pooler := db.At(db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 3").URL)

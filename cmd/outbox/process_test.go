@@ -22,6 +22,7 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // begin starts the program, and returns its standard error.
@@ -262,6 +263,7 @@ func TestReaderThatGoesAway(t *testing.T) {
 }
 
 func TestReaderThatPauses(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	const events = 500 // more than a pipe holds
 	// stalled starts a worker whose reader reads nothing, and waits until the log says so.

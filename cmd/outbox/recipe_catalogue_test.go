@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // TestDocumentedCatalogueCheck creates the catalogue of docs/catalogue.md, and checks the page's
 // two changes against it. Package e2e runs the page's program.
 func TestDocumentedCatalogueCheck(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	const page = "../../docs/catalogue.md"
 	blocks := map[string][]string{}

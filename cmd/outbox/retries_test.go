@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // retryLayouts has the flags for each way in which the failures of the sink "hook" are stored.
@@ -30,6 +31,7 @@ func failingHook(t *testing.T) (sink string, calls *atomic.Int64) {
 // A retrying event always gets its next attempt, and a dead letter never does. Each limit of a
 // history is one deploy, which finds the event due.
 func TestChangedLimitStrandsAndRevivesNothing(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for layout, flags := range retryLayouts {
 		for name, limits := range map[string][]int{

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var (
@@ -26,6 +27,7 @@ var (
 // TestRollingRestarts replaces two replicas repeatedly, as a deployment does, while events are
 // published and handled. Each replica stops gracefully, so no event may be delivered twice.
 func TestRollingRestarts(t *testing.T) {
+	tier.In(t, tier.Gate, tier.Stress)
 	t.Parallel()
 	for name, locked := range map[string]bool{"fetches are fast": false, "fetches wait for a lock": true} {
 		t.Run(name, func(t *testing.T) {

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // TestDocumentedRecovery causes the incident of each section, follows the section, and checks the
 // effect.
 func TestDocumentedRecovery(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	walkThrough(t, printedSteps(t, "docs/recovery.md"), map[string]func(*testing.T, *walkthrough){
 		"Locked table": func(t *testing.T, w *walkthrough) {

@@ -13,11 +13,13 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // TestDocumentedRunbook causes the trouble of each section, follows the section, and checks the
 // effect.
 func TestDocumentedRunbook(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	walkThrough(t, printedSteps(t, "docs/operations.md"), map[string]func(*testing.T, *walkthrough){
 		"Operations": func(t *testing.T, w *walkthrough) {
@@ -236,7 +238,7 @@ func TestDocumentedDeployment(t *testing.T) {
 	})
 }
 
-// TestDocumentedFirstEvent follows the README. `make test/modules` tries its ways to install.
+// TestDocumentedFirstEvent follows the README. `.ci/full install` tries its ways to install.
 func TestDocumentedFirstEvent(t *testing.T) {
 	t.Parallel()
 	const heading = "Use it from any language"

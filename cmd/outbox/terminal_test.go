@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // terminal is a pseudo-terminal that a command runs on.
@@ -97,6 +98,7 @@ func insertHostileEvents(t *testing.T, db *pgtest.DB) {
 }
 
 func TestListsFitTheTerminal(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	db := pgtest.Database(t)
 	insertHostileEvents(t, db)

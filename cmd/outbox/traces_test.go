@@ -28,6 +28,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/telemetry"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // collector is a receiver of OTLP.
@@ -227,6 +228,7 @@ func TestTraceParentOfTheCaller(t *testing.T) {
 }
 
 func TestCollectorThatIsAway(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	free, err := freeport.Address()
 	if err != nil {
@@ -332,6 +334,7 @@ func TestTracesThatNobodyAskedFor(t *testing.T) {
 // An unsupported value is one warning, and the command does its work. It still exports spans, unless
 // the value concerns their destination.
 func TestWrongTracesVariables(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	db := pgtest.Database(t)
 	for _, tt := range []struct {

@@ -1,17 +1,15 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
-
-var upgrade = flag.Bool("upgrade", false, "run TestUpgrade, which builds past releases from the git history")
 
 // pastRelease is a release that users upgrade from.
 type pastRelease struct {
@@ -45,13 +43,18 @@ var pastReleases = []pastRelease{
 		"an added type":       deployAddedType,
 		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
 	}},
+	{"8984b64d", 26, map[string]func(*rollout, build){
+		"a rename and a move": renameAndMove,
+		"one subscriber":      upgradeOne,
+		"named groups":        upgradeGroups,
+		"an added type":       deployAddedType,
+		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
+	}},
 }
 
 // TestUpgrade replaces each past release by this build and back, while events are published.
 func TestUpgrade(t *testing.T) {
-	if !*upgrade {
-		t.Skip("make test/upgrade runs it")
-	}
+	tier.In(t, tier.Upgrade)
 	for _, release := range pastReleases {
 		t.Run(release.commit, func(t *testing.T) {
 			// Build before any story runs, because the compiler would starve it of CPU.

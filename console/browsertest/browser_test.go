@@ -22,6 +22,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var shots = flag.String("shots", "", "a folder for a picture of each screen")
@@ -154,6 +155,7 @@ func (b *browser) setViewport(t *testing.T, width int64, dark bool) {
 
 // TestScreens checks each page at phone, tablet and desktop widths, in light and dark mode.
 func TestScreens(t *testing.T) {
+	tier.In(t, tier.Slow)
 	n := badNight(t, 60)
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true, Label: "production"})
 	var source string

@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // complaint is an outbox in which customer 17's order has failed for the subscribers mail and crm.
@@ -90,6 +91,7 @@ func (c *complaint) waitForDeadLetters(t *testing.T, n int) {
 
 // TestSupport goes from "customer 17 got no mail" to the retry, by the steps of docs/console.md.
 func TestSupport(t *testing.T) {
+	tier.In(t, tier.Slow)
 	displays := []display{{1280, "light"}, {1280, "dark"}, {390, "light"}, {390, "dark"}}
 	b := open(t, console.Config{DB: pgtest.Database(t).Pool})
 	for _, d := range displays {

@@ -21,6 +21,8 @@ import (
 	"github.com/prometheus/prometheus/template"
 	"github.com/prometheus/prometheus/util/annotations"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 const alertsFile = "../prometheus/alerts.yaml"
@@ -46,6 +48,7 @@ func rules(t *testing.T) []rulefmt.Rule {
 
 // TestAlerts checks that each alert has a severity, a duration, and instructions for the operator.
 func TestAlerts(t *testing.T) {
+	tier.In(t, tier.Manifests)
 	t.Parallel()
 	runbook, err := os.ReadFile("../../docs/operations.md")
 	if err != nil {
@@ -120,6 +123,7 @@ type unitTests struct {
 // to five. The rule parser already links the PromQL engine, so this file only has to store samples
 // and track how long each alert has been active.
 func TestUnitTests(t *testing.T) {
+	tier.In(t, tier.Manifests)
 	t.Parallel()
 	const file = "../prometheus/alerts_test.yaml"
 	content, err := os.ReadFile(file)

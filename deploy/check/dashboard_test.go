@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/metrics"
 )
 
@@ -53,6 +54,7 @@ func readDashboard(t *testing.T) dashboard {
 }
 
 func TestDashboard(t *testing.T) {
+	tier.In(t, tier.Manifests)
 	t.Parallel()
 	d := readDashboard(t)
 	if d.UID != "outbox" || d.SchemaVersion < 39 { // Grafana 11 uses version 39.
@@ -145,6 +147,7 @@ func metricsOf(t *testing.T, expr string) []string {
 // TestMetrics checks that the alerts and the dashboard only use existing metrics, and that the
 // dashboard shows every metric.
 func TestMetrics(t *testing.T) {
+	tier.In(t, tier.Manifests)
 	t.Parallel()
 	known := described(t)
 	check := func(where, name string) string {

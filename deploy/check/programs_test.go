@@ -20,6 +20,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // afterGrace is the time that a graceful shutdown can take beyond --shutdown-grace: 5 s for
@@ -58,6 +59,7 @@ func graceOfRun(t *testing.T) time.Duration {
 }
 
 func TestSystemdUnit(t *testing.T) {
+	tier.In(t, tier.Manifests)
 	t.Parallel()
 	const file = "../systemd/outbox.service"
 	unit := settings(t, file)
@@ -94,6 +96,7 @@ func TestSystemdUnit(t *testing.T) {
 
 // TestSystemdVerifies runs systemd-analyze on the unit, with ExecStart set to an existing binary.
 func TestSystemdVerifies(t *testing.T) {
+	tier.In(t, tier.Manifests)
 	t.Parallel()
 	analyze := installed.Program(t, "systemd-analyze")
 	content, err := os.ReadFile("../systemd/outbox.service")
@@ -152,6 +155,7 @@ type probe struct {
 }
 
 func TestKubernetes(t *testing.T) {
+	tier.In(t, tier.Manifests)
 	t.Parallel()
 	content, err := os.ReadFile("../kubernetes/outbox.yaml")
 	if err != nil {
@@ -243,6 +247,7 @@ func TestKubernetes(t *testing.T) {
 
 // TestImage checks that the binary needs no shared libraries or time zone files from the image.
 func TestImage(t *testing.T) {
+	tier.In(t, tier.Manifests)
 	t.Parallel()
 	if runtime.GOOS == "linux" {
 		file, err := elf.Open(binary)

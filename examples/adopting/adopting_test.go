@@ -9,6 +9,7 @@ import (
 	"github.com/hibiken/asynq"
 
 	"github.com/outbox/outbox/asynqarchive"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // The versions of the team's migrations.
@@ -35,6 +36,7 @@ type move struct {
 // TestAdopting follows docs/adopting.md to its end and all the way back, while customers pay. It
 // takes the commands and the SQL from that page. With -v it prints what the operator sees.
 func TestAdopting(t *testing.T) {
+	tier.In(t, tier.Slow)
 	m := &move{team: newTeam(t), webhook: newReceiver(t)}
 	steps := []struct {
 		name string

@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -28,6 +29,7 @@ CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON invoices INITIALLY DEFERRED
 // TestDocumentedRecipes runs each documented command, and then runs its program again with a
 // handler that fails, is retried and is repeated.
 func TestDocumentedRecipes(t *testing.T) {
+	tier.In(t, tier.Frameworks)
 	t.Parallel()
 	for _, recipe := range []struct {
 		page, heading string
@@ -69,6 +71,7 @@ func TestDocumentedRecipes(t *testing.T) {
 }
 
 func TestDocumentedExcerpts(t *testing.T) {
+	tier.In(t, tier.Frameworks)
 	t.Parallel()
 	for _, block := range documented.Blocks(t, ormsPage) {
 		if block.Language == "go" || block.Language == "sql" {
@@ -84,6 +87,7 @@ func TestDocumentedExcerpts(t *testing.T) {
 
 // TestSqlcOutput checks that sqlc generates the committed package from Outbox's current schema.
 func TestSqlcOutput(t *testing.T) {
+	tier.In(t, tier.Frameworks)
 	t.Parallel()
 	script, err := migrations.Script(migrations.FormatPlain, 0, migrations.Latest)
 	if err != nil {
@@ -98,6 +102,7 @@ func TestSqlcOutput(t *testing.T) {
 // TestDocumentedGrant runs a handler's transaction as a role that has only the page's grants on
 // schema events.
 func TestDocumentedGrant(t *testing.T) {
+	tier.In(t, tier.Frameworks)
 	t.Parallel()
 	grants := documented.Code(t, exactlyOncePage)["Grant the privilege"]["sql"]
 	p := newProject(t)

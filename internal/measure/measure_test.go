@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -118,6 +119,7 @@ func TestPlan(t *testing.T) {
 }
 
 func TestLatency(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	for name, l := range map[string]latency{
 		"idle": {}, "woken": {wakes: woken}, "steady": {rate: 200}, "polling": {wakes: polling, rate: 200},
@@ -145,6 +147,7 @@ func TestLatency(t *testing.T) {
 }
 
 func TestDrain(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	t.Run("works off the whole backlog", func(t *testing.T) {
@@ -209,6 +212,7 @@ func once(d drain) workload {
 }
 
 func TestPublish(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	all := figures(t, 500*time.Millisecond, publish{sessions: 3}.run)
 	compared(t, all, "commits/s", "p50-us", "p99-us")
@@ -284,6 +288,7 @@ func TestDown(t *testing.T) {
 }
 
 func TestAged(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	all := figures(t, time.Millisecond, history{events: 1000, rounds: 2}.run)
 	positive(t, all, "upgrade-us", "first-us", "restart-us", "once-us", "status-us")

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -51,6 +52,7 @@ func golangMigrateTeam(t *testing.T) (db *pgtest.DB, dir string) {
 }
 
 func TestGolangMigrate(t *testing.T) {
+	tier.In(t, tier.Migrators)
 	t.Parallel()
 
 	t.Run("the script makes the schema in an empty database", func(t *testing.T) {

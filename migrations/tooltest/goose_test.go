@@ -10,6 +10,7 @@ import (
 	"github.com/pressly/goose/v3"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -50,6 +51,7 @@ func gooseTeam(t *testing.T) (db *pgtest.DB, dir string) {
 }
 
 func TestGoose(t *testing.T) {
+	tier.In(t, tier.Migrators)
 	t.Parallel()
 	ways := map[string]func(t *testing.T, dir string){
 		"one file": func(t *testing.T, dir string) {
@@ -88,6 +90,7 @@ func TestGoose(t *testing.T) {
 }
 
 func TestGooseRunsOneFileAgainAfterAFailure(t *testing.T) {
+	tier.In(t, tier.Migrators)
 	t.Parallel()
 	db, dir := gooseTeam(t)
 	writeScript(t, dir, "20250101000000_outbox.sql", migrations.FormatGoose, 0, migrations.Latest)
@@ -102,6 +105,7 @@ func TestGooseRunsOneFileAgainAfterAFailure(t *testing.T) {
 }
 
 func TestGooseTriesOneFileAgainWhileTheTableIsLocked(t *testing.T) {
+	tier.In(t, tier.Migrators)
 	t.Parallel()
 	db, dir := gooseTeam(t)
 	writeScript(t, dir, "20250101000000_outbox.sql", migrations.FormatGoose, 0, migrations.Latest)

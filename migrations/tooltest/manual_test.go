@@ -13,11 +13,13 @@ import (
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // TestManual follows each tool's section of docs/schema.md: it installs the schema, delivers a
 // scheduled event, and asks `outbox doctor`. A second run installs schema 25, and upgrades it.
 func TestManual(t *testing.T) {
+	tier.In(t, tier.Migrators)
 	t.Parallel()
 	bin := t.TempDir()
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-s", "-o", bin, ".")

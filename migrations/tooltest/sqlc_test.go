@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -21,6 +22,7 @@ SELECT id, payload FROM events.outbox WHERE published_at IS NULL;
 // TestSQLC generates a service's queries from each form of the schema. One call of sqlc does all of
 // them, because its start takes seconds.
 func TestSQLC(t *testing.T) {
+	tier.In(t, tier.Migrators)
 	t.Parallel()
 	root := t.TempDir()
 	writeFile(t, root, "queries.sql", queries)

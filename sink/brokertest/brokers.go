@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/testrig/netcut"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // Message is a message as a consumer sees it.
@@ -76,6 +78,13 @@ func (b *Broker) Behind(t testing.TB) *netcut.Proxy {
 // Brokers maps each kind of broker to a function that runs one until the test ends. If the server
 // is not installed, the function skips the test, or fails it in CI.
 var Brokers = map[string]func(t testing.TB) *Broker{"kafka": startKafka, "nats": startNATS, "rabbitmq": startRabbitMQ, "redis": startRedis}
+
+// onlyFor leaves a test out if OUTBOX_TEST_BROKER names a different key of [Brokers].
+func onlyFor(t testing.TB, broker string) {
+	if only := os.Getenv("OUTBOX_TEST_BROKER"); only != "" && only != broker {
+		tier.Elsewhere(t, "with "+broker)
+	}
+}
 
 func must(t testing.TB, err error) {
 	t.Helper()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // exampleFiles has the files in examples/consumers by language: the function that all examples
@@ -66,6 +67,7 @@ func buildConsumers(t *testing.T) string {
 // TestConsumers runs the examples of docs/consumers.md one after another, each as another service.
 // Each reads all events from the beginning. It prints only those that no earlier one has handled.
 func TestConsumers(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Kafka)
 	t.Parallel()
 	code := documented.Code(t, "../../docs/consumers.md")
 	program := buildConsumers(t)

@@ -14,17 +14,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
-
-// slow skips the test unless it runs under `make test/faults`.
-func slow(t *testing.T) {
-	t.Helper()
-	if *faultsFor == 0 {
-		t.Skip("it is slow: make test/faults")
-	}
-	t.Parallel()
-}
 
 const underLoadEvents = 10_000
 
@@ -67,7 +59,8 @@ func serveNATSUntilKilled(file string) {
 }
 
 func TestOutagesNATSLeader(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	var hosts, routes []string
 	for range 3 {
 		hosts = append(hosts, fmt.Sprint("127.0.0.1:", freePort(t)))
@@ -113,7 +106,8 @@ func TestOutagesNATSLeader(t *testing.T) {
 
 // Sentinel promotes the replica while the old primary still accepts writes, which are then lost.
 func TestOutagesRedisSentinel(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages, tier.Brokers)
+	t.Parallel()
 	old := startRedisWith(t, "--repl-diskless-sync-delay", "0")
 	next := startRedisWith(t, "--repl-diskless-sync-delay", "0", "--replicaof", "127.0.0.1", old.port())
 	awaitAnswer(t, next, "master_link_status:up", "info", "replication")
@@ -134,7 +128,8 @@ func TestOutagesRedisSentinel(t *testing.T) {
 }
 
 func TestOutagesRedisCluster(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages, tier.Brokers)
+	t.Parallel()
 	old := startNode(t, nil)
 	next := startNode(t, old)
 	awaitAnswer(t, old, "OK", "cluster", "addslotsrange", 0, 16383)

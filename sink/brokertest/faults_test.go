@@ -19,10 +19,11 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
 
-var faultsFor = flag.Duration("faults", 0, "how long each fault of TestOutages lasts; 0 skips the test")
+var faultsFor = flag.Duration("faults", 2*time.Second, "how long each outage lasts")
 
 // publishEvents publishes n events of aggregateType, each in a different aggregate. They are
 // backdated by an hour, as after an outage.
@@ -94,6 +95,7 @@ func (b *logBook) await(t *testing.T, name string) {
 
 // TestFaults covers the faults that need no long wait. TestOutages covers the others.
 func TestFaults(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race, tier.Brokers, tier.Kafka)
 	t.Parallel()
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
@@ -299,14 +301,11 @@ var outages = map[string]outage{
 	},
 }
 
-// TestOutages makes each broker fail for a minute: `make test/outages`. During the outage, one
-// worker has many pending events and another has a single one. No attempt may be used up, and all
-// events must arrive in order soon after recovery. The test logs the recovery time and the workers'
-// warnings.
+// TestOutages makes each broker fail for the time of -faults. During the outage, one worker has
+// many pending events and another has a single one. No attempt may be used up, and all events must
+// arrive in order soon after recovery. The test logs the recovery time and the workers' warnings.
 func TestOutages(t *testing.T) {
-	if *faultsFor == 0 {
-		t.Skip("it takes minutes: make test/faults")
-	}
+	tier.In(t, tier.Outages, tier.Kafka)
 	for fault, o := range outages {
 		for name, start := range Brokers {
 			t.Run(fault+"/"+name, func(t *testing.T) {

@@ -44,6 +44,7 @@ func startKafka(t testing.TB) *Broker {
 
 // startFakeKafka runs franz-go's simulator, which keeps its data over a restart.
 func startFakeKafka(t testing.TB) *Broker {
+	onlyFor(t, "kafka")
 	dir := t.TempDir()
 	port := freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)

@@ -15,12 +15,10 @@ import (
 // learned of it from the controller.
 type cluster struct{ *kraft.Cluster }
 
-// realKafka starts a cluster, or skips the test unless a release of Kafka is requested.
+// realKafka starts a cluster.
 func realKafka(t *testing.T, o kraft.Options) cluster {
 	t.Helper()
-	if kraft.Requested() == "" {
-		t.Skip("it needs Java: make test/kafka, test/brokers or test/outages")
-	}
+	onlyFor(t, "kafka")
 	return cluster{kraft.Start(t, o)}
 }
 

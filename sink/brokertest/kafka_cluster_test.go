@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink/brokertest/kraft"
 	"github.com/outbox/outbox/sink/kafka"
 )
@@ -48,12 +49,14 @@ func (c cluster) awaitInSync(t *testing.T, name string) {
 
 // The URL's first broker leads two partitions, and is killed.
 func TestRealKafkaLeaderLoss(t *testing.T) {
+	tier.In(t, tier.Kafka, tier.Brokers)
 	t.Parallel()
 	disturbCluster(t, func(c cluster, _ func()) { c.Brokers[0].Kill() })
 }
 
 func TestOutagesKafkaCluster(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Kafka)
+	t.Parallel()
 	t.Run("a frozen leader", func(t *testing.T) {
 		disturbCluster(t, func(c cluster, _ func()) { c.Brokers[0].Freeze() })
 	})

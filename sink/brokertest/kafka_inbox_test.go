@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/brokertest/kraft"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -28,6 +29,7 @@ import (
 // inbox gets every record that Kafka still has, in order and without a restart. The log names each
 // topic whose records the inbox cannot get, and no other.
 func TestRealKafkaInbox(t *testing.T) {
+	tier.In(t, tier.Kafka, tier.Brokers)
 	t.Parallel()
 	c := realKafka(t, kraft.Options{})
 	scenarios := map[string]func(*kafkaInbox){

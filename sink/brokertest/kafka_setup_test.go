@@ -12,11 +12,13 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/netcut"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink/brokertest/kraft"
 )
 
 // Each login works for the sink and the inbox, with and without TLS, under the documented ACLs.
 func TestRealKafkaLogins(t *testing.T) {
+	tier.In(t, tier.Kafka, tier.Brokers)
 	t.Parallel()
 	for _, protocol := range []string{"SASL_PLAINTEXT", "SASL_SSL", "SSL"} {
 		t.Run(protocol, func(t *testing.T) {
@@ -61,6 +63,7 @@ func TestRealKafkaLogins(t *testing.T) {
 
 // An error names its cause, and the sink works again once the operator has removed that cause.
 func TestRealKafkaErrors(t *testing.T) {
+	tier.In(t, tier.Kafka, tier.Brokers)
 	t.Parallel()
 	c := realKafka(t, kraft.Options{Settings: []string{"auto.create.topics.enable=false"}})
 	node := c.Brokers[0]

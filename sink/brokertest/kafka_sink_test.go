@@ -22,6 +22,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/brokertest/kraft"
 	"github.com/outbox/outbox/sink/kafka"
@@ -29,6 +30,7 @@ import (
 
 // Each subtest has its name as its topic and as its user.
 func TestRealKafkaSink(t *testing.T) {
+	tier.In(t, tier.Kafka, tier.Brokers)
 	t.Parallel()
 	c := realKafka(t, kraft.Options{Settings: []string{"producer.id.expiration.check.interval.ms=100"}})
 	for name, test := range map[string]func(*testing.T, cluster, string){

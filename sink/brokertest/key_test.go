@@ -2,7 +2,6 @@ package brokertest
 
 import (
 	"context"
-	"flag"
 	"strings"
 	"testing"
 
@@ -11,13 +10,13 @@ import (
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
-
-var keysThroughRabbitMQ = flag.Bool("keys.rabbitmq", false, "run TestKeysReachTheInbox on RabbitMQ too")
 
 // Every event reaches the inbox, whatever its key. The key is preserved if a header can carry it.
 // The publisher's attributes are preserved too.
 func TestKeysReachTheInbox(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race, tier.Brokers, tier.Kafka)
 	t.Parallel()
 	carried := []string{"42", " a b ", "%41", `"a"`, "Müller€", strings.Repeat("x", 1024)}
 	leftOut := []string{"a\r\nb: c", strings.Repeat("x", 200_000)}
@@ -25,9 +24,6 @@ func TestKeysReachTheInbox(t *testing.T) {
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if name == "rabbitmq" && !*keysThroughRabbitMQ {
-				t.Skip("RabbitMQ takes seconds to start: add -args -keys.rabbitmq")
-			}
 			db := pgtest.Database(t)
 			into := pgtest.Database(t)
 			b := start(t)

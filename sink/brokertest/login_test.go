@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -70,6 +71,9 @@ func terminateTLS(t *testing.T, address, server string, config *tls.Config) {
 // renewedFiles rotates the password, the CA certificate and the client certificate while a sink is
 // open.
 func renewedFiles(t *testing.T, name string, b *Broker) {
+	if name == "nats" && b.nats == nil {
+		tier.Elsewhere(t, "on the NATS server in this process, which has TLS")
+	}
 	certificate := filepath.Join(t.TempDir(), "pem")
 	password := filepath.Join(t.TempDir(), "password")
 	writeCertificate(t, certificate)
@@ -103,7 +107,8 @@ func renewedFiles(t *testing.T, name string, b *Broker) {
 
 // RabbitMQ is killed, and the sink logs in again by its certificate alone.
 func TestOutagesLoginByCertificate(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "pem")
 	port := freePort(t)
 	writeCertificate(t, file)

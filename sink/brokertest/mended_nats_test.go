@@ -10,11 +10,13 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
 
 func TestOutagesMendedNATSPermission(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	for _, c := range []permissionCase{
 		{"sender", "outbox.event.>", `Publish to "outbox.event.order.*"`},
 		{"sender", "_INBOX.>", "subscribe to _INBOX.>"},
@@ -46,7 +48,8 @@ func TestOutagesMendedNATSPermission(t *testing.T) {
 // The server reports a deletion only to an open pull request. An inbox with full buffers has none.
 // An operator, or another replica, may create the consumer again before the inbox does.
 func TestOutagesMendedNATSDestination(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages, tier.Brokers)
+	t.Parallel()
 	for _, deleted := range []string{"stream", "consumer"} {
 		for _, creator := range []string{"inbox", "operator"} {
 			for _, backlog := range []int{0, 1, 2500} {
@@ -102,7 +105,8 @@ func recreateInNATS(t *testing.T, wholeStream, createConsumer bool, backlog int)
 
 // The consumer is deleted while a slow network delays the inbox's next pull request.
 func TestOutagesMendedNATSBetweenPulls(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages, tier.Brokers)
+	t.Parallel()
 	for _, change := range []string{"consumer deleted", "stream replaced"} {
 		t.Run(change, func(t *testing.T) {
 			t.Parallel()
@@ -146,7 +150,8 @@ func deleteBetweenPulls(t *testing.T, replaceStream bool) {
 // The client also tries the addresses that a server advertises. Their errors must not hide why the
 // URL's own server fails.
 func TestOutagesMendedNATSAdvertised(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	wrong := fmt.Sprint("127.0.0.1:", freePort(t))
 	cluster := server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: server.RANDOM_PORT}
 	other := startNATSWith(t, func(o *server.Options) {
@@ -193,7 +198,8 @@ func TestOutagesMendedNATSAdvertised(t *testing.T) {
 
 // A gap in the stream's sequence is a loss only if the inbox reads all of the stream's subjects.
 func TestOutagesMendedNATSGap(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages, tier.Brokers)
+	t.Parallel()
 	for name, c := range map[string]struct {
 		path, nextGroup string
 		keeps           int64

@@ -7,13 +7,15 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/rabbitmq"
 )
 
 // RabbitMQ is slow to start, so these subtests share one server.
 func TestOutagesMendedRabbitMQ(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages, tier.Brokers)
+	t.Parallel()
 	b := startRabbitMQWithUsers(t)
 	for _, c := range []permissionCase{
 		{"sender", "write", "access to exchange 'outbox'"},

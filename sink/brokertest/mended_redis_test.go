@@ -6,10 +6,13 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestOutagesMendedRedisPermission(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	for _, c := range []permissionCase{
 		{"sender", "resetkeys", "may not write to the stream outbox.event.order"},
 		{"sender", "-xadd", "'xadd'"},
@@ -33,7 +36,8 @@ func TestOutagesMendedRedisPermission(t *testing.T) {
 }
 
 func TestOutagesMendedRedisDestination(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	const stream = "outbox.event.order"
 	for _, deleted := range []string{"stream", "group"} {
 		for _, creator := range []string{"inbox", "operator"} {
@@ -80,7 +84,8 @@ func wantWrongAddress(t *testing.T, address, wrong string, mend func()) {
 
 // One node has only the slot of the orders, and announces a closed port.
 func TestOutagesMendedRedisClusterAddress(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	healthy := startNode(t, nil)
 	orders := startNode(t, healthy)
 	slot := redisClient(t, orders).ClusterKeySlot(t.Context(), "outbox.event.order").Val()
@@ -100,7 +105,8 @@ func TestOutagesMendedRedisClusterAddress(t *testing.T) {
 }
 
 func TestOutagesMendedRedisSentinelAddress(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	primary := startRedis(t)
 	closed := fmt.Sprint(freePort(t))
 	file := filepath.Join(t.TempDir(), "conf")

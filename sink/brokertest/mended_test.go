@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -112,7 +113,8 @@ func (c permissionCase) grantTwice(t *testing.T, address func(user string) strin
 }
 
 func TestOutagesMendedRestart(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages)
+	t.Parallel()
 	for _, name := range []string{"nats", "redis"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

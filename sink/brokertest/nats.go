@@ -80,6 +80,7 @@ func writeNATSConfig(t testing.TB, b *Broker, dir string) (file string) {
 }
 
 func startNATSBy(t testing.TB, run func(b *Broker, dir string) (stop func())) *Broker {
+	onlyFor(t, "nats")
 	dir := t.TempDir()
 	address := fmt.Sprintf("127.0.0.1:%d", freePort(t))
 	b := &Broker{server: address, Address: "nats://" + address + "/outbox.event.{aggregate_type}.{aggregate_id}?create=true"}

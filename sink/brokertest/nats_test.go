@@ -21,6 +21,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/nats"
 )
@@ -171,6 +172,7 @@ func TestNATSOwnStreamHasOtherSubjects(t *testing.T) {
 
 // A plain subscriber, such as `nats sub`, prevents the server from reporting a missing stream.
 func TestNATSSubscriberHidesAMissingStream(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race, tier.Brokers)
 	t.Parallel()
 	b := startNATS(t)
 	b.Allow(t, "order")

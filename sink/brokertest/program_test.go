@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var events = flag.Int("events", 4000, "how many events TestKilledProgram publishes")
@@ -41,6 +42,7 @@ func run(t *testing.T, program string, db *pgtest.DB, address string) *exec.Cmd 
 // SIGKILL, connections are cut, and the broker is restarted. An independent consumer checks the
 // delivered messages.
 func TestKilledProgram(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 	program := build(t)
 	for name, start := range Brokers {

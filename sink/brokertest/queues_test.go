@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/rabbitmq"
 )
@@ -91,7 +92,8 @@ func copyWithCC(t *testing.T, b *Broker) {
 // During an alarm the broker does not read from a connection that has published. The inbox must
 // still acknowledge, which is what ends the alarm.
 func TestOutagesRabbitMQCopyDuringAlarm(t *testing.T) {
-	slow(t)
+	tier.In(t, tier.Outages, tier.Brokers)
+	t.Parallel()
 	b := startRabbitMQ(t)
 	s := open(t, b.Address+"&pipeline=true")
 	must(t, publishConfirmed(amqpChannel(t, b), "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))

@@ -36,6 +36,7 @@ func startRabbitMQ(t testing.TB) *Broker { return startRabbitMQWith(t, "", "") }
 // startRabbitMQWith starts RabbitMQ from the folder in OUTBOX_TEST_RABBITMQ, or by default from
 // Debian's package.
 func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
+	onlyFor(t, "rabbitmq")
 	folder := cmp.Or(os.Getenv("OUTBOX_TEST_RABBITMQ"), "/usr/lib/rabbitmq/bin")
 	program := installed.Program(t, filepath.Join(folder, "rabbitmq-server"))
 	dir := t.TempDir()

@@ -18,10 +18,15 @@ import (
 
 func startRedis(t testing.TB) *Broker { return startRedisWith(t) }
 
-// startRedisWith runs the binary that OUTBOX_TEST_REDIS names, or redis-server by default. The
-// arguments in first precede the standard ones.
+// redisProgram returns the binary that OUTBOX_TEST_REDIS names, or redis-server by default.
+func redisProgram(t testing.TB) string {
+	onlyFor(t, "redis")
+	return installed.Program(t, cmp.Or(os.Getenv("OUTBOX_TEST_REDIS"), "redis-server"))
+}
+
+// startRedisWith runs Redis. The arguments in first precede the standard ones.
 func startRedisWith(t testing.TB, first ...string) *Broker {
-	program := installed.Program(t, cmp.Or(os.Getenv("OUTBOX_TEST_REDIS"), "redis-server"))
+	program := redisProgram(t)
 	dir := t.TempDir()
 	port := freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)

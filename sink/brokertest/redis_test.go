@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	redisclient "github.com/redis/go-redis/v9"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/redis"
 )
@@ -37,8 +39,19 @@ func awaitAnswer(t *testing.T, b *Broker, want string, command ...any) {
 	})
 }
 
+// needRedis7 leaves a test out on Redis 6, which does not count trimmed entries, and lacks the
+// settings of [startNode].
+func needRedis7(t *testing.T) {
+	version, err := exec.CommandContext(t.Context(), redisProgram(t), "--version").Output()
+	must(t, err)
+	if strings.Contains(string(version), " v=6.") {
+		tier.Elsewhere(t, "on Redis 7 and later")
+	}
+}
+
 // startNode starts a cluster node. If other is not nil, the two nodes join one cluster.
 func startNode(t *testing.T, other *Broker) *Broker {
+	needRedis7(t)
 	bus := fmt.Sprint(freePort(t))
 	b := startRedisWith(t, "--cluster-enabled", "yes", "--cluster-port", bus, "--repl-diskless-sync-delay", "0")
 	if other != nil {
@@ -115,6 +128,7 @@ func TestRedisStarIsOnePart(t *testing.T) {
 
 func TestRedisTrimmedUnread(t *testing.T) {
 	t.Parallel()
+	needRedis7(t)
 	b := startRedis(t)
 	s := open(t, b.Address)
 	for i, step := range []struct{ sent, kept, gaps int }{

@@ -28,6 +28,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -240,6 +241,7 @@ var write = map[string]func(ctx context.Context, b *Broker, attributes map[strin
 // TestSourceSkips mixes a message that is not an event with valid events. The log must give its
 // position. Events that the store did not accept are redelivered after a restart.
 func TestSourceSkips(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race, tier.Brokers, tier.Kafka)
 	t.Parallel()
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {

@@ -9,7 +9,6 @@ esac
 cd "$(dirname "$0")"
 
 failed=0
-GOWORK=off go test . || failed=1
 GOWORK=off go run . "$@" ../../go.work api.txt || failed=1
 cd ../..
 GOWORK=$PWD/go.work go test ./cmd/outbox -run '^TestCompatibility$' -count=1 -args "${@:1:1}" || failed=1

@@ -3,7 +3,6 @@
 package temppg
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,9 +11,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
-
-var distribution = flag.Bool("distribution", false, "download the PostgreSQL of this system's apt sources")
 
 func mustRun(t *testing.T, program string, args ...string) string {
 	t.Helper()
@@ -81,6 +79,7 @@ func withApt(t *testing.T, major string) *machine {
 }
 
 func TestApt(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	t.Run("unpacks server, clients, libraries and time zones, and leaves the system alone", func(t *testing.T) {
@@ -139,9 +138,7 @@ func TestApt(t *testing.T) {
 
 // TestDistribution runs the distribution's real packages, as on a machine without time zones.
 func TestDistribution(t *testing.T) {
-	if !*distribution {
-		t.Skip("it downloads PostgreSQL: -args -distribution")
-	}
+	tier.In(t, tier.Install)
 	as, err := serverAccount()
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // childVariable makes this test binary start a server and print the server's process id and folder.
@@ -94,6 +96,7 @@ func (f *childProcess) line() string {
 }
 
 func TestEndOfTheParent(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	t.Run("kill -9 ends the server and removes its folder", func(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // stepTimeout is the deadline of every condition that a test waits for.
@@ -265,6 +266,7 @@ func TestRestart(t *testing.T) {
 }
 
 func TestStop(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	stop := func(t *testing.T, s *Server) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/internal/tempdb/testdb"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -24,7 +25,7 @@ const childVariable = "TESTDB_TEST_CHILD"
 // process.
 func TestChild(t *testing.T) {
 	if os.Getenv(childVariable) == "" {
-		t.Skip("another test runs it as a child process")
+		tier.Elsewhere(t, "as a child process of another test")
 	}
 	s, err := testdb.Shared()
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var (
@@ -32,6 +33,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestChaos(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Chaos)
 	t.Parallel()
 	if *seeds == "" {
 		play(t, newSchedule(1, false, *unnamed))

@@ -6,9 +6,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestHistories(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Histories)
 	first := *firstSeed
 	if first == 0 {
 		first = 1 + rand.Uint64N(1e9)

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -140,7 +141,7 @@ const childVariable = "PGTEST_TEST_CHILD"
 func TestChild(t *testing.T) {
 	switch os.Getenv(childVariable) {
 	case "":
-		t.Skip("another test runs it as a child process")
+		tier.Elsewhere(t, "as a child process of another test")
 	case "pass":
 		db := pgtest.Database(t)
 		run(t, db, insertEvent)
@@ -196,6 +197,7 @@ func runChild(t *testing.T, what string, env ...string) (string, int) {
 }
 
 func TestMainOf(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	for _, tc := range []struct {
@@ -224,6 +226,7 @@ func TestMainOf(t *testing.T) {
 }
 
 func TestGivenServer(t *testing.T) {
+	tier.In(t, tier.Slow)
 	t.Parallel()
 
 	t.Run("is used and left as it was", func(t *testing.T) {

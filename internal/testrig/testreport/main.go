@@ -1,30 +1,36 @@
-// Command testreport runs `go test`, prints its progress and results, and then lists the skipped
-// tests.
+// Command testreport runs the tests of some tiers, in all modules below the current folder. It
+// prints their progress and results, and ends with one report.
 //
 // Plain `go test` reports a package as "ok" even if a missing program made it skip most tests. Only
-// its verbose output has the skips, so testreport reads that as JSON and leaves out the rest.
+// its verbose output has the skips, so testreport reads that as JSON and leaves out the rest. If
+// the environment variable CI is set, a top-level test that is skipped fails the run.
 //
 // Usage:
 //
-//	testreport [flags and packages of go test]
+//	testreport [-tier gate,slow] [-in './e2e ./poller/...'] [-except ./e2e] [-v] [-- flags of go test]
 //
-// The exit code is that of `go test`.
+// Package tier says how a test names its tier. The exit code is that of `go test`.
 package main
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"os/signal"
+	"strings"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func main() {
 	// Ctrl-C also reaches `go test`. This process keeps running to print the results so far.
-	signal.Notify(make(chan os.Signal, 1), os.Interrupt)
+	interrupts := make(chan os.Signal, 1)
+	signal.Notify(interrupts, os.Interrupt)
 
-	err := run(os.Args[1:], os.Stdout, os.Stderr)
+	err := run(os.Args[1:], interrupts, os.Stdout, os.Stderr)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		os.Exit(exit.ExitCode())
 	}
@@ -34,9 +40,62 @@ func main() {
 	}
 }
 
-// run runs `go test` with args. It returns an [exec.ExitError] if that fails.
-func run(args []string, stdout, stderr io.Writer) error {
-	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
+// options is a parsed command line.
+type options struct {
+	selection
+	verbose bool
+	goFlags []string
+}
+
+func parseOptions(args []string) (options, error) {
+	flags := flag.NewFlagSet("testreport", flag.ContinueOnError)
+	tiers := flags.String("tier", string(tier.Gate), "the tiers to run, separated by commas")
+	in := flags.String("in", "./...", "the folders to test, such as './e2e ./poller/...'")
+	except := flags.String("except", "", "the folders to leave out")
+	verbose := flags.Bool("v", false, "print the logs of passing tests too")
+	err := flags.Parse(args)
+	return options{
+		selection: selection{strings.Split(*tiers, ","), strings.Fields(*in), strings.Fields(*except)},
+		verbose:   *verbose,
+		goFlags:   flags.Args(),
+	}, err
+}
+
+// run runs the tests that args select. It returns an [exec.ExitError] if `go test` fails.
+func run(args []string, interrupts <-chan os.Signal, stdout, stderr io.Writer) error {
+	o, err := parseOptions(args)
+	if err != nil {
+		return err
+	}
+	all, err := findTests(".")
+	if err != nil {
+		return err
+	}
+	batches, err := o.batches(all)
+	if err != nil {
+		return err
+	}
+
+	r := newReport(stdout, os.Stderr, o.verbose)
+	done := make(chan struct{})
+	go r.showProgress(done)
+	for _, b := range batches {
+		if len(interrupts) > 0 {
+			err = errors.Join(err, errors.New("interrupted"))
+			break
+		}
+		err = errors.Join(err, r.follow(b.command(o), stderr))
+	}
+	close(done)
+	if os.Getenv("CI") != "" && r.skippedWhole > 0 {
+		err = errors.Join(err, errors.New("CI must run every test of its tiers, but one was skipped"))
+	}
+	r.finish(err == nil)
+	return err
+}
+
+// follow runs `go test -json`, and adds its events to the report.
+func (r *report) follow(cmd *exec.Cmd, stderr io.Writer) error {
 	cmd.Stderr = stderr
 	events, err := cmd.StdoutPipe()
 	if err != nil {
@@ -45,12 +104,6 @@ func run(args []string, stdout, stderr io.Writer) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	r := newReport(stdout, os.Stderr)
-	done := make(chan struct{})
-	go r.showProgress(done)
 	readErr := r.read(events)
-	close(done)
-	waitErr := cmd.Wait()
-	r.finish(waitErr == nil)
-	return errors.Join(waitErr, readErr)
+	return errors.Join(cmd.Wait(), readErr)
 }

@@ -12,36 +12,48 @@ import (
 
 var duration = regexp.MustCompile(`\d+\.\d+s`)
 
-// goTest creates a module whose only test file contains functions. The returned function runs `go
-// test` there, and returns the output without durations, and the exit code. Repeated calls may hit
-// the test cache.
-func goTest(t *testing.T, functions string) func(args ...string) (string, int) {
+// inRepository changes into a new repository with these files. The returned function runs
+// testreport there, and returns the output without durations, and the exit code. Repeated calls may
+// hit the test cache.
+func inRepository(t *testing.T, files map[string]string) func(args ...string) (string, int) {
 	t.Helper()
-	dir := t.TempDir()
-	for name, content := range map[string]string{
-		"go.mod":    "module example\n\ngo 1.26\n",
-		"a_test.go": "package example\nimport \"testing\"\n" + functions,
-	} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+	source, err := os.ReadFile("../tier/tier.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files["tier/tier.go"] = string(source)
+	files["go.mod"] = "module example\n\ngo 1.26\n"
+	files["go.work"] = "go 1.26\n\nuse .\n"
+	t.Chdir(t.TempDir())
+	for name, content := range files {
+		err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, []byte(content), 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	t.Chdir(dir)
-	t.Setenv("GOWORK", "off")
-	t.Setenv("GOFLAGS", strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", ""))
+	t.Setenv("CI", "")
+	t.Setenv("GOWORK", "")
+	t.Setenv("GOFLAGS", strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", "")+" -vet=off")
 
 	return func(args ...string) (string, int) {
 		var stdout, stderr strings.Builder
-		err := run(append(args, "-vet=off", "."), &stdout, &stderr)
+		err := run(args, nil, &stdout, &stderr)
 		output := duration.ReplaceAllString(stderr.String()+stdout.String(), "TIME")
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			return output, exit.ExitCode()
 		}
 		if err != nil {
-			t.Fatal(err)
+			return output + err.Error(), 1
 		}
 		return output, 0
 	}
+}
+
+// goTest is inRepository with one test file. Its function takes a flag of `go test`.
+func goTest(t *testing.T, functions string) func(flag string) (string, int) {
+	t.Helper()
+	test := inRepository(t, map[string]string{"a_test.go": "package example\nimport \"testing\"\n" + functions})
+	return func(flag string) (string, int) { return test("--", flag) }
 }
 
 func TestPassingRunEndsWithItsSkips(t *testing.T) {
@@ -61,10 +73,10 @@ Skipped tests, by reason:
       example: TestBrokers/a, TestBrokers/b
 `
 	for _, c := range []struct{ name, flag, want string }{
-		{"twice each", "-count=2", "ok  \texample\tTIME\n" + skips},
-		{"once", "-run=.", "ok  \texample\tTIME\n" + skips},
-		{"from the cache", "-run=.", "ok  \texample\t(cached)\n" + skips},
-		{"without skips", "-run=Noisy", "ok  \texample\tTIME\nNo test was skipped.\n"},
+		{"twice each", "-count=2", "ok  \texample\tTIME\n" + skips + "4 passed, 0 failed, 3 skipped\n"},
+		{"once", "-run=.", "ok  \texample\tTIME\n" + skips + "2 passed, 0 failed, 3 skipped\n"},
+		{"from the cache", "-run=.", "ok  \texample\t(cached)\n" + skips + "2 passed, 0 failed, 3 skipped\n"},
+		{"without skips", "-run=Noisy", "ok  \texample\tTIME\n1 passed, 0 failed, 0 skipped\n"},
 	} {
 		got, code := test(c.flag)
 		// An earlier run of this test may have filled the cache.
@@ -73,6 +85,13 @@ Skipped tests, by reason:
 		}
 		if got != c.want || code != 0 {
 			t.Errorf("%s: exit code %d, and the output\n%s\nwant\n%s", c.name, code, got, c.want)
+		}
+	}
+
+	t.Setenv("CI", "true")
+	for flag, want := range map[string]int{"-run=Bare": 1, "-run=Brokers": 0} {
+		if got, code := test(flag); code != want {
+			t.Errorf("in CI, %s: exit code %d, want %d\n%s", flag, code, want, got)
 		}
 	}
 }
@@ -93,9 +112,10 @@ func TestBad(t *testing.T) {
 --- FAIL: TestBad (TIME)
 FAIL
 FAIL	example	TIME
+1 passed, 1 failed, 0 skipped
 FAIL example
 `
-	got, code := test()
+	got, code := test("-run=.")
 	if got != want || code != 1 {
 		t.Errorf("exit code %d, and the output\n%s\nwant\n%s", code, got, want)
 	}
@@ -111,8 +131,8 @@ func TestFailureOutsideOfATest(t *testing.T) {
 		"compiler": {`func TestA(t *testing.T) { missing() }`, "-run=.", "undefined: missing", 1},
 		"panic":    {`func TestA(t *testing.T) { go panic("boom"); select {} }`, "-run=.", "panic: boom", 1},
 		"timeout":  {`func TestA(t *testing.T) { select {} }`, "-timeout=10ms", "test timed out", 1},
-		"TestMain": {`func TestMain(m *testing.M) { m.Run(); panic("a leak") }`, "-run=.", "a leak", 1},
-		"usage":    {``, "-count=many", `invalid value "many"`, 2},
+		"TestMain": {`func TestA(*testing.T) {}; func TestMain(m *testing.M) { m.Run(); panic("a leak") }`, "-run=.", "a leak", 1},
+		"usage":    {`func TestA(*testing.T) {}`, "-count=many", `invalid value "many"`, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, code := goTest(t, c.functions)(c.flag)

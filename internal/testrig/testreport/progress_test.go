@@ -11,7 +11,7 @@ import (
 func TestProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var progress strings.Builder
-		r := newReport(io.Discard, &progress)
+		r := newReport(io.Discard, &progress, false)
 		done := make(chan struct{})
 		go r.showProgress(done)
 

@@ -8,10 +8,11 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // module is left out of the package names in the summary.
@@ -29,18 +30,22 @@ type event struct {
 type report struct {
 	out      io.Writer
 	progress io.Writer
+	verbose  bool
 
 	mu      sync.Mutex                     // guards passed and running
-	passed  int                            // the number of tests, without subtests
 	running map[string]*transcript         // by package
 	skipped map[string]map[string][]string // the names of tests, by reason and package
 	failed  []string                       // the names of failed packages
+
+	// These count top-level tests.
+	passed, failedTests, skippedWhole int
 }
 
-func newReport(out, progress io.Writer) *report {
+func newReport(out, progress io.Writer, verbose bool) *report {
 	return &report{
 		out:      out,
 		progress: progress,
+		verbose:  verbose,
 		running:  make(map[string]*transcript),
 		skipped:  make(map[string]map[string][]string),
 	}
@@ -75,7 +80,7 @@ func (r *report) handle(e event) {
 	}
 	t := r.running[e.Package]
 	if t == nil {
-		t = &transcript{logs: make(map[string][]string), reasons: make(map[string]string)}
+		t = &transcript{logs: make(map[string][]string), reasons: make(map[string]string), verbose: r.verbose}
 		r.running[e.Package] = t
 	}
 	switch {
@@ -83,11 +88,16 @@ func (r *report) handle(e event) {
 		t.add(e.Test, e.Output)
 	case e.Action == "skip" && e.Test != "":
 		r.addSkip(e.Package, e.Test, t.reasons[e.Test])
+	case strings.Contains(e.Test, "/"): // A subtest counts with its parent.
+	case e.Action == "pass" && e.Test != "":
+		r.passed++
+	case e.Action == "fail" && e.Test != "":
+		r.failedTests++
 	case e.Test != "":
-		if e.Action == "pass" && !strings.Contains(e.Test, "/") {
-			r.passed++
-		}
 	case e.Action == "skip": // The package has no tests.
+		delete(r.running, e.Package)
+	case e.Action == "pass" && r.verbose:
+		fmt.Fprint(r.out, t)
 		delete(r.running, e.Package)
 	case e.Action == "pass":
 		fmt.Fprint(r.out, t.lastLine())
@@ -100,6 +110,12 @@ func (r *report) handle(e event) {
 }
 
 func (r *report) addSkip(pkg, test, reason string) {
+	if strings.HasPrefix(reason, tier.ElsewherePrefix) {
+		return
+	}
+	if !strings.Contains(test, "/") {
+		r.skippedWhole++
+	}
 	reason = cmp.Or(reason, "no reason given")
 	if r.skipped[reason] == nil {
 		r.skipped[reason] = make(map[string][]string)
@@ -115,26 +131,27 @@ func (r *report) finish(passed bool) {
 	for _, pkg := range slices.Sorted(maps.Keys(r.running)) {
 		fmt.Fprint(r.out, r.running[pkg])
 	}
-	switch {
-	case len(r.skipped) > 0:
-		r.printSkips()
-	case passed:
-		fmt.Fprintln(r.out, "No test was skipped.")
-	}
+	skips := r.printSkips()
+	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", r.passed, r.failedTests, skips)
 	if !passed {
 		fmt.Fprintln(r.out, strings.Join(append([]string{"FAIL"}, r.failed...), " "))
 	}
 }
 
-func (r *report) printSkips() {
-	fmt.Fprintln(r.out, "\nSkipped tests, by reason:")
+// printSkips lists the skipped tests and subtests, and returns their number.
+func (r *report) printSkips() (n int) {
+	if len(r.skipped) > 0 {
+		fmt.Fprintln(r.out, "\nSkipped tests, by reason:")
+	}
 	for _, reason := range slices.Sorted(maps.Keys(r.skipped)) {
 		fmt.Fprintf(r.out, "  %s\n", reason)
 		for _, pkg := range slices.Sorted(maps.Keys(r.skipped[reason])) {
 			tests := slices.Sorted(slices.Values(r.skipped[reason][pkg]))
 			fmt.Fprintf(r.out, "      %s: %s\n", shortName(pkg), strings.Join(tests, ", "))
+			n += len(tests)
 		}
 	}
+	return n
 }
 
 // shortName returns a package's path relative to the repository root, as `go test` accepts it.
@@ -144,65 +161,3 @@ func shortName(pkg string) string {
 	}
 	return pkg
 }
-
-var (
-	// progressLine matches the lines that only verbose output has.
-	progressLine = regexp.MustCompile(`^(=== (RUN|PAUSE|CONT|NAME|ATTR) |PASS\n)`)
-	resultLine   = regexp.MustCompile(`^ *--- (PASS|SKIP|FAIL): `)
-	// logStart matches the position with which t.Log, t.Error and t.Skip begin a message.
-	logStart = regexp.MustCompile(`^ {4}\S+:\d+: `)
-)
-
-// logIndent is the prefix of the continuation lines of a log message.
-const logIndent = "        "
-
-// transcript turns the verbose output of a package into what `go test` prints without -v.
-//
-// It keeps a test's log only if the test fails. It always keeps direct writes to stdout or stderr,
-// such as a panic or a race report, because test2json attributes them to the test that printed
-// last, which may pass.
-type transcript struct {
-	lines   []string
-	logs    map[string][]string // the log lines of each running test
-	reasons map[string]string   // the first line of each test's last message
-	partial string              // the start of a long line that test2json has split
-	inLog   bool                // the previous line was part of a message
-}
-
-func (t *transcript) add(test, output string) {
-	line := t.partial + output
-	if !strings.HasSuffix(line, "\n") {
-		t.partial = line
-		return
-	}
-	t.partial = ""
-
-	startsLog := test != "" && logStart.MatchString(line)
-	continuesLog := t.inLog && strings.HasPrefix(line, logIndent)
-	t.inLog = startsLog || continuesLog
-	switch {
-	case startsLog:
-		t.logs[test] = append(t.logs[test], line)
-		t.reasons[test] = strings.TrimSpace(logStart.ReplaceAllString(line, ""))
-	case continuesLog:
-		t.logs[test] = append(t.logs[test], line)
-	case resultLine.MatchString(line):
-		if strings.Contains(line, "--- FAIL: ") {
-			t.lines = append(t.lines, line)
-			t.lines = append(t.lines, t.logs[test]...)
-		}
-		delete(t.logs, test)
-	case !progressLine.MatchString(line):
-		t.lines = append(t.lines, line)
-	}
-}
-
-// lastLine returns the line with which `go test` ends a package, such as "ok …".
-func (t *transcript) lastLine() string {
-	if len(t.lines) == 0 {
-		return ""
-	}
-	return t.lines[len(t.lines)-1]
-}
-
-func (t *transcript) String() string { return strings.Join(t.lines, "") + t.partial }

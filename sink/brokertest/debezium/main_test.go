@@ -20,9 +20,6 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 // realServers starts Kafka, and a PostgreSQL that Debezium can read.
 func realServers(t *testing.T) (*kraft.Cluster, *temppg.Server) {
 	t.Helper()
-	if kraft.Requested() == "" {
-		t.Skip("Debezium needs Java: run `make test/debezium`")
-	}
 	server := pgtest.Cluster(t, func(o *temppg.Options) { o.Settings = PostgresSettings(t) })
 	return kraft.Start(t, kraft.Options{Settings: []string{"num.partitions=6"}}), server
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 const someUUID = "018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091"
@@ -102,6 +103,7 @@ func (b table) fill(t *testing.T, db *pgtest.DB) (types []string) {
 // The same rows go through Debezium, and through the page's trigger and Outbox. With each converter
 // and each type of column, the keys, partitions and values are identical.
 func TestSameRecordsAsDebezium(t *testing.T) {
+	tier.In(t, tier.Debezium)
 	cluster, server := realServers(t)
 	db := pgtest.DatabaseOn(t, server)
 	for _, b := range tables {

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/sink/brokertest/kraft"
 )
 
@@ -31,6 +32,7 @@ const (
 // TestSwitchOver follows the steps of docs/debezium.md while publishers write, Connect is behind,
 // and the consumer lags. The consumer gets every event once, and in order.
 func TestSwitchOver(t *testing.T) {
+	tier.In(t, tier.Debezium)
 	t.Run("defaults", func(t *testing.T) { switchOver(t) })
 	// Heartbeats move the connector's offset without any event.
 	t.Run("heartbeats", func(t *testing.T) { switchOver(t, "heartbeat.interval.ms=500") })

@@ -1,0 +1,52 @@
+name: nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
+      - id: list
+        run: echo "parts=$(.ci/full --list | jq --raw-input --null-input --compact-output '[inputs]')" >> "$GITHUB_OUTPUT"
+
+  full:
+    name: ${{ matrix.part }}
+    needs: list
+    runs-on: ubuntu-latest
+    container: # the system whose packages .ci/install names
+      image: node:20-bookworm
+      options: --init --shm-size 2g
+    timeout-minutes: 90 # with empty caches, the installation, and the sizes below
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the part upgrade builds past releases
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      # For actionlint, and for the versions of PostgreSQL and the brokers that Debian lacks.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/full ${{ matrix.part }}
+        env:
+          FAULT: 60s
+          HISTORIES: 500
+          KAFKA: 3.9.1 4.4.0
+          SEEDS: new
+          STRESS: 5m
