@@ -109,6 +109,17 @@ func TestRepairUnderRowSecurity(t *testing.T) {
 	END $$`)
 }
 
+// A table that a publication excepts needs no replica identity. Only PostgreSQL 19 has the syntax
+// FOR ALL TABLES EXCEPT, so the test turns a listed table into an exception in the catalog.
+func TestPublicationWithAnException(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, "ALTER TABLE events.outbox REPLICA IDENTITY NOTHING", "CREATE PUBLICATION listed FOR TABLE events.outbox")
+	assertOneLine(t, migrations.Up(t.Context(), config(t, db), nil), "replica identity of table events.outbox is missing")
+	exec(t, db, "UPDATE pg_publication SET puballtables = true")
+	assertWhole(t, config(t, db))
+}
+
 // In a publication, PostgreSQL refuses UPDATE and DELETE on a table without a replica identity.
 func TestPublicationOfAllTables(t *testing.T) {
 	t.Parallel()

@@ -301,11 +301,11 @@ FROM (
             SELECT FROM pg_catalog.pg_publication p
             WHERE (p.pubupdate OR p.pubdelete)
                 AND (
-                    p.puballtables
-                    OR p.oid IN (
-                        SELECT t.prpubid
-                        FROM pg_catalog.pg_publication_rel t
-                        WHERE t.prrelid = r.oid
+                    -- A publication of all tables lists its exceptions (PostgreSQL 19).
+                    p.puballtables <> EXISTS (
+                        SELECT FROM pg_catalog.pg_publication_rel t
+                        WHERE t.prpubid = p.oid
+                            AND t.prrelid = r.oid
                     )
                     OR p.oid IN (
                         SELECT s.pnpubid
