@@ -44,6 +44,9 @@ func TestCheckWithOtherSettings(t *testing.T) {
 		{"standard_conforming_strings": "off"},
 		{"enable_indexscan": "off", "enable_bitmapscan": "off", "enable_nestloop": "off", "jit": "off"},
 	} {
+		if settings["standard_conforming_strings"] == "off" && !db.BackslashEscapes(t) {
+			continue
+		}
 		c := config(t, db)
 		c.RuntimeParams = settings
 		assertWhole(t, c)

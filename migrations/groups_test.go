@@ -208,6 +208,9 @@ func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
 func TestAggregateIDWithBackslashEscapes(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
+	if !db.BackslashEscapes(t) {
+		t.Skip("this server keeps standard_conforming_strings on")
+	}
 	const ask = "SELECT events.aggregate_id('customer', 42)::text"
 	got := tryOut[string](t, db, "SET standard_conforming_strings = off", ask)
 	down(t, db, 15)

@@ -89,6 +89,9 @@ func (a awkwardDatabase) open(t *testing.T) *tour {
 		db.Client(t, "psql", "-X", "--set=ON_ERROR_STOP=1", "--file="+dump)
 	}
 	for _, setting := range a.defaults {
+		if setting == "standard_conforming_strings = off" && !db.BackslashEscapes(t) {
+			continue
+		}
 		db.Exec(t, "ALTER ROLE "+role+" SET "+setting)
 	}
 	main, direct := a.through(t, db)

@@ -34,6 +34,17 @@ func (d *DB) SetDefaults(t testing.TB, settings ...string) {
 	d.Exec(t, sql.String())
 }
 
+// BackslashEscapes reports whether the server lets standard_conforming_strings be turned off, which
+// PostgreSQL 19 does not.
+func (d *DB) BackslashEscapes(t testing.TB) (allowed bool) {
+	t.Helper()
+	err := d.Pool.QueryRow(t.Context(), "SELECT current_setting('server_version_num')::int < 190000").Scan(&allowed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return allowed
+}
+
 // AsRole creates a role without privileges. It returns the role's name and a copy of d whose URL
 // uses that role. The pool still connects as the superuser.
 func (d *DB) AsRole(t testing.TB) (role string, as *DB) {
