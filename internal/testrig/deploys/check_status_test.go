@@ -46,6 +46,22 @@ func (p *player) checkStatus() error {
 	if overview.Verdict != admin.Well && p.areOnlyDrops(overview.Problems) {
 		return fmt.Errorf("%w: a dropped type makes the verdict %q", errStatus, overview.Verdict)
 	}
+	return p.checkAwaited(overview.Groups[i].Awaited, overview.Problems)
+}
+
+// checkAwaited checks that waiting events are a problem, unless a standby of another release runs.
+func (p *player) checkAwaited(waits []admin.Awaited, problems []admin.Problem) error {
+	if slices.ContainsFunc(p.in(alive), func(r *replica) bool { return !r.release.equal(p.model.release) }) {
+		return nil
+	}
+	waits = slices.DeleteFunc(waits, func(a admin.Awaited) bool { return a.Events.N == 0 })
+	problems = slices.DeleteFunc(problems, func(pr admin.Problem) bool { return pr.Kind != admin.ProblemAwaited })
+	reports := func(pr admin.Problem, a admin.Awaited) bool {
+		return pr.Subscriber == a.Subscriber && pr.Events == a.Events.N
+	}
+	if !slices.EqualFunc(problems, waits, reports) {
+		return fmt.Errorf("%w: %+v wait, but the problems are %+v", errStatus, waits, problems)
+	}
 	return nil
 }
 
