@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -54,6 +55,8 @@ func (r *replica) handler(name string) outbox.Handler {
 		switch d := r.script.defects.get(e.ID); {
 		case d.rejects:
 			return outbox.Undeliverable(errors.New("rejected on purpose"))
+		case d.delays:
+			return outbox.RetryAfter(24*time.Hour, errors.New("delayed on purpose"))
 		case d.failsFor(name):
 			return errors.New("failed on purpose")
 		}

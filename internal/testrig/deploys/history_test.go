@@ -44,6 +44,7 @@ const (
 	publish verb = "publish" // TYPE AGGREGATE
 	fail    verb = "fail"    // TYPE AGGREGATE [SUBSCRIBER]: publish an event whose calls fail
 	reject  verb = "reject"  // TYPE AGGREGATE: publish an event that becomes a dead letter
+	delay   verb = "delay"   // TYPE AGGREGATE: like fail, but the retry is due in a day
 	repair  verb = "repair"  // let the handlers accept all those events
 	begin   verb = "begin"   // TYPE AGGREGATE: publish in a transaction that stays open
 	commit  verb = "commit"  // commit that transaction
@@ -57,6 +58,7 @@ const (
 
 	settle  verb = "settle"  // wait for every delivery that is due
 	inspect verb = "inspect" // settle, and check admin.Show and admin.Look
+	pass    verb = "pass"    // wait until all events are published; no later subscription gets them
 )
 
 // selection chooses among the running replicas.

@@ -219,7 +219,7 @@ func (m *model) add(s *subscriber, t eventType) {
 // offerEarlier allows s to handle the events of type t from before its subscription.
 func (m *model) offerEarlier(s *subscriber, t eventType) {
 	for _, e := range m.eventsOf(t) {
-		if s.debts[e].duty == mustNot && !s.handled[e] && !s.tooOld[e] {
+		if s.debts[e].duty == mustNot && !s.handled[e] && !s.tooOld[e] && !e.passed {
 			s.debts[e] = debt{duty: may}
 		}
 	}
@@ -256,6 +256,7 @@ func (m *model) forgetStandby() {
 	for _, s := range m.subscribers {
 		clear(s.waits)
 		s.excuse(func(e *event) bool { return !s.types[e.eventType] })
+		maps.DeleteFunc(s.debts, func(e *event, _ debt) bool { return e.passed && !s.types[e.eventType] })
 	}
 }
 

@@ -34,6 +34,7 @@ type event struct {
 	failed   bool   // a call has returned an error
 	booked   bool   // a subscriber has handled it
 	closed   bool   // it is booked and has its published_at, so new subscribers begin after it
+	passed   bool   // a step has waited for its published_at, so no later subscription gets it
 	// unrecorded is true if a replica lost its sessions after booking the event. Outbox may then
 	// count the delivery as outstanding until it has called the handler again.
 	unrecorded bool
@@ -47,6 +48,7 @@ func (e *event) String() string {
 type defect struct {
 	rejects bool
 	fails   bool
+	delays  bool   // the failure asks for a retry in a day
 	only    string // the subscriber that fails, or "" for all
 }
 

@@ -2,6 +2,7 @@ package deploys
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -10,8 +11,8 @@ import (
 func (p *player) insert(s step) (pgx.Tx, *event, error) {
 	e := &event{eventType: eventType(s.arg(0)), aggregate: s.arg(1), rejected: s.verb == reject}
 	e.defect = defect{rejects: e.rejected}
-	if s.verb == fail {
-		e.defect = defect{fails: true, only: s.arg(2)}
+	if s.verb == fail || s.verb == delay {
+		e.defect = defect{fails: true, only: s.arg(2), delays: s.verb == delay}
 	}
 	tx, err := p.db.Pool.Begin(p.ctx)
 	if err != nil {
@@ -68,4 +69,24 @@ func (p *player) noteClosedEvents() error {
 		p.events[id].closed = p.events[id].booked
 	}
 	return err
+}
+
+// pass waits until the working release has handled or skipped every event. In a named group,
+// published_at does not wait for a subscriber that skips the event, so pass also reads the marks.
+func (p *player) pass() error {
+	if !p.canDeliver() {
+		return nil
+	}
+	for _, e := range p.model.events {
+		e.passed = true
+	}
+	return p.eventually(func() error {
+		ids, err := p.eventIDs(`published_at IS NULL OR EXISTS (SELECT FROM events.outbox_subscriber s
+			WHERE s.group_name <> '' AND s.missing_since IS NULL AND s.since <= published_at
+			AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, id)))`)
+		if len(ids) > 0 {
+			return fmt.Errorf("%w: events %v are not passed", errLost, ids)
+		}
+		return err
+	})
 }

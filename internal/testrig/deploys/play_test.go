@@ -121,7 +121,7 @@ func (p *player) do(s step) error {
 		return p.stall(s)
 	case wake:
 		return p.wake()
-	case publish, fail, reject:
+	case publish, fail, reject, delay:
 		return p.publish(s)
 	case begin:
 		return p.beginLate(s)
@@ -143,6 +143,8 @@ func (p *player) do(s step) error {
 		return p.settle()
 	case inspect:
 		return p.inspect()
+	case pass:
+		return p.pass()
 	}
 	return errors.New("no such verb")
 }

@@ -1,6 +1,9 @@
 package deploys
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // stories holds the steps of histories that have failed before, or that state a rule. Each plays in
 // a named and in the unnamed group, beside a relay.
@@ -79,6 +82,36 @@ var stories = map[string]string{
 		publish Refund x; reject Refund x; fail Refund y; publish Refund y; settle; pause ledger;
 		stop old; publish Refund x; inspect; resume; inspect; pause books;
 		start ledger=Refund; stop old; publish Refund x; inspect; repair; resume; inspect`,
+
+	"the old release wins back": `start mail=OrderA,Refund; publish Refund x; pass; start mail=OrderA;
+		stall Other y before; publish Refund x; publish Refund x; pass; stop new; wake; pass`,
+
+	"a dropped type frees its aggregates": `start mail=OrderA,Refund; delay Refund x; publish OrderA x; settle;
+		stop all; start mail=OrderA; inspect`,
+}
+
+// rollouts holds stories in which the release NEW adds a subscription to Refund to the release OLD.
+// Each plays once for each of the additions, beside a relay.
+var rollouts = map[string]string{
+	"a rolling deploy": `start OLD; publish Refund x; pass;
+		start NEW; publish Refund x; publish Refund y; publish Refund x; pass; stop old; publish Refund x; pass`,
+
+	"a publisher commits after the standby is ready": `start OLD; begin Refund x; publish Refund x; pass;
+		start NEW; commit; pass; stop old; pass`,
+
+	"a canary": `start OLD; start NEW; stop new; publish Refund x; pass; inspect; forget-standby; inspect;
+		start NEW; stop new; publish Refund x; publish Refund x; pass; inspect;
+		stop all; publish Refund x; start NEW; pass`,
+}
+
+var additions = map[string]struct{ group, old, new string }{
+	"a type in a named group":        {"named", "mail=OrderA", "mail=OrderA,Refund"},
+	"a wider type":                   {"named", "mail=RefundDenied", "mail=Refund*"},
+	"a subscriber in a named group":  {"named", "mail=OrderA", "mail=OrderA ledger=Refund"},
+	"a type of a lone subscriber":    {"unnamed", "mail=OrderA", "mail=OrderA,Refund"},
+	"a type beside all types":        {"unnamed", "all=* mail=OrderA", "all=* mail=OrderA,Refund"},
+	"a subscriber beside a lone one": {"unnamed", "all=*", "all=* ledger=Refund"},
+	"a subscriber beside several":    {"unnamed", "all=* mail=OrderA", "all=* mail=OrderA ledger=Refund"},
 }
 
 func TestStories(t *testing.T) {
@@ -104,5 +137,10 @@ func TestStories(t *testing.T) {
 	for name, steps := range stories {
 		tell(name+", named", "named relay;"+steps)
 		tell(name+", unnamed", "unnamed relay;"+steps)
+	}
+	for name, steps := range rollouts {
+		for addition, a := range additions {
+			tell(name+", "+addition, a.group+" relay;"+strings.NewReplacer("OLD", a.old, "NEW", a.new).Replace(steps))
+		}
 	}
 }
