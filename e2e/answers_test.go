@@ -178,30 +178,48 @@ func TestAnswersAcrossDeploys(t *testing.T) {
 }
 
 func TestAnswersAfterARollingDeploy(t *testing.T) {
-	eachDeploy(t, func(t *testing.T, p *programs, d deployed) {
-		cfg := outbox.Config{Group: d.group}
-		old := p.start(cfg, d.old...)
-		p.emit("Paid")
-		p.allPublished()
-		if d.group != "" { // published_at does not wait for a subscriber that skips the event
-			p.rows(1, "EXISTS (SELECT FROM events.outbox_bit('shop/mail', id))")
-		}
-		standby := p.start(cfg, d.new...)
-		p.emit("Paid")
-		p.allPublished()
-		meanwhile, err := admin.Show(t.Context(), p.db.Pool, 2)
-		p.must(err)
-		waits := func(o admin.Outcome) bool {
-			return o.Subscriber == groups.Stored(d.group, d.gains) && o.Answer == admin.AnswerOutstanding
-		}
-		if !slices.ContainsFunc(meanwhile.Outcomes, waits) {
-			t.Errorf("during the deploy, the outcomes are %+v", meanwhile.Outcomes)
-		}
-		p.stop(old)
-		p.emit("Paid")
-		p.gotInOrder(standby, d.gains, 2)
-		p.answers(groups.Stored(d.group, d.gains), "-DD")
-	})
+	t.Parallel()
+	for name, d := range map[string]struct {
+		group    string
+		old, new []string
+		gains    string // the subscriber that the new release subscribes to Paid
+	}{
+		"a type in a named group":         {"shop", []string{"mail=Placed"}, []string{"mail=Placed", "mail=Paid"}, "mail"},
+		"a wider type":                    {"shop", []string{"mail=Placed"}, []string{"mail=P*"}, "mail"},
+		"a subscriber in a named group":   {"shop", []string{"mail=Placed"}, []string{"mail=Placed", "ledger=Paid"}, "ledger"},
+		"a type of a lone subscriber":     {"", []string{"mail=Placed"}, []string{"mail=Placed", "mail=Paid"}, "mail"},
+		"a type beside all types":         {"", []string{"all", "mail=Placed"}, []string{"all", "mail=Placed", "mail=Paid"}, "mail"},
+		"a subscriber beside a lone one":  {"", []string{"all"}, []string{"all", "ledger=Paid"}, "ledger"},
+		"a subscriber beside several old": {"", []string{"all", "mail=Placed"}, []string{"all", "mail=Placed", "ledger=Paid"}, "ledger"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPrograms(t)
+			p.start(outbox.Config{Group: "relay"}, "relay")
+			cfg := outbox.Config{Group: d.group}
+			old := p.start(cfg, d.old...)
+			p.emit("Paid")
+			p.allPublished()
+			if d.group != "" { // published_at does not wait for a subscriber that skips the event
+				p.rows(1, "EXISTS (SELECT FROM events.outbox_bit('shop/mail', id))")
+			}
+			standby := p.start(cfg, d.new...)
+			p.emit("Paid")
+			p.allPublished()
+			meanwhile, err := admin.Show(t.Context(), p.db.Pool, 2)
+			p.must(err)
+			waits := func(o admin.Outcome) bool {
+				return o.Subscriber == groups.Stored(d.group, d.gains) && o.Answer == admin.AnswerOutstanding
+			}
+			if !slices.ContainsFunc(meanwhile.Outcomes, waits) {
+				t.Errorf("during the deploy, the outcomes are %+v", meanwhile.Outcomes)
+			}
+			p.stop(old)
+			p.emit("Paid")
+			p.gotInOrder(standby, d.gains, 2)
+			p.answers(groups.Stored(d.group, d.gains), "-DD")
+			p.rows(0, "EXISTS (SELECT FROM events.outbox_period WHERE awaited <> '{}')")
+		})
+	}
 }
 
 func TestAnswersForDeadLettersInRows(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -61,6 +63,60 @@ func (p *programs) exactly(subscriber string, n int) {
 	if have, _ := p.total(subscriber); have != n || p.again != 0 {
 		p.t.Errorf("%s got %d events, want %d; %d came again", subscriber, have, n, p.again)
 	}
+}
+
+// insertTyped publishes $2 events of type $1, in $3 aggregates.
+const insertTyped = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+	SELECT 'order', md5((i % $3::int)::text)::uuid, $1, '{"version": 1, "data": {}}' FROM generate_series(1, $2::int) i`
+
+func (p *programs) publishType(eventType string, n int) {
+	p.t.Helper()
+	p.db.Exec(p.t, insertTyped, eventType, n, 7)
+}
+
+// allPublished waits until every group has passed every event.
+func (p *programs) allPublished() {
+	p.t.Helper()
+	p.rows(0, "published_at IS NULL")
+}
+
+// problems returns the problems of a kind that `outbox status` shows.
+func (p *programs) problems(kind admin.ProblemKind) []admin.Problem {
+	p.t.Helper()
+	overview, err := admin.Look(p.t.Context(), p.db.Pool)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return slices.DeleteFunc(overview.Problems, func(problem admin.Problem) bool { return problem.Kind != kind })
+}
+
+// gotInOrder stops a worker once a subscriber has n events, and checks that it got each once.
+func (p *programs) gotInOrder(w *running, subscriber string, n int) {
+	p.t.Helper()
+	p.wait(p.t, subscriber, n)
+	p.rows(0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
+	p.stop(w)
+	p.exactly(subscriber, n)
+	if _, inOrder := p.total(subscriber); !inOrder {
+		p.t.Errorf("%s got events out of order", subscriber)
+	}
+}
+
+// startFailing runs a worker whose subscriber "mail" handles type Good, and fails type Bad.
+func (p *programs) startFailing(cfg outbox.Config, failure error) *running {
+	p.t.Helper()
+	cfg.DatabaseURL = p.db.URL
+	return startWorker(p.t, cfg, func(w *outbox.Worker) {
+		for _, eventType := range []string{"Bad", "Good"} {
+			w.Subscribe(eventType, "mail", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+				if e.Type == "Bad" {
+					return failure
+				}
+				p.take("mail", e)
+				return nil
+			}))
+		}
+	})
 }
 
 func TestGroupThatIsDown(t *testing.T) {

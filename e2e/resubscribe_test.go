@@ -131,6 +131,67 @@ func TestStandbyBeginsWithUnpublishedEvents(t *testing.T) {
 	standby.logged(`"subscriber":"shop/ledger","events":5,`)
 }
 
+func TestStrayProgramHoldsUpNothing(t *testing.T) {
+	p := newPrograms(t)
+	cfg := outbox.Config{Group: "shop"}
+	p.start(cfg, "mail")
+	p.start(cfg, "stray")
+	p.publish(10)
+	p.allPublished()
+	p.db.Exec(t, "DELETE FROM events.outbox")
+	p.rows(0, "true")
+}
+
+// TestReplicasClaimTogether has two replicas take over at once, while more events wait for their
+// type than one transaction claims.
+func TestReplicasClaimTogether(t *testing.T) {
+	p := newPrograms(t)
+	const events = 4000
+	old := p.start(outbox.Config{}, "mail=Placed")
+	p.db.Exec(t, insertTyped, "Paid", events, events)
+	p.allPublished()
+	// A slow claim lets the second replica arrive during the first page.
+	p.db.Exec(t, `CREATE FUNCTION public.slow() RETURNS trigger LANGUAGE plpgsql AS
+		$$ BEGIN PERFORM pg_sleep(0.4) WHERE EXISTS (SELECT FROM gone WHERE subscriber = ''); RETURN NULL; END $$`)
+	p.db.Exec(t, "CREATE TRIGGER slow AFTER DELETE ON events.outbox_owed REFERENCING OLD TABLE AS gone EXECUTE FUNCTION public.slow()")
+	first := p.start(outbox.Config{}, "mail=Placed", "mail=Paid")
+	second := p.start(outbox.Config{}, "mail=Placed", "mail=Paid")
+	p.stop(old)
+	p.db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+		SELECT aggregate_type, aggregate_id, event_type, payload FROM events.outbox ORDER BY id DESC LIMIT 100`)
+	p.wait(t, "mail", events+100)
+	p.stop(first)
+	p.gotInOrder(second, "mail", events+100)
+}
+
+func TestNewSubscriberInheritsNoDeadLetter(t *testing.T) {
+	t.Parallel()
+	for name, program := range map[string]struct {
+		group string
+		new   []string
+	}{
+		"in the same program": {new: []string{"mail=Bad", "mail=Good", "ledger"}},
+		"in a named group":    {group: "books", new: []string{"ledger"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPrograms(t)
+			lone := p.startFailing(outbox.Config{}, outbox.Undeliverable(errors.New("broken")))
+			p.publishType("Bad", 1)
+			p.publishType("Good", 1)
+			p.rows(2, "next_retry_at = 'infinity' OR published_at IS NOT NULL")
+			p.stop(lone)
+			w := p.start(outbox.Config{Group: program.group}, program.new...)
+			// This event has the same aggregate, so a redelivered dead letter would arrive before
+			// it.
+			p.publishType("Other", 1)
+			p.rows(1, "event_type = 'Other' AND EXISTS (SELECT FROM events.outbox_mark m WHERE m.subscriber LIKE '%ledger' AND get_bit(m.bits, id::int) = 1)")
+			p.stop(w)
+			p.exactly("ledger", 1)
+			p.deadLetters(1)
+		})
+	}
+}
+
 func TestNewSubscriberAndOldEvents(t *testing.T) {
 	p := newPrograms(t)
 	p.stop(p.start(outbox.Config{Group: "relay"}, "relay"))
