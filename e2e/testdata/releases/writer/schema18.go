@@ -21,6 +21,7 @@ func startGroup(group, subscriber string, since time.Time) (stop func()) {
 	working, cancel := context.WithCancel(ctx)
 	ended := make(chan error)
 	go func() { ended <- worker.Run(working) }()
+	<-worker.Ready()
 	time.Sleep(2 * time.Second)
 	return func() {
 		cancel()

@@ -20,12 +20,15 @@ func listSubscriptions() {
 		('shrunk/ledger', 'Shipped'), ('shrunk/tracking', 'Shipped')`)
 }
 
+// optionsOf has the options of subscribers by name. The files of later schemas add to it.
+var optionsOf = map[string][]outbox.SubscribeOption{}
+
 // deploy runs a replica of a group, with the types of each subscriber.
 func deploy(group string, types map[string][]string) (stop func()) {
 	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: group})
 	must(err)
 	for subscriber, list := range types {
-		var options []outbox.SubscribeOption
+		options := optionsOf[subscriber]
 		if subscriber == "ledger" {
 			options = ledgerOptions
 		}
