@@ -251,8 +251,12 @@ func TestOutages(t *testing.T) {
 		}
 		b.run()
 		b.waitCalls(20)
-		b.exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()`)
-		b.wait("the failure to be noted", func() bool { return strings.Contains(b.log.String(), "settle_failing") })
+		b.wait("the failure to be noted", func() bool {
+			// The write may reach the lock only after the last handler has returned.
+			b.exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+				WHERE wait_event_type = 'Lock' AND datname = current_database()`)
+			return strings.Contains(b.log.String(), "settle_failing")
+		})
 		commit(t, lock)
 		b.waitRows(20, "published_at IS NOT NULL")
 		b.checkOrder(20)
