@@ -163,7 +163,7 @@ func TestSQL(t *testing.T) {
 	})
 }
 
-// TestSQLStep prints the step from each version to the newest, and runs it as an operator does.
+// TestSQLStep prints steps between versions, and runs them as an operator does.
 func TestSQLStep(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
@@ -184,7 +184,8 @@ func TestSQLStep(t *testing.T) {
 	whole := pgtest.EmptyDatabase(t)
 	run(t, whole, script(t, 0, migrations.Latest))
 	want := catalog(t, whole)
-	for from := 1; from < migrations.Latest; from++ {
+	// A script concatenates migrations, so the longest one of each form contains all the others.
+	for _, from := range []int{1, migrations.Latest - 1} {
 		t.Run(fmt.Sprintf("from version %d", from), func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.EmptyDatabase(t)
