@@ -40,7 +40,14 @@ func TestLanguages(t *testing.T) {
 		t.Run("in "+language, func(t *testing.T) {
 			t.Parallel()
 			documented.Require(t, language)
-			payOrder(t, language, program, "BIGINT", "42")
+			db, run := payOrder(t, language, program, "BIGINT", "42")
+			db.Exec(t, refuseCommit)
+			err := run()
+			if err == nil || !strings.Contains(err.Error(), "refused") {
+				t.Errorf("after a refused COMMIT: %v", err)
+			}
+			wantEvent(t, db, "42", "OrderPaid", paidEnvelope)
+
 			quote := `"`
 			if language == "sql" {
 				quote = "'"
@@ -60,14 +67,16 @@ func TestLanguages(t *testing.T) {
 	})
 }
 
-// payOrder runs a program twice. The second time its COMMIT fails.
-func payOrder(t *testing.T, language, program, idType, id string) {
+const paidEnvelope = `{"data": {"amount": 4200}, "version": 1, "metadata": {"publisher": "shop"}}`
+
+// payOrder runs a program on a new database. It returns a function that runs the program again.
+func payOrder(t *testing.T, language, program, idType, id string) (db *pgtest.DB, run func() error) {
 	t.Helper()
-	db := pgtest.Database(t)
+	db = pgtest.Database(t)
 	if _, err := db.Pool.Exec(t.Context(), fmt.Sprintf("CREATE TABLE orders (id %s, paid BOOLEAN); INSERT INTO orders VALUES ('%s')", idType, id)); err != nil {
 		t.Fatal(err)
 	}
-	run := runner(t, db, language, program)
+	run = runner(t, db, language, program)
 	if err := run(); err != nil {
 		t.Fatal(err)
 	}
@@ -75,16 +84,8 @@ func payOrder(t *testing.T, language, program, idType, id string) {
 	if err := db.Pool.QueryRow(t.Context(), "SELECT paid FROM orders").Scan(&paid); err != nil || !paid {
 		t.Errorf("the order is not paid: %v", err)
 	}
-	const envelope = `{"data": {"amount": 4200}, "version": 1, "metadata": {"publisher": "shop"}}`
-	wantEvent(t, db, id, "OrderPaid", envelope)
-
-	if _, err := db.Pool.Exec(t.Context(), refuseCommit); err != nil {
-		t.Fatal(err)
-	}
-	if err := run(); err == nil || !strings.Contains(err.Error(), "refused") {
-		t.Errorf("after a refused COMMIT: %v", err)
-	}
-	wantEvent(t, db, id, "OrderPaid", envelope)
+	wantEvent(t, db, id, "OrderPaid", paidEnvelope)
+	return db, run
 }
 
 // runner returns a function that runs a program on a database, as the service "shop".
