@@ -185,7 +185,8 @@ func TestSQLStep(t *testing.T) {
 	run(t, whole, script(t, 0, migrations.Latest))
 	want := catalog(t, whole)
 	// A script concatenates migrations, so the longest one of each form contains all the others.
-	for _, from := range []int{1, migrations.Latest - 1} {
+	// The versions in between are those of past releases.
+	for _, from := range []int{1, 10, 15, 18, migrations.Latest - 1} {
 		t.Run(fmt.Sprintf("from version %d", from), func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.EmptyDatabase(t)
