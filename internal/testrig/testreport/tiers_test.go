@@ -2,6 +2,7 @@ package main
 
 import (
 	"go/build"
+	"go/version"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -14,19 +15,25 @@ import (
 
 const root = "../../.."
 
-// selectionsOf returns what the calls of testreport in a script select. The script must do all its
-// work through make, which is told to print its commands instead of running them.
-func selectionsOf(t *testing.T, script string) []selection {
+// dryRun returns the commands of a script. The script must do all its work through make, which is
+// told to print its commands instead of running them.
+func dryRun(t *testing.T, script string) string {
 	t.Helper()
-	dryRun := exec.CommandContext(t.Context(), script)
-	dryRun.Dir = root
-	dryRun.Env = append(dryRun.Environ(), "MAKEFLAGS=n")
-	commands, err := dryRun.CombinedOutput()
+	cmd := exec.CommandContext(t.Context(), script)
+	cmd.Dir = root
+	cmd.Env = append(cmd.Environ(), "MAKEFLAGS=n")
+	commands, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", script, err, commands)
 	}
+	return string(commands)
+}
+
+// selectionsOf returns what the calls of testreport among the commands select.
+func selectionsOf(t *testing.T, commands string) []selection {
+	t.Helper()
 	var selections []selection
-	for line := range strings.Lines(string(commands)) {
+	for line := range strings.Lines(commands) {
 		_, args, found := strings.Cut(line, "bin/testreport -")
 		if !found {
 			continue
@@ -52,10 +59,16 @@ func TestEveryTestRuns(t *testing.T) {
 	if err != nil || len(tests) == 0 {
 		t.Fatalf("%d tests: %v", len(tests), err)
 	}
-	gate := selectionsOf(t, ".ci/run")
-	full := selectionsOf(t, ".ci/full")
+	gate := selectionsOf(t, dryRun(t, ".ci/run"))
+	commands := dryRun(t, ".ci/full")
+	full := selectionsOf(t, commands)
+
+	// The part "versions" also compiles the tests that need the newest Go.
 	linux := build.Default
 	linux.GOOS = "linux"
+	_, toolchain, _ := strings.Cut(commands, "GOTOOLCHAIN=")
+	toolchain, _, _ = strings.Cut(toolchain, " ")
+	linux.BuildTags = []string{version.Lang(toolchain)}
 
 	for _, found := range tests {
 		compiled, err := linux.MatchFile(filepath.Join(root, path.Dir(found.file)), path.Base(found.file))
