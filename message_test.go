@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 
@@ -69,9 +70,8 @@ func TestMessagePayload(t *testing.T) {
 			},
 			want: `{"version":1,"data":[9223372036854775807,18446744073709551615,3.1415926535897932384626433832795,{"Raw":1e400}]}`,
 		},
-		"no escaping for browsers":     {change: func(m *Message) { m.Data = "https://example.org/?a=1&b=<2>" }, want: `{"version":1,"data":"https://example.org/?a=1&b=<2>"}`},
-		"invalid UTF-8 in a Go string": {change: func(m *Message) { m.Data = "a\xff" }, want: `{"version":1,"data":"a\ufffd"}`},
-		"a version":                    {change: func(m *Message) { m.Version = 7 }, want: `{"version":7,"data":{"total":1}}`},
+		"no escaping for browsers": {change: func(m *Message) { m.Data = "https://example.org/?a=1&b=<2>" }, want: `{"version":1,"data":"https://example.org/?a=1&b=<2>"}`},
+		"a version":                {change: func(m *Message) { m.Version = 7 }, want: `{"version":7,"data":{"total":1}}`},
 		"metadata of the message": {change: func(m *Message) {
 			m.CorrelationID = "w"
 			m.CausationID = "c"
@@ -103,6 +103,35 @@ func TestMessagePayload(t *testing.T) {
 	}
 }
 
+// The replacement character is compared by value, because only Go 1.26 escapes it.
+func TestMessageReplacesInvalidUTF8(t *testing.T) {
+	t.Parallel()
+	m := message()
+	m.Data = "a\xff"
+	r, problems := m.toRow(t.Context(), -1)
+	if problems != nil {
+		t.Fatal(problems)
+	}
+	payload := r.payload()
+	var got struct{ Data string }
+	err := json.Unmarshal([]byte(payload), &got)
+	// Decoding would replace the byte too, so the text itself must be valid.
+	if err != nil || got.Data != "a\ufffd" || !utf8.ValidString(payload) {
+		t.Fatalf("got %q, %v", payload, err)
+	}
+}
+
+// marshalError returns the reason why encoding/json rejects value. Its wording depends on the
+// release of Go.
+func marshalError(t *testing.T, value any) string {
+	t.Helper()
+	_, err := json.Marshal(value)
+	if err == nil {
+		t.Fatalf("encoding/json accepts %T", value)
+	}
+	return err.Error()
+}
+
 func TestMessageRejections(t *testing.T) {
 	t.Parallel()
 	cycle := &node{}
@@ -118,6 +147,7 @@ func TestMessageRejections(t *testing.T) {
 	data := func(value any, text string) rejection {
 		return rejection{func(m *Message) { m.Data = value }, "data", text}
 	}
+	unencodable := func(value any) rejection { return data(value, marshalError(t, value)) }
 	tests := map[string]rejection{
 		"no aggregate type":              {func(m *Message) { m.AggregateType = "" }, "aggregate_type", "is empty"},
 		"NUL in the aggregate type":      {func(m *Message) { m.AggregateType = "a\x00" }, "aggregate_type", "NUL"},
@@ -134,24 +164,24 @@ func TestMessageRejections(t *testing.T) {
 		"traceparent not UTF-8":          {func(m *Message) { m.TraceParent = "\xff" }, "traceparent", "UTF-8"},
 		"before the year 1":              {func(m *Message) { m.OccurredAt = time.Date(0, 12, 31, 0, 0, 0, 0, time.UTC) }, "occurred_at", "year 0"},
 		"after the year 9999":            {func(m *Message) { m.OccurredAt = time.Date(9999, 12, 31, 23, 0, 0, 0, time.FixedZone("", -7200)) }, "occurred_at", "year 10000"},
-		"a func":                         data(func() {}, "unsupported type: func()"),
-		"a chan in a field":              data(map[string]any{"a": make(chan int)}, "unsupported type: chan int"),
-		"a complex number":               data(1i, "unsupported type: complex128"),
-		"NaN":                            data(math.NaN(), "unsupported value: NaN"),
-		"infinity":                       data([]float64{math.Inf(-1)}, "unsupported value: -Inf"),
+		"a func":                         unencodable(func() {}),
+		"a chan in a field":              unencodable(map[string]any{"a": make(chan int)}),
+		"a complex number":               unencodable(1i),
+		"NaN":                            unencodable(math.NaN()),
+		"infinity":                       unencodable([]float64{math.Inf(-1)}),
 		"a cycle of pointers":            data(cycle, "cycle"),
 		"a cycle of lists":               data(list, "cycle"),
 		"a cycle of maps":                data(dictionary, "cycle"),
 		"a marshaller that panics":       data(panics{}, "marshalling it panicked: boom"),
 		"one of them in a field":         data(map[string]any{"a": []panics{{}}}, "marshalling it panicked: boom"),
-		"a marshaller of broken JSON":    data(notJSON{}, "unexpected end of JSON input"),
-		"a broken json.Number":           data(badNumber{"1x"}, "invalid number"),
+		"a marshaller of broken JSON":    unencodable(notJSON{}),
+		"a broken json.Number":           unencodable(badNumber{"1x"}),
 		"a number beyond jsonb":          data(badNumber{"1e131072"}, "number at byte 5 has more than"),
 		"broken raw JSON":                data(json.RawMessage(`{"a":}`), "is not JSON: invalid character '}'"),
 		"empty raw JSON":                 data(json.RawMessage{}, "is not JSON: unexpected end"),
 		"two raw values":                 data(json.RawMessage(`1 2`), "is not JSON"),
 		"raw JSON with a BOM":            data(json.RawMessage("\ufeff{}"), "is not JSON"),
-		"broken raw JSON in a field":     data(withRaw{json.RawMessage(`{`)}, "unexpected end"),
+		"broken raw JSON in a field":     unencodable(withRaw{json.RawMessage(`{`)}),
 		"raw JSON in a field, not UTF-8": data(withRaw{json.RawMessage("\"\xff\"")}, "not valid UTF-8"),
 		"NUL in a string":                data("a\x00b", "contains NUL"),
 		"NUL in a name":                  data(map[string]int{"\x00": 1}, "contains NUL"),
@@ -187,7 +217,7 @@ func TestInvalidMessageError(t *testing.T) {
 		t.Parallel()
 		_, err := publish(t.Context(), neverQueried(t), defaultPublisher, Message{Data: func() {}, Version: -1})
 		want := "invalid message: aggregate_type: is empty; aggregate_id: is the nil UUID; event_type: is empty; " +
-			"data: json: unsupported type: func(); version: -1 is less than 1"
+			"data: " + marshalError(t, func() {}) + "; version: -1 is less than 1"
 		if err.Error() != want {
 			t.Fatalf("got  %s\nwant %s", err, want)
 		}
