@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"html/template"
 	"strings"
+
+	"github.com/outbox/outbox/internal/lib/input"
 )
 
 const (
@@ -20,13 +22,7 @@ const (
 // formatJSON renders a payload as indented, highlighted HTML. The text content of the HTML is the
 // JSON itself, so it can be copied: numbers keep every digit, and collapsed parts stay in the page.
 func formatJSON(raw json.RawMessage) template.HTML {
-	var value jsonNode
-	if len(raw) <= maxTreeBytes {
-		d := json.NewDecoder(bytes.NewReader(raw))
-		d.UseNumber()
-		value = parseNode(d)
-	}
-	if len(raw) > maxTreeBytes || value.height > maxTreeDepth {
+	if len(raw) > maxTreeBytes || input.CheckDepth(raw, maxTreeDepth) != nil {
 		text := raw[:min(len(raw), maxShownBytes)]
 		more := ""
 		if len(raw) > len(text) {
@@ -34,6 +30,9 @@ func formatJSON(raw json.RawMessage) template.HTML {
 		}
 		return template.HTML(template.HTMLEscapeString(strings.ToValidUTF8(string(text), "") + more))
 	}
+	d := json.NewDecoder(bytes.NewReader(raw))
+	d.UseNumber()
+	value := parseNode(d)
 	var b strings.Builder
 	value.write(&b, "", "", "")
 	return template.HTML(b.String())
@@ -45,11 +44,11 @@ type jsonNode struct {
 	class       string // the CSS class of a scalar
 	text, key   string // a scalar's text and an object member's name, as HTML-escaped JSON
 	children    []jsonNode
-	height      int // the number of nesting levels below this node
 }
 
 // parseNode reads the next value from d. It ignores errors, because a jsonb column always holds
-// valid JSON.
+// valid JSON. The caller must limit the depth: beyond [input.MaxDepth], the decoder of Go 1.27
+// fails without advancing, and the loop would never end.
 func parseNode(d *json.Decoder) jsonNode {
 	token, _ := d.Token()
 	delim, ok := token.(json.Delim)
@@ -74,7 +73,6 @@ func parseNode(d *json.Decoder) jsonNode {
 		child := parseNode(d)
 		child.key = key
 		n.children = append(n.children, child)
-		n.height = max(n.height, child.height+1)
 	}
 	_, _ = d.Token() // the closing bracket
 	return n

@@ -51,11 +51,14 @@ func TestPretty(t *testing.T) {
 	})
 }
 
-// TestPrettyDeep formats a deeply nested payload, where each level indents everything inside it.
+// TestPrettyDeep formats deeply nested payloads, where each level indents everything inside it.
+// jsonb holds more than the 10,000 levels that encoding/json reads.
 func TestPrettyDeep(t *testing.T) {
 	t.Parallel()
-	raw := strings.Repeat("[", 9000) + strings.Repeat("]", 9000)
-	if got := textOf([]byte(raw)); got != raw {
-		t.Errorf("%d bytes are shown as %d", len(raw), len(got))
+	for _, depth := range []int{maxTreeDepth + 1, 9000, 12_000} {
+		raw := strings.Repeat("[", depth) + "1" + strings.Repeat("]", depth)
+		if got := textOf([]byte(raw)); got != raw {
+			t.Errorf("%d bytes are shown as %d", len(raw), len(got))
+		}
 	}
 }
