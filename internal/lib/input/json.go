@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"unicode/utf8"
 )
 
 // MaxDepth is the maximum nesting depth that encoding/json accepts.
@@ -20,6 +21,9 @@ func CheckJSON(text []byte) error {
 		return err
 	}
 	at := max(0, int(syntax.Offset)-1)
+	for at > 0 && !utf8.RuneStart(text[at]) { // Go 1.27 reports the last byte of a character.
+		at--
+	}
 	if err := CheckDepth(text[:min(at+2, len(text))], MaxDepth); err != nil {
 		return err
 	}
