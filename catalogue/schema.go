@@ -115,7 +115,8 @@ func (s *schema) canBeNull() bool { return slices.Contains(s.Type, null) }
 func marshalerSchema(t reflect.Type) (s *schema) {
 	pointer := reflect.PointerTo(t)
 	marshalsAsText := pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-	if pointer.Implements(reflect.TypeFor[json.Marshaler]()) || t == reflect.TypeFor[json.Number]() {
+	_, streams := pointer.MethodByName("MarshalJSONTo") // Go 1.26 lacks the interface.
+	if streams || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || t == reflect.TypeFor[json.Number]() {
 		marshalsAsText = false
 	} else if !marshalsAsText {
 		return nil
@@ -174,12 +175,15 @@ func (s *schema) addFields(t reflect.Type, ancestors []reflect.Type) {
 			if pointer {
 				inner = inner.Elem()
 			}
-			embedded := field.Anonymous && inner.Kind() == reflect.Struct
+			inlined := field.IsExported() && tag == ",embed" // new in Go 1.27
+			embedded := (field.Anonymous || inlined) && inner.Kind() == reflect.Struct
 			switch {
 			case tag == "-":
 				continue
 			case embedded && name == "":
 				parts = append(parts, part{inner, parts[0].optional || pointer})
+				continue
+			case inlined: // a map of the members that no other field takes
 				continue
 			case !embedded && !field.IsExported():
 				continue

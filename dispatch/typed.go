@@ -96,7 +96,8 @@ func dereference(t reflect.Type) (target reflect.Type, hasUnmarshaler bool) {
 
 func decodesItself(t reflect.Type) bool {
 	pointer := reflect.PointerTo(t)
-	return pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
+	_, streams := pointer.MethodByName("UnmarshalJSONFrom") // Go 1.26 lacks the interface.
+	return streams || pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
 		pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
@@ -136,8 +137,8 @@ func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) 
 			inner = inner.Elem()
 		}
 		// An embedded struct counts even if its type is unexported, because its fields may be
-		// exported.
-		embedded := field.Anonymous && inner.Kind() == reflect.Struct
+		// exported. The option embed is new in Go 1.27.
+		embedded := (field.Anonymous || field.IsExported() && tag == ",embed") && inner.Kind() == reflect.Struct
 		if embedded && name == "" {
 			f.add(inner, optional || pointer, seen)
 			continue
