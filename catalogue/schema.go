@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/outbox/outbox/internal/lib/jsonengine"
 )
 
 // schema is the subset of JSON Schema that describes how encoding/json marshals a Go type.
@@ -116,7 +118,7 @@ func marshalerSchema(t reflect.Type) (s *schema) {
 	pointer := reflect.PointerTo(t)
 	marshalsAsText := pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 	_, streams := pointer.MethodByName("MarshalJSONTo") // Go 1.26 lacks the interface.
-	if streams || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || t == reflect.TypeFor[json.Number]() {
+	if streams && jsonengine.V2 || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || t == reflect.TypeFor[json.Number]() {
 		marshalsAsText = false
 	} else if !marshalsAsText {
 		return nil
@@ -175,7 +177,7 @@ func (s *schema) addFields(t reflect.Type, ancestors []reflect.Type) {
 			if pointer {
 				inner = inner.Elem()
 			}
-			inlined := field.IsExported() && tag == ",embed" // new in Go 1.27
+			inlined := jsonengine.V2 && field.IsExported() && tag == ",embed"
 			embedded := (field.Anonymous || inlined) && inner.Kind() == reflect.Struct
 			switch {
 			case tag == "-":

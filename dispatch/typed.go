@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/jsonengine"
 )
 
 // ErrDecode is wrapped by the error that a [Typed] handler returns if it cannot decode an event.
@@ -43,6 +44,7 @@ func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Ha
 	return HandlerFunc(func(ctx context.Context, e *event.Event) error {
 		var data T
 		err := json.Unmarshal(e.Data, &data)
+		hideMapKeys(err, reflect.TypeFor[T]())
 		if err == nil {
 			err = fields.check(reflect.ValueOf(&data), e)
 		} else if encodedTwice(e.Data) {
@@ -97,7 +99,7 @@ func dereference(t reflect.Type) (target reflect.Type, hasUnmarshaler bool) {
 func decodesItself(t reflect.Type) bool {
 	pointer := reflect.PointerTo(t)
 	_, streams := pointer.MethodByName("UnmarshalJSONFrom") // Go 1.26 lacks the interface.
-	return streams || pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
+	return streams && jsonengine.V2 || pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
 		pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
@@ -137,8 +139,9 @@ func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) 
 			inner = inner.Elem()
 		}
 		// An embedded struct counts even if its type is unexported, because its fields may be
-		// exported. The option embed is new in Go 1.27.
-		embedded := (field.Anonymous || field.IsExported() && tag == ",embed") && inner.Kind() == reflect.Struct
+		// exported.
+		inlined := jsonengine.V2 && field.IsExported() && tag == ",embed"
+		embedded := (field.Anonymous || inlined) && inner.Kind() == reflect.Struct
 		if embedded && name == "" {
 			f.add(inner, optional || pointer, seen)
 			continue

@@ -1,4 +1,4 @@
-//go:build go1.27 && goexperiment.jsonv2
+//go:build go1.27
 
 package dispatch_test
 
@@ -21,7 +21,4 @@ func TestTypedTakesTypesOfGo127(t *testing.T) {
 	t.Parallel()
 	checkRoundTrip[cents](t)
 	checkRoundTrip[*cents](t)
-	checkRoundTrip[struct {
-		Base amounts `json:",embed"`
-	}](t)
 }

@@ -235,6 +235,31 @@ func checkRoundTrip[T any](t *testing.T) {
 	}
 }
 
+// Map keys are payload, and the error is logged and stored.
+func TestTypedErrorNamesFieldsButNoMapKeys(t *testing.T) {
+	t.Parallel()
+	type line struct {
+		Cents int `json:"price"`
+	}
+	type data struct {
+		ByMail map[string]line
+		ByID   map[int][]*line
+		Nested []map[string]map[string]line
+	}
+	for _, text := range []string{
+		`{"ByMail": {"jane@example.org": {"price": true}}}`,
+		`{"bymail": {"a/jane~": {"PRICE": true}}}`,
+		`{"ByID": {"4711": [{"price": true}]}}`,
+		`{"Nested": [{"jane": {"4711": {"price": true}}}]}`,
+	} {
+		_, err := accepts[data](t, text, 1)
+		said := strings.ToLower(fmt.Sprint(err))
+		if !strings.Contains(said, ".price") || strings.Contains(said, "jane") || strings.Contains(said, "4711") {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
 func TestTypedTakesWhatItsTypeIsWrittenAs(t *testing.T) {
 	t.Parallel()
 	checkRoundTrip[amounts](t)
@@ -248,6 +273,9 @@ func TestTypedTakesWhatItsTypeIsWrittenAs(t *testing.T) {
 	checkRoundTrip[struct{ amounts }](t)
 	checkRoundTrip[struct{ *inners }](t)
 	checkRoundTrip[struct{ A, B *int }](t)
+	checkRoundTrip[struct {
+		Base amounts `json:",embed"` // inlined only from Go 1.27 on
+	}](t)
 	checkRoundTrip[struct {
 		*allOptional
 		N int `json:"n,string"`
