@@ -143,6 +143,13 @@ func TestPublishLines(t *testing.T) {
 			})
 		}
 	})
+	t.Run("the line to resume from counts blank lines", func(t *testing.T) {
+		t.Parallel()
+		o := publish(t, pgtest.Database(t), "\n"+eventLines(250)+" \r\n\n"+eventLines(260)+"{\n")
+		if !strings.HasSuffix(o.stderr, "; published 500 events before that: resume from line 504\n") {
+			t.Errorf("stderr: %s", o.stderr)
+		}
+	})
 	t.Run("nothing is published of a bad first batch", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)

@@ -250,10 +250,14 @@ func TestRedisEviction(t *testing.T) {
 }
 
 // Each run of `outbox run --once` has a new sink. It must not add an entry that it cannot confirm.
-func TestRedisAddsNothingWithoutReplicas(t *testing.T) {
+func TestRedisAddsNothingWithTooFewReplicas(t *testing.T) {
 	t.Parallel()
-	b := startRedis(t)
+	b := startRedisWith(t, "--repl-diskless-sync-delay", "0")
 	wantError(t, openUnchecked(t, b.Address+"?replicas=1").Handle(t.Context(), newEvent("order")), "0 of 1 replicas")
+
+	startRedisWith(t, "--replicaof", "127.0.0.1", b.port())
+	awaitAnswer(t, b, "state=online", "info", "replication")
+	wantError(t, openUnchecked(t, b.Address+"?replicas=2").Handle(t.Context(), newEvent("order")), "1 of 2 replicas")
 	if entries := b.Read(t); len(entries) > 0 {
 		t.Errorf("the stream has %v", entries)
 	}

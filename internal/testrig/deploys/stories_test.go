@@ -83,6 +83,10 @@ var stories = map[string]string{
 		stop old; publish Refund x; inspect; resume; inspect; pause books;
 		start ledger=Refund; stop old; publish Refund x; inspect; repair; resume; inspect`,
 
+	"a second canary adds another type": `start ledger=OrderA; start ledger=OrderA,Refund; stop new;
+		start ledger=OrderA,OrderB; publish Refund x; publish OrderB y; settle; stop new;
+		start ledger=OrderA,OrderB,Refund; stop old; inspect`,
+
 	"the old release wins back": `start mail=OrderA,Refund; publish Refund x; pass; start mail=OrderA;
 		stall Other y before; publish Refund x; publish Refund x; pass; stop new; wake; pass`,
 
