@@ -26,7 +26,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-var failovers = flag.Int("failovers", 1, "how many failovers TestFailover makes")
+var failovers = flag.Int("failovers", len(failoverKinds), "how many failovers TestFailover makes")
 
 // reissue is a scenario in which the database loses events while a worker is handling them. New
 // events then reuse the same ids, times, aggregates and types.
@@ -149,14 +149,23 @@ func TestFailover(t *testing.T) {
 	tier.In(t, tier.Gate, tier.Failover)
 	t.Parallel()
 	for n := range *failovers {
-		t.Run(strconv.Itoa(n+1), func(t *testing.T) { testFailover(t, n%2 == 1) })
+		t.Run(strconv.Itoa(n+1), failoverKinds[n%len(failoverKinds)].test)
 	}
 }
 
-// testFailover promotes a standby that has not received the last transactions. The handlers of lost
-// events return before their worker becomes the owner on the new primary or, if late is set,
-// afterwards.
-func testFailover(t *testing.T, late bool) {
+// failover promotes a standby that has not received the last transactions.
+type failover struct {
+	// registered is set if the standby has received the workers' registrations. Without them, a
+	// worker forgets its events in flight before it compares them with the database.
+	registered bool
+	// late is set if the handlers of lost events return after their worker has become the owner on
+	// the new primary.
+	late bool
+}
+
+var failoverKinds = []failover{{}, {registered: true, late: true}, {registered: true}}
+
+func (f failover) test(t *testing.T) {
 	primary := pgtest.Cluster(t)
 	cases := reissues()
 	if err := migrations.Apply(t.Context(), primary.URL("template1")); err != nil {
@@ -166,13 +175,26 @@ func testFailover(t *testing.T, late bool) {
 		mustExec(t, poolAt(t, primary.URL("postgres")), "CREATE DATABASE "+name)
 	}
 	standby := pgtest.Standby(t, primary)
-	if err := standby.Halt(t.Context(), temppg.Fast); err != nil {
-		t.Fatal(err)
+	haltStandby := func() {
+		if err := standby.Halt(t.Context(), temppg.Fast); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !f.registered {
+		haltStandby()
 	}
 	// Route will point to the standby once the standby has new events.
 	route := filepath.Join(filepath.Dir(standby.DataDir()), "route")
 	for name, r := range cases {
 		r.start(t, fmt.Sprintf("host=%s,%s user=postgres dbname=%s target_session_attrs=read-write", filepath.Dir(primary.DataDir()), route, name))
+	}
+	if f.registered {
+		for name, r := range cases {
+			waitForRegistration(t, poolAt(t, standby.URL(name)), len(r.subscribers))
+		}
+		haltStandby()
+	}
+	for name, r := range cases {
 		r.hold(t, poolAt(t, primary.URL(name)))
 	}
 	if err := errors.Join(primary.Halt(t.Context(), temppg.Immediate), standby.Resume(t.Context())); err != nil {
@@ -187,7 +209,7 @@ func testFailover(t *testing.T, late bool) {
 		t.Fatal(err)
 	}
 	for _, r := range cases {
-		if late {
+		if f.late {
 			r.worker.waitForLog("events_replaced")
 		}
 		close(r.release)
@@ -195,6 +217,20 @@ func testFailover(t *testing.T, late bool) {
 	for name, r := range cases {
 		r.check(t, name, poolAt(t, standby.URL(name)), true)
 	}
+}
+
+// waitForRegistration closes the pool afterwards, because its server is about to stop.
+func waitForRegistration(t *testing.T, pool *pgxpool.Pool, subscribers int) {
+	t.Helper()
+	defer pool.Close()
+	pgtest.Eventually(t, func() error {
+		var n int
+		err := pool.QueryRow(t.Context(), "SELECT count(registration) FROM events.outbox_subscriber").Scan(&n)
+		if n != subscribers {
+			return fmt.Errorf("%d subscribers are registered: %v", n, err)
+		}
+		return nil
+	})
 }
 
 // Ids can also be reused on the same server, while the worker keeps its session.
