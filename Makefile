@@ -9,8 +9,9 @@ SEEDS     ?= new
 AT_ONCE   ?= 3
 HISTORIES ?= 500
 STRESS    ?= 5m
-PACKAGES  ?= ./...
-TIER      ?= gate
+# Only the command line changes these, so that the environment cannot narrow a run of CI.
+PACKAGES = ./...
+TIER     = gate
 
 # The tools are a module of their own. Without cgo, sqlc builds in a quarter of the time.
 TOOL = GOWORK=off CGO_ENABLED=0 go tool -modfile=tools/go.mod
@@ -113,7 +114,7 @@ bin/testreport:
 
 # More runs at once saturate two cores. Their publishers keep their pace, so the whole takes longer.
 chaos: bin/testreport ## disturb workers and their database, and check the guarantees; about 15 minutes (SEEDS=1-20 AT_ONCE=3)
-	$(REPORT) -tier chaos $(GO_TEST) -count=1 -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
+	$(REPORT) -tier chaos -in ./internal/testrig/chaos $(GO_TEST) -count=1 -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
 
 stress: bin/testreport ## look for lost wake-ups, and for repetitions in 20 rolling restarts (STRESS=5m)
 	$(REPORT) -tier stress -in ./poller $(GO_TEST) -timeout 0 -args -stress $(STRESS)
@@ -122,7 +123,7 @@ stress: bin/testreport ## look for lost wake-ups, and for repetitions in 20 roll
 # Without SEED, the test draws the first seed, and prints it if it fails.
 test/deploys: FOR = 0
 test/deploys: bin/testreport ## play random histories of deploys against a model (HISTORIES=500 SEED=7 FOR=1m)
-	$(REPORT) -tier histories $(GO_TEST) -timeout 0 -args -seed $(or $(SEED),0) -histories $(HISTORIES) -for $(FOR)
+	$(REPORT) -tier histories -in ./internal/testrig/deploys $(GO_TEST) -timeout 0 -args -seed $(or $(SEED),0) -histories $(HISTORIES) -for $(FOR)
 
 ## Benchmarks
 

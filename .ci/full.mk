@@ -1,4 +1,5 @@
-# The parts of .ci/full. CONTRIBUTING.md says which change calls for which part.
+# The parts of .ci/full. CONTRIBUTING.md says which change calls for which part. A part that passes
+# flags to its tests names the package that defines them.
 
 # The environment can raise these sizes, as the nightly workflow does.
 FAULT     ?= 2s
@@ -43,7 +44,7 @@ full/versions:
 	GOTOOLCHAIN=$(NEWEST_GO) OUTBOX_PG_VERSION=$(NEWEST_PG) $(MAKE) --keep-going demo test/all lint test/compat FOR=2s
 
 full/outages:
-	$(REPORT) -tier outages $(GO_TEST) -args -faults $(FAULT)
+	$(REPORT) -tier outages -in ./sink/brokertest $(GO_TEST) -args -faults $(FAULT)
 
 full/kafka:
 	failed=0; for version in $(KAFKA); do \
@@ -59,7 +60,7 @@ full/brokers:
 	done; exit $$failed
 
 full/gateways:
-	$(REPORT) -tier gateways $(GO_TEST) -parallel 3 -args -gateways.measure
+	$(REPORT) -tier gateways -in ./e2e $(GO_TEST) -parallel 3 -args -gateways.measure
 
 full/failover:
 	$(REPORT) -tier failover -in ./e2e $(GO_TEST) -args -failovers 10

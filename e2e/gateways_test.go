@@ -161,8 +161,8 @@ func TestNginxRateLimit(t *testing.T) {
 			perEvent := 1 + float64(strings.Count(string(statuses), "429"))/float64(s.events)
 			t.Logf("%d events in %.1f s, %.2f requests per event", s.events, took.Seconds(), perEvent)
 			// With all 64 slots busy, about 150 requests are refused before the limit begins. If
-			// package flow takes those refusals for one tenant's, it lifts the limit, and as many are
-			// refused again. With 600 aggregates, that breaks this bound in about one run of four.
+			// package flow takes those refusals for one tenant's, it lifts the limit, and more are
+			// refused. With 600 aggregates, that breaks this bound in about one run of five.
 			if *measureGateways && (took > 20*time.Second || perEvent > 1.5) {
 				t.Error("want at most 20 s, and 1.5 requests per event")
 			}

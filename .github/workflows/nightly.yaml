@@ -19,7 +19,7 @@ jobs:
         run: echo "parts=$(.ci/full --list | jq --raw-input --null-input --compact-output '[inputs]')" >> "$GITHUB_OUTPUT"
 
   full:
-    name: ${{ matrix.part }}
+    name: ${{ matrix.part }}, PostgreSQL ${{ matrix.postgresql }}
     needs: list
     runs-on: ubuntu-latest
     container: # the system whose packages .ci/install names
@@ -30,6 +30,11 @@ jobs:
       fail-fast: false
       matrix:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
+        postgresql: [15]
+        include: # the part versions has run the other tests of the schema on 18
+          - { part: frameworks, postgresql: 18 }
+          - { part: migrators, postgresql: 18 }
+          - { part: upgrade, postgresql: 18 }
     steps:
       - uses: actions/checkout@v5
         with:
@@ -48,5 +53,6 @@ jobs:
           FAULT: 60s
           HISTORIES: 500
           KAFKA: 3.9.1 4.4.0
+          OUTBOX_PG_VERSION: ${{ matrix.postgresql }}
           SEEDS: new
           STRESS: 5m

@@ -7,7 +7,7 @@
 //
 // Usage:
 //
-//	testreport [-tier gate,slow] [-in './e2e ./poller/...'] [-except ./e2e] [-v] [-- flags of go test]
+//	testreport [-tier gate,slow] [-in '. ./poller/...'] [-except .] [-v] [-- flags of go test]
 //
 // Package tier says how a test names its tier. The exit code is that of `go test`.
 package main

@@ -72,8 +72,11 @@ func TestEveryTestRuns(t *testing.T) {
 
 	for _, found := range tests {
 		compiled, err := linux.MatchFile(filepath.Join(root, path.Dir(found.file)), path.Base(found.file))
+		if err != nil {
+			t.Fatal(err)
+		}
 		if !compiled {
-			t.Errorf("%s: a build constraint hides %s from CI: %v", found.file, found.name, err)
+			t.Errorf("%s: a build constraint hides %s from CI", found.file, found.name)
 		}
 		for _, name := range found.tiers {
 			runs := full
