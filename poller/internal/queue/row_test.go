@@ -6,6 +6,7 @@ import (
 	"math"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -98,6 +99,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"version": 1, "data": {}}`), int64(0), int32(0), int8(0))
 	f.Add([]byte(`{"version": 1, "data": {}, "metadata": {"traceparent": 1}}`), int64(math.MaxInt64), int32(math.MaxInt32), int8(0))
 	f.Add([]byte(`null`), int64(math.MinInt64), int32(9), int8(1))
+	f.Add([]byte("{\"\x8a\": {}}"), int64(0), int32(0), int8(0))
 	f.Fuzz(func(t *testing.T, payload []byte, us int64, retryCount int32, infinity int8) {
 		if !json.Valid(payload) || retryCount < 0 {
 			t.Skip("the column's type does not allow it")
@@ -106,6 +108,12 @@ func FuzzDecode(f *testing.F) {
 		r.OccurredAt = pgtype.Timestamptz{Time: time.UnixMicro(us), Valid: true, InfinityModifier: pgtype.InfinityModifier(infinity % 2)}
 		r.RetryCount = retryCount
 		e, isEnvelope, err := r.Decode(testNamespace)
+		if !utf8.Valid(payload) { // json.Valid accepts that, and so does a SQL_ASCII database
+			if err == nil {
+				t.Error("a payload that is not UTF-8 was decoded")
+			}
+			return
+		}
 		if err != nil {
 			if !errors.Is(err, errInvalidTime) {
 				t.Error(err)
