@@ -56,8 +56,8 @@ func TestRealKafkaLogins(t *testing.T) {
 					wantNotReady(t, strings.Replace(address, "secret", "wrong", 1), "the broker refuses the login")
 				}
 			}
-			// On a busy machine this can fail. If the broker needs longer than the sink's hedgeDelay
-			// to close the connection, the sink reports a second request's error, without the hint.
+			// This fails if the broker needs longer than the sink's hedgeDelay to close the
+			// connection. The sink then reports a second request's error, without the hint.
 			wantNotReady(t, "kafka://"+c.Brokers[0].LoginAddress, "TLS")
 		})
 	}
