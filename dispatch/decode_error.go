@@ -3,11 +3,21 @@ package dispatch
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 
 	"github.com/outbox/outbox/internal/lib/jsonengine"
 )
+
+// explainDecodeError prepares the error of decoding data into t for the log.
+func explainDecodeError(err error, t reflect.Type, data json.RawMessage) error {
+	hideMapKeys(err, t)
+	if encodedTwice(data) {
+		return fmt.Errorf("%w: the publisher has encoded the data as JSON twice", err)
+	}
+	return err
+}
 
 // hideMapKeys keeps payloads out of logs. If err has the path to a value that did not decode into
 // t, every part of that path that is not the name of a struct field becomes "*".

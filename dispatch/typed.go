@@ -44,11 +44,10 @@ func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Ha
 	return HandlerFunc(func(ctx context.Context, e *event.Event) error {
 		var data T
 		err := json.Unmarshal(e.Data, &data)
-		hideMapKeys(err, reflect.TypeFor[T]())
 		if err == nil {
 			err = fields.check(reflect.ValueOf(&data), e)
-		} else if encodedTwice(e.Data) {
-			err = fmt.Errorf("%w: the publisher has encoded the data as JSON twice", err)
+		} else {
+			err = explainDecodeError(err, reflect.TypeFor[T](), e.Data)
 		}
 		if err != nil {
 			return fmt.Errorf("%w into %T (version %d): %w", ErrDecode, data, e.Version, err)
