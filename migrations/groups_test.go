@@ -209,7 +209,7 @@ func TestAggregateIDWithBackslashEscapes(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	if !db.BackslashEscapes(t) {
-		t.Skip("this server keeps standard_conforming_strings on")
+		tier.Elsewhere(t, "on PostgreSQL 18 and earlier")
 	}
 	const ask = "SELECT events.aggregate_id('customer', 42)::text"
 	got := tryOut[string](t, db, "SET standard_conforming_strings = off", ask)
