@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -65,6 +66,24 @@ func TestKafkaDryRun(t *testing.T) {
 	must(t, err)
 	if len(all.Topics) > 0 {
 		t.Errorf("a dry run has created the topic %s", *all.Topics[0].Topic)
+	}
+}
+
+// A broker that wants a login closes the connection at the first request, and may take its time.
+func TestKafkaClosesNewConnections(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{0, 40 * time.Millisecond, 250 * time.Millisecond, 400 * time.Millisecond} {
+		var servers []string
+		for range 2 {
+			b := startFakeKafka(t)
+			b.kafka.ControlKey(int16(kmsg.Metadata), func(kmsg.Request) (kmsg.Response, error, bool) {
+				b.kafka.KeepControl()
+				time.Sleep(delay)
+				return nil, errors.New("log in first"), true
+			})
+			servers = append(servers, b.server)
+			wantNotReady(t, "kafka://"+strings.Join(servers, ","), "or a login")
+		}
 	}
 }
 

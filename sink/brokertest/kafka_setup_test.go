@@ -56,8 +56,6 @@ func TestRealKafkaLogins(t *testing.T) {
 					wantNotReady(t, strings.Replace(address, "secret", "wrong", 1), "the broker refuses the login")
 				}
 			}
-			// This fails if the broker needs longer than the sink's hedgeDelay to close the
-			// connection. The sink then reports a second request's error, without the hint.
 			wantNotReady(t, "kafka://"+c.Brokers[0].LoginAddress, "TLS")
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"time"
 
@@ -31,6 +32,11 @@ func askAny[R kmsg.Response](ctx context.Context, client *kgo.Client, ask func(c
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), deliveryTimeout)
 		defer cancel()
 		response, err := ask(ctx, to)
+		if to != client && len(discovered) == 0 && lacksCause(err) {
+			// The client's request was ahead on this connection, and no other broker may be left to
+			// report the cause.
+			response, err = ask(ctx, to)
+		}
 		if err == nil {
 			responses <- response
 		} else if to != client {
@@ -55,6 +61,12 @@ func askAny[R kmsg.Response](ctx context.Context, client *kgo.Client, ask func(c
 		}
 	}
 	return none, err
+}
+
+// lacksCause reports whether a request failed only because an earlier one on its connection did.
+// franz-go does not export that error.
+func lacksCause(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), "the broker connection has died")
 }
 
 // send sends each batch to its partition's leader, and sets its result.
