@@ -68,6 +68,28 @@ func TestScheduledEventsReachEveryGroup(t *testing.T) {
 	}
 }
 
+// Go and SQL each have their own statement.
+func TestScheduleReplacesTimesAndRefusal(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	ctx := t.Context()
+	db.Exec(t, `INSERT INTO events.outbox_scheduled
+		SELECT key, 'epoch', 'epoch', 'old', gen_random_uuid(), 'Old', '{}', 'epoch', 'refused' FROM unnest('{go,sql}'::text[]) key;
+		SELECT events.schedule('sql', now(), 'order', 7, 'Due', '{}')`)
+	err := pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error {
+		return outbox.Schedule(ctx, tx, "go", time.Now(), reminder.Message(7, ""))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var left string
+	err = db.Pool.QueryRow(ctx, `SELECT concat(string_agg(s::text, ' ')) FROM events.outbox_scheduled s
+		WHERE 'epoch' IN (due_at, scheduled_at) OR num_nonnulls(retry_at, last_error) > 0`).Scan(&left)
+	if err != nil || left != "" {
+		t.Errorf("%s, %v", left, err)
+	}
+}
+
 func TestScheduleSQLInLatin1(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Encoded(t, "LATIN1")

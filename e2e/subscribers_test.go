@@ -282,12 +282,7 @@ func TestPause(t *testing.T) {
 			if _, err := admin.Pause(t.Context(), db.Pool, "analytics", admin.Order{}); err != nil {
 				t.Fatal(err)
 			}
-			pgtest.Eventually(t, func() error {
-				if !strings.Contains(first.log.String(), `"message":"subscriber_paused"`) {
-					return errors.New("the worker does not know of the pause")
-				}
-				return nil
-			})
+			first.waitForLog(`"message":"subscriber_paused"`)
 			publish(100)
 			if err := first.stop(); err != nil {
 				t.Fatal(err)
@@ -314,6 +309,33 @@ func TestPause(t *testing.T) {
 	if !ok || len(unknown.Known) > 0 {
 		t.Errorf("%v", unknown)
 	}
+}
+
+func TestResumeMakesAllRetriesDue(t *testing.T) {
+	t.Parallel()
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+		const events = 250 // more than two pages
+		publishApart(t, db, events, "Paid")
+		var calls atomic.Int64
+		r := start(outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
+			n := calls.Add(1)
+			if n <= events {
+				return outbox.RetryAfter(time.Hour, errors.New("not yet"))
+			}
+			return nil
+		}))
+		eventually(t, db.Pool, events, "next_retry_at IS NOT NULL OR id IN (SELECT outbox_id FROM events.outbox_owed)")
+		_, err := admin.Pause(t.Context(), db.Pool, "hook", admin.Order{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.waitForLog("subscriber_paused")
+		err = admin.Resume(t.Context(), db.Pool, "hook", admin.Order{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		reaches(t, &calls, 2*events)
+	})
 }
 
 // Events that always fail do not block other events, however many of them there are.

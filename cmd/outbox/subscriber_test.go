@@ -63,6 +63,10 @@ func TestSubscriberCommands(t *testing.T) {
 	run("analytics is now reports", "rename", "analytics", "reports")
 	fails(cli.ExitFailure, "reports has not received 10 events, and has 0 dead letters: confirm with --yes", "forget", "reports")
 	run("removed reports", "forget", "reports", "--yes")
+	execSQL(t, db, `INSERT INTO events.outbox_owed
+		SELECT id, 'receipts', aggregate_type, aggregate_id, false, 10, 'refused', 'infinity' FROM events.outbox LIMIT 1`)
+	fails(cli.ExitFailure, "receipts has not received 0 events, and has 1 dead letter", "forget", "receipts")
+	execSQL(t, db, "DELETE FROM events.outbox_owed")
 	run("removed receipts", "forget", "receipts")
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('receipts')")
 	fails(cli.ExitFailure, `there is no subscriber "reports"; the known ones are receipts`, "forget", "reports")
