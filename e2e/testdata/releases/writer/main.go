@@ -19,9 +19,9 @@ var (
 	ctx  = context.Background()
 	pool *pgxpool.Pool
 	// The files of later schemas add to these.
-	ledgerOptions []outbox.SubscribeOption
-	commit        func(context.Context) error
-	steps         []func()
+	optionsOf = map[string][]outbox.SubscribeOption{} // by subscriber
+	commit    func(context.Context) error
+	steps     []func()
 )
 
 func main() {
@@ -67,7 +67,7 @@ func startWorker() (stop func()) {
 	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Audit: true})
 	must(err)
 	must(worker.Subscribe(outbox.AnyType, "mail", handler("mail")))
-	must(worker.Subscribe("Paid", "ledger", handler("ledger"), ledgerOptions...))
+	must(worker.Subscribe("Paid", "ledger", handler("ledger"), optionsOf["ledger"]...))
 	working, cancel := context.WithCancel(ctx)
 	ended := make(chan error)
 	go func() { ended <- worker.Run(working) }()

@@ -13,7 +13,7 @@ import (
 )
 
 func init() {
-	ledgerOptions = append(ledgerOptions, outbox.Transactional())
+	optionsOf["ledger"] = []outbox.SubscribeOption{outbox.Transactional()}
 	commit = func(ctx context.Context) error {
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return outbox.Complete(ctx, tx) })
 	}

@@ -20,20 +20,13 @@ func listSubscriptions() {
 		('shrunk/ledger', 'Shipped'), ('shrunk/tracking', 'Shipped')`)
 }
 
-// optionsOf has the options of subscribers by name. The files of later schemas add to it.
-var optionsOf = map[string][]outbox.SubscribeOption{}
-
 // deploy runs a replica of a group, with the types of each subscriber.
 func deploy(group string, types map[string][]string) (stop func()) {
 	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: group})
 	must(err)
 	for subscriber, list := range types {
-		options := optionsOf[subscriber]
-		if subscriber == "ledger" {
-			options = ledgerOptions
-		}
 		for _, eventType := range list {
-			must(worker.Subscribe(eventType, subscriber, handler(group+"/"+subscriber), options...))
+			must(worker.Subscribe(eventType, subscriber, handler(group+"/"+subscriber), optionsOf[subscriber]...))
 		}
 	}
 	working, cancel := context.WithCancel(ctx)
