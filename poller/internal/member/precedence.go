@@ -32,7 +32,12 @@ type precedence struct {
 
 // recordResponse records that the pooler has given this worker a session.
 func (p *precedence) recordResponse(now time.Time) {
-	p.late = !p.respondedAt.IsZero() && now.Sub(p.respondedAt) >= stallThreshold
+	waited := now.Sub(p.respondedAt)
+	if !p.freeSince.IsZero() && waited > session.StallLimit {
+		// The owner could not reconnect either, so a long stall must not use up its window.
+		p.freeSince = p.freeSince.Add(waited - session.StallLimit)
+	}
+	p.late = !p.respondedAt.IsZero() && waited >= stallThreshold
 	p.yielding = p.yielding || p.late
 	p.respondedAt = now
 }

@@ -3,6 +3,8 @@ package member
 import (
 	"testing"
 	"time"
+
+	"github.com/outbox/outbox/poller/internal/session"
 )
 
 func TestPrecedence(t *testing.T) {
@@ -26,6 +28,10 @@ func TestPrecedence(t *testing.T) {
 		"after a stall the owner comes first": {[]round{owned, {time.Minute, free}}, reclaimWindow},
 		"an owner may be about to let go":     {[]round{owned, {stallThreshold, taken}}, tryInterval + reclaimWindow},
 		"the owner is back":                   {[]round{owned, {time.Minute, free}, owned}, tryInterval},
+		"a short stall follows at once":       {[]round{owned, {time.Minute, free}, {session.StallLimit, free}}, reclaimWindow - session.StallLimit},
+		"a longer stall follows at once":      {[]round{owned, {time.Minute, free}, {reclaimWindow - time.Second, free}}, reclaimWindow - session.StallLimit},
+		"a long stall follows at once":        {[]round{owned, {time.Minute, free}, {time.Hour, free}}, reclaimWindow - session.StallLimit},
+		"a pooler that always stalls":         {[]round{owned, {time.Hour, free}, {time.Hour, free}, {time.Hour, free}, {time.Hour, free}}, tryInterval},
 		"a pooler that is always slow":        {[]round{owned, {stallThreshold, free}, {stallThreshold, free}, {stallThreshold, free}}, reclaimWindow - 2*stallThreshold},
 	} {
 		t.Run(name, func(t *testing.T) {
