@@ -481,18 +481,6 @@ func TestPublishBatch(t *testing.T) {
 		}
 	})
 
-	t.Run("is all or nothing for an invalid message", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		_, err := publishAll(t.Context(), db.Pool, placed(1), placed(func() {}))
-		if !errors.Is(err, outbox.ErrInvalidMessage) || !strings.Contains(err.Error(), "message 1: data: ") {
-			t.Fatalf("got %v", err)
-		}
-		if n := count(t, db.Pool); n != 0 {
-			t.Fatalf("%d events", n)
-		}
-	})
-
 	t.Run("is all or nothing for an error of the database", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)

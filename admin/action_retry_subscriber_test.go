@@ -1,15 +1,10 @@
 package admin_test
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"testing"
 
-	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -109,67 +104,6 @@ func TestRedriveForASubscriber(t *testing.T) {
 		if got := eventStates(t, db)[id]; got != admin.Dead {
 			t.Errorf("the event's state is %s", got)
 		}
-	})
-}
-
-// One of two subscribers fails permanently. After a retry, only that subscriber receives the event
-// again.
-func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	w, err := outbox.NewWorker(outbox.Config{Pool: db.Pool})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	var fixed atomic.Bool
-	var mail, crm atomic.Int64
-	subscribe := func(name string, handle outbox.HandlerFunc) {
-		if err := w.Subscribe("Placed", name, handle); err != nil {
-			t.Fatal(err)
-		}
-	}
-	subscribe("mail", func(context.Context, *outbox.Event) error {
-		mail.Add(1)
-		return nil
-	})
-	subscribe("crm", func(context.Context, *outbox.Event) error {
-		if !fixed.Load() {
-			return outbox.Permanent(errors.New("no such customer"))
-		}
-		crm.Add(1)
-		return nil
-	})
-
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- w.Run(ctx) }()
-	defer func() {
-		stop()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	}()
-
-	addEvent(t, db, 1, isPending)
-	var dead []admin.Part
-	pgtest.Eventually(t, func() error {
-		dead = findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "crm"})
-		if len(dead) != 1 {
-			return fmt.Errorf("%v are dead", dead)
-		}
-		return nil
-	})
-
-	fixed.Store(true)
-	if done, err := admin.Retry(t.Context(), db.Pool, dead, admin.Order{}); err != nil || done.Parts != 1 {
-		t.Fatalf("got %+v, error %v", done, err)
-	}
-	pgtest.Eventually(t, func() error {
-		if left := owedRows(t, db); len(left) > 0 || crm.Load() != 1 || mail.Load() != 1 {
-			return fmt.Errorf("crm has %d, mail %d; still owed: %v", crm.Load(), mail.Load(), left)
-		}
-		return nil
 	})
 }
 

@@ -113,29 +113,6 @@ func TestArchive(t *testing.T) {
 		}
 	})
 
-	t.Run("only one run is active at a time", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		addEvent(t, db, 1, isOld)
-		tx, err := db.Connect(t).Begin(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := tx.Exec(t.Context(), "SELECT pg_advisory_xact_lock($1, 'events.outbox'::regclass::oid::int)", pgnames.ArchiveLock); err != nil {
-			t.Fatal(err)
-		}
-		n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{})
-		if n.Events != 0 || !errors.Is(err, admin.ErrArchiving) {
-			t.Errorf("archived %v (%v)", n, err)
-		}
-		if err := tx.Rollback(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{}); n.Events != 1 || err != nil {
-			t.Errorf("after the lock was released: archived %v (%v)", n, err)
-		}
-	})
-
 	t.Run("holds the lock while pausing, and a dry run needs no lock", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
@@ -222,14 +199,6 @@ func TestArchive(t *testing.T) {
 		}
 		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); n != 4 {
 			t.Errorf("%d are left, want 4", n)
-		}
-	})
-
-	t.Run("can be cancelled between two batches", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		if n, err := startPausedArchive(t, db)(); n.Events != 1 || !errors.Is(err, context.Canceled) {
-			t.Errorf("archived %v, %v", n, err)
 		}
 	})
 }

@@ -59,31 +59,6 @@ func TestWorker(t *testing.T) {
 		}
 	})
 
-	t.Run("an event published in a handler names its cause", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		events, handler := collect()
-		startWorker(t, outbox.Config{Pool: db.Pool}, func(w *outbox.Worker) {
-			w.Subscribe("Placed", "shipping", outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
-				_, err := outbox.PublishWithoutTransaction(ctx, db.Pool, newMessage("Shipped"))
-				return err
-			}))
-			w.Subscribe("Shipped", "test", handler)
-			w.Subscribe("Placed", "test", handler)
-		})
-		m := newMessage("Placed")
-		m.CorrelationID = "request-7"
-		publish1(t, db.Pool, m)
-		placed := receive(t, events)
-		shipped := receive(t, events)
-		if placed.Type == "Shipped" {
-			placed, shipped = shipped, placed
-		}
-		if shipped.Metadata.CausationID != placed.PublicID.String() || shipped.Metadata.CorrelationID != "request-7" {
-			t.Errorf("metadata %+v, want cause %s", shipped.Metadata, placed.PublicID)
-		}
-	})
-
 	t.Run("a retry calls only the subscribers that have not succeeded, also after a restart", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)

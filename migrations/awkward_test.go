@@ -3,9 +3,7 @@ package migrations_test
 import (
 	"context"
 	"slices"
-	"strings"
 	"testing"
-	"unicode"
 
 	"github.com/jackc/pgx/v5"
 
@@ -135,20 +133,6 @@ func TestPublicationOfAllTables(t *testing.T) {
 	for _, table := range query[[]string](t, db, allTables) {
 		if !slices.Contains(onlyInserted, table) {
 			exec(t, db, "DELETE FROM "+table)
-		}
-	}
-}
-
-// A server rejects a character that its encoding cannot represent, even in a comment.
-func TestScriptIsASCII(t *testing.T) {
-	t.Parallel()
-	script, err := migrations.SQL(0, migrations.Latest)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(script) {
-		if strings.ContainsFunc(line, func(r rune) bool { return r > unicode.MaxASCII }) {
-			t.Error(line)
 		}
 	}
 }

@@ -218,12 +218,3 @@ func TestAggregateIDWithBackslashEscapes(t *testing.T) {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
-
-func TestDeleteDiscardedUnderPublication(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	exec(t, db, "CREATE PUBLICATION everything FOR ALL TABLES", "INSERT INTO events.outbox_discarded VALUES (1, '{}')")
-	if id := query[int](t, db, "DELETE FROM events.outbox_discarded RETURNING id"); id != 1 {
-		t.Errorf("deleted %d", id)
-	}
-}

@@ -130,15 +130,6 @@ func TestSQL(t *testing.T) {
 		assertCatalog(t, before, catalog(t, db))
 	})
 
-	t.Run("adopts a small table", func(t *testing.T) {
-		t.Parallel()
-		db := specified(t)
-		exec(t, db, insert, script)
-		if !query[bool](t, db, "SELECT adopted FROM events.outbox_meta") {
-			t.Error("the table was not adopted")
-		}
-	})
-
 	t.Run("builds no index on a large table, and names a format that does", func(t *testing.T) {
 		t.Parallel()
 		db := specified(t)

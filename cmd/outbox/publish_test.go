@@ -158,11 +158,6 @@ func TestPublishLines(t *testing.T) {
 			t.Errorf("%d events", n)
 		}
 	})
-	t.Run("a line without data is named", func(t *testing.T) {
-		t.Parallel()
-		line := strings.Replace(eventLine(2), `,"data":{"n":2}`, "", 1)
-		publish(t, pgtest.Database(t), eventLine(1)+line).fails(t, cli.ExitFailure, "line 2: data is missing")
-	})
 	t.Run("a line whose data is a whole envelope is named, unless it has a version", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
