@@ -11,8 +11,12 @@ import (
 // specification's bare table. internal/measure/costs.go measures the other costs of our additions.
 func TestLogRecords(t *testing.T) {
 	t.Parallel()
-	ours := pgtest.Database(t)
-	bare := specified(t)
+	// After a checkpoint, an insert also logs its sequence. On the shared server, other tests force
+	// checkpoints whenever they create or drop a database.
+	server := pgtest.Cluster(t)
+	ours := pgtest.DatabaseOn(t, server)
+	bare := pgtest.DatabaseOn(t, server)
+	exec(t, bare, "DROP SCHEMA events CASCADE", "CREATE SCHEMA events", specification)
 	// records returns the number of WAL records that a statement writes on its second run. The
 	// first run may start a new page.
 	records := func(db *pgtest.DB, statement string) (n int) {
