@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
@@ -46,6 +47,18 @@ server.add_tcp_listener("127.0.0.1", %s)
 server.run.join
 `
 
+// rubyLibrary returns the folder of the standardwebhooks gem. Debian has no package of it, but the
+// Go module of the same project contains the libraries of all languages.
+func rubyLibrary(t *testing.T) string {
+	t.Helper()
+	const module = "github.com/standard-webhooks/standard-webhooks/libraries"
+	folder, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", module).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.TrimSpace(string(folder)) + "/ruby/lib"
+}
+
 // serveProgram starts the application of examples/receivers in Python.
 const serveProgram = `%s
 import uvicorn
@@ -68,12 +81,6 @@ func TestReceivers(t *testing.T) {
 		t.Run("in "+language, func(t *testing.T) {
 			t.Parallel()
 			documented.Require(t, language)
-			if language == "ruby" {
-				err := exec.CommandContext(t.Context(), "ruby", "-r", "standardwebhooks", "-e", "").Run()
-				if err != nil { // also in CI, because Debian has no such package
-					t.Skip("the Rails receiver needs `gem install rails puma standardwebhooks`")
-				}
-			}
 			db := pgtest.EmptyDatabase(t)
 			if _, err := db.Pool.Exec(t.Context(), code["Handle each event once"]["sql"]); err != nil {
 				t.Fatal(err)
@@ -94,6 +101,10 @@ func TestReceivers(t *testing.T) {
 			cmd := documented.Command(t, language, program)
 			// Connect through a TCP proxy, because some clients do not support Unix sockets.
 			cmd.Env = append(os.Environ(), "WEBHOOK_SECRET="+newSecret, "DATABASE_URL="+db.Through(t, db.Proxy(t)))
+			if language == "ruby" {
+				installed.Program(t, "puma")
+				cmd.Env = append(cmd.Env, "RUBYLIB="+rubyLibrary(t))
+			}
 			lines := run(t, cmd, address)
 
 			post := func(secret string, e int64, data string) error {
