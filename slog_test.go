@@ -58,6 +58,22 @@ func TestSlogLogger(t *testing.T) {
 			}
 		}
 	})
+	t.Run("emits none of slog's own keys", func(t *testing.T) {
+		t.Parallel()
+		var out bytes.Buffer
+		var keys []string
+		log := SlogLogger(slog.NewJSONHandler(&out, &slog.HandlerOptions{ReplaceAttr: func(_ []string, attr slog.Attr) slog.Attr {
+			if attr.Value.String() == "ours" {
+				keys = append(keys, attr.Key)
+			}
+			return attr
+		}}))
+		nested := zerolog.Dict().Str("time", "ours").Str("level", "ours")
+		log.Warn().Str("source", "ours").Str("msg", "ours").Dict("nested", nested).Msg("broker_away")
+		if want := []string{"outbox_source", "outbox_msg", "outbox_time", "outbox_level"}; !slices.Equal(keys, want) {
+			t.Errorf("the keys are %v, want %v", keys, want)
+		}
+	})
 	t.Run("leaves to the handler which levels it takes", func(t *testing.T) {
 		t.Parallel()
 		var out bytes.Buffer

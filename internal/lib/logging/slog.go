@@ -53,10 +53,26 @@ func (w SlogWriter) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 			record.Message = attr.Value.String()
 		case zerolog.LevelFieldName, zerolog.TimestampFieldName: // already part of the record
 		default:
-			record.AddAttrs(attr)
+			record.AddAttrs(withoutBuiltInKeys(attr))
 		}
 	}
 	return len(line), handler.Handle(ctx, record)
+}
+
+// withoutBuiltInKeys prefixes the keys that log/slog reserves. A service's ReplaceAttr function may
+// rely on the types of their values, and it also gets the attributes inside groups.
+func withoutBuiltInKeys(attr slog.Attr) slog.Attr {
+	switch attr.Key {
+	case slog.TimeKey, slog.LevelKey, slog.MessageKey, slog.SourceKey:
+		attr.Key = "outbox_" + attr.Key
+	}
+	if attr.Value.Kind() == slog.KindGroup {
+		members := attr.Value.Group()
+		for i := range members {
+			members[i] = withoutBuiltInKeys(members[i])
+		}
+	}
+	return attr
 }
 
 // slogLevel converts a zerolog level. Levels are 1 apart in zerolog, and 4 apart in log/slog.
