@@ -1,0 +1,138 @@
+// Package timeout provides contexts whose deadline can move.
+//
+// [PerWait] limits each wait in a chain of statements, instead of their sum. [Movable] limits a
+// handler's call, whose waits for a connection do not count.
+package timeout
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// forever is the time that is left while a timeout is suspended.
+const forever = 100 * 365 * 24 * time.Hour
+
+// Context is like the result of [context.WithTimeoutCause], except that its deadline can move.
+type Context struct {
+	context.Context // carries the values and the cause
+
+	// signal ends with Context. Done returns its channel, so that package context does not recognise
+	// Context, and asks Err for the error of a derived context.
+	signal context.Context
+	limit  time.Duration
+	cause  error
+	onMove func(left time.Duration)
+
+	mu       sync.Mutex
+	timer    *time.Timer
+	deadline time.Time
+}
+
+type (
+	perWaitKey struct{}
+	movableKey struct{}
+)
+
+func newContext(parent context.Context, limit time.Duration, cause error, onMove func(time.Duration)) (*Context, context.CancelFunc) {
+	inner, cancel := context.WithCancelCause(parent)
+	signal, cancelSignal := context.WithCancel(inner)
+	c := &Context{Context: inner, signal: signal, limit: limit, cause: cause, onMove: onMove}
+	c.deadline = time.Now().Add(limit)
+	c.timer = time.AfterFunc(limit, func() { cancel(cause) })
+	return c, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.timer.Stop()
+		cancel(nil)
+		cancelSignal()
+	}
+}
+
+// PerWait returns a context that ends when limit has passed since the last call of [Progress].
+func PerWait(parent context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	c, cancel := newContext(parent, limit, context.DeadlineExceeded, func(time.Duration) {})
+	outer, _ := parent.Value(perWaitKey{}).([]*Context)
+	c.Context = context.WithValue(c.Context, perWaitKey{}, append([]*Context{c}, outer...))
+	return c, cancel
+}
+
+// Progress restarts all timeouts of [PerWait] in ctx. Call it before each wait for the server.
+func Progress(ctx context.Context) {
+	timeouts, _ := ctx.Value(perWaitKey{}).([]*Context)
+	for _, c := range timeouts {
+		c.move(c.limit)
+	}
+}
+
+// Movable returns a context that ends with cause after limit, not counting the time for which it is
+// suspended. onMove is called whenever the deadline moves, but never after the context has ended.
+func Movable(parent context.Context, limit time.Duration, cause error, onMove func(left time.Duration)) (*Context, context.CancelFunc) {
+	c, cancel := newContext(parent, limit, cause, onMove)
+	c.Context = context.WithValue(c.Context, movableKey{}, c)
+	return c, cancel
+}
+
+// Suspend stops the clock of the [Movable] timeout in ctx, if there is one, until resume is called.
+func Suspend(ctx context.Context) (resume func()) {
+	c, ok := ctx.Value(movableKey{}).(*Context)
+	if !ok {
+		return func() {}
+	}
+	left := c.move(forever)
+	if left > c.limit { // Another goroutine has suspended it, and will resume it.
+		return func() {}
+	}
+	return func() { c.move(left) }
+}
+
+// Restart gives the [Movable] timeout in ctx, if there is one, its full time again.
+func Restart(ctx context.Context) {
+	if c, ok := ctx.Value(movableKey{}).(*Context); ok {
+		c.move(c.limit)
+	}
+}
+
+// move sets the time that is left, unless the context has ended. It returns the previous value.
+func (c *Context) move(left time.Duration) (previous time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	previous = time.Until(c.deadline)
+	running := c.timer.Stop()
+	if running {
+		c.deadline = time.Now().Add(left)
+		c.timer.Reset(left)
+		c.onMove(left)
+	}
+	return previous
+}
+
+// Elapsed returns how much of the limit is used up.
+func (c *Context) Elapsed() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(0, c.limit-time.Until(c.deadline))
+}
+
+// Deadline implements [context.Context].
+func (c *Context) Deadline() (time.Time, bool) {
+	outer, ok := c.Context.Deadline()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ok && outer.Before(c.deadline) {
+		return outer, true
+	}
+	return c.deadline, true
+}
+
+// Done implements [context.Context].
+func (c *Context) Done() <-chan struct{} { return c.signal.Done() }
+
+// Err implements [context.Context].
+func (c *Context) Err() error {
+	err := c.signal.Err()
+	if err != nil && context.Cause(c.signal) == c.cause {
+		return context.DeadlineExceeded
+	}
+	return err
+}
