@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/worker/connect"
 )
 
 func TestInvalidArchiveSettings(t *testing.T) {
@@ -68,7 +69,7 @@ func TestWorkerArchives(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := w.newArchiver(*at, &database{pool: db.Pool}, w.poller.Load())
+	a := w.newArchiver(*at, &database{Database: &connect.Database{Pool: db.Pool}}, w.poller.Load())
 	if !a.IsLeader() {
 		t.Error("the worker is not the leader")
 	}

@@ -183,7 +183,7 @@ func (d *Definition[T]) subscribe(w *Worker, subscriber string, h Handler, opts 
 	if _, ok := h.(dispatch.SelfCompleting); ok {
 		opts = append([]SubscribeOption{Transactional()}, opts...)
 	}
-	opts = w.withAdmission(subscriber, h, opts)
+	opts = w.transactional.WithAdmission(subscriber, h, opts)
 	return w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...)
 }
 

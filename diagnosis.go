@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -15,11 +16,49 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/worker/connect"
+	"github.com/outbox/outbox/internal/worker/handlertx"
 	"github.com/outbox/outbox/internal/worker/presence"
 	"github.com/outbox/outbox/poller"
 )
+
+// database holds a worker's connections, and what the worker knows about their health.
+type database struct {
+	*connect.Database
+	monitors handlertx.Monitors
+
+	// incident is the blocking lock or read-only setting that the last diagnosis found, or nil.
+	incident atomic.Pointer[incident.Incident]
+	// poolUnresponsive is set when a statement on the pool times out. It is cleared when a
+	// diagnosis finishes in time and finds no incident.
+	poolUnresponsive atomic.Bool
+	// diagnosisRequests carries requests to [Worker.watchIncidents]. Each request is a channel that
+	// is closed when the diagnosis is done.
+	diagnosisRequests chan chan struct{}
+	// watcherDone is closed when [Worker.watchIncidents] has returned.
+	watcherDone chan struct{}
+}
+
+// checkPool returns an error unless the main pool provides a connection to the primary before ctx
+// is done. If all connections are in use, it reports a full pool, not an unreachable database.
+func (db *database) checkPool(ctx context.Context) error {
+	monitor := db.monitors.Main()
+	fullErr := monitor.Err()
+	if fullErr == nil {
+		fullErr = monitor.Update(ctx)
+	}
+	err := pgsession.FollowPrimary(ctx, db.Main())
+	switch {
+	case err == nil:
+		return nil
+	case fullErr != nil && errors.Is(err, context.DeadlineExceeded):
+		return fullErr
+	}
+	return fmt.Errorf("reach the database: %w", err)
+}
 
 // reportPresence keeps the worker's row in events.outbox_replica up to date until ctx is done.
 // `outbox status` reads the worker's host, version and current fault from that row.
@@ -34,7 +73,7 @@ func (w *Worker) reportPresence(ctx context.Context, db *database, p *poller.Pol
 		return
 	}
 
-	reporter := presence.NewReporter(db.pool, w.cfg.Log)
+	reporter := presence.NewReporter(db.Pool, w.cfg.Log)
 	defer reporter.Withdraw(ctx)
 	if started != nil { // A permanent worker supersedes the group's last drain.
 		reporter.RecordRun(ctx, w.cfg.Group, presence.Run{})
@@ -42,7 +81,7 @@ func (w *Worker) reportPresence(ctx context.Context, db *database, p *poller.Pol
 	report := presence.Report{
 		Process:       presence.ThisProcess(),
 		Group:         w.cfg.Group,
-		Pooled:        db.pooled,
+		Pooled:        w.cfg.Pooled,
 		Audit:         w.cfg.Audit,
 		Subscribers:   strings.Join(slices.Sorted(slices.Values(w.dispatcher.Subscribers())), "\n"),
 		Subscriptions: w.subscriptionsChecksum(),
@@ -51,9 +90,14 @@ func (w *Worker) reportPresence(ctx context.Context, db *database, p *poller.Pol
 		health, fault := w.healthAndFault()
 		report.Fault = fault
 		report.Limits = w.limitsOf(health.Receivers)
-		report.Session = db.ownerPID.Load()
-		if db.pooled {
-			report.Session = p.Stats().SessionPID
+		stats := p.Stats()
+		report.Session = db.OwnerPID()
+		if w.cfg.Pooled {
+			report.Session = stats.SessionPID
+		}
+		if !stats.StopBy.IsZero() && stats.Handling > 0 {
+			by := stats.StopBy.Add(w.clock.Offset()).UTC().Truncate(time.Second)
+			report.Stop = presence.Stop{Calls: stats.Handling, By: by}
 		}
 		reporter.Update(ctx, report)
 		reported()
@@ -89,7 +133,7 @@ func (w *Worker) reportRun(ctx context.Context, db *database, waiting []string) 
 			run.Unavailable[groups.Stored(w.cfg.Group, name)] = presence.HTTPStatus(text)
 		}
 	}
-	presence.NewReporter(db.pool, w.cfg.Log).RecordRun(ctx, w.cfg.Group, run)
+	presence.NewReporter(db.Pool, w.cfg.Log).RecordRun(ctx, w.cfg.Group, run)
 }
 
 // subscriptionsChecksum returns a checksum of all pairs of subscriber and event type. It does not
@@ -122,7 +166,7 @@ func (w *Worker) watchIncidents(ctx context.Context, db *database, p *poller.Pol
 			close(done)
 		case <-time.After(presence.Interval):
 			stats := p.Stats()
-			symptom := cmp.Or(stats.SettleCause, stats.FetchCause, db.monitors.workerPool().err())
+			symptom := cmp.Or(stats.SettleCause, stats.FetchCause, db.monitors.Main().Err())
 			if symptom != nil || db.poolUnresponsive.Load() || db.incident.Load() != nil {
 				w.diagnose(ctx, db)
 			}
@@ -171,11 +215,11 @@ func (db *database) explainPool(err error) error {
 
 // withDiagnosisConn calls fn with a connection that is likely to respond. If the pool is
 // unresponsive, as it is behind a saturated pooler, and there is a ListenURL, it connects directly.
-func (db *database) withDiagnosisConn(ctx context.Context, fn func(*pgx.Conn) error) error {
-	if !db.hasListenURL || !db.poolUnresponsive.Load() {
-		return pgsession.EvenIfFull(ctx, db.pool, fn)
+func (w *Worker) withDiagnosisConn(ctx context.Context, db *database, fn func(*pgx.Conn) error) error {
+	if w.cfg.ListenURL == "" || !db.poolUnresponsive.Load() {
+		return pgsession.EvenIfFull(ctx, db.Pool, fn)
 	}
-	conn, err := db.dial(ctx, db.direct, "diagnosis", db.connectTimeout)
+	conn, err := db.Unchecked(ctx, "diagnosis")
 	if err != nil {
 		return err
 	}
@@ -183,7 +227,7 @@ func (db *database) withDiagnosisConn(ctx context.Context, fn func(*pgx.Conn) er
 	return fn(conn)
 }
 
-// diagnoseTimeout limits [Worker.diagnose], which needs a second to confirm a lock.
+// diagnoseTimeout limits each wait of [Worker.diagnose], which needs a second to confirm a lock.
 const diagnoseTimeout = 5 * incident.LockedAfter
 
 // diagnose checks whether a lock or a read-only setting hinders this worker, and stores the result
@@ -191,15 +235,15 @@ const diagnoseTimeout = 5 * incident.LockedAfter
 func (w *Worker) diagnose(ctx context.Context, db *database) {
 	_, fault := w.healthAndFault()
 	self := incident.Workers{
-		Roles:       []string{db.main.User},
+		Roles:       []string{db.Pool.Config().ConnConfig.User},
 		Audit:       w.cfg.Audit,
 		LockedEvent: fault.Kind == presence.LockedEvent,
 	}
 
-	queryCtx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
+	queryCtx, cancel := timeout.PerWait(ctx, diagnoseTimeout)
 	defer cancel()
 	var found *incident.Incident
-	err := db.withDiagnosisConn(queryCtx, func(conn *pgx.Conn) (err error) {
+	err := w.withDiagnosisConn(queryCtx, db, func(conn *pgx.Conn) (err error) {
 		q := eventsdb.New(pgsession.Statements(conn))
 		found, err = incident.FindLock(queryCtx, q, self)
 		if err == nil && found == nil {

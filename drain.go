@@ -61,11 +61,11 @@ func (w *Worker) Drain(ctx context.Context) (result Drained, err error) {
 }
 
 func (w *Worker) drain(ctx context.Context) (Drained, error) {
-	db, err := w.open(ctx, preflight.Begin)
+	db, err := w.open(ctx, preflight.Begin, w.ownerRole())
 	if err != nil {
 		return Drained{}, err
 	}
-	defer db.close()
+	defer db.Close(ctx)
 
 	cfg := w.pollerConfig(db)
 	cfg.Share = false
@@ -75,7 +75,7 @@ func (w *Worker) drain(ctx context.Context) (Drained, error) {
 	}
 
 	var (
-		mover   = scheduled.Mover{DB: db.pool, Log: w.cfg.Log}
+		mover   = scheduled.Mover{DB: db.Pool, Log: w.cfg.Log}
 		moved   scheduled.Result
 		refused int
 	)
@@ -89,7 +89,7 @@ func (w *Worker) drain(ctx context.Context) (Drained, error) {
 	}
 
 	report := func(ctx context.Context) { w.reportPresence(ctx, db, p, nil, func() {}) }
-	stopTasks := w.startTasks(ctx, db, p, report)
+	ctx, stopTasks := w.startTasks(ctx, db, p, report)
 	defer stopTasks()
 
 	result, err := p.Drain(ctx, move)

@@ -30,35 +30,38 @@ func (w *Worker) DryRun(ctx context.Context) error {
 }
 
 func (w *Worker) dryRun(ctx context.Context) error {
-	db, err := w.open(ctx, preflight.DryBegin)
+	db, err := w.open(ctx, preflight.DryBegin, dryRunRole)
 	if err != nil {
 		return err
 	}
-	defer db.close()
+	defer db.Close(ctx)
 	if _, _, err := w.build(db); err != nil {
 		return err
 	}
-	return db.checkCapacity(ctx, w.cfg.Group)
+	return w.checkCapacity(ctx, db)
 }
 
-// workerSessions is the number of long-lived sessions that a worker opens besides its pool: see
-// [database]. A worker with [Config.Pooled] also opens three.
-const workerSessions = 3
+const (
+	// workerSessions is the number of long-lived sessions that a worker opens besides its pool: see
+	// package connect. A worker with [Config.Pooled] also opens three.
+	workerSessions = 3
+	// dryRunRole names these sessions. With a worker's names, `outbox status` would count them.
+	dryRunRole = "dry-run"
+)
 
 // checkCapacity returns an error unless the server, and the pooler if there is one, have enough
 // free connections for a worker.
-func (db *database) checkCapacity(ctx context.Context, group string) error {
+func (w *Worker) checkCapacity(ctx context.Context, db *database) error {
 	var conns []*pgx.Conn
 	for range workerSessions {
-		// The session is not named like a worker's, or `outbox status` would count it.
-		conn, err := db.open(ctx, db.direct, "dry-run", db.connectTimeout)
+		conn, err := db.Direct(ctx, dryRunRole)
 		if err != nil {
 			return err
 		}
 		defer conn.Close(ctx)
 		conns = append(conns, conn)
 	}
-	if !db.pooled || db.hasPooledOwner(ctx, group) {
+	if !w.cfg.Pooled || db.hasPooledOwner(ctx, w.cfg.Group) {
 		return nil
 	}
 
@@ -73,7 +76,7 @@ func (db *database) checkCapacity(ctx context.Context, group string) error {
 // sessions. In that case a new replica needs no additional one.
 func (db *database) hasPooledOwner(ctx context.Context, group string) bool {
 	// If the role cannot see the workers, the result is false and the caller checks the pooler.
-	workers, _ := admin.FindWorkers(ctx, db.pool)
+	workers, _ := admin.FindWorkers(ctx, db.Pool)
 	return slices.ContainsFunc(workers.Owners, func(o admin.Owner) bool {
 		return pgnames.Pooled(o.Application) && o.Group == group
 	})

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -126,11 +128,11 @@ func (w *Worker) healthAndFault() (Health, presence.Fault) {
 		h.degrade(*reason)
 	}
 	db := w.database.Load()
-	if err := db.checkOwnerSession(); err != nil {
+	if err := db.OwnerErr(); err != nil {
 		h.degrade(errtext.Line(err))
 		fault = presence.FaultOf(presence.NoSession, err)
 	}
-	if err := db.monitors.err(); err != nil {
+	if err := db.monitors.Err(); err != nil {
 		h.degrade(errtext.Line(err))
 		fault = presence.FaultOf(presence.PoolFull, err)
 	}
@@ -175,17 +177,17 @@ func (w *Worker) Check(ctx context.Context) error {
 	select {
 	case <-p.Started():
 	default:
-		return errors.New("the worker does not know yet whether it is the owner or a standby")
+		return cmp.Or(p.Stats().FetchCause, errors.New("the worker does not know yet whether it is the owner or a standby"))
 	}
 
 	if err := db.checkPool(ctx); err != nil {
 		return db.explainPool(err)
 	}
-	if err := db.checkOwnerSession(); err != nil {
+	if err := db.OwnerErr(); err != nil {
 		return err
 	}
 
-	queries := eventsdb.New(pgsession.Statements(db.pool))
+	queries := eventsdb.New(pgsession.Statements(db.Pool))
 	installed, err := schema.ReadInstalled(ctx, queries)
 	if err != nil {
 		return fmt.Errorf("reach the database: %w", err)
@@ -205,7 +207,7 @@ const (
 	// obstacleInterval is how often a group's leader checks whether row-level security has been
 	// enabled. Row-level security would make fetches return no events, without an error.
 	obstacleInterval = 15 * time.Second
-	// obstacleIntervalOthers applies to the other replicas, so that their pools can close.
+	// obstacleIntervalOthers applies to the other replicas, to keep them quiet while they are idle.
 	obstacleIntervalOthers = 5 * time.Minute
 )
 
@@ -218,9 +220,9 @@ func (w *Worker) watchObstacles(ctx context.Context, db *database, p *poller.Pol
 			continue
 		}
 		checkedAt = time.Now()
-		queryCtx, cancel := context.WithTimeout(ctx, readyTimeout)
-		_ = w.checkObstacles(queryCtx, eventsdb.New(pgsession.Statements(db.pool)))
-		_ = w.clock.Sync(queryCtx, db.pool, w.cfg.Log)
+		queryCtx, cancel := timeout.PerWait(ctx, readyTimeout)
+		_ = w.checkObstacles(queryCtx, eventsdb.New(pgsession.Statements(db.Pool)))
+		_ = w.clock.Sync(queryCtx, db.Pool, w.cfg.Log)
 		cancel()
 	}
 }
@@ -303,7 +305,7 @@ func buildHealth(p poller.Stats, l listener.State, stalled []dispatch.Stalled, n
 	case p.Unannounced:
 		fault.Kind = presence.Unannounced
 		h.degrade("events arrive that no notification announced: see `outbox migrate notify`")
-	case p.Owner && p.Gate == poller.GateLost:
+	case p.Owner && p.Gate == poller.GateLost && p.StopBy.IsZero(): // A stop closes that session.
 		fault.Kind = presence.Polling
 		h.degrade("the session of the gate is not connected: events are found by polling")
 	case newerSchema != nil:

@@ -121,7 +121,7 @@ func (w *Worker) recordSettled(b poller.Batch) {
 func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 	subscribers := w.dispatcher.Subscribers()
 	return history.New(history.Config{
-		DB:        pgsession.Statements(db.pool),
+		DB:        pgsession.Statements(db.Pool),
 		Group:     w.cfg.Group,
 		Ahead:     w.clock.Offset,
 		Retries:   w.dispatcher.Delays(),
@@ -205,7 +205,7 @@ func (w *Worker) Group() string { return w.cfg.Group }
 func (w *Worker) newSampler(db *database, p *poller.Poller) *sampler {
 	o := w.cfg.Observer
 	count := func(ctx context.Context) (b Backlog, err error) {
-		err = pgsession.Within(ctx, db.pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
+		err = pgsession.Within(ctx, db.Pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
 			b, err = admin.CountGroupBacklog(ctx, tx, w.cfg.Group)
 			return err
 		})

@@ -42,7 +42,7 @@ func (w *Worker) handledElsewhere() func(eventType string) bool {
 
 		ctx, cancel := context.WithTimeout(context.Background(), handledTimeout)
 		defer cancel()
-		queries := eventsdb.New(pgsession.Statements(w.database.Load().pool))
+		queries := eventsdb.New(pgsession.Statements(w.database.Load().Pool))
 		handled, err := queries.HandledByAnotherGroup(ctx, eventsdb.HandledByAnotherGroupParams{
 			GroupName: w.cfg.Group,
 			EventType: eventType,

@@ -131,6 +131,7 @@ const (
 	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
 	ProblemStuck     ProblemKind = "stuck"     // a worker, partition or subscriber is stalled
 	ProblemStarting  ProblemKind = "starting"  // a subscriber's backfill is running
+	ProblemStopping  ProblemKind = "stopping"  // a worker that shuts down waits for its handlers
 	ProblemAwaited   ProblemKind = "awaited"   // events wait for a release that is not running
 	ProblemOverdue   ProblemKind = "overdue"   // scheduled events were not published on time
 

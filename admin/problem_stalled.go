@@ -23,6 +23,7 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 			problems = append(problems, o.askAboutRename(o.downProblem(g)))
 		}
 		problems = append(problems, o.faultProblems(g, f)...)
+		problems = append(problems, o.stoppingProblems(g)...)
 		problems = append(problems, g.workerProblems(f)...)
 		problems = append(problems, o.receiverProblems(g, f)...)
 		problems = append(problems, o.awaitedProblems(g)...)
@@ -75,7 +76,7 @@ func (o *Overview) recordKnownCauses(f *statusFacts) {
 	for _, s := range o.Subscribers {
 		if late := s.late; late != nil {
 			throttled := late.worker != nil && late.worker.limitOf(&s).Rate > 0 && !late.stuck
-			late.explained = byDatabase || throttled || late.worker != nil && late.worker.isHalted()
+			late.explained = byDatabase || throttled || o.waitsForStop(&s) || late.worker != nil && late.worker.isHalted()
 		}
 	}
 }
@@ -177,7 +178,8 @@ func (g *Group) retentionNote() string {
 // workerProblems reports differently configured standbys, silent workers, and partitions without a
 // worker.
 func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
-	if len(g.Differing) > 0 {
+	stopping := slices.ContainsFunc(g.Owners, Owner.isStopping)
+	if len(g.Differing) > 0 && !stopping {
 		problems = append(problems, Problem{
 			Kind:  ProblemDiffering,
 			Group: g.Name,
@@ -207,7 +209,7 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 
 	// A worker hands over a partition only after recording all its deliveries. While writes fail,
 	// unserved partitions are therefore only a symptom.
-	if g.hasUnservedPartitions() && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.isHalted) {
+	if g.hasUnservedPartitions() && !stopping && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.isHalted) {
 		unserved := words.Quantity(int64(pgnames.Partitions-g.Partitions()), "partition")
 		least := slices.MinFunc(g.Owners, func(a, b Owner) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{

@@ -76,7 +76,7 @@ var adviceByFault = map[presence.FaultKind]faultAdvice{
 		kind:  ProblemWorker,
 		state: "pool is full",
 		title: "waits, because its connection pool is full",
-		text: "The database answers, but marks and handlers wait for a connection of that process. " +
+		text: "The database answers, but handlers wait for a connection of that process. " +
 			"They use no attempts.",
 		fix: thenCheck("Free the connections that the service holds, or enlarge its pool"),
 	},

@@ -101,6 +101,8 @@ func (g *Group) Replicas() (replicas []Replica) {
 		case o.Silent > SilentAfter:
 			r.State = "silent for " + words.Duration(o.Silent)
 			r.Verdict = Bad
+		case o.isStopping() && r.Verdict == Well:
+			r.State = "stopping"
 		case g.writesBlocked && r.Verdict != Bad:
 			r.State = "blocked"
 			r.Verdict = Bad

@@ -140,6 +140,7 @@ var problemIcons = map[admin.ProblemKind]string{
 	admin.ProblemStuck:        "bad",
 	admin.ProblemDiffering:    "warn",
 	admin.ProblemMissing:      "warn",
+	admin.ProblemStopping:     "pending",
 	admin.ProblemStarting:     "pending",
 	admin.ProblemOverdue:      "warn",
 	admin.ProblemAwaited:      "warn",

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 )
 
 // FreshPlans wraps q so that PostgreSQL plans every statement each time it runs. Use it for pool
@@ -44,13 +45,16 @@ func (f freshPlans) mode() pgx.QueryExecMode {
 }
 
 func (f freshPlans) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+	timeout.Progress(ctx)
 	return f.q.Exec(ctx, sql, append([]any{f.mode()}, args...)...)
 }
 
 func (f freshPlans) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	timeout.Progress(ctx)
 	return f.q.Query(ctx, sql, append([]any{f.mode()}, args...)...)
 }
 
 func (f freshPlans) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	timeout.Progress(ctx)
 	return f.q.QueryRow(ctx, sql, append([]any{f.mode()}, args...)...)
 }

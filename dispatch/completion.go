@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/outbox/outbox/event"
 )
@@ -18,6 +19,8 @@ type Completion struct {
 	// Unconfirmed is the id of the transaction that has recorded the delivery, or 0 if that
 	// transaction is known to have committed. See [WithConfirmation].
 	Unconfirmed int64
+	// Timeout is the handler's timeout, or 0 if it has none.
+	Timeout time.Duration
 }
 
 type completionKey struct{}
@@ -51,11 +54,14 @@ var errNotCompleted = errors.New("the handler returned nil without Complete in i
 // completing it.
 type completingHandler struct {
 	Handler
-	subscriber string
+	sub *subscription
 }
 
 func (h completingHandler) Handle(ctx context.Context, e *event.Event) error {
-	c := &Completion{Subscriber: h.subscriber}
+	c := &Completion{Subscriber: h.sub.name}
+	if h.sub.stallMonitor == nil {
+		c.Timeout = h.sub.timeout
+	}
 	err := h.Handler.Handle(context.WithValue(ctx, completionKey{}, c), e)
 	if err != nil {
 		return err

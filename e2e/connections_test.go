@@ -18,7 +18,6 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -103,14 +102,7 @@ func TestWorkerWhoseSessionChanges(t *testing.T) {
 
 func TestPasswordThatChanges(t *testing.T) {
 	t.Parallel()
-	server := pgtest.Cluster(t)
-	if err := os.WriteFile(filepath.Join(server.DataDir(), "pg_hba.conf"), []byte("local all postgres trust\nlocal all all scram-sha-256\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := server.Restart(t.Context(), temppg.Fast); err != nil {
-		t.Fatal(err)
-	}
-	db := pgtest.DatabaseOn(t, server)
+	db := pgtest.DatabaseOn(t, passwordServer(t))
 	role, as := db.AsWorker(t)
 	address := strings.Replace(as.URL, ":secret@", "@", 1)
 	file := filepath.Join(t.TempDir(), "pgpass")
@@ -132,7 +124,12 @@ func TestPasswordThatChanges(t *testing.T) {
 	}
 	defer pool.Close()
 	change()
-	for i, cfg := range []outbox.Config{{DatabaseURL: address + "&passfile=" + file}, {Pool: pool}} {
+	for i, cfg := range []outbox.Config{
+		{DatabaseURL: address + "&passfile=" + file},
+		{DatabaseURL: address + "&passfile=" + file, ListenURL: address},
+		{Pool: pool},
+		{Pool: pool, ListenURL: address},
+	} {
 		_, handler := collect()
 		w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 		change()

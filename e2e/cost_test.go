@@ -154,8 +154,8 @@ func TestStatementBudget(t *testing.T) {
 	})
 }
 
-// A replica that is not the leader closes its pool while it is idle. It still moves scheduled
-// events when the leader freezes, and takes over when the leader is killed.
+// A replica that is not the leader keeps only its spare connection while it is idle. It still moves
+// scheduled events when the leader freezes, and takes over when the leader is killed.
 func TestIdleReplica(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -170,7 +170,7 @@ func TestIdleReplica(t *testing.T) {
 		var open int
 		err := db.Pool.QueryRow(t.Context(), `SELECT count(*) FROM pg_stat_activity
 			WHERE datname = current_database() AND application_name = 'replica'`).Scan(&open)
-		if err == nil && open > 0 {
+		if err == nil && open != 1 {
 			return fmt.Errorf("the idle replica's pool has %d connections", open)
 		}
 		return err

@@ -33,7 +33,7 @@ func TestDocumentedNeonAndSupabase(t *testing.T) {
 		pooler := pgtest.Database(t).PgBouncer(t, "pool_mode = transaction")
 		shop := startRecipe(t, program, "DATABASE_URL="+pooler.URL, "DIRECT_URL="+pooler.URL)
 		shop.exitsWith(1)
-		refusal, found := documented.Code(t, "../docs/connections.md")["Neon and Supabase"]["text"]
+		refusal, found := documented.Code(t, "../docs/connections.md")["Supabase"]["text"]
 		if !found {
 			t.Fatal("the page does not show the refusal")
 		}

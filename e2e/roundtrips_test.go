@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -15,6 +16,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // countingConn counts requests. pgx sends each with one write, and then waits for the response.
@@ -26,6 +28,18 @@ type countingConn struct {
 func (c countingConn) Write(p []byte) (int, error) {
 	c.requests.Add(1)
 	return c.Conn.Write(p)
+}
+
+// countRequests makes a pool's connections count their requests, and never ping.
+func countRequests(requests *atomic.Int64) func(*pgxpool.Config) {
+	return func(config *pgxpool.Config) {
+		config.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
+		dial := config.ConnConfig.DialFunc
+		config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := dial(ctx, network, address)
+			return countingConn{conn, requests}, err
+		}
+	}
 }
 
 // transactionalHandlers returns a handler of each kind that runs stepBook on pool.
@@ -65,7 +79,7 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 		want     int64
 	}{
 		{"pgx", pgx.QueryExecModeCacheStatement, 2, false, 3},
-		{"pgx", pgx.QueryExecModeCacheStatement, 1, false, 3}, // no connection is reserved
+		{"pgx", pgx.QueryExecModeCacheStatement, 1, false, 3},
 		{"pgx", pgx.QueryExecModeCacheDescribe, 2, true, 3},
 		{"pgx", pgx.QueryExecModeExec, 2, true, 3},
 		{"pgx", pgx.QueryExecModeSimpleProtocol, 2, true, 3},
@@ -87,14 +101,8 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 				address = db.PgBouncer(t).URL
 			}
 			var requests atomic.Int64
-			pool := poolOf(t, address, c.poolSize, func(config *pgxpool.Config) {
-				config.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
+			pool := poolOf(t, address, c.poolSize, countRequests(&requests), func(config *pgxpool.Config) {
 				config.ConnConfig.DefaultQueryExecMode = c.mode
-				dial := config.ConnConfig.DialFunc
-				config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-					conn, err := dial(ctx, network, address)
-					return countingConn{conn, &requests}, err
-				}
 			})
 
 			w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Concurrency: 1, Retry: dispatch.Ladder(never)})
@@ -118,4 +126,50 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 			eventually(t, db.Pool, events, fmt.Sprint("published_at IS NOT NULL AND (SELECT count(*) FROM effect) = ", events))
 		})
 	}
+}
+
+// TestRoundTripsOfAStart counts the requests of a drain behind a proxy like Neon's, whose default
+// for idle transactions must not add any.
+func TestRoundTripsOfAStart(t *testing.T) {
+	t.Parallel()
+	const budget = 115 // of which about half precede the worker's first look at its group's lock
+	db := pgtest.Database(t)
+	db.SetDefaults(t, "idle_in_transaction_session_timeout = '5min'")
+	var requests atomic.Int64
+	pool := poolOf(t, db.LikeNeon(t), 4, countRequests(&requests))
+	w, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "billing"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, handler := collect()
+	w.Subscribe("Paid", "ledger", handler)
+	pgtest.Eventually(t, func() error { // The first drain registers, and a slow one runs periodic tasks.
+		requests.Store(0)
+		_, err := w.Drain(t.Context())
+		if got := requests.Load(); err != nil || got > budget {
+			return fmt.Errorf("a drain took %d round trips, want at most %d (%v)", got, budget, err)
+		}
+		return nil
+	})
+}
+
+// ConnectTimeout applies to each wait. It is shorter here than any chain of statements.
+func TestDistantDatabase(t *testing.T) {
+	tier.In(t, tier.Slow)
+	t.Parallel()
+	db := pgtest.Database(t)
+	neon := db.At(db.LikeNeon(t))
+	network := neon.Proxy(t)
+	network.Delay(50 * time.Millisecond)
+	cfg := outbox.Config{DatabaseURL: neon.Through(t, network), ConnectTimeout: 1500 * time.Millisecond}
+	events, handler := collect()
+	w := startWorker(t, cfg, func(w *outbox.Worker) {
+		w.Subscribe("Paid", "ledger", handler)
+		if err := w.DryRun(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+	backlog(t, db, "Paid", 1)
+	receive(t, events)
+	awaitLog(t, w, "listener healthy")
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgxlisten"
 
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/timeout"
 )
 
 const (
@@ -207,7 +208,7 @@ func (l *Listener) checkAlive(ctx context.Context, seq uint64, conn *pgx.Conn) (
 	if l.cfg.Alive == nil || !l.Healthy() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.cfg.ProbeTimeout)
+	ctx, cancel := timeout.PerWait(ctx, l.cfg.ProbeTimeout)
 	defer cancel()
 	if l.cfg.Alive(ctx, conn) {
 		l.update(func(m *machine, now time.Time) {
@@ -260,7 +261,7 @@ func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
 		}
 	}
 	l.attempted = true
-	connectCtx, cancel := context.WithTimeout(ctx, l.cfg.ConnectTimeout)
+	connectCtx, cancel := timeout.PerWait(ctx, l.cfg.ConnectTimeout)
 	defer cancel()
 	conn, err := l.cfg.Connect(connectCtx)
 	if err != nil {

@@ -103,7 +103,7 @@ func TestDownAll(t *testing.T) {
 	t.Run("says what to do where something is missing", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		exec(t, db, "DROP FUNCTION events.outbox_close_gate")
+		exec(t, db, "DROP FUNCTION events.outbox_notify_mode")
 		assertOneLine(t, migrations.DownAll(t.Context(), config(t, db)), "part of the outbox schema is missing: run `outbox migrate up`")
 		up(t, db)
 		if err := migrations.DownAll(t.Context(), config(t, db)); err != nil {

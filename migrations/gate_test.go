@@ -3,6 +3,8 @@ package migrations_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	osexec "os/exec"
 	"strings"
 	"testing"
 
@@ -344,4 +346,45 @@ func TestNotifyAndTwoPhaseCommit(t *testing.T) {
 	if err := migrations.Up(t.Context(), config(t, db), nil); err != nil {
 		t.Errorf("Up with notifications off: %v", err)
 	}
+}
+
+// The server process gets the lock while it has no CPU, and then finds that its wait has timed out.
+func TestGateThatTimesOutIsNotClosed(t *testing.T) {
+	t.Parallel()
+	db := pgtest.DatabaseOn(t, pgtest.Cluster(t))
+	worker := sleeper{db.Connect(t)}
+	pid := worker.conn.PgConn().PID()
+	signal := func(name string) {
+		if out, err := osexec.Command("sh", "-c", fmt.Sprintf("kill -%s %d", name, pid)).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	waits := func() (waiting bool) {
+		const sql = "SELECT EXISTS (SELECT FROM pg_locks WHERE pid = $1 AND NOT granted)"
+		if err := db.Pool.QueryRow(t.Context(), sql, pid).Scan(&waiting); err != nil {
+			t.Fatal(err)
+		}
+		return waiting
+	}
+	publisher := db.Connect(t)
+	pgtest.Eventually(t, func() error {
+		if _, err := publisher.Exec(t.Context(), "BEGIN; SELECT events.publish('order', 1, 'Placed')"); err != nil {
+			t.Fatal(err)
+		}
+		closed := make(chan bool, 1)
+		go func() { closed <- worker.closes(t) }()
+		for len(closed) == 0 && !waits() {
+		}
+		signal("STOP")
+		caught := waits()
+		_, err := publisher.Exec(t.Context(), "SELECT pg_sleep(0.25); COMMIT") // longer than the wait may take
+		signal("CONT")
+		if reported, held := <-closed, worker.opens(t); err != nil || reported != held {
+			t.Fatalf("the function returned %t, and the session had the lock: %t (%v)", reported, held, err)
+		}
+		if !caught {
+			return errors.New("the wait has ended before the process was stopped")
+		}
+		return nil
+	})
 }

@@ -147,7 +147,7 @@ func TestRepairOfProgress(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			exec(t, db, searchHasTwo, c.change)
-			if _, err := preflight.Check(t.Context(), db.Pool, preflight.Needs{}, zerolog.Nop()); errors.Is(err, preflight.ErrNotMigrated) != c.stops {
+			if _, err := preflight.Check(t.Context(), db.Connect(t), preflight.Needs{}, zerolog.Nop()); errors.Is(err, preflight.ErrNotMigrated) != c.stops {
 				t.Errorf("a worker before the repair: %v", err)
 			}
 			assertSaid(t, repair(t, db), c.said)
@@ -157,7 +157,7 @@ func TestRepairOfProgress(t *testing.T) {
 			if !query[bool](t, db, "SELECT since = '-infinity' FROM events.outbox_subscriber s JOIN events.outbox_group g ON g.name = s.group_name") {
 				t.Error("the group has lost its place")
 			}
-			if _, err := preflight.Check(t.Context(), db.Pool, preflight.Needs{}, zerolog.Nop()); err != nil {
+			if _, err := preflight.Check(t.Context(), db.Connect(t), preflight.Needs{}, zerolog.Nop()); err != nil {
 				t.Error(err)
 			}
 		})

@@ -30,7 +30,7 @@ func TestObjects(t *testing.T) {
 		if err := migrations.SetNotify(t.Context(), config(t, db), mode); err != nil {
 			t.Fatal(err)
 		}
-		objects, _, err := schema.Read(t.Context(), db.Pool, tables)
+		objects, _, err := schema.Read(t.Context(), db.Connect(t), tables)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,5 +36,6 @@
 // when the test binary exits. Each test has its own database, so tests can run in parallel.
 //
 // To use your own server, set OUTBOX_TEST_DATABASE_URL to a postgres:// URL whose role may create
-// databases. Each test binary leaves its template databases there, and the next one drops them.
+// databases. It must not lead through a transaction pooler. Each test binary leaves its template
+// databases there, and the next one drops them.
 package outboxtest

@@ -8,15 +8,16 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/poller/internal/member"
 )
 
 // identify finds out which outbox the session has reached, since the database may have been reset
-// or restored. It returns an error while a restore is unfinished.
+// or restored. It returns an error while a restore is unfinished, and in a copy of production.
 func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, member.StalledAfter)
+	ctx, cancel := timeout.PerWait(ctx, member.StalledAfter)
 	defer cancel()
 	q := eventsdb.New(pgsession.OwnerStatements(conn))
 	// Read the identity first. The fetch loop then notices a restore that begins after the check.
@@ -25,6 +26,9 @@ func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
 		return fmt.Errorf("read events.outbox_meta: %w", err)
 	}
 	if err := schema.CheckRestored(ctx, q); err != nil {
+		return err
+	}
+	if err := schema.CheckEndpoint(ctx, q); err != nil {
 		return err
 	}
 

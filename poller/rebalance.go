@@ -8,6 +8,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/member"
 	"github.com/outbox/outbox/poller/internal/partition"
+	"github.com/outbox/outbox/poller/internal/session"
 )
 
 // Partitions is the number of hash partitions into which aggregates are divided. All running
@@ -227,38 +228,43 @@ func (l *fetchLoop) restartReaders() {
 	l.stamper.Review()
 }
 
-// handOver releases partitions during a shutdown. It releases each one as soon as it has no events
-// in flight, so that a slow handler delays only its own partition. The partitions that remain at
-// the end are released with the session.
-func (p *Poller) handOver(ctx context.Context, replica *member.Replica, held *heldPartitions) error {
-	remaining := held.locked
-	if err := replica.Leave(ctx, held.leader); err != nil {
-		return err
+// heartbeatInterval is how often a stopping worker runs a statement. The other replicas assume that
+// an idle session belongs to a frozen process, and terminate it.
+const heartbeatInterval = time.Second
+
+// handOver keeps the session in use during a shutdown, until the handlers have returned. A replica
+// that shares the outbox releases each partition as soon as it has no events in flight, so that a
+// slow handler delays only its own partition. The other locks are released with the session.
+func (p *Poller) handOver(ctx context.Context, s *session.Session, replica *member.Replica, held *heldPartitions) error {
+	var remaining partition.Set
+	if held.shared {
+		remaining = held.locked
+		if err := replica.Leave(ctx, held.leader); err != nil && !s.Rejected(err) {
+			return err
+		}
 	}
 
-	// The other replicas assume that an idle session belongs to a frozen process, and terminate it.
-	// So call Release periodically as a heartbeat, even if there is nothing to release.
-	heartbeatDue := true
+	heartbeat := time.NewTicker(heartbeatInterval)
+	defer heartbeat.Stop()
+	announced := !held.shared // The first release also tells the others that this replica has left.
 	for !p.handlersDone.Load() {
 		for _, list := range p.mailbox.take().settled {
 			p.memory().ApplySettlements(list)
 		}
-		idle := p.memory().Idle(remaining)
-		if idle != 0 || heartbeatDue {
+		if idle := p.memory().Idle(remaining); idle != 0 || !announced {
 			if err := replica.Release(ctx, idle); err != nil {
 				return err
 			}
 			remaining = remaining.Without(idle)
-			heartbeatDue = false
+			announced = true
 			p.stats.partitions.Store(int64(remaining.Count()))
-		}
-		if remaining == 0 {
-			return nil
 		}
 		select {
 		case <-p.mailbox.wake:
-		case <-time.After(member.StalledAfter / 3):
-			heartbeatDue = true
+		case <-heartbeat.C:
+			if err := s.Heartbeat(ctx); err != nil && !s.Rejected(err) {
+				return err
+			}
 		}
 	}
 	return nil

@@ -33,7 +33,7 @@ func (p *Poller) relay() {
 // runRelay sends the requested relays until ctx is done. It repeats a relay periodically while
 // publishers may not be notifying, and after an error.
 func (p *Poller) runRelay(ctx context.Context, g *gate.Gate) {
-	queries := eventsdb.New(pgsession.Statements(p.cfg.Pool))
+	queries := eventsdb.New(pgsession.Statements(p.pool))
 	channel := pgnames.OfGroup(pgnames.RelayChannel, p.cfg.Group)
 	var repeat <-chan time.Time
 	for {

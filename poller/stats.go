@@ -23,6 +23,7 @@ type stats struct {
 	leader      atomic.Bool
 	peerSilent  atomic.Bool  // another replica may be frozen or gone
 	fleet       atomic.Int64 // the workers of all groups
+	stopBy      atomic.Pointer[time.Time]
 	wakes       wakeCounters
 }
 
@@ -71,6 +72,8 @@ type Stats struct {
 	Wakes Wakes
 	// Gate shows whether publishers currently send NOTIFY. It is meaningful only if Owner is true.
 	Gate GateState
+	// StopBy is when a shutdown will cancel the running handlers. It is zero before the shutdown.
+	StopBy time.Time `json:",omitzero"`
 	// Receivers has one entry per subscriber. It is empty on a standby.
 	Receivers []Receiver
 }
@@ -103,6 +106,9 @@ func (p *Poller) Stats() Stats {
 		NotEnvelopes:  p.handlers.NotEnvelopes(),
 		Unannounced:   p.stats.unannounced.Load(),
 		Wakes:         p.stats.wakes.snapshot(),
+	}
+	if by := p.stats.stopBy.Load(); by != nil {
+		s.StopBy = *by
 	}
 	if s.SettleCause != nil {
 		s.SettleError = s.SettleCause.Error()

@@ -90,6 +90,13 @@ func (p *Poller) serve(ctx, statementCtx context.Context, ownership *member.Owne
 func (p *Poller) register(ctx context.Context, ownership *member.Ownership) error {
 	var registration int64
 	err := p.identify(ctx, ownership.Conn)
+	for errors.Is(err, schema.ErrCopy) && p.drain == nil { // Wait for an operator.
+		p.fetchFailed(err)
+		if err := pause.For(ctx, registerBackoff); err != nil {
+			return err
+		}
+		err = p.identify(ctx, ownership.Conn)
+	}
 	if err == nil {
 		registration, err = p.registrar.Register(ctx, ownership.Conn, ownership.GroupNumber)
 	}
@@ -122,7 +129,7 @@ func (p *Poller) runTerm(
 	held *heldPartitions,
 	first bool,
 ) error {
-	s := session.New(ownership.Conn, ownership.PID, p.cfg.Pool, p.fetchFailed)
+	s := session.New(ownership.Conn, ownership.PID, p.pool, p.fetchFailed)
 	s.Hold = ownership.Hold
 	s.RecordRoundTrip(ownership.RoundTrip)
 	if p.cfg.Silent != nil {
@@ -181,16 +188,15 @@ func (p *Poller) runTerm(
 			return err
 		}
 	}
-	if !p.cfg.Share {
-		return p.runWithRetry(ctx, s, t)
-	}
-	if err := p.joinReplicas(ctx, replica, t); err != nil {
-		return err
+	if p.cfg.Share {
+		if err := p.joinReplicas(ctx, replica, t); err != nil {
+			return err
+		}
 	}
 	if err := p.runWithRetry(ctx, s, t); err != nil {
 		return err
 	}
-	return p.handOver(statementCtx, replica, held)
+	return p.handOver(statementCtx, s, replica, held)
 }
 
 // newGate returns a gate that signals the fetch loop. The gate is the advisory lock that tells

@@ -259,6 +259,7 @@ func (t *tour) live() {
 	t.run("subscriber list", "billing/")
 	t.run("group forget-standby billing", "no events wait")
 	t.run("group forget billing", "removed")
+	t.run("protect --off", "no endpoint")
 	// It fails below, because the test's own sessions make the database look like production.
 	t.ran = append(t.ran, "reset-copy")
 	outboxOn(t.T, t.db, "reset-copy", "--database-url", t.db.URL).fails(t.T, cli.ExitFailure, "may be production")

@@ -181,6 +181,16 @@ func TestDoctor(t *testing.T) {
 	})
 }
 
+func TestDoctorNotesAStricterIsolation(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	startWorker(t, db, "--sink", "discard")
+	db.SetDefaults(t, "default_transaction_isolation = serializable")
+	if text := outboxOn(t, db, "doctor").succeeds(t).stdout; !strings.Contains(text, "! the default isolation level is serializable") {
+		t.Errorf("the doctor says %s", text)
+	}
+}
+
 // Transactions, slots and sizes are a problem only after a while. Here the limits are low.
 func TestDoctorLimits(t *testing.T) {
 	t.Parallel()

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -26,17 +25,7 @@ func TestResetCopy(t *testing.T) {
 	reset := func(name string) outcome {
 		return execute(t, "", nil, "reset-copy", "--database-url", db.URL, "--confirm", name)
 	}
-	alone := func(name string) (o outcome) {
-		db.Pool.Reset()
-		pgtest.Eventually(t, func() error {
-			o = reset(name)
-			if strings.Contains(o.stderr, "may be production") {
-				return errors.New(o.stderr)
-			}
-			return nil
-		})
-		return o
-	}
+	alone := func(name string) outcome { return resetCopyOf(t, db, name) }
 
 	for _, variable := range []string{"DATABASE_URL=", "OUTBOX_DATABASE_URL="} {
 		execute(t, "", []string{variable + db.URL}, "reset-copy", "--confirm", db.Name).fails(t, cli.ExitUsage, "--database-url", "variable")

@@ -85,6 +85,7 @@ once, and in order per aggregate.`,
 	)
 	addSection(root, "Set up:",
 		migrate.NewCommand(app),
+		retention.NewProtectCommand(app),
 		retention.NewResetCopyCommand(app),
 		newVersionCommand(app),
 	)

@@ -34,7 +34,7 @@ func TestAddressOfSeveralDatabases(t *testing.T) {
 	db := pgtest.Database(t)
 	other := pgtest.EmptyDatabase(t)
 	balancer := db.At(db.Rewritten(t, func(startup map[string]string) {
-		if name := startup["application_name"]; name == "outbox/listener" || name == "outbox/doctor shop" {
+		if name := startup["application_name"]; strings.HasPrefix(name, "outbox/owner") || name == "outbox/doctor shop" {
 			startup["database"] = other.Name
 		}
 	}))

@@ -14,23 +14,33 @@ const DoctorServer = `-- name: DoctorServer :one
 SELECT
     current_setting('server_version')::text AS version,
     current_user::text AS role,
-    pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all
+    pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all,
+    (
+        SELECT s.reset_val FROM pg_catalog.pg_settings s
+        WHERE s.name = 'default_transaction_isolation'
+    )::text AS default_isolation
 `
 
 type DoctorServerRow struct {
-	Version string
-	Role    string
-	SeesAll bool
+	Version          string
+	Role             string
+	SeesAll          bool
+	DefaultIsolation string
 }
 
 // The server checks of `outbox doctor`. Most of them look for bloat, or for things that keep VACUUM
 // from removing dead rows. Names that end in _s are in seconds.
 // Returns the server's version and the current role. sees_all reports whether the role can see the
-// activity of other roles' sessions.
+// activity of other roles' sessions. default_isolation ignores the session's own SET.
 func (q *Queries) DoctorServer(ctx context.Context) (DoctorServerRow, error) {
 	row := q.db.QueryRow(ctx, DoctorServer)
 	var i DoctorServerRow
-	err := row.Scan(&i.Version, &i.Role, &i.SeesAll)
+	err := row.Scan(
+		&i.Version,
+		&i.Role,
+		&i.SeesAll,
+		&i.DefaultIsolation,
+	)
 	return i, err
 }
 

@@ -220,20 +220,29 @@ SELECT
     COALESCE(
         (SELECT m.namespace FROM events.outbox_meta m), '00000000-0000-0000-0000-000000000000'
     )::uuid AS namespace,
-    current_setting('max_prepared_transactions')::int AS max_prepared_transactions
+    current_setting('max_prepared_transactions')::int AS max_prepared_transactions,
+    session_user::text AS login,
+    current_user::text AS role
 `
 
 type SchemaFactsRow struct {
 	Namespace               uuid.UUID
 	MaxPreparedTransactions int32
+	Login                   string
+	Role                    string
 }
 
 // Returns the namespace from which the events' public UUIDs are derived, or the zero UUID if it is
-// missing. It also returns the server's limit on prepared transactions.
+// missing. It also returns the server's limit on prepared transactions, and the session's roles.
 func (q *Queries) SchemaFacts(ctx context.Context) (SchemaFactsRow, error) {
 	row := q.db.QueryRow(ctx, SchemaFacts)
 	var i SchemaFactsRow
-	err := row.Scan(&i.Namespace, &i.MaxPreparedTransactions)
+	err := row.Scan(
+		&i.Namespace,
+		&i.MaxPreparedTransactions,
+		&i.Login,
+		&i.Role,
+	)
 	return i, err
 }
 

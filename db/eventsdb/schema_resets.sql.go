@@ -53,6 +53,43 @@ func (q *Queries) CanAddNamespace(ctx context.Context) (bool, error) {
 	return column_1, err
 }
 
+const DeclareProduction = `-- name: DeclareProduction :execrows
+UPDATE events.outbox_meta
+SET production_endpoint = NULLIF($1::text, '')
+WHERE singleton
+`
+
+// Stores production's endpoint. An empty one takes the declaration back.
+func (q *Queries) DeclareProduction(ctx context.Context, endpoint string) (int64, error) {
+	result, err := q.db.Exec(ctx, DeclareProduction, endpoint)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected(), nil
+}
+
+const Endpoints = `-- name: Endpoints :one
+SELECT
+    COALESCE(
+        (SELECT to_jsonb(m) ->> 'production_endpoint' FROM events.outbox_meta m), ''
+    )::text AS production,
+    COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server
+`
+
+type EndpointsRow struct {
+	Production string
+	Server     string
+}
+
+// Returns the Neon endpoint that an operator has declared to be production, and the server's own.
+// Either can be ”. to_jsonb lets the query run on schemas that lack the column.
+func (q *Queries) Endpoints(ctx context.Context) (EndpointsRow, error) {
+	row := q.db.QueryRow(ctx, Endpoints)
+	var i EndpointsRow
+	err := row.Scan(&i.Production, &i.Server)
+	return i, err
+}
+
 const OutboxIdentity = `-- name: OutboxIdentity :one
 SELECT
     COALESCE(

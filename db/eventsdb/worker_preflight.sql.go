@@ -213,3 +213,13 @@ func (q *Queries) ServerTime(ctx context.Context) (pgtype.Timestamptz, error) {
 	err := row.Scan(&now)
 	return now, err
 }
+
+const SetRole = `-- name: SetRole :exec
+SELECT set_config('role', $1::text, false)
+`
+
+// Runs SET ROLE, which takes no parameter.
+func (q *Queries) SetRole(ctx context.Context, role string) error {
+	_, err := q.db.Exec(ctx, SetRole, role)
+	return err
+}

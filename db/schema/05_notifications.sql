@@ -100,9 +100,13 @@ $$;
 -- A worker calls this function before it sleeps. It waits for the publishers that hold the gate,
 -- but only for 200 ms, because a waiting statement holds a snapshot.
 -- During that wait, new publishers already fail to take the gate, and notify.
+--
+-- A wait can time out just as the lock is granted, and the error would not release a session-level
+-- lock. So the function waits for the transaction's lock, after which the session's is free.
 CREATE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' AS $$
 BEGIN
+    PERFORM pg_advisory_xact_lock(1734440037, 'events.outbox'::regclass::oid::integer);
     PERFORM pg_advisory_lock(1734440037, 'events.outbox'::regclass::oid::integer);
     RETURN true;
 EXCEPTION WHEN lock_not_available THEN

@@ -1,5 +1,5 @@
 // Neon sends its queries through a transaction pooler (DATABASE_URL), and gives the worker a direct
-// address (DIRECT_URL) for its sessions. docs/connections.md has the URLs for Neon and Supabase.
+// address (DIRECT_URL) for its sessions. docs/neon.md has the URLs. It suits Supabase too.
 package main
 
 import (

@@ -7,19 +7,20 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // Differences compares a database at version [Latest] with the objects that the migrations create.
 // It needs no privileges. It ignores additional objects, renamed indexes and constraints, and
 // customised autovacuum values.
-func Differences(ctx context.Context, db pgsession.Beginner) (differences []Difference, err error) {
+func Differences(ctx context.Context, conn *pgx.Conn) (differences []Difference, err error) {
 	expected, err := Expected()
 	if err != nil {
 		return nil, err
 	}
-	actual, sequence, err := Read(ctx, db, expected.Tables())
+	actual, sequence, err := Read(ctx, conn, expected.Tables())
 	if err != nil {
 		return nil, err
 	}

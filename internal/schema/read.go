@@ -21,16 +21,17 @@ const (
 
 // Read returns the outbox's functions, and the objects of the given tables in schema events. It
 // also returns the sequence of events.outbox.id, or the zero value if there is none.
-func Read(ctx context.Context, on pgsession.Beginner, tables []string) (actual []Object, sequence eventsdb.IDSequenceRow, err error) {
-	read := func(tx pgx.Tx) (err error) {
-		q := eventsdb.New(pgsession.Statements(tx))
-		if _, err := q.ClearSearchPath(ctx); err != nil {
-			return err
-		}
+func Read(ctx context.Context, conn *pgx.Conn, tables []string) (actual []Object, sequence eventsdb.IDSequenceRow, err error) {
+	// The three statements share one transaction, for which the search path is cleared.
+	clearPath := func(q *eventsdb.Queries) error {
+		_, err := q.ClearSearchPath(ctx)
+		return err
+	}
+	readObjects := func(q *eventsdb.Queries) (err error) {
 		actual, err = q.SchemaObjects(ctx, tables)
-		if err != nil {
-			return err
-		}
+		return err
+	}
+	readSequence := func(q *eventsdb.Queries) (err error) {
 		sequence, err = q.IDSequence(ctx)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
@@ -38,7 +39,7 @@ func Read(ctx context.Context, on pgsession.Beginner, tables []string) (actual [
 		return err
 	}
 	for range readTries {
-		err = pgsession.Within(ctx, on, pgsession.Reading, read)
+		err = pgsession.Together(ctx, conn, clearPath, readObjects, readSequence)
 		if errtext.SQLState(err) != internalError {
 			break
 		}

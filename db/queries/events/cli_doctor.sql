@@ -3,11 +3,15 @@
 
 -- name: DoctorServer :one
 -- Returns the server's version and the current role. sees_all reports whether the role can see the
--- activity of other roles' sessions.
+-- activity of other roles' sessions. default_isolation ignores the session's own SET.
 SELECT
     current_setting('server_version')::text AS version,
     current_user::text AS role,
-    pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all;
+    pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all,
+    (
+        SELECT s.reset_val FROM pg_catalog.pg_settings s
+        WHERE s.name = 'default_transaction_isolation'
+    )::text AS default_isolation;
 
 -- name: OpenTransactions :many
 -- Returns the sessions with a long-running transaction, oldest first. The threshold is idle_s for a

@@ -4,7 +4,8 @@
 -- name: SignsOfUse :one
 -- Looks for signs that the database is in use, and so may not be an idle copy.
 --
---   sessions    The other sessions whose role can publish or update events.
+--   sessions    The other sessions whose role can publish or update events. With is_copy, those
+--               of Outbox do not count, because workers wait in a known copy.
 --   subscribed  Whether logical replication still writes to events.outbox.
 --
 -- Every role can see these columns of pg_stat_activity, except for backend_type, which may be NULL.
@@ -16,6 +17,7 @@ SELECT
         WHERE a.datname = current_database()
             AND a.pid <> pg_backend_pid()
             AND COALESCE(a.backend_type, 'client backend') = 'client backend'
+            AND NOT (sqlc.arg(is_copy)::boolean AND starts_with(a.application_name, 'outbox/'))
             AND EXISTS (
                 SELECT FROM pg_catalog.pg_roles r
                 WHERE pg_has_role(a.usesysid, r.oid, 'MEMBER')

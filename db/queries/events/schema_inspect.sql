@@ -13,12 +13,14 @@ SELECT
 
 -- name: SchemaFacts :one
 -- Returns the namespace from which the events' public UUIDs are derived, or the zero UUID if it is
--- missing. It also returns the server's limit on prepared transactions.
+-- missing. It also returns the server's limit on prepared transactions, and the session's roles.
 SELECT
     COALESCE(
         (SELECT m.namespace FROM events.outbox_meta m), '00000000-0000-0000-0000-000000000000'
     )::uuid AS namespace,
-    current_setting('max_prepared_transactions')::int AS max_prepared_transactions;
+    current_setting('max_prepared_transactions')::int AS max_prepared_transactions,
+    session_user::text AS login,
+    current_user::text AS role;
 
 -- name: IDSequence :one
 -- Finds the sequence of events.outbox.id. It prefers the sequence that the column uses, then one

@@ -70,3 +70,18 @@ SELECT true, sqlc.arg(namespace)::uuid, true
 WHERE NOT (sqlc.arg(only_if_reset)::boolean AND EXISTS (SELECT FROM events.outbox_subscriber))
     AND NOT EXISTS (SELECT FROM events.outbox_meta)
 ON CONFLICT DO NOTHING;
+
+-- name: Endpoints :one
+-- Returns the Neon endpoint that an operator has declared to be production, and the server's own.
+-- Either can be ''. to_jsonb lets the query run on schemas that lack the column.
+SELECT
+    COALESCE(
+        (SELECT to_jsonb(m) ->> 'production_endpoint' FROM events.outbox_meta m), ''
+    )::text AS production,
+    COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server;
+
+-- name: DeclareProduction :execrows
+-- Stores production's endpoint. An empty one takes the declaration back.
+UPDATE events.outbox_meta
+SET production_endpoint = NULLIF(sqlc.arg(endpoint)::text, '')
+WHERE singleton;

@@ -122,6 +122,10 @@ SELECT (
     OR COALESCE(has_table_privilege(to_regclass('events.outbox_attempt')::oid, 'INSERT'), true)
 )::boolean;
 
+-- name: SetRole :exec
+-- Runs SET ROLE, which takes no parameter.
+SELECT set_config('role', sqlc.arg(role)::text, false);
+
 -- name: ServerTime :one
 -- Returns the database's clock, so that the caller can detect clock skew.
 SELECT clock_timestamp()::timestamptz AS now;

@@ -14,6 +14,8 @@ const (
 	UniqueViolation              = "23505"
 	CheckViolation               = "23514"
 	ReadOnlyTransaction          = "25006"
+	IdleInTransactionTimeout     = "25P03"
+	TransactionTimeout           = "25P04"
 	InvalidStatementName         = "26000"
 	InvalidAuthorization         = "28000"
 	InvalidPassword              = "28P01"

@@ -97,15 +97,24 @@ func hasMisplacedSecret(c *pgconn.Config) bool {
 		embeddedSecret.MatchString(server+" "+c.User+" "+c.Database)
 }
 
+// CurrentPassword returns the password of a configuration from [ParseAddress], as the password file
+// and the service file give it now.
+func CurrentPassword(cfg *pgx.ConnConfig) string {
+	reparsed, err := pgconn.ParseConfig(cfg.ConnString())
+	if err != nil {
+		return cfg.Password
+	}
+	return cmp.Or(passwordOf(cfg.ConnString(), reparsed), cfg.Password)
+}
+
 // rereadPassword makes each new connection reread the password file and the service file. On its
 // own, pgx reads them only when it parses the connection string.
 func rereadPassword(cfg *pgx.ConnConfig) {
-	address := cfg.ConnString()
-	initial := cfg.Password
+	parsed := cfg.Copy()
 	cfg.AfterNetConnect = func(_ context.Context, connConfig *pgconn.Config, conn net.Conn) (net.Conn, error) {
-		if reparsed, err := pgconn.ParseConfig(address); err == nil && connConfig.Password == initial {
+		if connConfig.Password == parsed.Password {
 			// This write is safe, because pgx.ConnectConfig copies the config for each connection.
-			connConfig.Password = cmp.Or(passwordOf(address, reparsed), initial)
+			connConfig.Password = CurrentPassword(parsed)
 		}
 		return conn, nil
 	}

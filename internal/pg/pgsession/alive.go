@@ -6,7 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
@@ -14,12 +13,12 @@ import (
 )
 
 // Alive reports whether a listening connection responds before ctx ends, and is connected to the
-// same server as pool. The check writes no WAL. It always reports false behind a pooler, because a
-// pooler announces its own process ids.
+// same server as pool. The check writes no WAL. It always reports false behind a pooler or a
+// proxy, because those announce their own process ids.
 //
 // conn must have been made with [Config]. Another goroutine must be waiting for notifications on
 // conn, and must run no further statements on it.
-func Alive(ctx context.Context, pool *pgxpool.Pool, conn *pgx.Conn) bool {
+func Alive(ctx context.Context, pool Pool, conn *pgx.Conn) bool {
 	visible, err := eventsdb.New(Statements(pool)).SessionHere(ctx, eventsdb.SessionHereParams{
 		Pid: int32(conn.PgConn().PID()), ApplicationPrefix: pgnames.Application,
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -86,6 +87,10 @@ func sessionOf(conn *pgconn.PgConn) session {
 // that announces a different one. It returns 0 for any other connection.
 func ServerPID(conn *pgx.Conn) int32 { return sessionOf(conn.PgConn()).pid }
 
+// Affinity returns nil if a connection made with [Dedicated] has a server session to itself,
+// and [ErrPooled] if it passes through a transaction pooler.
+func Affinity(conn *pgx.Conn) error { return sessionOf(conn.PgConn()).affinityErr }
+
 // connector opens another connection with the same connection URL.
 type connector func(context.Context) (*pgx.Conn, error)
 
@@ -93,7 +98,7 @@ type connector func(context.Context) (*pgx.Conn, error)
 // process id equals the one announced at startup. Neon and all poolers announce their own, to route
 // cancel requests, so they need a further test with a second connection.
 func examineSession(ctx context.Context, conn *pgconn.PgConn, connect connector) (s session, err error) {
-	s.pid, err = backendPID(ctx, conn)
+	s.pid, err = firstPID(ctx, conn)
 	if err != nil {
 		return s, err
 	}
@@ -121,14 +126,15 @@ const (
 // throughout. A pooler that reuses the most recent session gives both the same one, even without
 // other load. A pooler that rotates its sessions changes them between statements.
 func checkAffinity(ctx context.Context, conn *pgconn.PgConn, pid int32, connect connector) error {
-	waitCtx, cancel := context.WithTimeout(ctx, secondSessionTimeout)
+	timeout.Progress(ctx)
+	waitCtx, cancel := timeout.PerWait(ctx, secondSessionTimeout)
 	defer cancel()
 	second, err := connect(waitCtx)
 	if err != nil {
 		return fmt.Errorf("open a second connection, which shows whether a pooler keeps sessions: %w", err)
 	}
 	defer second.Close(ctx)
-	secondPID, err := backendPID(waitCtx, second.PgConn())
+	secondPID, err := firstPID(waitCtx, second.PgConn())
 	if err != nil {
 		return err
 	}
@@ -151,8 +157,17 @@ func checkAffinity(ctx context.Context, conn *pgconn.PgConn, pid int32, connect 
 	return nil
 }
 
+// firstPID is [backendPID] for a new connection, whose hook may have asked already.
+func firstPID(ctx context.Context, conn *pgconn.PgConn) (int32, error) {
+	if pid := sessionOf(conn).pid; pid != 0 {
+		return pid, nil
+	}
+	return backendPID(ctx, conn)
+}
+
 // backendPID queries the backend's process id, in one transaction and one round trip.
 func backendPID(ctx context.Context, conn *pgconn.PgConn) (int32, error) {
+	timeout.Progress(ctx)
 	result := conn.ExecParams(ctx, eventsdb.BackendPID, nil, nil, nil, nil).Read()
 	if result.Err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return 0, ErrNoSession

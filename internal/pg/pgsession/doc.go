@@ -6,6 +6,7 @@
 //   - [Config] and [Dedicated] configure connections that need a server session to themselves.
 //   - [Begin] and [Statements] work on shared sessions: those of a service's pool, and those behind
 //     a transaction pooler. They leave the session's settings unchanged.
+//   - [WithSpare] keeps a worker's statements from waiting for a service's pool.
 //   - [FollowPrimary] and [Renew] move a pool off a standby server after a failover.
 //
 // A service is the application that embeds Outbox. An owner is a worker whose session holds its

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -30,7 +30,7 @@ func PoolFull(size int, setting string) error {
 
 // CheckPool returns [ErrPoolFull] if pool has no free connection within [FullAfter] although the
 // database responds. It returns no other error, and runs no statement unless the pool is exhausted.
-func CheckPool(ctx context.Context, pool *pgxpool.Pool) error {
+func CheckPool(ctx context.Context, pool Pool) error {
 	if !Exhausted(pool) {
 		return nil
 	}
@@ -45,20 +45,24 @@ func CheckPool(ctx context.Context, pool *pgxpool.Pool) error {
 	if waitCtx.Err() == nil || !Answers(ctx, pool) {
 		return nil
 	}
-	return PoolFull(int(pool.Stat().MaxConns()), "pool_max_conns")
+	size := int(pool.Stat().MaxConns())
+	if _, hasSpare := pool.(*sparedPool); hasSpare {
+		size++
+	}
+	return PoolFull(size, "pool_max_conns")
 }
 
 // Exhausted reports whether pool has reached its maximum size and has at most one idle connection.
 // A single idle connection may just be on its way to the next waiting caller.
-func Exhausted(pool *pgxpool.Pool) bool {
+func Exhausted(pool Pool) bool {
 	stat := pool.Stat()
 	return stat.TotalConns() >= stat.MaxConns() && stat.IdleConns() <= 1 && stat.AcquiredConns() > 0
 }
 
 // Answers reports whether the pool's database responds on a new connection outside the pool. A
 // server error, such as "too many connections", counts as a response.
-func Answers(ctx context.Context, pool *pgxpool.Pool) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+func Answers(ctx context.Context, pool Pool) bool {
+	ctx, cancel := timeout.PerWait(ctx, probeTimeout)
 	defer cancel()
 	conn, err := connectOutsidePool(ctx, pool)
 	if err != nil {
@@ -68,13 +72,13 @@ func Answers(ctx context.Context, pool *pgxpool.Pool) bool {
 	return conn.Ping(ctx) == nil
 }
 
-// acquireTimeout is how long [EvenIfFull] waits for a connection of an exhausted pool.
+// acquireTimeout is how long a statement waits for a pool, if it can get a connection elsewhere.
 const acquireTimeout = 200 * time.Millisecond
 
 // EvenIfFull calls do with a connection from pool, or with a temporary connection if none is free.
 // It is meant for the few statements that diagnose an incident, because many incidents fill the
 // pool.
-func EvenIfFull(ctx context.Context, pool *pgxpool.Pool, do func(*pgx.Conn) error) error {
+func EvenIfFull(ctx context.Context, pool Pool, do func(*pgx.Conn) error) error {
 	waitCtx := ctx
 	if Exhausted(pool) {
 		var cancel context.CancelFunc

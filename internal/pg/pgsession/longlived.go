@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -48,12 +50,13 @@ type setting struct{ Name, Value string }
 // followed by the name in base. Use the result for only one connection at a time.
 //
 // The settings are applied after connecting, because a pooler rejects unknown startup parameters
-// and may change application_name. The hooks of base still run.
+// and may change application_name. The other hooks of base still run.
 func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 	cfg := Dedicated(base)
 	name := applicationName(role, cfg.RuntimeParams["application_name"])
 	cfg.RuntimeParams["application_name"] = name
 
+	cfg.OnNotification = nil // A service's callback would take the worker's notifications.
 	if DropsNotifications(cfg) {
 		cfg.OnNotification = recordRetryNotice
 	}
@@ -78,25 +81,15 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 		if sessionOf(conn).affinityErr != nil {
 			return nil // Another client of a pooler could inherit the settings.
 		}
-		if err := applySettings(ctx, conn, livenessSettings); err != nil {
+		// Workers and commands find sessions by this prefix, but Supabase's pooler prepends its own
+		// name. A suffix that a pooler has added, such as the client's host, is kept.
+		settings := append(slices.Clone(livenessSettings), setting{"application_name", name})
+		if err := applySettings(ctx, conn, settings); err != nil {
 			return fmt.Errorf("set up session: %w", err)
 		}
-		return restoreName(ctx, conn, name)
+		return nil
 	}
 	return cfg
-}
-
-// restoreName resets application_name unless it begins with name. Workers and commands find
-// sessions by that prefix, but Supabase's pooler prepends its own name. A suffix that a pooler has
-// added, such as the client's host, is kept.
-func restoreName(ctx context.Context, conn *pgconn.PgConn, name string) error {
-	const sql = `SELECT pg_catalog.set_config('application_name', $1, false)
-		WHERE NOT pg_catalog.starts_with(pg_catalog.current_setting('application_name'), $1)`
-	_, err := conn.ExecParams(ctx, sql, [][]byte{[]byte(name)}, nil, nil, nil).Close()
-	if err != nil {
-		return fmt.Errorf("name the session: %w", err)
-	}
-	return nil
 }
 
 // DropsNotifications reports whether [Config] made cfg for an owner's connection, which holds a
@@ -137,7 +130,9 @@ func applicationName(role, given string) string {
 // failure does not undo the others.
 func applySettings(ctx context.Context, conn *pgconn.PgConn, settings []setting) error {
 	// The WHERE clause skips unknown settings without causing an error in the server's log.
-	const sql = `SELECT pg_catalog.set_config($1, $2, false) WHERE pg_catalog.current_setting($1, true) <> $2`
+	const sql = `SELECT pg_catalog.set_config($1, $2, false) WHERE pg_catalog.current_setting($1, true) <> $2
+		AND NOT ($1 = 'application_name' AND pg_catalog.starts_with(pg_catalog.current_setting($1, true), $2))`
+	timeout.Progress(ctx)
 	p := conn.StartPipeline(ctx)
 	for _, s := range settings {
 		p.SendQueryParams(sql, [][]byte{[]byte(s.Name), []byte(s.Value)}, nil, nil, nil)

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -27,6 +28,7 @@ func Pinned(conn *pgx.Conn) eventsdb.DBTX {
 		var batch pgx.Batch
 		batch.Queue(eventsdb.RequireSession, s.pid)
 		batch.Queue(sql, args...)
+		timeout.Progress(ctx)
 		results := conn.SendBatch(ctx, &batch)
 		cleanup := func(err error) error { return cmp.Or(err, results.Close()) }
 		if _, err := results.Exec(); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -83,6 +84,7 @@ func OwnerStatements(conn *pgx.Conn) eventsdb.DBTX {
 		batch.Queue(sql, args...)
 		batch.Queue("COMMIT")
 
+		timeout.Progress(ctx)
 		results := conn.SendBatch(ctx, &batch)
 		cleanup := func(err error) error {
 			err = cmp.Or(err, results.Close())

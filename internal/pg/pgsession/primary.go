@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -42,7 +42,7 @@ func CheckPrimary(ctx context.Context, conn *pgx.Conn) error {
 
 // FollowPrimary tests one connection of pool, and calls [Renew] if the connection is read-only. It
 // returns [ErrStandby] if the pool remains on a standby.
-func FollowPrimary(ctx context.Context, pool *pgxpool.Pool) error {
+func FollowPrimary(ctx context.Context, pool Pool) error {
 	mode, err := modeOf(ctx, pool)
 	if err != nil || !mode.readOnly {
 		return err
@@ -59,8 +59,8 @@ func FollowPrimary(ctx context.Context, pool *pgxpool.Pool) error {
 //
 // A pool keeps a connection for an hour, even one that it opened while the URL briefly led to a
 // standby. The pool may belong to a service, so Renew resets it only if that helps.
-func Renew(ctx context.Context, pool *pgxpool.Pool) bool {
-	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+func Renew(ctx context.Context, pool Pool) bool {
+	ctx, cancel := timeout.PerWait(ctx, renewTimeout)
 	defer cancel()
 	conn, err := connectOutsidePool(ctx, pool)
 	if err != nil {
@@ -76,14 +76,14 @@ func Renew(ctx context.Context, pool *pgxpool.Pool) bool {
 }
 
 // renewIfReadOnly calls [Renew] if err says that a connection of the pool could not write.
-func renewIfReadOnly(ctx context.Context, pool *pgxpool.Pool, err error) {
+func renewIfReadOnly(ctx context.Context, pool Pool, err error) {
 	if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
 		Renew(ctx, pool)
 	}
 }
 
 // connectOutsidePool opens a standalone connection with the pool's configuration.
-func connectOutsidePool(ctx context.Context, pool *pgxpool.Pool) (*pgx.Conn, error) {
+func connectOutsidePool(ctx context.Context, pool Pool) (*pgx.Conn, error) {
 	config := pool.Config() // Config returns a copy, so the hook may modify it.
 	if config.BeforeConnect != nil {
 		if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {

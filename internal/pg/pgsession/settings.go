@@ -46,6 +46,8 @@ const requiredSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VA
 var (
 	sessionSettings     = fmt.Sprintf(requiredSettings, false)
 	transactionSettings = fmt.Sprintf(requiredSettings, true)
+	// statementSettings leaves out the idle timeouts, which cannot affect a single statement.
+	statementSettings = transactionSettings + " AND name NOT LIKE 'idle%'"
 )
 
 // Dedicated returns a copy of base whose connections have the required settings for their entire

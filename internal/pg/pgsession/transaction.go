@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 )
 
 // Beginner is a pool, a connection or a transaction.
@@ -77,6 +78,7 @@ func kind(mode string) Kind {
 // Begin starts a transaction of kind k, in one round trip on a pgx pool or connection. Inside the
 // caller's transaction it creates a savepoint, and leaves the caller's settings unchanged.
 func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
+	timeout.Progress(ctx)
 	outermost, hasBeginTx := on.(txBeginner)
 	if hasBeginTx && (k == Snapshot || !IsCustomType(on)) {
 		return outermost.BeginTx(ctx, pgx.TxOptions{BeginQuery: string(k)})
@@ -95,7 +97,7 @@ func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
 // A wrapper's Begin method may do extra work, such as selecting a tenant.
 func IsCustomType(on Beginner) bool {
 	switch on.(type) {
-	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
+	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool, *sparedPool:
 		return false
 	}
 	return true
@@ -105,7 +107,7 @@ func IsCustomType(on Beginner) bool {
 // pool and the session turns out to be read-only, Within calls [Renew].
 func Within(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) error {
 	err := transact(ctx, on, k, do)
-	if pool, ok := on.(*pgxpool.Pool); ok {
+	if pool, ok := on.(Pool); ok && !IsCustomType(on) {
 		renewIfReadOnly(ctx, pool, err)
 	}
 	return err
@@ -121,6 +123,7 @@ func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) e
 	if err := do(tx); err != nil {
 		return err
 	}
+	timeout.Progress(ctx)
 	return tx.Commit(ctx)
 }
 
@@ -137,21 +140,28 @@ func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 			return queryWithSettings(ctx, on, sql, args)
 		})
 	case *pgxpool.Pool:
-		return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
-			conn, err := on.Acquire(ctx)
-			if err != nil {
-				return nil, err
-			}
-			rows, err := queryWithSettings(ctx, conn.Conn(), sql, args)
-			return withCleanup(rows, err, func(err error) error {
-				conn.Release()
-				renewIfReadOnly(ctx, on, err)
-				return err
-			})
-		})
+		return poolStatements(on)
+	case *sparedPool:
+		return on.DBTX
 	default:
 		return db.FreshPlans(on)
 	}
+}
+
+func poolStatements(pool Pool) eventsdb.DBTX {
+	return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+		timeout.Progress(ctx)
+		conn, err := pool.Acquire(ctx)
+		if err != nil {
+			return nil, err
+		}
+		rows, err := queryWithSettings(ctx, conn.Conn(), sql, args)
+		return withCleanup(rows, err, func(err error) error {
+			conn.Release()
+			renewIfReadOnly(ctx, pool, err)
+			return err
+		})
+	})
 }
 
 func queryWithSettings(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
@@ -199,7 +209,8 @@ func needsTransaction(ctx context.Context, client *pgx.Conn) (bool, error) {
 	}
 	c, _ := conn.CustomData()[settingsCheckKey].(settingsCheck)
 	if now := time.Now(); now.After(c.expiresAt) {
-		result := conn.ExecParams(ctx, transactionSettings, nil, nil, nil, nil).Read()
+		timeout.Progress(ctx)
+		result := conn.ExecParams(ctx, statementSettings, nil, nil, nil, nil).Read()
 		if result.Err != nil {
 			return false, fmt.Errorf("read the session's settings: %w", result.Err)
 		}

@@ -25,16 +25,12 @@ var (
 	ErrStandby     = pgsession.ErrStandby
 )
 
-// DB is a pool or a connection.
-type DB interface {
-	audit.DB
-	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
-}
-
 // Needs lists the optional features of a worker that require further privileges.
 type Needs struct {
 	Audit, Archive bool
 	IfReset        ResetPolicy
+	// Program is the worker's own check, or nil.
+	Program pgsession.Check
 }
 
 // Facts holds the properties of the database that a worker reads at startup.
@@ -42,71 +38,99 @@ type Facts struct {
 	Version   int32     // the schema version
 	Namespace uuid.UUID // the namespace from which public event ids are derived
 	Sequence  string    // the name of the sequence of events.outbox.id
+	Login     string    // the session's user
+	Role      string    // the current user, which differs from Login after SET ROLE
 }
 
 // Check returns an error, with advice, if a worker cannot run on the database. It logs a warning
 // for each setting that weakens a guarantee.
-func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts, err error) {
+func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger) (f Facts, err error) {
 	defer func() {
 		if errtext.SQLState(err) == errtext.InsufficientPrivilege {
 			err = fmt.Errorf("%w: see docs/roles.md: %w", audit.ErrPrivileges, err)
 		}
 	}()
-	q := eventsdb.New(pgsession.Statements(db))
-	f.Version, err = readVersion(ctx, q)
-	if err != nil {
-		return f, err
+	version := func(q *eventsdb.Queries) (err error) {
+		f.Version, err = readVersion(ctx, q)
+		return err
 	}
-	err = schema.CheckRestored(ctx, q)
-	if errors.Is(err, schema.ErrRestoring) {
-		return f, fmt.Errorf("%w: %w", ErrNotMigrated, err)
-	}
-	if err != nil {
+	restored := func(q *eventsdb.Queries) error { return checkRestored(ctx, q) }
+	if err := pgsession.Together(ctx, conn, version, restored); err != nil {
 		return f, err
 	}
 	if f.Version == schema.Latest {
-		if err := checkObjects(ctx, db, log); err != nil {
+		if err := checkObjects(ctx, conn, log); err != nil {
 			return f, err
 		}
 	}
 
-	// Check obstacles first, because row-level security can hide the namespace.
-	if err := CheckObstacles(ctx, q, log); err != nil {
-		return f, err
+	var facts eventsdb.SchemaFactsRow
+	var ids eventsdb.IDSequenceRow
+	var notifyMode string
+	checks := []pgsession.Check{
+		// Obstacles come first, because row-level security can hide the namespace.
+		func(q *eventsdb.Queries) error { return CheckObstacles(ctx, q, log) },
+		func(q *eventsdb.Queries) (err error) {
+			facts, err = q.SchemaFacts(ctx)
+			return explain("read events.outbox_meta", err)
+		},
+		func(q *eventsdb.Queries) (err error) {
+			ids, err = IDSequence(ctx, q)
+			if err != nil {
+				return err
+			}
+			if err := checkGrants(ctx, q, ids.Name, needs); err != nil {
+				return err
+			}
+			return checkMarks(ctx, q, ids.Name)
+		},
+		func(q *eventsdb.Queries) (err error) {
+			notifyMode, err = q.NotifyMode(ctx)
+			return explain("read the notify mode", err)
+		},
 	}
-	facts, err := q.SchemaFacts(ctx)
-	if err != nil {
-		return f, fmt.Errorf("read events.outbox_meta: %w", err)
+	if needs.Program != nil {
+		checks = append(checks, needs.Program)
 	}
-	f.Namespace = facts.Namespace
-	if f.Namespace == uuid.Nil {
-		f.Namespace, err = beginNamespace(ctx, q, needs.IfReset, log)
-		if err != nil {
-			return f, err
-		}
-	}
-
-	ids, err := IDSequence(ctx, q)
-	if err != nil {
-		return f, err
-	}
-	f.Sequence = ids.Name
-	grants, err := MissingGrants(ctx, q, ids.Name, needs)
-	if err != nil {
-		return f, err
-	}
-	if len(grants) > 0 {
-		return f, fmt.Errorf("%w: as the owner of the schema, run %s (docs/roles.md lists the minimum privileges)", audit.ErrPrivileges, strings.Join(grants, "; "))
-	}
-	if err := checkMarks(ctx, q, ids.Name); err != nil {
+	if err := pgsession.Together(ctx, conn, checks...); err != nil {
 		return f, err
 	}
 	if needs.Audit {
-		if err := audit.Check(ctx, db, true, needs.Archive); err != nil {
+		if err := audit.Check(ctx, conn, true, needs.Archive); err != nil {
 			return f, err
 		}
 	}
-	return f, warnAboutSettings(ctx, q, facts, ids, log)
+	warnAboutSettings(facts, ids, notifyMode, log)
+
+	f = Facts{Version: f.Version, Namespace: facts.Namespace, Sequence: ids.Name, Login: facts.Login, Role: facts.Role}
+	if f.Namespace == uuid.Nil {
+		f.Namespace, err = beginNamespace(ctx, eventsdb.New(pgsession.Statements(conn)), needs.IfReset, log)
+	}
+	return f, err
+}
+
+// explain prefixes a non-nil err with the step that has failed.
+func explain(step string, err error) error {
+	if err != nil {
+		return fmt.Errorf("%s: %w", step, err)
+	}
+	return nil
+}
+
+func checkRestored(ctx context.Context, q *eventsdb.Queries) error {
+	err := schema.CheckRestored(ctx, q)
+	if errors.Is(err, schema.ErrRestoring) {
+		return fmt.Errorf("%w: %w", ErrNotMigrated, err)
+	}
+	return err
+}
+
+func checkGrants(ctx context.Context, q *eventsdb.Queries, sequence string, needs Needs) error {
+	grants, err := MissingGrants(ctx, q, sequence, needs)
+	if err != nil || len(grants) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w: as the owner of the schema, run %s (docs/roles.md lists the minimum privileges)", audit.ErrPrivileges, strings.Join(grants, "; "))
 }
 
 // readVersion returns the schema version. It returns an error if the server is a standby, or if the
@@ -178,8 +202,8 @@ func MissingGrants(ctx context.Context, q *eventsdb.Queries, sequence string, ne
 
 // checkObjects returns an error if the schema is too damaged for a worker, and logs any other
 // damage.
-func checkObjects(ctx context.Context, db DB, log zerolog.Logger) error {
-	differences, err := schema.Differences(ctx, db)
+func checkObjects(ctx context.Context, conn *pgx.Conn, log zerolog.Logger) error {
+	differences, err := schema.Differences(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -214,14 +238,10 @@ func checkMarks(ctx context.Context, q *eventsdb.Queries, sequence string) error
 }
 
 // warnAboutSettings logs the settings that weaken a guarantee.
-func warnAboutSettings(ctx context.Context, q *eventsdb.Queries, facts eventsdb.SchemaFactsRow, ids eventsdb.IDSequenceRow, log zerolog.Logger) error {
+func warnAboutSettings(facts eventsdb.SchemaFactsRow, ids eventsdb.IDSequenceRow, mode string, log zerolog.Logger) {
 	if ids.Cache > 1 {
 		log.Warn().Int64("cache", ids.Cache).
 			Msg("sequence_cache: ids are allocated ahead of their transaction, so order within an aggregate is not guaranteed; ALTER SEQUENCE … CACHE 1")
-	}
-	mode, err := q.NotifyMode(ctx)
-	if err != nil {
-		return fmt.Errorf("read the notify mode: %w", err)
 	}
 	switch {
 	case mode == "off", mode == schema.Missing:
@@ -230,5 +250,4 @@ func warnAboutSettings(ctx context.Context, q *eventsdb.Queries, facts eventsdb.
 		log.Warn().Int32("max_prepared_transactions", facts.MaxPreparedTransactions).
 			Msg("two_phase_commit: PREPARE TRANSACTION refuses NOTIFY; if publishers use it, run `outbox migrate notify off`")
 	}
-	return nil
 }

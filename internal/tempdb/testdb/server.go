@@ -13,6 +13,7 @@ import (
 	"unsafe"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 const (
@@ -141,9 +142,13 @@ func (s *Server) register() error {
 		return err
 	}
 	config.RuntimeParams["application_name"] = s.prefix
-	s.alive, err = pgx.ConnectConfig(ctx, config)
+	s.alive, err = pgx.ConnectConfig(ctx, pgsession.Dedicated(config))
 	if err != nil {
 		return err
+	}
+	if errors.Is(pgsession.Affinity(s.alive), pgsession.ErrPooled) {
+		pooled := errors.New("the URL leads through a pooler in transaction mode: use the direct address (on Neon, the host without -pooler)")
+		return errors.Join(pooled, s.alive.Close(ctx))
 	}
 	rows, _ := s.alive.Query(ctx, `SELECT d.datname FROM pg_database d
 		WHERE starts_with(d.datname, $1) AND shobj_description(d.oid, 'pg_database') = $2 AND pg_get_userbyid(d.datdba) = current_user

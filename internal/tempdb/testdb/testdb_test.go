@@ -108,3 +108,14 @@ func TestLeftOver(t *testing.T) {
 	endSecond()
 	endThird()
 }
+
+func TestPoolerIsRefused(t *testing.T) {
+	t.Parallel()
+	pooler := pgtest.Database(t).PgBouncer(t, "pool_mode = transaction")
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestChild$")
+	child.Env = append(os.Environ(), childVariable+"=1", "OUTBOX_TEST_DATABASE_URL="+pooler.URL)
+	out, err := child.CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "OUTBOX_TEST_DATABASE_URL: the URL leads through a pooler") {
+		t.Errorf("the test ended with %v: %s", err, out)
+	}
+}

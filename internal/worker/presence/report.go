@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"strings"
+	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -34,8 +35,16 @@ type Report struct {
 	Fault         Fault  `json:"fault,omitzero"`
 	// Limits is nil if there are none. It is a pointer, so that reports stay comparable.
 	Limits *Limits `json:"limits,omitzero"`
+	// Stop is set while a shutdown waits for handlers.
+	Stop Stop `json:"stop,omitzero"`
 	// LastRun is set only in the report that a drain leaves behind.
 	LastRun *Run `json:"last_run,omitzero"`
+}
+
+// Stop describes a shutdown that is in progress.
+type Stop struct {
+	Calls int       `json:"calls"` // the handler calls that are still running
+	By    time.Time `json:"by"`    // when they will be cancelled, by the database's clock
 }
 
 // Process identifies the process in which a worker runs.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -34,7 +34,7 @@ const (
 
 // Reporter keeps one worker's row up to date. It is not safe for concurrent use.
 type Reporter struct {
-	pool   *pgxpool.Pool
+	pool   pgsession.Pool
 	log    zerolog.Logger
 	worker uuid.UUID
 
@@ -46,7 +46,7 @@ type Reporter struct {
 }
 
 // NewReporter returns a reporter that has written nothing yet.
-func NewReporter(pool *pgxpool.Pool, log zerolog.Logger) *Reporter {
+func NewReporter(pool pgsession.Pool, log zerolog.Logger) *Reporter {
 	return &Reporter{pool: pool, log: log, worker: uuid.New()}
 }
 
@@ -113,7 +113,7 @@ func (r *Reporter) write(ctx context.Context, row uuid.UUID, report Report, life
 	}
 	params := eventsdb.WriteReportParams{Worker: row, SessionPid: report.Session, Report: string(text), LifetimeS: lifetime.Seconds()}
 
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := timeout.PerWait(ctx, writeTimeout)
 	defer cancel()
 	return pgsession.EvenIfFull(ctx, r.pool, func(conn *pgx.Conn) error {
 		err := eventsdb.New(pgsession.Statements(conn)).WriteReport(ctx, params)
@@ -146,7 +146,7 @@ func (r *Reporter) Withdraw(ctx context.Context) {
 }
 
 func (r *Reporter) delete(ctx context.Context, row uuid.UUID) {
-	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
+	ctx, cancel := timeout.PerWait(ctx, withdrawTimeout)
 	defer cancel()
 	// If the deletion fails, the report expires on its own.
 	_ = eventsdb.New(pgsession.Statements(r.pool)).DeleteReport(ctx, row)

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/internal/worker/checkpoint"
@@ -20,7 +21,7 @@ import (
 // skipped from now on. A standby calls StandBy before it reports ready, and then periodically,
 // because the active workers can change.
 func (r *Registrar) StandBy(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := timeout.PerWait(ctx, stepTimeout)
 	defer cancel()
 	if err := r.recordSubscriptions(ctx, conn); err != nil {
 		return fmt.Errorf("record the subscriptions of this standby: %w", err)

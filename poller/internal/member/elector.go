@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/worker/roster"
@@ -155,7 +156,7 @@ func (e *Elector) await(
 	}
 	var inspectAt time.Time // Inspect immediately, since the holder may not be a worker at all.
 	for {
-		tryCtx, cancel := context.WithTimeout(ctx, 2*session.Lease)
+		tryCtx, cancel := timeout.PerWait(ctx, 2*session.Lease)
 		held, err := try(tryCtx)
 		cancel()
 		switch {
@@ -199,7 +200,7 @@ func (e *Elector) await(
 // visible to operators as a standby. It returns the number.
 func (e *Elector) introduce(ctx context.Context, conn *pgx.Conn) (int16, error) {
 	queries := eventsdb.New(pgsession.OwnerStatements(conn))
-	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
+	ctx, cancel := timeout.PerWait(ctx, 2*session.Lease)
 	defer cancel()
 	number, err := roster.Number(ctx, queries, e.Group)
 	if err != nil {

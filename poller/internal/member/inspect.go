@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller/internal/session"
@@ -47,7 +48,7 @@ func faultOf(holder *eventsdb.OwnerSessionsRow) fault {
 // it terminates a worker's session that has been idle for [StalledAfter], so that another worker
 // can take over.
 func (e *Elector) inspect(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
+	ctx, cancel := timeout.PerWait(ctx, 2*session.Lease)
 	defer cancel()
 	holders, err := e.lockHolders(ctx, conn)
 	if err != nil {

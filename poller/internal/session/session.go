@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -39,7 +39,7 @@ type Session struct {
 	respondedAt  atomic.Int64 // time of the last response, as an offset from the variable epoch
 
 	// The remaining fields serve the watchdog.
-	pool         *pgxpool.Pool
+	pool         pgsession.Pool
 	readWait     func() time.Duration  // how long the current read has been waiting
 	onSlow       func(error)           // called while a statement is overdue
 	statementSeq atomic.Int64          // counts starts and ends, so it is odd during a statement
@@ -69,7 +69,7 @@ var epoch = time.Now()
 
 // New wraps conn, whose backend has the given pid. The watchdog inspects that backend through pool,
 // and calls onSlow while a statement is overdue.
-func New(conn *pgx.Conn, pid int32, pool *pgxpool.Pool, onSlow func(error)) *Session {
+func New(conn *pgx.Conn, pid int32, pool pgsession.Pool, onSlow func(error)) *Session {
 	pinned := pgsession.OwnerStatements(conn)
 	s := &Session{
 		conn:     conn,
@@ -161,6 +161,14 @@ func (s *Session) Run(ctx context.Context, name string, statement func(context.C
 	return nil
 }
 
+// Heartbeat runs a trivial statement, which shows other workers that this one is not frozen.
+func (s *Session) Heartbeat(ctx context.Context) error {
+	return s.Run(ctx, "heartbeat", func(ctx context.Context) error {
+		_, err := s.Queries.BackendPID(ctx)
+		return err
+	})
+}
+
 // withWatchdog runs a round trip under the watchdog.
 func (s *Session) withWatchdog(ctx context.Context, roundTrip func(context.Context) error) error {
 	s.statementSeq.Add(1)
@@ -225,14 +233,14 @@ func (s *Session) inspectBackend(ctx context.Context) {
 	elapsed := time.Since(began)
 	waited := s.readWait()
 	if waited > elapsed && ctx.Err() == nil { // No data has arrived during the checks.
-		ctx, cancel := context.WithTimeout(ctx, SilenceTimeout)
+		ctx, cancel := timeout.PerWait(ctx, SilenceTimeout)
 		defer cancel()
 		s.handleSilence(ctx, waited, state, err)
 	}
 }
 
 func (s *Session) backendState(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, SilenceTimeout)
+	ctx, cancel := timeout.PerWait(ctx, SilenceTimeout)
 	defer cancel()
 	return AsLogin(ctx, s.pool, (*eventsdb.Queries).SessionState, s.PID)
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -18,7 +17,7 @@ import (
 
 // Target configures where and how the [Store] and the [Stamper] write.
 type Target struct {
-	Pool *pgxpool.Pool
+	Pool pgsession.Pool
 	// Group is the name of the subscribers' group. It is empty for the unnamed group.
 	Group string
 	// Subscribers holds the subscribers' names as stored in the database, by subscriber index.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/preflight"
@@ -16,10 +17,10 @@ import (
 )
 
 // WithOutbox calls [Client.Do] on a connection that it closes afterwards.
-func (target *Target) WithOutbox(ctx context.Context, timeout time.Duration, do func(context.Context, *pgx.Conn) error) error {
+func (target *Target) WithOutbox(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) error {
 	client := &Client{Target: target}
 	defer client.Close(ctx)
-	return client.Do(ctx, timeout, do)
+	return client.Do(ctx, limit, do)
 }
 
 // Client is a reusable connection to an outbox. It connects on first use, and reconnects if the
@@ -31,18 +32,18 @@ type Client struct {
 	OnLockWait func(*incident.Incident)
 }
 
-// Do checks the schema version, calls do, and adds advice to its error. timeout starts after
-// connecting, and 0 means no timeout.
-func (c *Client) Do(ctx context.Context, timeout time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
+// Do checks the schema version, calls do, and adds advice to its error. limit applies to each
+// statement, and 0 means no limit.
+func (c *Client) Do(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
 	if c.conn == nil || c.conn.IsClosed() {
 		c.conn, err = c.Target.Connect(ctx)
 		if err != nil {
 			return c.Target.Explain(err)
 		}
 	}
-	if timeout > 0 {
+	if limit > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
+		ctx, cancel = timeout.PerWait(ctx, limit)
 		defer cancel()
 	}
 	if c.OnLockWait != nil {
@@ -65,7 +66,7 @@ func (c *Client) Do(ctx context.Context, timeout time.Duration, do func(context.
 	}
 	if timedOut {
 		return Explainf(err, "no answer within %s: narrow a list by --type, --aggregate or --newer-than, or run `outbox doctor`",
-			timeout)
+			limit)
 	}
 	return c.Target.Explain(ExplainPrivilege(err, c.conn.Config().User))
 }
@@ -80,7 +81,7 @@ func (c *Client) Close(ctx context.Context) {
 // FindLock returns the lock that a command may be waiting for, or nil. It opens a separate
 // connection, because the command's connection is busy or closed.
 func (target *Target) FindLock(ctx context.Context) (*incident.Incident, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*incident.LockedAfter)
+	ctx, cancel := timeout.PerWait(ctx, 5*incident.LockedAfter)
 	defer cancel()
 	conn, err := target.Connect(ctx)
 	if err != nil {

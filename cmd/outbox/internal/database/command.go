@@ -63,5 +63,5 @@ func (f *Flags) Add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.URL, "database-url", "",
 		"the connection `URL`: postgres://user:password@host/name, or host=… dbname=…. "+
 			"Falls back to DATABASE_URL, or PGHOST, PGDATABASE and so on")
-	cmd.Flags().Var(&f.connectTimeout, "connect-timeout", "the connection timeout")
+	cmd.Flags().Var(&f.connectTimeout, "connect-timeout", "the timeout of a login, and of each statement of a worker's start-up checks")
 }

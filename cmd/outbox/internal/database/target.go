@@ -15,13 +15,14 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 const (
-	// QueryTimeout limits the duration of a read-only command.
+	// QueryTimeout limits each statement of a read-only command.
 	QueryTimeout = 30 * time.Second
 	// diagnosisTimeout is the SessionTimeout of status and doctor, which must answer quickly during
 	// an incident.
@@ -111,7 +112,7 @@ func (target *Target) Connect(ctx context.Context) (*pgx.Conn, error) {
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec
 	if setUp := config.AfterConnect; setUp != nil && target.SessionTimeout > 0 {
 		config.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-			ctx, cancel := context.WithTimeout(ctx, target.SessionTimeout)
+			ctx, cancel := timeout.PerWait(ctx, target.SessionTimeout)
 			defer cancel()
 			err := setUp(ctx, conn)
 			if errors.Is(err, pgsession.ErrNoSession) {

@@ -48,6 +48,7 @@ var Checks = []Check{
 	{Name: "privileges", Run: (*Examination).checkPrivileges},
 	{Name: "order", Run: (*Examination).checkSequence},
 	{Name: "transactions", Run: (*Examination).checkTransactions, worksWhileLocked: true},
+	{Name: "isolation", Run: (*Examination).checkIsolation, worksWhileLocked: true},
 	{Name: "replication", Run: (*Examination).checkReplicationSlots, worksWhileLocked: true},
 	{Name: "indexes", Run: (*Examination).checkIndexes},
 	{Name: "retention", Run: (*Examination).checkRetention},
@@ -325,6 +326,16 @@ func (e *Examination) checkSequence(ctx context.Context) (string, error) {
 			e.server.Role, s.Name)
 	}
 	return "ids are allocated one by one, so events keep their order", err
+}
+
+// checkIsolation notes a default that the transactions of handlers do not follow.
+func (e *Examination) checkIsolation(context.Context) (string, error) {
+	if level := e.server.DefaultIsolation; level == "repeatable read" || level == "serializable" {
+		e.add("isolation", ResultNote, "",
+			"the default isolation level is %s, but TypedTx and TypedSQLTx handlers run at read committed: "+
+				"they must lock the rows that they rely on", level)
+	}
+	return "transactional handlers run at the default isolation level", nil
 }
 
 func (e *Examination) checkTransactions(ctx context.Context) (string, error) {

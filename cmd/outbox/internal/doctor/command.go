@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/timeout"
 )
 
 // NewCommand returns `outbox doctor`.
@@ -47,7 +48,7 @@ It changes nothing. It sends one notification, on a channel of its own.`,
 		if direct == nil {
 			direct = target
 		}
-		ctx, cancel := context.WithTimeout(ctx, database.QueryTimeout)
+		ctx, cancel := timeout.PerWait(ctx, database.QueryTimeout)
 		defer cancel()
 		e := NewExamination(target, limits)
 		e.direct = direct

@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -155,11 +156,11 @@ func (e *Examination) setConn(conn *pgx.Conn) {
 	e.q = database.Queries(conn)
 }
 
-// checkTimeout limits one check, so that a slow one leaves time for the others.
+// checkTimeout limits each wait of a check, so that a slow one does not hold up the others.
 const checkTimeout = 12 * time.Second
 
 func (e *Examination) runCheck(ctx context.Context, c Check) {
-	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
+	checkCtx, cancel := timeout.PerWait(ctx, checkTimeout)
 	defer cancel()
 	var text string
 	err := e.reconnect(checkCtx)

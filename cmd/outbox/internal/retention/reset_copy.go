@@ -38,6 +38,7 @@ discarded events stay. Run it as the owner of schema events.
 
 On production it would lose events. It therefore accepts no connection URL from a variable, and
 needs the database's name as confirmation. It fails while a worker or a publisher is connected.
+After outbox protect, it refuses production itself, and accepts the workers that wait in a copy.
 Without --confirm it only names the database that it would reset.`,
 		Example: `  outbox reset-copy --database-url postgres://staging-db/billing
   outbox reset-copy --database-url postgres://staging-db/billing --confirm billing`,
@@ -55,7 +56,15 @@ Without --confirm it only names the database that it would reset.`,
 
 	database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			name, err := unusedDatabase(ctx, database.Queries(conn))
+			endpoints, err := database.Queries(conn).Endpoints(ctx)
+			if err != nil {
+				return cli.NothingChanged(ctx, err)
+			}
+			declared := endpoints.Production != ""
+			if declared && endpoints.Production == endpoints.Server {
+				return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production, as `outbox protect` has declared", endpoints.Server))
+			}
+			name, err := unusedDatabase(ctx, database.Queries(conn), declared)
 			if err != nil {
 				return cli.NothingChanged(ctx, err)
 			}
@@ -64,7 +73,7 @@ Without --confirm it only names the database that it would reset.`,
 				return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed",
 					location)
 			}
-			if err := resetCopy(ctx, conn); err != nil {
+			if err := resetCopy(ctx, conn, declared); err != nil {
 				return err
 			}
 			return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n",
@@ -77,9 +86,9 @@ Without --confirm it only names the database that it would reset.`,
 }
 
 // unusedDatabase returns the name of the database, or an error if it looks like production.
-func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
+func unusedDatabase(ctx context.Context, q *eventsdb.Queries, isCopy bool) (string, error) {
 	for attempt := 1; ; attempt++ {
-		signs, err := q.SignsOfUse(ctx)
+		signs, err := q.SignsOfUse(ctx, isCopy)
 		switch {
 		case err != nil:
 			return "", err
@@ -98,8 +107,8 @@ func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
 }
 
 // resetCopy deletes the events. Marking them as published is not enough, because --since and
-// replays deliver published events.
-func resetCopy(ctx context.Context, conn *pgx.Conn) error {
+// replays deliver published events. declared says whether the copy has production's declaration.
+func resetCopy(ctx context.Context, conn *pgx.Conn, declared bool) error {
 	err := pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
 		if err := q.TuneOperation(ctx, database.QueryTimeout.Milliseconds()); err != nil {
@@ -110,6 +119,11 @@ func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 		}
 		if err := q.EmptyRoster(ctx); err != nil {
 			return err
+		}
+		if declared {
+			if _, err := q.DeclareProduction(ctx, ""); err != nil {
+				return err
+			}
 		}
 		return q.ChangeNamespace(ctx)
 	})

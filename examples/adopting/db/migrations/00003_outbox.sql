@@ -1,4 +1,4 @@
--- Schema of the outbox, version 26.
+-- Schema of the outbox, version 27.
 -- Each step commits alone, and is tried again while the table is locked. Publishers go on meanwhile.
 -- If goose fails, run it again: the file skips the steps that the schema has.
 
@@ -10,7 +10,7 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NULL THEN
         RETURN;
     END IF;
-    IF events.outbox_schema_version() > 26 THEN
+    IF events.outbox_schema_version() > 27 THEN
         RAISE EXCEPTION 'the outbox schema exists already, and has version %. '
             'If you are resetting this database, first run DROP SCHEMA events CASCADE, '
             'which deletes all events. '
@@ -4319,6 +4319,50 @@ END
 $outbox_step$;
 -- +goose StatementEnd
 
+-- 00027_production.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 26 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+-- An operator can declare which Neon endpoint is production, and a wait for the gate that times out
+-- no longer leaves it closed.
+
+SET LOCAL lock_timeout = '1s';
+
+ALTER TABLE events.outbox_meta ADD COLUMN IF NOT EXISTS production_endpoint TEXT;
+
+CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock(1734440037, 'events.outbox'::regclass::oid::integer);
+    PERFORM pg_advisory_lock(1734440037, 'events.outbox'::regclass::oid::integer);
+    RETURN true;
+EXCEPTION WHEN lock_not_available THEN
+    RETURN false;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 27';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
 -- For sqlc, which does not read DO blocks: what your own queries can use. This changes nothing.
 -- +goose StatementBegin
 BEGIN;
@@ -4619,11 +4663,51 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 26 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 26', found_version;
+    IF found_version NOT BETWEEN 0 AND 27 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 27', found_version;
     END IF;
 END
 $$;
+-- +goose StatementEnd
+
+-- 00027_production.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 27 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '300ms';
+
+ALTER TABLE events.outbox_meta DROP production_endpoint;
+
+CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' AS $$
+BEGIN
+    PERFORM pg_advisory_lock(1734440037, 'events.outbox'::regclass::oid::integer);
+    RETURN true;
+EXCEPTION WHEN lock_not_available THEN
+    RETURN false;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 26';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
 -- +goose StatementEnd
 
 -- 00026_deploys.sql

@@ -1,6 +1,4 @@
-// Package poolshare divides a connection pool among the subscribers of a process, so that handlers
-// can starve neither each other nor the service.
-package poolshare
+package handlertx
 
 import (
 	"runtime"
@@ -9,30 +7,32 @@ import (
 	"weak"
 )
 
-// shares maps a weak pointer to a pool to its *Share.
+// shares maps a weak pointer to a pool to its *poolShare.
 var shares sync.Map
 
-// Of returns the process-wide [Share] of pool. It does not keep the pool from being garbage
-// collected.
-func Of[P any](pool *P) *Share {
+// shareOf returns the process-wide [poolShare] of pool. It does not keep the pool from being
+// garbage collected.
+func shareOf[P any](pool *P) *poolShare {
 	key := weak.Make(pool)
-	share, known := shares.LoadOrStore(key, &Share{})
+	share, known := shares.LoadOrStore(key, &poolShare{})
 	if !known {
 		runtime.AddCleanup(pool, func(key weak.Pointer[P]) { shares.Delete(key) }, key)
 	}
-	return share.(*Share)
+	return share.(*poolShare)
 }
 
-// Share is a semaphore with one slot for each connection. The zero value is ready for use.
+// poolShare divides a pool among the subscribers of a process, so that handlers can starve neither
+// each other nor the service. It is a semaphore with one slot for each connection. The zero value is
+// ready for use.
 //
 //  1. Handlers never take the last connection, unless the pool has only one. It remains for the
-//     service, for the worker, and for handlers that need a second connection.
+//     service, and for handlers that need a second connection.
 //  2. Each subscriber has a fixed quota: an equal part of half of the pool, and at least one slot.
 //  3. A subscriber may exceed its quota while handlers hold less than half of the pool, if all
 //     others can still take their quotas at once.
 //
 // If the pool is too small for all quotas, calls get their slots in order of arrival.
-type Share struct {
+type poolShare struct {
 	mu      sync.Mutex
 	size    int
 	taken   map[string]int // the number of slots that each subscriber holds
@@ -46,7 +46,7 @@ type waiter struct {
 
 // Join adds the subscriber if it is new, and updates the size of the pool, which can change for a
 // *sql.DB.
-func (s *Share) Join(subscriber string, poolSize int) {
+func (s *poolShare) Join(subscriber string, poolSize int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.taken == nil {
@@ -60,7 +60,7 @@ func (s *Share) Join(subscriber string, poolSize int) {
 
 // Capacity returns the most slots that one subscriber can hold, and the number of connections that
 // the pool lacks for all quotas. Call Join first.
-func (s *Share) Capacity() (slots, lacking int) {
+func (s *poolShare) Capacity() (slots, lacking int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	subscribers := len(s.taken)
@@ -70,12 +70,12 @@ func (s *Share) Capacity() (slots, lacking int) {
 	return min(s.half(), s.limit()-(subscribers-1)*s.quota()), 0
 }
 
-func (s *Share) limit() int { return max(1, s.size-1) }
-func (s *Share) half() int  { return max(1, s.size/2) }
-func (s *Share) quota() int { return max(1, s.half()/len(s.taken)) }
+func (s *poolShare) limit() int { return max(1, s.size-1) }
+func (s *poolShare) half() int  { return max(1, s.size/2) }
+func (s *poolShare) quota() int { return max(1, s.half()/len(s.taken)) }
 
 // Take waits for a slot, and reports false if cancel is closed first. Call Join first.
-func (s *Share) Take(subscriber string, cancel <-chan struct{}) bool {
+func (s *poolShare) Take(subscriber string, cancel <-chan struct{}) bool {
 	w := s.enqueue(subscriber)
 	select {
 	case <-w.granted:
@@ -90,14 +90,14 @@ func (s *Share) Take(subscriber string, cancel <-chan struct{}) bool {
 }
 
 // Release returns a slot.
-func (s *Share) Release(subscriber string) {
+func (s *poolShare) Release(subscriber string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.taken[subscriber]--
 	s.grant()
 }
 
-func (s *Share) enqueue(subscriber string) waiter {
+func (s *poolShare) enqueue(subscriber string) waiter {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := waiter{subscriber: subscriber, granted: make(chan struct{})}
@@ -107,7 +107,7 @@ func (s *Share) enqueue(subscriber string) waiter {
 }
 
 // withdraw removes a waiter from the queue, and reports whether it was still there.
-func (s *Share) withdraw(w waiter) bool {
+func (s *poolShare) withdraw(w waiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.Index(s.waiting, w)
@@ -119,7 +119,7 @@ func (s *Share) withdraw(w waiter) bool {
 }
 
 // grant gives a slot to each waiter that may have one. The caller must hold s.mu.
-func (s *Share) grant() {
+func (s *poolShare) grant() {
 	remaining := s.waiting[:0]
 	for _, w := range s.waiting {
 		if !s.admits(w.subscriber) {
@@ -132,8 +132,8 @@ func (s *Share) grant() {
 	s.waiting = remaining
 }
 
-// admits applies the rules of [Share]. The caller must hold s.mu.
-func (s *Share) admits(subscriber string) bool {
+// admits applies the rules of [poolShare]. The caller must hold s.mu.
+func (s *poolShare) admits(subscriber string) bool {
 	quota := s.quota()
 	var held, promised int
 	for _, slots := range s.taken {

@@ -1,4 +1,4 @@
-package poolshare
+package handlertx
 
 import (
 	"fmt"
@@ -17,18 +17,18 @@ func (w waiter) hasSlot() bool {
 }
 
 // newShare returns a share whose subscribers are named "0", "1" and so on.
-func newShare(size, subscribers int) *Share {
-	share := new(Share)
+func newShare(size, subscribers int) *poolShare {
+	share := new(poolShare)
 	for i := range subscribers {
 		share.Join(fmt.Sprint(i), size)
 	}
 	return share
 }
 
-func TestOf(t *testing.T) {
+func TestShareOf(t *testing.T) {
 	pool := new([64]byte)
-	share := Of(pool)
-	if Of(pool) != share || Of(new([64]byte)) == share {
+	share := shareOf(pool)
+	if shareOf(pool) != share || shareOf(new([64]byte)) == share {
 		t.Error("a share does not belong to exactly one pool")
 	}
 }

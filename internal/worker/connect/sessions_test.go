@@ -1,4 +1,4 @@
-package outbox
+package connect
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -31,9 +32,9 @@ func TestConnectRefusesAPooler(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			db := &database{main: main, direct: direct, hasListenURL: true, connectTimeout: 10 * time.Second}
-			conn, err := db.connectAs("owner")(t.Context())
-			if !errors.Is(err, ErrPooled) {
+			db := &Database{main: main, direct: direct, cfg: Config{ConnectTimeout: 10 * time.Second}}
+			conn, err := db.Session(t.Context(), "owner")
+			if !errors.Is(err, pgsession.ErrPooled) {
 				t.Errorf("connection %v, error %v, want ErrPooled", conn, err)
 			}
 		})
@@ -43,7 +44,7 @@ func TestConnectRefusesAPooler(t *testing.T) {
 func TestMainAddressComesFirstAfterASilence(t *testing.T) {
 	t.Parallel()
 	pool := pgtest.EmptyDatabase(t).Pool
-	db := &database{pool: pool, main: pool.Config().ConnConfig, direct: pool.Config().ConnConfig, hasListenURL: true, connectTimeout: time.Minute}
+	db := &Database{Pool: pool, main: pool.Config().ConnConfig, direct: pool.Config().ConnConfig, cfg: Config{Pool: pool, ConnectTimeout: time.Minute}}
 	var dialed []string
 	for name, config := range map[string]*pgx.ConnConfig{"main": db.main, "direct": db.direct} {
 		config.DialFunc = func(context.Context, string, string) (net.Conn, error) {
@@ -53,8 +54,8 @@ func TestMainAddressComesFirstAfterASilence(t *testing.T) {
 	}
 	for first, ago := range map[string]time.Duration{"main": -time.Hour, "direct": time.Hour} {
 		dialed = nil
-		db.ownerUnresponsiveAt.Store(new(time.Now().Add(-ago)))
-		if _, err := db.connectAs("owner")(t.Context()); err == nil || dialed[0] != first || !slices.Contains(dialed, "direct") {
+		db.ownerSilentAt.Store(new(time.Now().Add(-ago)))
+		if _, err := db.Session(t.Context(), "owner"); err == nil || dialed[0] != first || !slices.Contains(dialed, "direct") {
 			t.Errorf("dialed %v (%v), want %s first", dialed, err, first)
 		}
 	}

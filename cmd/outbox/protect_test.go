@@ -1,0 +1,111 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// resetCopyOf runs `outbox reset-copy` once the test's own sessions have ended.
+func resetCopyOf(t *testing.T, db *pgtest.DB, name string) (o outcome) {
+	t.Helper()
+	db.Pool.Reset()
+	pgtest.Eventually(t, func() error {
+		o = execute(t, "", nil, "reset-copy", "--database-url", db.URL, "--confirm", name)
+		if strings.Contains(o.stderr, "may be production") {
+			return errors.New(o.stderr)
+		}
+		return nil
+	})
+	return o
+}
+
+// A database becomes a branch of itself when its sessions end, and new ones have another endpoint.
+func TestProtect(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		endpoint string
+		release  func(*testing.T, *pgtest.DB) outcome
+		delivers bool // production's events
+	}{
+		"a branch is reset": {"ep-staging", func(t *testing.T, db *pgtest.DB) outcome { return resetCopyOf(t, db, db.Name) }, false},
+		"production moves":  {"ep-new", func(t *testing.T, db *pgtest.DB) outcome { return outboxOn(t, db, "protect") }, true},
+		"it leaves Neon":    {"", func(t *testing.T, db *pgtest.DB) outcome { return outboxOn(t, db, "protect", "--off") }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			outboxOn(t, db, "protect").fails(t, cli.ExitFailure, "no Neon endpoint id", "docs/neon.md")
+			db.SetDefaults(t, "neon.endpoint_id = 'ep-production'")
+			outboxOn(t, db, "protect").succeeds(t)
+			resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, `"ep-production" is production`, "nothing was changed")
+			worker := startWorker(t, db, "--group", "billing", "--sink", "stdout")
+
+			db.SetDefaults(t, "neon.endpoint_id = '"+c.endpoint+"'")
+			db.Pool.Reset()
+			execSQL(t, db, `SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
+				WHERE datname = current_database() AND application_name LIKE 'outbox/%'`)
+			execSQL(t, db, "SELECT events.publish('order', 1, 'RealPayment')")
+			worker.stderr.waitFor(t, contains("copy of production"))
+			outboxOn(t, db, "run", "--once", "--group", "cron", "--sink", "stdout", "--log-level", "error").fails(t, cli.ExitFailure, "copy of production")
+			pgtest.Eventually(t, func() error {
+				if status := outboxOn(t, db, "status", "-o", "json").stdout; !strings.Contains(status, "copy of production") {
+					return errors.New(status)
+				}
+				return nil
+			})
+			if sent := worker.stdout.String(); sent != "" {
+				t.Fatalf("the copy sent %s", sent)
+			}
+
+			c.release(t, db).succeeds(t)
+			eventually(t, db, 1, "SELECT count(*) FROM events.outbox_subscriber WHERE group_name = 'billing'")
+			execSQL(t, db, "SELECT events.publish('order', 1, 'Later')")
+			if sent := worker.stdout.waitFor(t, contains("Later")); strings.Contains(sent, "RealPayment") != c.delivers {
+				t.Errorf("the worker sent %s", sent)
+			}
+		})
+	}
+}
+
+func TestDocumentedCopiesWithRoles(t *testing.T) {
+	t.Parallel()
+	var recipe []string
+	for _, block := range documented.Blocks(t, "../../docs/neon.md") {
+		if block.Language == "sql" {
+			recipe = append(recipe, block.Text)
+		}
+	}
+	server := pgtest.Cluster(t)
+	production := pgtest.DatabaseOn(t, server)
+	operator := pgtest.DatabaseOn(t, server)
+	execSQL(t, production, "CREATE ROLE app; SELECT events.publish('order', 1, 'RealPayment')")
+	execSQL(t, production, strings.ReplaceAll(recipe[0], "neondb", production.Name))
+
+	address := strings.Replace(production.URL, production.Name, "neondb", 1)
+	branch := func() {
+		execSQL(t, operator, "DROP DATABASE IF EXISTS neondb WITH (FORCE)")
+		execSQL(t, operator, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '"+production.Name+"'")
+		execSQL(t, operator, "CREATE DATABASE neondb TEMPLATE "+production.Name)
+	}
+	prepare := func() {
+		resetCopyOf(t, production.At(address), "neondb").succeeds(t)
+		production.At(address).Client(t, "psql", "-v", "ON_ERROR_STOP=1", "-c", recipe[1])
+	}
+	branch()
+	prepare()
+	worker := startWorker(t, production.At(address+"&user=staging"), "--group", "billing", "--sink", "stdout")
+
+	branch()
+	worker.stderr.waitFor(t, contains("owner_unreachable"))
+	prepare()
+	staging := production.At(address)
+	staging.Client(t, "psql", "-c", "SELECT events.publish('order', 1, 'OfStaging')")
+	if sent := worker.stdout.waitFor(t, contains("OfStaging")); strings.Contains(sent, "RealPayment") {
+		t.Errorf("the copy sent %s", sent)
+	}
+}

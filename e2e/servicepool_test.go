@@ -1,0 +1,330 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/tempdb/temppg"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
+)
+
+// disturbance is something that happens to a service while it books payments. play starts the
+// replicas, and returns once nothing keeps the payments from being booked.
+type disturbance struct {
+	name string
+	play func(s *service)
+	slow bool // it outlasts the 30 seconds after which a silent replica is replaced
+}
+
+var disturbances = []disturbance{
+	{name: "restart", play: restartServer},
+	{name: "deadlock", play: deadlockTwoCalls},
+	{name: "serialization failure", play: failToSerialize},
+	{name: "added column", play: addColumn},
+	{name: "full pool", play: fillPool},
+	{name: "connection limit", play: refuseLogins},
+	{name: "stop during a long call", play: stopDuringLongCall, slow: true},
+	{name: "freeze", play: freezeReplica, slow: true},
+}
+
+func TestServicePool(t *testing.T) {
+	t.Parallel()
+	crossPairs(t, false)
+}
+
+func TestServicePoolSlowPairs(t *testing.T) {
+	tier.In(t, tier.Slow)
+	t.Parallel()
+	crossPairs(t, true)
+}
+
+// crossPairs plays each disturbance on each kind of pool, for either the quick or the slow pairs.
+// The handlers rotate, so that each of them meets every disturbance and every pool.
+func crossPairs(t *testing.T, slow bool) {
+	for d, disturbance := range disturbances {
+		if disturbance.slow && !slow {
+			continue
+		}
+		t.Run(disturbance.name, func(t *testing.T) {
+			t.Parallel()
+			server := passwordServer(t)
+			var cases sync.WaitGroup // They mostly wait, so they do not count against -parallel.
+			for p, pool := range servicePools {
+				if (disturbance.slow || pool.slow) != slow {
+					continue
+				}
+				handler := serviceHandlers[(d+p)%len(serviceHandlers)]
+				cases.Go(func() {
+					t.Run(pool.name+"/"+handler.name, func(t *testing.T) {
+						server := server
+						if disturbance.name == "restart" {
+							server = passwordServer(t)
+						}
+						s := newService(t, server, pool, handler)
+						s.single = p%2 == 1
+						disturbance.play(s)
+						s.check()
+					})
+				})
+			}
+			cases.Wait()
+		})
+	}
+}
+
+// holdFirstCalls makes the first call for each event wait inside its transaction.
+func (s *service) holdFirstCalls() *blocker {
+	b := newBlocker()
+	s.during = func(_ context.Context, _ execFunc, _ *outbox.Event, call int) error {
+		if call > 1 {
+			return nil
+		}
+		return b.block()
+	}
+	return b
+}
+
+func restartServer(s *service) {
+	held := s.holdFirstCalls()
+	defer held.release()
+	s.start()
+	s.pay(2)
+	s.pay(2)
+	held.await(s.t, 2)
+	err := s.server.Restart(s.t.Context(), temppg.Fast)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.db.Pool.Reset()
+}
+
+func deadlockTwoCalls(s *service) {
+	both := newBlocker()
+	defer both.release()
+	s.during = func(ctx context.Context, exec execFunc, e *outbox.Event, _ int) error {
+		const lock = "SELECT FROM public.account WHERE id = $1 FOR UPDATE"
+		err := exec(ctx, lock, e.ID%2)
+		if err != nil {
+			return err
+		}
+		_ = both.block()
+		return exec(ctx, lock, 1-e.ID%2)
+	}
+	s.start()
+	s.pay(2)
+	both.await(s.t, 2)
+}
+
+func failToSerialize(s *service) {
+	s.during = func(ctx context.Context, exec execFunc, _ *outbox.Event, call int) error {
+		if call > 2 {
+			return nil
+		}
+		return exec(ctx, "DO 'BEGIN RAISE serialization_failure; END'")
+	}
+	s.start()
+	s.pay(4)
+}
+
+func addColumn(s *service) {
+	s.during = func(ctx context.Context, exec execFunc, _ *outbox.Event, _ int) error {
+		err := exec(ctx, "SELECT * FROM public.account WHERE id = $1", 0)
+		if err != nil {
+			return err
+		}
+		return exec(ctx, "SELECT * FROM public.account WHERE id > $1", 0)
+	}
+	s.start()
+	s.pay(4)
+	s.awaitBooked()
+	s.db.Exec(s.t, "ALTER TABLE account ADD note text")
+	s.pay(4)
+}
+
+// fillPool lets the service take all connections at the worst moment, when a call has just begun,
+// and keep them beyond that call's deadline.
+func fillPool(s *service) {
+	s.timeout = 3 * time.Second
+	begun := newBlocker()
+	defer begun.release()
+	s.before = func() { _ = begun.block() }
+	r := s.start()
+	s.pay(1)
+	begun.await(s.t, 1)
+	release := occupy(s.t, r.pool)
+	defer release()
+	deadline := time.After(s.timeout)
+	begun.release()
+
+	s.db.Exec(s.t, "SELECT events.schedule('reminder', now(), 'page', '1', 'Viewed', '{}')")
+	eventually(s.t, s.db.Pool, 1, "event_type = 'Viewed' AND published_at IS NOT NULL")
+	<-deadline
+	if failed := s.failedCalls.Load(); s.handler.managed && failed > 0 {
+		s.t.Errorf("%d calls have lost their place in the queue for a connection", failed)
+	}
+}
+
+// refuseLogins reaches the connection limit when the service's pool has closed its connections.
+func refuseLogins(s *service) {
+	r := s.start()
+	s.db.Exec(s.t, "ALTER ROLE "+s.login+" CONNECTION LIMIT 0")
+	defer s.db.Exec(s.t, "ALTER ROLE "+s.login+" CONNECTION LIMIT -1")
+	r.pool.Reset()
+	s.pay(4)
+	s.view()
+	eventually(s.t, s.db.Pool, 1, "event_type = 'Viewed' AND published_at IS NOT NULL")
+	s.await("a call to end", func() bool { return s.endedCalls.Load() > 0 })
+}
+
+func stopDuringLongCall(s *service) {
+	const longCall = 40 * time.Second // A standby checks for silent replicas every five seconds.
+	held := s.holdFirstCalls()
+	defer held.release()
+	old := s.start()
+	s.pay(1)
+	held.await(s.t, 1)
+	s.start()
+	var stopped sync.WaitGroup
+	stopped.Go(func() { _ = old.stop() }) // The cleanup reports the error.
+
+	calling, cancel := context.WithTimeout(s.t.Context(), longCall)
+	defer cancel()
+	for pause.For(calling, time.Second) == nil {
+		s.view() // Ordinary traffic wakes the stopping worker.
+	}
+	overview, err := admin.Look(s.t.Context(), s.db.Pool)
+	problems := fmt.Sprintf("%+v", overview.Problems)
+	if err != nil || len(overview.Problems) != 1 || !strings.Contains(problems, "is stopping") || !strings.Contains(problems, "1 call") {
+		s.t.Errorf("the problems are %s (%v), want only a stopping worker", problems, err)
+	}
+	awaitLog(s.t, old.running, `"stopping"`)
+	held.release()
+	stopped.Wait()
+	if overlaps := s.overlaps.Load(); overlaps > 0 {
+		s.t.Errorf("%d calls began while the same event was being handled", overlaps)
+	}
+}
+
+// freezeReplica cuts a replica off inside its transactions. The server sees open connections that
+// carry nothing, as it does when a process is frozen.
+func freezeReplica(s *service) {
+	s.timeout = 10 * time.Second
+	held := s.holdFirstCalls()
+	defer held.release()
+	frozen := s.start()
+	s.pay(2)
+	held.await(s.t, 2)
+	for _, network := range frozen.networks {
+		network.Blackhole()
+		defer network.Heal()
+	}
+	s.start()
+	s.awaitBooked()
+}
+
+// A transaction is repeated only so often. So an event that is at fault becomes a dead letter, even
+// if no other event succeeds in the meantime.
+func TestEventThatAlwaysAborts(t *testing.T) {
+	t.Parallel()
+	server := passwordServer(t)
+	for name, c := range map[string]struct {
+		sql     string
+		timeout time.Duration // the handler's own, for its statement
+		calls   int32         // in one attempt
+	}{
+		"serialization failure": {"DO 'BEGIN RAISE serialization_failure; END'", never, 10},
+		"ends its session":      {"SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(60)", never, 10},
+		"unsupported feature":   {"DO 'BEGIN RAISE feature_not_supported; END'", never, 1},
+		"its own timeout":       {"SELECT pg_sleep(60)", 50 * time.Millisecond, 1},
+	} {
+		for _, handler := range serviceHandlers[1:3] {
+			t.Run(name+"/"+handler.name, func(t *testing.T) {
+				t.Parallel()
+				s := newService(t, server, servicePools[0], handler)
+				var calls atomic.Int32
+				s.during = func(ctx context.Context, exec execFunc, _ *outbox.Event, _ int) error {
+					calls.Add(1)
+					ctx, cancel := context.WithTimeout(ctx, c.timeout)
+					defer cancel()
+					return exec(ctx, c.sql)
+				}
+				s.start(outbox.WithMaxAttempts(1))
+				s.pay(4)
+				eventually(t, s.db.Pool, 4, "id IN (SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at = 'infinity')")
+				if got := calls.Load(); got != 4*c.calls {
+					t.Errorf("the handler was called %d times, want %d", got, 4*c.calls)
+				}
+			})
+		}
+	}
+}
+
+func TestClosedPoolEndsRun(t *testing.T) {
+	t.Parallel()
+	pool := poolOf(t, pgtest.Database(t).URL, 4)
+	w, err := outbox.NewWorker(outbox.Config{Pool: pool})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	go func() {
+		select {
+		case <-w.Ready():
+			pool.Close()
+		case <-ctx.Done():
+		}
+	}()
+	err = w.Run(ctx)
+	if err == nil || !strings.Contains(err.Error(), "Config.Pool was closed") {
+		t.Errorf("Run returned %v", err)
+	}
+}
+
+func TestStricterIsolationIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[string]int{"read committed": 0, "repeatable read": 2, "serializable": 2} {
+		t.Run(level, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			db.Exec(t, "CREATE TABLE effect (event BIGINT)")
+			db.SetDefaults(t, "default_transaction_isolation = '"+level+"'")
+			handlers := transactionalHandlers(t, poolOf(t, db.URL, 4))
+			w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+				w.Subscribe("Paid", "plain", handlers["pgx"])
+				w.Subscribe("Paid", "wrapped", outbox.HandlerFunc(handlers["sql"].Handle), outbox.Transactional())
+				w.Subscribe("Paid", "chooses", handlers["own"], outbox.Transactional())
+			})
+			backlog(t, db, "Paid", 5)
+			eventually(t, db.Pool, 0, "published_at IS NULL")
+			if got := strings.Count(w.log.String(), "isolation_lowered"); got != want {
+				t.Errorf("%d warnings, want %d", got, want)
+			}
+		})
+	}
+}
+
+// A call whose middleware has begun is finished in a clean stop, and not repeated afterwards.
+func TestStopDuringMiddleware(t *testing.T) {
+	t.Parallel()
+	s := newService(t, passwordServer(t), servicePools[0], serviceHandlers[1])
+	begun := newBlocker()
+	defer begun.release()
+	s.before = func() { _ = begun.block() }
+	r := s.start()
+	s.pay(1)
+	begun.await(t, 1)
+	go func() { _ = r.stop() }() // The cleanup reports the error.
+	awaitLog(t, r.running, `"stopping"`)
+	begun.release()
+	s.check()
+}

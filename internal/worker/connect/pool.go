@@ -1,0 +1,136 @@
+package connect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/puddle/v2"
+
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+const (
+	// poolIdleTime is how long the worker's own pool keeps an unused connection, other than the spare.
+	poolIdleTime = 12 * time.Second
+	// watchInterval is how often [Database.WatchPools] checks the pools.
+	watchInterval = time.Second
+)
+
+// ErrPoolClosed means that the service has closed its pool while the worker was running.
+var ErrPoolClosed = errors.New("Config.Pool was closed: stop the worker before you close its pool")
+
+// openPools sets the pools. The spare has the settings and hooks of the service's pool. In the
+// worker's own pool, it is one of the configured connections.
+func (db *Database) openPools(ctx context.Context) (err error) {
+	db.Shared = db.cfg.Pool
+	var config *pgxpool.Config
+	if db.Shared != nil {
+		config = db.Shared.Config()
+	} else {
+		config, err = ownPoolConfig(db.cfg)
+		if err != nil {
+			return err
+		}
+	}
+	config.PingTimeout = max(config.PingTimeout, 5*time.Second)
+	if config.ConnConfig.RuntimeParams["application_name"] == "" {
+		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "pool"
+	}
+
+	db.Spare, err = pgxpool.NewWithConfig(ctx, spareConfig(config, db.cfg.ConnectTimeout))
+	if err != nil {
+		return fmt.Errorf("open pool: %w", err)
+	}
+	if db.Shared == nil && config.MaxConns == 1 {
+		db.Shared = db.Spare
+	}
+	if db.Shared == nil {
+		config.MaxConns--
+		config.MinConns = max(0, config.MinConns-1)
+		db.Shared, err = pgxpool.NewWithConfig(ctx, config)
+	}
+	if err != nil {
+		db.Spare.Close()
+		return fmt.Errorf("open pool: %w", err)
+	}
+	db.Pool = pgsession.WithSpare(db.Shared, db.Spare)
+	return nil
+}
+
+// spareConfig returns the configuration of a pool that never closes its one connection. It does not
+// use MinConns, because closing the pool would then wait for a login that hangs.
+func spareConfig(base *pgxpool.Config, connectTimeout time.Duration) *pgxpool.Config {
+	config := base.Copy()
+	config.MaxConns = 1
+	config.MinConns = 0
+	config.MinIdleConns = 0
+	config.MaxConnLifetime = 0
+	config.MaxConnIdleTime = math.MaxInt64
+	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, connectTimeout)
+	return config
+}
+
+// ownPoolConfig configures a pool for the DatabaseURL. A small pool is enough: writing outcomes uses
+// one connection at a time, and the probe another.
+func ownPoolConfig(cfg Config) (*pgxpool.Config, error) {
+	config, err := pgsession.ParseAddress(cfg.DatabaseURL)
+	if err != nil {
+		return nil, fmt.Errorf("DatabaseURL: %w", err)
+	}
+	if !strings.Contains(cfg.DatabaseURL, "pool_max_conns") {
+		config.MaxConns = 4
+	}
+	if !strings.Contains(cfg.DatabaseURL, "pool_max_conn_idle_time") {
+		config.MaxConnIdleTime = poolIdleTime
+	}
+	if !strings.Contains(cfg.DatabaseURL, "pool_health_check_period") {
+		config.HealthCheckPeriod = poolIdleTime / 3 // Only this check closes idle connections.
+	}
+	config.MaxConnLifetimeJitter = max(config.MaxConnLifetimeJitter, config.MaxConnLifetime/10)
+	config.ConnConfig.ConnectTimeout = cfg.ConnectTimeout
+	if cfg.Pooled && config.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
+		// A pooler loses prepared statements, which would break handlers' and hooks' transactions.
+		config.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
+	}
+	return config, nil
+}
+
+// Main returns the pool on which the worker's health depends: the service's, or else its own.
+func (db *Database) Main() pgsession.Pool {
+	if db.cfg.Pool != nil {
+		return db.cfg.Pool
+	}
+	return db.Pool
+}
+
+// WatchPools replaces the spare connection when it is lost. It returns [ErrPoolClosed] when the
+// service closes its pool, or nil when ctx ends.
+func (db *Database) WatchPools(ctx context.Context) error {
+	for pause.For(ctx, watchInterval) == nil {
+		if db.cfg.Pool != nil && errors.Is(acquireUnlessIdle(ctx, db.cfg.Pool), puddle.ErrClosedPool) {
+			return ErrPoolClosed
+		}
+		_ = acquireUnlessIdle(ctx, db.Spare) // The statements that need a connection report an outage.
+	}
+	return nil
+}
+
+// acquireUnlessIdle asks a pool without idle connections for one. Only that shows whether the pool
+// is closed.
+func acquireUnlessIdle(ctx context.Context, pool *pgxpool.Pool) error {
+	if pool.Stat().IdleConns() > 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, watchInterval) // The login continues in the background.
+	defer cancel()
+	return pool.AcquireFunc(ctx, func(*pgxpool.Conn) error { return nil })
+}

@@ -1,0 +1,166 @@
+package handlertx
+
+import (
+	"context"
+	"database/sql"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+// ErrAlreadyDelivered is outbox.ErrAlreadyDelivered.
+var ErrAlreadyDelivered = errors.New("an earlier transaction has handled the event")
+
+// These errors name mistakes in the use of [Complete].
+var (
+	errNestedComplete = errors.New("complete: TypedTx or TypedSQLTx has already recorded this delivery; remove the call of Complete, or the nested handler")
+	errCompletedTwice = errors.New("complete: called twice in one transaction")
+	errNotCommitted   = errors.New("the handler returned nil, but the transaction or savepoint in which it called Complete was not committed")
+)
+
+// errIDReused rolls back a receipt that might refer to the wrong event. A receipt identifies its
+// event only by id, and ids can be reused after a failover or restore. The worker fetches the event
+// again if it still exists.
+var errIDReused = dispatch.RetryAfter(time.Second, errors.New("complete: the event's id may belong to another event by now: the server or its sequence was restarted"))
+
+// completeSQL writes a receipt: the record that a subscriber has handled an event. It returns the
+// outbox's namespace, whether the receipt is new, the server's start time in microseconds, the
+// transaction's id, and the session's default isolation level.
+//
+// The subscriber's name is sent in hex, because the service controls the connection's encoding.
+// The CASE runs before the function. Its txid_current makes a standby server fail with a read-only
+// error, even if it has not replicated the event yet. Migration 00026 explains the first two
+// settings. The third lowers the idle timeout to $5 milliseconds, where 0 means none. Without it, a
+// frozen process would keep the receipt locked, and block the replica that takes over.
+const completeSQL = `
+SELECT c.namespace::text, c.first, (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, txid_current(),
+    current_setting('default_transaction_isolation')
+FROM events.outbox_complete(
+    CASE WHEN txid_current() IS NOT NULL
+          AND set_config('outbox.registration', $3::text, true) IS NOT NULL
+          AND set_config('outbox.occurred_at', $4::text, true) IS NOT NULL
+          AND set_config('idle_in_transaction_session_timeout', COALESCE(LEAST(
+                  NULLIF($5::text::bigint, 0),
+                  NULLIF(date_part('epoch', current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0)::bigint
+              ), 0)::text, true) IS NOT NULL
+         THEN $1::text::bigint END,
+    convert_from(decode($2::text, 'hex'), 'UTF8')) c`
+
+// idleMargin lets a handler's own timeout expire before the server ends its transaction.
+const idleMargin = time.Second
+
+// completeArgs returns the arguments of [completeSQL] for a context that [openCompletion] accepts.
+func completeArgs(ctx context.Context) []any {
+	e, _ := event.FromContext(ctx)
+	completion := dispatch.CompletionOf(ctx)
+	var idleMS int64
+	if completion.Timeout > 0 {
+		idleMS = min(completion.Timeout.Milliseconds()+idleMargin.Milliseconds(), math.MaxInt32)
+	}
+	subscriber := hex.EncodeToString([]byte(subscriberOf(ctx)))
+	return []any{fmt.Sprint(e.ID), subscriber, groups.Registration(ctx), fmt.Sprint(e.OccurredAt.UnixMicro()), fmt.Sprint(idleMS)}
+}
+
+// subscriberOf returns the stored name of the subscriber, for a context that [openCompletion]
+// accepts.
+func subscriberOf(ctx context.Context) string {
+	return groups.Stored(groups.From(ctx), dispatch.CompletionOf(ctx).Subscriber)
+}
+
+// managedKey is the context key of the Completion that a running [handler] takes care of.
+type managedKey struct{}
+
+// openCompletion returns the Completion of the handler call, if the caller may complete it.
+func openCompletion(ctx context.Context) (*dispatch.Completion, error) {
+	completion := dispatch.CompletionOf(ctx)
+	_, hasEvent := event.FromContext(ctx)
+	if completion == nil || !hasEvent {
+		return nil, errors.New("complete: the context does not come from a handler that was subscribed with outbox.Transactional")
+	}
+	if ctx.Value(managedKey{}) == completion {
+		return nil, errNestedComplete
+	}
+	return completion, nil
+}
+
+// Complete implements outbox.Complete.
+func Complete(ctx context.Context, query insert.Query) error {
+	completion, err := openCompletion(ctx)
+	if err != nil {
+		return err
+	}
+	r, err := readReceipt(ctx, query(ctx, completeSQL, completeArgs(ctx)...))
+	switch {
+	case err == nil:
+		completion.Unconfirmed = r.txID
+	case !errors.Is(err, ErrAlreadyDelivered):
+		return err
+	case r.txID == completion.Unconfirmed: // The transaction has found its own receipt.
+		return errCompletedTwice
+	default:
+		completion.Unconfirmed = 0
+	}
+	completion.Done = true
+	return err
+}
+
+// Confirm fails unless the receipt of [Complete] is committed. subscriber is the stored name. If
+// the query fails, the retry costs no attempt, and Complete then gives the answer.
+func Confirm(ctx context.Context, pool pgsession.Pool, subscriber string, e *event.Event) error {
+	queries := eventsdb.New(pgsession.Statements(pool))
+	committed, err := queries.HasReceipt(ctx, eventsdb.HasReceiptParams{ID: e.ID, Subscriber: subscriber})
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return dispatch.RetryAfter(freeRetryDelay, fmt.Errorf("check that the handler has committed: %w", err))
+	}
+	if !committed {
+		return errNotCommitted
+	}
+	return nil
+}
+
+// receipt is what a caller needs of the result of [completeSQL].
+type receipt struct {
+	txID             int64
+	defaultIsolation string
+}
+
+// readReceipt checks the result of [completeSQL] against the event in ctx. It returns the receipt
+// also with [ErrAlreadyDelivered].
+func readReceipt(ctx context.Context, row insert.Row) (r receipt, err error) {
+	e, _ := event.FromContext(ctx)
+	var namespace uuid.UUID
+	var isFirstDelivery sql.NullBool // NULL if the id belongs to another event
+	var serverStart int64
+	err = row.Scan(&namespace, &isFirstDelivery, &serverStart, &r.txID, &r.defaultIsolation)
+	if err != nil {
+		return r, insert.Explain("complete", "EXECUTE on function events.outbox_complete", err)
+	}
+	// There is no namespace if events.outbox_meta was emptied. The event's time still identifies
+	// the event.
+	if namespace != uuid.Nil && event.PublicID(namespace, e.ID, e.OccurredAt) != e.PublicID {
+		return r, errors.New("complete: the transaction is not in the database that the event comes from")
+	}
+
+	// The id may have been reused if the server has restarted or changed since the fetch.
+	serverStartAtFetch, known := pgsession.ServerOf(ctx)
+	if !isFirstDelivery.Valid || known && serverStartAtFetch.UnixMicro() != serverStart {
+		return r, errIDReused
+	}
+
+	if !isFirstDelivery.Bool {
+		return r, ErrAlreadyDelivered
+	}
+	return r, nil
+}

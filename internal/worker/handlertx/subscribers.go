@@ -1,0 +1,113 @@
+package handlertx
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/groups"
+)
+
+// Subscribers tracks the transactional subscribers of one worker. It is safe for concurrent use.
+type Subscribers struct {
+	Group       string
+	ServicePool *pgxpool.Pool // the worker's Config.Pool, or nil
+	Log         zerolog.Logger
+
+	mu         sync.Mutex
+	admissions []*admission
+	warned     sync.Map // the subscribers for which isolation_lowered has been logged
+}
+
+// WithAdmission returns opts, extended by an admission if h comes from [OnPGX] or [OnSQL].
+func (s *Subscribers) WithAdmission(subscriber string, h dispatch.Handler, opts []dispatch.SubscribeOption) []dispatch.SubscribeOption {
+	ours, ok := h.(*handler)
+	if !ok {
+		return opts
+	}
+	a := &admission{subscriber: subscriber, stored: groups.Stored(s.Group, subscriber), handler: ours, servicePool: s.ServicePool}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.admissions = append(s.admissions, a)
+	return append(slices.Clone(opts), dispatch.WithAdmission(a))
+}
+
+// bounded returns the admissions whose pool is known.
+func (s *Subscribers) bounded() []*admission {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(s.admissions), func(a *admission) bool { return a.pool() == nil })
+}
+
+// SharePools registers each subscriber in the pools that its handlers use, and returns the limits
+// of all subscribers of d. concurrency applies to those without a limit of their own.
+//
+// A call that is waiting for admission can no longer be paused or handed over to another replica.
+// So if all handlers of a subscriber need a slot, its concurrency is lowered to the number of slots
+// plus one. The extra call keeps the subscriber's place in the queue for slots.
+func (s *Subscribers) SharePools(d *dispatch.Dispatcher, concurrency int) []dispatch.Limits {
+	admissions := s.bounded()
+	for _, a := range admissions {
+		a.pool().share().Join(a.stored, a.pool().size())
+	}
+
+	limits := d.Limits()
+	types := d.Types()
+	for i, subscriber := range d.Subscribers() {
+		var slots, lacking, boundedHandlers int
+		for _, a := range admissions {
+			if a.subscriber != subscriber {
+				continue
+			}
+			poolSlots, poolLacking := a.pool().share().Capacity()
+			slots = max(slots, poolSlots)
+			lacking = max(lacking, poolLacking)
+			boundedHandlers++
+		}
+
+		stored := groups.Stored(s.Group, subscriber)
+		if lacking > 0 {
+			s.Log.Warn().Str("subscriber", stored).Int("missing_connections", lacking).
+				Msg("pool_too_small: transactional subscribers can block each other; give their pool more connections than it has subscribers")
+		}
+		if boundedHandlers == 0 || cmp.Or(limits[i].Concurrency, concurrency) <= slots {
+			continue
+		}
+		s.Log.Info().Str("subscriber", stored).Int("connections", slots).
+			Msg("pool_shared: a transactional subscriber uses at most half of its pool; enlarge it to run more at once")
+		if boundedHandlers == len(types[i]) {
+			limits[i].Concurrency = slots + 1
+		}
+	}
+	return limits
+}
+
+type subscribersKey struct{}
+
+// NewContext returns the context from which the worker derives those of its handlers.
+func (s *Subscribers) NewContext(ctx context.Context) context.Context {
+	return context.WithValue(ctx, subscribersKey{}, s)
+}
+
+// warnOfIsolation logs once for each subscriber that its transactions are weaker than the default
+// of their connection.
+func warnOfIsolation(ctx context.Context, level string) {
+	if level != "repeatable read" && level != "serializable" {
+		return
+	}
+	s, ok := ctx.Value(subscribersKey{}).(*Subscribers)
+	if !ok {
+		return
+	}
+	subscriber := subscriberOf(ctx)
+	_, warned := s.warned.LoadOrStore(subscriber, true)
+	if !warned {
+		s.Log.Warn().Str("subscriber", subscriber).Str("default_isolation", level).
+			Msg("isolation_lowered: the handler's transactions are READ COMMITTED, unlike its connection's default; lock the rows that it relies on")
+	}
+}
