@@ -379,7 +379,9 @@ func TestGateThatTimesOutIsNotClosed(t *testing.T) {
 		caught := waits()
 		_, err := publisher.Exec(t.Context(), "SELECT pg_sleep(0.25); COMMIT") // longer than the wait may take
 		signal("CONT")
-		if reported, held := <-closed, worker.opens(t); err != nil || reported != held {
+		reported := <-closed
+		held := worker.opens(t)
+		if err != nil || reported != held {
 			t.Fatalf("the function returned %t, and the session had the lock: %t (%v)", reported, held, err)
 		}
 		if !caught {

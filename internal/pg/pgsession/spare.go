@@ -49,12 +49,14 @@ func (p *sparedPool) Reset() {
 
 // Acquire returns a connection of whichever pool has one first.
 func (p *sparedPool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
-	first, second := p.spare, p.shared
+	first := p.spare
+	second := p.shared
 	headStart := acquireTimeout
 	switch {
 	case p.spare.Stat().IdleConns() > 0:
 	case p.shared.Stat().IdleConns() > 0:
-		first, second = second, first
+		first = p.shared
+		second = p.spare
 	default:
 		headStart = 0
 	}
