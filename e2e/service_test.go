@@ -297,7 +297,7 @@ func (s *service) await(what string, condition func() bool) {
 
 func (s *service) awaitBooked() {
 	s.t.Helper()
-	eventually(s.t, s.db.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
+	eventually(s.t, s.db.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed) OR EXISTS (SELECT FROM events.outbox_receipt)")
 }
 
 // check waits until all events are delivered, and checks where and how often each was booked.

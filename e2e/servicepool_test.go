@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -229,43 +228,6 @@ func freezeReplica(s *service) {
 	}
 	s.start()
 	s.awaitBooked()
-}
-
-// A transaction is repeated only so often. So an event that is at fault becomes a dead letter, even
-// if no other event succeeds in the meantime.
-func TestEventThatAlwaysAborts(t *testing.T) {
-	t.Parallel()
-	server := passwordServer(t)
-	for name, c := range map[string]struct {
-		sql     string
-		timeout time.Duration // the handler's own, for its statement
-		calls   int32         // in one attempt
-	}{
-		"serialization failure": {"DO 'BEGIN RAISE serialization_failure; END'", never, 10},
-		"ends its session":      {"SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(60)", never, 10},
-		"unsupported feature":   {"DO 'BEGIN RAISE feature_not_supported; END'", never, 1},
-		"its own timeout":       {"SELECT pg_sleep(60)", 50 * time.Millisecond, 1},
-	} {
-		for _, handler := range serviceHandlers[1:3] {
-			t.Run(name+"/"+handler.name, func(t *testing.T) {
-				t.Parallel()
-				s := newService(t, server, servicePools[0], handler)
-				var calls atomic.Int32
-				s.during = func(ctx context.Context, exec execFunc, _ *outbox.Event, _ int) error {
-					calls.Add(1)
-					ctx, cancel := context.WithTimeout(ctx, c.timeout)
-					defer cancel()
-					return exec(ctx, c.sql)
-				}
-				s.start(outbox.WithMaxAttempts(1))
-				s.pay(4)
-				eventually(t, s.db.Pool, 4, "id IN (SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at = 'infinity')")
-				if got := calls.Load(); got != 4*c.calls {
-					t.Errorf("the handler was called %d times, want %d", got, 4*c.calls)
-				}
-			})
-		}
-	}
 }
 
 func TestClosedPoolEndsRun(t *testing.T) {

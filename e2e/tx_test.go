@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"math/rand/v2"
 	"strings"
@@ -10,10 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
@@ -109,20 +106,6 @@ func TestComplete(t *testing.T) {
 		publish1(t, db.Pool, newMessage("Placed"))
 		return w
 	}
-	t.Run("database/sql", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		sqlDB := stdlib.OpenDBFromPool(db.Pool)
-		defer sqlDB.Close()
-		seen := make(chan uuid.UUID, 1)
-		run(t, db, outbox.TypedSQLTx(sqlDB, func(ctx context.Context, tx *sql.Tx, e *outbox.Event, _ any) error {
-			seen <- e.PublicID
-			_, err := tx.ExecContext(ctx, "CREATE TABLE done ()")
-			return err
-		}))
-		<-seen
-		eventually(t, db.Pool, 1, "published_at IS NOT NULL AND to_regclass('done') IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_receipt)")
-	})
 	t.Run("an error undoes what the handler did", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)

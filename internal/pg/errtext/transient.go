@@ -32,12 +32,23 @@ func NoConnection(err error) bool {
 	if err == nil || Interrupted(err) {
 		return false
 	}
-	_, refused := errors.AsType[*pgconn.ConnectError](err)
 	_, network := errors.AsType[*net.OpError](err)
 	closed := []error{io.EOF, io.ErrUnexpectedEOF, pgconn.ErrConnClosed, puddle.ErrClosedPool, driver.ErrBadConn, sql.ErrConnDone}
 	state := SQLState(err)
-	return refused || network || slices.ContainsFunc(closed, func(target error) bool { return errors.Is(err, target) }) ||
+	return LoginFailed(err) || network || slices.ContainsFunc(closed, func(target error) bool { return errors.Is(err, target) }) ||
 		strings.HasPrefix(state, "08") || strings.HasPrefix(state, "57P") || state == TooManyConnections
+}
+
+// LoginFailed reports whether err comes from an attempt to open a connection.
+func LoginFailed(err error) bool {
+	_, failed := errors.AsType[*pgconn.ConnectError](err)
+	return failed
+}
+
+// LoginRejected reports whether the server does not accept a login's user, password or database.
+func LoginRejected(err error) bool {
+	state := SQLState(err)
+	return state == InvalidAuthorization || state == InvalidPassword || state == InvalidCatalogName
 }
 
 // Interrupted reports whether a timeout or a cancellation has caused err. Either can close the

@@ -45,11 +45,7 @@ func CheckPool(ctx context.Context, pool Pool) error {
 	if waitCtx.Err() == nil || !Answers(ctx, pool) {
 		return nil
 	}
-	size := int(pool.Stat().MaxConns())
-	if _, hasSpare := pool.(*sparedPool); hasSpare {
-		size++
-	}
-	return PoolFull(size, "pool_max_conns")
+	return PoolFull(Size(pool), "pool_max_conns")
 }
 
 // Exhausted reports whether pool has reached its maximum size and has at most one idle connection.

@@ -2,6 +2,7 @@ package pgsession
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -34,9 +35,19 @@ func WithSpare(shared, spare *pgxpool.Pool) Pool {
 	return p
 }
 
+// Size returns the most connections that pool can have.
+func Size(pool Pool) int {
+	size := int(pool.Stat().MaxConns())
+	if _, hasSpare := pool.(*sparedPool); hasSpare {
+		size++
+	}
+	return size
+}
+
 type sparedPool struct {
 	eventsdb.DBTX
 	shared, spare *pgxpool.Pool
+	claimed       atomic.Bool // a call of Acquire is about to take the spare, if that is idle
 }
 
 func (p *sparedPool) Config() *pgxpool.Config { return p.shared.Config() }
@@ -49,19 +60,29 @@ func (p *sparedPool) Reset() {
 
 // Acquire returns a connection of whichever pool has one first.
 func (p *sparedPool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
+	claims := p.claimed.CompareAndSwap(false, true)
+	if claims {
+		defer p.claimed.Store(false)
+	}
 	first := p.spare
 	second := p.shared
 	headStart := acquireTimeout
 	switch {
-	case p.spare.Stat().IdleConns() > 0:
+	case claims && p.spare.Stat().IdleConns() > 0:
 	case p.shared.Stat().IdleConns() > 0:
 		first = p.shared
 		second = p.spare
 	default:
 		headStart = 0
 	}
+	return acquireEither(ctx, first, second, headStart)
+}
 
+// acquireEither asks first for a connection, and after headStart or a failure also second. It fails
+// only if both do.
+func acquireEither(ctx context.Context, first, second *pgxpool.Pool, headStart time.Duration) (*pgxpool.Conn, error) {
 	type acquired struct {
+		pool *pgxpool.Pool
 		conn *pgxpool.Conn
 		err  error
 	}
@@ -75,7 +96,7 @@ func (p *sparedPool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
 	ask := func(pool *pgxpool.Pool) {
 		conn, err := pool.Acquire(waitCtx)
 		select {
-		case results <- acquired{conn, err}:
+		case results <- acquired{pool, conn, err}:
 		case <-decided:
 			if err == nil {
 				conn.Release()
@@ -84,27 +105,30 @@ func (p *sparedPool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
 	}
 
 	go ask(first)
-	askSecond := time.NewTimer(headStart)
-	defer askSecond.Stop()
-	var firstErr error
+	next := second
+	askNext := time.NewTimer(headStart)
+	defer askNext.Stop()
+	var failed acquired
 	for {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-askSecond.C:
-			go ask(second)
+		case <-askNext.C:
+			go ask(next)
 		case r := <-results:
 			if r.err == nil {
 				return r.conn, nil
 			}
-			if firstErr != nil {
-				return nil, firstErr
+			if failed.err != nil && failed.pool != r.pool {
+				return nil, failed.err
 			}
-			firstErr = r.err
-			unasked := askSecond.Stop()
+			failed = r
+			unasked := askNext.Stop()
 			if unasked {
-				go ask(second)
+				go ask(next)
 			}
+			next = r.pool // The other pool may stay full for longer than logins fail.
+			askNext.Reset(FullAfter)
 		}
 	}
 }

@@ -112,7 +112,15 @@ func (db *Database) Close(ctx context.Context) {
 		defer cancel()
 		_ = conn.Close(ctx) // The session was never used.
 	}
-	db.Spare.Close()
+	closed := make(chan struct{})
+	go func() {
+		db.Spare.Close()
+		close(closed)
+	}()
+	select {
+	case <-closed:
+	case <-time.After(fallbackTimeout): // pgx waits for 15 s if the server does not respond.
+	}
 	if db.cfg.Pool == nil {
 		db.Shared.Close()
 	}

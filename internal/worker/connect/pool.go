@@ -79,8 +79,8 @@ func spareConfig(base *pgxpool.Config, connectTimeout time.Duration) *pgxpool.Co
 	return config
 }
 
-// ownPoolConfig configures a pool for the DatabaseURL. A small pool is enough: writing outcomes uses
-// one connection at a time, and the probe another.
+// ownPoolConfig configures a pool for the DatabaseURL. A small pool is enough: writing outcomes
+// uses one connection at a time, and the probe another.
 func ownPoolConfig(cfg Config) (*pgxpool.Config, error) {
 	config, err := pgsession.ParseAddress(cfg.DatabaseURL)
 	if err != nil {
@@ -115,21 +115,31 @@ func (db *Database) Main() pgsession.Pool {
 // WatchPools replaces the spare connection when it is lost. It returns [ErrPoolClosed] when the
 // service closes its pool, or nil when ctx ends.
 func (db *Database) WatchPools(ctx context.Context) error {
+	var acquisitions int64
 	for pause.For(ctx, watchInterval) == nil {
-		if db.cfg.Pool != nil && errors.Is(acquireUnlessIdle(ctx, db.cfg.Pool), puddle.ErrClosedPool) {
+		if db.Spare.Stat().TotalConns() == 0 {
+			_ = touch(ctx, db.Spare) // The statements that need a connection report an outage.
+		}
+		if db.cfg.Pool == nil {
+			continue
+		}
+		// Only Acquire shows whether a pool is closed. One that has idle connections, or has just
+		// handed one out, is not.
+		stat := db.cfg.Pool.Stat()
+		mayBeClosed := stat.IdleConns() == 0 && stat.AcquireCount() == acquisitions
+		acquisitions = stat.AcquireCount()
+		if !mayBeClosed {
+			continue
+		}
+		if err := touch(ctx, db.cfg.Pool); errors.Is(err, puddle.ErrClosedPool) {
 			return ErrPoolClosed
 		}
-		_ = acquireUnlessIdle(ctx, db.Spare) // The statements that need a connection report an outage.
 	}
 	return nil
 }
 
-// acquireUnlessIdle asks a pool without idle connections for one. Only that shows whether the pool
-// is closed.
-func acquireUnlessIdle(ctx context.Context, pool *pgxpool.Pool) error {
-	if pool.Stat().IdleConns() > 0 {
-		return nil
-	}
+// touch acquires a connection, and releases it.
+func touch(ctx context.Context, pool *pgxpool.Pool) error {
 	ctx, cancel := context.WithTimeout(ctx, watchInterval) // The login continues in the background.
 	defer cancel()
 	return pool.AcquireFunc(ctx, func(*pgxpool.Conn) error { return nil })

@@ -17,8 +17,8 @@ const (
 	// connectTimeout limits one wait for a connection. After a timeout, the wait restarts if the
 	// pool is exhausted. Otherwise the database is not responding, and the call fails.
 	connectTimeout = 30 * time.Second
-	// lateWaitDivisor limits each wait of a call without admission to a tenth of its remaining time.
-	lateWaitDivisor = 10
+	// waitDivisor makes a tenth of a call's remaining time the limit for waits that use it up.
+	waitDivisor = 10
 )
 
 var errNoConnection = errors.New("no connection was free in the handlers' share of the pool")
@@ -39,7 +39,7 @@ func (a *admission) pool() boundedPool { return a.handler.db.pool(a.servicePool)
 // slot is a call's permission to use a connection.
 type slot struct {
 	pool boundedPool // nil if none is known
-	// interrupt ends the call as a shutdown does. It is nil if the call was not admitted.
+	// interrupt ends the call as a shutdown does. It does nothing if the call was not admitted.
 	interrupt context.CancelFunc
 }
 
@@ -64,17 +64,20 @@ func (a *admission) Admit(ctx context.Context) (context.Context, func(), error) 
 }
 
 // slotOf returns the slot of a call. A call has none yet if the service wraps h in a handler of its
-// own, which Subscribe cannot recognise.
+// own, which Subscribe cannot recognise. Its timeout is already running then, so the wait is short.
 func slotOf(ctx context.Context, h *handler) (s slot, release func(), err error) {
 	s, admitted := ctx.Value(slotKey{h}).(slot)
 	if admitted {
 		return s, func() {}, nil
 	}
-	s.pool = h.db.pool(nil)
-	err = waitBriefly(ctx, func(ctx context.Context) (err error) {
-		release, err = takeSlot(ctx, s.pool, subscriberOf(ctx))
-		return err
-	})
+	waitCtx, cancel := stopping.Context(ctx)
+	defer cancel()
+	if deadline, ok := ctx.Deadline(); ok {
+		waitCtx, cancel = context.WithTimeout(waitCtx, time.Until(deadline)/waitDivisor)
+		defer cancel()
+	}
+	s = slot{pool: h.db.pool(nil), interrupt: func() {}}
+	release, err = takeSlot(waitCtx, s.pool, subscriberOf(ctx))
 	return s, release, err
 }
 
@@ -95,12 +98,10 @@ func takeSlot(ctx context.Context, pool boundedPool, subscriber string) (release
 	return nil, errNoConnection
 }
 
-// wait calls connect with the values of ctx, which the pool's hooks need. An admitted call waits
-// for as long as the pool is exhausted, without using up its time.
-func (s slot) wait(ctx context.Context, connect func(context.Context) error) error {
-	if s.interrupt == nil {
-		return waitBriefly(ctx, connect)
-	}
+// wait calls connect with the values of ctx, which the pool's hooks need, for as long as the pool
+// is exhausted. It suspends the timeout of an admitted call. Other deadlines, such as that of a
+// middleware, keep running: delayed reports that a full pool has taken much of their time.
+func (s slot) wait(ctx context.Context, connect func(context.Context) error) (delayed bool, err error) {
 	resume := timeout.Suspend(ctx)
 	defer resume()
 	waiting, endWait := context.WithCancel(ctx)
@@ -117,28 +118,16 @@ func (s slot) wait(ctx context.Context, connect func(context.Context) error) err
 		}
 	}()
 
-	for {
+	began := time.Now()
+	wasExhausted := s.exhausted()
+	for again := true; again; {
 		connectCtx, cancel := context.WithTimeout(waiting, connectTimeout)
-		err := connect(connectCtx)
-		timedOut := connectCtx.Err() != nil && waiting.Err() == nil
+		err = connect(connectCtx)
+		again = err != nil && connectCtx.Err() != nil && waiting.Err() == nil && s.exhausted()
 		cancel()
-		if err == nil || !timedOut || s.pool == nil || !s.pool.exhausted() {
-			return err
-		}
 	}
+	deadline, limited := ctx.Deadline()
+	return limited && wasExhausted && time.Since(began) > deadline.Sub(began)/waitDivisor, err
 }
 
-// waitBriefly calls wait for a call whose timeout keeps running.
-func waitBriefly(ctx context.Context, wait func(context.Context) error) error {
-	waitCtx, cancel := stopping.Context(ctx)
-	defer cancel()
-	if deadline, ok := ctx.Deadline(); ok {
-		waitCtx, cancel = context.WithTimeout(waitCtx, time.Until(deadline)/lateWaitDivisor)
-		defer cancel()
-	}
-	err := wait(waitCtx)
-	if err != nil && waitCtx.Err() != nil {
-		return errNoConnection
-	}
-	return err
-}
+func (s slot) exhausted() bool { return s.pool != nil && s.pool.exhausted() }

@@ -30,6 +30,8 @@ const (
 	// maxTries limits the transactions of one call, so that an event which always aborts its
 	// transaction still becomes a dead letter.
 	maxTries = 10
+	// maxLosses limits those that lose their connection after the service's function was called.
+	maxLosses = 5
 	// tryBackoff, times the number of tries so far, limits the random wait before the next one.
 	tryBackoff = 10 * time.Millisecond
 	// freeRetryDelay is the delay after a failure that costs no attempt.
@@ -85,10 +87,11 @@ type call[Tx any] struct {
 	connect func(context.Context) (connection[Tx], error)
 	work    func(ctx context.Context, tx Tx, again bool) error // calls the service's function
 
-	slot       slot
-	conn       connection[Tx] // nil if the next try needs a connection
-	worked     bool           // some try has called work
-	lostAtWork bool           // some try has lost its connection after calling work
+	slot    slot
+	conn    connection[Tx] // nil if the next try needs a connection
+	delayed bool           // see [slot.wait]
+	worked  bool           // some try has called work
+	losses  []error        // the errors of those that then lost their connection
 }
 
 // try describes how one transaction ended.
@@ -97,6 +100,11 @@ type try struct {
 	receiptErr error // set if err comes from the receipt
 	worked     bool  // the service's function was called
 	lost       bool  // the connection has failed
+}
+
+// repeatable reports whether another try may succeed at once. A login fails only in a custom Begin.
+func (t try) repeatable() bool {
+	return errtext.Transient(t.err) || t.lost && !errtext.LoginFailed(t.err)
 }
 
 func (c *call[Tx]) run(ctx context.Context) error {
@@ -114,19 +122,15 @@ func (c *call[Tx]) run(ctx context.Context) error {
 	defer c.releaseConnection()
 
 	for tries := 1; ; tries++ {
-		if c.conn == nil {
-			err = slot.wait(ctx, func(ctx context.Context) (err error) {
-				c.conn, err = c.connect(ctx)
-				return err
-			})
-		}
+		err = c.acquireConnection(ctx)
 		if err != nil {
 			return c.judge(ctx, completion, try{err: err, lost: errtext.NoConnection(err)})
 		}
-
 		t := c.transact(ctx)
-		c.lostAtWork = c.lostAtWork || t.lost && t.worked
-		if tries == maxTries || ctx.Err() != nil || !t.lost && !errtext.Transient(t.err) {
+		if t.lost && t.worked {
+			c.losses = append(c.losses, t.err)
+		}
+		if !t.repeatable() || tries == maxTries || len(c.losses) == maxLosses || ctx.Err() != nil {
 			return c.judge(ctx, completion, t)
 		}
 		// Keep a sound connection, because each of the others can have stale plans too.
@@ -138,6 +142,16 @@ func (c *call[Tx]) run(ctx context.Context) error {
 			return t.err
 		}
 	}
+}
+
+func (c *call[Tx]) acquireConnection(ctx context.Context) (err error) {
+	if c.conn == nil {
+		c.delayed, err = c.slot.wait(ctx, func(ctx context.Context) (err error) {
+			c.conn, err = c.connect(ctx)
+			return err
+		})
+	}
+	return err
 }
 
 func (c *call[Tx]) releaseConnection() {
@@ -155,9 +169,10 @@ func (c *call[Tx]) transact(ctx context.Context) (t try) {
 		// the error. But the function can close it too, by a timeout of its own.
 		rollbackErr := c.conn.rollback(ctx)
 		if workErr != nil {
-			t.lost = rollbackErr != nil && !errtext.Interrupted(workErr)
+			t.lost = errtext.NoConnection(rollbackErr) && !errtext.Interrupted(workErr)
 		} else {
-			t.lost = errtext.NoConnection(t.err)
+			// A custom Begin can log in as the event's tenant, so a rejection is no outage.
+			t.lost = errtext.NoConnection(t.err) && !errtext.LoginRejected(t.err)
 		}
 	}()
 
@@ -200,14 +215,14 @@ func (c *call[Tx]) judge(ctx context.Context, completion *dispatch.Completion, t
 			pgsession.Renew(ctx, pool.pool)
 		}
 		return dispatch.RetryAfter(freeRetryDelay, t.err)
-	case errtext.SQLState(t.err) == errtext.Fenced, errors.Is(t.err, errNoConnection):
+	case errtext.SQLState(t.err) == errtext.Fenced, t.worked && c.delayed && ctx.Err() != nil:
 		return dispatch.RetryAfter(freeRetryDelay, t.err)
 	case t.worked:
 		return t.err
-	case errors.Is(t.err, context.DeadlineExceeded):
+	case len(c.losses) > 0: // The event may have brought the server down.
+		return dispatch.PerhapsUnavailable(fmt.Errorf("%s; then: %s", c.losses[0].Error(), t.err.Error()))
+	case errtext.Interrupted(t.err):
 		return dispatch.RetryAfter(freeRetryDelay, fmt.Errorf("wait for a connection of the pool, or for a lock: %w", t.err))
-	case t.lost && c.lostAtWork: // The event may have crashed the server.
-		return dispatch.PerhapsUnavailable(t.err)
 	case t.lost:
 		return dispatch.Unavailable(t.err)
 	}

@@ -22,8 +22,8 @@ func shareOf[P any](pool *P) *poolShare {
 }
 
 // poolShare divides a pool among the subscribers of a process, so that handlers can starve neither
-// each other nor the service. It is a semaphore with one slot for each connection. The zero value is
-// ready for use.
+// each other nor the service. It is a semaphore with one slot for each connection. The zero value
+// is ready for use.
 //
 //  1. Handlers never take the last connection, unless the pool has only one. It remains for the
 //     service, and for handlers that need a second connection.

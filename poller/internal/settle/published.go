@@ -81,8 +81,7 @@ func (st *Store) shouldSplit(batch []queue.Outcome) bool {
 	if len(batch) < minSplitBatch || time.Now().Before(st.noSplitUntil) {
 		return false
 	}
-	pool := st.Pool.Stat()
-	return pool.MaxConns()-pool.AcquiredConns() >= 2
+	return pgsession.Size(st.Pool)-int(st.Pool.Stat().AcquiredConns()) >= 2
 }
 
 // markRecognised sets published_at in one statement, and reports whether all events were marked.
