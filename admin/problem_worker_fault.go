@@ -72,6 +72,13 @@ var adviceByFault = map[presence.FaultKind]faultAdvice{
 		fix: Remedy{"Correct the cause. " +
 			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
+	presence.Copy: {
+		kind:  ProblemWorker,
+		state: "waits in a copy",
+		title: "waits, because this is a copy of production",
+		text:  "It continues by itself afterwards.",
+		fix:   thenCheck("Find out which of the two applies: see “Branches” in docs/neon.md"),
+	},
 	presence.PoolFull: {
 		kind:  ProblemWorker,
 		state: "pool is full",

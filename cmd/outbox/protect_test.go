@@ -53,7 +53,7 @@ func TestProtect(t *testing.T) {
 			worker.stderr.waitFor(t, contains("copy of production"))
 			outboxOn(t, db, "run", "--once", "--group", "cron", "--sink", "stdout", "--log-level", "error").fails(t, cli.ExitFailure, "copy of production")
 			pgtest.Eventually(t, func() error {
-				if status := outboxOn(t, db, "status", "-o", "json").stdout; !strings.Contains(status, "copy of production") {
+				if status := outboxOn(t, db, "status", "-o", "json").stdout; !strings.Contains(status, "waits, because this is a copy of production") {
 					return errors.New(status)
 				}
 				return nil

@@ -33,7 +33,7 @@ var (
 // errIDReused rolls back a receipt that might refer to the wrong event. A receipt identifies its
 // event only by id, and ids can be reused after a failover or restore. The worker fetches the event
 // again if it still exists.
-var errIDReused = dispatch.RetryAfter(time.Second, errors.New("complete: the event's id may belong to another event by now: the server or its sequence was restarted"))
+var errIDReused = dispatch.RetryAfter(time.Second, errors.New("complete: the server or its sequence was restarted, so the event is read again"))
 
 // completeSQL writes a receipt: the record that a subscriber has handled an event. It returns the
 // outbox's namespace, whether the receipt is new, the server's start time in microseconds, the

@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // FaultKind identifies the part of a worker that is failing.
@@ -21,6 +22,7 @@ const (
 	Hook        FaultKind = "hook"         // Marking fails because OnPublished returns an error.
 	LockedEvent FaultKind = "locked_event" // Marking waits for a row lock.
 	Fetches     FaultKind = "fetches"      // Fetching events fails.
+	Copy        FaultKind = "copy"         // The database is a copy of production.
 	PoolFull    FaultKind = "pool_full"    // The connection pool has no free connection.
 	NoSession   FaultKind = "no_session"   // The worker has no session for its locks.
 	Stalled     FaultKind = "stalled"      // The reader of a pipe has stopped reading.
@@ -53,8 +55,8 @@ func (e *StepError) Unwrap() error { return e.Err }
 // redactedReason replaces an error message that could contain event data.
 const redactedReason = "the error can quote an event, so only the worker's log and /readyz show it"
 
-// FaultOf converts a worker's error to a fault of the given kind. It uses [Audit], [Hook] or
-// [LockedEvent] instead if err shows that more specific cause.
+// FaultOf converts a worker's error to a fault of the given kind. It uses [Audit], [Hook],
+// [LockedEvent] or [Copy] instead if err shows that more specific cause.
 func FaultOf(kind FaultKind, err error) Fault {
 	fault := Fault{Kind: kind, Reason: errtext.Line(err)}
 	if step, ok := errors.AsType[*StepError](err); ok {
@@ -62,6 +64,9 @@ func FaultOf(kind FaultKind, err error) Fault {
 	}
 	if errors.Is(err, pgsession.ErrEventLocked) {
 		fault.Kind = LockedEvent
+	}
+	if errors.Is(err, schema.ErrCopy) {
+		fault.Kind = Copy
 	}
 	if fault.Kind == Hook {
 		fault.Reason = redactedReason

@@ -38,7 +38,7 @@ discarded events stay. Run it as the owner of schema events.
 
 On production it would lose events. It therefore accepts no connection URL from a variable, and
 needs the database's name as confirmation. It fails while a worker or a publisher is connected.
-After outbox protect, it refuses production itself, and accepts the workers that wait in a copy.
+After outbox protect, it refuses production itself, and outbox run may stay connected to a copy.
 Without --confirm it only names the database that it would reset.`,
 		Example: `  outbox reset-copy --database-url postgres://staging-db/billing
   outbox reset-copy --database-url postgres://staging-db/billing --confirm billing`,
@@ -97,7 +97,8 @@ func unusedDatabase(ctx context.Context, q *eventsdb.Queries, isCopy bool) (stri
 		case len(signs.Sessions) == 0:
 			return signs.Database, nil
 		case attempt == sessionChecks:
-			return "", fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s",
+			return "", fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s; "+
+				"if it is a copy, stop its services, and end the sessions that a pooler keeps",
 				signs.Database, screen.Count(len(signs.Sessions), "other session"), signs.Sessions[0])
 		}
 		if err := pause.For(ctx, sessionCheckInterval); err != nil {
