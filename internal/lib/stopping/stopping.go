@@ -25,17 +25,24 @@ func From(ctx context.Context) <-chan struct{} {
 	return signal.Done()
 }
 
+// AfterFunc calls f on a new goroutine when the shutdown begins, unless stop is called first.
+func AfterFunc(ctx context.Context, f func()) (stop func() bool) {
+	signal, ok := ctx.Value(key{}).(context.Context)
+	if !ok {
+		signal = context.Background()
+	}
+	return context.AfterFunc(signal, f)
+}
+
 // Context returns a child of ctx that also ends when the worker begins to stop.
 func Context(ctx context.Context) (context.Context, context.CancelFunc) {
 	child, cancel := context.WithCancel(ctx)
-	signal, ok := ctx.Value(key{}).(context.Context)
-	if !ok {
-		return child, cancel
-	}
-	if signal.Err() != nil {
+	select {
+	case <-From(ctx):
 		cancel() // AfterFunc would cancel too, but asynchronously.
+	default:
 	}
-	unregister := context.AfterFunc(signal, cancel)
+	unregister := AfterFunc(ctx, cancel)
 	return child, func() {
 		unregister()
 		cancel()

@@ -13,12 +13,12 @@ import (
 // forever is the time that is left while a timeout is suspended.
 const forever = 100 * 365 * 24 * time.Hour
 
-// Context is like the result of [context.WithTimeoutCause], except that its deadline can move.
-type Context struct {
+// clock is like the result of [context.WithTimeoutCause], except that its deadline can move.
+type clock struct {
 	context.Context // carries the values and the cause
 
-	// signal ends with Context. Done returns its channel, so that package context does not recognise
-	// Context, and asks Err for the error of a derived context.
+	// signal ends with Context. Done returns its channel, so that package context does not
+	// recognise Context, and asks Err for the error of a derived context.
 	signal context.Context
 	limit  time.Duration
 	cause  error
@@ -34,10 +34,10 @@ type (
 	movableKey struct{}
 )
 
-func newContext(parent context.Context, limit time.Duration, cause error, onMove func(time.Duration)) (*Context, context.CancelFunc) {
+func newClock(parent context.Context, limit time.Duration, cause error, onMove func(time.Duration)) (*clock, context.CancelFunc) {
 	inner, cancel := context.WithCancelCause(parent)
 	signal, cancelSignal := context.WithCancel(inner)
-	c := &Context{Context: inner, signal: signal, limit: limit, cause: cause, onMove: onMove}
+	c := &clock{Context: inner, signal: signal, limit: limit, cause: cause, onMove: onMove}
 	c.deadline = time.Now().Add(limit)
 	c.timer = time.AfterFunc(limit, func() { cancel(cause) })
 	return c, func() {
@@ -51,15 +51,15 @@ func newContext(parent context.Context, limit time.Duration, cause error, onMove
 
 // PerWait returns a context that ends when limit has passed since the last call of [Progress].
 func PerWait(parent context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	c, cancel := newContext(parent, limit, context.DeadlineExceeded, func(time.Duration) {})
-	outer, _ := parent.Value(perWaitKey{}).([]*Context)
-	c.Context = context.WithValue(c.Context, perWaitKey{}, append([]*Context{c}, outer...))
+	c, cancel := newClock(parent, limit, context.DeadlineExceeded, func(time.Duration) {})
+	outer, _ := parent.Value(perWaitKey{}).([]*clock)
+	c.Context = context.WithValue(c.Context, perWaitKey{}, append([]*clock{c}, outer...))
 	return c, cancel
 }
 
 // Progress restarts all timeouts of [PerWait] in ctx. Call it before each wait for the server.
 func Progress(ctx context.Context) {
-	timeouts, _ := ctx.Value(perWaitKey{}).([]*Context)
+	timeouts, _ := ctx.Value(perWaitKey{}).([]*clock)
 	for _, c := range timeouts {
 		c.move(c.limit)
 	}
@@ -67,15 +67,19 @@ func Progress(ctx context.Context) {
 
 // Movable returns a context that ends with cause after limit, not counting the time for which it is
 // suspended. onMove is called whenever the deadline moves, but never after the context has ended.
-func Movable(parent context.Context, limit time.Duration, cause error, onMove func(left time.Duration)) (*Context, context.CancelFunc) {
-	c, cancel := newContext(parent, limit, cause, onMove)
-	c.Context = context.WithValue(c.Context, movableKey{}, c)
-	return c, cancel
+func Movable(parent context.Context, limit time.Duration, cause error, onMove func(left time.Duration)) (context.Context, context.CancelFunc) {
+	c, cancel := newClock(parent, limit, cause, onMove)
+	// Package context would start a goroutine for each statement that runs under c itself.
+	ctx, cancelChild := context.WithCancel(c)
+	return context.WithValue(ctx, movableKey{}, c), func() {
+		cancelChild()
+		cancel()
+	}
 }
 
 // Suspend stops the clock of the [Movable] timeout in ctx, if there is one, until resume is called.
 func Suspend(ctx context.Context) (resume func()) {
-	c, ok := ctx.Value(movableKey{}).(*Context)
+	c, ok := ctx.Value(movableKey{}).(*clock)
 	if !ok {
 		return func() {}
 	}
@@ -88,13 +92,13 @@ func Suspend(ctx context.Context) (resume func()) {
 
 // Restart gives the [Movable] timeout in ctx, if there is one, its full time again.
 func Restart(ctx context.Context) {
-	if c, ok := ctx.Value(movableKey{}).(*Context); ok {
+	if c, ok := ctx.Value(movableKey{}).(*clock); ok {
 		c.move(c.limit)
 	}
 }
 
 // move sets the time that is left, unless the context has ended. It returns the previous value.
-func (c *Context) move(left time.Duration) (previous time.Duration) {
+func (c *clock) move(left time.Duration) (previous time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	previous = time.Until(c.deadline)
@@ -107,15 +111,16 @@ func (c *Context) move(left time.Duration) (previous time.Duration) {
 	return previous
 }
 
-// Elapsed returns how much of the limit is used up.
-func (c *Context) Elapsed() time.Duration {
+// Elapsed returns how much of the [Movable] timeout in ctx is used up. ctx must have one.
+func Elapsed(ctx context.Context) time.Duration {
+	c := ctx.Value(movableKey{}).(*clock)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(0, c.limit-time.Until(c.deadline))
 }
 
 // Deadline implements [context.Context].
-func (c *Context) Deadline() (time.Time, bool) {
+func (c *clock) Deadline() (time.Time, bool) {
 	outer, ok := c.Context.Deadline()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,13 +131,16 @@ func (c *Context) Deadline() (time.Time, bool) {
 }
 
 // Done implements [context.Context].
-func (c *Context) Done() <-chan struct{} { return c.signal.Done() }
+func (c *clock) Done() <-chan struct{} { return c.signal.Done() }
 
 // Err implements [context.Context].
-func (c *Context) Err() error {
+func (c *clock) Err() error {
 	err := c.signal.Err()
 	if err != nil && context.Cause(c.signal) == c.cause {
 		return context.DeadlineExceeded
 	}
 	return err
 }
+
+// AfterFunc lets package context derive a context without starting a goroutine.
+func (c *clock) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.signal, f) }

@@ -89,22 +89,30 @@ func acquireEither(ctx context.Context, first, second *pgxpool.Pool, headStart t
 	results := make(chan acquired)
 	decided := make(chan struct{})
 	waitCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	pending := 0
 	defer func() {
 		close(decided)
-		time.AfterFunc(FullAfter, cancel) // Interrupting a pool's hook would close its connection.
+		if pending == 0 {
+			cancel()
+		} else {
+			time.AfterFunc(FullAfter, cancel) // Interrupting a pool's hook would close its connection.
+		}
 	}()
 	ask := func(pool *pgxpool.Pool) {
-		conn, err := pool.Acquire(waitCtx)
-		select {
-		case results <- acquired{pool, conn, err}:
-		case <-decided:
-			if err == nil {
-				conn.Release()
+		pending++
+		go func() {
+			conn, err := pool.Acquire(waitCtx)
+			select {
+			case results <- acquired{pool, conn, err}:
+			case <-decided:
+				if err == nil {
+					conn.Release()
+				}
 			}
-		}
+		}()
 	}
 
-	go ask(first)
+	ask(first)
 	next := second
 	askNext := time.NewTimer(headStart)
 	defer askNext.Stop()
@@ -114,8 +122,9 @@ func acquireEither(ctx context.Context, first, second *pgxpool.Pool, headStart t
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-askNext.C:
-			go ask(next)
+			ask(next)
 		case r := <-results:
+			pending--
 			if r.err == nil {
 				return r.conn, nil
 			}
@@ -125,7 +134,7 @@ func acquireEither(ctx context.Context, first, second *pgxpool.Pool, headStart t
 			failed = r
 			unasked := askNext.Stop()
 			if unasked {
-				go ask(next)
+				ask(next)
 			}
 			next = r.pool // The other pool may stay full for longer than logins fail.
 			askNext.Reset(FullAfter)

@@ -17,6 +17,8 @@ const (
 	// connectTimeout limits one wait for a connection. After a timeout, the wait restarts if the
 	// pool is exhausted. Otherwise the database is not responding, and the call fails.
 	connectTimeout = 30 * time.Second
+	// interruptTimeout ends a wait that a shutdown cannot interrupt, as in a wrapped handler.
+	interruptTimeout = 100 * time.Millisecond
 	// waitDivisor makes a tenth of a call's remaining time the limit for waits that use it up.
 	waitDivisor = 10
 )
@@ -106,17 +108,15 @@ func (s slot) wait(ctx context.Context, connect func(context.Context) error) (de
 	defer resume()
 	waiting, endWait := context.WithCancel(ctx)
 	defer endWait()
-	go func() {
-		select {
-		case <-waiting.Done():
-		case <-stopping.From(ctx):
-			// The middleware has already run, so let the call finish unless the pool is full.
-			if pause.For(waiting, pgsession.FullAfter) == nil {
-				s.interrupt()
-				endWait()
-			}
+	unregister := stopping.AfterFunc(ctx, func() {
+		// The middleware has already run, so let the call finish unless the pool is full.
+		if pause.For(waiting, pgsession.FullAfter) == nil {
+			s.interrupt()
 		}
-	}()
+		_ = pause.For(waiting, interruptTimeout) // The interrupt normally ends the wait.
+		endWait()
+	})
+	defer unregister()
 
 	began := time.Now()
 	wasExhausted := s.exhausted()
