@@ -20,8 +20,8 @@ func Transient(err error) bool {
 	if state := SQLState(err); state == DeadlockDetected || state == SerializationFailure {
 		return true
 	}
-	// A stale statement has no SQLSTATE of its own. The routines check a prepared statement, and the
-	// result formats that pgx derives from a cached description.
+	// A stale statement has no SQLSTATE of its own. The routines check a prepared statement, and
+	// the result formats that pgx derives from a cached description.
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && (pg.Code == FeatureNotSupported && pg.Routine == "RevalidateCachedQuery" ||
 		pg.Code == ProtocolViolation && pg.Routine == "PortalSetResultFormat")

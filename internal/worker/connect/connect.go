@@ -17,7 +17,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/preflight"
 )
@@ -78,10 +77,8 @@ func New(ctx context.Context, cfg Config) (*Database, error) {
 
 // Check runs the start-up checks, and verifies that the direct URL reaches the same database as the
 // pool. The session with which it does that is named for role, and is the next one that
-// [Database.Owner] or [Database.Direct] returns.
+// [Database.Owner] or [Database.Direct] returns. The caller limits the waits through ctx.
 func (db *Database) Check(ctx context.Context, needs preflight.Needs, role string, log zerolog.Logger) error {
-	ctx, cancel := timeout.PerWait(ctx, db.cfg.ConnectTimeout)
-	defer cancel()
 	// The checks must see the worker's role, but a shared connection may still have a tenant's.
 	spare, err := db.Spare.Acquire(ctx)
 	if err != nil {

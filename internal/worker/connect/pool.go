@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// poolIdleTime is how long the worker's own pool keeps an unused connection, other than the spare.
+	// poolIdleTime is how long the worker's own pool keeps unused connections besides the spare.
 	poolIdleTime = 12 * time.Second
 	// watchInterval is how often [Database.WatchPools] checks the pools.
 	watchInterval = time.Second

@@ -62,8 +62,8 @@ func (db *Database) Session(ctx context.Context, role string) (*pgx.Conn, error)
 		return db.open(ctx, db.main, role, db.cfg.ConnectTimeout)
 	}
 
-	// If the owner's session has just stopped responding, try the main URL first: the pool was still
-	// able to reach the server there.
+	// If the owner's session has just stopped responding, try the main URL first: the pool was
+	// still able to reach the server there.
 	if at := db.ownerSilentAt.Load(); at != nil && time.Since(*at) < fallbackTimeout {
 		if conn, err := db.open(ctx, db.main, role, fallbackTimeout); err == nil {
 			return conn, nil
@@ -134,8 +134,8 @@ func (db *Database) dial(ctx context.Context, target *pgx.ConnConfig, role strin
 		return nil, err
 	}
 
-	// The session takes only the role of the pool's connections. Their hooks could also override its
-	// settings. Behind a transaction pooler, the role would pass to other clients.
+	// The session takes only the role of the pool's connections. Their hooks could also override
+	// its settings. Behind a transaction pooler, the role would pass to other clients.
 	hasPoolLogin := target.User == db.main.User || target.User == db.Facts.Login
 	if hasPoolLogin && db.Facts.Role != db.Facts.Login && pgsession.Affinity(conn) == nil {
 		err = eventsdb.New(pgsession.Statements(conn)).SetRole(ctx, db.Facts.Role)
@@ -153,6 +153,8 @@ func (db *Database) withCredentials(ctx context.Context, target *pgx.ConnConfig)
 	borrows := target != db.main && target.User == db.main.User && target.Password == ""
 	switch {
 	case target != db.main && !borrows:
+		return config, nil
+	case db.cfg.Pool == nil && !borrows: // The configuration rereads its password file by itself.
 		return config, nil
 	case db.cfg.Pool == nil:
 		config.Password = pgsession.CurrentPassword(db.main)
