@@ -50,7 +50,8 @@ type BatchWrapper = dispatch.BatchWrapper
 type Middleware = dispatch.Middleware
 
 // SubscribeOption configures a subscription. See [WithTimeout], [WithRate], [WithConcurrency],
-// [WithRetry], [WithMaxAttempts], [WithReceived], [WithFormerName] and [Transactional].
+// [WithRetry], [WithMaxAttempts], [WithReceived], [WithFormerName], [WithFormerSubscriber],
+// [WithUnrelatedSubscriber] and [Transactional].
 type SubscribeOption = dispatch.SubscribeOption
 
 // AnyType subscribes to every event type except [event.RefusedType]. A "*" also works as a wildcard
@@ -86,6 +87,27 @@ func WithReceived(yes bool) SubscribeOption { return dispatch.WithReceived(yes) 
 // One of the subscriber's subscriptions needs the option, which can be given several times. It can
 // be removed once the release has taken over in every environment.
 func WithFormerName(name string) SubscribeOption { return dispatch.WithFormerName(name) }
+
+// WithFormerSubscriber moves the subscription's type from the named subscriber of the same group.
+// Each event is then handled by only one of the two, in order, and retries and dead letters move
+// too. After a rollback, the earlier release takes them back. For a pattern, the option covers the
+// matching types that the named subscriber drops. Run fails if that subscriber keeps all of them.
+//
+// The option acts only in the release in which the named subscriber drops the type, or is removed,
+// and this one gains it. It can be removed once that release has taken over in every environment.
+//
+// Given for several subscribers, it moves the events that none of them has handled. Several
+// subscriptions can name the same subscriber, and each continues where that one has stopped.
+func WithFormerSubscriber(name string) SubscribeOption { return dispatch.WithFormerSubscriber(name) }
+
+// WithUnrelatedSubscriber declares that the subscription's type does not move from the named
+// subscriber, although that one drops it in the same release. The events wait for the named
+// subscriber, and this one gets them like those of any added type. A rollback moves nothing either.
+//
+// Without the option, a type moves if both subscribers name it without a wildcard.
+func WithUnrelatedSubscriber(name string) SubscribeOption {
+	return dispatch.WithUnrelatedSubscriber(name)
+}
 
 // Permanent wraps an error that no retry can fix. The event becomes a dead letter at once. If a
 // handler rejects several events in a row, the handler itself may be broken, so only the first

@@ -182,7 +182,7 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 			// time (Before) can stay unset: now that there is no unnamed group, the query skips
 			// dead letters of any age.
 			all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
-			err := registration.PassDeadLetters(ctx, q, all, func() int64 { return batchSize })
+			err := registration.PassDeadLetters(ctx, q, all, batchSize)
 			if err != nil {
 				return err
 			}

@@ -181,7 +181,7 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 
 // newEditor returns an editor for the transaction of [changeRoster]. It needs the latest schema.
 func newEditor(ctx context.Context, q *eventsdb.Queries) (registration.Editor, error) {
-	editor := registration.Editor{Queries: q, PageSize: func() int64 { return batchSize }}
+	editor := registration.Editor{Queries: q, PageSize: batchSize}
 	installed, err := schema.ReadInstalled(ctx, q)
 	if err == nil && installed.Version < schema.Latest {
 		err = fmt.Errorf("the schema has version %d, this build needs %d: %s",

@@ -166,7 +166,7 @@ func TestPeriodListsAllEventsSinceItsStart(t *testing.T) {
 	tx := must(d.Connect(t).Begin(t.Context()))(t)
 	d.Exec(t, "UPDATE events.outbox SET published_at = now()")
 	err := eventsdb.New(tx).BeginPeriod(t.Context(), eventsdb.BeginPeriodParams{
-		Subscriber: "mail/new", Number: 1, GroupName: "mail", Served: []string{}, Awaited: []string{"*"}, Sequence: "events.outbox_id_seq", FromID: id + 1,
+		Subscriber: "mail/new", GroupName: "mail", Served: []string{}, Awaited: []string{"*"}, Sequence: "events.outbox_id_seq", FromID: id + 1,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -48,8 +48,8 @@ func TestReaderPlans(t *testing.T) {
 		{"UnreadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.UnreadEvents(ctx, eventsdb.UnreadEventsParams{Subscriber: name, AfterID: 29_950, Included: all, Excluded: []string{}, PageSize: 100}))
 		}, []string{"outbox_subscriber_pkey", "outbox_pkey", "outbox_mark_pkey"}, 350},
-		{"Standings", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.Standings(ctx, eventsdb.StandingsParams{Subscriber: name, HistoryOf: name, Ids: ids(19_991, 20)}))
+		{"ProgressOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ProgressOf(ctx, eventsdb.ProgressOfParams{Subscriber: name, HistoryOf: name, Ids: ids(19_991, 20)}))
 		}, []string{"outbox_subscriber_pkey", "outbox_subscription_pkey", "outbox_pkey", "outbox_mark_pkey", "outbox_owed_pkey", "outbox_receipt_pkey"}, 350},
 		{"Settle", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Settle(ctx, eventsdb.SettleParams{

@@ -17,6 +17,42 @@ func WithFormerName(name string) SubscribeOption {
 	}
 }
 
+// Declaration says whether a subscription continues the progress of another subscriber.
+type Declaration struct {
+	Giver, Taker string // subscribers' names
+	EventType    string // the type or pattern of the taker's subscription
+	Unrelated    bool   // the type does not move
+}
+
+// WithFormerSubscriber declares that the subscription's type moves from the named subscriber.
+func WithFormerSubscriber(name string) SubscribeOption { return declare(name, false) }
+
+// WithUnrelatedSubscriber declares that the subscription's type does not move from the named
+// subscriber.
+func WithUnrelatedSubscriber(name string) SubscribeOption { return declare(name, true) }
+
+func declare(giver string, unrelated bool) SubscribeOption {
+	return func(s *subscription) {
+		err := CheckName(giver)
+		if slices.Contains(s.declarations, Declaration{giver, s.name, s.eventType, !unrelated}) {
+			err = fmt.Errorf("%q cannot be both", giver)
+		}
+		if err != nil {
+			s.optionErr = errors.Join(s.optionErr, fmt.Errorf("former or unrelated subscriber: %w", err))
+		}
+		s.declarations = append(s.declarations, Declaration{giver, s.name, s.eventType, unrelated})
+	}
+}
+
+// Declarations returns the declarations of all subscriptions.
+func (r *registry) Declarations() (list []Declaration) {
+	r.freeze()
+	for _, s := range r.subs {
+		list = append(list, s.declarations...)
+	}
+	return list
+}
+
 // formerNameConflict returns an error if, with s, a name would stand for two subscribers.
 func (r *registry) formerNameConflict(s *subscription) error {
 	if slices.Contains(s.formerNames, s.name) {

@@ -1,10 +1,11 @@
--- An operator can declare which Neon endpoint is production, and a wait for the gate that times out
--- no longer leaves it closed.
+-- An operator can declare which Neon endpoint is production, a subscriber remembers who has had its
+-- types before, and a wait for the gate that times out no longer leaves it closed.
 
 -- +goose Up
 SET LOCAL lock_timeout = '1s';
 
 ALTER TABLE events.outbox_meta ADD COLUMN IF NOT EXISTS production_endpoint TEXT;
+ALTER TABLE events.outbox_subscriber ADD COLUMN IF NOT EXISTS links JSONB NOT NULL DEFAULT '[]';
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN
@@ -27,6 +28,7 @@ AS 'SELECT 27';
 SET LOCAL lock_timeout = '300ms';
 
 ALTER TABLE events.outbox_meta DROP production_endpoint;
+ALTER TABLE events.outbox_subscriber DROP links;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN

@@ -230,34 +230,28 @@ func (q *Queries) ExpandOnward(ctx context.Context, arg ExpandOnwardParams) ([]E
 	return items, nil
 }
 
-const NewestUnclaimed = `-- name: NewestUnclaimed :many
-SELECT w.outbox_id
-FROM events.outbox_owed w
-WHERE w.subscriber = ''
-ORDER BY w.next_retry_at DESC, w.outbox_id DESC
-LIMIT $1::bigint
+const NewestAreWanted = `-- name: NewestAreWanted :one
+SELECT EXISTS (
+    SELECT FROM (
+        SELECT w.outbox_id
+        FROM events.outbox_owed w
+        WHERE w.subscriber = ''
+        ORDER BY w.next_retry_at DESC, w.outbox_id DESC
+        LIMIT 100
+    ) newest
+    WHERE (
+        SELECT e.event_type FROM events.outbox e WHERE e.id = newest.outbox_id
+    ) LIKE ANY ($1::text[])
+)::boolean
 `
 
-// Returns the ids of the newest unclaimed events.
-// Index: outbox_owed_due_idx.
-func (q *Queries) NewestUnclaimed(ctx context.Context, pageSize int64) ([]int64, error) {
-	rows, err := q.db.Query(ctx, NewestUnclaimed, pageSize)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var outbox_id int64
-		if err := rows.Scan(&outbox_id); err != nil {
-			return nil, err
-		}
-		items = append(items, outbox_id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
+// Reports whether one of the 100 newest unclaimed events matches one of the LIKE patterns.
+// Indexes: outbox_owed_due_idx, outbox_pkey.
+func (q *Queries) NewestAreWanted(ctx context.Context, patterns []string) (bool, error) {
+	row := q.db.QueryRow(ctx, NewestAreWanted, patterns)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
 }
 
 const NextOwed = `-- name: NextOwed :one

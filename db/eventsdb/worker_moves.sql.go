@@ -72,7 +72,8 @@ SET paused_at = LEAST(s.paused_at, m.paused_at),
     known_types = s.known_types || m.known_types,
     moved_types = s.moved_types || m.moved_types,
     moved_except = s.moved_except || m.moved_except,
-    former_names = s.former_names || m.former_names
+    former_names = s.former_names || m.former_names,
+    links = s.links || m.links
 FROM events.outbox_subscriber m
 WHERE s.name = $1::text AND m.name = $2::text
 `
@@ -98,6 +99,11 @@ receipts AS (
     DELETE FROM events.outbox_receipt r
     WHERE r.outbox_id = ANY ((SELECT $3::bigint[])::bigint[])
         AND r.subscriber = $1::text
+    RETURNING r.outbox_id
+),
+unclaimed AS (
+    DELETE FROM events.outbox_owed o
+    WHERE o.outbox_id = ANY (ARRAY(SELECT r.outbox_id FROM receipts r)) AND o.subscriber || '' = ''
 )
 INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
 SELECT
@@ -117,7 +123,8 @@ type MarkEventsParams struct {
 	Finished   []int64
 }
 
-// Sets a subscriber's marks for `ids`, and deletes its owed rows and receipts for `finished`.
+// Sets a subscriber's marks for `ids`, and deletes its owed rows and receipts for `finished`. An
+// event with such a receipt stops being unclaimed, or a later claim would repeat it.
 // Indexes: outbox_owed_pkey, outbox_receipt_pkey, outbox_mark_pkey.
 func (q *Queries) MarkEvents(ctx context.Context, arg MarkEventsParams) error {
 	_, err := q.db.Exec(ctx, MarkEvents, arg.Subscriber, arg.Ids, arg.Finished)
@@ -145,105 +152,7 @@ func (q *Queries) MayMove(ctx context.Context) (bool, error) {
 	return column_1, err
 }
 
-const RecordMove = `-- name: RecordMove :exec
-INSERT INTO events.outbox_subscription (
-    subscriber, name, group_name, types, published_from, unread, owed, ceded, inherited
-)
-SELECT
-    s.name, s.name, s.group_name, $1::text[], 'infinity', '{}',
-    $2::text::int8multirange,
-    $3::text::int8multirange,
-    $4::text::int8multirange
-FROM events.outbox_subscriber s
-WHERE s.name = $5::text
-`
-
-type RecordMoveParams struct {
-	Types      []string
-	Owed       string
-	Ceded      string
-	Inherited  string
-	Subscriber string
-}
-
-// Adds a row to a subscriber's history with the events that a move has reassigned. `types` are the
-// subscriber's types after the move. db/schema/14_subscription_history.sql explains `ceded` and
-// `inherited`.
-func (q *Queries) RecordMove(ctx context.Context, arg RecordMoveParams) error {
-	_, err := q.db.Exec(ctx, RecordMove,
-		arg.Types,
-		arg.Owed,
-		arg.Ceded,
-		arg.Inherited,
-		arg.Subscriber,
-	)
-	return err
-}
-
-const Retirements = `-- name: Retirements :many
-SELECT h.subscriber, h.forgotten_at
-FROM events.outbox_subscription h
-WHERE h.forgotten_at IS NOT NULL
-    AND h.subscriber IN (
-        SELECT own.name
-        FROM events.outbox_subscription own
-        WHERE own.subscriber = $1::text
-    )
-GROUP BY h.subscriber, h.forgotten_at
-HAVING max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}')
-`
-
-type RetirementsRow struct {
-	Subscriber  string
-	ForgottenAt pgtype.Timestamptz
-}
-
-// Returns the subscribers that a move or a merge has removed, and that had one of the names that
-// the given subscriber has had.
-// Index: outbox_subscription_pkey.
-func (q *Queries) Retirements(ctx context.Context, subscriber string) ([]RetirementsRow, error) {
-	rows, err := q.db.Query(ctx, Retirements, subscriber)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []RetirementsRow{}
-	for rows.Next() {
-		var i RetirementsRow
-		if err := rows.Scan(&i.Subscriber, &i.ForgottenAt); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const SetTypes = `-- name: SetTypes :exec
-UPDATE events.outbox_subscriber s
-SET types = $1::text[],
-    patterns = $2::text[],
-    unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
-    missing_since = NULL
-WHERE s.name = $3::text
-`
-
-type SetTypesParams struct {
-	Types    []string
-	Patterns []string
-	Name     string
-}
-
-// Changes a subscriber's types. The triggers record that only for a subscriber that is not missing,
-// so run SetMissing afterwards if it should be. SaveSubscriber explains `unread`.
-func (q *Queries) SetTypes(ctx context.Context, arg SetTypesParams) error {
-	_, err := q.db.Exec(ctx, SetTypes, arg.Types, arg.Patterns, arg.Name)
-	return err
-}
-
-const Standings = `-- name: Standings :many
+const ProgressOf = `-- name: ProgressOf :many
 WITH
 history AS MATERIALIZED (
     SELECT
@@ -300,14 +209,14 @@ ORDER BY e.id
 FOR KEY SHARE OF e
 `
 
-type StandingsParams struct {
+type ProgressOfParams struct {
 	Subscriber string
 	Ids        []int64
 	RetiredAt  pgtype.Timestamptz
 	HistoryOf  string
 }
 
-type StandingsRow struct {
+type ProgressOfRow struct {
 	ID        int64
 	EventType string
 	Unread    bool
@@ -323,8 +232,8 @@ type StandingsRow struct {
 // history_of and retired_at select the history: the subscriber's own, or one from Retirements.
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 // history: the subscriber's subscriptions, newest first, limited to the span of the ids.
-func (q *Queries) Standings(ctx context.Context, arg StandingsParams) ([]StandingsRow, error) {
-	rows, err := q.db.Query(ctx, Standings,
+func (q *Queries) ProgressOf(ctx context.Context, arg ProgressOfParams) ([]ProgressOfRow, error) {
+	rows, err := q.db.Query(ctx, ProgressOf,
 		arg.Subscriber,
 		arg.Ids,
 		arg.RetiredAt,
@@ -334,9 +243,9 @@ func (q *Queries) Standings(ctx context.Context, arg StandingsParams) ([]Standin
 		return nil, err
 	}
 	defer rows.Close()
-	items := []StandingsRow{}
+	items := []ProgressOfRow{}
 	for rows.Next() {
-		var i StandingsRow
+		var i ProgressOfRow
 		if err := rows.Scan(
 			&i.ID,
 			&i.EventType,
@@ -346,6 +255,92 @@ func (q *Queries) Standings(ctx context.Context, arg StandingsParams) ([]Standin
 			&i.Receipt,
 			&i.TypesThen,
 		); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const RecordMove = `-- name: RecordMove :exec
+INSERT INTO events.outbox_subscription (
+    subscriber, name, group_name, types, published_from, unread, owed, ceded, inherited
+)
+SELECT
+    s.name, s.name, s.group_name, $1::text[], 'infinity', '{}',
+    COALESCE(range_agg(e.ids) FILTER (WHERE e.kind = 'owed'), '{}'),
+    COALESCE(range_agg(e.ids) FILTER (WHERE e.kind = 'ceded'), '{}'),
+    COALESCE(range_agg(e.ids) FILTER (WHERE e.kind = 'inherited'), '{}')
+FROM
+    events.outbox_subscriber s,
+    (
+        SELECT u.kind, int8range(u.id, NULLIF(u.id, 9223372036854775807), '[]') AS ids
+        FROM (
+            SELECT 'owed' AS kind, unnest($2::bigint[]) AS id
+            UNION ALL SELECT 'ceded', unnest($3::bigint[])
+            UNION ALL SELECT 'inherited', unnest($4::bigint[])
+        ) u
+    ) e
+WHERE s.name = $5::text
+GROUP BY s.name, s.group_name
+`
+
+type RecordMoveParams struct {
+	Types      []string
+	Owed       []int64
+	Ceded      []int64
+	Inherited  []int64
+	Subscriber string
+}
+
+// Adds a row to a subscriber's history with the events that a move has reassigned, if there are
+// any. `types` are the subscriber's types after the move. db/schema/14_subscription_history.sql
+// explains `ceded` and `inherited`. A range cannot end at the highest id, so NULLIF leaves it open.
+func (q *Queries) RecordMove(ctx context.Context, arg RecordMoveParams) error {
+	_, err := q.db.Exec(ctx, RecordMove,
+		arg.Types,
+		arg.Owed,
+		arg.Ceded,
+		arg.Inherited,
+		arg.Subscriber,
+	)
+	return err
+}
+
+const Retirements = `-- name: Retirements :many
+SELECT h.subscriber, h.forgotten_at
+FROM events.outbox_subscription h
+WHERE h.forgotten_at IS NOT NULL
+    AND h.subscriber IN (
+        SELECT own.name
+        FROM events.outbox_subscription own
+        WHERE own.subscriber = $1::text
+    )
+GROUP BY h.subscriber, h.forgotten_at
+HAVING max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}')
+`
+
+type RetirementsRow struct {
+	Subscriber  string
+	ForgottenAt pgtype.Timestamptz
+}
+
+// Returns the subscribers that a move or a merge has removed, and that had one of the names that
+// the given subscriber has had.
+// Index: outbox_subscription_pkey.
+func (q *Queries) Retirements(ctx context.Context, subscriber string) ([]RetirementsRow, error) {
+	rows, err := q.db.Query(ctx, Retirements, subscriber)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []RetirementsRow{}
+	for rows.Next() {
+		var i RetirementsRow
+		if err := rows.Scan(&i.Subscriber, &i.ForgottenAt); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

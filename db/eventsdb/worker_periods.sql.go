@@ -18,11 +18,11 @@ start AS MATERIALIZED (
         CASE
             WHEN EXISTS (
                 SELECT FROM pg_catalog.pg_sequence q
-                WHERE q.seqrelid = to_regclass($6::text)
+                WHERE q.seqrelid = to_regclass($5::text)
                     AND q.seqcache > 1
             )
             THEN -9223372036854775807
-            ELSE $7::bigint
+            ELSE $6::bigint
         END AS id
 ),
 unpublished AS (
@@ -55,11 +55,15 @@ INSERT INTO events.outbox_period (
 )
 SELECT
     $1::text,
-    $2::int,
-    $3::text,
+    (
+        SELECT COALESCE(max(l.number), 0) + 1
+        FROM events.outbox_period l
+        WHERE l.subscriber = $1::text
+    ),
+    $2::text,
     clock_timestamp(),
+    $3::text[],
     $4::text[],
-    $5::text[],
     COALESCE(unmarked.ids, '{}') - COALESCE(dead.ids, '{}'),
     COALESCE((
         SELECT s.since
@@ -68,8 +72,8 @@ SELECT
             AND s.group_name <> ''
     ), now()),
     CASE
-        WHEN $3::text <> ''
-            AND $4::text[] = '{}'
+        WHEN $2::text <> ''
+            AND $3::text[] = '{}'
         THEN (SELECT u.ids FROM unpublished u)
     END
 FROM unmarked, dead
@@ -77,7 +81,6 @@ FROM unmarked, dead
 
 type BeginPeriodParams struct {
 	Subscriber string
-	Number     int32
 	GroupName  string
 	Served     []string
 	Awaited    []string
@@ -85,7 +88,7 @@ type BeginPeriodParams struct {
 	FromID     int64
 }
 
-// Starts a period for a subscriber. from_id is the lowest id that can still be committed.
+// Starts a subscriber's next period. from_id is the lowest id that can still be committed.
 //
 // For a new subscriber of a named group, it also stores the ids of the unpublished events. `since`
 // comes from clock_timestamp(), and so is later than this statement's snapshot. The stored ids
@@ -101,7 +104,6 @@ type BeginPeriodParams struct {
 func (q *Queries) BeginPeriod(ctx context.Context, arg BeginPeriodParams) error {
 	_, err := q.db.Exec(ctx, BeginPeriod,
 		arg.Subscriber,
-		arg.Number,
 		arg.GroupName,
 		arg.Served,
 		arg.Awaited,

@@ -578,12 +578,17 @@ func (q *Queries) RosterGroups(ctx context.Context) ([]OutboxGroup, error) {
 
 const RosterSubscribers = `-- name: RosterSubscribers :many
 SELECT
-    s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims, s.known_types,
-    s.moved_types, s.moved_except, s.former_names,
+    s.name, s.group_name, s.types, s.patterns, s.claims, s.known_types, s.former_names, s.links,
+    s.moved_types, s.moved_except,
+    COALESCE(s.received, 'null')::jsonb AS received,
     COALESCE(s.registration, 0)::bigint AS registration,
-    (s.walked IS NOT NULL)::boolean AS walking,
     (s.missing_since IS NOT NULL)::boolean AS missing,
-    (events.outbox_checkpoint(s.name) <> '{(,)}')::boolean AS has_checkpoint
+    (
+        s.walked IS NULL AND CASE s.group_name
+            WHEN '' THEN s.since <> 'infinity'
+            ELSE s.since <> '-infinity' AND events.outbox_checkpoint(s.name) = '{(,)}'
+        END
+    )::boolean AS needs_backfill
 FROM events.outbox_subscriber s
 ORDER BY s.name
 `
@@ -593,21 +598,21 @@ type RosterSubscribersRow struct {
 	GroupName     string
 	Types         []string
 	Patterns      []string
-	Received      []byte
-	Since         pgtype.Timestamptz
 	Claims        bool
 	KnownTypes    []string
+	FormerNames   []string
+	Links         []byte
 	MovedTypes    []string
 	MovedExcept   []string
-	FormerNames   []string
+	Received      []byte
 	Registration  int64
-	Walking       bool
 	Missing       bool
-	HasCheckpoint bool
+	NeedsBackfill bool
 }
 
 // Returns the subscribers of all groups. `claims` is true until a subscriber has searched the
-// unclaimed events (those that no subscriber wanted) for the types that it wants.
+// unclaimed events (those that no subscriber wanted) for the types that it wants. needs_backfill is
+// true if only a walk can find the events that were published after `since`, and none has begun.
 func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow, error) {
 	rows, err := q.db.Query(ctx, RosterSubscribers)
 	if err != nil {
@@ -622,17 +627,16 @@ func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow
 			&i.GroupName,
 			&i.Types,
 			&i.Patterns,
-			&i.Received,
-			&i.Since,
 			&i.Claims,
 			&i.KnownTypes,
+			&i.FormerNames,
+			&i.Links,
 			&i.MovedTypes,
 			&i.MovedExcept,
-			&i.FormerNames,
+			&i.Received,
 			&i.Registration,
-			&i.Walking,
 			&i.Missing,
-			&i.HasCheckpoint,
+			&i.NeedsBackfill,
 		); err != nil {
 			return nil, err
 		}
@@ -661,8 +665,9 @@ UPDATE events.outbox_subscriber s
 SET known_types = $1::text[],
     moved_types = $2::text[],
     moved_except = $3::text[],
-    former_names = $4::text[]
-WHERE s.name = $5::text
+    former_names = $4::text[],
+    links = $5::jsonb
+WHERE s.name = $6::text
 `
 
 type SaveLineageParams struct {
@@ -670,67 +675,59 @@ type SaveLineageParams struct {
 	MovedTypes  []string
 	MovedExcept []string
 	FormerNames []string
+	Links       []byte
 	Name        string
 }
 
-// Stores a subscriber's earlier types and names. db/schema/06_subscribers.sql explains the columns.
+// Stores what later releases must know. db/schema/06_subscribers.sql explains the columns.
 func (q *Queries) SaveLineage(ctx context.Context, arg SaveLineageParams) error {
 	_, err := q.db.Exec(ctx, SaveLineage,
 		arg.KnownTypes,
 		arg.MovedTypes,
 		arg.MovedExcept,
 		arg.FormerNames,
+		arg.Links,
 		arg.Name,
 	)
 	return err
 }
 
 const SaveSubscriber = `-- name: SaveSubscriber :exec
-INSERT INTO events.outbox_subscriber AS s (
-    name, group_name, types, patterns, since, walked, received
-)
-VALUES (
-    $1::text,
-    $2::text,
-    $3::text[],
-    $4::text[],
-    $5::timestamptz,
-    CASE WHEN $6::boolean THEN -9223372036854775807 END,
-    $7::jsonb
-)
-ON CONFLICT (name) DO UPDATE
-SET types = EXCLUDED.types,
-    patterns = EXCLUDED.patterns,
-    walked = EXCLUDED.walked,
-    received = EXCLUDED.received,
+UPDATE events.outbox_subscriber s
+SET types = $1::text[],
+    patterns = $2::text[],
+    received = NULLIF($3::jsonb, 'null'),
+    walked = CASE
+        WHEN $4::boolean
+            OR s.walked IS NOT NULL AND s.patterns <> $2::text[]
+        THEN -9223372036854775807
+        ELSE s.walked
+    END,
     unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
     missing_since = NULL
+WHERE s.name = $5::text
 `
 
 type SaveSubscriberParams struct {
-	Name      string
-	GroupName string
-	Types     []string
-	Patterns  []string
-	Since     pgtype.Timestamptz
-	Walks     bool
-	Received  []byte
+	Types         []string
+	Patterns      []string
+	Received      []byte
+	BeginBackfill bool
+	Name          string
 }
 
-// Inserts or updates a subscriber, which is then no longer missing. `since` applies only to a new
-// subscriber. If `walks` is set, a walk starts from the lowest id.
+// Stores a subscriber's types. It is then no longer missing, because the triggers record new types
+// only for such a subscriber. A running walk starts over if the patterns change.
 //
 // A checkpoint of the unnamed group ignores published events. It is reset while the subscriber
 // still lacks such events, so that the period which a trigger begins includes them.
 func (q *Queries) SaveSubscriber(ctx context.Context, arg SaveSubscriberParams) error {
 	_, err := q.db.Exec(ctx, SaveSubscriber,
-		arg.Name,
-		arg.GroupName,
 		arg.Types,
 		arg.Patterns,
-		arg.Since,
-		arg.Walks,
 		arg.Received,
+		arg.BeginBackfill,
+		arg.Name,
 	)
 	return err
 }

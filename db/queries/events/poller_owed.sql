@@ -193,14 +193,21 @@ FROM (
     LIMIT sqlc.arg(page_size)::bigint
 ) page;
 
--- name: NewestUnclaimed :many
--- Returns the ids of the newest unclaimed events.
--- Index: outbox_owed_due_idx.
-SELECT w.outbox_id
-FROM events.outbox_owed w
-WHERE w.subscriber = ''
-ORDER BY w.next_retry_at DESC, w.outbox_id DESC
-LIMIT sqlc.arg(page_size)::bigint;
+-- name: NewestAreWanted :one
+-- Reports whether one of the 100 newest unclaimed events matches one of the LIKE patterns.
+-- Indexes: outbox_owed_due_idx, outbox_pkey.
+SELECT EXISTS (
+    SELECT FROM (
+        SELECT w.outbox_id
+        FROM events.outbox_owed w
+        WHERE w.subscriber = ''
+        ORDER BY w.next_retry_at DESC, w.outbox_id DESC
+        LIMIT 100
+    ) newest
+    WHERE (
+        SELECT e.event_type FROM events.outbox e WHERE e.id = newest.outbox_id
+    ) LIKE ANY (sqlc.arg(patterns)::text[])
+)::boolean;
 
 -- name: OfTypes :many
 -- Returns the given ids whose event type matches one of the LIKE patterns.

@@ -64,7 +64,7 @@ SELECT
     ))::bigint[] AS ids
 FROM page e, reader;
 
--- name: Standings :many
+-- name: ProgressOf :many
 -- Returns how far a subscriber has got with each of the given events, and keeps the archive from
 -- deleting them. types_then has the subscriber's types at the last time that it still had to
 -- process the event. If they match and the event is neither unread nor owed, it was handled.
@@ -167,7 +167,8 @@ SET retry_count = EXCLUDED.retry_count,
     next_retry_at = EXCLUDED.next_retry_at;
 
 -- name: MarkEvents :exec
--- Sets a subscriber's marks for `ids`, and deletes its owed rows and receipts for `finished`.
+-- Sets a subscriber's marks for `ids`, and deletes its owed rows and receipts for `finished`. An
+-- event with such a receipt stops being unclaimed, or a later claim would repeat it.
 -- Indexes: outbox_owed_pkey, outbox_receipt_pkey, outbox_mark_pkey.
 WITH owed AS (
     DELETE FROM events.outbox_owed o
@@ -178,6 +179,11 @@ receipts AS (
     DELETE FROM events.outbox_receipt r
     WHERE r.outbox_id = ANY ((SELECT sqlc.arg(finished)::bigint[])::bigint[])
         AND r.subscriber = sqlc.arg(subscriber)::text
+    RETURNING r.outbox_id
+),
+unclaimed AS (
+    DELETE FROM events.outbox_owed o
+    WHERE o.outbox_id = ANY (ARRAY(SELECT r.outbox_id FROM receipts r)) AND o.subscriber || '' = ''
 )
 INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
 SELECT
@@ -191,29 +197,29 @@ ON CONFLICT (subscriber, block) DO UPDATE
 SET bits = k.bits | EXCLUDED.bits;
 
 -- name: RecordMove :exec
--- Adds a row to a subscriber's history with the events that a move has reassigned. `types` are the
--- subscriber's types after the move. db/schema/14_subscription_history.sql explains `ceded` and
--- `inherited`.
+-- Adds a row to a subscriber's history with the events that a move has reassigned, if there are
+-- any. `types` are the subscriber's types after the move. db/schema/14_subscription_history.sql
+-- explains `ceded` and `inherited`. A range cannot end at the highest id, so NULLIF leaves it open.
 INSERT INTO events.outbox_subscription (
     subscriber, name, group_name, types, published_from, unread, owed, ceded, inherited
 )
 SELECT
     s.name, s.name, s.group_name, sqlc.arg(types)::text[], 'infinity', '{}',
-    sqlc.arg(owed)::text::int8multirange,
-    sqlc.arg(ceded)::text::int8multirange,
-    sqlc.arg(inherited)::text::int8multirange
-FROM events.outbox_subscriber s
-WHERE s.name = sqlc.arg(subscriber)::text;
-
--- name: SetTypes :exec
--- Changes a subscriber's types. The triggers record that only for a subscriber that is not missing,
--- so run SetMissing afterwards if it should be. SaveSubscriber explains `unread`.
-UPDATE events.outbox_subscriber s
-SET types = sqlc.arg(types)::text[],
-    patterns = sqlc.arg(patterns)::text[],
-    unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
-    missing_since = NULL
-WHERE s.name = sqlc.arg(name)::text;
+    COALESCE(range_agg(e.ids) FILTER (WHERE e.kind = 'owed'), '{}'),
+    COALESCE(range_agg(e.ids) FILTER (WHERE e.kind = 'ceded'), '{}'),
+    COALESCE(range_agg(e.ids) FILTER (WHERE e.kind = 'inherited'), '{}')
+FROM
+    events.outbox_subscriber s,
+    (
+        SELECT u.kind, int8range(u.id, NULLIF(u.id, 9223372036854775807), '[]') AS ids
+        FROM (
+            SELECT 'owed' AS kind, unnest(sqlc.arg(owed)::bigint[]) AS id
+            UNION ALL SELECT 'ceded', unnest(sqlc.arg(ceded)::bigint[])
+            UNION ALL SELECT 'inherited', unnest(sqlc.arg(inherited)::bigint[])
+        ) u
+    ) e
+WHERE s.name = sqlc.arg(subscriber)::text
+GROUP BY s.name, s.group_name;
 
 -- name: AddFormerName :exec
 -- Remembers a subscriber's name before a rename, so that a release with that name can take it back.
@@ -229,6 +235,7 @@ SET paused_at = LEAST(s.paused_at, m.paused_at),
     known_types = s.known_types || m.known_types,
     moved_types = s.moved_types || m.moved_types,
     moved_except = s.moved_except || m.moved_except,
-    former_names = s.former_names || m.former_names
+    former_names = s.former_names || m.former_names,
+    links = s.links || m.links
 FROM events.outbox_subscriber m
 WHERE s.name = sqlc.arg(name)::text AND m.name = sqlc.arg(merged)::text;

@@ -29,7 +29,7 @@ WHERE p.group_name = sqlc.arg(group_name)::text
 ORDER BY p.subscriber, p.number;
 
 -- name: BeginPeriod :exec
--- Starts a period for a subscriber. from_id is the lowest id that can still be committed.
+-- Starts a subscriber's next period. from_id is the lowest id that can still be committed.
 --
 -- For a new subscriber of a named group, it also stores the ids of the unpublished events. `since`
 -- comes from clock_timestamp(), and so is later than this statement's snapshot. The stored ids
@@ -85,7 +85,11 @@ INSERT INTO events.outbox_period (
 )
 SELECT
     sqlc.arg(subscriber)::text,
-    sqlc.arg(number)::int,
+    (
+        SELECT COALESCE(max(l.number), 0) + 1
+        FROM events.outbox_period l
+        WHERE l.subscriber = sqlc.arg(subscriber)::text
+    ),
     sqlc.arg(group_name)::text,
     clock_timestamp(),
     sqlc.arg(served)::text[],

@@ -41,14 +41,20 @@ ORDER BY g.name;
 
 -- name: RosterSubscribers :many
 -- Returns the subscribers of all groups. `claims` is true until a subscriber has searched the
--- unclaimed events (those that no subscriber wanted) for the types that it wants.
+-- unclaimed events (those that no subscriber wanted) for the types that it wants. needs_backfill is
+-- true if only a walk can find the events that were published after `since`, and none has begun.
 SELECT
-    s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims, s.known_types,
-    s.moved_types, s.moved_except, s.former_names,
+    s.name, s.group_name, s.types, s.patterns, s.claims, s.known_types, s.former_names, s.links,
+    s.moved_types, s.moved_except,
+    COALESCE(s.received, 'null')::jsonb AS received,
     COALESCE(s.registration, 0)::bigint AS registration,
-    (s.walked IS NOT NULL)::boolean AS walking,
     (s.missing_since IS NOT NULL)::boolean AS missing,
-    (events.outbox_checkpoint(s.name) <> '{(,)}')::boolean AS has_checkpoint
+    (
+        s.walked IS NULL AND CASE s.group_name
+            WHEN '' THEN s.since <> 'infinity'
+            ELSE s.since <> '-infinity' AND events.outbox_checkpoint(s.name) = '{(,)}'
+        END
+    )::boolean AS needs_backfill
 FROM events.outbox_subscriber s
 ORDER BY s.name;
 
@@ -72,38 +78,33 @@ WHERE name = sqlc.arg(name)::text;
 SELECT now()::timestamptz;
 
 -- name: SaveSubscriber :exec
--- Inserts or updates a subscriber, which is then no longer missing. `since` applies only to a new
--- subscriber. If `walks` is set, a walk starts from the lowest id.
+-- Stores a subscriber's types. It is then no longer missing, because the triggers record new types
+-- only for such a subscriber. A running walk starts over if the patterns change.
 --
 -- A checkpoint of the unnamed group ignores published events. It is reset while the subscriber
 -- still lacks such events, so that the period which a trigger begins includes them.
-INSERT INTO events.outbox_subscriber AS s (
-    name, group_name, types, patterns, since, walked, received
-)
-VALUES (
-    sqlc.arg(name)::text,
-    sqlc.arg(group_name)::text,
-    sqlc.arg(types)::text[],
-    sqlc.arg(patterns)::text[],
-    sqlc.arg(since)::timestamptz,
-    CASE WHEN sqlc.arg(walks)::boolean THEN -9223372036854775807 END,
-    sqlc.narg(received)::jsonb
-)
-ON CONFLICT (name) DO UPDATE
-SET types = EXCLUDED.types,
-    patterns = EXCLUDED.patterns,
-    walked = EXCLUDED.walked,
-    received = EXCLUDED.received,
+UPDATE events.outbox_subscriber s
+SET types = sqlc.arg(types)::text[],
+    patterns = sqlc.arg(patterns)::text[],
+    received = NULLIF(sqlc.narg(received)::jsonb, 'null'),
+    walked = CASE
+        WHEN sqlc.arg(begin_backfill)::boolean
+            OR s.walked IS NOT NULL AND s.patterns <> sqlc.arg(patterns)::text[]
+        THEN -9223372036854775807
+        ELSE s.walked
+    END,
     unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
-    missing_since = NULL;
+    missing_since = NULL
+WHERE s.name = sqlc.arg(name)::text;
 
 -- name: SaveLineage :exec
--- Stores a subscriber's earlier types and names. db/schema/06_subscribers.sql explains the columns.
+-- Stores what later releases must know. db/schema/06_subscribers.sql explains the columns.
 UPDATE events.outbox_subscriber s
 SET known_types = sqlc.arg(known_types)::text[],
     moved_types = sqlc.arg(moved_types)::text[],
     moved_except = sqlc.arg(moved_except)::text[],
-    former_names = sqlc.arg(former_names)::text[]
+    former_names = sqlc.arg(former_names)::text[],
+    links = sqlc.arg(links)::jsonb
 WHERE s.name = sqlc.arg(name)::text;
 
 -- name: BeginRegistration :exec

@@ -5,6 +5,9 @@
 // it with real workers, whose TypedTx handlers book each event in a table. A model without SQL
 // follows the same steps. It judges each booking, and the answers of admin.Show and admin.Look.
 //
+// A release in a history states what its author means, and the model judges by that alone: a
+// subscriber gets every event of its types, unless the author meant to hand them over.
+//
 // `make test/deploys` plays random histories, and shrinks one that fails to a short story. A seed
 // fixes the steps but not their timing, so a failure may need several runs to appear again:
 //

@@ -30,8 +30,12 @@ func generate(seed uint64, maxDeploys int) history {
 		g.settings = append(g.settings, relayed)
 	}
 
+	if g.oneIn(3) {
+		g.settings = append(g.settings, terse)
+	}
+
 	g.current = release{}
-	for range pick(g, 1, 1, 2) {
+	for range pick(g, 1, 2) {
 		g.current[g.newName()] = subscription{}.with(g.pattern()).with(g.pattern())
 	}
 	g.start(g.current)
@@ -58,7 +62,7 @@ func (g *generator) newName() string {
 }
 
 func (g *generator) pattern() string {
-	if g.oneIn(20) {
+	if g.oneIn(10) {
 		return "*"
 	}
 	return pick(g, "OrderA", "OrderA", "OrderB", "Refund", "Refund", "Order*")
@@ -83,14 +87,14 @@ func differingTypes(a, b release) []eventType {
 
 func (g *generator) aggregate() string { return pick(g, "x", "y") }
 
-// nextRelease returns an earlier release, or the current one with a change or two.
+// nextRelease returns an earlier release, or the current one with up to three changes.
 func (g *generator) nextRelease() release {
 	if g.previous != nil && g.IntN(5) < 2 {
 		return pick(g, g.previous, g.previous, pick(g, g.releases...))
 	}
 	next := maps.Clone(g.current)
 	for next.equal(g.current) {
-		for range pick(g, 1, 1, 2) {
+		for range pick(g, 1, 1, 2, 2, 3) {
 			g.change(next)
 		}
 	}
@@ -105,7 +109,7 @@ func (g *generator) change(r release) {
 	name := pick(g, r.names()...)
 	s := r[name]
 	pattern := pick(g, s.patterns...)
-	switch g.IntN(13) {
+	switch g.IntN(17) {
 	case 0, 1: // add a type or a subscriber
 		taker := g.taker(r, "")
 		r[taker] = r[taker].with(g.pattern())
@@ -119,7 +123,7 @@ func (g *generator) change(r release) {
 			pattern = pick(g, pattern, "OrderB")
 		}
 		taker := g.taker(r, name)
-		r[taker] = r[taker].with(pattern)
+		r[taker] = r[taker].taking(pattern, name)
 	case 10: // rename, and declare it
 		s.formerNames = append(slices.Clone(pick(g, s.formerNames, nil)), name)
 		delete(r, name)
@@ -135,6 +139,16 @@ func (g *generator) change(r release) {
 		} else if len(r) > 1 {
 			delete(r, name)
 		}
+	case 13, 14, 15: // drop a type, and add it or a wider one elsewhere for an unrelated reason
+		r[name] = shed(s, pattern)
+		other := g.taker(r, name)
+		r[other] = r[other].with(pick(g, pattern, pattern, "*", g.pattern()))
+	case 16: // remove a subscriber, and hand all its types over
+		for _, pattern := range s.patterns {
+			taker := g.taker(r, name)
+			r[taker] = r[taker].taking(pattern, name)
+		}
+		delete(r, name)
 	}
 }
 

@@ -21,6 +21,7 @@ const (
 	single  setting = "single"
 	pooled  setting = "pooled"
 	relayed setting = "relay" // another group subscribes to "*"
+	terse   setting = "terse" // the author declares no move that works without a declaration
 )
 
 func (h history) is(s setting) bool { return slices.Contains(h.settings, s) }

@@ -22,14 +22,21 @@ func (m *model) announce(r release) {
 // may if the standby has yet to notice a takeover.
 func (m *model) standBy(r release, d duty) {
 	for _, t := range eventTypes {
-		_, _, adders := m.parties(r, t)
-		for _, s := range adders {
+		for _, s := range m.adders(r, t) {
 			if s.types[t] { // It is missing, so its events wait already.
 				continue
 			}
 			m.offerEarlier(s, t)
 			s.hadStandby = true
 			s.waits[t] = debt{duty: max(d, s.waits[t].duty), backlog: s.waits[t].backlog}
+		}
+		for _, c := range m.handovers(r, t) {
+			// A period cannot store "all types but Order*, and OrderA", so all types may wait.
+			addsPart := slices.Contains(slices.Concat(m.adders(r, "OrderA"), m.adders(r, "OrderB")), c.taker.subscriber)
+			if addsPart && r[c.taker.nextName].names("*") && matches("Order*", t) && c.taker.waits[t].duty == mustNot {
+				m.offerEarlier(c.taker.subscriber, t)
+				c.taker.waits[t] = debt{duty: may}
+			}
 		}
 	}
 }
@@ -40,10 +47,16 @@ func (m *model) takeOver(r release) {
 		s := m.subscriber(name)
 		for _, former := range m.formerSelves(r, name) {
 			m.merge(former, s)
+			for _, t := range eventTypes {
+				if former.runs(t) {
+					s.continueWork(t, set[string]{former.name: true})
+				}
+			}
 			s.aliases[former.name] = true
 		}
 		for _, former := range r[name].formerNames {
 			s.aliases[former] = true
+			m.replaceName(former, name)
 		}
 	}
 	for _, t := range eventTypes {
@@ -67,6 +80,7 @@ func (m *model) takeOver(r release) {
 		s.halted = s.paused && (s.halted || !r.subscribesLike(m.release))
 	}
 	m.release = r
+	m.separateWork()
 }
 
 // goMissing removes s from the program. Its events can now become nobody's dead letters, and the
@@ -84,10 +98,9 @@ func (s *subscriber) goMissing(hasHeir bool) {
 // a type that has not moved.
 func (s *subscriber) keepPatterns(last subscription) {
 	for _, pattern := range last.patterns {
-		matches := subscription{}.with(pattern).wants
-		isKept := slices.ContainsFunc(eventTypes, func(t eventType) bool { return matches(t) && s.types[t] })
+		isKept := slices.ContainsFunc(eventTypes, func(t eventType) bool { return matches(pattern, t) && s.types[t] })
 		for _, t := range eventTypes {
-			if isKept && matches(t) && !s.types[t] {
+			if isKept && matches(pattern, t) && !s.types[t] {
 				s.leftover[t] = true
 			}
 		}
@@ -98,7 +111,7 @@ func (s *subscriber) keepPatterns(last subscription) {
 func (s *subscriber) unregister() {
 	s.registered = false
 	s.paused = false
-	clear(s.moved)
+	clear(s.continues)
 	clear(s.aliases)
 }
 
@@ -108,6 +121,7 @@ func (m *model) rename(from, into *subscriber) {
 	into.running = from.running
 	m.merge(from, into)
 	into.aliases[from.name] = true
+	m.separateWork()
 }
 
 // formerSelves returns the registered subscribers that r renames to name.
@@ -123,7 +137,6 @@ func (m *model) formerSelves(r release, name string) []*subscriber {
 func (m *model) merge(from, into *subscriber) {
 	maps.Copy(into.handled, from.handled)
 	maps.Copy(into.aliases, from.aliases)
-	maps.Copy(into.moved, from.moved)
 	maps.DeleteFunc(into.tooOld, func(e *event, _ bool) bool { return !from.tooOld[e] })
 	for _, e := range m.events {
 		into.debts[e] = into.debts[e].plus(from.debts[e])
@@ -136,6 +149,7 @@ func (m *model) merge(from, into *subscriber) {
 		wanted := from.types[t] || into.types[t]
 		into.types[t] = from.runs(t) || into.runs(t) || wanted && !running
 		into.waits[t] = into.waits[t].plus(from.waits[t])
+		into.continueWork(t, from.continues[t])
 		if wanted {
 			into.waits[t] = debt{duty: must}
 		}
@@ -149,51 +163,12 @@ func (m *model) merge(from, into *subscriber) {
 	into.wasMissing = from.wasMissing || into.wasMissing
 	into.paused = from.paused || into.paused
 	delete(m.subscribers, from.name)
-}
-
-// parties returns the subscribers between which t moves if r takes over, and those that gain t
-// without a move. They have their present names.
-func (m *model) parties(r release, t eventType) (givers, takers, adders []*subscriber) {
-	var gainers []*subscriber
-	stays := set[*subscriber]{}
-	for _, name := range r.names() {
-		s := m.subscriber(name)
-		for _, former := range m.formerSelves(r, name) {
-			if former.running || !s.registered {
-				s = former
-			}
-		}
-		stays[s] = true
-		switch wants := r[name].wants(t); {
-		case wants && !s.runs(t):
-			gainers = append(gainers, s)
-		case !wants && s.runs(t):
-			givers = append(givers, s)
-		}
-	}
-	hasStayingGiver := len(givers) > 0
-	movesBack := slices.ContainsFunc(gainers, func(s *subscriber) bool { return s.moved[t] })
-	for _, s := range m.all() {
-		if movesBack && !stays[s] && s.runs(t) && s.moved[t] {
-			givers = append(givers, s)
-		}
-	}
-	for _, s := range gainers {
-		if hasStayingGiver || len(givers) > 0 && s.moved[t] {
-			takers = append(takers, s)
-		} else {
-			adders = append(adders, s)
-		}
-	}
-	return givers, takers, adders
+	m.replaceName(from.name, into.name)
 }
 
 // reassign moves, adds and drops t as r demands.
 func (m *model) reassign(r release, t eventType) {
-	givers, takers, _ := m.parties(r, t)
-	if len(takers) > 0 {
-		m.move(t, givers, takers)
-	}
+	m.move(t, m.handovers(r, t))
 	for _, name := range r.names() {
 		s := m.subscriber(name)
 		switch wants := r[name].wants(t); {
@@ -202,7 +177,6 @@ func (m *model) reassign(r release, t eventType) {
 		case !wants && s.types[t]:
 			s.types[t] = false
 			s.waits[t] = debt{duty: must, backlog: true}
-			delete(s.moved, t)
 		}
 	}
 }
@@ -222,32 +196,6 @@ func (m *model) offerEarlier(s *subscriber, t eventType) {
 		if s.debts[e].duty == mustNot && !s.handled[e] && !s.tooOld[e] && !e.passed {
 			s.debts[e] = debt{duty: may}
 		}
-	}
-}
-
-func (m *model) move(t eventType, givers, takers []*subscriber) {
-	for _, e := range m.eventsOf(t) {
-		hasHandled := func(s *subscriber) bool { return s.handled[e] }
-		giverHandled := slices.ContainsFunc(givers, hasHandled)
-		var given debt
-		for _, s := range givers {
-			given = given.plus(s.debts[e])
-			s.debts[e] = debt{duty: s.debts[e].duty}
-			if !giverHandled || slices.ContainsFunc(takers, hasHandled) {
-				delete(s.debts, e)
-			}
-		}
-		for _, s := range takers {
-			s.debts[e] = s.debts[e].plus(given)
-			if giverHandled || s.handled[e] {
-				delete(s.debts, e)
-			}
-		}
-	}
-	for _, s := range slices.Concat(givers, takers) {
-		s.types[t] = slices.Contains(takers, s)
-		s.moved[t] = true
-		delete(s.waits, t)
 	}
 }
 

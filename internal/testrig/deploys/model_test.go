@@ -7,7 +7,7 @@ import (
 )
 
 // model says which subscriber of one group must handle which event. This file has its state and the
-// rules for events. The rules for releases are in model_deploy_test.go.
+// rules for events. model_deploy_test.go and model_move_test.go have the rules for releases.
 type model struct {
 	named       bool
 	release     release  // the release that took over last
@@ -84,13 +84,13 @@ type subscriber struct {
 	registered bool        // false if only a standby has had it, or if it has given everything away
 	running    bool        // the release that took over last has it
 	paused     bool
-	halted     bool               // paused since before the takeover, so no call is in flight
-	hadStandby bool               // a standby has asked for a type that it lacked
-	wasMissing bool               // it is missing, or its backfill after the return may still run
-	types      set[eventType]     // its registered types
-	waits      map[eventType]debt // what it owes for a new event of another type
-	moved      set[eventType]     // the types that it gave or took, and has not dropped since
-	leftover   set[eventType]     // see keepPatterns
+	halted     bool                      // paused since before the takeover, so no call is in flight
+	hadStandby bool                      // a standby has asked for a type that it lacked
+	wasMissing bool                      // it is missing, or its backfill after the return may still run
+	types      set[eventType]            // its registered types
+	waits      map[eventType]debt        // what it owes for a new event of another type
+	continues  map[eventType]set[string] // whose work on each type the author has handed to it
+	leftover   set[eventType]            // see keepPatterns
 	debts      map[*event]debt
 	handled    set[*event]
 	tooOld     set[*event] // the events from before its first start
@@ -102,15 +102,15 @@ func (s *subscriber) runs(t eventType) bool { return s.running && s.types[t] }
 func (m *model) subscriber(name string) *subscriber {
 	if m.subscribers[name] == nil {
 		m.subscribers[name] = &subscriber{
-			name:     name,
-			aliases:  set[string]{},
-			types:    set[eventType]{},
-			waits:    map[eventType]debt{},
-			moved:    set[eventType]{},
-			leftover: set[eventType]{},
-			debts:    map[*event]debt{},
-			handled:  set[*event]{},
-			tooOld:   maps.Clone(m.closedBefore[name]),
+			name:      name,
+			aliases:   set[string]{},
+			types:     set[eventType]{},
+			waits:     map[eventType]debt{},
+			continues: map[eventType]set[string]{},
+			leftover:  set[eventType]{},
+			debts:     map[*event]debt{},
+			handled:   set[*event]{},
+			tooOld:    maps.Clone(m.closedBefore[name]),
 		}
 	}
 	return m.subscribers[name]

@@ -30,7 +30,8 @@ func (p *player) start(rel release) error {
 		return err
 	}
 	p.model.announce(rel)
-	r := &replica{number: len(p.replicas), release: rel, script: &p.script}
+	r := &replica{number: len(p.replicas), release: rel, declarations: p.author.declare(rel), script: &p.script}
+	r.declarations.moves = r.declarations.moves || !p.author.terse
 	err = r.start(p.db.URL, p.config)
 	if err != nil {
 		return err
@@ -73,8 +74,17 @@ func (p *player) followTakeover() error {
 	if err != nil {
 		return err
 	}
+	err = p.author.check(next, replicas[owner].declarations)
+	if err != nil {
+		return err
+	}
+	p.author.noteTakeover(next, replicas[owner].declarations)
 	p.model.takeOver(next)
 	for _, r := range replicas {
+		err = p.author.check(r.release, r.declarations)
+		if err != nil {
+			return err
+		}
 		p.model.standBy(r.release, may)
 	}
 	return p.judgeBookings(nil)

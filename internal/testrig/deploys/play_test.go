@@ -23,6 +23,7 @@ type player struct {
 	db     *testdb.DB
 	config outbox.Config
 	model  *model
+	author author
 	script script
 	tally  *tally
 
@@ -54,6 +55,7 @@ func (s *stage) play(t *testing.T, h history, shows int) error {
 		events:  map[int64]*event{},
 		judged:  set[int64]{},
 	}
+	p.author = author{model: p.model, terse: h.is(terse), everUnrelated: set[eventType]{}}
 	defer p.close()
 	if h.is(named) {
 		p.config.Group = "shop"

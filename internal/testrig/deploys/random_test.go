@@ -1,6 +1,7 @@
 package deploys
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
@@ -21,12 +22,17 @@ func TestHistories(t *testing.T) {
 	s := newStage(t)
 	began := time.Now()
 	var hasShrunk atomic.Bool
+	var surprises atomic.Uint64
 	var played uint64
 	for ; played < *histories && (*playFor == 0 || time.Since(began) < *playFor); played++ {
 		seed := first + played
 		s.run(t, fmt.Sprint(seed), func(t *testing.T) {
 			h := generate(seed, *maxDeploys)
 			err := s.play(t, h, *shows)
+			if errors.Is(err, errSurprise) {
+				surprises.Add(1)
+				return
+			}
 			if err == nil {
 				return
 			}
@@ -42,6 +48,10 @@ func TestHistories(t *testing.T) {
 	answers := s.tally.answers.Load()
 	unknown := s.tally.unknown.Load()
 	t.Logf("%d histories, %d bookings, %d answers, of which %d unknown", played, s.tally.bookings.Load(), answers, unknown)
+	t.Logf("%d histories have ended early: %v", surprises.Load(), errSurprise)
+	if played >= 100 && surprises.Load() > played/20 {
+		t.Error("more than 5% of the histories have ended early")
+	}
 	if answers >= 1000 && unknown > answers/20 { // A single history can be far above the average.
 		t.Error("more than 5% of the answers of admin.Show are unknown")
 	}

@@ -15,12 +15,13 @@ import (
 
 // replica is a worker that stands for one process of a release.
 type replica struct {
-	number  int
-	release release
-	script  *script
-	state   replicaState
-	booked  []*event
-	wasCut  bool
+	number       int
+	release      release
+	declarations declarations
+	script       *script
+	state        replicaState
+	booked       []*event
+	wasCut       bool
 
 	worker   *outbox.Worker
 	pool     *pgxpool.Pool
@@ -90,6 +91,7 @@ func (r *replica) subscribe() {
 		}
 		handler := r.handler(name)
 		for _, pattern := range r.release[name].patterns {
+			options := append(r.declarations.options(r.release, name, pattern), options...)
 			_ = r.worker.Subscribe(pattern, name, handler, options...) // Run returns the error.
 		}
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // stories holds the steps of histories that have failed before, or that state a rule. Each plays in
-// a named and in the unnamed group, beside a relay.
+// a named group, and with a terse author in the unnamed group, beside a relay.
 var stories = map[string]string{
 	"a rollback drops a type": `start ledger=OrderA,Refund; publish Refund x; settle;
 		start ledger=OrderA; stop old; publish OrderA x; settle;
@@ -14,14 +14,14 @@ var stories = map[string]string{
 		start ledger=OrderA,Refund; stop old`,
 
 	"a type moves, moves back and moves again": `start ledger=OrderA,Refund;
-		start ledger=OrderA refunds=Refund; stop new; publish Refund x; inspect;
-		start ledger=OrderA refunds=Refund; publish Refund x; fail Refund y; publish Refund y; settle;
+		start ledger=OrderA refunds=Refund<ledger; stop new; publish Refund x; inspect;
+		start ledger=OrderA refunds=Refund<ledger; publish Refund x; fail Refund y; publish Refund y; settle;
 		stop old; publish Refund x; inspect;
 		start ledger=OrderA,Refund; publish Refund x; settle; stop old; publish Refund x; inspect;
-		start ledger=OrderA refunds=Refund; publish Refund x; settle; stop old`,
+		start ledger=OrderA refunds=Refund<ledger; publish Refund x; settle; stop old`,
 
 	"a part of a dropped pattern moves": `start a=*; stop all; start a=Order*; stop all;
-		start a=OrderA b=Order*; stop all; start a=OrderA,Other b=Order*; publish OrderB x; inspect`,
+		start a=OrderA b=Order*<a; stop all; start a=OrderA,Other b=Order*<a; publish OrderB x; inspect`,
 
 	"a merged subscriber is renamed again": `start a=Refund; stop all; start b=Refund;
 		publish Refund x; settle; stop all; rename a b; start c<b=Refund; inspect`,
@@ -32,7 +32,7 @@ var stories = map[string]string{
 	"a late failure": `start ledger=Refund mail=Refund; start mail=Refund;
 		stall Refund x within; settle; wake; stop new`,
 
-	"a late commit of a handler": `start ledger=OrderA,Refund; start ledger=OrderA refunds=Refund;
+	"a late commit of a handler": `start ledger=OrderA,Refund; start ledger=OrderA refunds=Refund<ledger;
 		stall Refund x committing; wake; inspect; stop new`,
 
 	"a late success": `start ledger=OrderA,Refund; start ledger=OrderA;
@@ -42,12 +42,12 @@ var stories = map[string]string{
 		stop all; start books=Refund; publish Refund x; inspect;
 		stop all; rename ledger books; start books=Refund`,
 
-	"a part of a pattern moves back": `start ledger=Order*,Refund; start ledger=Refund orders=Order*; stop old;
+	"a part of a pattern moves back": `start ledger=Order*,Refund; start ledger=Refund orders=Order*<ledger; stop old;
 		start ledger=OrderA,Refund; stop old; publish OrderA x; publish OrderB x; inspect;
-		start ledger=Refund orders=Order*; stop old`,
+		start ledger=Refund orders=Order*<ledger; stop old`,
 
 	"a pattern moves without a type that both had": `start ledger=Order* orders=OrderB;
-		start ledger=OrderA orders=Order*; stop old; publish OrderB x; settle;
+		start ledger=OrderA orders=Order*<ledger; stop old; publish OrderB x; settle;
 		start ledger=Order*; stop old; publish OrderB x`,
 
 	"a type is dropped during its catch-up": `start ledger=Refund; fail Refund x; settle;
@@ -61,7 +61,7 @@ var stories = map[string]string{
 		start mail=Refund; stop old; publish Refund x; inspect; stop all; start ledger=OrderA mail=Refund`,
 
 	"a removed giver is added again": `start ledger=OrderA,Refund mail=Refund; pause mail;
-		start ledger=OrderA mail=Refund refunds=Refund; stop old; publish Refund x; settle;
+		start ledger=OrderA mail=Refund refunds=Refund<ledger; stop old; publish Refund x; settle;
 		start ledger=OrderA,Refund mail=Refund; stop old;
 		start ledger=OrderA,Refund mail=Refund refunds=Refund; stop old; inspect`,
 
@@ -69,10 +69,10 @@ var stories = map[string]string{
 		stall Refund x after; settle; wake; stop old; forget-standby`,
 
 	"a pattern is partly moved and partly dropped": `start ledger=Refund mail=*;
-		start ledger=* mail=Order*; stop old; publish Refund x`,
+		start ledger=*<mail mail=Order*; stop old; publish Refund x`,
 
 	"one of two removed givers keeps a retry": `start a=OrderA,Refund;
-		start a=OrderA b=Refund c=Refund; stop old; fail Refund x b; inspect;
+		start a=OrderA b=Refund<a c=Refund<a; stop old; fail Refund x b; inspect;
 		start a=OrderA,Refund; stop old; inspect; forget-standby; stop all; start a=OrderA,Refund; inspect`,
 
 	"a pattern widens": `start ledger=OrderA; start ledger=Order*;
@@ -90,8 +90,45 @@ var stories = map[string]string{
 	"the old release wins back": `start mail=OrderA,Refund; publish Refund x; pass; start mail=OrderA;
 		stall Other y before; publish Refund x; publish Refund x; pass; stop new; wake; pass`,
 
+	"a new audit of all types does not take a dropped type": `start ledger=OrderA,Refund;
+		start ledger=OrderA audit=*; stop old; publish Refund x; inspect;
+		start ledger=OrderA,Refund audit=*; stop old`,
+
+	"a narrowed audit does not swallow an added type": `start ledger=OrderA audit=*;
+		start ledger=OrderA,Refund audit=OrderB; publish Refund x; settle; stop old; publish Refund x; inspect;
+		start ledger=OrderA audit=*; publish Refund x; settle; stop old`,
+
+	"a rollback of unrelated changes moves nothing": `start ledger=OrderA,Refund audit=OrderB;
+		start ledger=OrderA audit=OrderB,Refund; publish Refund x; settle; stop old; publish Refund x; inspect;
+		start ledger=OrderA,Refund audit=OrderB; publish Refund x; settle; stop old`,
+
+	"two moves of one type stay apart": `start ledger=OrderA,Refund mail=OrderA,Refund; fail Refund x mail; settle;
+		start ledger=OrderA mail=OrderA books=Refund<ledger post=Refund<mail; stop old; fail Refund y post; inspect;
+		start ledger=OrderA,Refund mail=OrderA,Refund; stop old; inspect`,
+
+	"a rollback reverts two moves at once": `start a=*; start a=Order* b=Refund<a; stop old;
+		start a=Order* c=Refund<b; stop old; fail Refund x; publish Refund y; inspect; start a=*; stop old`,
+
+	"a canary forgets the declaration": `start a=Order*; start a=OrderA b=OrderB; publish OrderB x; settle; stop new;
+		start a=OrderA b=OrderB<a; publish OrderB x; settle; stop old; inspect`,
+
+	"a canary of all types would take a part of a pattern": `start a=Order*; start a=OrderA c=*<a; stop new;
+		publish OrderB x; publish OrderA x; inspect; start a=OrderA c=*<a; stop old; inspect`,
+
+	"a rollback splits merged subscribers": `start ledger=Refund mail=Order*; start both<ledger<mail=Order*,Refund;
+		stop old; fail OrderA x; publish OrderB y; inspect; start ledger=Refund mail=Order*; publish OrderB y; settle; stop old`,
+
 	"a dropped type frees its aggregates": `start mail=OrderA,Refund; delay Refund x; publish OrderA x; settle;
 		stop all; start mail=OrderA; inspect`,
+}
+
+// lateSuccess leaves an event that is handled, but has become a dead letter without a subscriber.
+// No ending may repeat it.
+const lateSuccess = `unnamed; start a=Order*,Refund; start b=Order*; stall Refund x after; fail Refund x; settle;
+	wake; kill old; stop all;`
+
+var lateSuccessEndings = []string{
+	"rename a b", "rename a c", "rename b a", "start a=Order* c=Refund", "start a=Order*; settle; stop all; start a=Order*,Refund",
 }
 
 // rollouts holds stories in which the release NEW adds a subscription to Refund to the release OLD.
@@ -140,7 +177,10 @@ func TestStories(t *testing.T) {
 	}
 	for name, steps := range stories {
 		tell(name+", named", "named relay;"+steps)
-		tell(name+", unnamed", "unnamed relay;"+steps)
+		tell(name+", unnamed", "unnamed relay terse;"+steps)
+	}
+	for _, ending := range lateSuccessEndings {
+		tell("after a late success, "+ending, lateSuccess+ending)
 	}
 	for name, steps := range rollouts {
 		for addition, a := range additions {

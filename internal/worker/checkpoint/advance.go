@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 )
 
@@ -109,6 +110,7 @@ func (a *Advancer) advance(ctx context.Context, q *eventsdb.Queries, anchor even
 }
 
 func (a *Advancer) advanceSlice(ctx context.Context, q *eventsdb.Queries, p eventsdb.AdvanceCheckpointParams) (eventsdb.AdvanceCheckpointRow, error) {
+	timeout.Progress(ctx)
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	p.Most = int32(a.size.Next(sliceRows))
@@ -132,10 +134,9 @@ func (h *Horizon) advance(ctx context.Context, q *eventsdb.Queries, p eventsdb.A
 // unpublished events and all ids above the horizon. Begin reads only unpublished events, in slices
 // of pageSize rows. So the caller must ensure afterwards that the subscriber needs no event that is
 // already published.
-func Begin(ctx context.Context, q *eventsdb.Queries, h *Horizon, subscriber string, pageSize func() int64) error {
-	p := eventsdb.AdvanceCheckpointParams{Subscriber: subscriber, FromID: BeforeAll + 1, ToID: h.ID(), OnlyUnpublished: true}
+func Begin(ctx context.Context, q *eventsdb.Queries, h *Horizon, subscriber string, pageSize int64) error {
+	p := eventsdb.AdvanceCheckpointParams{Subscriber: subscriber, FromID: BeforeAll + 1, ToID: h.ID(), OnlyUnpublished: true, Most: int32(pageSize)}
 	for h.ID() > 0 {
-		p.Most = int32(pageSize())
 		slice, err := h.advance(ctx, q, p)
 		if err != nil || slice.Ended {
 			return err

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 )
 
 // Check validates the checkpoints of the given subscribers against the table and the sequence,
@@ -17,10 +18,11 @@ import (
 // Check reads two pages of events per subscriber. One page continues the sweep, the slow background
 // scan for events that a checkpoint has missed. So the sweep eventually covers the table even if
 // workers only ever run briefly.
-func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string, pageSize func() int64) (discarded bool, err error) {
+func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string, pageSize int64) (discarded bool, err error) {
 	s := newSweep(sequence, subscribers)
 	for _, p := range s.next {
-		p.Most = int32(pageSize())
+		timeout.Progress(ctx)
+		p.Most = int32(pageSize)
 		result, err := q.CheckCheckpoint(ctx, p)
 		if errors.Is(err, pgx.ErrNoRows) { // The subscriber is not registered yet.
 			continue

@@ -32,6 +32,9 @@ func (s Set) Has(eventType string) bool {
 // Within returns the types of s that match one of patterns.
 func (s Set) Within(patterns ...string) Set { return s.Intersect(Set{Include: patterns}) }
 
+// Except returns the types of s that match none of patterns.
+func (s Set) Except(patterns ...string) Set { return NewSet(s.Include, Union(s.Exclude, patterns)) }
+
 // Intersect returns the types that both sets have.
 func (s Set) Intersect(other Set) Set {
 	return NewSet(Intersect(s.Include, other.Include), Union(s.Exclude, other.Exclude))
@@ -47,8 +50,7 @@ func (s Set) Union(other Set) Set {
 
 // Without returns the types of s that other does not have.
 func (s Set) Without(other Set) Set {
-	outside := NewSet(s.Include, Union(s.Exclude, other.Include))
-	return outside.Union(s.Within(other.Exclude...))
+	return s.Except(other.Include...).Union(s.Within(other.Exclude...))
 }
 
 // Matches reports whether eventType matches one of patterns.
@@ -59,6 +61,10 @@ func Matches(patterns []string, eventType string) bool {
 // Intersect returns patterns for the types that match an element of both lists.
 func Intersect(these, those []string) (both []string) {
 	for _, a := range these {
+		if Matches(those, a) { // One of those covers it, so the others would add only redundant patterns.
+			both = Union(both, []string{a})
+			continue
+		}
 		for _, b := range those {
 			both = Union(both, typepattern.Intersect(a, b))
 		}

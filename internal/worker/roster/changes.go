@@ -1,142 +1,61 @@
 package roster
 
 import (
-	"encoding/json"
 	"maps"
 	"slices"
-
-	"github.com/jackc/pgx/v5/pgtype"
-
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// changes is the difference between a worker's configuration (its [Program]) and the roster, the
-// groups and subscribers that are registered in the database.
-type changes struct {
-	// added lists the subscribers that are not registered yet.
-	added []Subscriber
-	// save lists the subscriber rows that must be written.
-	save []eventsdb.SaveSubscriberParams
-	// retyped lists the registered subscribers whose event types have changed.
-	retyped []Subscriber
-	// missing lists the registered subscribers that the program has newly left out.
-	missing []string
-	// behind lists the subscribers for which events of their types wait in periods.
-	behind []Subscriber
-	// heirs lists the unnamed group's existing subscribers if another one is joining or a type is
-	// dropped. They inherit the failures in the columns of events.outbox, which name no subscriber,
-	// as rows of events.outbox_owed.
-	heirs []Subscriber
-	// resubscribes is true if the running subscribers or their types change.
-	resubscribes bool
-	// lineageChanged is true if a subscriber has types or former names that its lineage lacks.
-	lineageChanged bool
-	// hookChanged is true if the group has gained or lost a hook. See [Program.Hooked].
-	hookChanged bool
+// change is one subscriber's part of a takeover. Both records can be equal.
+type change struct{ before, after record }
+
+type changes []change
+
+// changesTo pairs the records of next with those of s.
+func (s state) changesTo(next state) (list changes) {
+	for _, r := range next.all() {
+		list = append(list, change{s.find(r.name), r})
+	}
+	return list
 }
 
-func (c changes) isEmpty() bool {
-	return len(c.save)+len(c.missing)+len(c.behind) == 0 && !c.hookChanged && !c.lineageChanged
+// where returns the new records of the changes that pass the test.
+func (list changes) where(test func(change) bool) (records []record) {
+	for _, c := range list {
+		if test(c) {
+			records = append(records, c.after)
+		}
+	}
+	return records
 }
 
-// compare returns the changes that make the roster s match p. It has no side effects.
-func (p *Program) compare(s snapshot) (c changes) {
-	c.hookChanged = p.Group != "" && s.group(p.Group).Stamps != p.Hooked
-	since := pgtype.Timestamptz{Time: p.Since, Valid: true}
-	if p.Group == "" {
-		since = infinity
-	}
+func (c change) adds() bool      { return c.before.status == unregistered && c.after.status == active }
+func (c change) activates() bool { return c.before.status != active && c.after.status == active }
+func (c change) removes() bool   { return c.before.status == active && c.after.status == missing }
+func (c change) sameTypes() bool { return slices.Equal(c.before.types, c.after.types) }
 
-	var staying, leaving []Subscriber
-	var dropped []string
-	for i, sub := range p.Subscribers {
-		row, registered := s.subscriber(sub.Name)
-		if !registered {
-			row = eventsdb.RosterSubscribersRow{Since: since, Missing: true}
-			c.added = append(c.added, sub)
-		}
-		sameTypes := row.Types != nil && slices.Equal(row.Types, sub.Types)
-		dropped = append(dropped, periods.Uncovered(row.Types, sub.Types)...)
-		c.resubscribes = c.resubscribes || row.Missing || !sameTypes
-		needsScan := row.Walking || p.needsFullScan(row)
-		received, sameReceived := p.receivedColumn(i, row.Received)
-		if row.Missing || !sameTypes || !sameReceived || needsScan != row.Walking {
-			c.save = append(c.save, eventsdb.SaveSubscriberParams{
-				Name:      sub.Name,
-				GroupName: p.Group,
-				Types:     sub.Types,
-				Patterns:  patternsFor(row, sub.Types),
-				Since:     since,
-				Walks:     needsScan,
-				Received:  received,
-			})
-		}
-		if row.Types != nil && !sameTypes {
-			c.retyped = append(c.retyped, sub)
-		}
-		if s.waitsFor(sub.Name, sub.Types) {
-			c.behind = append(c.behind, sub)
-		}
-		lineage := p.lineage(release{}, row, sub)
-		if !slices.Equal(lineage.KnownTypes, row.KnownTypes) || !slices.Equal(lineage.FormerNames, row.FormerNames) {
-			c.lineageChanged = true
-		}
-		if !row.Missing {
-			staying = append(staying, Subscriber{Name: sub.Name, Patterns: periods.Patterns(periods.Union(row.Types, sub.Types))})
-		}
-	}
+// retypes reports whether a subscriber with known types gets other ones.
+func (c change) retypes() bool { return c.before.types != nil && !c.sameTypes() }
 
-	names := p.Names()
-	for _, row := range s.subscribers {
-		if row.GroupName != p.Group || row.Missing || slices.Contains(names, row.Name) {
-			continue
-		}
-		c.missing = append(c.missing, row.Name)
-		c.resubscribes = true
-		if row.Types != nil { // A subscriber without recorded types may be long gone.
-			leaving = append(leaving, Subscriber{Name: row.Name, Patterns: row.Patterns})
-		}
-	}
-	switch {
-	case p.Group != "":
-	case !p.Lone() && len(staying) < len(p.Subscribers):
-		c.heirs = slices.Concat(staying, leaving)
-	default:
-		c.heirs = s.heirsOf(dropped)
-	}
-	return c
+func (c change) resubscribes() bool { return c.before.status != c.after.status || !c.sameTypes() }
+
+// empties reports whether a removed subscriber has given all its types away, and waits for none. It
+// is unregistered then, unless it has kept an event.
+func (c change) empties() bool {
+	return c.removes() && c.retypes() && len(c.after.types) == 0 && !c.before.waitsFor("*")
 }
 
-// patternsFor returns the patterns to store with a subscriber's new types. A worker before schema
-// version 26 keeps the pattern of a dropped type until its backfill has dealt with the backlog. If
-// that backfill is unfinished, the pattern stays.
-func patternsFor(row eventsdb.RosterSubscribersRow, types []string) []string {
-	if row.Types == nil {
-		return periods.Patterns(types)
-	}
-	unfinished := periods.Uncovered(periods.Types(row.Patterns), slices.Concat(row.Types, types))
-	return periods.Patterns(slices.Concat(types, unfinished))
+// catchesUp reports whether events of the subscriber's new types are waiting for it.
+func (c change) catchesUp() bool {
+	return c.after.status == active && c.before.waitsFor(c.after.types...)
 }
 
-// receivedColumn returns the value of the "received" column for the subscriber at the given index,
-// and reports whether it equals stored.
-func (p *Program) receivedColumn(subscriber int, stored []byte) (column []byte, same bool) {
-	if subscriber >= len(p.Received) {
-		return nil, stored == nil
-	}
-	column, _ = json.Marshal(p.Received[subscriber]) // A map of booleans always marshals.
-	var previous map[string]bool
-	err := json.Unmarshal(stored, &previous)
-	return column, err == nil && maps.Equal(previous, p.Received[subscriber])
+// needsSaving reports whether the subscriber's types and settings must be written.
+func (c change) needsSaving() bool {
+	outdated := c.before.needsBackfill || !maps.Equal(c.before.received, c.after.received)
+	return c.activates() || !c.sameTypes() || outdated && c.after.status == active
 }
 
-// needsFullScan reports whether the subscriber must receive the events published after row.Since,
-// and only a scan of the whole table can find them. db/schema/06_subscribers.sql calls that scan a
-// walk.
-func (p *Program) needsFullScan(row eventsdb.RosterSubscribersRow) bool {
-	if p.Group == "" {
-		return row.Since.InfinityModifier != pgtype.Infinity
-	}
-	return row.Since.InfinityModifier != pgtype.NegativeInfinity && !row.HasCheckpoint
+func (c change) needsWork() bool {
+	sameLineage := slices.Equal(c.before.knownTypes, c.after.knownTypes) && slices.Equal(c.before.formerNames, c.after.formerNames)
+	return c.needsSaving() || c.removes() || c.catchesUp() || !sameLineage
 }

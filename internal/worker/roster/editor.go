@@ -11,16 +11,15 @@ import (
 // Editor changes the stored progress of subscribers, for a worker or for an operator.
 type Editor struct {
 	// Queries must run in a transaction that holds the roster lock.
-	Queries *eventsdb.Queries
-	// PageSize is called before each statement that scans events, and returns its number of rows.
-	PageSize func() int64
+	Queries  *eventsdb.Queries
+	PageSize int64 // how many rows one statement scans
 }
 
 // oweSkipped queues the next page of a period's waiting events for delivery, as rows of
 // events.outbox_owed, and returns their number. Those rows also block the later events of their
 // aggregates.
 func (e Editor) oweSkipped(ctx context.Context, search *periods.Search, period periods.Period, types []string) (int64, error) {
-	ids, err := search.Next(ctx, e.Queries, period, types, e.PageSize())
+	ids, err := search.Next(ctx, e.Queries, period, types, e.PageSize)
 	if err != nil {
 		return 0, err
 	}
@@ -29,9 +28,9 @@ func (e Editor) oweSkipped(ctx context.Context, search *periods.Search, period p
 
 // markPeriodsServed records that all waiting events of the given types have been queued for a
 // subscriber. It deletes the subscriber's periods, unless events of other types wait in them.
-func (e Editor) markPeriodsServed(ctx context.Context, s snapshot, name string, types []string) error {
+func (e Editor) markPeriodsServed(ctx context.Context, r record, types []string) error {
 	needed := false
-	for _, period := range s.periods[name] {
+	for _, period := range r.periods {
 		period.Served = periods.Union(period.Served, types)
 		period.Awaited = period.Waiting().Include
 		needed = needed || len(period.Awaited) > 0
@@ -42,55 +41,32 @@ func (e Editor) markPeriodsServed(ctx context.Context, s snapshot, name string, 
 	if needed {
 		return nil
 	}
-	return e.Queries.ForgetPeriods(ctx, name)
+	return e.Queries.ForgetPeriods(ctx, r.name)
 }
 
-// retype gives a subscriber the types, whose waiting events must have been queued.
-func (e Editor) retype(ctx context.Context, s snapshot, rel release, name string, types []string) error {
-	if err := e.markPeriodsServed(ctx, s, name, types); err != nil {
-		return err
-	}
-	row, _ := s.subscriber(name)
-	err := e.Queries.SetTypes(ctx, eventsdb.SetTypesParams{Name: name, Types: types, Patterns: patternsFor(row, types)})
-	if err != nil {
-		return err
-	}
-	return e.await(ctx, name, types, rel.waiting(s, name, types))
-}
-
-// await sets the waiting types of the period that a subscriber's new types have just begun.
-func (e Editor) await(ctx context.Context, name string, types []string, waiting periods.Set) error {
-	return e.Queries.SetLastPeriodTypes(ctx, eventsdb.SetLastPeriodTypesParams{
-		Subscriber: name,
-		Served:     periods.Union(types, waiting.Exclude),
-		Awaited:    waiting.Include,
-	})
-}
-
-// assignFailures moves the next page of failures from the columns of events.outbox to
-// events.outbox_owed, as rows of heirs, the unnamed group's existing subscribers.
-func (e Editor) assignFailures(ctx context.Context, heirs []Subscriber, position *failureCursor) error {
-	ids, err := position.nextRows(ctx, e.Queries, e.PageSize())
+// assignFailures turns the next page of row failures into owed rows of the given subscribers.
+func (e Editor) assignFailures(ctx context.Context, owners []Subscriber, position *failureCursor) error {
+	ids, err := position.nextRows(ctx, e.Queries, e.PageSize)
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	w := flattenPatterns(heirs)
-	return e.Queries.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: w.Wanting, WantedTypes: w.WantedTypes})
+	names, patterns := flattenPatterns(owners)
+	return e.Queries.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: names, WantedTypes: patterns})
 }
 
 // applyNewTypes adapts the next page of a subscriber's owed rows to its new types.
-func (e Editor) applyNewTypes(ctx context.Context, sub Subscriber, position *failureCursor) error {
-	ids, err := position.nextOwed(ctx, e.Queries, sub.Name, e.PageSize())
+func (e Editor) applyNewTypes(ctx context.Context, r record, position *failureCursor) error {
+	ids, err := position.nextOwed(ctx, e.Queries, r.name, e.PageSize)
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	return e.Queries.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: sub.Name, Ids: ids, Patterns: sub.Patterns, Reason: Unwanted})
+	return e.Queries.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: r.name, Ids: ids, Patterns: periods.Patterns(r.types), Reason: Unwanted})
 }
 
 // settleReceipts records the successes that a killed or fenced worker has left unwritten, except
-// for the event types that match the given patterns.
+// for the given types.
 func (e Editor) settleReceipts(ctx context.Context, name string, except []string) error {
-	ids, err := e.Queries.UnsettledReceipts(ctx, eventsdb.UnsettledReceiptsParams{Subscriber: name, Excluded: except})
+	ids, err := e.Queries.UnsettledReceipts(ctx, eventsdb.UnsettledReceiptsParams{Subscriber: name, Excluded: periods.Patterns(except)})
 	if err != nil {
 		return err
 	}
@@ -101,7 +77,7 @@ func (e Editor) settleReceipts(ctx context.Context, name string, except []string
 // the subscriber's present types, so it must be expanded before one of them is dropped or moved.
 func (e Editor) expandReplays(ctx context.Context, name string) error {
 	for {
-		heads, err := e.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: e.PageSize()})
+		heads, err := e.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: e.PageSize})
 		if err != nil || len(heads) == 0 {
 			return err
 		}
@@ -116,9 +92,9 @@ func (e Editor) unreadEvents(ctx context.Context, name string, types periods.Set
 		AfterID:    math.MinInt64,
 		Included:   periods.Patterns(types.Include),
 		Excluded:   periods.Patterns(types.Exclude),
+		PageSize:   e.PageSize,
 	}
 	for range maxPages {
-		p.PageSize = e.PageSize()
 		page, err := e.Queries.UnreadEvents(ctx, p)
 		ids = append(ids, page.Ids...)
 		if err != nil || page.Scanned < p.PageSize {

@@ -13,53 +13,81 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// addSubscribers registers the program's new subscribers and their starting positions.
-func (t *takeover) addSubscribers(ctx context.Context, s snapshot, c changes, rel release) error {
-	if s.hasOwnPoller() {
-		if err := t.endPollersAttempts(ctx, t.Queries); err != nil {
+// addSubscriber registers a new subscriber as missing, with its starting position.
+//
+// The subscriber skips the dead letters among the row failures. In the unnamed group, those are
+// only the ones that are about to become owed rows of others, and would then look pending.
+func (t *takeover) addSubscriber(ctx context.Context, w work, r record) error {
+	if t.state.hasOwnPoller() {
+		if err := t.endPollersAttempts(ctx); err != nil {
 			return err
 		}
 	}
-	for _, sub := range c.added {
-		var err error
-		if t.Group == "" {
-			err = t.addToUnnamedGroup(ctx, t.Queries, sub, c.heirs)
-		} else {
-			err = t.addToNamedGroup(ctx, s, sub, rel)
-		}
-		if err != nil {
-			return err
-		}
-		if err := t.skipHandled(ctx, sub); err != nil {
-			return err
-		}
-		if err := t.reviewBacklog(ctx, s, sub, rel); err != nil {
+	since, standby := t.startOf(r)
+	p := eventsdb.AddSubscriberParams{Name: r.name, GroupName: t.Group, Types: r.types, Patterns: periods.Patterns(r.types), Since: since}
+	if err := t.Queries.AddSubscriber(ctx, p); err != nil {
+		return err
+	}
+	dead := eventsdb.PassDeadLettersParams{Subscriber: r.name, Patterns: []string{"%"}, Before: since}
+	if t.Group == "" {
+		_, dead.Patterns = flattenPatterns(w.failureOwners)
+	}
+	if err := PassDeadLetters(ctx, t.Queries, dead, t.PageSize); err != nil {
+		return err
+	}
+	if t.Group != "" {
+		if err := t.beginCheckpoint(ctx, r.name, standby); err != nil {
 			return err
 		}
 	}
-	return nil
+	// A move must tell the events that have waited from those that are merely unread.
+	if t.Group != "" && !w.moves().involve(r.name) {
+		if err := t.markPeriodsServed(ctx, r, r.types); err != nil {
+			return err
+		}
+	}
+	if err := t.skipHandled(ctx, r.name); err != nil {
+		return err
+	}
+	return t.reviewBacklog(ctx, r, w.moves())
+}
+
+// startOf returns the time at which the events that a new subscriber gets were still unpublished.
+// In a named group that is [Program.Since], or else the start of a standby's earlier period.
+func (t *takeover) startOf(r record) (since pgtype.Timestamptz, standby *periods.Period) {
+	if t.Group == "" {
+		return infinity, nil
+	}
+	since = pgtype.Timestamptz{Time: t.Since, Valid: true}
+	for _, period := range r.periods {
+		if period.HasEventsFor(r.types) && period.Since.Before(since.Time) {
+			since.Time = period.Since
+			standby = &period
+		}
+	}
+	return since, standby
 }
 
 // skipHandled marks the events that a new subscriber has handled before a rollback removed it. See
 // [Editor.retire].
-func (e Editor) skipHandled(ctx context.Context, sub Subscriber) error {
+func (e Editor) skipHandled(ctx context.Context, name string) error {
 	access, err := e.Queries.SubscriptionsAccess(ctx)
 	if err != nil || !access.Readable {
 		return err
 	}
-	retirements, err := e.Queries.Retirements(ctx, sub.Name)
+	retirements, err := e.Queries.Retirements(ctx, name)
 	if err != nil || len(retirements) == 0 {
 		return err
 	}
-	ids, _, err := e.unreadEvents(ctx, sub.Name, periods.NewSet([]string{"*"}, nil), math.MaxInt)
+	ids, _, err := e.unreadEvents(ctx, name, periods.NewSet([]string{"*"}, nil), math.MaxInt)
 	if err != nil {
 		return err
 	}
-	handled, err := e.handledByRetired(ctx, sub.Name, ids)
+	handled, err := e.handledByRetired(ctx, name, ids)
 	if err != nil {
 		return err
 	}
-	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: sub.Name, Ids: slices.Collect(maps.Keys(handled))})
+	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: name, Ids: slices.Collect(maps.Keys(handled))})
 }
 
 // backlog describes the events that are older than a new subscriber, and that it gets.
@@ -71,34 +99,33 @@ type backlog struct {
 }
 
 // reviewBacklog counts a new subscriber's old events or, with [Program.BeginNow], skips them.
-func (t *takeover) reviewBacklog(ctx context.Context, s snapshot, sub Subscriber, rel release) error {
+func (t *takeover) reviewBacklog(ctx context.Context, r record, moved moves) error {
 	maxPages := 1
 	if t.BeginNow {
 		maxPages = math.MaxInt
 	}
-	ids, more, err := t.unreadEvents(ctx, sub.Name, rel.unmoved(sub.Name, periods.NewSet(sub.Types, nil)), maxPages)
-	for _, period := range s.periods[sub.Name] {
+	ids, more, err := t.unreadEvents(ctx, r.name, moved.remove(r.name, periods.NewSet(r.types, nil)), maxPages)
+	for _, period := range r.periods {
 		ids = slices.DeleteFunc(ids, func(id int64) bool { return id >= period.FirstID })
 	}
 	if err != nil || len(ids) == 0 {
 		return err
 	}
 	if t.BeginNow {
-		return t.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: sub.Name, Ids: ids})
+		return t.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: r.name, Ids: ids})
 	}
-	newcomers := slices.DeleteFunc(t.Names(), s.has)
+	newcomers := slices.DeleteFunc(t.Names(), t.state.has)
 	keptBy, err := t.Queries.GroupsKeeping(ctx, eventsdb.GroupsKeepingParams{ID: slices.Min(ids), ExceptFor: newcomers})
-	t.backlogs = append(t.backlogs, backlog{sub.Name, len(ids), more, keptBy})
+	t.backlogs = append(t.backlogs, backlog{r.name, len(ids), more, keptBy})
 	return err
 }
 
 // endPollersAttempts applies to a table that the service's own poller processed before Outbox
 // adopted it. The events that this poller has given up on become dead letters.
-func (r *Registrar) endPollersAttempts(ctx context.Context, q *eventsdb.Queries) error {
-	p := eventsdb.EndPollersAttemptsParams{AfterID: math.MinInt64}
+func (e Editor) endPollersAttempts(ctx context.Context) error {
+	p := eventsdb.EndPollersAttemptsParams{AfterID: math.MinInt64, PageSize: e.PageSize}
 	for {
-		p.PageSize = r.beginPage()
-		page, err := q.EndPollersAttempts(ctx, p)
+		page, err := e.Queries.EndPollersAttempts(ctx, p)
 		if err != nil || page.Scanned < p.PageSize {
 			return err
 		}
@@ -106,69 +133,31 @@ func (r *Registrar) endPollersAttempts(ctx context.Context, q *eventsdb.Queries)
 	}
 }
 
-// addToUnnamedGroup adds a subscriber that starts with the unpublished events, except for the dead
-// letters in the columns of events.outbox. Those dead letters are about to move to
-// events.outbox_owed, as rows of heirs, the group's existing subscribers. The events would then
-// look pending to the new subscriber, so they are marked as done for it.
-func (r *Registrar) addToUnnamedGroup(ctx context.Context, q *eventsdb.Queries, sub Subscriber, heirs []Subscriber) error {
-	err := q.AddSubscriber(ctx, eventsdb.AddSubscriberParams{Name: sub.Name, Types: sub.Types, Patterns: sub.Patterns, Since: infinity})
-	if err != nil || len(heirs) == 0 {
-		return err
+// beginCheckpoint creates a new subscriber's checkpoint, the ids that it has to read. It covers the
+// events that were unpublished when the standby's period began, or else now. published_at has no
+// index, so any other start time gets no checkpoint, and needs a backfill.
+func (t *takeover) beginCheckpoint(ctx context.Context, name string, standby *periods.Period) error {
+	if !t.unpublishedOnly && standby == nil {
+		return nil
 	}
-	return PassDeadLetters(ctx, q, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: flattenPatterns(heirs).WantedTypes, Before: infinity}, r.beginPage)
-}
-
-// addToNamedGroup adds a subscriber that starts with the events that were unpublished at its start
-// time. That time is now or [Program.Since], unless a standby announced the subscriber earlier.
-//
-// published_at has no index, so an arbitrary start time in the past needs a full table scan. If the
-// start time is now or that of a standby's announcement, the events are already known. They become
-// the subscriber's checkpoint, the set of ids that it still has to read.
-func (t *takeover) addToNamedGroup(ctx context.Context, s snapshot, sub Subscriber, rel release) error {
-	since := pgtype.Timestamptz{Time: t.Since, Valid: true}
-	var standby *periods.Period
-	for _, period := range s.periods[sub.Name] {
-		if period.HasEventsFor(sub.Types) && period.Since.Before(since.Time) {
-			since.Time = period.Since
-			standby = &period
-		}
-	}
-
-	err := t.Queries.AddSubscriber(ctx, eventsdb.AddSubscriberParams{
-		Name:      sub.Name,
-		GroupName: t.Group,
-		Types:     sub.Types,
-		Patterns:  sub.Patterns,
-		Since:     since,
-	})
-	if err != nil {
-		return err
-	}
-	err = PassDeadLetters(ctx, t.Queries, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: []string{"%"}, Before: since}, t.beginPage)
-	if err != nil {
-		return err
-	}
-	if t.unpublishedOnly || standby != nil {
-		err = t.beginCheckpoint(ctx, t.Queries, sub, standby)
-		if err != nil {
-			return err
-		}
-	}
-	if len(rel.movesOf(sub.Name)) > 0 {
-		return nil // A move must tell the events that have waited from those that are merely unread.
-	}
-	return t.markPeriodsServed(ctx, s, sub.Name, sub.Types)
-}
-
-// beginCheckpoint creates a new subscriber's checkpoint. It covers the events that were unpublished
-// when the standby's period began or, if standby is nil, those that are unpublished now.
-func (r *Registrar) beginCheckpoint(ctx context.Context, q *eventsdb.Queries, sub Subscriber, standby *periods.Period) error {
-	err := checkpoint.Begin(ctx, q, &r.advancer.Horizon, sub.Name, r.beginPage)
+	err := checkpoint.Begin(ctx, t.Queries, &t.advancer.Horizon, name, t.PageSize)
 	if err != nil {
 		return err
 	}
 	if standby != nil {
-		return q.BeginWithPeriod(ctx, eventsdb.BeginWithPeriodParams{Subscriber: sub.Name, Number: standby.Number})
+		return t.Queries.BeginWithPeriod(ctx, eventsdb.BeginWithPeriodParams{Subscriber: name, Number: standby.Number})
 	}
-	return q.BeginNow(ctx, sub.Name)
+	return t.Queries.BeginNow(ctx, name)
+}
+
+// PassDeadLetters makes a new subscriber skip the dead letters among the row failures.
+func PassDeadLetters(ctx context.Context, q *eventsdb.Queries, p eventsdb.PassDeadLettersParams, pageSize int64) (err error) {
+	position := failureCursor{at: infinity, id: math.MinInt64} // Dead letters sort last.
+	for len(p.Patterns) > 0 && !position.done && err == nil {
+		p.Ids, err = position.nextRows(ctx, q, pageSize)
+		if err == nil && len(p.Ids) > 0 {
+			err = q.PassDeadLetters(ctx, p)
+		}
+	}
+	return err
 }

@@ -2,36 +2,28 @@ package roster
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"iter"
 	"math"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 )
 
 const (
-	// stepTimeout bounds one transaction of a registration, or one page within it.
-	stepTimeout = 30 * time.Second
-	// pageRows is how many rows one statement of a registration reads.
-	pageRows = 5000
+	statementTimeout = 30 * time.Second
+	pageRows         = 5000 // how many rows one statement of a registration reads
 )
 
 // repeat calls step until it fails or reports that there is no more to do. A timeout closes the
 // session, and makes the next registration use smaller pages.
-func (r *Registrar) repeat(ctx context.Context, step func(context.Context) (more bool, err error)) error {
+func (r *Registrar) repeat(ctx context.Context, step func(ctx context.Context, pageSize int64) (more bool, err error)) error {
+	ctx, cancel := timeout.PerWait(ctx, statementTimeout)
+	defer cancel()
 	for {
-		stepCtx, cancel := context.WithCancelCause(ctx)
-		r.deadline = time.AfterFunc(stepTimeout, func() { cancel(context.DeadlineExceeded) })
-		more, err := step(stepCtx)
-		r.deadline.Stop()
-		if err != nil && errors.Is(context.Cause(stepCtx), context.DeadlineExceeded) {
-			err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
-		}
-		cancel(nil)
+		timeout.Progress(ctx)
+		more, err := step(ctx, int64(r.pageSize.Next(pageRows)))
 		r.pageSize.Record(err)
 		if !more || err != nil {
 			return err
@@ -39,25 +31,8 @@ func (r *Registrar) repeat(ctx context.Context, step func(context.Context) (more
 	}
 }
 
-// beginPage restarts the timeout of the current [Registrar.repeat] step, and returns the page size.
-func (r *Registrar) beginPage() int64 {
-	r.deadline.Reset(stepTimeout)
-	return int64(r.pageSize.Next(pageRows))
-}
-
-// pages splits ids into pages, and asks for the size of each.
-func (e Editor) pages(ids []int64) iter.Seq[[]int64] {
-	return func(yield func([]int64) bool) {
-		for more := true; more && len(ids) > 0; {
-			size := min(int(e.PageSize()), len(ids))
-			more = yield(ids[:size])
-			ids = ids[size:]
-		}
-	}
-}
-
 // failureCursor pages through failed events in the order of (next_retry_at, id). It reads either a
-// subscriber's rows in events.outbox_owed, or the failures in the columns of events.outbox.
+// subscriber's owed rows, or the row failures.
 type failureCursor struct {
 	at   pgtype.Timestamptz
 	id   int64
@@ -69,10 +44,6 @@ func allFailures() *failureCursor {
 	return &failureCursor{at: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, id: math.MinInt64}
 }
 
-// deadLetters returns a cursor positioned before the first dead letter. Dead letters sort last,
-// because their next_retry_at is infinity.
-func deadLetters() *failureCursor { return &failureCursor{at: infinity, id: math.MinInt64} }
-
 var infinity = pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}
 
 // nextOwed returns the event ids in the next page of a subscriber's owed rows.
@@ -82,7 +53,7 @@ func (f *failureCursor) nextOwed(ctx context.Context, q *eventsdb.Queries, subsc
 	return page.Ids, err
 }
 
-// nextRows returns the ids in the next page of failures in the columns of events.outbox.
+// nextRows returns the ids in the next page of row failures.
 func (f *failureCursor) nextRows(ctx context.Context, q *eventsdb.Queries, size int64) ([]int64, error) {
 	page, err := q.NextFailedRows(ctx, eventsdb.NextFailedRowsParams{AfterTime: f.at, AfterID: f.id, PageSize: size})
 	f.advance(page.Ids, page.LastAt, size)
@@ -95,21 +66,4 @@ func (f *failureCursor) advance(ids []int64, lastAt pgtype.Timestamptz, size int
 		f.at = lastAt
 		f.id = ids[len(ids)-1]
 	}
-}
-
-// PassDeadLetters makes a new subscriber skip existing dead letters. It runs the PassDeadLetters
-// query over all of them, in pages of pageSize rows.
-func PassDeadLetters(ctx context.Context, q *eventsdb.Queries, p eventsdb.PassDeadLettersParams, pageSize func() int64) error {
-	for position := deadLetters(); !position.done; {
-		var err error
-		p.Ids, err = position.nextRows(ctx, q, pageSize())
-		if err != nil || len(p.Ids) == 0 {
-			return err
-		}
-		err = q.PassDeadLetters(ctx, p)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
@@ -19,7 +19,7 @@ import (
 )
 
 // Registrar updates the roster to match one worker's program, each time the worker takes ownership.
-// A change can affect many events, so it proceeds in small steps with their own timeouts.
+// A change can affect many events, so it proceeds in pages.
 type Registrar struct {
 	Program
 	// Pool and OnPublished are used if the registration itself marks events as published.
@@ -29,10 +29,27 @@ type Registrar struct {
 	Log         zerolog.Logger
 
 	warned   []string  // the subscribers that a warning has been logged for
-	asked    sync.Once // runs askAboutRenames
+	asked    sync.Once // runs askAboutPlan
 	advancer checkpoint.Advancer
 	pageSize pagesize.Limit
-	deadline *time.Timer // the timeout of the current step
+}
+
+// Check returns an error if the program conflicts with the registered groups or subscribers, or
+// if the role could not apply its moves and renames.
+func (p *Program) Check(ctx context.Context, q *eventsdb.Queries) error {
+	s, err := readState(ctx, q, p.Group)
+	if err != nil {
+		return err
+	}
+	_, w, err := p.plan(s)
+	if err != nil || !w.handsOver() {
+		return err
+	}
+	allowed, err := q.MayMove(ctx)
+	if err == nil && !allowed {
+		return errors.New("this release moves a type or renames a subscriber, and the role lacks privileges for that: run the worker's grants in docs/roles.md")
+	}
+	return err
 }
 
 // Register records the program's subscribers in the database. It also queues two kinds of earlier
@@ -47,11 +64,13 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	t := &takeover{Registrar: r, queued: make(map[string]int64), unpublishedOnly: r.Since.IsZero()}
 	t.rewind()
 
-	err = r.repeat(ctx, func(ctx context.Context) (bool, error) { return false, r.checkCheckpoints(ctx, q) })
-	if err != nil {
+	if err := r.checkCheckpoints(ctx, q); err != nil {
 		return 0, err
 	}
-	err = r.repeat(ctx, func(step context.Context) (bool, error) { return r.reconcile(step, conn, q, number, t) })
+	err = r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
+		t.PageSize = pageSize
+		return t.reconcile(ctx, conn, q, number)
+	})
 	if err != nil {
 		return 0, fmt.Errorf("register the subscribers: %w", err)
 	}
@@ -62,19 +81,28 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("deliveries_not_converted: events that failed in part under schema 10 can go to all subscribers again")
 	}
-	err = r.repeat(ctx, func(ctx context.Context) (bool, error) { return r.forgetStaleReceipts(ctx, q) })
+	// A receipt whose event is gone would make a handler skip a new event that reuses the id.
+	err = r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
+		deleted, err := q.ForgetStaleReceipts(ctx, pageSize)
+		return deleted == pageSize, err
+	})
 	if err != nil && ctx.Err() == nil {
-		r.Log.Warn().Err(err).Msg("take_over_failed") // The next owner tries again.
+		r.Log.Warn().Err(fmt.Errorf("delete the receipts of events that are gone: %w", err)).Msg("take_over_failed") // The next owner tries again.
 	}
-	return t.roster.registration(r.Group), r.claim(ctx, conn, q, r.mustClaim(t.roster))
+	if err := r.claim(ctx, conn, q, t.state); err != nil {
+		return 0, fmt.Errorf("claim events without a subscriber: %w", err)
+	}
+	return t.state.registration(), nil
 }
 
 func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) error {
-	forgotten, err := checkpoint.Check(ctx, q, r.Sequence, r.Names(), r.beginPage)
-	if forgotten && err == nil {
-		r.Log.Warn().Msg("checkpoints_forgotten: old ids have been reused, as after a restore; each group reads the table once")
-	}
-	return err
+	return r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
+		forgotten, err := checkpoint.Check(ctx, q, r.Sequence, r.Names(), pageSize)
+		if forgotten && err == nil {
+			r.Log.Warn().Msg("checkpoints_forgotten: old ids have been reused, as after a restore; each group reads the table once")
+		}
+		return false, err
+	})
 }
 
 // prepareCheckpoints does the work on checkpoints (the ids that each subscriber still has to read)
@@ -83,14 +111,16 @@ func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) e
 // If a subscriber's types change, a single statement copies the unhandled ids of its checkpoint to
 // events.outbox_period, so the checkpoint is shrunk first. A new subscriber's checkpoint needs the
 // horizon, the id up to which no more events can be committed.
-func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries, c changes) error {
-	if len(c.retyped) > 0 {
-		r.deadline.Stop() // Each statement of a round has its own timeout.
-		defer r.deadline.Reset(stepTimeout)
-		_, err := r.advancer.Round(ctx, q, (&Program{Subscribers: c.retyped}).Names())
+func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries, all changes) error {
+	var retyped []string
+	for _, sub := range all.where(change.retypes) {
+		retyped = append(retyped, sub.name)
+	}
+	if len(retyped) > 0 {
+		_, err := r.advancer.Round(ctx, q, retyped)
 		return err
 	}
-	if len(c.added) > 0 && r.Group != "" {
+	if slices.ContainsFunc(all, change.adds) && r.Group != "" {
 		_, err := r.advancer.Horizon.Await(ctx, q, publishersTimeout)
 		return err
 	}
@@ -98,85 +128,68 @@ func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries,
 }
 
 // withRosterLock runs do in a transaction that holds the roster lock.
-func withRosterLock(ctx context.Context, conn *pgx.Conn, do func(*eventsdb.Queries) error) error {
-	return pgsession.Within(ctx, conn, pgsession.Registering, func(tx pgx.Tx) error {
+func withRosterLock(ctx context.Context, on pgsession.Beginner, do func(pgx.Tx, *eventsdb.Queries) error) error {
+	return pgsession.Within(ctx, on, pgsession.Registering, func(tx pgx.Tx) error {
 		q := eventsdb.New(db.FreshPlans(tx)) // events.outbox_owed can grow from empty to huge meanwhile.
 		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
 			return err
 		}
-		return do(q)
+		return do(tx, q)
 	})
 }
 
 // reconcile performs one step of updating the roster, and reports whether more steps are needed. It
 // does not take the roster lock if the roster already matches the program.
-func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16, t *takeover) (more bool, err error) {
+func (t *takeover) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16) (more bool, err error) {
 	// A pooled worker already holds these locks, in the transaction that holds its ownership.
 	if !pgsession.IsPooled(conn) {
-		if err := q.HoldSubscribers(ctx, eventsdb.HoldSubscribersParams{LockKey: pgnames.SubscriberLock, Names: r.Names()}); err != nil {
+		if err := q.HoldSubscribers(ctx, eventsdb.HoldSubscribersParams{LockKey: pgnames.SubscriberLock, Names: t.Names()}); err != nil {
 			return false, err
 		}
 	}
 	// Remember the time of the first registration. If a failover loses that registration, the next
 	// one must use the same start time.
-	if r.Since.IsZero() {
+	if t.Since.IsZero() {
 		now, err := q.RosterTime(ctx)
 		if err != nil {
 			return false, err
 		}
-		r.Since = now.Time
+		t.Since = now.Time
 	}
 
-	s, err := r.readAndCheck(ctx, q, number)
-	if err != nil {
+	w, err := t.readAndPlan(ctx, q, number)
+	switch {
+	case err != nil:
 		return false, err
-	}
-	r.asked.Do(func() { r.askAboutRenames(s) })
-	c := r.compare(s)
-	registered := s.registration(r.Group) != 0 || len(r.Subscribers) == 0
-	if registered && c.isEmpty() && r.plan(s).isEmpty() {
-		t.roster = s
-		return false, r.warnAboutLeftovers(ctx, q, s)
-	}
-
-	if !t.prepared {
+	case w.isEmpty() && (t.state.registration() != 0 || len(t.Subscribers) == 0):
+		return false, t.warnAboutLeftovers(ctx, q, t.state)
+	case !t.prepared:
 		t.prepared = true
-		return true, r.prepareCheckpoints(ctx, q, c)
+		return true, t.prepareCheckpoints(ctx, q, w.changes)
 	}
-	return true, withRosterLock(ctx, conn, func(q *eventsdb.Queries) error {
-		s, err := r.readAndCheck(ctx, q, number)
+	return true, withRosterLock(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) error {
+		w, err := t.readAndPlan(ctx, q, number)
 		if err != nil {
 			return err
 		}
-		t.Editor = Editor{Queries: q, PageSize: r.beginPage}
-		return t.step(ctx, s)
+		t.Queries = q
+		return t.step(ctx, w)
 	})
 }
 
 // ErrGroupGone means that the worker holds the locks of a number that its group no longer has.
 var ErrGroupGone = errors.New("has just been renamed or forgotten")
 
-// readAndCheck reads the roster. It returns an error if the program conflicts with the roster, or
-// if the group no longer has the given number.
-func (r *Registrar) readAndCheck(ctx context.Context, q *eventsdb.Queries, number int16) (snapshot, error) {
-	s, err := readSnapshot(ctx, q, r.Group)
+// readAndPlan sets t.state and t.next, and returns the work between them.
+func (t *takeover) readAndPlan(ctx context.Context, q *eventsdb.Queries, number int16) (w work, err error) {
+	t.state, err = readState(ctx, q, t.Group)
 	if err != nil {
-		return s, err
+		return w, err
 	}
-	if s.group(r.Group).Number != number {
-		return s, fmt.Errorf("group %s %w", r.Group, ErrGroupGone)
+	if t.state.numbers[t.Group] != number {
+		return w, fmt.Errorf("group %s %w", t.Group, ErrGroupGone)
 	}
-	return s, r.conflict(s)
-}
-
-// forgetStaleReceipts deletes one page of receipts whose events no longer exist. A receipt records
-// that a transactional handler has processed an event, so a stale one would make the handler skip a
-// new event that reuses the id.
-func (r *Registrar) forgetStaleReceipts(ctx context.Context, q *eventsdb.Queries) (more bool, err error) {
-	size := r.beginPage()
-	deleted, err := q.ForgetStaleReceipts(ctx, size)
-	if err != nil {
-		return false, fmt.Errorf("delete the receipts of events that are gone: %w", err)
-	}
-	return deleted == size, nil
+	t.next, w, err = t.plan(t.state)
+	t.asked.Do(func() { t.askAboutPlan(t.next, w) })
+	return w, err
 }

@@ -9,19 +9,12 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// Rename gives a subscriber of a group a new name. If that name has progress too, the two merge.
+// Rename gives a registered subscriber a new name. If that name has progress too, the two merge.
 func (e Editor) Rename(ctx context.Context, group, name, newName string) error {
-	s, err := readSnapshot(ctx, e.Queries, group)
-	if err != nil {
-		return err
-	}
-	if !s.has(name) { // Only a canary has had the old name.
-		return e.Merge(ctx, group, newName, group, name)
-	}
 	if err := e.Merge(ctx, group, name, group, newName); err != nil {
 		return err
 	}
-	err = e.Queries.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: name, NewName: newName, NewGroup: group})
+	err := e.Queries.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: name, NewName: newName, NewGroup: group})
 	if err != nil {
 		return err
 	}
@@ -31,88 +24,77 @@ func (e Editor) Rename(ctx context.Context, group, name, newName string) error {
 	}
 	// A frozen handler may hold an uncommitted receipt under the new name. Renaming a receipt of
 	// the same event would wait for that handler.
-	if err := e.settleReceipts(ctx, name, []string{}); err != nil {
+	if err := e.settleReceipts(ctx, name, nil); err != nil {
 		return err
 	}
 	return RenameRows(ctx, e.Queries, name, newName)
 }
 
-// RenameRows moves a subscriber's rows, except for its periods, to newName, which must be free. It
-// updates the history of attempts only if the role has the privilege, so that a role with the
-// grants of schema version 15 can still rename.
+// RenameRows moves a subscriber's rows, except for its periods, to newName, which must be free.
 func RenameRows(ctx context.Context, q *eventsdb.Queries, name, newName string) error {
 	if err := q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: name, NewName: newName}); err != nil {
 		return err
 	}
-	if allowed, err := q.MayRenameAttempts(ctx); err != nil || !allowed {
-		return err
-	}
-	return q.RenameAttempts(ctx, eventsdb.RenameAttemptsParams{Name: name, NewName: newName})
+	return renameAttempts(ctx, q, name, newName)
 }
 
-// Merge moves all types of the subscriber other to the registered subscriber name, and removes
-// other. It does nothing if other is neither registered nor awaited.
-func (e Editor) Merge(ctx context.Context, group, name, otherGroup, other string) error {
-	s, err := readSnapshot(ctx, e.Queries, group, otherGroup)
-	if err != nil || !s.has(other) && len(s.periods[other]) == 0 {
+// Merge moves all types of the subscriber otherName to the registered subscriber name, and removes
+// the former. It does nothing if otherName is neither registered nor awaited.
+func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName string) error {
+	s, err := readState(ctx, e.Queries, otherGroup)
+	other, found := s.records[otherName]
+	if err != nil || !found {
 		return err
 	}
-	kept, _ := s.subscriber(name)
-	merged, _ := s.subscriber(other)
-	types := periods.Union(kept.Types, merged.Types)
-	for _, period := range s.periods[other] {
-		types = periods.Union(types, period.Waiting().Include)
+	s, err = readState(ctx, e.Queries, group)
+	if err != nil {
+		return err
 	}
+	kept := s.find(name)
+	merged := kept.merged(other)
 
-	for _, row := range []eventsdb.RosterSubscribersRow{kept, merged} {
-		if err := e.Queries.EndRegistration(ctx, row.Registration); err != nil {
+	for _, r := range []record{kept, other} {
+		if err := e.Queries.EndRegistration(ctx, r.registration); err != nil {
 			return err
 		}
 	}
-	if group == "" || otherGroup == "" {
-		for position := allFailures(); !position.done; {
-			if err := e.assignFailures(ctx, s.heirsOf(types), position); err != nil {
-				return err
-			}
+	for position := allFailures(); (group == "" || otherGroup == "") && !position.done; {
+		if err := e.assignFailures(ctx, s.failureOwnersOf(merged.types), position); err != nil {
+			return err
 		}
 	}
-	for _, period := range slices.Concat(s.periods[name], s.periods[other]) {
-		for search := periods.NewSearch(); period.HasEventsFor(types) && !search.Done; {
-			if _, err := e.oweSkipped(ctx, search, period, types); err != nil {
+	for _, period := range slices.Concat(kept.periods, other.periods) {
+		for search := periods.NewSearch(); period.HasEventsFor(merged.types) && !search.Done; {
+			if _, err := e.oweSkipped(ctx, search, period, merged.types); err != nil {
 				return err
 			}
 		}
 	}
 
-	parties := []party{
-		{name: other, before: periods.Types(merged.Patterns), after: []string{}},
-		{name: name, before: periods.Types(kept.Patterns), after: types, inherits: true},
-	}
-	if err := e.move(ctx, parties, []move{{other, name, periods.NewSet([]string{"*"}, nil)}}); err != nil {
+	both := changes{{other, other.withTypes([]string{}, nil)}, {kept, merged}}
+	everything := moves{{otherName, name, periods.NewSet([]string{"*"}, nil), declared}}
+	if err := e.move(ctx, both, everything, true); err != nil {
 		return err
 	}
-	if err := e.Queries.InheritSettings(ctx, eventsdb.InheritSettingsParams{Name: name, Merged: other}); err != nil {
+	if err := e.Queries.InheritSettings(ctx, eventsdb.InheritSettingsParams{Name: name, Merged: otherName}); err != nil {
 		return err
 	}
-	if err := e.retire(ctx, other); err != nil {
+	if err := e.retire(ctx, otherName); err != nil || kept.isOfSchema15() {
 		return err
 	}
-	if kept.Types == nil { // Workers of schema version 15 record no types.
-		return nil
-	}
-	if err := e.retype(ctx, s, release{}, name, types); err != nil {
+	if err := e.markPeriodsServed(ctx, kept, merged.types); err != nil {
 		return err
 	}
-	if kept.Missing && (merged.Missing || !s.has(other)) {
-		return e.Queries.SetMissing(ctx, []string{name})
+	if err := e.saveTypes(ctx, merged, false); err != nil || merged.status == active {
+		return err
 	}
-	return nil
+	return e.Queries.SetMissing(ctx, []string{name})
 }
 
 // retire removes a subscriber that has handed all its events over. Its history ends with a row
 // without types, which tells package admin that no event was given up.
 func (e Editor) retire(ctx context.Context, name string) error {
-	err := e.Queries.SetTypes(ctx, eventsdb.SetTypesParams{Name: name, Types: []string{}, Patterns: []string{}})
+	err := e.Queries.SaveSubscriber(ctx, eventsdb.SaveSubscriberParams{Name: name, Types: []string{}, Patterns: []string{}})
 	if err != nil {
 		return err
 	}
@@ -128,9 +110,9 @@ func (e Editor) handledByRetired(ctx context.Context, name string, ids []int64) 
 	retirements, err := e.Queries.Retirements(ctx, name)
 	handled := make(map[int64]bool)
 	for _, retired := range retirements {
-		for page := range e.pages(ids) {
-			p := eventsdb.StandingsParams{Subscriber: name, HistoryOf: retired.Subscriber, RetiredAt: retired.ForgottenAt, Ids: page}
-			rows, err := e.Queries.Standings(ctx, p)
+		for page := range slices.Chunk(ids, int(e.PageSize)) {
+			p := eventsdb.ProgressOfParams{Subscriber: name, HistoryOf: retired.Subscriber, RetiredAt: retired.ForgottenAt, Ids: page}
+			rows, err := e.Queries.ProgressOf(ctx, p)
 			if err != nil {
 				return nil, err
 			}

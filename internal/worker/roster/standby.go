@@ -21,45 +21,16 @@ import (
 // skipped from now on. A standby calls StandBy before it reports ready, and then periodically,
 // because the active workers can change.
 func (r *Registrar) StandBy(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := timeout.PerWait(ctx, stepTimeout)
+	ctx, cancel := timeout.PerWait(ctx, statementTimeout)
 	defer cancel()
-	if err := r.recordSubscriptions(ctx, conn); err != nil {
+	q := eventsdb.New(pgsession.OwnerStatements(conn))
+	wanted, err := r.readWantedPeriods(ctx, q)
+	if err == nil && len(wanted) > 0 {
+		wanted, err = r.beginPeriods(ctx, conn, q)
+	}
+	if err != nil {
 		return fmt.Errorf("record the subscriptions of this standby: %w", err)
 	}
-	return nil
-}
-
-func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) error {
-	q := eventsdb.New(pgsession.OwnerStatements(conn))
-	s, err := readSnapshot(ctx, q, r.Group)
-	if err != nil {
-		return err
-	}
-	r.asked.Do(func() { r.askAboutRenames(s) })
-	wanted := r.planPeriods(s)
-	if len(wanted) == 0 {
-		return nil
-	}
-
-	if err := schema.CheckRestored(ctx, q); err != nil {
-		return err
-	}
-	from, err := r.firstOpenID(ctx, q)
-	if err != nil {
-		return err
-	}
-	err = withRosterLock(ctx, conn, func(q *eventsdb.Queries) error {
-		s, err := readSnapshot(ctx, q, r.Group)
-		if err != nil {
-			return err
-		}
-		wanted = r.planPeriods(s)
-		return r.writePeriods(ctx, q, wanted, from)
-	})
-	if err != nil {
-		return err
-	}
-
 	for _, period := range wanted {
 		r.Log.Info().Str("subscriber", period.Subscriber).Strs("types", period.Awaited).
 			Msg("subscriptions_recorded: their events wait until a replica with these subscriptions takes over")
@@ -67,81 +38,73 @@ func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) err
 	return nil
 }
 
-// planPeriods returns the periods that the program needs beyond those in s. A type that would move
-// needs none, because the giver handles its events meanwhile. planPeriods has no side effects.
-func (p *Program) planPeriods(s snapshot) (wanted []periods.Period) {
-	if p.conflict(s) != nil { // This program can never take over.
-		return nil
+func (r *Registrar) readWantedPeriods(ctx context.Context, q *eventsdb.Queries) ([]periods.Period, error) {
+	s, err := readState(ctx, q, r.Group)
+	if err != nil || r.conflict(s) != nil { // A program with a conflict can never take over.
+		return nil, err
 	}
-	// Workers of schema version 10 register nothing, so no subscriber is known to be new.
-	if p.Group == "" && len(s.subscribers) == 0 {
-		return nil
+	next, w, err := r.plan(s)
+	if err != nil {
+		return nil, err
 	}
-	rel := p.plan(s)
+	r.asked.Do(func() { r.askAboutPlan(next, w) })
+	return r.wantedPeriods(s, w), nil
+}
+
+// wantedPeriods returns the periods that a standby with the work w needs beyond those in s. A type
+// that would move needs none, because the giver handles its events meanwhile. It is pure.
+func (p *Program) wantedPeriods(s state, w work) (wanted []periods.Period) {
 	for _, sub := range p.Subscribers {
-		name, served, known := p.storedAs(s, sub)
-		added := rel.unmoved(sub.Name, periods.NewSet(sub.Types, served))
-		last := s.lastPeriod(name)
-		if !known || added.Without(last.Waiting()).IsEmpty() {
+		stored := s.find(sub.Name) // A subscriber keeps its former name until the takeover.
+		served := stored.types
+		for _, r := range w.renames {
+			if r.to != sub.Name {
+				continue
+			}
+			served = periods.Union(served, s.find(r.from).types)
+			if stored.status == unregistered {
+				stored = s.find(r.from)
+			}
+		}
+		added := w.moves().remove(sub.Name, periods.NewSet(sub.Types, served))
+		if s.mayBeOfSchema10() || stored.isOfSchema15() || added.Without(stored.waiting).IsEmpty() {
 			continue
 		}
-		row, _ := s.subscriber(name)
-		waiting := last.Waiting().Union(added)
-		wanted = append(wanted, periods.Period{
-			Subscriber: name,
-			Number:     last.Number + 1,
-			Served:     periods.Union(row.Types, waiting.Exclude),
-			Awaited:    waiting.Include,
-		})
+		waiting := stored.waiting.Union(added)
+		wanted = append(wanted, periods.Period{Subscriber: stored.name, Served: periods.Union(stored.types, waiting.Exclude), Awaited: waiting.Include})
 	}
 	return wanted
-}
-
-// storedAs returns the name that sub has until the program takes over, and the types that are
-// registered under any of its names. known is false if a worker of schema version 15, which records
-// no types, has registered it.
-func (p *Program) storedAs(s snapshot, sub Subscriber) (name string, types []string, known bool) {
-	name = sub.Name
-	for _, row := range s.ofGroup(p.Group) {
-		if p.successor(s, row) != sub.Name {
-			continue
-		}
-		if row.Types == nil {
-			return name, nil, false
-		}
-		if !s.has(name) {
-			name = row.Name
-		}
-		types = append(types, row.Types...)
-	}
-	return name, types, true
-}
-
-func (r *Registrar) writePeriods(ctx context.Context, q *eventsdb.Queries, wanted []periods.Period, from int64) error {
-	for _, period := range wanted {
-		err := q.BeginPeriod(ctx, eventsdb.BeginPeriodParams{
-			Subscriber: period.Subscriber,
-			Number:     period.Number,
-			GroupName:  r.Group,
-			Served:     period.Served,
-			Awaited:    period.Awaited,
-			FromID:     from,
-			Sequence:   r.Sequence,
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // publishersTimeout is how long a worker waits for open publishing transactions to end.
 const publishersTimeout = time.Second
 
-// firstOpenID returns an id below which no more events can be committed. It waits briefly for the
-// transactions that have allocated ids. If one stays open, the result is an older, lower id.
-func (r *Registrar) firstOpenID(ctx context.Context, q *eventsdb.Queries) (int64, error) {
+// beginPeriods writes the wanted periods, and returns them. They begin at the lowest id that can
+// still be committed, which is an older one if a publisher's transaction stays open.
+func (r *Registrar) beginPeriods(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries) (wanted []periods.Period, err error) {
+	if err := schema.CheckRestored(ctx, q); err != nil {
+		return nil, err
+	}
 	horizon := checkpoint.Horizon{Sequence: r.Sequence}
-	_, err := horizon.Await(ctx, q, publishersTimeout)
-	return min(horizon.ID(), math.MaxInt64-1) + 1, err
+	if _, err := horizon.Await(ctx, q, publishersTimeout); err != nil {
+		return nil, err
+	}
+	err = withRosterLock(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) error {
+		wanted, err = r.readWantedPeriods(ctx, q)
+		for _, period := range wanted {
+			err := q.BeginPeriod(ctx, eventsdb.BeginPeriodParams{
+				Subscriber: period.Subscriber,
+				GroupName:  r.Group,
+				Served:     period.Served,
+				Awaited:    period.Awaited,
+				FromID:     min(horizon.ID(), math.MaxInt64-1) + 1,
+				Sequence:   r.Sequence,
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return err
+	})
+	return wanted, err
 }

@@ -2,61 +2,77 @@ package roster
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// askAboutRenames logs a question for each new subscriber that may be a registered one under
-// another name. Only the user knows, so nothing is moved.
-func (r *Registrar) askAboutRenames(s snapshot) {
-	rel := r.plan(s)
-	for _, sub := range r.Subscribers {
-		if name, _, _ := r.storedAs(s, sub); s.has(name) {
-			continue
+// askAboutPlan logs what only the author of the release can know.
+func (r *Registrar) askAboutPlan(next state, w work) {
+	for _, c := range w.crossings {
+		if c.verdict == named || c.verdict == open {
+			r.askAboutMove(c, next.find(c.taker))
 		}
-		added := rel.unmoved(sub.Name, periods.NewSet(sub.Types, nil))
-		for _, other := range s.subscribers {
-			_, continues := r.subscriber(r.successor(s, other))
+	}
+	for _, sub := range w.changes.where(change.adds) {
+		added := w.moves().remove(sub.name, periods.NewSet(sub.types, nil))
+		for _, other := range slices.Concat(next.all(), next.others) {
 			switch {
-			case added.Within(other.Types...).IsEmpty():
-			case other.GroupName == r.Group && !continues:
-				r.Log.Warn().Str("subscriber", sub.Name).Str("from", other.Name).
+			case added.Within(other.types...).IsEmpty():
+			case other.group == r.Group && other.status == missing:
+				r.Log.Warn().Str("subscriber", sub.name).Str("from", other.name).
 					Msg("subscriber_may_be_renamed: is this a rename? Then declare exactly that name with WithFormerName or --sink-former-name, or events are handled twice")
-			case groups.Local(other.GroupName, other.Name) == groups.Local(r.Group, sub.Name):
-				r.Log.Warn().Str("subscriber", sub.Name).Str("from", other.Name).
+			case other.group != r.Group && other.localName() == sub.localName():
+				r.Log.Warn().Str("subscriber", sub.name).Str("from", other.name).
 					Msg("group_may_be_renamed: is this the same service as that other group? Then stop both and run `outbox group rename`, or events are handled twice")
 			}
 		}
 	}
 }
 
+// askAboutMove logs the declaration that each of the taker's subscriptions lacks.
+func (r *Registrar) askAboutMove(c crossing, taker record) {
+	text := "type_may_have_moved: did you mean a move? Then add the option or flag, or events are handled twice. If not, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
+	if c.verdict == named {
+		text = "move_undeclared: the type moves with its progress; confirm that with the option or flag. If it must not move, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
+	}
+	giver := groups.Local(r.Group, c.giver)
+	for _, t := range taker.types {
+		if !c.types.Within(t).IsEmpty() {
+			r.Log.Warn().Str("subscriber", c.taker).Str("from", c.giver).Str("event_type", t).
+				Str("option", fmt.Sprintf("outbox.WithFormerSubscriber(%q)", giver)).
+				Str("flag", "--sink-former-subscriber "+words.Shell(taker.localName()+"="+giver+":"+t)).Msg(text)
+		}
+	}
+}
+
 // warnAboutLeftovers logs one warning for each registered subscriber that this program appears to
 // have dropped or replaced.
-func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries, s snapshot) error {
-	for _, other := range s.subscribers {
+func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries, s state) error {
+	for _, other := range slices.Concat(s.all(), s.others) {
 		var text string
 		switch {
-		case other.Name == groups.OwnPoller && s.hasOwnPoller() && r.Hooked:
+		case other.isOwnPoller() && r.Hooked:
 			text = "own_poller_publishes: the audit and OnPublished see only the events that are still unpublished when `outbox subscriber forget own-poller` retires your poller"
-		case other.GroupName == r.Group && other.Missing:
+		case other.group == r.Group && other.status == missing:
 			text = "subscriber_missing: this program does not have the subscriber, so its events are not delivered; if it was renamed, run `outbox subscriber rename`, and if it was removed permanently, `outbox subscriber forget`"
-		case other.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), groups.Stored(r.Group, other.Name)):
-			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: other.Name})
+		case other.group == "" && r.Group != "" && r.has(groups.Stored(r.Group, other.name)):
+			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: other.name})
 			if err != nil {
 				return err
 			}
-			if !stopped { // Another running program has a subscriber of the same name.
-				continue
+			if stopped { // Otherwise another running program has a subscriber of the same name.
+				text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/unnamed-group.md"
 			}
-			text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/unnamed-group.md"
 		}
-		if text != "" && !slices.Contains(r.warned, other.Name) {
-			r.warned = append(r.warned, other.Name)
-			r.Log.Warn().Str("subscriber", other.Name).Msg(text)
+		if text != "" && !slices.Contains(r.warned, other.name) {
+			r.warned = append(r.warned, other.name)
+			r.Log.Warn().Str("subscriber", other.name).Msg(text)
 		}
 	}
 	return nil

@@ -17,7 +17,6 @@ import (
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/session"
 )
@@ -202,7 +201,7 @@ func (e *Elector) introduce(ctx context.Context, conn *pgx.Conn) (int16, error) 
 	queries := eventsdb.New(pgsession.OwnerStatements(conn))
 	ctx, cancel := timeout.PerWait(ctx, 2*session.Lease)
 	defer cancel()
-	number, err := roster.Number(ctx, queries, e.Group)
+	number, err := groupNumber(ctx, queries, e.Group)
 	if err != nil {
 		return 0, err
 	}

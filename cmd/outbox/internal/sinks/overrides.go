@@ -25,15 +25,22 @@ import (
 
 // overrides holds the values that the --sink-… flags set for one sink.
 type overrides struct {
-	setFlags    []string // the names of the flags that were set
-	types       []string
-	formerNames []string
-	rate        flagtype.Rate
-	concurrency flagtype.PositiveInt
-	retryDelays []time.Duration
-	maxAttempts flagtype.PositiveInt
-	omitKey     bool
-	webhook     sink.WebhookConfig
+	setFlags     []string // the names of the flags that were set
+	types        []string
+	formerNames  []string
+	declarations []declaration
+	rate         flagtype.Rate
+	concurrency  flagtype.PositiveInt
+	retryDelays  []time.Duration
+	maxAttempts  flagtype.PositiveInt
+	omitKey      bool
+	webhook      sink.WebhookConfig
+}
+
+// declaration says whether one of a sink's types, or each if eventType is empty, moves to it.
+type declaration struct {
+	eventType string
+	option    outbox.SubscribeOption
 }
 
 // overrideFlag describes a per-sink flag. Its values have the form NAME=VALUE.
@@ -77,6 +84,22 @@ var overrideFlags = []overrideFlag{
 			s.formerNames = append(s.formerNames, value)
 			return nil
 		},
+	},
+	{
+		name:    "sink-former-subscriber",
+		noun:    "former subscriber",
+		example: "refunds=ledger",
+		usage: "the `sink` that drops this sink's types in the same release, so that they move with their progress: " +
+			"refunds=ledger, or refunds=ledger:RefundIssued for one of its --sink-types",
+		set: func(s *overrides, value string) error { return s.declare(value, outbox.WithFormerSubscriber) },
+	},
+	{
+		name:    "sink-unrelated-subscriber",
+		noun:    "unrelated subscriber",
+		example: "audit=ledger",
+		usage: "a `sink` that drops this sink's types in the same release, although they do not move: " +
+			"audit=ledger, or audit=ledger:RefundIssued for one of its --sink-types",
+		set: func(s *overrides, value string) error { return s.declare(value, outbox.WithUnrelatedSubscriber) },
 	},
 	{
 		name:    "sink-rate",
@@ -190,6 +213,15 @@ func (s *overrides) addTypes(list string) error {
 	return nil
 }
 
+func (s *overrides) declare(value string, option func(subscriber string) outbox.SubscribeOption) error {
+	giver, eventType, hasType := strings.Cut(value, ":")
+	if giver == "" || hasType && eventType == "" {
+		return fmt.Errorf("%s is not SINK or SINK:TYPE", cli.Quote(value))
+	}
+	s.declarations = append(s.declarations, declaration{eventType, option(giver)})
+	return nil
+}
+
 func (s *overrides) setAggregateKey(value string) error {
 	send, err := values.Bool(value)
 	if err != nil {
@@ -260,6 +292,11 @@ func (p overridesBySink) check(sinks []Named, reject func(flag, format string, a
 		for _, t := range p[name].types {
 			if other, _ := splitName(t); slices.Contains(names, other) {
 				reject("sink-types", ": %s= appears among the types of another sink: put a space before it", other)
+			}
+		}
+		for _, d := range p[name].declarations {
+			if d.eventType != "" && !slices.Contains(p[name].patterns(), d.eventType) {
+				reject("sink-types", ": %s declares the former or unrelated subscriber of %s, which is not in its list", name, cli.Quote(d.eventType))
 			}
 		}
 		for _, f := range overrideFlags {
@@ -339,6 +376,12 @@ func (s overrides) subscribe(worker *outbox.Worker, to Named) error {
 		handler = sink.WithoutAggregateKey(handler)
 	}
 	for _, t := range s.patterns() {
+		options := slices.Clone(options)
+		for _, d := range s.declarations {
+			if d.eventType == "" || d.eventType == t {
+				options = append(options, d.option)
+			}
+		}
 		if err := worker.Subscribe(t, to.Name, handler, options...); err != nil {
 			return cli.UsageError(err)
 		}

@@ -4329,12 +4329,13 @@ BEGIN
     FOR try IN 1..10 LOOP
         BEGIN
             EXECUTE $outbox_sql$
--- An operator can declare which Neon endpoint is production, and a wait for the gate that times out
--- no longer leaves it closed.
+-- An operator can declare which Neon endpoint is production, a subscriber remembers who has had its
+-- types before, and a wait for the gate that times out no longer leaves it closed.
 
 SET LOCAL lock_timeout = '1s';
 
 ALTER TABLE events.outbox_meta ADD COLUMN IF NOT EXISTS production_endpoint TEXT;
+ALTER TABLE events.outbox_subscriber ADD COLUMN IF NOT EXISTS links JSONB NOT NULL DEFAULT '[]';
 
 CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' AS $$
@@ -4683,6 +4684,7 @@ BEGIN
 SET LOCAL lock_timeout = '300ms';
 
 ALTER TABLE events.outbox_meta DROP production_endpoint;
+ALTER TABLE events.outbox_subscriber DROP links;
 
 CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' AS $$

@@ -1,3 +1,5 @@
+// Only workers of schema 10 need this file.
+
 package roster
 
 import (
@@ -7,15 +9,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// convertDeliveries converts the events that workers of schema version 10 delivered to only some
-// subscribers. Those workers recorded the successful deliveries in events.outbox_delivery, whereas
-// events.outbox_owed records the outstanding ones.
+// mayBeOfSchema10 reports whether such workers may be running. They register nothing.
+func (s state) mayBeOfSchema10() bool { return s.group == "" && len(s.records)+len(s.others) == 0 }
+
+// convertDeliveries converts the events that such workers delivered to only some subscribers. They
+// recorded the successful deliveries in events.outbox_delivery, instead of owed rows for the others.
 //
 // A migration cannot do this: only a worker knows the subscribers, and old workers keep writing
 // deliveries until they release the ownership. The old rows remain until their events are deleted.
@@ -23,15 +24,15 @@ func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queri
 	if r.Group != "" {
 		return nil
 	}
-	wanted := flattenPatterns(r.Subscribers)
+	names, patterns := flattenPatterns(r.Subscribers)
 	after := int64(math.MinInt64)
-	return r.repeat(ctx, func(ctx context.Context) (more bool, err error) {
-		ids, err := nextDeliveries(ctx, owner, after, r.beginPage())
+	return r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
+		ids, err := nextDeliveries(ctx, owner, after, pageSize)
 		if err != nil || len(ids) == 0 {
 			return false, err
 		}
 		after = ids[len(ids)-1]
-		return true, r.convertPage(ctx, eventsdb.ConvertDeliveriesParams{Ids: ids, Wanting: wanted.Wanting, WantedTypes: wanted.WantedTypes})
+		return true, r.convertPage(ctx, eventsdb.ConvertDeliveriesParams{Ids: ids, Wanting: names, WantedTypes: patterns})
 	})
 }
 
@@ -51,11 +52,7 @@ func nextDeliveries(ctx context.Context, owner *eventsdb.Queries, after, pageSiz
 
 func (r *Registrar) convertPage(ctx context.Context, page eventsdb.ConvertDeliveriesParams) error {
 	var published []int64
-	err := pgsession.Within(ctx, r.Pool, pgsession.Registering, func(tx pgx.Tx) (err error) {
-		q := eventsdb.New(db.FreshPlans(tx))
-		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
-			return err
-		}
+	err := withRosterLock(ctx, r.Pool, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 		published, err = q.ConvertDeliveries(ctx, page)
 		if err != nil || len(published) == 0 || r.OnPublished == nil {
 			return err

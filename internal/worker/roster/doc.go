@@ -1,0 +1,23 @@
+// Package roster keeps the groups and subscribers that are registered in the database in step with
+// the program that runs. A worker registers its program each time it takes over, before it reads
+// any event. A standby only records the types that it would add.
+//
+// Begin with the examples in testdata, which are the specification. [Program.plan] decides what a
+// release means, and reassign.go who gets an event of a moved type. Both are pure. [takeover.step]
+// applies a plan. A file such as schema15.go serves only a fleet that includes older workers.
+//
+// The package uses these terms:
+//
+//   - A program is the configuration that the replicas of one group share. A release is a program
+//     that takes over from another one. A rollback is a release like any other.
+//   - A missing subscriber is registered, but its group has since started without it. It keeps its
+//     types and its events.
+//   - The events of a type wait for a subscriber if it has dropped the type, or if a standby has
+//     asked for it. The subscriber gets them when it has the type. A period records such a wait.
+//   - In a move, a taker continues with a type where the giver has stopped.
+//   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
+//   - A row failure is a retry or dead letter in the columns of events.outbox. Only the lone
+//     subscriber of the unnamed group writes those, and they name no subscriber.
+//   - A registration is the fencing token of a group's subscriptions. Outcomes and receipts count
+//     only under the registration under which their events were fetched.
+package roster

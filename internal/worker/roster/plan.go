@@ -1,0 +1,118 @@
+package roster
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/worker/periods"
+)
+
+// plan returns the state after the program has taken over from s, and the work that leads there. It
+// has no side effects. A standby and a worker that takes over use the same plan.
+func (p *Program) plan(s state) (next state, w work, err error) {
+	if err := errors.Join(p.conflict(s), s.check()); err != nil {
+		return state{}, work{}, err
+	}
+	w.renames = p.renames(s)
+	for _, r := range w.renames {
+		s = s.renamed(r)
+	}
+	w.crossings = p.crossings(s.changesTo(p.apply(s, nil)))
+	next = p.apply(s, w.moves()).linked(s, w.crossings)
+	w.changes = s.changesTo(next)
+	w.hookChanged = p.Group != "" && slices.Contains(s.hooked, p.Group) != p.Hooked
+	w.failureOwners = p.failureOwners(s, w.changes)
+	return next, w, errors.Join(next.check(), w.check())
+}
+
+// work is what a takeover has to do, in the order of the fields.
+type work struct {
+	renames []rename
+	// failureOwners get the row failures of their patterns as owed rows.
+	failureOwners []Subscriber
+	crossings     []crossing // between the names that result from the renames
+	changes       changes
+	hookChanged   bool
+}
+
+// handsOver reports whether progress passes from one name to another.
+func (w work) handsOver() bool { return len(w.renames)+len(w.moves()) > 0 }
+
+// resubscribes reports whether the active subscribers or their types change.
+func (w work) resubscribes() bool {
+	return w.handsOver() || slices.ContainsFunc(w.changes, change.resubscribes)
+}
+
+func (w work) isEmpty() bool {
+	return !w.handsOver() && !w.hookChanged && !slices.ContainsFunc(w.changes, change.needsWork)
+}
+
+// apply gives the program's subscribers their types. All other subscribers become missing, and lose
+// only the types that move.
+func (p *Program) apply(s state, moved moves) state {
+	next := s
+	next.records = maps.Clone(s.records)
+	for name, r := range s.records {
+		if r.status != active || p.has(name) {
+			continue
+		}
+		if moved.involve(name) {
+			r = r.withTypes(moved.remove(name, periods.NewSet(r.types, nil)).Include, moved)
+		}
+		r.status = missing
+		r.activeTypes = nil
+		next.records[name] = r
+	}
+
+	for i, sub := range p.Subscribers {
+		r := s.find(sub.Name)
+		r.knownTypes = periods.Union(r.knownTypes, slices.Concat(r.types, sub.Types))
+		// Two names that one program uses side by side are different subscribers.
+		r.formerNames = slices.DeleteFunc(periods.Union(r.formerNames, sub.FormerNames), func(name string) bool {
+			return p.has(groups.Stored(p.Group, name))
+		})
+		r = r.withTypes(sub.Types, moved)
+		r.status = active
+		r.activeTypes = sub.Types
+		r.received = nil
+		if i < len(p.Received) {
+			r.received = p.Received[i]
+		}
+		next.records[sub.Name] = r
+	}
+	return next
+}
+
+// failureOwners returns the subscribers to whom the row failures must pass. That is necessary if a
+// subscriber joins the unnamed group, and for the types that one of its subscribers drops.
+func (p *Program) failureOwners(s state, all changes) (owners []Subscriber) {
+	if p.Group != "" {
+		return nil
+	}
+	var dropped []string
+	for _, c := range all {
+		types := periods.Union(c.before.types, c.after.types)
+		if c.before.status == active && len(types) > 0 {
+			owners = append(owners, Subscriber{Name: c.after.name, Patterns: periods.Patterns(types)})
+		}
+		if c.after.status == active {
+			dropped = append(dropped, periods.Uncovered(c.before.types, c.after.types)...)
+		}
+	}
+	if !p.Lone() && slices.ContainsFunc(all, change.activates) {
+		return owners
+	}
+	return s.failureOwnersOf(dropped)
+}
+
+// failureOwnersOf returns the unnamed group's active subscribers, narrowed to the given types.
+func (s state) failureOwnersOf(types []string) (owners []Subscriber) {
+	for _, r := range slices.Concat(s.all(), s.others) {
+		if own := periods.Intersect(r.types, types); r.group == "" && r.status == active && len(own) > 0 {
+			owners = append(owners, Subscriber{Name: r.name, Patterns: periods.Patterns(own)})
+		}
+	}
+	return owners
+}

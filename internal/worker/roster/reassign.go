@@ -1,0 +1,115 @@
+package roster
+
+import (
+	"maps"
+	"slices"
+)
+
+// progress is how far a giver or a taker has got with one event of a moved type.
+type progress struct {
+	subscriber            string
+	readsBefore, readsNow bool // a fetch selects the type, before and after the move
+	unread                bool // the subscriber's bit is not set
+	owed                  bool // it has an owed row
+	failed, replayed      bool // that row is a retry or dead letter, or an operator's request
+	receipt               bool // a transactional handler has committed, but no outcome is written
+	subscribed            bool // it had the type when it last had to process the event
+}
+
+// isOpen reports whether no outcome is written for an event that the subscriber wanted.
+func (p progress) isOpen() bool     { return p.owed || p.unread && p.readsBefore }
+func (p progress) isPending() bool  { return p.isOpen() && !p.receipt }
+func (p progress) isHandled() bool  { return p.receipt || !p.isOpen() && p.subscribed }
+func (p progress) isReplayed() bool { return p.replayed && p.isPending() }
+
+// edit is what a move writes for one subscriber and event.
+type edit struct {
+	mark        bool   // set the bit
+	owe         bool   // add an owed row
+	failureFrom string // copy the attempts of this giver to that row
+	finish      bool   // delete the owed row and the receipt
+	// The history of subscriptions gets these two, which db/schema explains.
+	ceded, inherited bool
+}
+
+// edits holds one subscriber's edits, by event id.
+type edits map[int64]edit
+
+func (own edits) ids(test func(edit) bool) []int64 {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(own)), func(id int64) bool { return !test(own[id]) })
+}
+
+// movingEvent is an event with the progress of all givers and takers, by subscriber.
+type movingEvent struct {
+	eventType string
+	progress  map[string]progress
+}
+
+// reassign decides who gets the events after the moves, and returns the edits by subscriber. In a
+// merge, the giver's successes count as the taker's own.
+func (list moves) reassign(events map[int64]movingEvent, merge bool) map[string]edits {
+	all := make(map[string]edits)
+	for _, m := range list {
+		all[m.giver] = edits{}
+		all[m.taker] = edits{}
+	}
+	for id, e := range events {
+		giversOf := make(map[string][]progress)
+		for _, m := range list {
+			if m.types.Has(e.eventType) {
+				giversOf[m.taker] = append(giversOf[m.taker], e.progress[m.giver])
+			}
+		}
+		taken := make(map[string]bool) // by giver
+		for name, givers := range giversOf {
+			taker := e.progress[name]
+			gets := taker.gets(givers)
+			all[name][id] = taker.giveUp(merge && slices.ContainsFunc(givers, progress.isHandled))
+			if gets {
+				all[name][id] = taker.keep(givers)
+			}
+			for _, giver := range givers {
+				taken[giver.subscriber] = taken[giver.subscriber] || gets || taker.isHandled()
+			}
+		}
+		for name, isTaken := range taken {
+			giver := e.progress[name]
+			all[name][id] = giver.giveUp(false)
+			if giver.isPending() && !isTaken { // Another giver's success does not serve this one.
+				all[name][id] = giver.keep(nil)
+			}
+		}
+	}
+	return all
+}
+
+// gets reports whether a taker must handle the event. An event that it or one of its givers has
+// handled stays handled, unless an operator has replayed it. The taker gets any other pending event.
+func (p progress) gets(givers []progress) bool {
+	all := append([]progress{p}, givers...)
+	pending := slices.ContainsFunc(all, progress.isPending) && !slices.ContainsFunc(all, progress.isHandled)
+	return pending || slices.ContainsFunc(all, progress.isReplayed)
+}
+
+// keep makes the event pending for the subscriber, with the attempts that a giver has used.
+func (p progress) keep(givers []progress) edit {
+	failed := slices.IndexFunc(givers, func(giver progress) bool { return giver.failed })
+	switch {
+	case failed >= 0 && !p.failed:
+		return edit{owe: true, mark: p.unread, failureFrom: givers[failed].subscriber}
+	case p.unread && p.readsNow:
+		return edit{} // The normal fetch delivers the event.
+	}
+	return edit{owe: true, mark: p.unread}
+}
+
+// giveUp makes sure that the subscriber does not get the event.
+func (p progress) giveUp(inherits bool) edit {
+	inherited := inherits && !p.isHandled() || p.receipt && !p.subscribed
+	return edit{
+		mark:      p.unread && (p.readsBefore || p.readsNow),
+		finish:    p.owed || p.receipt,
+		inherited: inherited,
+		ceded:     !inherited && p.isPending(),
+	}
+}

@@ -1,0 +1,110 @@
+package roster
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/worker/periods"
+)
+
+// state is the roster as one group sees it.
+type state struct {
+	group   string
+	records map[string]record // the group's subscribers, by stored name
+	others  []record          // the subscribers of other groups
+	numbers map[string]int16  // the named groups
+	hooked  []string          // the groups with a hook: see [Program.Hooked]
+}
+
+// record is what the roster knows about one subscriber.
+type record struct {
+	name, group string
+	status      status
+	types       []string    // as last subscribed
+	activeTypes []string    // those that workers deliver now
+	readTypes   []string    // those that a fetch selects: see schema25.go
+	waiting     periods.Set // the types whose new events wait
+	periods     []periods.Period
+	received    map[string]bool // see [Program.Received]
+
+	// The lineage is what later releases must know about earlier ones.
+	knownTypes  []string // the present and the dropped types
+	formerNames []string // without the group prefix
+	links       []link
+
+	registration  int64
+	needsBackfill bool // only a scan of the whole table can find its earlier events
+	needsClaim    bool // it has yet to look at the events that had no subscriber
+}
+
+type status int
+
+const (
+	unregistered status = iota // at most a standby has had the name
+	missing
+	active
+)
+
+// find returns the record of a subscriber of the group, registered or not.
+func (s state) find(name string) record {
+	if r, found := s.records[name]; found {
+		return r
+	}
+	return record{name: name, group: s.group}
+}
+
+// all returns the records of the group, sorted by name.
+func (s state) all() (list []record) {
+	for _, name := range slices.Sorted(maps.Keys(s.records)) {
+		list = append(list, s.records[name])
+	}
+	return list
+}
+
+func (s state) has(name string) bool { return s.find(name).status != unregistered }
+
+// registration returns the fencing token that all active subscribers of the group have, or 0.
+func (s state) registration() (token int64) {
+	for _, r := range s.records {
+		switch {
+		case r.status != active:
+		case r.registration == 0, token != 0 && r.registration != token:
+			return 0
+		default:
+			token = r.registration
+		}
+	}
+	return token
+}
+
+// hasOwnPoller reports whether any group has the placeholder of [record.isOwnPoller].
+func (s state) hasOwnPoller() bool {
+	return slices.ContainsFunc(slices.Concat(s.all(), s.others), record.isOwnPoller)
+}
+
+// isOwnPoller reports whether r stands for the service's own poller, which delivered the events
+// before Outbox adopted the table.
+func (r record) isOwnPoller() bool {
+	return r.name == groups.OwnPoller && r.status != unregistered && r.types == nil
+}
+
+func (r record) localName() string { return groups.Local(r.group, r.name) }
+
+// names returns the present and the former names, without the group prefix.
+func (r record) names() []string { return append([]string{r.localName()}, r.formerNames...) }
+
+// waitsFor reports whether events of the given types can wait in the subscriber's periods.
+func (r record) waitsFor(types ...string) bool {
+	return slices.ContainsFunc(r.periods, func(p periods.Period) bool { return p.HasEventsFor(types) })
+}
+
+// withTypes returns r with new types. The types that it drops begin to wait, unless they move.
+func (r record) withTypes(types []string, moved moves) record {
+	dropped := moved.remove(r.name, periods.NewSet(r.types, types))
+	// Unite the smallest sets, because a union can be too large: see [periods.Set].
+	r.waiting = r.waiting.Except(types...).Union(dropped)
+	r.readTypes = slices.Concat(types, r.unfinishedDrops(types))
+	r.types = types
+	return r
+}
