@@ -147,7 +147,7 @@ func (l *fetchLoop) applyState(r *reader, state eventsdb.ReaderStatesRow) {
 	if state.Onward && (!r.replayRequested || l.redriven || r.paused && !state.Paused) {
 		r.lanes.Unload() // Replayed events must come before those that are already queued.
 	}
-	backfilling := state.Walking || !slices.Equal(state.Patterns, r.Patterns)
+	backfilling := state.Walking || r.hasUnfinishedDrops(state.Patterns)
 	if r.backfilling && !backfilling {
 		r.restart()
 		l.stamper.Review()
