@@ -65,6 +65,7 @@ func ParseSource(address string, opts SourceOptions) (Source, error) {
 			return nil, err
 		}
 		a.Log = logging.OrDefault(opts.Log)
+		a.warnOfRepeats()
 		a.Group = a.Text(Group.Name)
 		if a.Group == "" && opts.Database != "" {
 			a.Group = "outbox-" + opts.Database
