@@ -13,9 +13,10 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// Pass turns retrying deliveries into dead letters, which unblocks the later events of their
-// aggregates. It skips deliveries in any other state, and returns the number of new dead letters.
-// Each [Part] identifies one delivery: use [Find] or [Choose] to get them.
+// Pass turns retrying deliveries into dead letters, so that the later events of their aggregates
+// can follow once running handler calls return. It skips deliveries in any other state, and returns
+// the number of new dead letters. Each [Part] identifies one delivery: use [Find] or [Choose] to
+// get them.
 //
 // Pass gives up ordering: if such a dead letter is retried, it arrives after the events that
 // overtook it.

@@ -59,7 +59,7 @@
 // # Retry and discard
 //
 //   - [Retry] makes dead letters and retrying deliveries due immediately.
-//   - [Pass] turns retrying deliveries into dead letters, which unblocks their aggregates.
+//   - [Pass] turns retrying deliveries into dead letters, so that later events can pass them.
 //   - [Discard] copies dead letters to a safe place, and deletes them.
 //   - [Resend] delivers events again that were already handled. [FindHandled] selects them.
 //

@@ -166,7 +166,7 @@ func (p *confirmPage) askPass(o actionObject) {
 	p.Lead += o.theyAre + " no longer retried, and later events of the same aggregate pass " + o.them + "."
 	p.Warnings = append(p.Warnings, "This breaks the order: "+cmp.Or(o.subscriber, "a subscriber")+" gets the later events without "+o.them+".")
 	p.Effects = []string{
-		"Later events that are held up go out at once.",
+		"Later events that are held up can follow once running handler calls return.",
 		"A handler call that has begun is not interrupted. If it hangs, restart the worker.",
 		"A dead letter stays until an operator retries or discards it. If it is retried, it comes after them.",
 	}

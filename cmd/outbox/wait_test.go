@@ -98,7 +98,8 @@ func TestPass(t *testing.T) {
 		t.Errorf("%s", text)
 	}
 	outboxOn(t, db, "events", "pass", fmt.Sprint(ids[1]), "--state", "retrying", "--yes").fails(t, cli.ExitFailure, "is held, not retrying: nothing was changed")
-	if o := outboxOn(t, db, "events", "pass", fmt.Sprint(ids[0]), "--yes").succeeds(t); o.stdout != "gave up 1 event; later events of the same aggregates are unblocked\n" {
+	const want = "gave up 1 event; later events of the same aggregates can follow once running handler calls return (restart the worker if one hangs)\n"
+	if o := outboxOn(t, db, "events", "pass", fmt.Sprint(ids[0]), "--yes").succeeds(t); o.stdout != want {
 		t.Errorf("%s", o.stdout)
 	}
 	eventually(t, db, 2, published)

@@ -23,7 +23,7 @@ change events take ids or filters, print the number of matches, and ask for conf
   outbox events show 4711                                 one event's history and payload
   outbox events retry 4711                                try it now
   outbox events retry --type InvoicePaid                  retry all failed events of a type
-  outbox events pass 4711                                 give up on it, to unblock its aggregate
+  outbox events pass 4711                                 give up on it, so that later events can pass
   outbox events resend 4711 --subscriber shop/receipts    send a published event once more
   outbox events discard 4711                              delete a dead letter, and keep a copy`,
 	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app),

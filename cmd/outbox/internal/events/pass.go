@@ -15,13 +15,13 @@ import (
 func newPassCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pass [ID …]",
-		Short: "Give up on failing events, to unblock their aggregates",
+		Short: "Give up on failing events, so that later events can pass",
 		Long: `Turn failing events into dead letters, so that they no longer block the later events
 of their aggregates.
 
 Filters select only retrying events. An id can name any undelivered event, such as one that
 crashes the service; add --subscriber if several subscribers wait for it. A handler call
-that has begun is not interrupted: restart the worker if it hangs.
+that has begun still blocks its aggregate: restart the worker if it hangs.
 
 ` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order
 matters to the receiver, fix the cause instead.`,
@@ -43,7 +43,8 @@ matters to the receiver, fix the cause instead.`,
 			if n == 0 && err != nil {
 				return changeResult{}, err
 			}
-			printErr := app.Printf("gave up %s%s; later events of the same aggregates are unblocked\n",
+			printErr := app.Printf("gave up %s%s; later events of the same aggregates can follow "+
+				"once running handler calls return (restart the worker if one hangs)\n",
 				screen.Count(n, "event"), s.skippedNote(n, err))
 			return changeResult{events: n}, errors.Join(err, printErr)
 		},
