@@ -2,6 +2,7 @@ package sink
 
 import (
 	"context"
+	"time"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
@@ -31,6 +32,14 @@ func (k keyless) Handle(ctx context.Context, e *event.Event) error {
 func (k keyless) BackPressure() bool {
 	s, ok := k.Sink.(dispatch.BackPressured)
 	return ok && s.BackPressure()
+}
+
+// RequestTimeout returns the timeout of a wrapped [Webhook], or 0 for another sink.
+func (k keyless) RequestTimeout() time.Duration {
+	if s, ok := k.Sink.(interface{ RequestTimeout() time.Duration }); ok {
+		return s.RequestTimeout()
+	}
+	return 0
 }
 
 // keylessBatches is keyless for a sink that also handles batches.

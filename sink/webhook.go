@@ -84,7 +84,8 @@ type WebhookConfig struct {
 	Permanent []int
 
 	// Timeout limits one request, from dialing until the response header arrives. Defaults to 30 s.
-	// The worker's handler timeout also applies, with the same outcome.
+	// The worker's handler timeout also applies, with the same outcome. The worker warns if that
+	// one is longer, because it then has no effect.
 	Timeout time.Duration
 
 	// Concurrency is the number of idle connections to keep open. Set it to the worker's
@@ -283,6 +284,9 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 	}
 	return req, nil
 }
+
+// RequestTimeout returns [WebhookConfig].Timeout, or its default.
+func (w *Webhook) RequestTimeout() time.Duration { return w.timeout }
 
 // CloseIdleConnections closes connections that no request is using.
 func (w *Webhook) CloseIdleConnections() { w.connections.closeIdle() }
