@@ -175,7 +175,11 @@ func (r *Rates) addRecent(minutes []history.Minute) {
 // addWorkerSchedule applies a worker's default schedule to the subscribers that it has called.
 // Workers built for schema versions before 26 record no other.
 func (r *Rates) addWorkerSchedule(m *history.Minute) {
-	s := retrySchedule{Attempts: len(m.Retries) + 1}
+	const truncatedAt = 100 // A list of this length does not tell the limit.
+	var s retrySchedule
+	if len(m.Retries) < truncatedAt {
+		s.Attempts = len(m.Retries) + 1
+	}
 	for _, seconds := range m.Retries {
 		s.Delays = append(s.Delays, time.Duration(seconds*float64(time.Second)))
 	}

@@ -1,10 +1,15 @@
 package admin
 
 import (
+	"context"
 	"math"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/worker/history"
 )
 
 func TestRetryTimeLeft(t *testing.T) {
@@ -28,3 +33,47 @@ func TestRetryTimeLeft(t *testing.T) {
 		}
 	}
 }
+
+// A worker of schema 25 records at most 100 delays, and no limit.
+func TestScheduleOfAnOlderWorker(t *testing.T) {
+	t.Parallel()
+	for delays, want := range map[int]int{9: 10, 99: 100, 100: 0} {
+		r := Rates{schedules: make(map[string]retrySchedule)}
+		r.addWorkerSchedule(&history.Minute{Retries: slices.Repeat([]float64{60}, delays)})
+		_, forecast := r.scheduleOf("").timeLeft(1)
+		if r.MaxAttempts() != want || forecast != (want > 0) {
+			t.Errorf("%d delays: %d attempts, want %d; forecast: %t", delays, r.MaxAttempts(), want, forecast)
+		}
+	}
+}
+
+func TestForecastOfManyAttempts(t *testing.T) {
+	t.Parallel()
+	for name, policy := range map[string]policyFunc{
+		"growing":    func(attempt int) (time.Duration, bool) { return time.Duration(attempt) * time.Minute, true },
+		"jittered":   func(attempt int) (time.Duration, bool) { return time.Duration(1+attempt%2) * time.Hour, true },
+		"ends early": func(attempt int) (time.Duration, bool) { return time.Hour, attempt < 300 },
+	} {
+		var want time.Duration
+		for attempt := 2; attempt < 500; attempt++ {
+			if delay, again := policy(attempt); again {
+				want += delay
+			}
+		}
+		d, err := dispatch.New(dispatch.Config{Retry: policy, MaxAttempts: 500})
+		if err == nil {
+			err = d.Subscribe("Paid", "a", dispatch.HandlerFunc(func(context.Context, *event.Event) error { return nil }))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := retrySchedule(d.Schedules()["a"])
+		if got, ok := s.timeLeft(1); !ok || got.Round(time.Second) != want || len(s.Delays) > 100 {
+			t.Errorf("%s: %s, %t from %d delays, want %s", name, got, ok, len(s.Delays), want)
+		}
+	}
+}
+
+type policyFunc func(attempt int) (time.Duration, bool)
+
+func (f policyFunc) Delay(attempt int) (time.Duration, bool) { return f(attempt) }

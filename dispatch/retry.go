@@ -125,7 +125,7 @@ type Schedule struct {
 	// Attempts is the number of failed attempts after which an event becomes a dead letter.
 	Attempts int `json:"attempts"`
 	// Delays holds the delay after the first failed attempt, after the second, and so on. It has at
-	// most 100 entries.
+	// most 100 entries. The 100th is the mean of the remaining delays, up to attempt 1,000.
 	Delays []time.Duration `json:"delays_ns"`
 }
 
@@ -142,14 +142,22 @@ func (d *Dispatcher) Schedules() map[string]Schedule {
 }
 
 func (d *Dispatcher) schedule(o retryOptions) Schedule {
-	const maxEntries = 100
+	const (
+		maxEntries  = 100
+		lastAttempt = 1000 // MaxAttempts can be too large to count up to
+	)
 	var delays []time.Duration
-	for attempt := 1; attempt <= maxEntries; attempt++ {
+	for attempt := 1; attempt <= lastAttempt; attempt++ {
 		delay, again := d.nextDelay(o, attempt)
 		if !again {
 			return Schedule{Attempts: attempt, Delays: delays}
 		}
-		delays = append(delays, delay)
+		if attempt <= maxEntries {
+			delays = append(delays, delay)
+			continue
+		}
+		mean := &delays[maxEntries-1]
+		*mean += (delay - *mean) / time.Duration(attempt-maxEntries+1)
 	}
 	return Schedule{Attempts: cmp.Or(o.maxAttempts, d.maxAttempts), Delays: delays}
 }

@@ -107,7 +107,7 @@ func Clock(at, now time.Time) string {
 }
 
 // Moment formats a time in UTC for use in a sentence, as in "at 00:56", "on Sunday at 00:56" or "on
-// 24 December".
+// 24 December". A date in another year includes the year.
 func Moment(at, now time.Time) string {
 	at = at.UTC()
 	now = now.UTC()
@@ -119,6 +119,8 @@ func Moment(at, now time.Time) string {
 		return "on " + at.Format("Monday at 15:04")
 	case days < 0 && days > -7:
 		return "on " + at.Format("Monday at 15:04")
+	case at.Year() != now.Year():
+		return "on " + at.Format("2 January 2006")
 	}
 	return "on " + at.Format("2 January")
 }

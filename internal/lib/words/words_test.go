@@ -53,6 +53,7 @@ func TestTimes(t *testing.T) {
 	}
 	for in, want := range map[time.Duration]string{
 		time.Hour: "at 04:14", 70 * time.Hour: "on Sunday at 01:14", 8 * 24 * time.Hour: "on 25 December", -5 * time.Hour: "on Wednesday at 22:14",
+		20 * 24 * time.Hour: "on 6 January 2027", 365 * 24 * time.Hour: "on 17 December 2027",
 	} {
 		if got := words.Moment(now.Add(in), now); got != want {
 			t.Errorf("in %s: %q, want %q", in, got, want)
