@@ -10,10 +10,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	redisclient "github.com/redis/go-redis/v9"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -114,7 +117,17 @@ func TestConsumers(t *testing.T) {
 					cmd.Env = append(os.Environ(), "DATABASE_URL="+db.Through(t, db.Proxy(t)), "ADDRESS="+address, "SERVICE="+service)
 					want := []string{fmt.Sprint(first), fmt.Sprint(first + 1), fmt.Sprint(last)}
 					if got := handled(t, db, cmd, len(want), last); !slices.Equal(got, want) {
-						t.Errorf("the example in %s handled the events %s, want %s", language, got, want)
+						t.Fatalf("the example in %s handled the events %s, want %s", language, got, want)
+					}
+					// RabbitMQ and Redis do not wait for a consumer that has died.
+					switch name {
+					case "kafka":
+						terminate(t, cmd, func() {})
+						assertGroupIsEmpty(t, address, service)
+					case "nats":
+						last++
+						terminate(t, cmd, blockHandler(t, db, last))
+						assertAllAcknowledged(t, b.Address, service)
 					}
 				})
 			}
@@ -136,8 +149,9 @@ func makeGroup(t *testing.T, address, call string) {
 	}
 }
 
-// handled runs an example until it has printed n events and the table "seen" has at least seen
-// rows. It returns the numbers of the printed events.
+// handled starts an example, and waits until it has printed n events and the table "seen" has at
+// least seen rows. It returns the numbers of the printed events. The example runs until the test
+// ends, for at most a minute.
 func handled(t *testing.T, db *pgtest.DB, cmd *exec.Cmd, n, seen int) (events []string) {
 	t.Helper()
 	cmd.Stderr = os.Stderr
@@ -148,12 +162,12 @@ func handled(t *testing.T, db *pgtest.DB, cmd *exec.Cmd, n, seen int) (events []
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
+	silent := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
+	t.Cleanup(func() {
+		silent.Stop()
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
-	}()
-	silent := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
-	defer silent.Stop()
+	})
 	for lines := bufio.NewScanner(out); len(events) < n && lines.Scan(); {
 		if event := printedN.FindStringSubmatch(lines.Text()); event != nil {
 			events = append(events, event[1])
@@ -170,4 +184,53 @@ func handled(t *testing.T, db *pgtest.DB, cmd *exec.Cmd, n, seen int) (events []
 		})
 	}
 	return events
+}
+
+// blockHandler publishes event n, and waits until the example's handler blocks on it.
+func blockHandler(t *testing.T, db *pgtest.DB, n int) (release func()) {
+	t.Helper()
+	conn := db.Connect(t)
+	_, err := conn.Exec(t.Context(), "BEGIN; LOCK TABLE seen")
+	must(t, err)
+	_, err = db.Pool.Exec(t.Context(), publish, n, n, 1)
+	must(t, err)
+	pgtest.Eventually(t, func() error {
+		var pid int
+		return conn.QueryRow(t.Context(), "SELECT pid FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))").Scan(&pid)
+	})
+	return func() { must(t, conn.Close(t.Context())) }
+}
+
+// terminate sends SIGTERM to an example, calls meanwhile, and waits for a clean exit.
+func terminate(t *testing.T, cmd *exec.Cmd, meanwhile func()) {
+	t.Helper()
+	must(t, cmd.Process.Signal(syscall.SIGTERM))
+	meanwhile()
+	if err := cmd.Wait(); err != nil {
+		t.Errorf("after SIGTERM: %v", err)
+	}
+}
+
+func assertGroupIsEmpty(t *testing.T, address, group string) {
+	t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(address))
+	must(t, err)
+	defer client.Close()
+	groups, err := kadm.NewClient(client).DescribeGroups(t.Context(), group)
+	must(t, err)
+	if g := groups[group]; g.Err != nil || len(g.Members) > 0 {
+		t.Errorf("the group still has %d members: %v", len(g.Members), g.Err)
+	}
+}
+
+func assertAllAcknowledged(t *testing.T, address, durable string) {
+	t.Helper()
+	js := jetStream(t, address)
+	pgtest.Eventually(t, func() error {
+		consumer, err := js.Consumer(t.Context(), "OUTBOX", durable)
+		if err == nil && consumer.CachedInfo().NumAckPending > 0 {
+			err = errors.New("an event is not acknowledged")
+		}
+		return err
+	})
 }

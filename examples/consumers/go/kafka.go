@@ -4,6 +4,9 @@ package main
 
 import (
 	"context"
+	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -14,9 +17,14 @@ func fromKafka(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer client.Close()
+	defer client.Close() // leaves the group
+	stopping, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	for {
-		fetches := client.PollFetches(ctx)
+		fetches := client.PollFetches(stopping)
+		if stopping.Err() != nil {
+			return nil
+		}
 		if err := fetches.Err(); err != nil {
 			return err
 		}

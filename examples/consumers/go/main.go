@@ -31,7 +31,9 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	log.Fatal(consumers[os.Args[1]](ctx))
+	if err := consumers[os.Args[1]](ctx); err != nil {
+		log.Fatal(err)
+	}
 }
 
 // handle handles each event once: docs/consumers.md has the table.

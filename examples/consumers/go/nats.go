@@ -4,6 +4,10 @@ package main
 
 import (
 	"context"
+	"errors"
+	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -14,6 +18,7 @@ func fromNATS(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer conn.Close() // sends the last acknowledgement
 	js, err := jetstream.New(conn)
 	if err != nil {
 		return err
@@ -28,8 +33,14 @@ func fromNATS(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	stopping, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(stopping, messages.Drain)
 	for {
 		m, err := messages.Next()
+		if stopping.Err() != nil && errors.Is(err, jetstream.ErrMsgIteratorClosed) {
+			return nil
+		}
 		if err != nil {
 			return err
 		}

@@ -9,7 +9,11 @@ await (await jetstreamManager(connection)).consumers.add('OUTBOX', {
   ack_policy: 'explicit', max_ack_pending: 1,
 })
 const consumer = await jetstream(connection).consumers.get('OUTBOX', 'billing')
-for await (const m of await consumer.consume()) {
+const messages = await consumer.consume()
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => messages.stop())
+for await (const m of messages) {
   await handle(m.headers.get('id'), m.headers.get('eventType'), m.string())
   m.ack()
 }
+await connection.drain() // sends the last acknowledgement
+process.exit()

@@ -1,12 +1,13 @@
 # pip install 'psycopg[binary]' confluent-kafka
-import atexit
+import atexit, signal, sys
 from confluent_kafka import Consumer, KafkaException
 from handle import handle
 
 consumer = Consumer({"bootstrap.servers": "localhost:9092", "group.id": "billing",
                      "auto.offset.reset": "earliest", "enable.auto.offset.store": False})
 consumer.subscribe(["outbox.event.order"])
-atexit.register(consumer.close)
+atexit.register(consumer.close)  # leaves the group
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # by default, SIGTERM skips atexit
 while True:
     message = consumer.poll(1)
     if message is None:
