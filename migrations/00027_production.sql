@@ -1,11 +1,22 @@
--- An operator can declare which Neon endpoint is production, a subscriber remembers who has had its
--- types before, and a wait for the gate that times out no longer leaves it closed.
+-- An operator can declare which Neon endpoint is production, and a wait for the gate that times out
+-- no longer leaves it closed. The times of migrations get a time zone.
 
 -- +goose Up
 SET LOCAL lock_timeout = '1s';
 
 ALTER TABLE events.outbox_meta ADD COLUMN IF NOT EXISTS production_endpoint TEXT;
-ALTER TABLE events.outbox_subscriber ADD COLUMN IF NOT EXISTS links JSONB NOT NULL DEFAULT '[]';
+
+-- Goose creates this column without a time zone. Existing times are taken to be in this session's
+-- zone. Older releases work with either type, so the Down part keeps it.
+-- +goose StatementBegin
+DO $$
+BEGIN
+    ALTER TABLE IF EXISTS events.outbox_migrations ALTER tstamp TYPE TIMESTAMPTZ;
+EXCEPTION WHEN feature_not_supported OR insufficient_privilege THEN
+    RAISE WARNING 'the times of outbox migrate status still depend on the time zone: %', SQLERRM;
+END
+$$;
+-- +goose StatementEnd
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN
@@ -28,7 +39,6 @@ AS 'SELECT 27';
 SET LOCAL lock_timeout = '300ms';
 
 ALTER TABLE events.outbox_meta DROP production_endpoint;
-ALTER TABLE events.outbox_subscriber DROP links;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN

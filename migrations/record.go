@@ -32,7 +32,7 @@ const (
 	advanceRecord = "SELECT setval(pg_get_serial_sequence('" + Table + "', 'id'), max(id)) FROM " + Table
 	// rewriteRecord replaces all rows, because goose relies on the order of their ids.
 	rewriteRecord = "WITH old AS (DELETE FROM " + Table + " RETURNING version_id, tstamp) INSERT INTO " + Table + ` (version_id, is_applied, tstamp)
-		SELECT v, true, COALESCE((SELECT max(tstamp) FROM old WHERE version_id = v), localtimestamp) FROM generate_series(0, $1::int) v ORDER BY v`
+		SELECT v, true, COALESCE((SELECT max(tstamp) FROM old WHERE version_id = v), now()) FROM generate_series(0, $1::int) v ORDER BY v`
 )
 
 // repairRecord makes the record agree with the schema version. The version can be trusted, because

@@ -263,6 +263,48 @@ func TestStatus(t *testing.T) {
 	}
 }
 
+func TestStatusInAnotherTimeZone(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	in := func(zone string) *pgx.ConnConfig {
+		c := config(t, db)
+		c.RuntimeParams["timezone"] = zone
+		return c
+	}
+	began := query[time.Time](t, db, "SELECT clock_timestamp()")
+	migrateAndCheck := func(zone string) {
+		t.Helper()
+		if err := migrations.Up(t.Context(), in(zone), nil); err != nil {
+			t.Fatal(err)
+		}
+		ended := query[time.Time](t, db, "SELECT clock_timestamp()")
+		steps, err := migrations.Status(t.Context(), in("America/Lima"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, step := range steps {
+			if step.AppliedAt.Before(began) || step.AppliedAt.After(ended) {
+				t.Fatalf("%s was applied at %s, not between %s and %s", step.Name, step.AppliedAt, began, ended)
+			}
+		}
+	}
+	migrateAndCheck("Asia/Seoul")
+
+	down(t, db, 25)
+	migrateAndCheck("Asia/Kathmandu")
+
+	exec(t, db, "DELETE FROM "+migrations.Table+" WHERE version_id = 3")
+	migrateAndCheck("Europe/Berlin")
+}
+
+func TestViewOfTheRecordStopsNoUpgrade(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	down(t, db, 26)
+	exec(t, db, "ALTER TABLE "+migrations.Table+" ALTER tstamp TYPE timestamp", "CREATE VIEW applied AS TABLE "+migrations.Table)
+	up(t, db)
+}
+
 func TestUpNeedsTwoConnections(t *testing.T) {
 	t.Parallel()
 	db := specified(t)
