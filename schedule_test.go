@@ -151,8 +151,13 @@ func TestScheduleRefuses(t *testing.T) {
 		"'k', NULL, 'order', 7, 'Due'", "'k', 'infinity', 'order', 7, 'Due'", "'k', '10001-01-01', 'order', 7, 'Due'", "'k', now(), '', 7, 'Due'",
 		"'k', now(), 'order', NULL, 'Due'", "'k', now(), 'order', 7, 'Due', version => 0", "repeat('k', 2049), now(), 'order', 7, 'Due'",
 	} {
-		if _, err := db.Pool.Exec(t.Context(), "SELECT events.schedule("+arguments+")"); errtext.SQLState(err) != errtext.InvalidParameterValue {
-			t.Errorf("%s: %v, want invalid_parameter_value", arguments, err)
+		_, err := db.Pool.Exec(t.Context(), "SELECT events.schedule("+arguments+")")
+		if errtext.SQLState(err) != errtext.InvalidParameterValue {
+			t.Fatalf("%s: %v, want invalid_parameter_value", arguments, err)
+		}
+		_, longer := db.Pool.Exec(t.Context(), "SELECT events.schedule("+arguments+", attributes => '{}')")
+		if longer == nil || longer.Error() != err.Error() {
+			t.Errorf("%s with attributes: %v, want %v", arguments, longer, err)
 		}
 	}
 }

@@ -43,3 +43,20 @@ func TestSchedulingIsNoWayAroundRowSecurity(t *testing.T) {
 		t.Error("a role under policies got the table that has none")
 	}
 }
+
+func TestScheduleWritesItsRowOnce(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, `
+		CREATE TABLE writes (data JSONB);
+		CREATE FUNCTION record_write() RETURNS trigger LANGUAGE plpgsql
+		AS 'BEGIN INSERT INTO writes VALUES (NEW.payload -> ''data''); RETURN NULL; END';
+		CREATE TRIGGER record_write AFTER INSERT OR UPDATE ON events.outbox_scheduled
+		FOR EACH ROW EXECUTE FUNCTION record_write()`,
+		`SELECT events.schedule('k', now(), 'order', 7, 'Due', '1', attributes => '{"a": 1}')`,
+		`SELECT events.schedule('k', now(), 'order', '7', 'Due', '2', attributes => '{"a": 1}')`,
+		`SELECT events.schedule(NULL, now(), 'order', 7, 'Due', '3', attributes => NULL)`)
+	if got := query[string](t, db, "SELECT string_agg(data::text, ' ' ORDER BY data) FROM writes"); got != "1 2 3" {
+		t.Errorf("wrote the data %s, want 1 2 3", got)
+	}
+}
