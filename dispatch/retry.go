@@ -134,9 +134,13 @@ func (d *Dispatcher) Delays() []time.Duration { return d.schedule(retryOptions{}
 
 // Schedules returns the schedule of each subscriber, by name.
 func (d *Dispatcher) Schedules() map[string]Schedule {
+	common := d.schedule(retryOptions{}) // once, because a long schedule of a BackOff is costly
 	schedules := make(map[string]Schedule)
 	for _, name := range d.Subscribers() {
-		schedules[name] = d.schedule(d.retries[name])
+		schedules[name] = common
+		if o := d.retries[name]; o.policy != nil || o.maxAttempts != 0 {
+			schedules[name] = d.schedule(o)
+		}
 	}
 	return schedules
 }
