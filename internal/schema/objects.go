@@ -14,7 +14,7 @@ import (
 )
 
 // Latest is the schema version that this build needs: the number of the newest migration.
-const Latest = 27
+const Latest = 28
 
 // IDSequence is the name that BIGSERIAL gives to the sequence of events.outbox.id.
 const IDSequence = "events.outbox_id_seq"

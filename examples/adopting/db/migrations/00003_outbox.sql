@@ -1,4 +1,4 @@
--- Schema of the outbox, version 27.
+-- Schema of the outbox, version 28.
 -- Each step commits alone, and is tried again while the table is locked. Publishers go on meanwhile.
 -- If goose fails, run it again: the file skips the steps that the schema has.
 
@@ -10,7 +10,7 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NULL THEN
         RETURN;
     END IF;
-    IF events.outbox_schema_version() > 27 THEN
+    IF events.outbox_schema_version() > 28 THEN
         RAISE EXCEPTION 'the outbox schema exists already, and has version %. '
             'If you are resetting this database, first run DROP SCHEMA events CASCADE, '
             'which deletes all events. '
@@ -4410,6 +4410,41 @@ END
 $outbox_step$;
 -- +goose StatementEnd
 
+-- 00028_links.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 27 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+-- A subscriber remembers who has had its types before.
+--
+-- This is a step of its own, because handlers lock outbox_meta before outbox_subscriber, and
+-- workers do the opposite. A transaction that alters both tables can deadlock with either.
+
+SET LOCAL lock_timeout = '1s';
+
+ALTER TABLE events.outbox_subscriber ADD COLUMN IF NOT EXISTS links JSONB NOT NULL DEFAULT '[]';
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 28';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
 -- For sqlc, which does not read DO blocks: what your own queries can use. This changes nothing.
 -- +goose StatementBegin
 BEGIN;
@@ -4746,11 +4781,41 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 27 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 27', found_version;
+    IF found_version NOT BETWEEN 0 AND 28 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 28', found_version;
     END IF;
 END
 $$;
+-- +goose StatementEnd
+
+-- 00028_links.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 28 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '300ms';
+
+ALTER TABLE events.outbox_subscriber DROP links;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 27';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
 -- +goose StatementEnd
 
 -- 00027_production.sql
