@@ -71,7 +71,7 @@
 //
 // "receipts" names the subscriber. Each subscriber receives every event of its types, and has its
 // own progress and retries. These are stored under the name, so declare a rename with
-// [WithFormerName].
+// [WithFormerName], and a type that moves to another subscriber with [WithFormerSubscriber].
 //
 // [Worker.Subscribe] also accepts patterns such as "Order*", and [Worker.Use] adds middleware.
 // Warnings and errors go to slog.Default() unless you set [Config.Log].

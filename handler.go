@@ -90,14 +90,16 @@ func WithFormerName(name string) SubscribeOption { return dispatch.WithFormerNam
 
 // WithFormerSubscriber moves the subscription's type from the named subscriber of the same group.
 // Each event is then handled by only one of the two, in order, and retries and dead letters move
-// too. After a rollback, the earlier release takes them back. For a pattern, the option covers the
-// matching types that the named subscriber drops. Run fails if that subscriber keeps all of them.
+// too. So do later resends. After a rollback, the earlier release takes the type back. For a
+// pattern, the option covers the matching types that the named subscriber drops. Run fails if that
+// subscriber keeps all of them.
 //
 // The option acts only in the release in which the named subscriber drops the type, or is removed,
 // and this one gains it. It can be removed once that release has taken over in every environment.
 //
-// Given for several subscribers, it moves the events that none of them has handled. Several
-// subscriptions can name the same subscriber, and each continues where that one has stopped.
+// Given for several subscribers, it moves the events that none of them has handled. Any other event
+// waits for those that lack it. If several subscribers take a type from the same one, each of them
+// continues where that one has stopped.
 func WithFormerSubscriber(name string) SubscribeOption { return dispatch.WithFormerSubscriber(name) }
 
 // WithUnrelatedSubscriber declares that the subscription's type does not move from the named

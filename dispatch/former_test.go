@@ -37,3 +37,23 @@ func TestFormerNameStandsForOneSubscriber(t *testing.T) {
 		}
 	}
 }
+
+func TestDeclarations(t *testing.T) {
+	handler := dispatch.HandlerFunc(func(context.Context, *event.Event) error { return nil })
+	former := dispatch.WithFormerSubscriber
+	unrelated := dispatch.WithUnrelatedSubscriber
+	for want, options := range map[string][]dispatch.SubscribeOption{
+		"<nil> [{a c Order* false} {b c Order* true}]": {former("a"), unrelated("b")},
+		`"a" cannot be both`:                           {former("a"), unrelated("a")},
+		"subscriber is empty":                          {unrelated("")},
+	} {
+		d, err := dispatch.New(dispatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = d.Subscribe("Order*", "c", handler, options...)
+		if got := fmt.Sprint(err, " ", d.Declarations()); !strings.Contains(got, want) {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}

@@ -45,6 +45,7 @@ var pastReleases = []pastRelease{
 	}},
 	{"8984b64d", 26, map[string]func(*rollout, build){
 		"a rename and a move": renameAndMove,
+		"a moved pattern":     movePatternBackAndForth,
 		"one subscriber":      upgradeOne,
 		"named groups":        upgradeGroups,
 		"an added type":       deployAddedType,
@@ -255,32 +256,49 @@ func dropTypeByRollback(r *rollout, old build) {
 	r.finish(thisBuild, "a", "b")
 }
 
+// sinkOf returns the flags of a sink that posts to the receiver a.
+func (r *rollout) sinkOf(name, types string) string {
+	return fmt.Sprintf(" --sink %s=%s/a --sink-types %[1]s=%[3]s", name, r.url, types)
+}
+
+// replace deploys a release in place of the running worker, and publishes refunds meanwhile.
+func (r *rollout) replace(running deployedWorker, b build, flags string) deployedWorker {
+	next := r.worker(b, flags)
+	r.publish(100, "Refunded")
+	r.flows(running, "a")
+	running.stop()
+	r.publish(100, "Refunded")
+	r.flows(next, "a")
+	return next
+}
+
 // The new release renames one sink, and moves a type of another to a third. All three post to the
 // same receiver. Only the rollback to the old release may repeat events.
 func renameAndMove(r *rollout, old build) {
-	sink := func(name, types string) string {
-		return fmt.Sprintf(" --sink %s=%s/a --sink-types %[1]s=%[3]s", name, r.url, types)
-	}
-	before := "--group shop --since 1h" + sink("z", "Paid,Fails,Dies") + sink("y", "Other,Refunded")
-	after := "--group shop --sink-former-name a=z" + sink("a", "Paid,Fails,Dies") + sink("y", "Other") + sink("x", "Refunded")
+	before := "--group shop --since 1h" + r.sinkOf("z", "Paid,Fails,Dies") + r.sinkOf("y", "Other,Refunded")
+	after := "--group shop --sink-former-name a=z" + r.sinkOf("a", "Paid,Fails,Dies") + r.sinkOf("y", "Other") + r.sinkOf("x", "Refunded")
 	r.fixed["Refunded"] = true
 	running := r.worker(old, before)
-	deploy := func(b build, flags string) {
-		next := r.worker(b, flags)
-		r.publish(100, "Refunded")
-		r.flows(running, "a")
-		running.stop()
-		running = next
-		r.publish(100, "Refunded")
-		r.flows(running, "a")
-	}
-
 	r.publish(101, "Fails")
 	r.do(thisBuild, "migrate up")
-	deploy(thisBuild, after)
+	running = r.replace(running, thisBuild, after)
 	r.checkOrder()
 	r.mayRepeat = true
-	deploy(old, before)
-	deploy(thisBuild, after)
+	running = r.replace(running, old, before)
+	r.replace(running, thisBuild, after)
+	r.finish(thisBuild, "a")
+}
+
+// Each version of Outbox reverts a move that the other has made, and no event is repeated. The old
+// one moves a pattern without a declaration.
+func movePatternBackAndForth(r *rollout, old build) {
+	before := "--group shop --since 1h" + r.sinkOf("a", "Paid,Fails,Dies,Other,Refund*")
+	after := "--group shop --since 1h" + r.sinkOf("a", "Paid,Fails,Dies,Other")
+	r.fixed["Refunded"] = true
+	running := r.replace(r.worker(old, before), old, after+r.sinkOf("x", "Refund*"))
+	r.do(thisBuild, "migrate up")
+	running = r.replace(running, thisBuild, before)
+	running = r.replace(running, thisBuild, after+r.sinkOf("y", "Refund*")+" --sink-former-subscriber y=a")
+	r.replace(running, old, before)
 	r.finish(thisBuild, "a")
 }
