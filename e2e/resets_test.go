@@ -70,14 +70,14 @@ func TestResetsAndRestores(t *testing.T) {
 		}},
 		"parallel restore": {restores: true, reset: func(r *resetRig) {
 			r.exec("DROP SCHEMA events CASCADE")
-			leader := r.db.Connect(r.T) // It stays connected between the stages.
-			_, err := leader.Exec(r.Context(), "SET application_name = pg_restore")
+			job := r.db.Connect(r.T) // It restores another table during all stages.
+			_, err := job.Exec(r.Context(), "SET application_name = pg_restore; BEGIN")
 			r.must(err)
 			r.restore("--section=pre-data")
 			r.restoreEntries(`(TABLE DATA|CONSTRAINT|INDEX|TRIGGER) events outbox_\w+|SEQUENCE SET`)
 			r.halfRestored()
 			r.restoreEntries("(TABLE DATA|CONSTRAINT|TRIGGER) events outbox|FK CONSTRAINT")
-			r.must(leader.Close(r.Context()))
+			r.must(job.Close(r.Context()))
 		}},
 		"restore of the events": {restores: true, reset: func(r *resetRig) {
 			r.emptyTables()

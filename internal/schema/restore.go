@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -14,6 +15,10 @@ import (
 // ErrRestoring means that a restore has begun and not ended. Nothing may be written to the schema
 // then, because the restore would fail on the duplicate rows or objects.
 var ErrRestoring = errors.New(`the outbox is only half restored: let the restore finish, or see "An unfinished restore" in docs/recovery.md`)
+
+// RestoreIdleAfter is how long an idle session of pg_restore counts as a restore. A transaction
+// pooler keeps the session, with its name, after the restore has ended.
+const RestoreIdleAfter = 5 * time.Second
 
 // keyedTables returns the tables that have a primary key.
 var keyedTables = sync.OnceValues(func() (tables []string, err error) {
@@ -32,7 +37,7 @@ func RestoreSigns(ctx context.Context, q *eventsdb.Queries) (signs eventsdb.Rest
 	if err != nil {
 		return signs, err
 	}
-	signs, err = q.RestoreSigns(ctx, keyed)
+	signs, err = q.RestoreSigns(ctx, eventsdb.RestoreSignsParams{KeyedTables: keyed, IdleS: RestoreIdleAfter.Seconds()})
 	if err != nil {
 		return signs, fmt.Errorf("check for an unfinished restore: %w", err)
 	}
@@ -46,15 +51,19 @@ func CheckRestored(ctx context.Context, q *eventsdb.Queries) error {
 	switch {
 	case err != nil:
 		return err
-	case signs.Bare, signs.Connected && signs.Unkeyed:
+	case signs.Bare:
 		return ErrRestoring
-	case !signs.Connected:
+	case signs.Pid == 0:
 		return nil
+	}
+	restoring := fmt.Errorf("%w (pg_restore has session %d)", ErrRestoring, signs.Pid)
+	if signs.Unkeyed {
+		return restoring
 	}
 	// A data-only restore leaves the keys in place.
 	identity, err := q.OutboxIdentity(ctx)
 	if err == nil && identity.Namespace == uuid.Nil {
-		return ErrRestoring
+		return restoring
 	}
 	return nil // An unreadable table is no sign of a restore.
 }

@@ -4,11 +4,12 @@
 -- Looks for an unfinished restore. A dump creates functions, tables, rows, keys, indexes, triggers
 -- and foreign keys, in that order. The query needs no privileges, and works on an empty database.
 --
---   bare       The schema has begun, but none of its tables has a trigger or a foreign key, which
---              is made of triggers. Before outbox_mark was added, all triggers depended on
---              events.outbox and could be lost with it, so a key must then be missing too.
---   connected  pg_restore has a session in this database.
---   unkeyed    A table lacks its primary key. A parallel restore finishes each table separately.
+--   bare     The schema has begun, but none of its tables has a trigger or a foreign key, which is
+--            made of triggers. Before outbox_mark was added, all triggers depended on
+--            events.outbox and could be lost with it, so a key must then be missing too.
+--   pid      A session of pg_restore in this database, or 0 if all have been idle for idle_s
+--            seconds. A session whose state this role may not see counts as busy.
+--   unkeyed  A table lacks its primary key. A parallel restore finishes each table separately.
 WITH ours AS (
     SELECT
         c.relname,
@@ -33,12 +34,17 @@ SELECT
             OR NOT EXISTS (SELECT FROM ours o WHERE o.relname = 'outbox_meta' AND o.has_key)
         )
     )::boolean AS bare,
-    EXISTS (
-        SELECT FROM pg_stat_get_activity(NULL) a
+    (
+        SELECT COALESCE(min(a.pid), 0)
+        FROM pg_stat_get_activity(NULL) a
         JOIN pg_catalog.pg_database d ON d.oid = a.datid
         WHERE d.datname = current_database()
             AND a.application_name = 'pg_restore'
-    )::boolean AS connected,
+            AND (
+                a.state = 'idle'
+                AND a.state_change < now() - make_interval(secs => sqlc.arg(idle_s)::float8)
+            ) IS NOT TRUE
+    )::int AS pid,
     EXISTS (SELECT FROM ours o WHERE NOT o.has_key)::boolean AS unkeyed;
 
 -- name: OutboxIdentity :one
