@@ -20,7 +20,7 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 	for i := range o.Groups {
 		g := &o.Groups[i]
 		if g.isDown() && o.Grouped() {
-			problems = append(problems, o.askAboutRename(o.downProblem(g)))
+			problems = append(problems, o.downProblem(g))
 		}
 		problems = append(problems, o.faultProblems(g, f)...)
 		problems = append(problems, o.stoppingProblems(g)...)

@@ -257,7 +257,7 @@ func TestGroupRenameAfterTheDeploy(t *testing.T) {
 			renamed.logged("group_may_be_renamed")
 			p.publishType("Good", 5)
 			p.wait(t, "mail", 8)
-			p.advised(admin.ProblemDown, "outbox group rename")
+			p.advised(admin.ProblemDown, "Start its program again")
 			if _, err := admin.RenameGroup(t.Context(), p.db.Pool, names[0], names[1]); !errors.Is(err, admin.ErrGroupInUse) {
 				t.Fatalf("beside a worker: %v", err)
 			}

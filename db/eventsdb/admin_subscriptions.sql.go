@@ -311,36 +311,26 @@ func (q *Queries) SubscriptionsOfEvent(ctx context.Context, id int64) ([]Subscri
 }
 
 const Successors = `-- name: Successors :many
-SELECT
-    a.name, a.group_name, a.types,
-    b.name AS new_name, b.group_name AS new_group, b.types AS new_types
-FROM events.outbox_subscriber a, events.outbox_subscriber b
+SELECT a.name, min(b.name)::text AS new_name
+FROM events.outbox_subscriber a
+JOIN events.outbox_subscriber b ON b.group_name = a.group_name AND b.types && a.types
 WHERE b.missing_since IS NULL
-    AND CASE
-        WHEN a.group_name = b.group_name THEN EXISTS (
-            SELECT FROM events.outbox_subscription h
-            WHERE h.subscriber = b.name AND h.registered_at = a.missing_since
-        )
-        WHEN regexp_replace(a.name, '^' || a.group_name || '/', '')
-            = regexp_replace(b.name, '^' || b.group_name || '/', '')
-        THEN (SELECT min(h.recorded_at) FROM events.outbox_subscription h WHERE h.subscriber = b.name)
-            > (SELECT max(h.recorded_at) FROM events.outbox_subscription h WHERE h.subscriber = a.name)
-    END
-ORDER BY a.name, b.name
+    AND a.missing_since = (
+        SELECT min(h.registered_at)
+        FROM events.outbox_subscription h
+        WHERE h.subscriber = b.name AND h.forgotten_at IS NULL AND h.types <> '{}'
+    )
+GROUP BY a.name
+HAVING count(*) = 1
 `
 
 type SuccessorsRow struct {
-	Name      string
-	GroupName string
-	Types     []string
-	NewName   string
-	NewGroup  string
-	NewTypes  []string
+	Name    string
+	NewName string
 }
 
-// Returns the pairs of subscribers in which the second may be the first under another name. Either
-// the second started in the transaction in which the first went missing, or it has the same name in
-// another group and started later.
+// Returns the missing subscribers that may run under another name. The transaction in which one
+// went missing has added exactly one subscriber to its group that names one of its types.
 func (q *Queries) Successors(ctx context.Context) ([]SuccessorsRow, error) {
 	rows, err := q.db.Query(ctx, Successors)
 	if err != nil {
@@ -350,14 +340,7 @@ func (q *Queries) Successors(ctx context.Context) ([]SuccessorsRow, error) {
 	items := []SuccessorsRow{}
 	for rows.Next() {
 		var i SuccessorsRow
-		if err := rows.Scan(
-			&i.Name,
-			&i.GroupName,
-			&i.Types,
-			&i.NewName,
-			&i.NewGroup,
-			&i.NewTypes,
-		); err != nil {
+		if err := rows.Scan(&i.Name, &i.NewName); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

@@ -105,25 +105,19 @@ GROUP BY a.id, a.about
 HAVING (max(a.replayed_since) > (SELECT l.occurred_at FROM latest l)) IS NOT TRUE;
 
 -- name: Successors :many
--- Returns the pairs of subscribers in which the second may be the first under another name. Either
--- the second started in the transaction in which the first went missing, or it has the same name in
--- another group and started later.
-SELECT
-    a.name, a.group_name, a.types,
-    b.name AS new_name, b.group_name AS new_group, b.types AS new_types
-FROM events.outbox_subscriber a, events.outbox_subscriber b
+-- Returns the missing subscribers that may run under another name. The transaction in which one
+-- went missing has added exactly one subscriber to its group that names one of its types.
+SELECT a.name, min(b.name)::text AS new_name
+FROM events.outbox_subscriber a
+JOIN events.outbox_subscriber b ON b.group_name = a.group_name AND b.types && a.types
 WHERE b.missing_since IS NULL
-    AND CASE
-        WHEN a.group_name = b.group_name THEN EXISTS (
-            SELECT FROM events.outbox_subscription h
-            WHERE h.subscriber = b.name AND h.registered_at = a.missing_since
-        )
-        WHEN regexp_replace(a.name, '^' || a.group_name || '/', '')
-            = regexp_replace(b.name, '^' || b.group_name || '/', '')
-        THEN (SELECT min(h.recorded_at) FROM events.outbox_subscription h WHERE h.subscriber = b.name)
-            > (SELECT max(h.recorded_at) FROM events.outbox_subscription h WHERE h.subscriber = a.name)
-    END
-ORDER BY a.name, b.name;
+    AND a.missing_since = (
+        SELECT min(h.registered_at)
+        FROM events.outbox_subscription h
+        WHERE h.subscriber = b.name AND h.forgotten_at IS NULL AND h.types <> '{}'
+    )
+GROUP BY a.name
+HAVING count(*) = 1;
 
 -- name: PruneSubscriptions :exec
 -- Deletes the history that no remaining event depends on. Those are the rows of subscribers that
