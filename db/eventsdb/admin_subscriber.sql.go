@@ -48,7 +48,7 @@ undelivered AS (
         w.outbox_id AS id,
         w.next_retry_at = 'infinity' AS dead
     FROM events.outbox_owed w
-    WHERE w.subscriber = ANY ($1::text[])
+    WHERE w.subscriber = ANY ($2::text[])
     UNION ALL
     -- Later events that an onward row requests.
     SELECT e.id, false
@@ -58,7 +58,7 @@ undelivered AS (
         ON e.aggregate_type = w.aggregate_type
         AND e.aggregate_id = w.aggregate_id
         AND e.id > w.outbox_id
-    WHERE w.subscriber = ANY ($1::text[])
+    WHERE w.subscriber = ANY ($2::text[])
         AND w.onward
         AND isfinite(w.next_retry_at)
         AND e.event_type LIKE ANY (s.patterns)
@@ -82,7 +82,7 @@ undelivered AS (
         2147483647
     ) unmarked
     JOIN events.outbox e ON e.id BETWEEN unmarked.first_id AND unmarked.last_id
-    WHERE s.name = ANY ($1::text[])
+    WHERE s.name = ANY ($2::text[])
         AND COALESCE(e.published_at, 'infinity') >= s.since
         AND e.event_type LIKE ANY (s.patterns)
         AND NOT EXISTS (
@@ -94,7 +94,7 @@ undelivered AS (
         -- before the subscriber went missing or, if the subscriber is not missing, another
         -- subscriber has marked it.
         AND (
-            $2::boolean
+            $3::boolean
             OR s.group_name <> ''
             OR COALESCE(
                 e.occurred_at < s.missing_since,
@@ -110,11 +110,13 @@ undelivered AS (
 )
 SELECT
     count(DISTINCT k.id) FILTER (WHERE NOT k.dead) AS events,
-    count(*) FILTER (WHERE k.dead) AS dead
+    count(*) FILTER (WHERE k.dead) AS dead,
+    (array_agg(k.id) FILTER (WHERE $1::boolean))::bigint[] AS ids
 FROM undelivered k
 `
 
 type LossOfParams struct {
+	WithIds    bool
 	Names      []string
 	WholeGroup bool
 }
@@ -122,15 +124,16 @@ type LossOfParams struct {
 type LossOfRow struct {
 	Events int64
 	Dead   int64
+	Ids    []int64
 }
 
 // Counts the undelivered events and the dead letters that are lost if the given subscribers are
-// removed. Set whole_group if their entire group is being removed.
+// removed. Set whole_group if their entire group is being removed, and with_ids to list the events.
 // undelivered: the events that the subscribers have not received, from three sources.
 func (q *Queries) LossOf(ctx context.Context, arg LossOfParams) (LossOfRow, error) {
-	row := q.db.QueryRow(ctx, LossOf, arg.Names, arg.WholeGroup)
+	row := q.db.QueryRow(ctx, LossOf, arg.WithIds, arg.Names, arg.WholeGroup)
 	var i LossOfRow
-	err := row.Scan(&i.Events, &i.Dead)
+	err := row.Scan(&i.Events, &i.Dead, &i.Ids)
 	return i, err
 }
 

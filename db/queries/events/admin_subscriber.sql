@@ -102,7 +102,7 @@ DELETE FROM events.outbox_subscriber;
 
 -- name: LossOf :one
 -- Counts the undelivered events and the dead letters that are lost if the given subscribers are
--- removed. Set whole_group if their entire group is being removed.
+-- removed. Set whole_group if their entire group is being removed, and with_ids to list the events.
 WITH
 -- undelivered: the events that the subscribers have not received, from three sources.
 undelivered AS (
@@ -173,5 +173,6 @@ undelivered AS (
 )
 SELECT
     count(DISTINCT k.id) FILTER (WHERE NOT k.dead) AS events,
-    count(*) FILTER (WHERE k.dead) AS dead
+    count(*) FILTER (WHERE k.dead) AS dead,
+    (array_agg(k.id) FILTER (WHERE sqlc.arg(with_ids)::boolean))::bigint[] AS ids
 FROM undelivered k;

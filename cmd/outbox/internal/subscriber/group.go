@@ -41,10 +41,15 @@ pauses. Stop the group's workers first, and start them with the new --group afte
 group is written ''.
 
 If the service has run with the new name already, the two groups merge: an event that a subscriber
-has handled in either group stays handled.`,
+has handled in either group stays handled. The command then says how many events only one of them
+has handled, and asks first on a terminal.`,
 		Example: `  outbox group rename '' billing
   outbox group rename billing invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
+		confirmed, err := confirmGroupRename(ctx, app, conn, names[0], names[1])
+		if !confirmed {
+			return err
+		}
 		subscribers, err := admin.RenameGroup(ctx, conn, names[0], names[1])
 		if err != nil {
 			return err
@@ -68,7 +73,7 @@ their dead letters. The events themselves stay, and the archive can delete them 
 group is written ''.`,
 		Example: `  outbox group forget search`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
-		label := "group " + cmp.Or(names[0], "''")
+		label := groupLabel(names[0])
 		all, err := database.Queries(conn).GroupsToChange(ctx)
 		if err != nil {
 			return err
@@ -120,6 +125,8 @@ release with those subscriptions does not get the earlier events. They stay in t
 		return nil
 	})
 }
+
+func groupLabel(name string) string { return "group " + cmp.Or(name, "''") }
 
 // groupCommand makes cmd take one group name for each placeholder in cmd.Use, and call do.
 func groupCommand(

@@ -158,13 +158,18 @@ func newRenameCommand(app *cli.App) *cobra.Command {
 		Short: "Rename a subscriber",
 		Long: `Rename a subscriber. It keeps its progress and its dead letters. Stop the workers of
 its group first, and start them with the new name afterwards. If they have run with the new name
-already, the two names merge: an event that either has handled stays handled.
+already, the two names merge: an event that either has handled stays handled. The command then says
+how many events only one of them has handled, and asks first on a terminal.
 
 To rename without a stop, declare the old name in the new release instead: use --sink-former-name,
 or outbox.WithFormerName in Go.`,
 		Example: `  outbox subscriber rename billing/analytics billing/reports
   outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {
+		confirmed, err := confirmRename(ctx, app, conn, name, newName)
+		if !confirmed {
+			return err
+		}
 		if err := admin.Rename(ctx, conn, name, newName); err != nil {
 			return err
 		}

@@ -1,0 +1,144 @@
+package subscriber
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/worker/periods"
+)
+
+// merge is a rename onto a name that exists.
+type merge struct {
+	target          string // describes the existing name
+	group, newGroup string
+	newNames        map[string]string // by subscriber
+	rename          func(admin.DB) error
+}
+
+// confirmGroupRename reports whether a group may be renamed. See [merge.confirm].
+func confirmGroupRename(ctx context.Context, app *cli.App, conn *pgx.Conn, group, newName string) (bool, error) {
+	all, err := database.Queries(conn).GroupsToChange(ctx)
+	from := slices.IndexFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.Name == group })
+	taken := slices.ContainsFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.Name == newName })
+	if from < 0 || !taken {
+		return err == nil, err
+	}
+	m := merge{target: groupLabel(newName), group: group, newGroup: newName, newNames: make(map[string]string)}
+	for _, name := range all[from].Subscribers {
+		m.newNames[name] = groups.Stored(newName, groups.Local(group, name))
+	}
+	m.rename = func(db admin.DB) error {
+		_, err := admin.RenameGroup(ctx, db, group, newName)
+		return err
+	}
+	return m.confirm(ctx, app, conn)
+}
+
+// confirmRename reports whether a subscriber may be renamed. See [merge.confirm].
+func confirmRename(ctx context.Context, app *cli.App, conn *pgx.Conn, name, newName string) (bool, error) {
+	all, err := database.Queries(conn).GroupsToChange(ctx)
+	i := slices.IndexFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return slices.Contains(g.Subscribers, newName) })
+	if i < 0 || name == newName {
+		return err == nil, err
+	}
+	m := merge{target: words.Clean(newName), group: all[i].Name, newGroup: all[i].Name, newNames: map[string]string{name: newName}}
+	m.rename = func(db admin.DB) error { return admin.Rename(ctx, db, name, newName) }
+	return m.confirm(ctx, app, conn)
+}
+
+// confirm says how many events the merge counts as handled. On a terminal, the user must confirm.
+func (m merge) confirm(ctx context.Context, app *cli.App, conn *pgx.Conn) (bool, error) {
+	handled, err := m.try(ctx, conn)
+	if err != nil {
+		return false, err
+	}
+	effect := fmt.Sprintf("%s exists, so the two merge: %s that only one of them has handled will count as handled",
+		m.target, screen.Count(handled, "event"))
+	if !screen.IsTerminal(app.Stdin) || !screen.IsTerminal(app.Stderr) {
+		err = app.Printf("%s\n", effect)
+		return err == nil, err
+	}
+	confirmed, err := app.Confirm(ctx, effect+". Merge them?")
+	if !confirmed {
+		return false, errors.Join(err, app.Printf("nothing was changed\n"))
+	}
+	return true, nil
+}
+
+// try merges in a transaction that it rolls back, so that no lock is held during the question. It
+// counts the events that a subscriber lacks under either name before, and no longer afterwards.
+func (m merge) try(ctx context.Context, conn *pgx.Conn) (int, error) {
+	tx, err := pgsession.Begin(ctx, conn, pgsession.Writing)
+	if err != nil {
+		return 0, err
+	}
+	defer tx.Rollback(ctx) //nolint:errcheck // a failure closes the connection
+	q := eventsdb.New(pgsession.Statements(tx))
+
+	before := make(map[string][]int64)
+	for name, newName := range m.newNames {
+		ofOld, err := undelivered(ctx, q, m.group, name)
+		if err != nil {
+			return 0, err
+		}
+		ofNew, err := undelivered(ctx, q, m.newGroup, newName)
+		if err != nil {
+			return 0, err
+		}
+		before[newName] = slices.Concat(ofOld, ofNew)
+	}
+	if err := m.rename(tx); err != nil {
+		return 0, err
+	}
+
+	handled := make(map[int64]bool)
+	for name, ids := range before {
+		after, err := undelivered(ctx, q, m.newGroup, name)
+		if err != nil {
+			return 0, err
+		}
+		slices.Sort(after)
+		for _, id := range ids {
+			if _, remains := slices.BinarySearch(after, id); !remains {
+				handled[id] = true
+			}
+		}
+	}
+	return len(handled), nil
+}
+
+// searchPageSize is how many events one statement scans for those that wait for another release.
+const searchPageSize = 10_000
+
+// undelivered returns a subscriber's backlog, its dead letters, and its events that wait for
+// another release.
+func undelivered(ctx context.Context, q *eventsdb.Queries, group, name string) ([]int64, error) {
+	loss, err := q.LossOf(ctx, eventsdb.LossOfParams{Names: []string{name}, WholeGroup: true, WithIds: true})
+	if err != nil {
+		return nil, err
+	}
+	ids := loss.Ids
+	bySubscriber, err := periods.Read(ctx, q, group)
+	for _, period := range bySubscriber[name] {
+		for search := periods.NewSearch(); !search.Done; {
+			page, err := search.Next(ctx, q, period, period.Awaited, searchPageSize)
+			if err != nil {
+				return nil, err
+			}
+			ids = append(ids, page...)
+		}
+	}
+	return ids, err
+}
