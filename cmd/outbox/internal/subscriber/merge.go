@@ -67,8 +67,10 @@ func (m merge) confirm(ctx context.Context, app *cli.App, conn *pgx.Conn) (bool,
 	effect := fmt.Sprintf("%s exists, so the two merge: %s that only one of them has handled will count as handled",
 		m.target, screen.Count(handled, "event"))
 	if !screen.IsTerminal(app.Stdin) || !screen.IsTerminal(app.Stderr) {
-		err = app.Printf("%s\n", effect)
-		return err == nil, err
+		if handled > 0 { // Only warn, because scripts rely on the output and the exit code.
+			app.Warn(effect, nil)
+		}
+		return true, nil
 	}
 	confirmed, err := app.Confirm(ctx, effect+". Merge them?")
 	if !confirmed {
