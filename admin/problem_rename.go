@@ -27,7 +27,7 @@ func (o *Overview) askAboutRename(p Problem) Problem {
 	successor := o.successors[i].NewName
 	p.Text += " Was it renamed to " + successor + "? The old name would then repeat the events that the new one has handled."
 	if len(p.Remedies) > 1 { // Otherwise its own program is standing by.
-		command := "outbox subscriber rename " + words.Shell(p.Subscriber) + " " + words.Shell(successor)
+		command := "outbox subscriber rename " + words.ShellArgument(p.Subscriber, successor)
 		p.Remedies[0] = thenCheck("Only if it was not renamed, start its program again")
 		p.Remedies = slices.Insert(p.Remedies, 1, Remedy{"If it was renamed, stop the workers and merge the two", command})
 	}

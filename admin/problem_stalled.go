@@ -243,7 +243,7 @@ func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	}
 	return f.subscriberProblem(s, ProblemMissing, "is missing", text,
 		thenCheck("Start its program again, with this subscriber"),
-		Remedy{"If it is permanently gone", "outbox subscriber forget " + words.Shell(s.Name)})
+		Remedy{"If it is permanently gone", "outbox subscriber forget " + words.ShellArgument(s.Name)})
 }
 
 // lagProblem reports a subscriber that is behind or stuck. s.late must not be nil.

@@ -3,6 +3,7 @@ package words
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -20,12 +21,16 @@ func Shell(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// ShellArgument quotes the last argument of a command, and keeps it from being read as a flag.
-func ShellArgument(text string) string {
-	if strings.HasPrefix(text, "-") {
-		return "-- " + Shell(text)
+// ShellArgument quotes the last arguments of a command, and keeps them from being read as flags.
+func ShellArgument(texts ...string) string {
+	var quoted []string
+	if slices.ContainsFunc(texts, func(text string) bool { return strings.HasPrefix(text, "-") }) {
+		quoted = append(quoted, "--")
 	}
-	return Shell(text)
+	for _, text := range texts {
+		quoted = append(quoted, Shell(text))
+	}
+	return strings.Join(quoted, " ")
 }
 
 // shellEscaped quotes word with the $'…' syntax of bash, zsh and POSIX.1-2024. It writes single
