@@ -74,7 +74,7 @@
 //
 // The database remembers subscribers and groups by name. When you rename or remove one in your
 // code, also call [Rename], [RenameGroup], [Forget] or [ForgetGroup]. After rolling back a release
-// that never took over, call [ForgetStandby].
+// that never took over, call [ForgetAwaited].
 //
 // # Retention
 //

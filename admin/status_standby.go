@@ -15,7 +15,8 @@ import (
 )
 
 // Awaited is a subscription that the group's active workers do not serve. Either a standby replica
-// has recorded it, as in a rolling deploy that adds an event type, or a release has dropped it.
+// has recorded it, as in a rolling deploy that adds an event type, or a release has dropped it. A
+// subscriber that waits for both reasons has one Awaited for each.
 //
 // The matching events are delivered when a replica with the subscription takes over. Until then,
 // the subscription does not keep them from being marked as published or archived.
@@ -27,31 +28,85 @@ type Awaited struct {
 	Dropped    bool      // whether the subscriber has had all of these types in an earlier release
 }
 
-// ForgetStandby ends the wait for a group's [Awaited] subscriptions, and returns them. Use it after
-// abandoning a canary, or after dropping a type for good. The empty name selects the unnamed group.
+// ForgetStandby ends the wait for all of a group's [Awaited] subscriptions, as [ForgetAwaited] does
+// for some of them.
+func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, err error) {
+	return ForgetAwaited(ctx, db, group, "", nil)
+}
+
+// ForgetAwaited ends the wait for [Awaited] subscriptions, and returns them. Use it after
+// abandoning a canary, or after dropping a type for good. The empty group is the unnamed one.
+//
+// An empty subscriber selects all subscribers of the group, and empty types select all their waits.
+// Each type must be spelt as in [Awaited].Types: "Refund*" does not select "RefundIssued".
 //
 // The waiting events stay in the table, but a later replica with those subscriptions will not
-// receive them. A standby that is still running records its subscriptions again.
-func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, err error) {
+// receive them. An event that another awaited type of its subscriber matches keeps waiting. A
+// standby that is still running records its subscriptions again.
+func ForgetAwaited(ctx context.Context, db DB, group, subscriber string, types []string) (ended []Awaited, err error) {
 	defer wrapError(&err, "forget the standbys of "+describeGroup(group))
 	err = changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
 		_, err := all.find(group)
 		if err != nil {
 			return err
 		}
-		ended, err = readAwaited(ctx, q, group)
+		bySubscriber, err := periods.Read(ctx, q, group)
 		if err != nil {
 			return err
 		}
-		if err := q.ForgetCatchAll(ctx, group); err != nil {
+		maps.DeleteFunc(bySubscriber, func(name string, _ []periods.Period) bool { return subscriber != "" && name != subscriber })
+
+		forgotten := make(map[string][]periods.Period)
+		remaining := make(map[string][]periods.Period)
+		for name, list := range bySubscriber {
+			forgotten[name], remaining[name] = splitPeriods(list, types)
+		}
+		ended, err = listAwaited(ctx, q, forgotten)
+		if err != nil {
 			return err
 		}
-		return q.ForgetPeriodsOfGroup(ctx, group)
+		for _, list := range remaining {
+			if err := savePeriods(ctx, q, list); err != nil {
+				return err
+			}
+		}
+		if len(types) > 0 && !slices.Contains(types, "*") {
+			return nil
+		}
+		return q.ForgetCatchAll(ctx, eventsdb.ForgetCatchAllParams{GroupName: group, Subscriber: subscriber})
 	})
 	if err != nil {
 		return nil, err
 	}
 	return ended, nil
+}
+
+// splitPeriods returns two copies of list. The first awaits only the given types, and the second
+// only the others. Empty types stand for all.
+func splitPeriods(list []periods.Period, types []string) (selected, rest []periods.Period) {
+	selected = slices.Clone(list)
+	rest = slices.Clone(list)
+	for i, period := range list {
+		rest[i].Awaited = []string{}
+		if len(types) > 0 {
+			rest[i].Awaited = periods.Except(period.Awaited, types)
+		}
+		selected[i].Awaited = periods.Except(period.Awaited, rest[i].Awaited)
+	}
+	return selected, rest
+}
+
+// savePeriods writes the periods of one subscriber, or deletes them if no type waits in any.
+func savePeriods(ctx context.Context, q *eventsdb.Queries, list []periods.Period) error {
+	if !slices.ContainsFunc(list, func(p periods.Period) bool { return !p.Waiting().IsEmpty() }) {
+		return q.ForgetPeriods(ctx, list[0].Subscriber)
+	}
+	for _, period := range list {
+		if err := period.Save(ctx, q); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readAwaited returns a group's awaited subscriptions, sorted by subscriber.
@@ -60,14 +115,19 @@ func readAwaited(ctx context.Context, q *eventsdb.Queries, group string) ([]Awai
 	if err != nil {
 		return nil, err
 	}
-	var list []Awaited
+	return listAwaited(ctx, q, bySubscriber)
+}
+
+func listAwaited(ctx context.Context, q *eventsdb.Queries, bySubscriber map[string][]periods.Period) (list []Awaited, err error) {
 	for _, name := range slices.Sorted(maps.Keys(bySubscriber)) {
-		awaited, err := countAwaited(ctx, q, bySubscriber[name])
-		if err != nil {
-			return nil, err
-		}
-		if len(awaited.Types) > 0 {
-			list = append(list, awaited)
+		for _, dropped := range []bool{false, true} {
+			awaited, err := countAwaited(ctx, q, bySubscriber[name], dropped)
+			if err != nil {
+				return nil, err
+			}
+			if len(awaited.Types) > 0 {
+				list = append(list, awaited)
+			}
 		}
 	}
 	return list, nil
@@ -79,13 +139,20 @@ const (
 	awaitedPageSize = 10_000
 )
 
-// countAwaited sums up the periods of one subscriber. A period is a time span in which the active
-// workers skip types that another release wants. A period that has ended counts only if events
-// were skipped during it.
-func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Period) (Awaited, error) {
-	awaited := Awaited{Subscriber: list[0].Subscriber, Dropped: true}
+// countAwaited sums up the periods of one subscriber, either for its dropped types or for the
+// others. An event that matches both kinds counts as dropped.
+//
+// A period is a time span in which the active workers skip types that another release wants. A
+// period that has ended counts only if events were skipped during it.
+func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Period, dropped bool) (Awaited, error) {
+	awaited := Awaited{Subscriber: list[0].Subscriber, Dropped: dropped}
 	var scanned int64
 	for i, period := range list {
+		if dropped {
+			period.Awaited = periods.Except(period.Awaited, periods.Except(period.Awaited, period.Dropped))
+		} else {
+			period.Served = periods.Union(period.Served, period.Dropped)
+		}
 		waiting := period.Waiting().Include
 		if len(waiting) == 0 {
 			continue
@@ -106,7 +173,6 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 		}
 
 		awaited.Types = periods.Union(awaited.Types, waiting)
-		awaited.Dropped = awaited.Dropped && period.Dropped
 		awaited.Since = cmp.Or(awaited.Since, period.Since.UTC())
 		awaited.Events.N += events
 		awaited.Events.AtLeast = awaited.Events.AtLeast || !search.Done
@@ -167,9 +233,18 @@ func (o *Overview) awaitedProblems(g *Group) []Problem {
 				words.Clock(awaited.Since, o.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{
 				thenCheck("Deploy a release with that subscription, which then gets the events"),
-				{"If no such release will come, give the events up", "outbox group forget-standby " + cmp.Or(g.Name, "''")},
+				{"If no such release will come, give the events up", awaited.forgetCommand(g.Name)},
 			},
 		})
 	}
 	return problems
+}
+
+// forgetCommand returns the command that ends this wait, and no other.
+func (a Awaited) forgetCommand(group string) string {
+	command := "outbox group forget-standby " + cmp.Or(group, "''") + " --subscriber " + words.Shell(a.Subscriber)
+	for _, eventType := range a.Types {
+		command += " --type " + words.Shell(eventType)
+	}
+	return command
 }

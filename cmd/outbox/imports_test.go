@@ -44,7 +44,7 @@ var commandPackages = map[string][]string{
 	"scheduled":  {},
 	"sinks":      {},
 	"status":     {},
-	"subscriber": {"status"},
+	"subscriber": {"events", "status"},
 	"tail":       {"events"},
 }
 

@@ -19,7 +19,7 @@ func TestForgetStandby(t *testing.T) {
 	outboxOn(t, db, "group", "rename", "shop", "store").succeeds(t)
 
 	status := outboxOn(t, db, "status").succeeds(t).stdout
-	for _, want := range []string{"2 events wait for a new release of store/mail", "    outbox group forget-standby store\n"} {
+	for _, want := range []string{"2 events wait for a new release of store/mail", "    outbox group forget-standby store --subscriber store/mail --type Paid\n"} {
 		if !strings.Contains(status, want) {
 			t.Errorf("%q is not in:\n%s", want, status)
 		}
@@ -33,6 +33,36 @@ func TestForgetStandby(t *testing.T) {
 			t.Errorf("it says %q, want %q", said, want)
 		}
 	}
+}
+
+func TestForgetStandbyOfOneSubscriberAndType(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	execSQL(t, db, `INSERT INTO events.outbox_group VALUES ('shop', 1);
+		INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, known_types, since)
+		VALUES ('shop/audit', 'shop', '{Placed}', '{Placed}', '{*}', '-infinity'), ('shop/mail', 'shop', '{Placed}', '{Placed}', '{Paid}', '-infinity');
+		INSERT INTO events.outbox_period VALUES ('shop/audit', 1, 'shop', now(), '{Placed}', '{*}', '{(,)}', '-infinity'),
+			('shop/mail', 1, 'shop', now(), '{Placed}', '{P*,Paid}', '{(,)}', '-infinity');
+		SELECT events.publish('order', 1, t) FROM unnest('{Paid,Paid,Placed,Packed}'::text[]) t`)
+	forget := func(flags, want string) {
+		t.Helper()
+		advises(t, db, "group forget-standby shop "+flags, want)
+	}
+	const catchAll = "SELECT count(*) FROM events.outbox_subscriber WHERE '*' = ANY (known_types)"
+
+	// A slip must not end all waits.
+	forget("--subscriber=", "it is empty")
+	forget("--type=", "no such events wait")
+	forget("--subscriber mail", "no such events wait")
+	forget("--subscriber shop/mail --type Packed", "no such events wait")
+
+	forget("--subscriber shop/mail --type P*", "forgot the subscription of shop/mail to P*, with 1 event")
+	advises(t, db, "status", "2 events wait for a new release of shop/mail", "3 events wait for a new release of shop/audit")
+	forget("--subscriber shop/mail", "forgot the subscription of shop/mail to Paid, with 2 events")
+	eventually(t, db, 1, catchAll)
+	forget("--type *", "forgot the subscription of shop/audit to *, with 3 events")
+	eventually(t, db, 0, catchAll)
+	eventually(t, db, 0, "SELECT count(*) FROM events.outbox_period")
 }
 
 func TestRetireOwnPoller(t *testing.T) {

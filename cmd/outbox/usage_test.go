@@ -376,7 +376,8 @@ func TestEnvironment(t *testing.T) {
 			"publish --data", "publish --lock-aggregate", "publish --type", "publish --version", "events list --state", "events retry --state", "status --watch", "tail --aggregate", "tail --error-contains", "tail --failed", "tail --follow", "tail --lines", "tail --state", "tail --type", "archive --dry-run", "archive --older-than", "archive --to", "archive --require-audit", "audit backfill --dry-run",
 			"scheduled list --key-prefix", "scheduled list --limit", "scheduled list --overdue", "scheduled list --watch",
 			"erase --aggregate", "erase --dry-run", "erase --yes",
-			"group forget --yes", "group list --watch", "protect --off", "reset-copy --confirm", "reset-copy --database-url",
+			"group forget --yes", "group forget-standby --subscriber", "group forget-standby --type",
+			"group list --watch", "protect --off", "reset-copy --confirm", "reset-copy --database-url",
 			"demo --rate", "list --state", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
 			"subscriber replay --yes", "subscriber list --watch",
 		}

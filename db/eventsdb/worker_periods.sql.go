@@ -117,13 +117,19 @@ const ForgetCatchAll = `-- name: ForgetCatchAll :exec
 UPDATE events.outbox_subscriber s
 SET known_types = array_remove(s.known_types, '*')
 WHERE s.group_name = $1::text
+    AND $2::text IN ('', s.name)
     AND '*' <> ALL (s.types)
 `
 
-// Forgets that subscribers of a group once had the type '*'. Otherwise no event would ever again
-// be reported as having no subscriber: see WantedElsewhere.
-func (q *Queries) ForgetCatchAll(ctx context.Context, groupName string) error {
-	_, err := q.db.Exec(ctx, ForgetCatchAll, groupName)
+type ForgetCatchAllParams struct {
+	GroupName  string
+	Subscriber string
+}
+
+// Forgets that a subscriber once had the type '*'. Otherwise no event would ever again be reported
+// as having no subscriber: see WantedElsewhere. An empty name selects all subscribers of the group.
+func (q *Queries) ForgetCatchAll(ctx context.Context, arg ForgetCatchAllParams) error {
+	_, err := q.db.Exec(ctx, ForgetCatchAll, arg.GroupName, arg.Subscriber)
 	return err
 }
 

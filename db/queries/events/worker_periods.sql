@@ -127,11 +127,12 @@ WHERE p.subscriber = sqlc.arg(subscriber)::text
     );
 
 -- name: ForgetCatchAll :exec
--- Forgets that subscribers of a group once had the type '*'. Otherwise no event would ever again
--- be reported as having no subscriber: see WantedElsewhere.
+-- Forgets that a subscriber once had the type '*'. Otherwise no event would ever again be reported
+-- as having no subscriber: see WantedElsewhere. An empty name selects all subscribers of the group.
 UPDATE events.outbox_subscriber s
 SET known_types = array_remove(s.known_types, '*')
 WHERE s.group_name = sqlc.arg(group_name)::text
+    AND sqlc.arg(subscriber)::text IN ('', s.name)
     AND '*' <> ALL (s.types);
 
 -- name: ForgetPeriods :exec

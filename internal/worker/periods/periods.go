@@ -24,7 +24,7 @@ type Period struct {
 	Served     []string // the types whose events were delivered, or are queued for delivery
 	Awaited    []string // the types that standbys subscribe to, or that were dropped
 	FirstID    int64    // the lowest id that can belong to the period
-	Dropped    bool     // the subscriber has had all awaited types
+	Dropped    []string // the awaited types that the subscriber has had
 }
 
 // Read returns a group's periods by subscriber name, oldest first.
@@ -42,7 +42,7 @@ func Read(ctx context.Context, q *eventsdb.Queries, group string) (map[string][]
 			Served:     row.Served,
 			Awaited:    row.Awaited,
 			FirstID:    row.FirstID,
-			Dropped:    len(Uncovered(row.Awaited, row.KnownTypes)) == 0,
+			Dropped:    Except(row.Awaited, Uncovered(row.Awaited, row.KnownTypes)),
 		}
 		bySubscriber[row.Subscriber] = append(bySubscriber[row.Subscriber], period)
 	}

@@ -43,6 +43,12 @@ func Uncovered(types, served []string) []string {
 	return uncovered
 }
 
+// Except returns the elements of types that are not elements of others. Unlike [Uncovered], it does
+// not expand patterns. The result is never nil.
+func Except(types, others []string) []string {
+	return slices.DeleteFunc(Union(types, nil), func(name string) bool { return slices.Contains(others, name) })
+}
+
 // Union returns the sorted, distinct types of both lists. The result is never nil, because a nil
 // slice would be sent as SQL NULL.
 func Union(these, those []string) []string {

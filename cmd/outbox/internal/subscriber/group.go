@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
@@ -99,21 +100,29 @@ group is written ''.`,
 }
 
 func newForgetStandbyCommand(app *cli.App) *cobra.Command {
-	return groupCommand(app, &cobra.Command{
+	var subscriber string
+	var types []string
+	cmd := groupCommand(app, &cobra.Command{
 		Use:   "forget-standby GROUP",
 		Short: "Stop keeping events for a dropped type or an abandoned release",
 		Long: `Stop keeping events for a dropped type or an abandoned release. Events wait if a release
 has dropped their type, or if only a standby has subscribed to it. After this command, a later
 release with those subscriptions does not get the earlier events. They stay in the table, for
-` + "`outbox events resend`" + `. The group's workers can keep running. The unnamed group is written ''.`,
-		Example: `  outbox group forget-standby billing`,
+` + "`outbox events resend`" + `. The group's workers can keep running. The unnamed group is written ''.
+
+Without flags, the command ends all waits of the group. ` + "`outbox status`" + ` prints the flags for each wait.`,
+		Example: `  outbox group forget-standby billing --subscriber billing/mail --type UserSignedUp
+  outbox group forget-standby billing`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
-		ended, err := admin.ForgetStandby(ctx, conn, names[0])
+		ended, err := admin.ForgetAwaited(ctx, conn, names[0], subscriber, types)
 		if err != nil {
 			return err
 		}
+		if len(ended) == 0 && (subscriber != "" || len(types) > 0) {
+			return app.Printf("no such events wait in %s: see `outbox subscriber list`\n", groupLabel(names[0]))
+		}
 		if len(ended) == 0 {
-			return app.Printf("no events wait for a standby of group %s\n", cmp.Or(names[0], "''"))
+			return app.Printf("no events wait for a standby of %s\n", groupLabel(names[0]))
 		}
 		for _, awaited := range ended {
 			subscription := words.Clean(awaited.Subscriber + " to " + strings.Join(awaited.Types, ", "))
@@ -124,6 +133,11 @@ release with those subscriptions does not get the earlier events. They stay in t
 		}
 		return nil
 	})
+	events.AddTextFlag(cmd, &subscriber, "subscriber", "only the waits of the subscriber `NAME`")
+	cmd.Flags().StringArrayVar(&types, "type", nil, "only the wait for this `TYPE` or pattern, exactly as it was subscribed; can be repeated")
+	cli.MarkFlagOnly(cmd.Flags(), "subscriber", "type")
+	complete.Flag(app, cmd, "subscriber", complete.Subscribers)
+	return cmd
 }
 
 func groupLabel(name string) string { return "group " + cmp.Or(name, "''") }
