@@ -1,0 +1,267 @@
+//go:build unix
+
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/testrig/tier"
+)
+
+// adviceRow is a command that status, doctor or the console suggests. It is followed in a [mess].
+type adviceRow struct {
+	name    string
+	kind    admin.ProblemKind // empty for a finding of doctor
+	command string            // a part of the command, or the link of the console's button
+
+	subscriber, about string   // select among several problems: see [mess.suggested]
+	own               []string // the deliveries of the problem; no other one may change
+	sql               string   // causes the problem, if the mess lacks it
+	cause             func(*mess)
+	follow            func(m *mess, command string) // defaults to [drill.follow]
+
+	// drill replaces the mess for a problem that needs a server, a role or a process of its own.
+	// Its bystanders are the unrelated problem.
+	drill func(*testing.T)
+}
+
+var adviceRows = []adviceRow{
+	{name: "group is down", kind: admin.ProblemDown, command: "outbox group forget", about: "search", own: []string{"search/mail Paid"}},
+	{name: "missing", kind: admin.ProblemMissing, command: "outbox subscriber forget", subscriber: "-audit", own: []string{"-audit Audited"}},
+	{
+		name: "renamed", kind: admin.ProblemMissing, command: "outbox subscriber rename", subscriber: "-old name",
+		own: []string{"-old name Moved"}, follow: (*mess).followStopped,
+	},
+	{
+		name: "dropped type", kind: admin.ProblemAwaited, command: "outbox group forget-standby", subscriber: "ledger", about: "dropped",
+		own: []string{"ledger " + refund},
+	},
+	{
+		name: "canary whose pattern covers a dropped type", kind: admin.ProblemAwaited, command: "outbox group forget-standby",
+		subscriber: "mail", about: "standby", own: []string{"mail VoucherUsed"},
+	},
+	{
+		name: "canary beside a dropped type", kind: admin.ProblemAwaited, command: "outbox group forget-standby",
+		subscriber: "ledger", about: "standby", own: []string{"ledger VoucherUsed"},
+	},
+	{name: "failing", kind: admin.ProblemFailing, command: "outbox events retry", subscriber: "mail", about: "Bounced", own: []string{"mail Bounced"}},
+	{
+		name: "failing, in the console", kind: admin.ProblemFailing, command: "confirm?do=retry", subscriber: "mail", about: "Bounced",
+		own: []string{"mail Bounced"}, follow: (*mess).press,
+	},
+	{name: "paused", kind: admin.ProblemPaused, command: "outbox resume", subscriber: "-report", own: []string{"-report Paid"}},
+	{
+		name: "paused, in the console", kind: admin.ProblemPaused, command: "confirm?do=resume", subscriber: "-report",
+		own: []string{"-report Paid"}, follow: (*mess).press,
+	},
+	{
+		name: "own poller", kind: admin.ProblemSlow, command: "outbox subscriber forget", about: admin.OwnPoller,
+		sql: "UPDATE events.outbox SET occurred_at = now() - interval '1 hour' WHERE event_type = 'Audited'",
+	},
+	{
+		name: "locked table", kind: admin.ProblemLocked, command: "pg_terminate_backend",
+		cause: func(m *mess) { m.session("deploy", "BEGIN; LOCK events.outbox IN SHARE MODE") },
+	},
+	{name: "queue of locks", kind: admin.ProblemLocked, command: "pg_cancel_backend", cause: (*mess).queueLock},
+	{
+		name: "read-only", kind: admin.ProblemReadOnly, command: "ALTER DATABASE",
+		cause: func(m *mess) { m.db.Exec(m.t, "ALTER DATABASE "+m.db.Name+" SET default_transaction_read_only = on") },
+	},
+	{
+		name: "invalid index", kind: admin.ProblemInvalidIndex, command: "INDEX CONCURRENTLY",
+		sql: "UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'events.outbox_dead_idx'::regclass",
+	},
+	{name: "damaged schema", command: "outbox migrate up", sql: "DROP TRIGGER outbox_notify ON events.outbox"},
+	{name: "cached ids", command: "ALTER SEQUENCE", sql: "ALTER SEQUENCE events.outbox_id_seq CACHE 100"},
+	{
+		name: "notifications off", command: "outbox migrate notify",
+		cause: func(m *mess) { outboxOn(m.t, m.db, "migrate", "notify", "off").succeeds(m.t) },
+	},
+
+	{kind: admin.ProblemStuck, command: "pg_terminate_backend", drill: TestDrillFrozenWorker},
+	{kind: admin.ProblemStuck, command: "&& kill", drill: TestDrillHangingHandler},
+	{kind: admin.ProblemLocked, command: "ROLLBACK PREPARED", drill: TestDrillLockOfPreparedTransaction},
+	{kind: admin.ProblemReadOnly, command: "ALTER SYSTEM", drill: TestDrillReadOnly},
+	{kind: admin.ProblemConnections, command: "ALTER ROLE", drill: TestDrillNoFreeConnection},
+	{kind: admin.ProblemMarks, command: "outbox audit create", drill: TestDrillFailingAudit},
+	{kind: admin.ProblemMarks, command: "ALTER TABLE", drill: TestDrillFailingAudit},
+	{kind: admin.ProblemMarks, command: "GRANT", drill: TestDrillMissingPrivilege},
+	{kind: admin.ProblemDegraded, command: "outbox migrate notify", drill: TestDrillNotificationsOff},
+	{command: "CREATE POLICY", drill: TestDrillRowSecurity},
+	{command: "pg_drop_replication_slot", drill: TestDrillTableTooLarge},
+}
+
+// harmlessCommands change no event that a subscriber waits for.
+var harmlessCommands = []string{
+	"outbox status", "outbox doctor", "outbox events list", "outbox events show", "outbox dead list",
+	"outbox group list", "outbox subscriber list", "outbox scheduled list", "outbox archive --dry-run", "timedatectl",
+	"outbox run", "outbox publish", // Only an outbox without a subscriber or an event suggests them.
+}
+
+// harmlessKinds are the problems for which only harmlessCommands are suggested.
+var harmlessKinds = []admin.ProblemKind{
+	admin.ProblemAway, admin.ProblemDead, admin.ProblemThrottled, admin.ProblemDiffering, admin.ProblemStarting,
+	admin.ProblemStopping, admin.ProblemOverdue, admin.ProblemWorker,
+}
+
+// A suggested command affects only the events of its problem.
+func TestAdviceAffectsOnlyItsProblem(t *testing.T) {
+	tier.In(t, tier.Slow)
+	t.Parallel()
+	for _, row := range adviceRows {
+		if row.drill != nil {
+			continue
+		}
+		groups := []string{"shop"}
+		if row.own != nil {
+			groups = append(groups, "") // There, an argument can begin with a dash.
+		}
+		for _, group := range groups {
+			t.Run(row.name+"/"+cmp.Or(group, "unnamed"), func(t *testing.T) {
+				t.Parallel()
+				row.run(newMess(t, group, row.about == admin.OwnPoller))
+			})
+		}
+	}
+}
+
+func (row adviceRow) run(m *mess) {
+	others := m.problems()
+	if row.sql != "" {
+		m.db.Exec(m.t, row.sql)
+	}
+	if row.cause != nil {
+		row.cause(m)
+	}
+	solved, command := m.advice(row)
+	m.t.Log(command)
+	m.broken.Store(false)
+	if row.follow != nil {
+		row.follow(m, command)
+	} else {
+		m.follow(command)
+	}
+
+	m.wantProblems(slices.DeleteFunc(others, func(p string) bool { return p == solved }))
+	m.wantRetriesPostponed(row.own)
+	m.mend()
+	m.wantDelivered(row.own)
+}
+
+// queueLock makes a migration wait for its lock behind a report.
+func (m *mess) queueLock() {
+	m.session("report", "BEGIN; SELECT count(*) FROM events.outbox")
+	deploy := m.session("deploy", "SELECT")
+	var migration sync.WaitGroup
+	migration.Go(func() { _, _ = deploy.Exec(m.t.Context(), "ALTER TABLE events.outbox ADD tenant text") })
+	m.t.Cleanup(migration.Wait) // The test's context ends first.
+}
+
+// adviceSources lists the files that write advice.
+var adviceSources = regexp.MustCompile(`^\.\./\.\./(admin/(problem|status|scheduled\.go|action_adoption)|` +
+	`cmd/outbox/internal/(status|doctor)/|internal/pg/(incident/|preflight/obstacles)|console/overview)`)
+
+// otherCommands matches the SQL, shell commands and console links that can change something.
+var otherCommands = regexp.MustCompile(`pg_[a-z_]+_(backend|slot)|INDEX CONCURRENTLY|\b(ALTER|CREATE|DROP|ROLLBACK) [A-Z]+|` +
+	`\b(GRANT|REVOKE|TRUNCATE|DELETE|UPDATE|timedatectl)\b|&& \w+|confirm\?do=\w+`)
+
+// TestAdviceHasRows fails for a kind of problem or a suggested command that adviceRows lacks.
+func TestAdviceHasRows(t *testing.T) {
+	t.Parallel()
+	for _, kind := range problemKinds(t) {
+		hasRow := slices.ContainsFunc(adviceRows, func(row adviceRow) bool { return row.kind == kind })
+		if !hasRow && !slices.Contains(harmlessKinds, kind) {
+			t.Errorf("add the problem %q to adviceRows", kind)
+		}
+	}
+
+	// These are parts of a row's statement, or of a sentence.
+	known := append([]string{"DROP CONSTRAINT", "CREATE INDEX"}, harmlessCommands...)
+	for _, row := range adviceRows {
+		known = append(known, row.command)
+	}
+	for _, file := range sourceFiles(t, "../..") {
+		if !adviceSources.MatchString(file) {
+			continue
+		}
+		for _, command := range commandsIn(t, file) {
+			if !slices.Contains(known, command) {
+				t.Errorf("%s suggests %q: add it to adviceRows", file, command)
+			}
+		}
+	}
+}
+
+// inspect calls visit for each node of a Go file.
+func inspect(t *testing.T, file string, visit func(ast.Node)) {
+	t.Helper()
+	parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for node := range ast.Preorder(parsed) {
+		visit(node)
+	}
+}
+
+// stringOf returns the value of a string literal, or "" for any other node.
+func stringOf(node ast.Node) (text string) {
+	if literal, ok := node.(*ast.BasicLit); ok {
+		text, _ = strconv.Unquote(literal.Value)
+	}
+	return text
+}
+
+func problemKinds(t *testing.T) (kinds []admin.ProblemKind) {
+	t.Helper()
+	for _, file := range sourceFiles(t, "../../admin") {
+		inspect(t, file, func(node ast.Node) {
+			if spec, ok := node.(*ast.ValueSpec); ok && fmt.Sprint(spec.Type) == "ProblemKind" {
+				kinds = append(kinds, admin.ProblemKind(stringOf(spec.Values[0])))
+			}
+		})
+	}
+	if len(kinds) == 0 {
+		t.Fatal("package admin declares no ProblemKind")
+	}
+	return kinds
+}
+
+var outboxCommand = regexp.MustCompile(`\boutbox ([a-z][a-z -]*)`)
+
+// commandsIn returns the commands in the string literals of a Go file, without their arguments.
+func commandsIn(t *testing.T, file string) (commands []string) {
+	t.Helper()
+	root := newRootCommand(&cli.App{})
+	inspect(t, file, func(node ast.Node) {
+		// The console builds a link with url.Values.
+		if call, ok := node.(*ast.CallExpr); ok && strings.Contains(file, "console") && len(call.Args) == 2 && stringOf(call.Args[0]) == "do" {
+			commands = append(commands, "confirm?do="+stringOf(call.Args[1]))
+		}
+		text := stringOf(node)
+		commands = append(commands, otherCommands.FindAllString(text, -1)...)
+		for _, match := range outboxCommand.FindAllStringSubmatch(text, -1) {
+			cmd, args, _ := root.Find(strings.Fields(match[1]))
+			switch {
+			case cmd == root: // a sentence about the outbox
+			case slices.Contains(args, "--dry-run"):
+				commands = append(commands, cmd.CommandPath()+" --dry-run")
+			default:
+				commands = append(commands, cmd.CommandPath())
+			}
+		}
+	})
+	return commands
+}
