@@ -89,9 +89,9 @@ func splitPeriods(list []periods.Period, types []string) (selected, rest []perio
 	for i, period := range list {
 		rest[i].Awaited = []string{}
 		if len(types) > 0 {
-			rest[i].Awaited = periods.Except(period.Awaited, types)
+			rest[i].Awaited = periods.Omit(period.Awaited, types)
 		}
-		selected[i].Awaited = periods.Except(period.Awaited, rest[i].Awaited)
+		selected[i].Awaited = periods.Omit(period.Awaited, rest[i].Awaited)
 	}
 	return selected, rest
 }
@@ -149,7 +149,7 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 	var scanned int64
 	for i, period := range list {
 		if dropped {
-			period.Awaited = periods.Except(period.Awaited, periods.Except(period.Awaited, period.Dropped))
+			period.Awaited = periods.Omit(period.Awaited, periods.Omit(period.Awaited, period.Dropped))
 		} else {
 			period.Served = periods.Union(period.Served, period.Dropped)
 		}

@@ -42,7 +42,7 @@ func Read(ctx context.Context, q *eventsdb.Queries, group string) (map[string][]
 			Served:     row.Served,
 			Awaited:    row.Awaited,
 			FirstID:    row.FirstID,
-			Dropped:    Except(row.Awaited, Uncovered(row.Awaited, row.KnownTypes)),
+			Dropped:    Omit(row.Awaited, Uncovered(row.Awaited, row.KnownTypes)),
 		}
 		bySubscriber[row.Subscriber] = append(bySubscriber[row.Subscriber], period)
 	}

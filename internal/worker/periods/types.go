@@ -43,9 +43,9 @@ func Uncovered(types, served []string) []string {
 	return uncovered
 }
 
-// Except returns the elements of types that are not elements of others. Unlike [Uncovered], it does
+// Omit returns the elements of types that are not elements of others. Unlike [Uncovered], it does
 // not expand patterns. The result is never nil.
-func Except(types, others []string) []string {
+func Omit(types, others []string) []string {
 	return slices.DeleteFunc(Union(types, nil), func(name string) bool { return slices.Contains(others, name) })
 }
 

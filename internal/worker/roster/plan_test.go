@@ -51,9 +51,8 @@ func deploy(s state, release string) (next state, lines []string, err error) {
 	}
 	say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	for _, period := range p.wantedPeriods(s, w) {
-		if added := period.Waiting().Without(s.find(period.Subscriber).waiting); len(s.records) > 0 {
-			say("as a standby, it makes %s wait for %s", describe(added), period.Subscriber)
-		}
+		added := period.Waiting().Without(s.find(period.Subscriber).waiting)
+		say("as a standby, it makes %s wait for %s", describe(added), period.Subscriber)
 	}
 	for _, r := range w.renames {
 		say("%s is renamed to %s", r.from, r.to)
