@@ -89,7 +89,10 @@ func (a *author) noteMerge() {
 // options returns the declarations of one subscription of r.
 func (d declarations) options(r release, name, pattern string) (options []outbox.SubscribeOption) {
 	for _, giver := range r[name].givers[pattern] {
-		if d.moves && !r[giver].wants(eventType(pattern)) {
+		keeps := func(name string) bool {
+			return (name == giver || slices.Contains(r[name].formerNames, giver)) && r[name].wants(eventType(pattern))
+		}
+		if d.moves && !slices.ContainsFunc(r.names(), keeps) {
 			options = append(options, outbox.WithFormerSubscriber(giver))
 		}
 	}

@@ -115,6 +115,9 @@ var stories = map[string]string{
 	"a canary of all types would take a part of a pattern": `start a=Order*; start a=OrderA c=*<a; stop new;
 		publish OrderB x; publish OrderA x; inspect; start a=OrderA c=*<a; stop old; inspect`,
 
+	"one of two givers keeps a retry through a rollback": `start a=OrderA,Refund b=OrderA,Refund; fail Refund x b; settle;
+		start a=OrderA b=OrderA c=Refund<a<b; stop old; inspect; start a=OrderA,Refund b=OrderA,Refund; stop old; inspect`,
+
 	"a rollback splits merged subscribers": `start ledger=Refund mail=Order*; start both<ledger<mail=Order*,Refund;
 		stop old; fail OrderA x; publish OrderB y; inspect; start ledger=Refund mail=Order*; publish OrderB y; settle; stop old`,
 

@@ -18,7 +18,7 @@ import (
 func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, s state) error {
 	names, patterns := flattenPatterns(r.Subscribers)
 	needed := slices.ContainsFunc(r.Names(), func(name string) bool { return s.find(name).needsClaim })
-	position := allFailures()
+	position := firstPage()
 	return r.repeat(ctx, func(ctx context.Context, pageSize int64) (more bool, err error) {
 		if !needed {
 			needed, err = q.NewestAreWanted(ctx, patterns)

@@ -11,11 +11,13 @@
 //   - A program is the configuration that the replicas of one group share. A release is a program
 //     that takes over from another one. A rollback is a release like any other.
 //   - A missing subscriber is registered, but its group has since started without it. It keeps its
-//     types and its events.
+//     events. A new subscriber is also missing until its takeover is complete.
 //   - The events of a type wait for a subscriber if it has dropped the type, or if a standby has
 //     asked for it. The subscriber gets them when it has the type. A period records such a wait.
-//   - In a move, a taker continues with a type where the giver has stopped.
-//   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
+//   - In a move, a taker continues with a type where the giver has stopped. A giver that has left
+//     the program is retired, that is deleted, once it has neither types nor events.
+//   - An owed row, in events.outbox_owed, is an event that one subscriber gets outside its normal
+//     fetch: a retry, a dead letter, a replay, or an event that has waited or moved.
 //   - A row failure is a retry or dead letter in the columns of events.outbox. Only the lone
 //     subscriber of the unnamed group writes those, and they name no subscriber.
 //   - A registration is the fencing token of a group's subscriptions. Outcomes and receipts count

@@ -15,10 +15,10 @@ type Editor struct {
 	PageSize int64 // how many rows one statement scans
 }
 
-// oweSkipped queues the next page of a period's waiting events for delivery, as rows of
+// queueWaiting queues the next page of a period's waiting events for delivery, as rows of
 // events.outbox_owed, and returns their number. Those rows also block the later events of their
 // aggregates.
-func (e Editor) oweSkipped(ctx context.Context, search *periods.Search, period periods.Period, types []string) (int64, error) {
+func (e Editor) queueWaiting(ctx context.Context, search *periods.Search, period periods.Period, types []string) (int64, error) {
 	ids, err := search.Next(ctx, e.Queries, period, types, e.PageSize)
 	if err != nil {
 		return 0, err
@@ -45,17 +45,17 @@ func (e Editor) markPeriodsServed(ctx context.Context, r record, types []string)
 }
 
 // assignFailures turns the next page of row failures into owed rows of the given subscribers.
-func (e Editor) assignFailures(ctx context.Context, owners []Subscriber, position *failureCursor) error {
+func (e Editor) assignFailures(ctx context.Context, recipients []Subscriber, position *pageCursor) error {
 	ids, err := position.nextRows(ctx, e.Queries, e.PageSize)
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	names, patterns := flattenPatterns(owners)
+	names, patterns := flattenPatterns(recipients)
 	return e.Queries.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: names, WantedTypes: patterns})
 }
 
 // applyNewTypes adapts the next page of a subscriber's owed rows to its new types.
-func (e Editor) applyNewTypes(ctx context.Context, r record, position *failureCursor) error {
+func (e Editor) applyNewTypes(ctx context.Context, r record, position *pageCursor) error {
 	ids, err := position.nextOwed(ctx, e.Queries, r.name, e.PageSize)
 	if err != nil || len(ids) == 0 {
 		return err

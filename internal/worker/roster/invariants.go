@@ -15,8 +15,11 @@ func (p *Program) conflict(s state) error {
 		return fmt.Errorf("group %s has no subscriber", p.Group)
 	}
 	for _, d := range p.Declarations {
-		giver := groups.Stored(p.Group, groups.Local(p.Group, d.Giver))
-		keeps := func(sub Subscriber) bool { return sub.Name == giver && periods.Matches(sub.Types, d.EventType) }
+		giver := groups.Local(p.Group, d.Giver)
+		keeps := func(sub Subscriber) bool {
+			isGiver := sub.Name == groups.Stored(p.Group, giver) || slices.Contains(sub.FormerNames, giver)
+			return isGiver && sub.Name != groups.Stored(p.Group, d.Taker) && periods.Matches(sub.Types, d.EventType)
+		}
 		if !d.Unrelated && slices.ContainsFunc(p.Subscribers, keeps) {
 			return fmt.Errorf("%q cannot move from %q to %q, because %[2]q still subscribes to it", d.EventType, d.Giver, d.Taker)
 		}

@@ -46,7 +46,7 @@ func (e Editor) openEvents(ctx context.Context, name string, types periods.Set) 
 		return nil, err
 	}
 	ids, _, err := e.unreadEvents(ctx, name, types, math.MaxInt)
-	for position := allFailures(); err == nil && !position.done; {
+	for position := firstPage(); err == nil && !position.done; {
 		var owed []int64
 		owed, err = position.nextOwed(ctx, e.Queries, name, e.PageSize)
 		ids = append(ids, owed...)

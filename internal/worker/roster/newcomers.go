@@ -18,7 +18,7 @@ import (
 // The subscriber skips the dead letters among the row failures. In the unnamed group, those are
 // only the ones that are about to become owed rows of others, and would then look pending.
 func (t *takeover) addSubscriber(ctx context.Context, w work, r record) error {
-	if t.state.hasOwnPoller() {
+	if slices.ContainsFunc(slices.Concat(t.state.all(), t.state.others), record.isOwnPoller) {
 		if err := t.endPollersAttempts(ctx); err != nil {
 			return err
 		}
@@ -30,15 +30,13 @@ func (t *takeover) addSubscriber(ctx context.Context, w work, r record) error {
 	}
 	dead := eventsdb.PassDeadLettersParams{Subscriber: r.name, Patterns: []string{"%"}, Before: since}
 	if t.Group == "" {
-		_, dead.Patterns = flattenPatterns(w.failureOwners)
+		_, dead.Patterns = flattenPatterns(w.failureRecipients)
 	}
 	if err := PassDeadLetters(ctx, t.Queries, dead, t.PageSize); err != nil {
 		return err
 	}
-	if t.Group != "" {
-		if err := t.beginCheckpoint(ctx, r.name, standby); err != nil {
-			return err
-		}
+	if err := t.beginCheckpoint(ctx, r.name, standby); err != nil {
+		return err
 	}
 	// A move must tell the events that have waited from those that are merely unread.
 	if t.Group != "" && !w.moves().involve(r.name) {
@@ -104,7 +102,7 @@ func (t *takeover) reviewBacklog(ctx context.Context, r record, moved moves) err
 	if t.BeginNow {
 		maxPages = math.MaxInt
 	}
-	ids, more, err := t.unreadEvents(ctx, r.name, moved.remove(r.name, periods.NewSet(r.types, nil)), maxPages)
+	ids, more, err := t.unreadEvents(ctx, r.name, moved.unmoved(r.name, periods.NewSet(r.types, nil)), maxPages)
 	for _, period := range r.periods {
 		ids = slices.DeleteFunc(ids, func(id int64) bool { return id >= period.FirstID })
 	}
@@ -133,11 +131,11 @@ func (e Editor) endPollersAttempts(ctx context.Context) error {
 	}
 }
 
-// beginCheckpoint creates a new subscriber's checkpoint, the ids that it has to read. It covers the
-// events that were unpublished when the standby's period began, or else now. published_at has no
-// index, so any other start time gets no checkpoint, and needs a backfill.
+// beginCheckpoint records the ids that a new subscriber of a named group has to read: the events
+// that were unpublished when the standby's period began, or else now. published_at has no index, so
+// any other start time gets no checkpoint, and needs a backfill.
 func (t *takeover) beginCheckpoint(ctx context.Context, name string, standby *periods.Period) error {
-	if !t.unpublishedOnly && standby == nil {
+	if t.Group == "" || !t.unpublishedOnly && standby == nil {
 		return nil
 	}
 	err := checkpoint.Begin(ctx, t.Queries, &t.advancer.Horizon, name, t.PageSize)
@@ -152,7 +150,7 @@ func (t *takeover) beginCheckpoint(ctx context.Context, name string, standby *pe
 
 // PassDeadLetters makes a new subscriber skip the dead letters among the row failures.
 func PassDeadLetters(ctx context.Context, q *eventsdb.Queries, p eventsdb.PassDeadLettersParams, pageSize int64) (err error) {
-	position := failureCursor{at: infinity, id: math.MinInt64} // Dead letters sort last.
+	position := pageCursor{at: infinity, id: math.MinInt64} // Dead letters sort last.
 	for len(p.Patterns) > 0 && !position.done && err == nil {
 		p.Ids, err = position.nextRows(ctx, q, pageSize)
 		if err == nil && len(p.Ids) > 0 {

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	statementTimeout = 30 * time.Second
-	pageRows         = 5000 // how many rows one statement of a registration reads
+	statementTimeout  = 30 * time.Second
+	publishersTimeout = time.Second // how long a worker waits for open publishing transactions
+	pageRows          = 5000        // how many rows one statement of a registration reads
 )
 
 // repeat calls step until it fails or reports that there is no more to do. A timeout closes the
@@ -31,36 +32,36 @@ func (r *Registrar) repeat(ctx context.Context, step func(ctx context.Context, p
 	}
 }
 
-// failureCursor pages through failed events in the order of (next_retry_at, id). It reads either a
+// pageCursor pages through failed events in the order of (next_retry_at, id). It reads either a
 // subscriber's owed rows, or the row failures.
-type failureCursor struct {
+type pageCursor struct {
 	at   pgtype.Timestamptz
 	id   int64
 	done bool
 }
 
-// allFailures returns a cursor positioned before the first failure.
-func allFailures() *failureCursor {
-	return &failureCursor{at: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, id: math.MinInt64}
+// firstPage returns a cursor positioned before the first failure.
+func firstPage() *pageCursor {
+	return &pageCursor{at: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, id: math.MinInt64}
 }
 
 var infinity = pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}
 
 // nextOwed returns the event ids in the next page of a subscriber's owed rows.
-func (f *failureCursor) nextOwed(ctx context.Context, q *eventsdb.Queries, subscriber string, size int64) ([]int64, error) {
+func (f *pageCursor) nextOwed(ctx context.Context, q *eventsdb.Queries, subscriber string, size int64) ([]int64, error) {
 	page, err := q.NextOwed(ctx, eventsdb.NextOwedParams{Subscriber: subscriber, AfterTime: f.at, AfterID: f.id, PageSize: size})
 	f.advance(page.Ids, page.LastAt, size)
 	return page.Ids, err
 }
 
 // nextRows returns the ids in the next page of row failures.
-func (f *failureCursor) nextRows(ctx context.Context, q *eventsdb.Queries, size int64) ([]int64, error) {
+func (f *pageCursor) nextRows(ctx context.Context, q *eventsdb.Queries, size int64) ([]int64, error) {
 	page, err := q.NextFailedRows(ctx, eventsdb.NextFailedRowsParams{AfterTime: f.at, AfterID: f.id, PageSize: size})
 	f.advance(page.Ids, page.LastAt, size)
 	return page.Ids, err
 }
 
-func (f *failureCursor) advance(ids []int64, lastAt pgtype.Timestamptz, size int64) {
+func (f *pageCursor) advance(ids []int64, lastAt pgtype.Timestamptz, size int64) {
 	f.done = int64(len(ids)) < size
 	if len(ids) > 0 {
 		f.at = lastAt

@@ -19,22 +19,23 @@ func (p *Program) plan(s state) (next state, w work, err error) {
 	for _, r := range w.renames {
 		s = s.renamed(r)
 	}
-	w.crossings = p.crossings(s.changesTo(p.apply(s, nil)))
-	next = p.apply(s, w.moves()).linked(s, w.crossings)
+	ifNothingMoves := p.apply(s, nil)
+	w.crossings = p.crossings(s.changesTo(ifNothingMoves))
+	next = p.apply(s, w.moves()).withLinks(s, w.crossings)
 	w.changes = s.changesTo(next)
 	w.hookChanged = p.Group != "" && slices.Contains(s.hooked, p.Group) != p.Hooked
-	w.failureOwners = p.failureOwners(s, w.changes)
+	w.failureRecipients = p.failureRecipients(s, w.changes)
 	return next, w, errors.Join(next.check(), w.check())
 }
 
 // work is what a takeover has to do, in the order of the fields.
 type work struct {
 	renames []rename
-	// failureOwners get the row failures of their patterns as owed rows.
-	failureOwners []Subscriber
-	crossings     []crossing // between the names that result from the renames
-	changes       changes
-	hookChanged   bool
+	// failureRecipients get the row failures of their patterns as owed rows.
+	failureRecipients []Subscriber
+	crossings         []crossing // between the names that result from the renames
+	changes           changes
+	hookChanged       bool
 }
 
 // handsOver reports whether progress passes from one name to another.
@@ -50,7 +51,7 @@ func (w work) isEmpty() bool {
 }
 
 // apply gives the program's subscribers their types. All other subscribers become missing, and lose
-// only the types that move.
+// only the types that move. A pattern stays whole if a part of it remains.
 func (p *Program) apply(s state, moved moves) state {
 	next := s
 	next.records = maps.Clone(s.records)
@@ -59,7 +60,7 @@ func (p *Program) apply(s state, moved moves) state {
 			continue
 		}
 		if moved.involve(name) {
-			r = r.withTypes(moved.remove(name, periods.NewSet(r.types, nil)).Include, moved)
+			r = r.withTypes(moved.unmoved(name, periods.NewSet(r.types, nil)).Include, moved)
 		}
 		r.status = missing
 		r.activeTypes = nil
@@ -85,9 +86,9 @@ func (p *Program) apply(s state, moved moves) state {
 	return next
 }
 
-// failureOwners returns the subscribers to whom the row failures must pass. That is necessary if a
-// subscriber joins the unnamed group, and for the types that one of its subscribers drops.
-func (p *Program) failureOwners(s state, all changes) (owners []Subscriber) {
+// failureRecipients returns the subscribers to whom the row failures must pass. All pass
+// if a subscriber joins others in the unnamed group. Otherwise only those of dropped types do.
+func (p *Program) failureRecipients(s state, all changes) (recipients []Subscriber) {
 	if p.Group != "" {
 		return nil
 	}
@@ -95,24 +96,24 @@ func (p *Program) failureOwners(s state, all changes) (owners []Subscriber) {
 	for _, c := range all {
 		types := periods.Union(c.before.types, c.after.types)
 		if c.before.status == active && len(types) > 0 {
-			owners = append(owners, Subscriber{Name: c.after.name, Patterns: periods.Patterns(types)})
+			recipients = append(recipients, Subscriber{Name: c.after.name, Patterns: periods.Patterns(types)})
 		}
 		if c.after.status == active {
 			dropped = append(dropped, periods.Uncovered(c.before.types, c.after.types)...)
 		}
 	}
 	if !p.Lone() && slices.ContainsFunc(all, change.activates) {
-		return owners
+		return recipients
 	}
-	return s.failureOwnersOf(dropped)
+	return s.failureRecipientsOf(dropped)
 }
 
-// failureOwnersOf returns the unnamed group's active subscribers, narrowed to the given types.
-func (s state) failureOwnersOf(types []string) (owners []Subscriber) {
+// failureRecipientsOf returns the unnamed group's active subscribers, narrowed to the given types.
+func (s state) failureRecipientsOf(types []string) (recipients []Subscriber) {
 	for _, r := range slices.Concat(s.all(), s.others) {
 		if own := periods.Intersect(r.types, types); r.group == "" && r.status == active && len(own) > 0 {
-			owners = append(owners, Subscriber{Name: r.name, Patterns: periods.Patterns(own)})
+			recipients = append(recipients, Subscriber{Name: r.name, Patterns: periods.Patterns(own)})
 		}
 	}
-	return owners
+	return recipients
 }

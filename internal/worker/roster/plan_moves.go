@@ -22,11 +22,11 @@ type crossing struct {
 type verdict int
 
 const (
-	open      verdict = iota // They do not move. The log asks whether they should.
-	unrelated                // They do not move, by a declaration or a link.
-	declared                 // They move, by a declaration.
-	linked                   // They move, by a link.
-	named                    // They move, because both sides name the type. The log warns.
+	undecided  verdict = iota // They do not move. The log asks whether they should.
+	unrelated                 // They do not move, by a declaration or a link.
+	declared                  // They move, by a declaration.
+	remembered                // They move, by a link.
+	assumed                   // They move, because both sides name the type. The log warns.
 )
 
 func (c crossing) isMove() bool { return c.verdict >= declared }
@@ -44,8 +44,8 @@ func (list moves) involve(name string) bool {
 	return slices.ContainsFunc(list, func(c crossing) bool { return c.involves(name) })
 }
 
-// remove returns those of types that move neither to nor from the named subscriber.
-func (list moves) remove(name string, types periods.Set) periods.Set {
+// unmoved returns those of types that move neither to nor from the named subscriber.
+func (list moves) unmoved(name string, types periods.Set) periods.Set {
 	for _, c := range list {
 		if c.involves(name) {
 			types = types.Without(c.types)
@@ -55,11 +55,13 @@ func (list moves) remove(name string, types periods.Set) periods.Set {
 }
 
 // crossings finds the types that one subscriber drops and another gains, and decides about them.
+// All declarations come first, because they limit what is assumed for other pairs.
 func (p *Program) crossings(all changes) (list []crossing) {
-	for _, decide := range []func([]crossing, change, change) []crossing{p.addStated, addUnstated} {
+	all = slices.DeleteFunc(all, func(c change) bool { return slices.Equal(c.before.activeTypes, c.after.activeTypes) })
+	for _, addForPair := range []func([]crossing, change, change) []crossing{p.addStated, addUnstated} {
 		for _, giver := range all {
 			for _, taker := range all {
-				list = decide(list, giver, taker)
+				list = addForPair(list, giver, taker)
 			}
 		}
 	}
@@ -101,7 +103,7 @@ func (p *Program) addStated(list []crossing, giver, taker change) []crossing {
 		switch {
 		case !slices.Contains(taker.after.names(), l.Peer):
 		case l.Moved:
-			list = add(list, giver, taker, undeclared.Intersect(l.Types), linked)
+			list = add(list, giver, taker, undeclared.Intersect(l.Types), remembered)
 		default:
 			list = add(list, giver, taker, undeclared.Intersect(l.Types), unrelated)
 		}
@@ -112,7 +114,7 @@ func (p *Program) addStated(list []crossing, giver, taker change) []crossing {
 // addUnstated adds the crossings that [Program.addStated] has left. A type moves only if both sides
 // name it without a wildcard, the giver stays, and neither declares a move of it with a third.
 func addUnstated(list []crossing, giver, taker change) []crossing {
-	if giver.removes() && taker.adds() { // The log asks about a rename instead.
+	if giver.removes() && taker.activates() { // The log asks about a rename instead.
 		return list
 	}
 	isPair := func(c crossing) bool { return c.giver == giver.after.name && c.taker == taker.after.name }
@@ -123,7 +125,7 @@ func addUnstated(list []crossing, giver, taker change) []crossing {
 		if !bothName || stated || giver.removes() {
 			continue
 		}
-		v := named
+		v := assumed
 		if slices.ContainsFunc(list, func(c crossing) bool {
 			return c.verdict == declared && c.types.Has(t) && (c.involves(giver.after.name) || c.involves(taker.after.name))
 		}) {
@@ -136,23 +138,25 @@ func addUnstated(list []crossing, giver, taker change) []crossing {
 			types = types.Except(c.types.Include...)
 		}
 	}
-	return add(list, giver, taker, types, open)
+	return add(list, giver, taker, types, undecided)
 }
 
-// link remembers a crossing in its taker's record, so that a rollback, which declares nothing, gets
-// the same verdict. A link lasts while its holder has the types and its peer does not.
+// link remembers who has had some of its holder's types before a crossing or a rename. A rollback
+// declares nothing, so the link decides whether the types move back. A link lasts while its holder
+// has the types and its peer does not.
 type link struct {
-	Peer  string // the giver, or a peer of the giver; without the group prefix
+	Peer  string // without the group prefix
 	Types periods.Set
 	Moved bool
 }
 
-// linked returns s with the links of the crossings that have led from before to s. A taker also
-// gets the giver's links, so that a rollback can revert several releases.
-func (s state) linked(before state, crossings []crossing) state {
+// withLinks returns s with the links of the crossings that have led from before to s. A taker also
+// gets the giver's links, so that a rollback can revert several releases. Such a link says Moved
+// only if every crossing on the way was a move.
+func (s state) withLinks(before state, crossings []crossing) state {
 	s.records = maps.Clone(s.records)
 	for _, c := range crossings {
-		if c.verdict == open {
+		if c.verdict == undecided {
 			continue
 		}
 		taker := s.records[c.taker]

@@ -13,7 +13,7 @@ type rename struct{ from, to string }
 func (p *Program) renames(s state) (list []rename) {
 	for _, r := range s.all() {
 		name := p.successor(s, r)
-		// Events can also wait under a former name that only a canary has had. They pass on once
+		// Events can also wait under a former name that only a standby has had. They pass on once
 		// the new name is registered, but not while other replicas deliver.
 		if name != r.name && (s.has(r.name) || s.has(name) && s.registration() == 0) {
 			list = append(list, rename{r.name, name})

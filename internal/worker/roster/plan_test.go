@@ -59,11 +59,11 @@ func deploy(s state, release string) (next state, lines []string, err error) {
 	}
 	for _, c := range w.crossings {
 		say(map[verdict]string{
-			open:      "%s does not move from %s to %s; the log asks whether it should",
-			unrelated: "%s does not move from %s to %s",
-			declared:  "%s moves from %s to %s",
-			linked:    "%s moves from %s to %s, because the roster remembers a move between them",
-			named:     "%s moves from %s to %s; the log warns that this is undeclared",
+			undecided:  "%s does not move from %s to %s; the log asks whether it should",
+			unrelated:  "%s does not move from %s to %s",
+			declared:   "%s moves from %s to %s",
+			remembered: "%s moves from %s to %s, because the roster remembers a move between them",
+			assumed:    "%s moves from %s to %s; the log warns that this is undeclared",
 		}[c.verdict], describe(c.types), c.giver, c.taker)
 	}
 	for _, c := range w.changes {
@@ -146,7 +146,7 @@ func TestPlanOfAnyReleases(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, m := range w.moves() {
-				if m.verdict == named && strings.Contains(describe(m.types), "*") {
+				if m.verdict == assumed && strings.Contains(describe(m.types), "*") {
 					t.Fatalf("%v moves through a wildcard", m)
 				}
 			}

@@ -13,7 +13,7 @@ type progress struct {
 	owed                  bool // it has an owed row
 	failed, replayed      bool // that row is a retry or dead letter, or an operator's request
 	receipt               bool // a transactional handler has committed, but no outcome is written
-	subscribed            bool // it had the type when it last had to process the event
+	subscribed            bool // it had the type when it read the event; false if it never has
 }
 
 // isOpen reports whether no outcome is written for an event that the subscriber wanted.
@@ -28,8 +28,8 @@ type edit struct {
 	owe         bool   // add an owed row
 	failureFrom string // copy the attempts of this giver to that row
 	finish      bool   // delete the owed row and the receipt
-	// The history of subscriptions gets these two, which db/schema explains.
-	ceded, inherited bool
+	ceded       bool   // note in the history that the subscriber has not handled the event, despite its bit
+	inherited   bool   // note in the history that the event counts as handled by the subscriber
 }
 
 // edits holds one subscriber's edits, by event id.
@@ -84,14 +84,15 @@ func (list moves) reassign(events map[int64]movingEvent, merge bool) map[string]
 }
 
 // gets reports whether a taker must handle the event. An event that it or one of its givers has
-// handled stays handled, unless an operator has replayed it. The taker gets any other pending event.
+// handled stays handled, unless an operator has replayed it. It gets any other pending event.
 func (p progress) gets(givers []progress) bool {
 	all := append([]progress{p}, givers...)
 	pending := slices.ContainsFunc(all, progress.isPending) && !slices.ContainsFunc(all, progress.isHandled)
 	return pending || slices.ContainsFunc(all, progress.isReplayed)
 }
 
-// keep makes the event pending for the subscriber, with the attempts that a giver has used.
+// keep leaves the event to the subscriber, with a giver's retry or dead letter. A giver that keeps
+// an event gets it as a dead letter, which is delivered when the type returns.
 func (p progress) keep(givers []progress) edit {
 	failed := slices.IndexFunc(givers, func(giver progress) bool { return giver.failed })
 	switch {

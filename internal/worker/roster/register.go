@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
@@ -28,8 +27,7 @@ type Registrar struct {
 	Sequence    string // the qualified name of the sequence of events.outbox.id
 	Log         zerolog.Logger
 
-	warned   []string  // the subscribers that a warning has been logged for
-	asked    sync.Once // runs askAboutPlan
+	warned   []string // the keys of the warnings that have been logged
 	advancer checkpoint.Advancer
 	pageSize pagesize.Limit
 }
@@ -77,10 +75,7 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	t.report()
 	r.BeginNow = false // If a failover loses the subscribers, they must not skip events again.
 
-	err = r.convertDeliveries(ctx, q)
-	if err != nil && ctx.Err() == nil {
-		r.Log.Warn().Err(err).Msg("deliveries_not_converted: events that failed in part under schema 10 can go to all subscribers again")
-	}
+	r.convertDeliveries(ctx, q)
 	// A receipt whose event is gone would make a handler skip a new event that reuses the id.
 	err = r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
 		deleted, err := q.ForgetStaleReceipts(ctx, pageSize)
@@ -190,6 +185,6 @@ func (t *takeover) readAndPlan(ctx context.Context, q *eventsdb.Queries, number 
 		return w, fmt.Errorf("group %s %w", t.Group, ErrGroupGone)
 	}
 	t.next, w, err = t.plan(t.state)
-	t.asked.Do(func() { t.askAboutPlan(t.next, w) })
+	t.askAboutPlan(t.next, w)
 	return w, err
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// Rename gives a registered subscriber a new name. If that name has progress too, the two merge.
+// Rename gives a registered subscriber a new name. If that name has progress too, it is merged into
+// the old one first.
 func (e Editor) Rename(ctx context.Context, group, name, newName string) error {
 	if err := e.Merge(ctx, group, name, group, newName); err != nil {
 		return err
@@ -38,7 +39,7 @@ func RenameRows(ctx context.Context, q *eventsdb.Queries, name, newName string) 
 	return renameAttempts(ctx, q, name, newName)
 }
 
-// Merge moves all types of the subscriber otherName to the registered subscriber name, and removes
+// Merge moves all types of the subscriber otherName to the registered subscriber name, and retires
 // the former. It does nothing if otherName is neither registered nor awaited.
 func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName string) error {
 	s, err := readState(ctx, e.Queries, otherGroup)
@@ -58,14 +59,14 @@ func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName st
 			return err
 		}
 	}
-	for position := allFailures(); (group == "" || otherGroup == "") && !position.done; {
-		if err := e.assignFailures(ctx, s.failureOwnersOf(merged.types), position); err != nil {
+	for position := firstPage(); (group == "" || otherGroup == "") && !position.done; {
+		if err := e.assignFailures(ctx, s.failureRecipientsOf(merged.types), position); err != nil {
 			return err
 		}
 	}
 	for _, period := range slices.Concat(kept.periods, other.periods) {
 		for search := periods.NewSearch(); period.HasEventsFor(merged.types) && !search.Done; {
-			if _, err := e.oweSkipped(ctx, search, period, merged.types); err != nil {
+			if _, err := e.queueWaiting(ctx, search, period, merged.types); err != nil {
 				return err
 			}
 		}

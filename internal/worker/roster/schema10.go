@@ -16,17 +16,17 @@ import (
 func (s state) mayBeOfSchema10() bool { return s.group == "" && len(s.records)+len(s.others) == 0 }
 
 // convertDeliveries converts the events that such workers delivered to only some subscribers. They
-// recorded the successful deliveries in events.outbox_delivery, instead of owed rows for the others.
+// recorded the successful deliveries in events.outbox_delivery, and wrote no owed rows.
 //
 // A migration cannot do this: only a worker knows the subscribers, and old workers keep writing
 // deliveries until they release the ownership. The old rows remain until their events are deleted.
-func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queries) error {
+func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queries) {
 	if r.Group != "" {
-		return nil
+		return
 	}
 	names, patterns := flattenPatterns(r.Subscribers)
 	after := int64(math.MinInt64)
-	return r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
+	err := r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
 		ids, err := nextDeliveries(ctx, owner, after, pageSize)
 		if err != nil || len(ids) == 0 {
 			return false, err
@@ -34,6 +34,9 @@ func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queri
 		after = ids[len(ids)-1]
 		return true, r.convertPage(ctx, eventsdb.ConvertDeliveriesParams{Ids: ids, Wanting: names, WantedTypes: patterns})
 	})
+	if err != nil && ctx.Err() == nil {
+		r.Log.Warn().Err(err).Msg("deliveries_not_converted: events that failed in part under schema 10 can go to all subscribers again")
+	}
 }
 
 // nextDeliveries returns the next page of event ids to convert. It queries through owner, the

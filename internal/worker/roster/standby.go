@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -47,7 +46,7 @@ func (r *Registrar) readWantedPeriods(ctx context.Context, q *eventsdb.Queries) 
 	if err != nil {
 		return nil, err
 	}
-	r.asked.Do(func() { r.askAboutPlan(next, w) })
+	r.askAboutPlan(next, w)
 	return r.wantedPeriods(s, w), nil
 }
 
@@ -66,7 +65,7 @@ func (p *Program) wantedPeriods(s state, w work) (wanted []periods.Period) {
 				stored = s.find(r.from)
 			}
 		}
-		added := w.moves().remove(sub.Name, periods.NewSet(sub.Types, served))
+		added := w.moves().unmoved(sub.Name, periods.NewSet(sub.Types, served))
 		if s.mayBeOfSchema10() || stored.isOfSchema15() || added.Without(stored.waiting).IsEmpty() {
 			continue
 		}
@@ -75,9 +74,6 @@ func (p *Program) wantedPeriods(s state, w work) (wanted []periods.Period) {
 	}
 	return wanted
 }
-
-// publishersTimeout is how long a worker waits for open publishing transactions to end.
-const publishersTimeout = time.Second
 
 // beginPeriods writes the wanted periods, and returns them. They begin at the lowest id that can
 // still be committed, which is an older one if a publisher's transaction stays open.

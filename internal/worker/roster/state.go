@@ -78,11 +78,6 @@ func (s state) registration() (token int64) {
 	return token
 }
 
-// hasOwnPoller reports whether any group has the placeholder of [record.isOwnPoller].
-func (s state) hasOwnPoller() bool {
-	return slices.ContainsFunc(slices.Concat(s.all(), s.others), record.isOwnPoller)
-}
-
 // isOwnPoller reports whether r stands for the service's own poller, which delivered the events
 // before Outbox adopted the table.
 func (r record) isOwnPoller() bool {
@@ -101,7 +96,7 @@ func (r record) waitsFor(types ...string) bool {
 
 // withTypes returns r with new types. The types that it drops begin to wait, unless they move.
 func (r record) withTypes(types []string, moved moves) record {
-	dropped := moved.remove(r.name, periods.NewSet(r.types, types))
+	dropped := moved.unmoved(r.name, periods.NewSet(r.types, types))
 	// Unite the smallest sets, because a union can be too large: see [periods.Set].
 	r.waiting = r.waiting.Except(types...).Union(dropped)
 	r.readTypes = slices.Concat(types, r.unfinishedDrops(types))

@@ -10,8 +10,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// takeover is the state of one registration. It is deliberately not persisted: after a failure, a
-// worker of an old release may have changed more events, so the next attempt must start over.
+// takeover is the state of one call of Register. It is deliberately not persisted: after a failure,
+// a worker of an old release may have changed more events, so the next attempt must start over.
 type takeover struct {
 	*Registrar
 	Editor // of the current transaction
@@ -21,16 +21,16 @@ type takeover struct {
 	// searches holds the position of the scan for waiting events in each period.
 	searches map[periodKey]*periods.Search
 	// rowFailures is the position of assignFailures.
-	rowFailures *failureCursor
+	rowFailures *pageCursor
 	// retyped holds the position of applyNewTypes, by subscriber.
-	retyped map[string]*failureCursor
+	retyped map[string]*pageCursor
 	// unpublishedOnly is true if new subscribers receive no event that is already published.
 	unpublishedOnly bool
 	// prepared is true once prepareCheckpoints has been called.
 	prepared bool
 
 	// The remaining fields are the result.
-	applied  work             // the renames and crossings of all steps
+	applied  work             // the renames and crossings that are committed
 	queued   map[string]int64 // the number of waiting events that were queued, by subscriber
 	backlogs []backlog
 }
@@ -46,12 +46,12 @@ type periodKey struct {
 // rewind makes all scans start over.
 func (t *takeover) rewind() {
 	t.searches = make(map[periodKey]*periods.Search)
-	t.rowFailures = allFailures()
-	t.retyped = make(map[string]*failureCursor)
+	t.rowFailures = firstPage()
+	t.retyped = make(map[string]*pageCursor)
 }
 
-// step runs the next transaction of the takeover. The first one ends the group's registration, so
-// that the progress of the old release no longer changes. The last one begins a new registration.
+// step runs the next transaction of the takeover. If subscriptions change, the first one ends the
+// registration, so that the old release can no longer write. The last one begins a new one.
 func (t *takeover) step(ctx context.Context, w work) error {
 	switch registration := t.state.registration(); {
 	case registration != 0 && w.resubscribes():
@@ -81,7 +81,7 @@ func (t *takeover) handOver(ctx context.Context, w work) (err error) {
 	for _, r := range w.renames {
 		if t.state.has(r.from) {
 			err = t.Rename(ctx, t.Group, r.from, r.to)
-		} else { // Only a canary has had the former name.
+		} else { // Only a standby has had the former name.
 			err = t.Merge(ctx, t.Group, r.to, t.Group, r.from)
 		}
 		if err != nil {
@@ -124,8 +124,8 @@ func (t *takeover) queuePage(ctx context.Context, w work) (more bool, err error)
 	if len(added) > 0 {
 		return true, nil
 	}
-	if len(w.failureOwners) > 0 && !t.rowFailures.done {
-		return true, t.assignFailures(ctx, w.failureOwners, t.rowFailures)
+	if len(w.failureRecipients) > 0 && !t.rowFailures.done {
+		return true, t.assignFailures(ctx, w.failureRecipients, t.rowFailures)
 	}
 	for _, r := range w.changes.where(change.catchesUp) {
 		for _, period := range t.state.find(r.name).periods {
@@ -134,7 +134,7 @@ func (t *takeover) queuePage(ctx context.Context, w work) (more bool, err error)
 				t.searches[key] = periods.NewSearch()
 			}
 			if period.HasEventsFor(r.types) && !t.searches[key].Done {
-				n, err := t.oweSkipped(ctx, t.searches[key], period, r.types)
+				n, err := t.queueWaiting(ctx, t.searches[key], period, r.types)
 				t.queued[r.name] += n
 				return true, err
 			}
@@ -149,7 +149,7 @@ func (t *takeover) adaptPage(ctx context.Context, all changes) (more bool, err e
 	for _, r := range all.where(change.retypes) {
 		position := t.retyped[r.name]
 		if position == nil {
-			t.retyped[r.name] = allFailures()
+			t.retyped[r.name] = firstPage()
 			return true, t.expandReplays(ctx, r.name)
 		}
 		if !position.done {
@@ -178,7 +178,7 @@ func (t *takeover) save(ctx context.Context, w work) error {
 
 func (t *takeover) saveChange(ctx context.Context, c change) error {
 	if c.empties() {
-		owed, err := allFailures().nextOwed(ctx, t.Queries, c.after.name, 1)
+		owed, err := firstPage().nextOwed(ctx, t.Queries, c.after.name, 1)
 		if err != nil {
 			return err
 		}

@@ -12,18 +12,29 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
+// noteWarning reports whether the warning with the given key is due, which it is only once.
+func (r *Registrar) noteWarning(key string) (due bool) {
+	due = !slices.Contains(r.warned, key)
+	if due {
+		r.warned = append(r.warned, key)
+	}
+	return due
+}
+
 // askAboutPlan logs what only the author of the release can know.
 func (r *Registrar) askAboutPlan(next state, w work) {
 	for _, c := range w.crossings {
-		if c.verdict == named || c.verdict == open {
+		due := r.noteWarning(fmt.Sprint(c))
+		if due && (c.verdict == assumed || c.verdict == undecided) {
 			r.askAboutMove(c, next.find(c.taker))
 		}
 	}
 	for _, sub := range w.changes.where(change.adds) {
-		added := w.moves().remove(sub.name, periods.NewSet(sub.types, nil))
+		added := w.moves().unmoved(sub.name, periods.NewSet(sub.types, nil))
+		due := r.noteWarning("adds " + sub.name)
 		for _, other := range slices.Concat(next.all(), next.others) {
 			switch {
-			case added.Within(other.types...).IsEmpty():
+			case !due, added.Within(other.types...).IsEmpty():
 			case other.group == r.Group && other.status == missing:
 				r.Log.Warn().Str("subscriber", sub.name).Str("from", other.name).
 					Msg("subscriber_may_be_renamed: is this a rename? Then declare exactly that name with WithFormerName or --sink-former-name, or events are handled twice")
@@ -37,8 +48,8 @@ func (r *Registrar) askAboutPlan(next state, w work) {
 
 // askAboutMove logs the declaration that each of the taker's subscriptions lacks.
 func (r *Registrar) askAboutMove(c crossing, taker record) {
-	text := "type_may_have_moved: did you mean a move? Then add the option or flag, or events are handled twice. If not, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
-	if c.verdict == named {
+	text := "type_may_have_moved: did you mean a move? Then add the option or flag before this release takes over, or events are handled twice. If not, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
+	if c.verdict == assumed {
 		text = "move_undeclared: the type moves with its progress; confirm that with the option or flag. If it must not move, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
 	}
 	giver := groups.Local(r.Group, c.giver)
@@ -70,8 +81,8 @@ func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries,
 				text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/unnamed-group.md"
 			}
 		}
-		if text != "" && !slices.Contains(r.warned, other.name) {
-			r.warned = append(r.warned, other.name)
+		due := text != "" && r.noteWarning(other.name)
+		if due {
 			r.Log.Warn().Str("subscriber", other.name).Msg(text)
 		}
 	}
