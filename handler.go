@@ -106,7 +106,8 @@ func WithFormerSubscriber(name string) SubscribeOption { return dispatch.WithFor
 // subscriber, although that one drops it in the same release. The events wait for the named
 // subscriber, and this one gets them like those of any added type. A rollback moves nothing either.
 //
-// Without the option, a type moves if both subscribers name it without a wildcard.
+// A subscription without any declaration takes a type over if both subscribers name it without a
+// wildcard.
 func WithUnrelatedSubscriber(name string) SubscribeOption {
 	return dispatch.WithUnrelatedSubscriber(name)
 }

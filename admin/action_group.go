@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	registration "github.com/outbox/outbox/internal/worker/roster"
+	"github.com/outbox/outbox/internal/worker/scans"
 )
 
 // Errors of [RenameGroup] and [ForgetGroup].
@@ -24,7 +25,7 @@ var (
 	// ErrGroupInUse means that a worker of the group is still running.
 	ErrGroupInUse = errors.New("a worker of the group is running: stop all of them first")
 	// ErrGroupTaken means that another group has the new name, and no subscriber of the same name.
-	ErrGroupTaken = errors.New("a group with the new name exists: choose another name, or forget that group first")
+	ErrGroupTaken = errors.New("a group with the new name exists, and the two share no subscriber's name: choose another name or, to merge them, first use `outbox subscriber rename`")
 )
 
 // ForgetGroup removes a group and all its subscribers, as [Forget] does for one subscriber. The
@@ -182,7 +183,7 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 			// time (Before) can stay unset: now that there is no unnamed group, the query skips
 			// dead letters of any age.
 			all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
-			err := registration.PassDeadLetters(ctx, q, all, batchSize)
+			err := scans.Finish(ctx, q, batchSize, scans.PassDeadLetters(all))
 			if err != nil {
 				return err
 			}

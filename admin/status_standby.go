@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/worker/periods"
 )
@@ -54,6 +55,7 @@ func ForgetAwaited(ctx context.Context, db DB, group, subscriber string, types [
 		if err != nil {
 			return err
 		}
+		subscriber = groups.Stored(group, groups.Local(group, subscriber))
 		maps.DeleteFunc(bySubscriber, func(name string, _ []periods.Period) bool { return subscriber != "" && name != subscriber })
 
 		forgotten := make(map[string][]periods.Period)
@@ -66,7 +68,7 @@ func ForgetAwaited(ctx context.Context, db DB, group, subscriber string, types [
 			return err
 		}
 		for _, list := range remaining {
-			if err := savePeriods(ctx, q, list); err != nil {
+			if err := periods.Save(ctx, q, list); err != nil {
 				return err
 			}
 		}
@@ -94,19 +96,6 @@ func splitPeriods(list []periods.Period, types []string) (selected, rest []perio
 		selected[i].Awaited = periods.Omit(period.Awaited, rest[i].Awaited)
 	}
 	return selected, rest
-}
-
-// savePeriods writes the periods of one subscriber, or deletes them if no type waits in any.
-func savePeriods(ctx context.Context, q *eventsdb.Queries, list []periods.Period) error {
-	if !slices.ContainsFunc(list, func(p periods.Period) bool { return !p.Waiting().IsEmpty() }) {
-		return q.ForgetPeriods(ctx, list[0].Subscriber)
-	}
-	for _, period := range list {
-		if err := period.Save(ctx, q); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // readAwaited returns a group's awaited subscriptions, sorted by subscriber.

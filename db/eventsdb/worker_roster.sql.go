@@ -182,12 +182,12 @@ func (q *Queries) BeginWithPeriod(ctx context.Context, arg BeginWithPeriodParams
 const EndRegistration = `-- name: EndRegistration :exec
 UPDATE events.outbox_subscriber s
 SET registration = NULL
-WHERE s.registration = $1::bigint
+WHERE s.registration = ANY ($1::bigint[])
 `
 
-// Invalidates a fencing token. A trigger waits for the writes that are using it.
-func (q *Queries) EndRegistration(ctx context.Context, registration int64) error {
-	_, err := q.db.Exec(ctx, EndRegistration, registration)
+// Invalidates fencing tokens. A trigger waits for the writes that are using them.
+func (q *Queries) EndRegistration(ctx context.Context, registrations []int64) error {
+	_, err := q.db.Exec(ctx, EndRegistration, registrations)
 	return err
 }
 

@@ -114,10 +114,10 @@ SET registration = sqlc.arg(registration)::bigint
 WHERE s.name = ANY (sqlc.arg(names)::text[]);
 
 -- name: EndRegistration :exec
--- Invalidates a fencing token. A trigger waits for the writes that are using it.
+-- Invalidates fencing tokens. A trigger waits for the writes that are using them.
 UPDATE events.outbox_subscriber s
 SET registration = NULL
-WHERE s.registration = sqlc.arg(registration)::bigint;
+WHERE s.registration = ANY (sqlc.arg(registrations)::bigint[]);
 
 -- name: GroupsKeeping :many
 -- Returns the groups whose subscribers, apart from those in `except_for`, keep an event from

@@ -43,15 +43,17 @@ func (a *author) declare(r release) declarations {
 	for _, t := range eventTypes {
 		for _, c := range a.crossings(r, t) {
 			bothName := c.giver.nextName != "" && r[c.taker.nextName].names(t) && (a.merged || a.release[c.giver.name].names(t))
+			returns := c.taker.types[t] // It is missing, so its events have waited.
 			switch {
 			case c.reverts(r):
 			case c.isStated(r):
-				d.moves = d.moves || !bothName || a.merged || a.everUnrelated[t]
-			case bothName && !a.lastUnrelated[pair{t, c.taker.name, c.giver.name}]:
+				d.moves = d.moves || !bothName || returns || c.taker.leftover[t] || a.merged || a.everUnrelated[t]
+			case bothName && !returns && !a.lastUnrelated[pair{t, c.taker.name, c.giver.name}]:
 				d.unrelated[c.pair()] = true
 			}
 		}
 	}
+	d.moves = d.moves || len(d.unrelated) > 0
 	return d
 }
 

@@ -46,9 +46,10 @@ func (m *model) takeOver(r release) {
 	for _, name := range r.names() {
 		s := m.subscriber(name)
 		for _, former := range m.formerSelves(r, name) {
+			bothRan := former.running && s.running
 			m.merge(former, s)
 			for _, t := range eventTypes {
-				if former.runs(t) {
+				if bothRan && former.runs(t) {
 					s.continueWork(t, set[string]{former.name: true})
 				}
 			}

@@ -118,6 +118,9 @@ var stories = map[string]string{
 	"one of two givers keeps a retry through a rollback": `start a=OrderA,Refund b=OrderA,Refund; fail Refund x b; settle;
 		start a=OrderA b=OrderA c=Refund<a<b; stop old; inspect; start a=OrderA,Refund b=OrderA,Refund; stop old; inspect`,
 
+	"a rollback of a removal moves nothing": `start ledger=OrderA mail=Refund; start ledger=OrderA,Refund; stop old;
+		publish Refund x; settle; start ledger=OrderA mail=Refund; stop old`,
+
 	"a rollback splits merged subscribers": `start ledger=Refund mail=Order*; start both<ledger<mail=Order*,Refund;
 		stop old; fail OrderA x; publish OrderB y; inspect; start ledger=Refund mail=Order*; publish OrderB y; settle; stop old`,
 

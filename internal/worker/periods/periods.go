@@ -1,9 +1,9 @@
-// Package periods finds the events that wait for another release of their subscriber.
+// Package periods records and finds the events that wait for another release of their subscriber.
 //
 // A group's workers skip the event types that only a standby subscribes to, and those that their
 // release has dropped. A period records that stretch of time for one subscriber, so that a release
 // with those types can deliver the skipped events when it takes over. db/schema/09_deploys.sql
-// defines periods, and package roster writes them.
+// defines periods, and package roster decides about them.
 package periods
 
 import (
@@ -57,9 +57,48 @@ func (p Period) HasEventsFor(types []string) bool {
 	return !p.Waiting().Within(types...).IsEmpty()
 }
 
-// Save writes the period's types.
-func (p Period) Save(ctx context.Context, q *eventsdb.Queries) error {
-	return q.SetPeriodTypes(ctx, eventsdb.SetPeriodTypesParams{Subscriber: p.Subscriber, Number: p.Number, Served: p.Served, Awaited: p.Awaited})
+// Begin writes the next periods of a group's subscribers. horizon is the id up to which no more
+// events can be committed, and sequence is the qualified name of the ids' sequence.
+func Begin(ctx context.Context, q *eventsdb.Queries, group string, list []Period, horizon int64, sequence string) error {
+	for _, p := range list {
+		err := q.BeginPeriod(ctx, eventsdb.BeginPeriodParams{
+			Subscriber: p.Subscriber,
+			GroupName:  group,
+			Served:     p.Served,
+			Awaited:    p.Awaited,
+			FromID:     min(horizon, math.MaxInt64-1) + 1,
+			Sequence:   sequence,
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Save writes the types of one subscriber's periods, or deletes them if no type waits in any.
+func Save(ctx context.Context, q *eventsdb.Queries, list []Period) error {
+	if len(list) > 0 && !slices.ContainsFunc(list, func(p Period) bool { return !p.Waiting().IsEmpty() }) {
+		return q.ForgetPeriods(ctx, list[0].Subscriber)
+	}
+	for _, p := range list {
+		err := q.SetPeriodTypes(ctx, eventsdb.SetPeriodTypesParams{Subscriber: p.Subscriber, Number: p.Number, Served: p.Served, Awaited: p.Awaited})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// MarkServed records that all events of the given types that have waited in one subscriber's
+// periods are queued for it.
+func MarkServed(ctx context.Context, q *eventsdb.Queries, list []Period, types []string) error {
+	list = slices.Clone(list)
+	for i := range list {
+		list[i].Served = Union(list[i].Served, types)
+		list[i].Awaited = list[i].Waiting().Include
+	}
+	return Save(ctx, q, list)
 }
 
 // Skipped reports whether the event with the given id was skipped in the period, and is waiting for

@@ -16,7 +16,7 @@ type Set struct{ Include, Exclude []string }
 func NewSet(include, exclude []string) Set {
 	include = Union(Uncovered(include, exclude), nil)
 	exclude = slices.DeleteFunc(Union(exclude, nil), func(pattern string) bool {
-		return len(Intersect([]string{pattern}, include)) == 0
+		return !slices.ContainsFunc(include, func(other string) bool { return typepattern.New(other).Overlaps(typepattern.New(pattern)) })
 	})
 	return Set{include, exclude}
 }
@@ -58,15 +58,21 @@ func Matches(patterns []string, eventType string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return typepattern.New(p).Matches(eventType) })
 }
 
-// Intersect returns patterns for the types that match an element of both lists.
+// Intersect returns patterns for the types that match an element of both lists. None of them covers
+// another, or repeated intersections would multiply their number.
 func Intersect(these, those []string) (both []string) {
 	for _, a := range these {
-		if Matches(those, a) { // One of those covers it, so the others would add only redundant patterns.
-			both = Union(both, []string{a})
-			continue
+		parts := []string{a}
+		if !Matches(those, a) {
+			parts = nil
+			for _, b := range those {
+				parts = append(parts, typepattern.Intersect(a, b)...)
+			}
 		}
-		for _, b := range those {
-			both = Union(both, typepattern.Intersect(a, b))
+		for _, part := range parts {
+			if !Matches(both, part) {
+				both = Union(Uncovered(both, []string{part}), []string{part})
+			}
 		}
 	}
 	return both

@@ -2,10 +2,10 @@ package roster
 
 import (
 	"context"
-	"math"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/worker/scans"
 )
 
 // Editor changes the stored progress of subscribers, for a worker or for an operator.
@@ -15,52 +15,41 @@ type Editor struct {
 	PageSize int64 // how many rows one statement scans
 }
 
-// queueWaiting queues the next page of a period's waiting events for delivery, as rows of
-// events.outbox_owed, and returns their number. Those rows also block the later events of their
-// aggregates.
-func (e Editor) queueWaiting(ctx context.Context, search *periods.Search, period periods.Period, types []string) (int64, error) {
-	ids, err := search.Next(ctx, e.Queries, period, types, e.PageSize)
-	if err != nil {
-		return 0, err
-	}
-	return e.Queries.OweSkipped(ctx, eventsdb.OweSkippedParams{Subscriber: period.Subscriber, Ids: ids})
+func (e Editor) finish(ctx context.Context, list ...scans.Scan) error {
+	return scans.Finish(ctx, e.Queries, e.PageSize, list...)
 }
 
-// markPeriodsServed records that all waiting events of the given types have been queued for a
-// subscriber. It deletes the subscriber's periods, unless events of other types wait in them.
-func (e Editor) markPeriodsServed(ctx context.Context, r record, types []string) error {
-	needed := false
-	for _, period := range r.periods {
-		period.Served = periods.Union(period.Served, types)
-		period.Awaited = period.Waiting().Include
-		needed = needed || len(period.Awaited) > 0
-		if err := period.Save(ctx, e.Queries); err != nil {
-			return err
-		}
-	}
-	if needed {
+// assignFailures returns the scan that turns row failures into owed rows of recipients, if any.
+func assignFailures(recipients []Subscriber) []scans.Scan {
+	if len(recipients) == 0 {
 		return nil
 	}
-	return e.Queries.ForgetPeriods(ctx, r.name)
-}
-
-// assignFailures turns the next page of row failures into owed rows of the given subscribers.
-func (e Editor) assignFailures(ctx context.Context, recipients []Subscriber, position *pageCursor) error {
-	ids, err := position.nextRows(ctx, e.Queries, e.PageSize)
-	if err != nil || len(ids) == 0 {
-		return err
-	}
 	names, patterns := flattenPatterns(recipients)
-	return e.Queries.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: names, WantedTypes: patterns})
+	return []scans.Scan{scans.RowFailures(func(ctx context.Context, q *eventsdb.Queries, ids []int64) error {
+		return q.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: names, WantedTypes: patterns})
+	})}
 }
 
-// applyNewTypes adapts the next page of a subscriber's owed rows to its new types.
-func (e Editor) applyNewTypes(ctx context.Context, r record, position *pageCursor) error {
-	ids, err := position.nextOwed(ctx, e.Queries, r.name, e.PageSize)
-	if err != nil || len(ids) == 0 {
+// queueWaiting returns the scans that turn the events of the given types that wait for r into owed
+// rows, which block the later events of their aggregates. It counts them in queued, by subscriber.
+func queueWaiting(r record, types []string, queued map[string]int64) (list []scans.Scan) {
+	owe := func(ctx context.Context, q *eventsdb.Queries, ids []int64) error {
+		n, err := q.OweSkipped(ctx, eventsdb.OweSkippedParams{Subscriber: r.name, Ids: ids})
+		queued[r.name] += n
 		return err
 	}
-	return e.Queries.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: r.name, Ids: ids, Patterns: periods.Patterns(r.types), Reason: Unwanted})
+	for _, period := range r.periods {
+		if period.HasEventsFor(types) {
+			list = append(list, scans.Waiting(period, types, owe))
+		}
+	}
+	return list
+}
+
+// followTypes revives the dead letters of r whose type has returned, and makes the retries of its
+// dropped types due, so that they become dead letters and stop blocking their aggregates.
+func (r record) followTypes(ctx context.Context, q *eventsdb.Queries, ids []int64) error {
+	return q.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: r.name, Ids: ids, Patterns: periods.Patterns(r.types), Reason: Unwanted})
 }
 
 // settleReceipts records the successes that a killed or fenced worker has left unwritten, except
@@ -71,36 +60,4 @@ func (e Editor) settleReceipts(ctx context.Context, name string, except []string
 		return err
 	}
 	return e.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: name, Ids: ids, Finished: ids})
-}
-
-// expandReplays turns a subscriber's replay requests into one owed row per event. A request covers
-// the subscriber's present types, so it must be expanded before one of them is dropped or moved.
-func (e Editor) expandReplays(ctx context.Context, name string) error {
-	for {
-		heads, err := e.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: e.PageSize})
-		if err != nil || len(heads) == 0 {
-			return err
-		}
-	}
-}
-
-// unreadEvents returns the events of the given types that a subscriber has yet to read. more is
-// true if the search has stopped after maxPages.
-func (e Editor) unreadEvents(ctx context.Context, name string, types periods.Set, maxPages int) (ids []int64, more bool, err error) {
-	p := eventsdb.UnreadEventsParams{
-		Subscriber: name,
-		AfterID:    math.MinInt64,
-		Included:   periods.Patterns(types.Include),
-		Excluded:   periods.Patterns(types.Exclude),
-		PageSize:   e.PageSize,
-	}
-	for range maxPages {
-		page, err := e.Queries.UnreadEvents(ctx, p)
-		ids = append(ids, page.Ids...)
-		if err != nil || page.Scanned < p.PageSize {
-			return ids, false, err
-		}
-		p.AfterID = page.LastID
-	}
-	return ids, true, nil
 }

@@ -3,29 +3,29 @@ package roster
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/worker/scans"
 )
 
 // move reassigns the existing events of the moved types. Events that wait for a giver or taker must
 // have been queued before. The caller saves the new types in the same transaction, so that the
 // takers read all later events.
 func (e Editor) move(ctx context.Context, all changes, list moves, merge bool) error {
-	involved := slices.DeleteFunc(slices.Clone(all), func(c change) bool { return !list.involve(c.after.name) })
+	involved := all.where(func(c change) bool { return list.involve(c.after.name) })
 	var types periods.Set
 	for _, m := range list {
 		types = types.Union(m.types)
 	}
 	var ids []int64
 	for _, c := range involved {
-		open, err := e.openEvents(ctx, c.after.name, types)
+		name := c.after.name
+		err := e.finish(ctx, scans.ExpandReplays(name), scans.Unread(name, types, scans.Collect(&ids)), scans.Owed(name, scans.Collect(&ids)))
 		if err != nil {
-			return fmt.Errorf("find the undelivered events of %s: %w", c.after.name, err)
+			return fmt.Errorf("find the undelivered events of %s: %w", name, err)
 		}
-		ids = append(ids, open...)
 	}
 	slices.Sort(ids)
 	for page := range slices.Chunk(slices.Compact(ids), int(e.PageSize)) {
@@ -38,20 +38,6 @@ func (e Editor) move(ctx context.Context, all changes, list moves, merge bool) e
 		}
 	}
 	return nil
-}
-
-// openEvents returns the events that a subscriber is owed, and its unread ones of the given types.
-func (e Editor) openEvents(ctx context.Context, name string, types periods.Set) ([]int64, error) {
-	if err := e.expandReplays(ctx, name); err != nil {
-		return nil, err
-	}
-	ids, _, err := e.unreadEvents(ctx, name, types, math.MaxInt)
-	for position := firstPage(); err == nil && !position.done; {
-		var owed []int64
-		owed, err = position.nextOwed(ctx, e.Queries, name, e.PageSize)
-		ids = append(ids, owed...)
-	}
-	return ids, err
 }
 
 // readProgress returns those of the given events that exist, by id.
@@ -119,11 +105,10 @@ func (own edits) write(ctx context.Context, q *eventsdb.Queries, r record) error
 	if _, err := q.OweSkipped(ctx, eventsdb.OweSkippedParams{Subscriber: r.name, Ids: owed}); err != nil {
 		return err
 	}
-	err := q.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: r.name, Ids: owed, Patterns: periods.Patterns(r.types), Reason: Unwanted})
-	if err != nil {
+	if err := r.followTypes(ctx, q, owed); err != nil {
 		return err
 	}
-	err = q.MarkEvents(ctx, eventsdb.MarkEventsParams{
+	err := q.MarkEvents(ctx, eventsdb.MarkEventsParams{
 		Subscriber: r.name,
 		Ids:        own.ids(func(e edit) bool { return e.mark }),
 		Finished:   own.ids(func(e edit) bool { return e.finish }),

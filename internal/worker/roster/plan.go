@@ -28,28 +28,6 @@ func (p *Program) plan(s state) (next state, w work, err error) {
 	return next, w, errors.Join(next.check(), w.check())
 }
 
-// work is what a takeover has to do, in the order of the fields.
-type work struct {
-	renames []rename
-	// failureRecipients get the row failures of their patterns as owed rows.
-	failureRecipients []Subscriber
-	crossings         []crossing // between the names that result from the renames
-	changes           changes
-	hookChanged       bool
-}
-
-// handsOver reports whether progress passes from one name to another.
-func (w work) handsOver() bool { return len(w.renames)+len(w.moves()) > 0 }
-
-// resubscribes reports whether the active subscribers or their types change.
-func (w work) resubscribes() bool {
-	return w.handsOver() || slices.ContainsFunc(w.changes, change.resubscribes)
-}
-
-func (w work) isEmpty() bool {
-	return !w.handsOver() && !w.hookChanged && !slices.ContainsFunc(w.changes, change.needsWork)
-}
-
 // apply gives the program's subscribers their types. All other subscribers become missing, and lose
 // only the types that move. A pattern stays whole if a part of it remains.
 func (p *Program) apply(s state, moved moves) state {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/worker/periods"
 )
@@ -57,8 +58,8 @@ func (list moves) unmoved(name string, types periods.Set) periods.Set {
 // crossings finds the types that one subscriber drops and another gains, and decides about them.
 // All declarations come first, because they limit what is assumed for other pairs.
 func (p *Program) crossings(all changes) (list []crossing) {
-	all = slices.DeleteFunc(all, func(c change) bool { return slices.Equal(c.before.activeTypes, c.after.activeTypes) })
-	for _, addForPair := range []func([]crossing, change, change) []crossing{p.addStated, addUnstated} {
+	all = all.where(func(c change) bool { return !slices.Equal(c.before.activeTypes, c.after.activeTypes) })
+	for _, addForPair := range []func([]crossing, change, change) []crossing{p.addStated, p.addUnstated} {
 		for _, giver := range all {
 			for _, taker := range all {
 				list = addForPair(list, giver, taker)
@@ -111,9 +112,10 @@ func (p *Program) addStated(list []crossing, giver, taker change) []crossing {
 	return list
 }
 
-// addUnstated adds the crossings that [Program.addStated] has left. A type moves only if both sides
-// name it without a wildcard, the giver stays, and neither declares a move of it with a third.
-func addUnstated(list []crossing, giver, taker change) []crossing {
+// addUnstated adds the crossings that [Program.addStated] has left. A move is assumed only if both
+// sides name the type without a wildcard, the giver stays, and the taker is not a missing subscriber
+// that returns with the type. Any declaration about either side and the type rules that out too.
+func (p *Program) addUnstated(list []crossing, giver, taker change) []crossing {
 	if giver.removes() && taker.activates() { // The log asks about a rename instead.
 		return list
 	}
@@ -122,13 +124,17 @@ func addUnstated(list []crossing, giver, taker change) []crossing {
 	for _, t := range giver.before.activeTypes {
 		bothName := !strings.Contains(t, "*") && slices.Contains(taker.after.activeTypes, t)
 		stated := slices.ContainsFunc(list, func(c crossing) bool { return isPair(c) && c.types.Has(t) })
-		if !bothName || stated || giver.removes() {
+		if !bothName || stated || giver.removes() || periods.Matches(taker.before.types, t) {
 			continue
 		}
-		v := assumed
-		if slices.ContainsFunc(list, func(c crossing) bool {
+		movesElsewhere := slices.ContainsFunc(list, func(c crossing) bool {
 			return c.verdict == declared && c.types.Has(t) && (c.involves(giver.after.name) || c.involves(taker.after.name))
-		}) {
+		})
+		ruledOut := slices.ContainsFunc(p.Declarations, func(d dispatch.Declaration) bool {
+			return d.Unrelated && d.Taker == taker.after.localName() && d.EventType == t // even if it misspells the giver
+		})
+		v := assumed
+		if movesElsewhere || ruledOut {
 			v = unrelated
 		}
 		list = add(list, giver, taker, types.Within(t), v)

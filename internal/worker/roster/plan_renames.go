@@ -38,14 +38,16 @@ func (p *Program) successor(s state, r record) string {
 	return r.name
 }
 
-// renamed returns the state after a rename. If both names have progress, the two merge. A link to
-// the former name lets a rollback split them again.
+// renamed returns the state after a rename. If both names have progress, the two merge. If both
+// were active, a link lets a rollback split them again.
 func (s state) renamed(r rename) state {
 	from := s.find(r.from)
 	kept := s.find(r.to).merged(from)
 	if s.has(r.from) {
 		kept = from.merged(s.find(r.to))
 		kept.formerNames = periods.Union(kept.formerNames, []string{from.localName()})
+	}
+	if from.status == active && s.find(r.to).status == active {
 		kept.links = append(kept.links, link{from.localName(), periods.NewSet(from.activeTypes, nil), true})
 	}
 	kept.name = r.to

@@ -159,6 +159,17 @@ func TestPlanOfAnyReleases(t *testing.T) {
 	})
 }
 
+// Patterns with several wildcards multiply when they are intersected, unless covered ones go.
+func TestLinksStaySmall(t *testing.T) {
+	s := state{records: map[string]record{}}
+	for _, release := range []string{"a=X,*.a.*", "a=X b=Y,*.b.*<a", "a=X b=Y c=*.c.*<b", "a=X,*.a.*"} {
+		s, _, _ = deploy(s, release)
+	}
+	if size := len(fmt.Sprint(s.find("a").links)); size == 0 || size > 2000 {
+		t.Errorf("the links take %d bytes", size)
+	}
+}
+
 // TestReassign tries every pair of states that a giver and a taker can have for an event.
 func TestReassign(t *testing.T) {
 	states := map[string]struct {

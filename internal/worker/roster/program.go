@@ -42,11 +42,10 @@ const Unwanted = "the subscriber lacked this event when it stopped subscribing t
 func Subscribers(group string, names []string, types [][]string, formerNames map[string][]string) []Subscriber {
 	list := make([]Subscriber, len(names))
 	for i, name := range names {
-		s := Subscriber{Name: groups.Stored(group, name), Types: append([]string{}, types[i]...)}
+		s := Subscriber{Name: groups.Stored(group, name), Types: periods.Union(types[i], nil)}
 		for _, former := range formerNames[name] {
 			s.FormerNames = append(s.FormerNames, groups.Local(group, former)) // Commands show it with the group.
 		}
-		slices.Sort(s.Types)
 		s.Patterns = periods.Patterns(s.Types)
 		list[i] = s
 	}

@@ -5,16 +5,24 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/worker/checkpoint"
+)
+
+const (
+	statementTimeout  = 30 * time.Second
+	publishersTimeout = time.Second // how long a worker waits for open publishing transactions
+	pageRows          = 5000        // how many rows one statement of a takeover reads
 )
 
 // Registrar updates the roster to match one worker's program, each time the worker takes ownership.
@@ -60,7 +68,6 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	q := eventsdb.New(pgsession.OwnerStatements(conn))
 	r.advancer.Horizon.Sequence = r.Sequence
 	t := &takeover{Registrar: r, queued: make(map[string]int64), unpublishedOnly: r.Since.IsZero()}
-	t.rewind()
 
 	if err := r.checkCheckpoints(ctx, q); err != nil {
 		return 0, err
@@ -90,6 +97,21 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	return t.state.registration(), nil
 }
 
+// repeat calls step until it fails or reports that there is no more to do. A timeout closes the
+// session, and makes the next takeover use smaller pages.
+func (r *Registrar) repeat(ctx context.Context, step func(ctx context.Context, pageSize int64) (more bool, err error)) error {
+	ctx, cancel := timeout.PerWait(ctx, statementTimeout)
+	defer cancel()
+	for {
+		timeout.Progress(ctx)
+		more, err := step(ctx, int64(r.pageSize.Next(pageRows)))
+		r.pageSize.Record(err)
+		if !more || err != nil {
+			return err
+		}
+	}
+}
+
 func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) error {
 	return r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
 		forgotten, err := checkpoint.Check(ctx, q, r.Sequence, r.Names(), pageSize)
@@ -107,11 +129,7 @@ func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) e
 // events.outbox_period, so the checkpoint is shrunk first. A new subscriber's checkpoint needs the
 // horizon, the id up to which no more events can be committed.
 func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries, all changes) error {
-	var retyped []string
-	for _, sub := range all.where(change.retypes) {
-		retyped = append(retyped, sub.name)
-	}
-	if len(retyped) > 0 {
+	if retyped := all.where(change.retypes).names(); len(retyped) > 0 {
 		_, err := r.advancer.Round(ctx, q, retyped)
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/worker/scans"
 )
 
 // Rename gives a registered subscriber a new name. If that name has progress too, it is merged into
@@ -54,22 +55,17 @@ func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName st
 	kept := s.find(name)
 	merged := kept.merged(other)
 
-	for _, r := range []record{kept, other} {
-		if err := e.Queries.EndRegistration(ctx, r.registration); err != nil {
-			return err
-		}
+	if err := e.Queries.EndRegistration(ctx, []int64{kept.registration, other.registration}); err != nil {
+		return err
 	}
-	for position := firstPage(); (group == "" || otherGroup == "") && !position.done; {
-		if err := e.assignFailures(ctx, s.failureRecipientsOf(merged.types), position); err != nil {
-			return err
-		}
+	var queue []scans.Scan
+	if group == "" || otherGroup == "" {
+		queue = assignFailures(s.failureRecipientsOf(merged.types))
 	}
-	for _, period := range slices.Concat(kept.periods, other.periods) {
-		for search := periods.NewSearch(); period.HasEventsFor(merged.types) && !search.Done; {
-			if _, err := e.queueWaiting(ctx, search, period, merged.types); err != nil {
-				return err
-			}
-		}
+	uncounted := make(map[string]int64)
+	queue = slices.Concat(queue, queueWaiting(kept, merged.types, uncounted), queueWaiting(other, merged.types, uncounted))
+	if err := e.finish(ctx, queue...); err != nil {
+		return err
 	}
 
 	both := changes{{other, other.withTypes([]string{}, nil)}, {kept, merged}}
@@ -83,7 +79,7 @@ func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName st
 	if err := e.retire(ctx, otherName); err != nil || kept.isOfSchema15() {
 		return err
 	}
-	if err := e.markPeriodsServed(ctx, kept, merged.types); err != nil {
+	if err := periods.MarkServed(ctx, e.Queries, kept.periods, merged.types); err != nil {
 		return err
 	}
 	if err := e.saveTypes(ctx, merged, false); err != nil || merged.status == active {
@@ -111,16 +107,14 @@ func (e Editor) handledByRetired(ctx context.Context, name string, ids []int64) 
 	retirements, err := e.Queries.Retirements(ctx, name)
 	handled := make(map[int64]bool)
 	for _, retired := range retirements {
-		for page := range slices.Chunk(ids, int(e.PageSize)) {
-			p := eventsdb.ProgressOfParams{Subscriber: name, HistoryOf: retired.Subscriber, RetiredAt: retired.ForgottenAt, Ids: page}
-			rows, err := e.Queries.ProgressOf(ctx, p)
-			if err != nil {
-				return nil, err
-			}
-			for _, row := range rows {
-				if periods.Matches(row.TypesThen, row.EventType) {
-					handled[row.ID] = true
-				}
+		p := eventsdb.ProgressOfParams{Subscriber: name, HistoryOf: retired.Subscriber, RetiredAt: retired.ForgottenAt, Ids: ids}
+		rows, err := e.Queries.ProgressOf(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range rows {
+			if periods.Matches(row.TypesThen, row.EventType) {
+				handled[row.ID] = true
 			}
 		}
 	}

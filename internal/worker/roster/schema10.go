@@ -27,7 +27,15 @@ func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queri
 	names, patterns := flattenPatterns(r.Subscribers)
 	after := int64(math.MinInt64)
 	err := r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
-		ids, err := nextDeliveries(ctx, owner, after, pageSize)
+		// The owner's session must stay busy, or standbys terminate it.
+		table, err := owner.DeliveryTable(ctx)
+		if err != nil || !table.Used {
+			return false, err
+		}
+		if !table.Readable {
+			return false, fmt.Errorf("run GRANT SELECT ON events.outbox_delivery TO %s, and restart the worker", table.Role)
+		}
+		ids, err := owner.NextDeliveries(ctx, eventsdb.NextDeliveriesParams{After: after, PageSize: pageSize})
 		if err != nil || len(ids) == 0 {
 			return false, err
 		}
@@ -37,20 +45,6 @@ func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queri
 	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("deliveries_not_converted: events that failed in part under schema 10 can go to all subscribers again")
 	}
-}
-
-// nextDeliveries returns the next page of event ids to convert. It queries through owner, the
-// session that holds the worker's ownership lock, to keep that session busy. Standby workers
-// terminate the session if it stays idle for long.
-func nextDeliveries(ctx context.Context, owner *eventsdb.Queries, after, pageSize int64) ([]int64, error) {
-	table, err := owner.DeliveryTable(ctx)
-	if err != nil || !table.Used {
-		return nil, err
-	}
-	if !table.Readable {
-		return nil, fmt.Errorf("run GRANT SELECT ON events.outbox_delivery TO %s, and restart the worker", table.Role)
-	}
-	return owner.NextDeliveries(ctx, eventsdb.NextDeliveriesParams{After: after, PageSize: pageSize})
 }
 
 func (r *Registrar) convertPage(ctx context.Context, page eventsdb.ConvertDeliveriesParams) error {

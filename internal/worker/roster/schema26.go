@@ -11,15 +11,15 @@ import (
 
 // linksOfSchema26 returns links for the moves that such a worker has made to r, whose row is own.
 func linksOfSchema26(r record, own eventsdb.RosterSubscribersRow, rows []eventsdb.RosterSubscribersRow) (links []link) {
-	moved := periods.NewSet(own.MovedTypes, own.MovedExcept)
+	moved := periods.NewSet(own.MovedTypes, own.MovedExcept).Within(r.types...)
 	for _, l := range r.links {
 		if l.Moved {
 			moved = moved.Except(l.Types.Include...)
 		}
 	}
 	for _, peer := range rows {
-		if peer.GroupName == r.group && peer.Name != r.name {
-			types := moved.Intersect(periods.NewSet(peer.MovedTypes, peer.MovedExcept))
+		types := moved.Intersect(periods.NewSet(peer.MovedTypes, peer.MovedExcept))
+		if peer.GroupName == r.group && peer.Name != r.name && !types.IsEmpty() {
 			links = append(links, link{groups.Local(r.group, peer.Name), types, true})
 		}
 	}

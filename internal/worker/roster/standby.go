@@ -3,7 +3,6 @@ package roster
 import (
 	"context"
 	"fmt"
-	"math"
 
 	"github.com/jackc/pgx/v5"
 
@@ -87,20 +86,10 @@ func (r *Registrar) beginPeriods(ctx context.Context, conn *pgx.Conn, q *eventsd
 	}
 	err = withRosterLock(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		wanted, err = r.readWantedPeriods(ctx, q)
-		for _, period := range wanted {
-			err := q.BeginPeriod(ctx, eventsdb.BeginPeriodParams{
-				Subscriber: period.Subscriber,
-				GroupName:  r.Group,
-				Served:     period.Served,
-				Awaited:    period.Awaited,
-				FromID:     min(horizon.ID(), math.MaxInt64-1) + 1,
-				Sequence:   r.Sequence,
-			})
-			if err != nil {
-				return err
-			}
+		if err != nil {
+			return err
 		}
-		return err
+		return periods.Begin(ctx, q, r.Group, wanted, horizon.ID(), r.Sequence)
 	})
 	return wanted, err
 }

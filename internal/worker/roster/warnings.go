@@ -29,7 +29,8 @@ func (r *Registrar) askAboutPlan(next state, w work) {
 			r.askAboutMove(c, next.find(c.taker))
 		}
 	}
-	for _, sub := range w.changes.where(change.adds) {
+	for _, c := range w.changes.where(change.adds) {
+		sub := c.after
 		added := w.moves().unmoved(sub.name, periods.NewSet(sub.types, nil))
 		due := r.noteWarning("adds " + sub.name)
 		for _, other := range slices.Concat(next.all(), next.others) {

@@ -89,7 +89,7 @@ var overrideFlags = []overrideFlag{
 		name:    "sink-former-subscriber",
 		noun:    "former subscriber",
 		example: "refunds=ledger",
-		usage: "the `sink` that drops this sink's types in the same release, so that they move with their progress: " +
+		usage: "the `sink` from which this release moves types, with their progress: " +
 			"refunds=ledger, or refunds=ledger:RefundIssued for one of its --sink-types",
 		set: func(s *overrides, value string) error { return s.declare(value, outbox.WithFormerSubscriber) },
 	},
@@ -97,7 +97,7 @@ var overrideFlags = []overrideFlag{
 		name:    "sink-unrelated-subscriber",
 		noun:    "unrelated subscriber",
 		example: "audit=ledger",
-		usage: "a `sink` that drops this sink's types in the same release, although they do not move: " +
+		usage: "a `sink` that loses types which this sink gains, although they must not move: " +
 			"audit=ledger, or audit=ledger:RefundIssued for one of its --sink-types",
 		set: func(s *overrides, value string) error { return s.declare(value, outbox.WithUnrelatedSubscriber) },
 	},

@@ -5,6 +5,28 @@ import (
 	"slices"
 )
 
+// work is what a takeover has to do, in the order of the fields.
+type work struct {
+	renames []rename
+	// failureRecipients get the row failures of their patterns as owed rows.
+	failureRecipients []Subscriber
+	crossings         []crossing // between the names that result from the renames
+	changes           changes
+	hookChanged       bool
+}
+
+// handsOver reports whether progress passes from one name to another.
+func (w work) handsOver() bool { return len(w.renames)+len(w.moves()) > 0 }
+
+// resubscribes reports whether the active subscribers or their types change.
+func (w work) resubscribes() bool {
+	return w.handsOver() || slices.ContainsFunc(w.changes, change.resubscribes)
+}
+
+func (w work) isEmpty() bool {
+	return !w.handsOver() && !w.hookChanged && !slices.ContainsFunc(w.changes, change.needsWork)
+}
+
 // change is one subscriber's part of a takeover. Both records can be equal.
 type change struct{ before, after record }
 
@@ -18,14 +40,15 @@ func (s state) changesTo(next state) (list changes) {
 	return list
 }
 
-// where returns the new records of the changes that pass the test.
-func (list changes) where(test func(change) bool) (records []record) {
+func (list changes) where(test func(change) bool) changes {
+	return slices.DeleteFunc(slices.Clone(list), func(c change) bool { return !test(c) })
+}
+
+func (list changes) names() (names []string) {
 	for _, c := range list {
-		if test(c) {
-			records = append(records, c.after)
-		}
+		names = append(names, c.after.name)
 	}
-	return records
+	return names
 }
 
 func (c change) adds() bool      { return c.before.status == unregistered && c.after.status == active }

@@ -1,0 +1,181 @@
+package roster
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/worker/checkpoint"
+	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/worker/scans"
+)
+
+// addSubscribers registers the new subscribers as missing, with their starting positions.
+func (t *takeover) addSubscribers(ctx context.Context, w work) (err error) {
+	added := w.changes.where(change.adds)
+	if len(added) > 0 && slices.ContainsFunc(slices.Concat(t.state.all(), t.state.others), record.isOwnPoller) {
+		err = t.finish(ctx, scans.EndPollersAttempts())
+	}
+	for i := 0; i < len(added) && err == nil; i++ {
+		err = t.addSubscriber(ctx, w, added[i].after)
+	}
+	return err
+}
+
+func (t *takeover) addSubscriber(ctx context.Context, w work, r record) error {
+	since, standby := t.startOf(r)
+	p := eventsdb.AddSubscriberParams{Name: r.name, GroupName: t.Group, Types: r.types, Patterns: periods.Patterns(r.types), Since: since}
+	if err := t.Queries.AddSubscriber(ctx, p); err != nil {
+		return err
+	}
+	// In the unnamed group, a dead letter looks pending only once it has become another's owed row.
+	dead := eventsdb.PassDeadLettersParams{Subscriber: r.name, Patterns: []string{"%"}, Before: since}
+	if t.Group == "" {
+		_, dead.Patterns = flattenPatterns(w.failureRecipients)
+	}
+	if len(dead.Patterns) > 0 {
+		if err := t.finish(ctx, scans.PassDeadLetters(dead)); err != nil {
+			return err
+		}
+	}
+	if err := t.beginCheckpoint(ctx, r.name, standby); err != nil {
+		return err
+	}
+	// A move must tell the events that have waited from those that are merely unread.
+	if t.Group != "" && !w.moves().involve(r.name) {
+		if err := periods.MarkServed(ctx, t.Queries, r.periods, r.types); err != nil {
+			return err
+		}
+	}
+	if err := t.skipHandled(ctx, r.name); err != nil {
+		return err
+	}
+	return t.reviewBacklog(ctx, w, r)
+}
+
+// startOf returns the time at which the events that a new subscriber gets were still unpublished.
+// In a named group that is [Program.Since], or else the start of a standby's earlier period.
+func (t *takeover) startOf(r record) (since pgtype.Timestamptz, standby *periods.Period) {
+	if t.Group == "" {
+		return pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}, nil
+	}
+	since = pgtype.Timestamptz{Time: t.Since, Valid: true}
+	for _, period := range r.periods {
+		if period.HasEventsFor(r.types) && period.Since.Before(since.Time) {
+			since.Time = period.Since
+			standby = &period
+		}
+	}
+	return since, standby
+}
+
+// skipHandled marks the events that a new subscriber has handled before a rollback removed it. See
+// [Editor.retire].
+func (e Editor) skipHandled(ctx context.Context, name string) error {
+	access, err := e.Queries.SubscriptionsAccess(ctx)
+	if err != nil || !access.Readable {
+		return err
+	}
+	retirements, err := e.Queries.Retirements(ctx, name)
+	if err != nil || len(retirements) == 0 {
+		return err
+	}
+	return e.finish(ctx, scans.Unread(name, periods.NewSet([]string{"*"}, nil), func(ctx context.Context, q *eventsdb.Queries, ids []int64) error {
+		handled, err := e.handledByRetired(ctx, name, ids)
+		if err != nil {
+			return err
+		}
+		return q.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: name, Ids: slices.Collect(maps.Keys(handled))})
+	}))
+}
+
+// reviewBacklog counts a new subscriber's old events or, with [Program.BeginNow], skips them.
+func (t *takeover) reviewBacklog(ctx context.Context, w work, r record) error {
+	var ids []int64
+	scan := scans.Unread(r.name, w.moves().unmoved(r.name, periods.NewSet(r.types, nil)), scans.Collect(&ids))
+	more, err := scan(ctx, t.Queries, t.PageSize)
+	if t.BeginNow && more && err == nil {
+		err = t.finish(ctx, scan)
+	}
+	for _, period := range r.periods {
+		ids = slices.DeleteFunc(ids, func(id int64) bool { return id >= period.FirstID })
+	}
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	if t.BeginNow {
+		return t.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: r.name, Ids: ids})
+	}
+	newcomers := w.changes.where(change.adds).names()
+	keptBy, err := t.Queries.GroupsKeeping(ctx, eventsdb.GroupsKeepingParams{ID: slices.Min(ids), ExceptFor: newcomers})
+	t.reports = append(t.reports, func() {
+		t.Log.Info().Str("subscriber", r.name).Int("events", len(ids)).Bool("at_least", more).Strs("kept_by", keptBy).
+			Msg("subscriber_begins_with_backlog: these events are older than the subscriber")
+	})
+	return err
+}
+
+// beginCheckpoint records the ids that a new subscriber of a named group has to read: the events
+// that were unpublished when the standby's period began, or else now. published_at has no index, so
+// any other start time gets no checkpoint, and needs a backfill.
+func (t *takeover) beginCheckpoint(ctx context.Context, name string, standby *periods.Period) error {
+	if t.Group == "" || !t.unpublishedOnly && standby == nil {
+		return nil
+	}
+	err := checkpoint.Begin(ctx, t.Queries, &t.advancer.Horizon, name, t.PageSize)
+	if err != nil {
+		return err
+	}
+	if standby != nil {
+		return t.Queries.BeginWithPeriod(ctx, eventsdb.BeginWithPeriodParams{Subscriber: name, Number: standby.Number})
+	}
+	return t.Queries.BeginNow(ctx, name)
+}
+
+// claim assigns unclaimed events to the subscribers that now want them. An unclaimed event became a
+// dead letter because its type had no subscriber.
+//
+// There can be millions of unclaimed events, so claim normally scans them only after a change of
+// types. Otherwise it samples the newest ones, and scans only if a subscriber wants one of those. A
+// worker may have dead-lettered them before it learned of an earlier change of types.
+func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, s state) error {
+	names, patterns := flattenPatterns(r.Subscribers)
+	needed := slices.ContainsFunc(r.Names(), func(name string) bool { return s.find(name).needsClaim })
+	scan := scans.Owed("", func(ctx context.Context, q *eventsdb.Queries, ids []int64) error {
+		ids, err := q.OfTypes(ctx, eventsdb.OfTypesParams{Ids: ids, Patterns: patterns})
+		if err != nil || len(ids) == 0 {
+			return err
+		}
+		return r.claimPage(ctx, conn, eventsdb.ClaimOwedParams{Ids: ids, Wanting: names, WantedTypes: patterns})
+	})
+	return r.repeat(ctx, func(ctx context.Context, pageSize int64) (more bool, err error) {
+		if !needed {
+			needed, err = q.NewestAreWanted(ctx, patterns)
+			return needed, err
+		}
+		more, err = scan(ctx, q, pageSize)
+		if more || err != nil {
+			return more, err
+		}
+		return false, q.EndClaims(ctx, r.Names())
+	})
+}
+
+// claimPage claims one page of events. It holds the roster lock, so that two replicas cannot lock
+// the same rows in different orders. Every replica goes through all pages, so none starts
+// delivering while events are still being claimed.
+func (r *Registrar) claimPage(ctx context.Context, conn *pgx.Conn, page eventsdb.ClaimOwedParams) error {
+	var claimed int64
+	err := withRosterLock(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
+		claimed, err = q.ClaimOwed(ctx, page)
+		return err
+	})
+	if err == nil && claimed > 0 {
+		r.Log.Info().Int64("events", claimed).Msg("events_claimed")
+	}
+	return err
+}
