@@ -55,7 +55,9 @@ func ForgetAwaited(ctx context.Context, db DB, group, subscriber string, types [
 		if err != nil {
 			return err
 		}
-		subscriber = groups.Stored(group, groups.Local(group, subscriber))
+		if !strings.HasPrefix(subscriber, group+"/") {
+			subscriber = groups.Stored(group, subscriber)
+		}
 		maps.DeleteFunc(bySubscriber, func(name string, _ []periods.Period) bool { return subscriber != "" && name != subscriber })
 
 		forgotten := make(map[string][]periods.Period)

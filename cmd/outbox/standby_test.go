@@ -53,12 +53,12 @@ func TestForgetStandbyOfOneSubscriberAndType(t *testing.T) {
 	// A slip must not end all waits.
 	forget("--subscriber=", "it is empty")
 	forget("--type=", "no such events wait")
-	forget("--subscriber mail", "no such events wait")
+	forget("--subscriber shop/", "no such events wait")
 	forget("--subscriber shop/mail --type Packed", "no such events wait")
 
 	forget("--subscriber shop/mail --type P*", "forgot the subscription of shop/mail to P*, with 1 event")
 	advises(t, db, "status", "2 events wait for a new release of shop/mail", "3 events wait for a new release of shop/audit")
-	forget("--subscriber shop/mail", "forgot the subscription of shop/mail to Paid, with 2 events")
+	forget("--subscriber mail", "forgot the subscription of shop/mail to Paid, with 2 events")
 	eventually(t, db, 1, catchAll)
 	forget("--type *", "forgot the subscription of shop/audit to *, with 3 events")
 	eventually(t, db, 0, catchAll)

@@ -47,12 +47,12 @@ has handled, and asks first on a terminal.`,
 		Example: `  outbox group rename '' billing
   outbox group rename billing invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
-		confirmed, err := confirmGroupRename(ctx, app, conn, names[0], names[1])
-		if !confirmed {
+		var subscribers []string
+		renamed, err := renameGroup(ctx, app, conn, names[0], names[1], func(db admin.DB) (err error) {
+			subscribers, err = admin.RenameGroup(ctx, db, names[0], names[1])
 			return err
-		}
-		subscribers, err := admin.RenameGroup(ctx, conn, names[0], names[1])
-		if err != nil {
+		})
+		if !renamed || err != nil {
 			return err
 		}
 		how := "with --group " + names[1]

@@ -27,40 +27,48 @@ type merge struct {
 	rename          func(admin.DB) error
 }
 
-// confirmGroupRename reports whether a group may be renamed. See [merge.confirm].
-func confirmGroupRename(ctx context.Context, app *cli.App, conn *pgx.Conn, group, newName string) (bool, error) {
+// renameGroup calls rename for a group, and reports whether it has. See [merge.run].
+func renameGroup(ctx context.Context, app *cli.App, conn *pgx.Conn, group, newName string, rename func(admin.DB) error) (bool, error) {
 	all, err := database.Queries(conn).GroupsToChange(ctx)
+	if err != nil {
+		return false, err
+	}
 	from := slices.IndexFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.Name == group })
 	taken := slices.ContainsFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.Name == newName })
 	if from < 0 || !taken {
-		return err == nil, err
+		return true, rename(conn)
 	}
-	m := merge{target: groupLabel(newName), group: group, newGroup: newName, newNames: make(map[string]string)}
+	m := merge{target: groupLabel(newName), group: group, newGroup: newName, newNames: make(map[string]string), rename: rename}
 	for _, name := range all[from].Subscribers {
 		m.newNames[name] = groups.Stored(newName, groups.Local(group, name))
 	}
-	m.rename = func(db admin.DB) error {
-		_, err := admin.RenameGroup(ctx, db, group, newName)
-		return err
-	}
-	return m.confirm(ctx, app, conn)
+	return m.run(ctx, app, conn)
 }
 
-// confirmRename reports whether a subscriber may be renamed. See [merge.confirm].
-func confirmRename(ctx context.Context, app *cli.App, conn *pgx.Conn, name, newName string) (bool, error) {
+// renameSubscriber renames a subscriber, and reports whether it has. See [merge.run].
+func renameSubscriber(ctx context.Context, app *cli.App, conn *pgx.Conn, name, newName string) (bool, error) {
 	all, err := database.Queries(conn).GroupsToChange(ctx)
+	if err != nil {
+		return false, err
+	}
+	rename := func(db admin.DB) error { return admin.Rename(ctx, db, name, newName) }
 	i := slices.IndexFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return slices.Contains(g.Subscribers, newName) })
 	if i < 0 || name == newName {
-		return err == nil, err
+		return true, rename(conn)
 	}
-	m := merge{target: words.Clean(newName), group: all[i].Name, newGroup: all[i].Name, newNames: map[string]string{name: newName}}
-	m.rename = func(db admin.DB) error { return admin.Rename(ctx, db, name, newName) }
-	return m.confirm(ctx, app, conn)
+	m := merge{words.Clean(newName), all[i].Name, all[i].Name, map[string]string{name: newName}, rename}
+	return m.run(ctx, app, conn)
 }
 
-// confirm says how many events the merge counts as handled. On a terminal, the user must confirm.
-func (m merge) confirm(ctx context.Context, app *cli.App, conn *pgx.Conn) (bool, error) {
-	handled, err := m.try(ctx, conn)
+// run merges, and says how many events that counts as handled. On a terminal, the user must confirm
+// the result of a trial, which is rolled back so that no lock is held during the question.
+func (m merge) run(ctx context.Context, app *cli.App, conn *pgx.Conn) (bool, error) {
+	tx, err := pgsession.Begin(ctx, conn, pgsession.Writing)
+	if err != nil {
+		return false, err
+	}
+	defer tx.Rollback(ctx) //nolint:errcheck // a failure closes the connection
+	handled, err := m.renameAndCount(ctx, tx)
 	if err != nil {
 		return false, err
 	}
@@ -70,23 +78,22 @@ func (m merge) confirm(ctx context.Context, app *cli.App, conn *pgx.Conn) (bool,
 		if handled > 0 { // Only warn, because scripts rely on the output and the exit code.
 			app.Warn(effect, nil)
 		}
-		return true, nil
+		return true, tx.Commit(ctx)
+	}
+
+	if err := tx.Rollback(ctx); err != nil {
+		return false, err
 	}
 	confirmed, err := app.Confirm(ctx, effect+". Merge them?")
 	if !confirmed {
 		return false, errors.Join(err, app.Printf("nothing was changed\n"))
 	}
-	return true, nil
+	return true, m.rename(conn)
 }
 
-// try merges in a transaction that it rolls back, so that no lock is held during the question. It
-// counts the events that a subscriber lacks under either name before, and no longer afterwards.
-func (m merge) try(ctx context.Context, conn *pgx.Conn) (int, error) {
-	tx, err := pgsession.Begin(ctx, conn, pgsession.Writing)
-	if err != nil {
-		return 0, err
-	}
-	defer tx.Rollback(ctx) //nolint:errcheck // a failure closes the connection
+// renameAndCount merges, and counts the events that were undelivered under either name before, and
+// no longer are.
+func (m merge) renameAndCount(ctx context.Context, tx pgx.Tx) (int, error) {
 	q := eventsdb.New(pgsession.Statements(tx))
 
 	before := make(map[string][]int64)

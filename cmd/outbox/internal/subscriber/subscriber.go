@@ -166,11 +166,8 @@ or outbox.WithFormerName in Go.`,
 		Example: `  outbox subscriber rename billing/analytics billing/reports
   outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {
-		confirmed, err := confirmRename(ctx, app, conn, name, newName)
-		if !confirmed {
-			return err
-		}
-		if err := admin.Rename(ctx, conn, name, newName); err != nil {
+		renamed, err := renameSubscriber(ctx, app, conn, name, newName)
+		if !renamed || err != nil {
 			return err
 		}
 		return app.Printf("%s is now %s\n", name, newName)
