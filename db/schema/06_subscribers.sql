@@ -60,7 +60,7 @@ CREATE TABLE events.outbox_subscriber (
     -- Its attempts and delays, for display only. Workers use their own configuration.
     retry_schedule  JSONB,
 
-    -- Which subscribers have had its types before, and whether the progress moved, so that a release
-    -- can be reverted. Only workers of schema 26 need moved_types and moved_except.
+    -- Which subscribers have had its types before, and whether the progress moved, so that a
+    -- release can be reverted. Only workers of schema 26 need moved_types and moved_except.
     links           JSONB NOT NULL DEFAULT '[]'
 );
