@@ -7,17 +7,10 @@ SET LOCAL lock_timeout = '1s';
 
 ALTER TABLE events.outbox_meta ADD COLUMN IF NOT EXISTS production_endpoint TEXT;
 
--- Goose creates this column without a time zone. Existing times are taken to be in this session's
--- zone. Older releases work with either type, so the Down part keeps it.
--- +goose StatementBegin
-DO $$
-BEGIN
-    ALTER TABLE IF EXISTS events.outbox_migrations ALTER tstamp TYPE TIMESTAMPTZ;
-EXCEPTION WHEN feature_not_supported OR insufficient_privilege THEN
-    RAISE WARNING 'the times of outbox migrate status still depend on the time zone: %', SQLERRM;
-END
-$$;
--- +goose StatementEnd
+-- Goose records its times without a zone. Existing ones are taken to be in this session's zone.
+-- Older releases ignore the column, so the Down part keeps it.
+ALTER TABLE IF EXISTS events.outbox_migrations
+    ADD COLUMN IF NOT EXISTS time_zone TEXT DEFAULT current_setting('TimeZone');
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN

@@ -27,11 +27,14 @@ func isRecordComplete(ctx context.Context, db *sql.DB, version int) (bool, error
 }
 
 const (
+	// appliedAt is the time of the record's row m. The zone is missing before version 27. The cast
+	// also serves this session's zone, which AT TIME ZONE could take for an abbreviation.
+	appliedAt = "COALESCE(m.tstamp AT TIME ZONE NULLIF(to_jsonb(m) ->> 'time_zone', current_setting('TimeZone')), m.tstamp::timestamptz)"
 	// advanceRecord moves the record's sequence past its rows. Logical replication copies the rows
 	// but not the sequence.
 	advanceRecord = "SELECT setval(pg_get_serial_sequence('" + Table + "', 'id'), max(id)) FROM " + Table
 	// rewriteRecord replaces all rows, because goose relies on the order of their ids.
-	rewriteRecord = "WITH old AS (DELETE FROM " + Table + " RETURNING version_id, tstamp) INSERT INTO " + Table + ` (version_id, is_applied, tstamp)
+	rewriteRecord = "WITH old AS (DELETE FROM " + Table + " m RETURNING version_id, " + appliedAt + " AS tstamp) INSERT INTO " + Table + ` (version_id, is_applied, tstamp)
 		SELECT v, true, COALESCE((SELECT max(tstamp) FROM old WHERE version_id = v), now()) FROM generate_series(0, $1::int) v ORDER BY v`
 )
 

@@ -301,7 +301,7 @@ func TestViewOfTheRecordStopsNoUpgrade(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	down(t, db, 26)
-	exec(t, db, "ALTER TABLE "+migrations.Table+" ALTER tstamp TYPE timestamp", "CREATE VIEW applied AS TABLE "+migrations.Table)
+	exec(t, db, "ALTER TABLE "+migrations.Table+" DROP time_zone", "CREATE VIEW applied AS TABLE "+migrations.Table)
 	up(t, db)
 }
 

@@ -113,8 +113,8 @@ func (p *Program) addStated(list []crossing, giver, taker change) []crossing {
 }
 
 // addUnstated adds the crossings that [Program.addStated] has left. A move is assumed only if both
-// sides name the type without a wildcard, the giver stays, and the taker is not a missing subscriber
-// that returns with the type. Any declaration about either side and the type rules that out too.
+// sides name the type without a wildcard, the giver stays, and the taker was not missing with that
+// type. A declared move of the type from the giver, or any declaration by the taker, rules it out.
 func (p *Program) addUnstated(list []crossing, giver, taker change) []crossing {
 	if giver.removes() && taker.activates() { // The log asks about a rename instead.
 		return list
