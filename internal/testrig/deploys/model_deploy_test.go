@@ -150,6 +150,9 @@ func (m *model) merge(from, into *subscriber) {
 		wanted := from.types[t] || into.types[t]
 		into.types[t] = from.runs(t) || into.runs(t) || wanted && !running
 		into.waits[t] = into.waits[t].plus(from.waits[t])
+		if from.leftover[t] || into.leftover[t] { // The pattern that has kept the type merges whole.
+			into.waits[t] = into.waits[t].plus(debt{duty: may})
+		}
 		into.continueWork(t, from.continues[t])
 		if wanted {
 			into.waits[t] = debt{duty: must}

@@ -121,6 +121,9 @@ var stories = map[string]string{
 	"a rollback of a removal moves nothing": `start ledger=OrderA mail=Refund; start ledger=OrderA,Refund; stop old;
 		publish Refund x; settle; start ledger=OrderA mail=Refund; stop old`,
 
+	"an operator merges a giver that has kept a pattern": `start a=Order*; start b=OrderA c=OrderB<a; stop all;
+		start b=OrderA c=OrderB<a; stop all; rename a b; start b=OrderA c=OrderB<a; publish OrderB x; inspect`,
+
 	"a rollback splits merged subscribers": `start ledger=Refund mail=Order*; start both<ledger<mail=Order*,Refund;
 		stop old; fail OrderA x; publish OrderB y; inspect; start ledger=Refund mail=Order*; publish OrderB y; settle; stop old`,
 
