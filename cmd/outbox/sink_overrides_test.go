@@ -1,6 +1,9 @@
 package main
 
 import (
+	"cmp"
+	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -71,6 +74,44 @@ func TestSettingsPerSink(t *testing.T) {
 	expect("Bearer t2 k2 whsec_own2")
 	if n := strings.Count(r.stderr.String(), "secret_file_unusable"); n != 2 {
 		t.Errorf("%d warnings of two files: %s", n, r.stderr)
+	}
+}
+
+func TestSinksDeclareMoves(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]string{
+		"":                                "move_undeclared Refund, type_may_have_moved Order*, types_moved [Refund]",
+		"--sink-former-subscriber=b=a":    "types_moved [Order* Refund]",
+		"--sink-former-subscriber=b=g/a":  "types_moved [Order* Refund]",
+		"--sink-unrelated-subscriber=b=a": "",
+		"--sink-former-subscriber=b=a:Order* --sink-unrelated-subscriber=b=a:Refund": "types_moved [Order*]",
+	} {
+		db := pgtest.Database(t)
+		run := func(flags string) string {
+			args := strings.Fields("run --once --group g --log-format json --sink a=discard " + flags)
+			o := outboxOn(t, db, args...)
+			if o.code != 0 {
+				t.Fatalf("exit code %d: %s", o.code, o.stderr)
+			}
+			return o.stderr
+		}
+		run("--sink-types a=Paid,Refund,Order*")
+		var got []string
+		for line := range strings.Lines(run("--sink b=discard --sink-types a=Paid --sink-types b=Refund,Order* " + flags)) {
+			var entry struct {
+				Message, From string
+				EventType     string `json:"event_type"`
+				Types         []string
+			}
+			err := json.Unmarshal([]byte(line), &entry)
+			name, _, _ := strings.Cut(entry.Message, ":")
+			if err == nil && entry.From == "g/a" {
+				got = append(got, name+" "+cmp.Or(entry.EventType, fmt.Sprint(entry.Types)))
+			}
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("%q: %q, want %s", flags, got, want)
+		}
 	}
 }
 

@@ -64,8 +64,8 @@ func (p *Program) apply(s state, moved moves) state {
 	return next
 }
 
-// failureRecipients returns the subscribers to whom the row failures must pass. All pass
-// if a subscriber joins others in the unnamed group. Otherwise only those of dropped types do.
+// failureRecipients returns the subscribers to whom the row failures must pass. All pass if a
+// subscriber joins others in the unnamed group. Otherwise only those of dropped types do.
 func (p *Program) failureRecipients(s state, all changes) (recipients []Subscriber) {
 	if p.Group != "" {
 		return nil
