@@ -133,6 +133,9 @@ func TestCheck(t *testing.T) {
 		{"dead after a failure", "a0 a1! a2 a3", dead, []Kind{Disorder, WrongDeath}},
 
 		{"one effect each", "a0 kill b0 b1 b2 b3", effects(0, 1, 2, 3), nil},
+		{"a lost transaction is repeated, and then fenced", "a0 cut a0 b0 b1 b2 b3", effects(0, 1, 2, 3), nil},
+		{"only a transaction is repeated in place", "a0 cut a0 b0 b1 b2 b3", nil, []Kind{Repeat}},
+		{"a lost transaction comes a fourth time", "a0 cut a0 a0 a0 a1 a2 a3", effects(0, 1, 2, 3), []Kind{Repeat}},
 		{"a kill doubles an effect", "a0 kill b0 b1 b2 b3", effects(0, 0, 1, 2, 3), []Kind{WrongEffect}},
 		{"a replay doubles an effect", "a0 replay a0 a1 a2 a3", effects(0, 0, 1, 2, 3), nil},
 		{"an effect is missing", "a0 a1 a2 a3", effects(0, 1, 2), []Kind{WrongEffect}},

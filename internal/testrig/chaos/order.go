@@ -16,7 +16,8 @@ const sessionLossGrace = 15 * time.Second
 //  1. No call begins before all earlier events have been accepted or refused, or are ahead of it
 //     in its batch. No fault excuses a violation.
 //  2. A step back needs a cause: a replay, or a fault that hit the event before it was marked. Each
-//     cause counts once.
+//     cause counts once. A worker that has lost a transactional handler's connection also calls
+//     the handler again at once, and a successor may then have to repeat that call.
 //  3. After a step back all later events are redelivered, so the subscriber ends on the last one.
 //  4. Calls do not overlap, except within a batch.
 //
@@ -39,6 +40,7 @@ type lane struct {
 type repetition struct {
 	fault, event int
 	strand       strand
+	inPlace      bool // the same worker has repeated a transactional call
 }
 
 // rewind is a step back that a replay has caused.
@@ -130,7 +132,9 @@ func (l *lane) checkTurn(call Call, earlier []Call) {
 // checkStepBack checks rule 2.
 func (l *lane) checkStepBack(s strand, last, call Call) {
 	for i, f := range l.Faults {
-		if cause := (repetition{i, call.Event, s}); !l.faults[cause] && l.hitInFlight(f, call.Event, call.From) {
+		cause := repetition{i, call.Event, s, l.Transactional && call.Worker == last.Worker && call.Event == last.Event}
+		cause.inPlace = cause.inPlace && !l.faults[cause]
+		if !l.faults[cause] && l.hitInFlight(f, call.Event, call.From) {
 			l.faults[cause] = true
 			return
 		}
