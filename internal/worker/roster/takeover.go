@@ -133,7 +133,7 @@ func (t *takeover) save(ctx context.Context, w work) error {
 func (t *takeover) saveChange(ctx context.Context, c change) error {
 	if c.empties() {
 		var owed []int64
-		if err := t.finish(ctx, scans.Owed(c.after.name, scans.Collect(&owed))); err != nil {
+		if _, err := scans.Owed(c.after.name, scans.Collect(&owed))(ctx, t.Queries, 1); err != nil {
 			return err
 		}
 		if len(owed) == 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/worker/scans"
 )
 
 // merge is a rename onto a name that exists.
@@ -140,14 +141,13 @@ func undelivered(ctx context.Context, q *eventsdb.Queries, group, name string) (
 	}
 	ids := loss.Ids
 	bySubscriber, err := periods.Read(ctx, q, group)
-	for _, period := range bySubscriber[name] {
-		for search := periods.NewSearch(); !search.Done; {
-			page, err := search.Next(ctx, q, period, period.Awaited, searchPageSize)
-			if err != nil {
-				return nil, err
-			}
-			ids = append(ids, page...)
-		}
+	if err != nil {
+		return nil, err
 	}
+	var waiting []scans.Scan
+	for _, period := range bySubscriber[name] {
+		waiting = append(waiting, scans.Waiting(period, period.Awaited, scans.Collect(&ids)))
+	}
+	err = scans.Finish(ctx, q, searchPageSize, waiting...)
 	return ids, err
 }
