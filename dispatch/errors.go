@@ -76,8 +76,8 @@ func PerhapsUnavailable(err error) error {
 
 // Overloaded reports that the receiver temporarily cannot accept calls, as with HTTP 503. The
 // attempt does not count. The event is repeated at once, and then with a backoff of up to eight
-// seconds. Ten such errors in a row open the circuit breaker, so that all events wait. To lower the
-// rate, use [Throttled] instead. Overloaded(nil) is nil.
+// seconds. If most calls fail like this, the subscriber slows down, as with [Throttled]. Ten such
+// errors in a row open the circuit breaker, so that all events wait. Overloaded(nil) is nil.
 func Overloaded(err error) error {
 	if err == nil {
 		return nil

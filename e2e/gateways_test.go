@@ -116,34 +116,37 @@ http {
 	access_log DIR/statuses statuses;
 	client_body_temp_path DIR; proxy_temp_path DIR; fastcgi_temp_path DIR; uwsgi_temp_path DIR; scgi_temp_path DIR;
 	limit_req_zone $binary_remote_addr zone=all:1m rate=50r/s;
-	limit_req_status 429;
+	limit_req_status %d;
 	server { listen %s; location / { limit_req zone=all %s; proxy_pass %s; } }
 }`
 
-// nginx answers 429 to the requests beyond its limit.
+// nginx refuses the requests beyond its limit, by default with 503.
 func TestNginxRateLimit(t *testing.T) {
 	tier.In(t, tier.Gate, tier.Gateways)
 	t.Parallel()
 	type setting struct {
+		status             int
 		limit              string
 		events, aggregates int
 	}
-	settings := []setting{{"burst=20 nodelay", 100, 30}}
+	settings := []setting{{429, "burst=20 nodelay", 100, 30}, {503, "burst=20 nodelay", 100, 30}}
 	if *measureGateways {
 		settings = nil
-		for _, aggregates := range []int{5, 30, 600} {
-			settings = append(settings, setting{"burst=20", 600, aggregates}, setting{"burst=20 nodelay", 600, aggregates})
+		for _, status := range []int{429, 503} {
+			for _, aggregates := range []int{5, 30, 600} {
+				settings = append(settings, setting{status, "burst=20", 600, aggregates}, setting{status, "burst=20 nodelay", 600, aggregates})
+			}
 		}
 	}
 	for _, s := range settings {
-		t.Run(fmt.Sprintf("%s, %d aggregates", s.limit, s.aggregates), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%d, %s, %d aggregates", s.status, s.limit, s.aggregates), func(t *testing.T) {
 			t.Parallel()
 			nginx := installed.Program(t, "nginx", "/usr/sbin/nginx")
 			var receiver orderedReceiver
 			upstream := httptest.NewServer(&receiver)
 			t.Cleanup(upstream.Close)
 			address := freeAddress(t)
-			dir := startServer(t, address, fmt.Sprintf(nginxConfig, address, s.limit, upstream.URL), nginx, "-e", "stderr", "-c")
+			dir := startServer(t, address, fmt.Sprintf(nginxConfig, s.status, address, s.limit, upstream.URL), nginx, "-e", "stderr", "-c")
 			db := pgtest.Database(t)
 			db.Exec(t, fmt.Sprintf("SELECT events.publish('order', i %% %d, 'Paid') FROM generate_series(1, %d) i", s.aggregates, s.events))
 
@@ -158,13 +161,13 @@ func TestNginxRateLimit(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			perEvent := 1 + float64(strings.Count(string(statuses), "429"))/float64(s.events)
+			perEvent := 1 + float64(strings.Count(string(statuses), strconv.Itoa(s.status)))/float64(s.events)
 			t.Logf("%d events in %.1f s, %.2f requests per event", s.events, took.Seconds(), perEvent)
-			// With all 64 slots busy, about 150 requests are refused before the limit begins. If
-			// package flow takes those refusals for one tenant's, it lifts the limit, and more are
-			// refused. With 600 aggregates, that breaks this bound in about one run of five.
-			if *measureGateways && (took > 20*time.Second || perEvent > 1.5) {
-				t.Error("want at most 20 s, and 1.5 requests per event")
+			// Under a limit, about one call in ten gets a 429, or one in three a 503. With few
+			// aggregates, their backoff can keep the 503s below the two thirds that begin a limit.
+			most := map[int]float64{429: 1.5, 503: 3}[s.status]
+			if *measureGateways && (took > 20*time.Second || perEvent > most) {
+				t.Errorf("want at most 20 s, and %.1f requests per event", most)
 			}
 		})
 	}

@@ -60,7 +60,7 @@
 //   - The receiver asks for less traffic ([dispatch.Throttled]), as with HTTP 429. The attempt does
 //     not count, and the subscriber slows down.
 //   - The receiver is overloaded ([dispatch.Overloaded]), as with HTTP 503. The attempt does not
-//     count, and the event is retried within seconds. A run of these opens the circuit breaker.
+//     count. The subscriber slows down if most calls are refused, and stops if all are.
 //   - The cause is unclear ([dispatch.PerhapsUnavailable], [dispatch.PerhapsBlocked]), as with an
 //     HTTP timeout or 404. Repeated failures count, unless other events show that the receiver is
 //     down.

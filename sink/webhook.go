@@ -113,8 +113,8 @@ type WebhookConfig struct {
 // Redirects are not followed. An error begins with the status and the receiver's message, such as
 // "422 amount must be positive".
 //
-// 429 slows the subscriber down: see [dispatch.Throttled]. 503 is retried within seconds, and a run
-// of them opens the circuit breaker: see [dispatch.Overloaded].
+// 429 and 503 slow the subscriber down if most requests get them, and a run of 503s opens the
+// circuit breaker: see [dispatch.Throttled] and [dispatch.Overloaded].
 //
 // Retry-After pauses all requests if it comes with 429, and delays only this event's retry if it
 // comes with 408, 425 or 5xx. The delay is capped at 24 hours.

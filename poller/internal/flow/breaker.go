@@ -25,14 +25,11 @@ type breaker struct {
 
 	open       bool
 	openedAt   time.Time
-	failedAt   time.Time     // time of the latest failure
-	reason     string        // error text of the latest failure
-	until      time.Time     // recovery time that the latest failure announced
-	certain    bool          // whether only the receiver can have caused that failure
-	rejecting  bool          // whether that failure rejected an individual event
-	probeDelay time.Duration // current backoff between probes
-	probeAt    time.Time     // earliest start of the next probe
-	probe      Call          // latest probe
+	failedAt   time.Time        // time of the latest failure
+	last       dispatch.Outcome // that failure, while the breaker is open
+	probeDelay time.Duration    // current backoff between probes
+	probeAt    time.Time        // earliest start of the next probe
+	probe      Call             // latest probe
 }
 
 const (
@@ -75,21 +72,19 @@ func (b *breaker) down() bool { return b.open || len(b.aggregates) == downAggreg
 // outage reports whether the breaker is open, and the failures have lasted too long to be chance.
 func (b *breaker) outage(now time.Time) bool { return b.open && now.Sub(b.streakAt) >= minOutage }
 
+// rejecting reports whether the latest failure rejected an individual event.
+func (b *breaker) rejecting() bool { return b.last.Scope == dispatch.ScopeDestination }
+
 // permit implements [Control.Permit] for an open breaker.
 func (b *breaker) permit(now time.Time) (p Permit, later time.Time) {
 	switch {
 	case !now.Before(b.probeAt):
 		return Probe, later
-	case b.rejecting:
+	case b.rejecting():
 		return Untried, b.probeAt
 	default:
 		return None, b.probeAt
 	}
-}
-
-func (b *breaker) startProbe(call Call, now time.Time) {
-	b.probe = call
-	b.probeAt = now.Add(probeTimeout)
 }
 
 // recordResponse records that the receiver has responded, which closes the breaker. Failures often
@@ -139,10 +134,7 @@ func (b *breaker) recordFailure(call, latest Call, e Event, o *dispatch.Outcome,
 	case call == b.probe:
 		b.scheduleProbe(min(2*b.probeDelay, maxProbeDelay), now)
 	}
-	b.reason = o.Error
-	b.until = now.Add(o.Pause)
-	b.certain = o.Surely
-	b.rejecting = o.Scope == dispatch.ScopeDestination
+	b.last = *o
 	return counted
 }
 

@@ -31,13 +31,10 @@ func (b *bypass) hasCapacity() bool {
 	return b.cooldownLeft == 0 && len(b.running) <= b.accepted/acceptedPerSlot
 }
 
-// admits reports whether e may bypass the rate limit.
-func (b *bypass) admits(e Event) bool {
-	if e.Retry || e.ID <= b.horizon {
-		return false
-	}
-	_, refused := b.refused[e.Aggregate]
-	return !refused
+// MayBypass reports whether e may start under the permit [Newest].
+func (c *Control) MayBypass(e Event) bool {
+	_, refused := c.bypass.refused[e.Aggregate]
+	return !refused && !e.Retry && e.ID > c.bypass.horizon
 }
 
 func (b *bypass) start(call Call) {
@@ -49,9 +46,6 @@ func (b *bypass) start(call Call) {
 
 // end records that call has ended, and reports whether it had bypassed the rate limit.
 func (b *bypass) end(call Call) (bypassed bool) {
-	if len(b.running) == 0 {
-		return false
-	}
 	_, bypassed = b.running[call]
 	delete(b.running, call)
 	return bypassed

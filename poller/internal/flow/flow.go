@@ -18,15 +18,16 @@
 //
 //  1. The event caused the failure. The attempt counts, and only the event's aggregate waits.
 //  2. The receiver asked to retry the event later. The retry is free, and only the aggregate waits.
-//  3. The receiver asked for fewer calls. The retry is free. All events slow down if most calls are
-//     refused, or a pause is requested. If the event is a suspect, only its aggregate waits.
+//  3. The receiver refused the call. The retry is free. All events slow down if most calls are
+//     refused, or a 429 requests a pause. If the event is a suspect, only its aggregate waits.
 //  4. The receiver caused the failure. The retry is free. After a streak of them, all events wait.
 //  5. Either may have caused the failure. The attempt counts if the event has failed before and the
 //     receiver is not down.
 //
-// properties_test.go checks four properties for a family of receivers: an outage uses no attempt;
+// properties_test.go checks five properties for a family of receivers: an outage uses no attempt;
 // a requested pause is kept; refusals that do not depend on the rate cost no more than other
-// failures; and the subscriber is at full speed within 10 seconds of a recovery.
+// failures; the subscriber is at full speed within 10 seconds of a recovery; and the refusals per
+// delivered event are bounded, also if they cost the receiver work.
 //
 // Invariants:
 //
@@ -81,7 +82,8 @@ const (
 type Control struct {
 	limit    *rate.Limiter // configured limit in events per second, or nil
 	history  history
-	throttle throttle
+	throttle throttle // for 429
+	overload throttle // for 503, which can have another cause at the same time
 	bypass   bypass
 	breaker  breaker
 	lastCall Call // most recently started call
@@ -90,9 +92,6 @@ type Control struct {
 	// to the highest id that is waiting.
 	newestID int64
 	recalls  []Recall
-
-	sharedUntil time.Time // until when the receiver's limit is known to be shared by all events
-	perTenant   refusal   // the form of the refusals that concern only one tenant, if any
 }
 
 // New returns a Control that allows at most perSecond events per second. Zero means no limit.
@@ -107,7 +106,7 @@ func New(perSecond float64) Control {
 // circuit breaker is closed. The caller may then avoid reading the clock, and pass the zero time,
 // except to [Control.Ended] for a failure.
 func (c *Control) Unrestricted() bool {
-	return c.limit == nil && c.throttle.off() && !c.breaker.open
+	return c.limit == nil && c.throttle.off() && c.overload.off() && !c.breaker.open
 }
 
 // Permit returns which events may start a call now. If waiting would allow more, later is the time
@@ -116,7 +115,7 @@ func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {
 	if c.Unrestricted() {
 		return Any, later
 	}
-	t := &c.throttle
+	t := c.stricter(now)
 	wait := max(untilToken(c.limit, now), t.pausedUntil.Sub(now))
 	paceWait := t.untilPaced(now)
 	switch {
@@ -124,7 +123,7 @@ func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {
 		return None, now.Add(wait)
 	case c.breaker.open:
 		return c.breaker.permit(now)
-	case paceWait > 0 && t.limited && !t.pace.slowStart && c.bypass.hasCapacity():
+	case paceWait > 0 && t.limited && (t.doubtful || !t.pace.slowStart) && c.bypass.hasCapacity():
 		return Newest, now.Add(paceWait)
 	case paceWait > 0:
 		return None, now.Add(paceWait)
@@ -135,8 +134,16 @@ func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {
 	}
 }
 
-// MayBypass reports whether e may start under the permit [Newest].
-func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
+// stricter returns the throttle that allows fewer calls.
+func (c *Control) stricter(now time.Time) *throttle {
+	a := &c.throttle
+	b := &c.overload
+	aIsSlower := !a.off() && (!b.limited || (a.limited && a.pace.Limit() < b.pace.Limit()))
+	if b.off() || aIsSlower || a.pausedUntil.After(now) {
+		return a
+	}
+	return b
+}
 
 // Pick chooses the event for a probe and returns its index, or -1 if there is no candidate. waiting
 // yields the candidates in the order in which they began to wait.
@@ -146,7 +153,7 @@ func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
 // whose last failure is the oldest. Within that kind, probes cycle through four choices: a newly
 // arrived event, a random untried event, a newly arrived event again, and a random retry.
 func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
-	wantsRetest := !c.breaker.open && c.throttle.retest
+	wantsRetest := !c.breaker.open && (c.throttle.retest || c.overload.retest)
 	index := -1
 	best := Event{}
 	newest := c.newestID
@@ -216,9 +223,13 @@ func (c *Control) Start(p Permit, now time.Time) Call {
 		return c.lastCall
 	}
 	c.throttle.start(c.lastCall, now)
+	if !c.breaker.open || !c.overload.limited { // an outage is not reported as a rate limit
+		c.overload.start(c.lastCall, now)
+	}
 	if p == Probe {
 		c.probes++
-		c.breaker.startProbe(c.lastCall, now)
+		c.breaker.probe = c.lastCall
+		c.breaker.probeAt = now.Add(probeTimeout)
 	}
 	return c.lastCall
 }
@@ -242,8 +253,8 @@ func (c *Control) TakeRecalls() []Recall {
 // MayBePartialOutage reports whether the receiver appears unavailable, but might accept events that
 // have not been tried. The queue must then keep memory free for new events.
 func (c *Control) MayBePartialOutage() bool {
-	uncertainOutage := c.breaker.outage(c.breaker.failedAt) && !c.breaker.certain
-	return uncertainOutage || (c.perTenant.throttled && c.throttle.limited && c.throttle.closed())
+	uncertainOutage := c.breaker.outage(c.breaker.failedAt) && !c.breaker.last.Surely
+	return uncertainOutage || (c.throttle.perTenant != refusal{} && c.throttle.limited && c.throttle.closed())
 }
 
 // parkedError is the error that is stored for an event that [Control.Park] evicts. The receiver's
@@ -255,7 +266,7 @@ const parkedError = "not tried: the receiver is away"
 // e, which is a free retry, or nil if e must stay in memory.
 func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
 	_, kindIsFailing := c.history.kinds[e.Kind]
-	awaitsFirstTry := c.breaker.open && c.breaker.rejecting && !e.Retry
+	awaitsFirstTry := c.breaker.open && c.breaker.rejecting() && !e.Retry
 	if !c.MayBePartialOutage() || !kindIsFailing || awaitsFirstTry {
 		return nil
 	}
@@ -264,7 +275,10 @@ func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
 
 // Resume resets the adaptive rate limit and ends any pause that the receiver has requested. It is
 // called when an operator resumes the subscriber.
-func (c *Control) Resume() { c.throttle = throttle{unpacedAfter: c.lastCall} }
+func (c *Control) Resume() {
+	c.throttle = throttle{unpacedAfter: c.lastCall}
+	c.overload = c.throttle
+}
 
 // Status is the state of a receiver, for operators.
 type Status struct {
@@ -283,7 +297,7 @@ type Status struct {
 
 // Status returns the state of the receiver.
 func (c *Control) Status(now time.Time) Status {
-	t := &c.throttle
+	t := c.stricter(now)
 	s := Status{Reason: t.reason, Recoveries: c.breaker.outages}
 	if t.inEffect {
 		s.Rate = t.pace.perSecond()
@@ -291,8 +305,8 @@ func (c *Control) Status(now time.Time) Status {
 	switch {
 	case c.breaker.outage(now):
 		s.UnavailableSince = c.breaker.openedAt
-		s.Until = c.breaker.until
-		s.Reason = c.breaker.reason
+		s.Until = c.breaker.failedAt.Add(c.breaker.last.Pause)
+		s.Reason = c.breaker.last.Error
 	case t.refusedFor() >= unavailableAfter:
 		s.UnavailableSince = t.refusedSince
 		s.Until = t.pausedUntil

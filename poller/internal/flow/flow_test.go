@@ -1,6 +1,8 @@
 package flow
 
 import (
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -152,6 +154,56 @@ func TestRecoversFromShortOutages(t *testing.T) {
 			w.run(4 * time.Second)
 			if len(w.delivered) != 200 {
 				t.Errorf("%d slots, after %d s: %d delivered", slots, seconds, len(w.delivered))
+			}
+		}
+	}
+}
+
+// The events of a batch share a call, and can end differently. Whatever their outcomes, a call may
+// start when the longest pause and the lowest pace have passed.
+func TestAnyBatches(t *testing.T) {
+	t.Parallel()
+	answers := []dispatch.Outcome{ok, overloaded, tooMany(0), tooMany(time.Second), pausing503.Outcome, badGateway}
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		var c Control
+		var running []Call
+		var likely []dispatch.Outcome
+		now := noon
+		for step := range 3000 {
+			if step%200 == 0 {
+				usual := answers[random.IntN(len(answers))]
+				likely = append(slices.Repeat([]dispatch.Outcome{usual}, random.IntN(8)), ok)
+			}
+			now = now.Add(time.Duration(random.IntN(20)) * time.Millisecond)
+			permit, later := c.Permit(now)
+			switch {
+			case permit != None && len(running) < 16:
+				call := c.Start(permit, now)
+				running = append(running, call, call)
+			case len(running) > 0:
+				i := random.IntN(len(running))
+				c.Ended(running[i], Event{ID: int64(step + random.IntN(50))}, &likely[random.IntN(len(likely))], now)
+				running = slices.Delete(running, i, i+1)
+			case later.Sub(now) > 2*time.Second:
+				t.Fatalf("seed %d: no call may start for %s", seed, later.Sub(now))
+			}
+		}
+	}
+}
+
+// The 503s of an outage look like a rate limit at first. Operators must hear only of the outage.
+func TestOutageIsNotReportedAsALimit(t *testing.T) {
+	t.Parallel()
+	for _, slots := range []int{1, 8, 64} {
+		for _, events := range []int{1, 5, 500} {
+			w := newSimulation(t)
+			w.slots = slots
+			w.limit(func(now time.Duration) bool { return now > time.Minute }, overloaded)
+			w.publish(events, "A")
+			w.runUntil(2*time.Minute, func() bool { return w.Status().Rate > 0 })
+			if s := w.Status(); s.Rate > 0 || s.Recoveries != 1 {
+				t.Errorf("%d slots, %d events: %+v after %s", slots, events, s, w.now)
 			}
 		}
 	}

@@ -1,10 +1,6 @@
 package flow
 
-import (
-	"time"
-
-	"github.com/outbox/outbox/dispatch"
-)
+import "time"
 
 // history distinguishes bad events from a bad receiver. An event that keeps failing while others
 // succeed is a suspect. Its failures are no evidence about the receiver, so they neither open the
@@ -46,7 +42,10 @@ type record struct {
 }
 
 // refusal is the form of a refusal. Refusals of different forms have different causes.
-type refusal struct{ throttled, pauses bool }
+type refusal struct {
+	throttle *throttle // the one for the refusal's status
+	pauses   bool
+}
 
 // failingKind holds the first and the latest failed call of a kind since that kind last succeeded.
 type failingKind struct{ first, latest Call }
@@ -55,9 +54,6 @@ type failingKind struct{ first, latest Call }
 // event had not failed.
 func (h *history) recordSuccess(call Call, e Event) *record {
 	h.lastSuccess = max(h.lastSuccess, call)
-	if len(h.events)+len(h.kinds) == 0 {
-		return nil
-	}
 	r := h.events[e.ID]
 	if e.Retry || r != nil {
 		h.lastRecovery = call
@@ -92,12 +88,11 @@ func (h *history) recordFailure(call Call, e Event, recoveries int) *record {
 }
 
 // recordRefusal records a refusal and returns the event's record.
-func (h *history) recordRefusal(call Call, e Event, o *dispatch.Outcome) *record {
+func (h *history) recordRefusal(call Call, e Event, form refusal) *record {
 	r := h.recordOf(e)
 	if h.overtaken(r.refusedCall) {
 		r.overtakes++
 	}
-	form := refusal{throttled: o.Scope == dispatch.ScopeRate, pauses: o.Pause > 0}
 	if form != r.refusal {
 		r.overtakes = 0
 	}
@@ -142,10 +137,10 @@ func (h *history) recordOf(e Event) *record {
 // overtaken reports whether a call that started after the failed call has succeeded.
 func (h *history) overtaken(failed Call) bool { return failed > 0 && h.lastSuccess > failed }
 
-// awaitsRetest reports whether the event was throttled, and another event has succeeded since.
+// awaitsRetest reports whether a refused event was overtaken, and its throttle wants a retest.
 func (h *history) awaitsRetest(id int64) bool {
 	r := h.events[id]
-	return r != nil && r.refusal.throttled && h.overtaken(r.refusedCall)
+	return r != nil && h.overtaken(r.refusedCall) && r.refusal.throttle.retest
 }
 
 // isSuspectKind reports whether events of kind k have only failed while another kind succeeded.

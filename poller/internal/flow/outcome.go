@@ -6,10 +6,6 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// This file decides how each outcome affects the event and its receiver, the system that the
-// handler calls. A failed attempt either counts towards the event's limit, or gets a free retry.
-// A suspect is an event that keeps failing while others succeed.
-
 // Ended records the outcome of a call for e, applies the five rules of the package comment, and
 // returns the outcome to store. It returns nil if the event should be requeued as if it had not
 // been attempted. It does not modify o.
@@ -22,12 +18,17 @@ func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) 
 		if c.breaker.probe == call {
 			c.breaker.probeAt = now
 		}
-	case o.Scope == dispatch.ScopeRate:
-		stored = c.onThrottled(call, e, o, bypassed, now)
-	case o.Unavailable:
-		stored = c.onFailure(call, e, o, now)
-	default:
+	case o.Scope == dispatch.ScopeRate, o.Overloaded:
+		stored = c.onRefusal(call, e, o, bypassed, now)
+	case !o.Unavailable:
 		stored = c.onResponse(call, e, o, bypassed, now)
+	case !c.breaker.open && call <= c.breaker.staleUpTo && o.Pause == 0:
+		return nil // a late result from an outage that has ended
+	case o.Surely:
+		c.blameReceiver(call, e, o, now)
+		stored = c.outageOutcome(call, o, now)
+	default:
+		stored = c.onAmbiguousFailure(call, e, o, now)
 	}
 	if stored != nil && stored.Kind == dispatch.Dead {
 		delete(c.history.events, e.ID)
@@ -38,14 +39,17 @@ func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) 
 // onResponse handles an outcome that shows a working receiver: a success, or a failure that is
 // specific to the event or its destination.
 func (c *Control) onResponse(call Call, e Event, o *dispatch.Outcome, bypassed bool, now time.Time) *dispatch.Outcome {
-	c.breaker.recordResponse(c.lastCall, now)
+	if !c.overload.limited || call > c.breaker.staleUpTo { // otherwise the 503s are more recent
+		c.breaker.recordResponse(c.lastCall, now)
+	}
 	var r *record
 	if o.Kind == dispatch.Delivered {
 		r = c.history.recordSuccess(call, e)
 	}
 	c.bypass.recordAccepted(bypassed)
 	if !bypassed {
-		c.onAccepted(call, r, now)
+		c.throttle.onAccepted(call, c.lastCall, r, now)
+		c.overload.onAccepted(call, c.lastCall, r, now)
 	}
 	if o.Kind != dispatch.Retry || o.Free {
 		return o
@@ -53,37 +57,10 @@ func (c *Control) onResponse(call Call, e Event, o *dispatch.Outcome, bypassed b
 	return c.countAttempt(e, o, now)
 }
 
-// onFailure handles a failure that the receiver may have caused.
-func (c *Control) onFailure(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
-	switch {
-	case !c.breaker.open && call <= c.breaker.staleUpTo && o.Pause == 0:
-		return nil // a late result from an outage that has ended
-	case o.Surely:
-		c.blameReceiver(call, e, o, now)
-		return c.outageOutcome(call, o, now)
-	case o.Overloaded:
-		return c.onOverloaded(call, e, o, now)
-	default:
-		return c.onAmbiguousFailure(call, e, o, now)
-	}
-}
-
-// onOverloaded handles a failure such as HTTP 503. The attempt never counts.
-func (c *Control) onOverloaded(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
-	r := c.history.recordRefusal(call, e, o)
-	suspect := r.overtakes > 0 || c.history.isSuspectKind(e.Kind)
-	if !suspect || c.breaker.open {
-		c.blameReceiver(call, e, o, now)
-	}
-	if c.breaker.outage(now) {
-		return c.outageOutcome(call, o, now)
-	}
-	return backOff(r, o, now)
-}
-
 // onAmbiguousFailure handles a failure that either the event or the receiver may have caused. The
 // attempt counts if the event has failed before, unless the receiver is down.
 func (c *Control) onAmbiguousFailure(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	c.overload.debt.ignore()
 	r := c.history.recordFailure(call, e, c.breaker.recoveries)
 	suspect := r.suspect || c.history.isSuspectKind(e.Kind)
 	if !suspect || c.breaker.open {
@@ -124,7 +101,7 @@ func (c *Control) outageOutcome(call Call, o *dispatch.Outcome, now time.Time) *
 	switch {
 	case !b.open || o.Pause > 0:
 		return o
-	case b.rejecting, !b.certain && call > b.staleUpTo:
+	case b.rejecting(), !b.last.Surely && call > b.staleUpTo:
 		// Storing the retry frees memory for another event, which may succeed.
 		return freeRetry(o, maxProbeDelay, now)
 	default:

@@ -17,11 +17,21 @@ const (
 	faultsLast   = 40 * time.Second
 	recoveryTime = 10 * time.Second
 	tick         = 100 * time.Millisecond
+
+	// refusalsPerEvent bounds the refusals for each delivered event. spareRefusals allows for those
+	// that reveal a limit, and for the probes of a receiver that accepts nothing.
+	refusalsPerEvent = 3
+	spareRefusals    = 400
 )
 
 // A workload publishes the events of one tick.
 var workloads = map[string]func(*simulation){
-	"trickle": func(w *simulation) { w.publish(1, "A") },
+	"trickle": func(w *simulation) {
+		// Events that arrive in step with a limiter would take each token as it appears. No retry
+		// would ever succeed, as if its tenant were refused.
+		w.runUntil(time.Duration(scramble(uint64(w.lastID)))%tick, never)
+		w.publish(1, "A")
+	},
 	"backlog": func(w *simulation) { w.publish(500-len(w.fresh), "A") },
 }
 
@@ -30,6 +40,7 @@ type experiment struct {
 	*simulation
 	workload func(*simulation)
 	healthy  bool
+	refusals int // responses with 429 or 503
 
 	pauseEnd    time.Duration // end of the latest pause that the receiver requested for all events
 	pausedCalls int           // calls that started in such a pause
@@ -72,6 +83,9 @@ func newExperiment(t *testing.T, r receiver, workload string, seed uint64) *expe
 	}
 	refused := make(map[int64]bool)
 	x.ended = func(e Event, o dispatch.Outcome, _ *dispatch.Outcome) {
+		if o.Scope == dispatch.ScopeRate || o.Overloaded {
+			x.refusals++
+		}
 		if o.Pause > 0 {
 			x.waitUntil = x.now + o.Pause
 		}
@@ -95,8 +109,9 @@ func newExperiment(t *testing.T, r receiver, workload string, seed uint64) *expe
 func (x *experiment) deliveries(d time.Duration) int {
 	before := len(x.delivered)
 	for range d / tick {
+		end := x.now + tick
 		x.workload(x.simulation)
-		x.runUntil(tick, never)
+		x.runUntil(end-x.now, never)
 	}
 	return len(x.delivered) - before
 }
@@ -130,7 +145,7 @@ func (r receiver) with502() receiver {
 		pausesAll := f.Scope == dispatch.ScopeRate && f.Pause > 0 && (f.pattern != ofTenant || len(r) > 1)
 		misreported := f.pattern == ofTenant && f.Surely // the error claims that all events fail
 		closes := f.pattern == inIntervals && f.Free     // an outage, whose recoveries may take seconds
-		if f.pattern == overLimit || closes || f.level > 50 || pausesAll || misreported {
+		if f.limiter() != nil || closes || f.level > 50 || pausesAll || misreported {
 			return nil
 		}
 		if f.Free {
@@ -143,7 +158,7 @@ func (r receiver) with502() receiver {
 	return twin
 }
 
-// TestProperties checks the four properties of the package comment. With -v it prints a table.
+// TestProperties checks the five properties of the package comment. With -v it prints a table.
 func TestProperties(t *testing.T) {
 	t.Parallel()
 	for seed := range *seeds {
@@ -161,6 +176,7 @@ func checkProperties(t *testing.T, r receiver, workload string, seed uint64, ful
 	x := newExperiment(t, r, workload, seed)
 	delivered := len(x.delivered)
 	calls := x.requests
+	refusals := x.refusals
 	speed := x.speedAfterRecovery()
 	if testing.Verbose() {
 		t.Logf("%-70s %6d delivered, %6d calls, %3d%% speed after recovery", name, delivered, calls, 100*speed/fullSpeed)
@@ -178,6 +194,9 @@ func checkProperties(t *testing.T, r receiver, workload string, seed uint64, ful
 		if delivered < with502*8/10 {
 			t.Errorf("slowdown: %s: %d delivered, but %d with 502", name, delivered, with502)
 		}
+	}
+	if refusals > refusalsPerEvent*delivered+spareRefusals {
+		t.Errorf("pressure: %s: %d refusals for %d events", name, refusals, delivered)
 	}
 	if speed < fullSpeed*8/10 || len(x.stored) > 0 {
 		t.Errorf("recovery: %s: %d events a second of %d, and %d retries are not due", name, speed, fullSpeed, len(x.stored))
@@ -205,5 +224,22 @@ func TestRefusalsOfDifferentFormsWaiveNoPause(t *testing.T) {
 	x := newExperiment(t, receiver{{overLimit, pausing429, 50}, {atRandom, status503, 25}}, "backlog", 83)
 	if x.pausedCalls > 0 {
 		t.Errorf("%d calls started during a pause", x.pausedCalls)
+	}
+}
+
+// The 503s of a bad backend, or for one tenant, must not pull the rate far below a receiver's limit.
+func TestUnrelated503sKeepTheRate(t *testing.T) {
+	t.Parallel()
+	for seed := range 6 * *seeds {
+		for _, status := range []failure{status429, pausing429, status503} {
+			limit := fault{overLimit, status, 50}
+			alone := len(newExperiment(t, receiver{limit}, "backlog", seed).delivered)
+			for _, r := range []receiver{{limit, {atRandom, status503, 25}}, {{ofTenant, status503, 10}, limit}} {
+				delivered := len(newExperiment(t, r, "backlog", seed).delivered)
+				if delivered < alone/2 {
+					t.Errorf("seed %d, %v: %d delivered, but %d with the limit alone", seed, r, delivered, alone)
+				}
+			}
+		}
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// This file decides whom a request for fewer calls concerns. Under a limit that all events share, a
-// refused event succeeds later. Under a limit on one tenant, the event is refused again while other
-// events succeed, and only its aggregate has to wait.
+// This file decides whom a refusal concerns. Under a limit that all events share, a refused event
+// succeeds later. Under a limit on one tenant, the event is refused again while other events
+// succeed, and only its aggregate has to wait.
 
 const (
 	// sharedFor is how long the success of a refused event counts as evidence of a shared limit.
@@ -18,7 +18,7 @@ const (
 	conclusiveOvertakes = 3
 	// retestDelay lets a shared limit regain the capacity for a refused event.
 	retestDelay = 500 * time.Millisecond
-	// maxRequeues is how often a refused event is repeated at once while no limit is in effect.
+	// maxRequeues is how often an event is repeated at once after a 429 while there is no limit.
 	maxRequeues = 6
 	// minBackoff is the first delay of an event that is refused repeatedly, and tenantBackoff that of
 	// an event whose tenant is over a limit.
@@ -29,73 +29,88 @@ const (
 	startupCalls = 128
 )
 
-// onAccepted records a response that did not ask for fewer calls. r is the record of a delivered
-// event that had failed before, or nil.
-func (c *Control) onAccepted(call Call, r *record, now time.Time) {
-	t := &c.throttle
-	if r != nil && r.refusal.throttled {
-		c.sharedUntil = t.refusedUntil.Add(sharedFor)
-		c.perTenant = refusal{}
+// onAccepted records a response that is no refusal. r is the record of a delivered event that had
+// failed before, or nil.
+func (t *throttle) onAccepted(call, latest Call, r *record, now time.Time) {
+	if r != nil && r.refusal.throttle == t {
+		t.sharedUntil = t.refusedUntil.Add(sharedFor)
+		t.perTenant = refusal{}
 	}
 	paced := t.limited && call > t.unpacedUpTo && !t.pausedUntil.After(now)
 	endsRefusals := paced && t.refusals > 0
-	t.recordAccepted(call, c.lastCall, now)
+	t.recordAccepted(call, latest, now)
 	switch {
-	case paced && c.perTenant.throttled: // the refusals came from the tenant's backlog
-		t.lift(c.lastCall, now)
-	case endsRefusals && now.After(c.sharedUntil):
+	case paced && t.perTenant != refusal{}: // the refusals came from the tenant's backlog
+		t.lift(latest, now)
+	case !endsRefusals || !t.limited:
+	case now.After(t.sharedUntil):
 		t.retest = true
 		t.pausedUntil = now.Add(retestDelay)
-	case endsRefusals: // Renew the evidence, at most once a second.
-		t.retest = c.sharedUntil.Sub(now) < sharedFor-time.Second
+	default: // Renew the evidence, at most once a second.
+		t.retest = t.sharedUntil.Sub(now) < sharedFor-time.Second
 	}
 }
 
-// onThrottled handles a request for fewer calls, such as HTTP 429. The attempt never counts.
-func (c *Control) onThrottled(call Call, e Event, o *dispatch.Outcome, bypassed bool, now time.Time) *dispatch.Outcome {
+// onRefusal handles a 429 or a 503. Only a 503 can open the breaker. The attempt never counts.
+func (c *Control) onRefusal(call Call, e Event, o *dispatch.Outcome, bypassed bool, now time.Time) *dispatch.Outcome {
 	t := &c.throttle
-	c.breaker.recordResponse(c.lastCall, now)
-	r := c.history.recordRefusal(call, e, o)
-	if t.off() {
+	other := &c.overload
+	pause := o.Pause
+	if o.Overloaded {
+		t, other = other, t
+		pause = 0 // it may come from one backend of several, so only the event waits
+	}
+	other.debt.ignore()
+	r := c.history.recordRefusal(call, e, refusal{throttle: t, pauses: o.Pause > 0})
+	switch {
+	case !o.Overloaded:
+		c.breaker.recordResponse(c.lastCall, now)
+	case c.breaker.open, call > max(c.breaker.staleUpTo, t.unpacedAfter) && r.overtakes == 0 && !c.history.isSuspectKind(e.Kind):
+		c.blameReceiver(call, e, o, now)
+	}
+	if t.off() && other.off() {
 		c.bypass = bypass{} // discard the state of an earlier limit
-	} else {
+	} else if !t.off() {
 		c.bypass.recordRefusal(e, bypassed)
 	}
 
-	// A shared limit refuses many calls in a row, so only the first of them can be evidence. Pauses
-	// are waived only on the evidence of a paced call, because a burst exceeds a shared limit too.
-	evidence := r.overtakes > 0 && t.accepted > 0 && (t.limited || o.Pause == 0)
-	if evidence && now.After(c.sharedUntil) {
-		c.perTenant = r.refusal
+	// A shared limit refuses many calls in a row, so only the first of them can be evidence. A burst
+	// exceeds a shared limit too, so it proves nothing. Only a paced call can waive pauses.
+	inBurst := t.debt.byResult > closeRefusals && call != t.unpacedAfter+1
+	evidence := r.overtakes > 0 && t.accepted > 0 && (call > t.unpacedUpTo || (pause == 0 && !inBurst))
+	if evidence && now.After(t.sharedUntil) {
+		t.perTenant = r.refusal
 		t.lift(c.lastCall, now)
 	}
-	perTenant := r.refusal == c.perTenant
+	perTenant := r.refusal == t.perTenant
 	// An earlier worker may have found that only this event's tenant is refused. A short-lived
 	// worker that paused again would never reach the other events.
-	inherited := o.Pause > 0 && r.inherited && r.refusals == 1 && call <= startupCalls && t.off()
-	conclusive := r.overtakes >= conclusiveOvertakes && o.Pause == 0
-	if inherited || (perTenant && r.overtakes > 0) || conclusive {
+	inherited := pause > 0 && r.inherited && r.refusals == 1 && call <= startupCalls && t.off()
+	conclusive := r.overtakes >= conclusiveOvertakes && pause == 0
+	if !c.breaker.outage(now) && (inherited || (perTenant && r.overtakes > 0) || conclusive) {
 		t.debt.ignore()
 		r.backoff = max(r.backoff, tenantBackoff/2)
 		return backOff(r, o, now)
 	}
 
-	pause := o.Pause
 	if perTenant {
 		pause = 0
 	}
 	t.reason = o.Error
-	if bypassed && !t.off() {
+	t.doubtful = o.Overloaded
+	if bypassed || (t.limited && c.breaker.open && call > c.breaker.staleUpTo) { // not sent at the pace
 		t.pause(pause, now)
 	} else {
 		t.recordRefusal(call, c.lastCall, pause, now)
 	}
 	switch {
+	case c.breaker.outage(now):
+		return c.outageOutcome(call, o, now)
 	case o.Pause > 0:
 		return freeRetry(o, o.Pause, now)
 	case t.closed(): // A stored retry shows the error to operators.
 		return o
-	case r.refusals > maxRequeues && !t.limited:
+	case !t.limited && (o.Overloaded || r.refusals > maxRequeues):
 		return backOff(r, o, now)
 	default:
 		return nil

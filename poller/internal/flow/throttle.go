@@ -5,17 +5,17 @@ import "time"
 // throttle decides whether calls are limited to the [pace].
 //
 //	off      There is no limit. This is the zero value.
+//	trial    Calls exceed the limit, to test whether it is needed. Each accepted call allows several
+//	         more. If the trial lasts for trialLength, the throttle is off.
 //	limited  The debt has reached maxDebt, or the receiver has requested a pause.
-//	trial    Calls exceed the limit, to test whether the limit still helps. A trial starts with one
-//	         call, and grows with each accepted call. It fails if the debt reaches maxDebt again.
-//	         If it lasts for trialLength, the throttle is off.
 //
-// A trial starts after maxWait without a refusal, or right after the second of two close refusals.
-// A rate limiter has no capacity at that moment, so such a trial costs a single call.
+// The first trial starts when most results are refusals. Later ones start after maxWait without a
+// refusal, or right after the second of two close refusals, when a rate limiter has no capacity.
 type throttle struct {
 	pace        *pace // nil while the throttle is off
 	debt        debt
 	limited     bool
+	doubtful    bool      // whether the refusals are 503s, which an outage or a bad backend sends too
 	inEffect    bool      // whether the limit has applied to a call, or a pause was requested
 	retest      bool      // whether the next call should repeat a refused event
 	pauses      bool      // whether the latest refusal requested a pause
@@ -31,11 +31,15 @@ type throttle struct {
 	trialAt    time.Time     // start of the latest trial, or of the limit
 	trialCalls int           // number of calls that the trial may still start
 	trialWait  time.Duration // least time between two trials
+	retried    bool          // whether a trial has followed the limit
 
 	accepted     int       // number of consecutive accepted calls
 	refusals     int       // number of consecutive refusals
 	refusedSince time.Time // start of those refusals
 	refusedUntil time.Time // time of the latest refusal, plus its pause
+
+	sharedUntil time.Time // until when the receiver's limit is known to be shared by all events
+	perTenant   refusal   // the form of the refusals that concern only one tenant, if any
 }
 
 const (
@@ -75,7 +79,7 @@ func (t *throttle) needsProbe() bool {
 // lift turns the throttle off, except during a pause. The calls up to latest are then ignored.
 func (t *throttle) lift(latest Call, now time.Time) {
 	if !t.off() && !t.pausedUntil.After(now) {
-		*t = throttle{unpacedAfter: latest, refusedUntil: t.refusedUntil}
+		*t = throttle{unpacedAfter: latest, refusedUntil: t.refusedUntil, sharedUntil: t.sharedUntil, perTenant: t.perTenant}
 	}
 }
 
@@ -103,14 +107,16 @@ func (t *throttle) start(call Call, now time.Time) {
 	t.trialCalls = max(t.trialCalls-1, 0)
 }
 
-// startTrial starts a trial after the call latest.
-func (t *throttle) startTrial(latest Call, now time.Time) {
+// startTrial starts a trial after the call latest, with an allowance of calls.
+func (t *throttle) startTrial(latest Call, calls int, now time.Time) {
 	t.limited = false
-	t.debt = debt{byResult: maxDebt - 1, byStart: maxDebt - 1, latest: latest}
+	t.debt = debt{byResult: maxDebt - calls, byStart: maxDebt - calls, latest: latest}
 	t.unpacedAfter = latest
 	t.unpacedUpTo = latest
 	t.trialAt = now
-	t.trialCalls = 1
+	t.trialCalls = calls
+	t.retried = true
+	t.trialWait = max(t.trialWait, 0)
 }
 
 // recordAccepted records a call that was not refused. latest is the most recently started call.
@@ -119,20 +125,25 @@ func (t *throttle) recordAccepted(call, latest Call, now time.Time) {
 		return
 	}
 	t.lastAccepted = call
+	wasClosed := t.closed()
 	if !t.pausedUntil.After(now) {
 		t.refusals = 0
 		t.accepted++
 	}
 
 	switch {
-	case call <= t.unpacedUpTo:
+	case t.off() || call <= t.unpacedUpTo:
 		t.debt.repay()
+		t.trialWait -= waitPerRefusal / 2
 		t.trialCalls += trialGrowth
 		if !t.off() && !t.limited && now.Sub(t.trialAt) > trialLength {
 			t.lift(latest, now)
 		}
+	case t.doubtful && (wasClosed || !t.retried || now.Sub(t.trialAt) >= t.trialWait): // an outage may have ended
+		t.retest = true
+		t.startTrial(latest, maxDebt/2, now)
 	case now.Sub(t.refusedUntil) > maxWait:
-		t.startTrial(latest, now)
+		t.startTrial(latest, 1, now)
 	default:
 		t.pace.raise(t.pauses, now)
 	}
@@ -161,18 +172,18 @@ func (t *throttle) recordRefusal(call, latest Call, pause time.Duration, now tim
 
 	switch {
 	case call <= t.unpacedAfter || call == t.lastRefused:
-	case call <= t.unpacedUpTo:
+	case t.off() || call <= t.unpacedUpTo:
 		t.debt.add(call)
-		if !t.off() {
-			t.trialWait = min(t.trialWait+waitPerRefusal, maxWait)
-		}
+		t.trialWait = min(t.trialWait+waitPerRefusal, maxWait)
+	case t.doubtful: // This undoes at most two raises, or one bad backend would keep the pace low.
+		t.pace.add(-min(2*slowStartStep, t.pace.perSecond()/4), now)
 	default:
 		if afterAccepted || !t.pauses { // the pace cannot cause a refusal right after a pause
 			t.pace.lower(t.pauses, now)
 		}
 		t.pace.slowStart = t.pace.slowStart && !afterAccepted
 		if inVain && now.Sub(t.trialAt) >= t.trialWait {
-			t.startTrial(latest, now)
+			t.startTrial(latest, 1, now)
 		}
 	}
 	t.lastRefused = call
@@ -182,8 +193,10 @@ func (t *throttle) recordRefusal(call, latest Call, pause time.Duration, now tim
 		t.inEffect = true
 	}
 	t.limited = t.limited || t.debt.amount() >= maxDebt
-	if t.limited && t.off() {
+	if t.off() && (t.limited || t.debt.byResult >= maxDebt) {
 		t.pace = newPace(now)
 		t.trialAt = t.refusedUntil
+		t.trialCalls = 0
+		t.trialWait = 0
 	}
 }

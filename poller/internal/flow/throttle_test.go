@@ -2,6 +2,7 @@ package flow
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -302,7 +303,9 @@ func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
 		backlog = 300
 		others  = 500
 	)
-	for status, refusal := range refusals {
+	statuses := map[string]dispatch.Outcome{"503": overloaded, "503 for 1 s": pausing503.Outcome}
+	maps.Copy(statuses, refusals)
+	for status, refusal := range statuses {
 		for _, aggregates := range []int64{1, 5, backlog} {
 			for _, perSecond := range []int{1, 10} {
 				w := newSimulation(t)
@@ -480,6 +483,52 @@ func TestBackoffSpreadsRetries(t *testing.T) {
 			if w.now > least*3/2+3*maxWait {
 				t.Errorf("%d events, %s: %s, but the limit allows %s", events, name, w.now, least)
 			}
+		}
+	}
+}
+
+// A backlog arrives in pages, so an event can be refused twice within the first burst, while
+// another one succeeds. That is no evidence of a tenant's limit, and must not end the shared one.
+func TestBurstIsNoEvidenceOfATenant(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(200) {
+		w := newSimulation(t)
+		random := rand.New(rand.NewPCG(seed, 0))
+		w.delay = func() time.Duration { return time.Duration(random.Int64N(int64(30 * time.Millisecond))) }
+		w.limit(bucket(50, 20), tooMany(0))
+		for range 6 {
+			w.publish(100, "A")
+			w.run(2 * w.delay())
+		}
+		w.run(time.Minute)
+		if w.requests > 900 {
+			t.Errorf("seed %d: %d requests for 600 events", seed, w.requests)
+		}
+	}
+}
+
+// The tenant's events are accepted after each pause, until its quota is used up again. With 429,
+// those pauses would apply to all events.
+func TestTenantWithAQuotaPausesNoOthers(t *testing.T) {
+	t.Parallel()
+	const pause = 5 * time.Second
+	w := newSimulation(t)
+	quota := fixedWindow(10, pause)
+	w.respond = func(e Event) dispatch.Outcome {
+		if e.ID <= 1000 && !quota(w.now) {
+			return status503.withPause(pause).Outcome
+		}
+		return ok
+	}
+	for range 1000 {
+		w.publishFor(1, "A")
+	}
+	for range 200 {
+		began := w.now
+		id := w.publishFor(-w.lastID, "A")
+		w.run(500 * time.Millisecond)
+		if _, arrived := w.delivered[id]; !arrived && began > 3*pause {
+			t.Fatalf("the event of %s waits", began)
 		}
 	}
 }

@@ -27,8 +27,8 @@ sink is the destination:
 
   stdout     print each event as a line of JSON (CloudEvents 1.0), and wait if the reader pauses
   URL        post each event to an http or https URL. 2xx means delivered. 410, 413 and 422 are
-             permanent failures, which make the event a dead letter. 429 throttles the sink. Any
-             other response is retried
+             permanent failures, which make the event a dead letter. 429 and 503 throttle the
+             sink. Any other response is retried
   BROKER     send each event to a broker: kafka://, nats://, amqp:// or redis://. ` + "`outbox sinks`" + ` lists their options
   discard    do nothing, for measurements
 
