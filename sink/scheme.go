@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -199,6 +200,15 @@ func (a *Address) Number(name string) int {
 		a.rejectOption(name, "a whole number")
 	}
 	return int(n)
+}
+
+// Duration returns the value of an option as a positive duration.
+func (a *Address) Duration(name string) time.Duration {
+	d, err := values.Duration(a.Text(name))
+	if err != nil {
+		a.rejectOption(name, "a duration greater than zero, such as 30s")
+	}
+	return d
 }
 
 // Yes returns the value of a boolean option.

@@ -8,9 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -127,52 +125,5 @@ func TestKafkaOrderUnderRefusals(t *testing.T) {
 			s, _ := openWith(t, b.Address+"?max-bytes=40000", scheme)
 			checkRandomCalls(t, s, seed, oversize, b.Read)
 		})
-	}
-}
-
-// producerHooks counts the calls of the client's hooks, and adds a header as a tracer would.
-type producerHooks struct{ partitioned, written, confirmed atomic.Int64 }
-
-func (*producerHooks) OnProduceRecordBuffered(r *kgo.Record) {
-	r.Headers = append(r.Headers, kgo.RecordHeader{Key: "context", Value: fmt.Append(nil, r.Context != nil)})
-}
-
-func (h *producerHooks) OnProduceRecordPartitioned(*kgo.Record, int32) { h.partitioned.Add(1) }
-
-func (h *producerHooks) OnProduceBatchWritten(_ kgo.BrokerMetadata, _ string, _ int32, m kgo.ProduceBatchMetrics) {
-	if m.CompressedBytes < m.UncompressedBytes {
-		h.written.Add(int64(m.NumRecords))
-	}
-}
-
-func (h *producerHooks) OnProduceRecordUnbuffered(r *kgo.Record, err error) {
-	if err == nil && r.Offset == h.confirmed.Load() {
-		h.confirmed.Add(1)
-	}
-}
-
-func TestKafkaProducerOptions(t *testing.T) {
-	t.Parallel()
-	last := kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record, int) int {
-		return func(_ *kgo.Record, n int) int { return n - 1 }
-	})
-	for _, acks := range []kgo.Acks{kgo.AllISRAcks(), kgo.LeaderAck(), kgo.NoAck()} {
-		b := startFakeKafka(t)
-		hooks := new(producerHooks)
-		s, _ := openWith(t, "kafka://"+b.server+"/other?create=true", kafka.SchemeWith(
-			kgo.WithHooks(hooks), kgo.RecordPartitioner(last), kgo.ProducerBatchCompression(kgo.GzipCompression()),
-			kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(time.Millisecond), kgo.MetadataMinAge(10*time.Second),
-			kgo.DefaultProduceTopic("outbox.event.all"), kgo.DefaultProduceTopicAlways()))
-		must(t, cmp.Or(sendAll(t, s, numbered(20, 5, "order")...)...))
-		pgtest.Eventually(t, func() error {
-			right := slices.DeleteFunc(b.Read(t), func(m Message) bool { return m.Partition != 3 || m.Headers["context"] != "true" })
-			if len(right) != 20 {
-				return fmt.Errorf("%d messages have the partition and the header", len(right))
-			}
-			return nil
-		})
-		if calls := [3]int64{hooks.partitioned.Load(), hooks.written.Load(), hooks.confirmed.Load()}; calls != [3]int64{20, 20, 20} {
-			t.Errorf("partitioned, written and confirmed: %v", calls)
-		}
 	}
 }

@@ -83,7 +83,7 @@ func sinkForgottenProducer(t *testing.T, c cluster, name string) {
 	for seed := range uint64(9) {
 		topic := fmt.Sprint(name, seed)
 		c.createTopic(t, topic, 1, "max.message.bytes=20000", "message.timestamp.after.max.ms=3600000")
-		s := open(t, strings.Replace(address, "TOPIC", topic, 1))
+		s, book := openWith(t, strings.Replace(address, "TOPIC", topic, 1), kafka.Scheme)
 		old := numbered(10, 1, "old")
 		for _, e := range old {
 			e.OccurredAt = time.Now().Add(-48 * time.Hour)
@@ -105,6 +105,10 @@ func sinkForgottenProducer(t *testing.T, c cluster, name string) {
 		early := newEvent("order")
 		postdate(early)
 		wantError(t, s.Handle(t.Context(), early), "?timestamp=sent")
+		wantError(t, s.Handle(t.Context(), early), "is out of range") // the broker's own text
+		if book.count("records_may_be_lost") > 0 {
+			t.Error("a forgotten producer is reported as a loss")
+		}
 	}
 }
 

@@ -27,14 +27,17 @@ type partition struct {
 // batch is a record batch for one partition, with the result of its last attempt.
 type batch struct {
 	partition
+	producer  *producer
 	topicInfo *topicInfo
 	records   []*outgoing
 	size      int
 	encoded   []byte
+	sequence  *sequence // nil without a producer id
 	metrics   kgo.ProduceBatchMetrics
 
-	err    error
-	offset int64
+	err      error
+	offset   int64
+	logStart int64 // the partition's first offset
 }
 
 func topicsOf(batches []*batch) (names []string) {
@@ -44,6 +47,8 @@ func topicsOf(batches []*batch) (names []string) {
 	slices.Sort(names)
 	return slices.Compact(names)
 }
+
+func (b *batch) log() partitionLog { return partitionLog{b.partition, b.topicInfo.id} }
 
 func (b *batch) leader() node { return b.topicInfo.leaders[b.number] }
 
@@ -66,7 +71,7 @@ func (b *batch) add(o *outgoing) {
 }
 
 // encode gives the batch its wire format, with the producer's next sequence numbers.
-func (b *batch) encode(p *producer, compressor kgo.Compressor) {
+func (b *batch) encode(compressor kgo.Compressor) {
 	first := b.records[0].record.Timestamp.UnixMilli()
 	header := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1,
@@ -76,7 +81,7 @@ func (b *batch) encode(p *producer, compressor kgo.Compressor) {
 		FirstTimestamp:       first,
 		MaxTimestamp:         first,
 	}
-	p.stamp(&header, b.partition)
+	b.producer.stamp(&header, b)
 
 	encoded := make([]byte, headerEnd, headerEnd+b.size)
 	scratch := make([]byte, 0, b.records[0].size)
@@ -88,7 +93,7 @@ func (b *batch) encode(p *producer, compressor kgo.Compressor) {
 	}
 	b.metrics = kgo.ProduceBatchMetrics{NumRecords: len(b.records), UncompressedBytes: len(encoded) - headerEnd}
 	if compressor != nil {
-		compressed, codec := compressor.Compress(new(bytes.Buffer), encoded[headerEnd:])
+		compressed, codec := compressor.Compress(new(bytes.Buffer), encoded[headerEnd:], b.topicInfo.compressFlags...)
 		if codec > kgo.CodecNone && len(compressed) < b.metrics.UncompressedBytes {
 			encoded = append(encoded[:headerEnd], compressed...)
 			header.Attributes = int16(codec)

@@ -100,7 +100,6 @@ func (s *Sink) invalidTopic() error {
 
 // checkBrokers connects to each broker at its advertised address, which is where records go.
 func (s *Sink) checkBrokers(ctx context.Context) error {
-	noTopics := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 	response, err := s.metadata(ctx, noTopics)
 	if err != nil {
 		return err

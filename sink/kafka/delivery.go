@@ -15,9 +15,6 @@ import (
 // delivery sends records by one rule: a partition gets its next record batch only when the result
 // of the previous one is known. Kafka stores a batch whole or not at all, so a record never
 // overtakes an earlier one. Concurrent deliveries have different aggregates.
-//
-// The client's Produce cannot keep that rule. It chooses where a batch ends, has several in flight,
-// and relies on sequence numbers, which a broker does not check once it has forgotten a producer.
 type delivery struct {
 	sink     *Sink
 	producer *producer
@@ -33,10 +30,7 @@ func (d *delivery) run(ctx context.Context) {
 		if len(batches) == 0 {
 			d.pause(ctx)
 		} else {
-			d.producer.register(ctx, d.sink)
-		}
-		for _, b := range batches {
-			b.encode(d.producer, d.sink.options.compressor)
+			batches = d.encode(ctx, batches)
 		}
 		for len(batches) > 0 {
 			d.sink.send(ctx, batches)
@@ -44,6 +38,21 @@ func (d *delivery) run(ctx context.Context) {
 		}
 		d.dropDone()
 	}
+}
+
+// encode returns the batches ready to be sent, or fails them all.
+func (d *delivery) encode(ctx context.Context, batches []*batch) (ready []*batch) {
+	err := d.register(ctx)
+	for _, b := range batches {
+		b.err = err
+		if err != nil {
+			d.finish(b)
+			continue
+		}
+		b.encode(d.sink.options.compressor)
+		ready = append(ready, b)
+	}
+	return ready
 }
 
 // dropDone removes the records that have a result. A failure extends to the later records of its
@@ -71,7 +80,6 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 	topics := s.describeTopics(ctx, slices.Collect(maps.Keys(names)))
 
 	now := time.Now()
-	bytesLeft := s.options.maxRequestBytes
 	batches := make(map[partition]*batch)
 	for _, o := range d.records {
 		r := o.record
@@ -90,9 +98,6 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 			}
 			continue
 		}
-		if len(batches) > 0 && o.size+len(r.Topic) > bytesLeft {
-			break
-		}
 		err := s.options.assign(r, t)
 		if err != nil {
 			o.err = s.classify(r, err)
@@ -100,11 +105,10 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 		}
 		p := partition{r.Topic, r.Partition}
 		if batches[p] == nil {
-			batches[p] = &batch{partition: p, topicInfo: t}
+			batches[p] = &batch{partition: p, producer: d.producer, topicInfo: t}
 		}
 		if batches[p].hasRoomFor(o) {
 			batches[p].add(o)
-			bytesLeft -= o.size + len(r.Topic)
 			s.warnOfAge(r, t, now)
 		}
 	}
@@ -120,10 +124,13 @@ func (d *delivery) settle(ctx context.Context, batches []*batch) (again []*batch
 		switch {
 		case b.err == nil:
 			s.failures.clear(b.partition)
+			if b.sequence != nil {
+				b.sequence.endOffset = b.offset + int64(len(b.records))
+			}
 			s.options.written(b)
 			d.finish(b)
-		case isAny(b.err, recordErrors):
-			d.producer.restartSequences()
+		case classOf(b.err).mayBeOneRecord():
+			d.producer.restart(b)
 			d.bisect(b)
 		default:
 			failed = append(failed, b)
@@ -140,9 +147,15 @@ func (d *delivery) settle(ctx context.Context, batches []*batch) (again []*batch
 		recent := s.failures.add(b.partition)
 		retry := recent && isTransient(b.err) && ctx.Err() == nil
 		topicChanged := errors.Is(t.err, kerr.UnknownTopicOrPartition) || t.err == nil && !t.hasPartitionsOf(b.topicInfo)
+		if b.showsDataLoss() && !topicChanged {
+			s.reportDataLoss(b)
+			retry = retry && !s.options.stopsOnDataLoss
+		}
 		switch {
-		case topicChanged, retry && isAny(b.err, sequenceErrors):
-			*d.producer = producer{}
+		case topicChanged && b.topicInfo.id == [16]byte{}: // the cluster may be new
+			d.producer.forget(b)
+		case topicChanged, retry && classOf(b.err) == outOfSequence:
+			d.producer.restart(b)
 		case b.hasNewLeaderIn(t):
 			b.topicInfo = t
 			again = append(again, b)
@@ -152,7 +165,7 @@ func (d *delivery) settle(ctx context.Context, batches []*batch) (again []*batch
 			if unreachable, ok := errors.AsType[*brokerError](b.err); ok {
 				unreachable.othersAnswer = t.err == nil && len(s.client.DiscoveredBrokers()) > 1
 			}
-			d.producer.restartSequences()
+			d.producer.restart(b)
 			d.finish(b)
 		}
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/outbox/outbox/internal/lib/pause"
 )
 
@@ -63,6 +61,6 @@ func (s *Sink) isHung(broker node) bool {
 }
 
 func (s *Sink) ping(ctx context.Context, brokerID int32) error {
-	_, err := s.client.Broker(int(brokerID)).Request(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
+	_, err := s.client.Broker(int(brokerID)).Request(ctx, new(noTopics))
 	return err
 }

@@ -4,21 +4,29 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/outbox/outbox/dispatch"
 )
 
 // producerOptions applies the client's options for producing, which come from the address and from
 // [SchemeWith], to the batches that the sink builds.
 type producerOptions struct {
-	compressor      kgo.Compressor // nil without compression
-	idempotent      bool
-	timeout         time.Duration
-	maxBatchBytes   func(topic string) int32
-	maxRequestBytes int
-	onlyTopic       string
-	hooks           []kgo.Hook
+	compressor    kgo.Compressor // nil without compression
+	acks          int16
+	idempotent    bool
+	timeout       time.Duration
+	maxBatchBytes func(topic string) int32
+	maxWriteBytes int
+	onlyTopic     string
+	hooks         []kgo.Hook
+
+	onDataLoss      func(topic string, partition int32) // or nil
+	stopsOnDataLoss bool
+	stopped         atomic.Pointer[error]
 
 	partitioner kgo.Partitioner
 	mu          sync.Mutex
@@ -26,11 +34,15 @@ type producerOptions struct {
 }
 
 func producerOptionsOf(client *kgo.Client) *producerOptions {
+	acks := map[kgo.Acks]int16{kgo.AllISRAcks(): -1, kgo.NoAck(): 0, kgo.LeaderAck(): 1}
 	o := &producerOptions{
+		acks:            acks[client.OptValue(kgo.RequiredAcks).(kgo.Acks)],
+		onDataLoss:      client.OptValue(kgo.ProducerOnDataLossDetected).(func(string, int32)),
+		stopsOnDataLoss: client.OptValue(kgo.StopProducerOnDataLossDetected).(bool),
 		idempotent:      !client.OptValue(kgo.DisableIdempotentWrite).(bool),
 		timeout:         client.OptValue(kgo.ProduceRequestTimeout).(time.Duration),
 		maxBatchBytes:   client.OptValue(kgo.ProducerBatchMaxBytesFn).(func(string) int32),
-		maxRequestBytes: int(client.OptValue(kgo.BrokerMaxWriteBytes).(int32)),
+		maxWriteBytes:   int(client.OptValue(kgo.BrokerMaxWriteBytes).(int32)),
 		hooks:           client.OptValue(kgo.WithHooks).([]kgo.Hook),
 		partitioner:     client.OptValue(kgo.RecordPartitioner).(kgo.Partitioner),
 		byTopic:         make(map[string]kgo.TopicPartitioner),
@@ -40,6 +52,56 @@ func producerOptionsOf(client *kgo.Client) *producerOptions {
 		o.onlyTopic = client.OptValue(kgo.DefaultProduceTopic).(string)
 	}
 	return o
+}
+
+// ignoredOptions are the options that only the client's own producer reads.
+var ignoredOptions = []string{
+	"AllowIdempotentProduceCancellation", "ManualFlushing", "MaxBufferedBytes", "MaxBufferedRecords",
+	"MaxProduceRequestsInflightPerBroker", "ProducerLinger", "RackAwarePartitioning", "RecordDeliveryTimeout",
+	"RecordRetries", "StreamingCompression", "TransactionTimeout", "TransactionalID", "UnknownTopicRetries",
+}
+
+// warnOfIgnoredOptions logs each of the [ignoredOptions] that the program has changed.
+func (s *Sink) warnOfIgnoredOptions() {
+	defaults, err := kgo.NewClient(kgo.ProducerLinger(0)) // it never connects
+	if err != nil {
+		return
+	}
+	defer defaults.Close()
+	for _, name := range ignoredOptions {
+		if s.client.OptValue(name) != defaults.OptValue(name) {
+			s.log.Warn().Stringer("sink", s).Str("option", "kgo."+name).
+				Msg("option_ignored: the sink does not use the client's producer, so this option has no effect")
+		}
+	}
+}
+
+// deliveryTimeout limits one delivery, including its retries.
+func (o *producerOptions) deliveryTimeout() time.Duration {
+	return minDeliveryTimeout + max(o.timeout-defaultRequestTimeout, 0)
+}
+
+// reportDataLoss tells the log and the program that a broker has lost confirmed records.
+func (s *Sink) reportDataLoss(b *batch) {
+	if !s.logged.Lately(fmt.Sprint("lost ", b.partition), time.Now()) {
+		s.log.Warn().Stringer("sink", s).Str("topic", b.topic).Int32("partition", b.number).Err(b.err).
+			Msg("records_may_be_lost: the broker lacks records that it has confirmed; replay the recent events")
+	}
+	o := s.options
+	switch {
+	case o.stopsOnDataLoss:
+		err := fmt.Errorf("produce to %s: kgo.StopProducerOnDataLossDetected has stopped the sink: topic %s: %w", s.name, b.topic, b.err)
+		o.stopped.Store(&err)
+	case o.onDataLoss != nil:
+		go o.onDataLoss(b.topic, b.number) // as franz-go does, so it may block
+	}
+}
+
+func (o *producerOptions) checkStopped() error {
+	if err := o.stopped.Load(); err != nil {
+		return dispatch.Unavailable(*err)
+	}
+	return nil
 }
 
 func eachHook[H kgo.Hook](o *producerOptions, call func(H)) {

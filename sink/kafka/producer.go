@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -9,65 +10,126 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// producer numbers the batches of one delivery at a time, so that a broker drops a batch that is
-// sent twice. It never gives two batches of a partition the same id, epoch and sequence number:
-// the broker would confirm the second without storing it.
+// producer numbers the batches of one delivery at a time, so that a broker drops a batch that it
+// gets twice, or too late. It never gives two batches of a partition the same id, epoch and
+// sequence number: the broker would confirm the second without storing it.
 type producer struct {
-	id        int64
-	epoch     int16
-	sequences map[partition]int32 // nil while the producer has no id
+	sequences map[partitionLog]*sequence
+	// start is the beginning of a new sequence. It is nil while the producer has no id.
+	start *sequence
 	// generation is that of the [topicCache] when the producer got its id.
 	generation int64
 	refusedAt  time.Time
 }
 
-// register asks for a producer id if there is none. Order does not depend on the id, so after a
-// refusal the batches go without one for a while.
-func (p *producer) register(ctx context.Context, s *Sink) {
+// partitionLog tells a partition from that of an earlier topic with the same name.
+type partitionLog struct {
+	partition
+	topicID [16]byte
+}
+
+// sequence is a producer's numbering in one partition. It keeps its id when the producer gets a new
+// one, because only a higher epoch of the same id fences off a late request.
+type sequence struct {
+	id        int64
+	epoch     int16
+	next      int32
+	endOffset int64 // where the latest confirmed batch ends
+}
+
+// register asks for a producer id if there is none. If the brokers respond but give none, batches
+// go without an id for a while. It returns an error only if no broker responds.
+func (d *delivery) register(ctx context.Context) error {
+	s := d.sink
+	p := d.producer
 	// If a topic has vanished, the cluster may be new, and give the same id to another client.
 	if generation := s.topics.generation.Load(); generation != p.generation {
-		*p = producer{generation: generation}
+		p.generation = generation
+		p.start = nil
 	}
-	if p.sequences != nil || !s.options.idempotent || time.Since(p.refusedAt) < topicRefreshInterval {
-		return
+	for p.start == nil && s.options.idempotent && time.Since(p.refusedAt) > topicRefreshInterval {
+		refusal := p.askForID(ctx, s)
+		if refusal == nil {
+			s.failures.clear(producerIDs)
+			break
+		}
+		_, err := s.metadata(ctx, noTopics)
+		if err != nil {
+			return err
+		}
+		recent := s.failures.add(producerIDs)
+		if recent && isTransient(refusal) {
+			d.pause(ctx)
+			continue
+		}
+		p.refusedAt = time.Now()
+		s.warnOfNoID.Do(func() {
+			s.log.Warn().Stringer("sink", s).Err(refusal).
+				Msg("no_producer_id: without one, Kafka cannot drop a request that is repeated or arrives late")
+		})
 	}
+	return nil
+}
+
+func (p *producer) askForID(ctx context.Context, s *Sink) error {
 	response, err := askAny(ctx, s.client, func(ctx context.Context, to kmsg.Requestor) (*kmsg.InitProducerIDResponse, error) {
 		return kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, to)
 	})
 	if err == nil {
 		err = kerr.ErrorForCode(response.ErrorCode)
 	}
-	switch {
-	case err == nil:
-		p.id = response.ProducerID
-		p.epoch = response.ProducerEpoch
-		p.sequences = make(map[partition]int32)
-	case !kerr.IsRetriable(err):
-		p.refusedAt = time.Now()
+	if err == nil {
+		p.start = &sequence{id: response.ProducerID, epoch: response.ProducerEpoch}
 	}
+	return err
 }
 
-func (p *producer) stamp(header *kmsg.RecordBatch, to partition) {
-	if p.sequences[to] > math.MaxInt32-header.NumRecords {
-		p.restartSequences()
+// stamp gives a batch the next numbers of its partition.
+func (p *producer) stamp(header *kmsg.RecordBatch, b *batch) {
+	if q := p.sequences[b.log()]; q != nil && q.next > math.MaxInt32-header.NumRecords {
+		p.restart(b)
 	}
-	if p.sequences == nil {
+	if p.sequences[b.log()] == nil && p.start != nil {
+		p.sequences[b.log()] = new(*p.start)
+	}
+	b.sequence = p.sequences[b.log()]
+	if b.sequence == nil {
 		header.ProducerID = -1
 		header.ProducerEpoch = -1
 		header.FirstSequence = -1
 		return
 	}
-	header.ProducerID = p.id
-	header.ProducerEpoch = p.epoch
-	header.FirstSequence = p.sequences[to]
-	p.sequences[to] += header.NumRecords
+	header.ProducerID = b.sequence.id
+	header.ProducerEpoch = b.sequence.epoch
+	header.FirstSequence = b.sequence.next
+	b.sequence.next += header.NumRecords
 }
 
-// restartSequences begins a new epoch, as a broker demands after a gap in the sequence numbers.
-func (p *producer) restartSequences() {
-	clear(p.sequences)
-	p.epoch++
-	if p.epoch == math.MaxInt16 {
-		*p = producer{}
+// restart begins a new epoch in the partition of a batch that is given up, as a broker demands after
+// a gap in the sequence numbers. If the broker has refused a new epoch, it takes a new id.
+func (p *producer) restart(b *batch) {
+	q := p.sequences[b.log()]
+	if q == nil {
+		return
 	}
+	epochRefused := classOf(b.err) == outOfSequence && int(q.next) == len(b.records)
+	q.next = 0
+	q.epoch++
+	if epochRefused || q.epoch == math.MaxInt16 {
+		p.forget(b)
+	}
+}
+
+// forget makes the next batch of b's partition go under a new id.
+func (p *producer) forget(b *batch) {
+	delete(p.sequences, b.log())
+	p.start = nil
+}
+
+// showsDataLoss reports whether the broker lacks records that it has confirmed before this batch,
+// and has not deleted them for their age.
+func (b *batch) showsDataLoss() bool {
+	missed := errors.Is(b.err, kerr.OutOfOrderSequenceNumber) || errors.Is(b.err, kerr.UnknownProducerID)
+	expired := b.sequence != nil && b.logStart > 0 && b.logStart >= b.sequence.endOffset
+	return missed && !expired
 }

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 // hedgeDelay is how long [askAny] waits for one broker before it asks others too.
@@ -29,7 +30,7 @@ func askAny[R kmsg.Response](ctx context.Context, client *kgo.Client, ask func(c
 	failures := make(chan error, len(others))
 	try := func(to kmsg.Requestor) {
 		// Canceling the slower requests would close connections that other requests share.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), deliveryTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), minDeliveryTimeout)
 		defer cancel()
 		response, err := ask(ctx, to)
 		if to != client && len(discovered) == 0 && lacksCause(err) {
@@ -69,6 +70,13 @@ func lacksCause(err error) bool {
 	return err != nil && strings.HasPrefix(err.Error(), "the broker connection has died")
 }
 
+// These exceed the bytes that a produce request needs for its header, and beside each batch and the
+// name of its topic.
+const (
+	requestOverhead = 300
+	batchOverhead   = 32
+)
+
 // send sends each batch to its partition's leader, and sets its result.
 func (s *Sink) send(ctx context.Context, batches []*batch) {
 	byLeader := make(map[node][]*batch)
@@ -82,20 +90,34 @@ func (s *Sink) send(ctx context.Context, batches []*batch) {
 			byLeader[leader] = append(byLeader[leader], b)
 		}
 	}
-	var group sync.WaitGroup
-	for leader, batches := range byLeader {
-		if len(byLeader) == 1 { // saves the latency of a goroutine
-			s.sendTo(ctx, leader, batches)
-			return
-		}
-		group.Go(func() { s.sendTo(ctx, leader, batches) })
+	var requests [][]*batch
+	for _, batches := range byLeader {
+		requests = append(requests, splitBySize(batches, s.maxBytes)...)
 	}
-	group.Wait()
+	inParallel(requests, func(batches []*batch) { s.sendRequest(ctx, batches) })
 }
 
-func (s *Sink) sendTo(ctx context.Context, leader node, batches []*batch) {
+// splitBySize divides batches into requests of at most maxBytes. A larger batch goes alone.
+func splitBySize(batches []*batch, maxBytes int) (requests [][]*batch) {
+	room := 0
+	for _, b := range batches {
+		size := len(b.encoded) + len(b.topic) + batchOverhead
+		if size > room {
+			requests = append(requests, nil)
+			room = maxBytes - requestOverhead
+		}
+		last := len(requests) - 1
+		requests[last] = append(requests[last], b)
+		room -= size
+	}
+	return requests
+}
+
+// sendRequest sends batches that have the same leader.
+func (s *Sink) sendRequest(ctx context.Context, batches []*batch) {
+	leader := batches[0].leader()
 	request := kmsg.NewPtrProduceRequest()
-	request.Acks = -1 // all in-sync replicas; the client overwrites it with its own option
+	request.Acks = s.options.acks
 	request.TimeoutMillis = int32(s.options.timeout.Milliseconds())
 	positions := make(map[string]int)
 	for _, b := range batches {
@@ -108,7 +130,7 @@ func (s *Sink) sendTo(ctx context.Context, leader node, batches []*batch) {
 	}
 
 	var versioned kmsg.Request = request
-	if batches[0].topicInfo.id == [16]byte{} {
+	if batches[0].topicInfo.id == [16]byte{} && request.Acks != 0 { // see [withoutTopicIDs]
 		versioned = produceByName{request}
 	}
 
@@ -126,8 +148,9 @@ func (s *Sink) sendTo(ctx context.Context, leader node, batches []*batch) {
 		case request.Acks == 0:
 			b.err = nil
 		default:
-			b.offset, b.err = resultOf(b, response.(*kmsg.ProduceResponse))
+			b.err = b.readResult(response.(*kmsg.ProduceResponse))
 		}
+		s.pool.updatePins(b)
 		if b.err == nil {
 			s.watch.Confirmed()
 		}
@@ -139,7 +162,18 @@ type produceByName struct{ *kmsg.ProduceRequest }
 
 func (produceByName) MaxVersion() int16 { return 12 }
 
-func resultOf(b *batch, response *kmsg.ProduceResponse) (offset int64, _ error) {
+// withoutTopicIDs replaces a client by one that always produces by name. That is for acks=0, where
+// the client would wait for a response to a [produceByName].
+func withoutTopicIDs(client *kgo.Client) (*kgo.Client, error) {
+	versions := new(kversion.Versions)
+	cmp.Or(client.OptValue(kgo.MaxVersions).(*kversion.Versions), kversion.Tip()).EachMaxKeyVersion(versions.SetMaxKeyVersion)
+	newest, _ := versions.LookupMaxKeyVersion(kmsg.Produce.Int16())
+	versions.SetMaxKeyVersion(kmsg.Produce.Int16(), min(newest, produceByName{}.MaxVersion()))
+	client.Close()
+	return kgo.NewClient(append(client.Opts(), kgo.MaxVersions(versions))...)
+}
+
+func (b *batch) readResult(response *kmsg.ProduceResponse) error {
 	for _, t := range response.Topics {
 		// From version 13 on, a response has the topic's id instead of its name.
 		if t.Topic != b.topic && (t.Topic != "" || t.TopicID != b.topicInfo.id) {
@@ -147,9 +181,26 @@ func resultOf(b *batch, response *kmsg.ProduceResponse) (offset int64, _ error) 
 		}
 		for _, p := range t.Partitions {
 			if p.Partition == b.number {
-				return p.BaseOffset, kerr.ErrorForCode(p.ErrorCode)
+				b.offset = p.BaseOffset
+				b.logStart = p.LogStartOffset
+				return errorOf(p)
 			}
 		}
 	}
-	return 0, errors.New("the broker's response lacks the partition")
+	return errors.New("the broker's response lacks the partition")
+}
+
+// errorOf returns a partition's error, with the broker's own text if there is one.
+func errorOf(p kmsg.ProduceResponseTopicPartition) error {
+	err := kerr.ErrorForCode(p.ErrorCode)
+	texts := []*string{p.ErrorMessage}
+	if len(p.ErrorRecords) > 0 {
+		texts = append(texts, p.ErrorRecords[0].ErrorMessage)
+	}
+	for _, text := range texts {
+		if err != nil && text != nil && !strings.Contains(err.Error(), *text) {
+			err = fmt.Errorf("%w The broker says: %s", err, *text)
+		}
+	}
+	return err
 }

@@ -16,10 +16,13 @@ const (
 	wholeTopic = -1
 )
 
+// producerIDs stands for the requests for a producer id in [failures].
+var producerIDs = partition{}
+
 // isTransient reports whether an error can pass within the retry period.
 func isTransient(err error) bool {
 	refusal, refused := errors.AsType[*kerr.Error](err)
-	if !refused || isAny(err, sequenceErrors) {
+	if !refused || classOf(err) == outOfSequence {
 		return true
 	}
 	return refusal.Retriable && refusal != kerr.NotEnoughReplicas && refusal != kerr.LeaderNotAvailable

@@ -80,7 +80,7 @@ func (s *Sink) parseSettings(topic string, configs []kmsg.DescribeConfigsRespons
 		}
 	}
 	read := settings{
-		maxBytes:  int(s.options.maxBatchBytes(topic)),
+		maxBytes:  min(int(s.options.maxBatchBytes(topic)), s.options.maxWriteBytes-requestOverhead),
 		retention: defaultRetention,
 		compacted: strings.Contains(values["cleanup.policy"], "compact"),
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/outbox/outbox/internal/lib/pause"
@@ -28,7 +29,8 @@ type topicInfo struct {
 	err error
 	id  [16]byte
 	// leaders has an entry for each partition, which is zero while the partition has no leader.
-	leaders []node
+	leaders       []node
+	compressFlags []kgo.CompressFlag
 	settings
 }
 
@@ -132,6 +134,9 @@ func (s *Sink) refreshTopics(ctx context.Context, names []string, create bool) m
 	}
 	for _, topic := range response.Topics {
 		topics[*topic.Topic] = newTopicInfo(topic, nodes)
+		if response.Version < 7 { // Kafka 2.1 brought both that version and zstd
+			topics[*topic.Topic].compressFlags = []kgo.CompressFlag{kgo.CompressDisableZstd}
+		}
 	}
 	s.addSettings(ctx, topics)
 	for name, t := range topics {
@@ -154,6 +159,9 @@ func newTopicInfo(topic kmsg.MetadataResponseTopic, nodes map[int32]node) *topic
 	}
 	return t
 }
+
+// noTopics asks only for the brokers.
+var noTopics = kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 
 func (s *Sink) metadata(ctx context.Context, request kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	return askAny(ctx, s.client, func(ctx context.Context, to kmsg.Requestor) (*kmsg.MetadataResponse, error) {
