@@ -105,8 +105,8 @@ func (p *producer) stamp(header *kmsg.RecordBatch, b *batch) {
 	b.sequence.next += header.NumRecords
 }
 
-// restart begins a new epoch in the partition of a batch that is given up, as a broker demands after
-// a gap in the sequence numbers. If the broker has refused a new epoch, it takes a new id.
+// restart begins a new epoch in the partition of a batch that is given up, as a broker demands
+// after a gap in the sequence numbers. If the broker has refused a new epoch, it takes a new id.
 func (p *producer) restart(b *batch) {
 	q := p.sequences[b.log()]
 	if q == nil {

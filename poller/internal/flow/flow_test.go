@@ -208,3 +208,18 @@ func TestOutageIsNotReportedAsALimit(t *testing.T) {
 		}
 	}
 }
+
+// Behind a bad backend, an event can get several 503s by chance. The later events of its aggregate
+// wait, so its backoff must not jump to that of a throttled tenant.
+func TestBackoffAfter503sStartsLow(t *testing.T) {
+	t.Parallel()
+	var c Control
+	c.Ended(c.Start(Any, noon), Event{ID: 1}, &overloaded, noon)
+	for most := minBackoff; most < maxWait; most *= 2 {
+		c.Ended(c.Start(Any, noon), Event{ID: 2}, &ok, noon)
+		stored := c.Ended(c.Start(Any, noon), Event{ID: 1}, &overloaded, noon)
+		if stored.Delay > most {
+			t.Fatalf("the delay is %s, want at most %s", stored.Delay, most)
+		}
+	}
+}

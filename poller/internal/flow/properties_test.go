@@ -227,7 +227,7 @@ func TestRefusalsOfDifferentFormsWaiveNoPause(t *testing.T) {
 	}
 }
 
-// The 503s of a bad backend, or for one tenant, must not pull the rate far below a receiver's limit.
+// The 503s of a bad backend or for one tenant must not pull the rate far below a receiver's limit.
 func TestUnrelated503sKeepTheRate(t *testing.T) {
 	t.Parallel()
 	for seed := range 6 * *seeds {

@@ -89,7 +89,9 @@ func (c *Control) onRefusal(call Call, e Event, o *dispatch.Outcome, bypassed bo
 	conclusive := r.overtakes >= conclusiveOvertakes && pause == 0
 	if !c.breaker.outage(now) && (inherited || (perTenant && r.overtakes > 0) || conclusive) {
 		t.debt.ignore()
-		r.backoff = max(r.backoff, tenantBackoff/2)
+		if !o.Overloaded { // a bad backend can refuse the same event by chance
+			r.backoff = max(r.backoff, tenantBackoff/2)
+		}
 		return backOff(r, o, now)
 	}
 

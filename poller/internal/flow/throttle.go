@@ -139,7 +139,8 @@ func (t *throttle) recordAccepted(call, latest Call, now time.Time) {
 		if !t.off() && !t.limited && now.Sub(t.trialAt) > trialLength {
 			t.lift(latest, now)
 		}
-	case t.doubtful && (wasClosed || !t.retried || now.Sub(t.trialAt) >= t.trialWait): // an outage may have ended
+	case t.doubtful && (wasClosed || !t.retried || now.Sub(t.trialAt) >= t.trialWait):
+		// The refusals may have been an outage, which has ended.
 		t.retest = true
 		t.startTrial(latest, maxDebt/2, now)
 	case now.Sub(t.refusedUntil) > maxWait:
@@ -188,11 +189,8 @@ func (t *throttle) recordRefusal(call, latest Call, pause time.Duration, now tim
 	}
 	t.lastRefused = call
 
-	if t.pauses {
-		t.limited = true
-		t.inEffect = true
-	}
-	t.limited = t.limited || t.debt.amount() >= maxDebt
+	t.inEffect = t.inEffect || t.pauses
+	t.limited = t.limited || t.pauses || t.debt.amount() >= maxDebt
 	if t.off() && (t.limited || t.debt.byResult >= maxDebt) {
 		t.pace = newPace(now)
 		t.trialAt = t.refusedUntil
