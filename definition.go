@@ -9,6 +9,7 @@ import (
 	"reflect"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/pg/insert"
@@ -165,6 +166,16 @@ func (d *Definition[T]) SubscribeTx(w *Worker, subscriber string, db TxBeginner,
 // SubscribeSQLTx is [Definition.SubscribeTx] for database/sql.
 func (d *Definition[T]) SubscribeSQLTx(w *Worker, subscriber string, db *sql.DB, fn func(ctx context.Context, tx *sql.Tx, e *Event, data T) error, opts ...SubscribeOption) error {
 	return d.subscribe(w, subscriber, TypedSQLTx(db, fn), opts)
+}
+
+// SubscribeTxBatch is [Definition.SubscribeTx] with shared transactions. See [TypedTxBatch].
+func (d *Definition[T]) SubscribeTxBatch(w *Worker, subscriber string, pool *pgxpool.Pool, fn func(ctx context.Context, tx pgx.Tx, e *Event, data T) error, opts ...SubscribeOption) error {
+	return d.subscribe(w, subscriber, TypedTxBatch(pool, fn), opts)
+}
+
+// SubscribeSQLTxBatch is [Definition.SubscribeTxBatch] for database/sql.
+func (d *Definition[T]) SubscribeSQLTxBatch(w *Worker, subscriber string, db *sql.DB, fn func(ctx context.Context, tx *sql.Tx, e *Event, data T) error, opts ...SubscribeOption) error {
+	return d.subscribe(w, subscriber, TypedSQLTxBatch(db, fn), opts)
 }
 
 // Decode returns the data of e as handlers receive it: decoded, and lifted to the newest version.

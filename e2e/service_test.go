@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -49,6 +50,7 @@ type service struct {
 
 	calls, running                    sync.Map // by event id
 	endedCalls, failedCalls, overlaps atomic.Int32
+	sharedCalls                       atomic.Int32
 	retried                           atomic.Bool
 }
 
@@ -124,11 +126,19 @@ func execOn(tx pgx.Tx) execFunc {
 	}
 }
 
+func execOnSQL(tx *sql.Tx) execFunc {
+	return func(ctx context.Context, sql string, args ...any) error {
+		_, err := tx.ExecContext(ctx, sql, args...)
+		return err
+	}
+}
+
 // serviceHandler is a way to run [service.book] in a transaction.
 type serviceHandler struct {
 	name    string
 	once    bool // whether its writes take effect exactly once
 	managed bool // whether Outbox owns the transaction
+	shared  bool // whether a managed handler lets events share it
 	build   func(s *service, pool *pgxpool.Pool) outbox.Handler
 }
 
@@ -139,20 +149,24 @@ var serviceHandlers = []serviceHandler{
 		})
 	}},
 	{name: "TypedTx", once: true, managed: true, build: func(s *service, pool *pgxpool.Pool) outbox.Handler {
-		return outbox.TypedTx(pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ struct{}) error {
+		book := func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ struct{}) error {
 			return s.book(ctx, execOn(tx), e)
-		})
+		}
+		if s.handler.shared {
+			return outbox.TypedTxBatch(pool, book)
+		}
+		return outbox.TypedTx(pool, book)
 	}},
 	{name: "TypedSQLTx", once: true, managed: true, build: func(s *service, pool *pgxpool.Pool) outbox.Handler {
 		sqlDB := stdlib.OpenDBFromPool(pool)
 		s.t.Cleanup(func() { _ = sqlDB.Close() })
-		return outbox.TypedSQLTx(sqlDB, func(ctx context.Context, tx *sql.Tx, e *outbox.Event, _ struct{}) error {
-			exec := func(ctx context.Context, sql string, args ...any) error {
-				_, err := tx.ExecContext(ctx, sql, args...)
-				return err
-			}
-			return s.book(ctx, exec, e)
-		})
+		book := func(ctx context.Context, tx *sql.Tx, e *outbox.Event, _ struct{}) error {
+			return s.book(ctx, execOnSQL(tx), e)
+		}
+		if s.handler.shared {
+			return outbox.TypedSQLTxBatch(sqlDB, book)
+		}
+		return outbox.TypedSQLTx(sqlDB, book)
 	}},
 	{name: "Complete", once: true, build: func(s *service, pool *pgxpool.Pool) outbox.Handler {
 		return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
@@ -168,6 +182,17 @@ var serviceHandlers = []serviceHandler{
 			return err
 		})
 	}},
+}
+
+// variants returns h and, if there is one, its variant with shared transactions.
+func (h serviceHandler) variants() []serviceHandler {
+	if !h.managed {
+		return []serviceHandler{h}
+	}
+	batch := h
+	batch.name += "Batch"
+	batch.shared = true
+	return []serviceHandler{h, batch}
 }
 
 // passwordServer starts a private server on which every role but the superuser needs its password.
@@ -247,7 +272,7 @@ func (s *service) selectTenant(next outbox.Handler) outbox.Handler {
 	if outbox.SubscriberOf(next) != "ledger" {
 		return next
 	}
-	return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+	call := func(ctx context.Context, e *outbox.Event, handle func(context.Context) error) error {
 		_, overlaps := s.running.LoadOrStore(e.ID, true)
 		defer s.running.Delete(e.ID)
 		if overlaps {
@@ -257,13 +282,23 @@ func (s *service) selectTenant(next outbox.Handler) outbox.Handler {
 			s.retried.Store(true)
 		}
 		s.before()
-		err := next.Handle(context.WithValue(ctx, tenantKey{}, e.AggregateType), e)
+		err := handle(context.WithValue(ctx, tenantKey{}, e.AggregateType))
 		if err != nil {
 			s.failedCalls.Add(1)
 		}
 		s.endedCalls.Add(1)
 		return err
+	}
+	alone := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		return call(ctx, e, func(ctx context.Context) error { return next.Handle(ctx, e) })
 	})
+	return batchMiddleware{alone, func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error {
+		s.sharedCalls.Add(1)
+		if s.hasSchemas && slices.ContainsFunc(events, func(e *outbox.Event) bool { return e.AggregateType != events[0].AggregateType }) {
+			return errors.New("two tenants cannot share a connection")
+		}
+		return call(ctx, events[0], func(ctx context.Context) error { return next(ctx, events) })
+	}}
 }
 
 func (s *service) book(ctx context.Context, exec execFunc, e *outbox.Event) error {
@@ -276,8 +311,13 @@ func (s *service) book(ctx context.Context, exec execFunc, e *outbox.Event) erro
 }
 
 // pay publishes a payment for each of n aggregates, whose types are the two tenants.
+// For shared transactions, a second round of payments follows.
 func (s *service) pay(n int) {
-	s.db.Exec(s.t, "SELECT events.publish((ARRAY['acme', 'globex'])[g % 2 + 1], g, 'Paid', '{}') FROM generate_series(1, $1::int) g", n)
+	payments := n
+	if s.handler.shared {
+		payments *= 2
+	}
+	s.db.Exec(s.t, "SELECT events.publish((ARRAY['acme', 'globex'])[g % $1 % 2 + 1], g % $1, 'Paid', '{}') FROM generate_series(1, $2::int) g", n, payments)
 }
 
 // view publishes an event whose handler needs no connection.
@@ -312,6 +352,9 @@ func (s *service) check() {
 		s.hasSchemas).Scan(&missing, &repeated, &astray)
 	if err != nil || cmp.Or(missing, astray) > 0 || s.handler.once && repeated > 0 {
 		s.t.Errorf("%d payments are missing, %d repeated, and %d in another tenant's schema (%v)", missing, repeated, astray, err)
+	}
+	if s.handler.shared && s.sharedCalls.Load() == 0 {
+		s.t.Error("no events have shared a transaction")
 	}
 	if s.handler.managed && s.retried.Load() {
 		s.t.Error("an innocent event has used an attempt")

@@ -61,19 +61,20 @@ func crossPairs(t *testing.T, slow bool) {
 				if (disturbance.slow || pool.slow) != slow {
 					continue
 				}
-				handler := serviceHandlers[(d+p)%len(serviceHandlers)]
-				cases.Go(func() {
-					t.Run(pool.name+"/"+handler.name, func(t *testing.T) {
-						server := server
-						if disturbance.name == "restart" {
-							server = passwordServer(t)
-						}
-						s := newService(t, server, pool, handler)
-						s.single = p%2 == 1
-						disturbance.play(s)
-						s.check()
+				for _, handler := range serviceHandlers[(d+p)%len(serviceHandlers)].variants() {
+					cases.Go(func() {
+						t.Run(pool.name+"/"+handler.name, func(t *testing.T) {
+							server := server
+							if disturbance.name == "restart" {
+								server = passwordServer(t)
+							}
+							s := newService(t, server, pool, handler)
+							s.single = p%2 == 1
+							disturbance.play(s)
+							s.check()
+						})
 					})
-				})
+				}
 			}
 			cases.Wait()
 		})
@@ -178,8 +179,14 @@ func refuseLogins(s *service) {
 	s.db.Exec(s.t, "ALTER ROLE "+s.login+" CONNECTION LIMIT 0")
 	defer s.db.Exec(s.t, "ALTER ROLE "+s.login+" CONNECTION LIMIT -1")
 	r.pool.Reset()
-	s.pay(4)
-	s.view()
+	if s.handler.shared { // On a slow machine it can time out, which closes a pooler's last session.
+		s.view()
+		s.awaitBooked()
+		s.pay(4)
+	} else {
+		s.pay(4)
+		s.view()
+	}
 	eventually(s.t, s.db.Pool, 1, "event_type = 'Viewed' AND published_at IS NOT NULL")
 	s.await("a call to end", func() bool { return s.endedCalls.Load() > 0 })
 }

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +38,7 @@ func TestTypedTxBooksOnce(t *testing.T) {
 				_, err := tx.Exec(ctx, "UPDATE account SET balance = balance + CASE name WHEN 'a' THEN -$1::bigint ELSE $1::bigint END", move.Amount)
 				return err
 			}
+			var starts atomic.Int64
 			start := func() (stop func()) {
 				running, cancel := context.WithCancel(ctx)
 				var ended sync.WaitGroup
@@ -51,7 +53,9 @@ func TestTypedTxBooksOnce(t *testing.T) {
 							t.Error(err)
 							return
 						}
-						w.Subscribe("Transferred", "ledger", outbox.TypedTx(pool, book))
+						handlers := []outbox.Handler{outbox.TypedTx(pool, book), outbox.TypedTxBatch(pool, book)}
+						turn := starts.Add(1)
+						w.Subscribe("Transferred", "ledger", handlers[turn%2])
 						for range others {
 							w.Subscribe("Transferred", "receipts", outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
 								if rand.IntN(5) == 0 {

@@ -35,6 +35,10 @@ type DeadLetter struct {
 // [outbox.WithMaxAttempts]. Only a delay that the HandleBatch method of an [outbox.BatchHandler]
 // asks for is honoured. Every failure is written to the test log.
 //
+// The waiting events of an [outbox.TypedTxBatch] handler share transactions, as a backlog does in
+// production, and are ordered only per aggregate. Publish several before you call Deliver, to see
+// whether a SET LOCAL leaks from one to the next.
+//
 // An event without a subscriber is kept for a later Deliver that subscribes to it: see
 // [RequireSubscribed]. Scheduled events are delivered only if they are due: see [Advance].
 //
@@ -130,7 +134,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 // also logs the stack if a handler panics on its first attempt.
 func retryImmediately(t testing.TB) outbox.Middleware {
 	return func(next outbox.Handler) outbox.Handler {
-		return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		impatient := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 			defer func() {
 				if r := recover(); r != nil {
 					if e.Attempt == 1 {
@@ -141,6 +145,24 @@ func retryImmediately(t testing.TB) outbox.Middleware {
 			}()
 			return dispatch.Impatient(next.Handle(ctx, e))
 		})
+		return batchLogger{impatient, t, outbox.SubscriberOf(next)}
+	}
+}
+
+// batchLogger is an [outbox.BatchWrapper], without which events would share no transactions.
+type batchLogger struct {
+	outbox.Handler
+	t          testing.TB
+	subscriber string
+}
+
+func (b batchLogger) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
+	return func(ctx context.Context, events []*outbox.Event) error {
+		err := next(ctx, events)
+		if err != nil {
+			b.t.Logf("%s failed with a batch of %d events: %v", b.subscriber, len(events), err)
+		}
+		return err
 	}
 }
 

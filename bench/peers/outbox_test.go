@@ -22,14 +22,23 @@ const aggregates = 1000
 type outboxSystem struct {
 	setup
 	pool *pgxpool.Pool // the service's pool, which only transactional handlers need
+	// sharesTx selects TypedTxBatch instead of TypedTx.
+	sharesTx bool
 }
 
-func openOutbox(ctx context.Context, at setup) (_ system, err error) {
-	s := outboxSystem{setup: at}
-	if at.work == transactional {
-		s.pool, err = at.newPool(ctx, servicePool)
+func openOutboxSharing(ctx context.Context, at setup) (system, error) {
+	return outboxSystem{setup: at, sharesTx: true}.open(ctx)
+}
+
+func openOutbox(ctx context.Context, at setup) (system, error) {
+	return outboxSystem{setup: at}.open(ctx)
+}
+
+func (s outboxSystem) open(ctx context.Context) (_ system, err error) {
+	if s.work == transactional {
+		s.pool, err = s.newPool(ctx, servicePool)
 	}
-	if err == nil && !at.migrated {
+	if err == nil && !s.migrated {
 		err = s.migrate(ctx)
 	}
 	if err != nil {
@@ -109,11 +118,20 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 	if s.pool == nil {
 		config.DatabaseURL = s.address
 	}
+	var uncommitted sync.Map     // the numbers of events, by id
+	if s.work == transactional { // The commit comes after the handler's function has returned.
+		config.Observer.Called = func(c outbox.Call) {
+			n, called := uncommitted.LoadAndDelete(c.Event.ID)
+			if called && c.Result == outbox.ResultDelivered {
+				handle(n.(int))
+			}
+		}
+	}
 	w, err := outbox.NewWorker(config)
 	if err != nil {
 		return nil, err
 	}
-	err = s.subscribe(w, "bench"+group, handle) // Equal names would look like a renamed group.
+	err = s.subscribe(w, "bench"+group, handle, &uncommitted) // Equal names would look like a renamed group.
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +147,7 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 	}
 }
 
-func (s outboxSystem) subscribe(w *outbox.Worker, name string, handle handler) error {
+func (s outboxSystem) subscribe(w *outbox.Worker, name string, handle handler, uncommitted *sync.Map) error {
 	switch s.work {
 	case typed:
 		return w.Subscribe("OrderPlaced", name, outbox.Typed(func(_ context.Context, _ *outbox.Event, o order) error {
@@ -137,7 +155,16 @@ func (s outboxSystem) subscribe(w *outbox.Worker, name string, handle handler) e
 			return nil
 		}))
 	case transactional:
-		return s.subscribeTx(w, name, handle)
+		book := func(ctx context.Context, tx pgx.Tx, e *outbox.Event, o order) error {
+			uncommitted.Store(e.ID, o.N)
+			_, err := tx.Exec(ctx, insertEffect, o.N)
+			return err
+		}
+		definition, canShare := any(outbox.Define[order]("OrderPlaced", "order")).(sharingDefinition)
+		if s.sharesTx && canShare {
+			return definition.SubscribeTxBatch(w, name, s.pool, book)
+		}
+		return w.Subscribe("OrderPlaced", name, outbox.TypedTx(s.pool, book))
 	}
 	return w.Subscribe(outbox.AnyType, name, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 		n, err := tiny.decode(e.Data)
@@ -148,24 +175,9 @@ func (s outboxSystem) subscribe(w *outbox.Worker, name string, handle handler) e
 	}))
 }
 
-// subscribeTx calls handle from a middleware, because TypedTx commits after its function returns.
-func (s outboxSystem) subscribeTx(w *outbox.Worker, name string, handle handler) error {
-	var running sync.Map // the numbers of events, by id
-	w.Use(func(next outbox.Handler) outbox.Handler {
-		return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-			err := next.Handle(ctx, e)
-			n, called := running.LoadAndDelete(e.ID)
-			if err == nil && called {
-				handle(n.(int))
-			}
-			return err
-		})
-	})
-	return w.Subscribe("OrderPlaced", name, outbox.TypedTx(s.pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, o order) error {
-		running.Store(e.ID, o.N)
-		_, err := tx.Exec(ctx, insertEffect, o.N)
-		return err
-	}))
+// sharingDefinition lets this package compile with an older commit, which then uses TypedTx.
+type sharingDefinition interface {
+	SubscribeTxBatch(*outbox.Worker, string, *pgxpool.Pool, func(context.Context, pgx.Tx, *outbox.Event, order) error, ...outbox.SubscribeOption) error
 }
 
 // anyUnpublished uses max(id) to scan backwards, where it finds an unpublished event immediately.

@@ -14,13 +14,20 @@ const everydayRate = 50
 var (
 	typedNear = tunedIn("typed", scene{work: typed})
 	typedFar  = tunedIn("typed-far", scene{work: typed, roundTrip: farTrip})
-	txNear    = tunedIn("tx", scene{work: transactional})
-	txFar     = tunedIn("tx-far", scene{work: transactional, roundTrip: farTrip})
+	txNear    = writersIn("tx", scene{work: transactional})
+	txFar     = writersIn("tx-far", scene{work: transactional, roundTrip: farTrip})
 )
 
 // tunedIn returns a named group and the tuned peers, in the scene s.
 func tunedIn(settings string, s scene) []candidate {
 	return []candidate{namedGroup.in(settings, s), tunedRiver.in(settings, s), tunedWatermill.in(settings, s)}
+}
+
+// writersIn is tunedIn, and a named group that uses TypedTxBatch.
+func writersIn(settings string, s scene) []candidate {
+	sharing := namedGroup.in(settings+"-shared", s)
+	sharing.open = openOutboxSharing
+	return append(tunedIn(settings, s), sharing)
 }
 
 func BenchmarkTyped(b *testing.B) {

@@ -140,6 +140,7 @@ func typed(rate int, more ...line) row {
 func tx(name, benchmark string, more line) row {
 	return row{name: name, module: peers, benchmark: benchmark, length: short, lines: []line{
 		inScene(name, "events/s", "events/s"),
+		newLine("with `TypedTxBatch`, events/s", median("events/s outbox/"+name+"-shared"), nil, median("events/s watermill-sql/"+name)),
 		inScene(name, "commit to committed effect, p50, ms", "deliver-p50-us"),
 		newLine("rate ÷ River's", ratio("events/s outbox/"+name, "events/s river/"+name)),
 		more,

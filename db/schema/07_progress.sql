@@ -282,6 +282,7 @@ BEGIN
                              ELSE now() + o.delay_us * interval '1 microsecond' END AS due
             FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
                  o (id, name, place, old_count, new_count, delay_us, error)
+            WHERE o.delay_us <> -2 OR o.place IS NOT NULL
         LOOP
             IF r.delay_us = -2 THEN
                 DELETE FROM events.outbox_owed w
@@ -289,20 +290,6 @@ BEGIN
                   AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
                       SELECT FROM events.outbox_receipt c
                       WHERE c.outbox_id = r.id AND c.subscriber = r.name));
-                DELETE FROM events.outbox_receipt c
-                WHERE c.outbox_id = r.id AND c.subscriber = r.name
-                  AND NOT EXISTS (SELECT FROM events.outbox_owed w
-                                  WHERE w.ctid = r.place AND w.subscriber || '' = c.subscriber
-                                    AND NOT w.onward OFFSET 0)
-                  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s
-                      WHERE s.name = c.subscriber AND s.types IS NOT NULL AND NOT (
-                          SELECT e.event_type FROM events.outbox e
-                          WHERE e.id = ANY (ARRAY[r.id]) ORDER BY e.id
-                      ) LIKE ANY (ARRAY( -- s.patterns keeps a dropped type until the walk ends
-                          SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'),
-                                         '*', '%')
-                          FROM unnest(s.types) t (name)
-                      )) OFFSET 0);
                 CONTINUE;
             END IF;
             UPDATE events.outbox_owed w
@@ -335,6 +322,25 @@ BEGIN
                 RETURN NEXT;
             END IF;
         END LOOP;
+
+        FOR r IN
+            SELECT o.name, array_agg(o.id) AS ids, (
+                SELECT ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                    SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                    FROM unnest(s.types) t (name))
+                FROM events.outbox_subscriber s
+                WHERE s.name = o.name AND s.types IS NOT NULL) AS patterns
+            FROM unnest(owed_ids, subscribers, owed, delays_us) o (id, name, place, delay_us)
+            WHERE o.delay_us = -2 AND NOT EXISTS (
+                SELECT FROM events.outbox_owed w WHERE w.ctid = o.place AND NOT w.onward OFFSET 0)
+            GROUP BY o.name
+        LOOP
+            DELETE FROM events.outbox_receipt c
+            WHERE c.outbox_id = ANY (r.ids) AND c.subscriber = r.name
+              AND ((SELECT e.event_type FROM events.outbox e
+                    WHERE e.id = ANY (ARRAY[c.outbox_id]) ORDER BY e.id)
+                   LIKE ANY (r.patterns)) IS NOT FALSE;
+        END LOOP;
     END IF;
 
     INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
@@ -352,6 +358,10 @@ $$;
 --
 -- The caller passes the event's time in the setting outbox.occurred_at. If the id now belongs to an
 -- event of another time, no receipt is written, and `first` is NULL.
+--
+-- For a shared transaction, event_id is NULL. The settings outbox.event_ids and outbox.occurred_at
+-- then list the events, with commas, and `first` is about all of them. A second function would need
+-- a second grant.
 CREATE FUNCTION events.outbox_complete(
     event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
 LANGUAGE plpgsql SECURITY DEFINER
@@ -359,45 +369,49 @@ SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
+DECLARE
+    ids CONSTANT BIGINT[] :=
+        string_to_array(COALESCE(event_id::text, current_setting('outbox.event_ids', true)), ',');
+    times CONSTANT BIGINT[] := string_to_array(current_setting('outbox.occurred_at', true), ',');
+    present INTEGER;
+    reused BOOLEAN;
+    written INTEGER;
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
             USING ERRCODE = 'feature_not_supported';
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox o
-        WHERE o.id = ANY (ARRAY[event_id])
-          AND (extract(epoch FROM o.occurred_at) * 1000000
-               <> NULLIF(current_setting('outbox.occurred_at', true), '')::bigint) IS NOT TRUE
-        ORDER BY o.id OFFSET 0)
-    THEN
-        IF EXISTS (SELECT FROM events.outbox o
-                   WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0)
-        THEN
-            SELECT m.namespace INTO namespace FROM events.outbox_meta m;
-            RETURN;
-        END IF;
-        RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database()
-            USING ERRCODE = 'no_data_found';
+    SELECT count(*),
+           bool_or(extract(epoch FROM e.occurred_at) * 1000000 <> times[array_position(ids, e.id)])
+    INTO present, reused
+    FROM (SELECT o.id, o.occurred_at FROM events.outbox o
+          WHERE o.id = ANY (ids) ORDER BY o.id OFFSET 0) e;
+    IF present IS DISTINCT FROM cardinality(ids) THEN
+        RAISE EXCEPTION 'event % does not exist in database %',
+            array_to_string(ids, ' or '), current_database() USING ERRCODE = 'no_data_found';
+    ELSIF reused THEN
+        SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+        RETURN;
     END IF;
     INSERT INTO events.outbox_receipt (outbox_id, subscriber)
-    VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
-    first := FOUND;
-    SELECT m.namespace, first AND EXISTS (
-        SELECT FROM events.outbox o
-        WHERE o.id = ANY (ARRAY[event_id])
+    SELECT unnest(ids), subscriber_name ON CONFLICT DO NOTHING;
+    GET DIAGNOSTICS written = ROW_COUNT;
+    SELECT m.namespace, written = present AND present = cardinality(ARRAY(
+        SELECT o.id FROM events.outbox o
+        WHERE o.id = ANY (ids)
           AND ((o.published_at IS NULL
                 OR EXISTS (SELECT FROM events.outbox_subscriber s
                            WHERE s.name = subscriber_name AND s.group_name <> ''))
                AND NOT EXISTS (SELECT FROM events.outbox_mark k
-                               WHERE k.subscriber = subscriber_name AND k.block = event_id >> 10
-                                 AND get_bit(k.bits, (event_id & 1023)::int) = 1)
+                               WHERE k.subscriber = subscriber_name AND k.block = o.id >> 10
+                                 AND get_bit(k.bits, (o.id & 1023)::int) = 1)
                OR EXISTS (SELECT FROM events.outbox_owed w
                           WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
                             AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
                             AND w.next_retry_at < 'infinity'
                             AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
                           ORDER BY w.aggregate_type OFFSET 0))
-        ORDER BY o.id OFFSET 0)
+        ORDER BY o.id))
     INTO namespace, first
     FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true;
 END

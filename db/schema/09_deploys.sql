@@ -165,17 +165,19 @@ END
 $$;
 
 -- A handler's transaction names its registration in a setting. The check runs at COMMIT, so a
--- handler that hangs does not delay the next release.
+-- handler that hangs does not delay the next release. The first check holds for all receipts of the
+-- transaction, so it clears the setting.
 CREATE FUNCTION events.outbox_fence_receipt() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    token CONSTANT TEXT := current_setting('outbox.registration', true);
+    token TEXT := current_setting('outbox.registration', true);
     passed BOOLEAN;
 BEGIN
     IF token <> '' AND TG_RELID = to_regclass('events.outbox_receipt') THEN
         passed := events.outbox_fence(NEW.subscriber, token::bigint); -- PERFORM would run a query
+        token := set_config('outbox.registration', '', true);
     END IF;
     RETURN NULL;
 END

@@ -92,7 +92,7 @@ func freezeOut(name string) episode {
 		r.signal(last, syscall.SIGSTOP)
 		r.must(r.begin(r.db.pool).add(ofFreeze, 20).end(Committed))
 		for i, subscriber := range g.subscribers() {
-			if g.Subscriptions[i].Kind != transactional {
+			if !g.Subscriptions[i].Kind.writes() {
 				r.catchUp(subscriber)
 			}
 		}

@@ -75,6 +75,8 @@ type Subscriber struct {
 	// transactions, in order.
 	Transactional bool
 	Effects       []int
+	// Sharing is set for a TypedTxBatch subscriber, which may repeat a call but not its effect.
+	Sharing bool
 	// Stuck holds the status reports taken while the subscriber could not receive its events.
 	Stuck []Status
 }

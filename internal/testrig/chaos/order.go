@@ -17,7 +17,8 @@ const sessionLossGrace = 15 * time.Second
 //     in its batch. No fault excuses a violation.
 //  2. A step back needs a cause: a replay, or a fault that hit the event before it was marked. Each
 //     cause counts once. A worker that has lost a transactional handler's connection also calls
-//     the handler again at once, and a successor may then have to repeat that call.
+//     the handler again at once, and a successor may then have to repeat that call. A shared
+//     transaction needs no cause to roll back, so only its effects are checked for repeats.
 //  3. After a step back all later events are redelivered, so the subscriber ends on the last one.
 //  4. Calls do not overlap, except within a batch.
 //
@@ -131,6 +132,9 @@ func (l *lane) checkTurn(call Call, earlier []Call) {
 
 // checkStepBack checks rule 2.
 func (l *lane) checkStepBack(s strand, last, call Call) {
+	if l.Sharing && l.outcome[call.Event] != "" {
+		return
+	}
 	for i, f := range l.Faults {
 		cause := repetition{i, call.Event, s, l.Transactional && call.Worker == last.Worker && call.Event == last.Event}
 		cause.inPlace = cause.inPlace && !l.faults[cause]

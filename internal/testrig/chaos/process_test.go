@@ -168,7 +168,8 @@ func (r *run) introduce(p program) {
 			r.history.Subscribers[name] = &Subscriber{
 				Wants:         make(map[string]Span),
 				Added:         make(map[string]Span),
-				Transactional: s.Kind == transactional,
+				Transactional: s.Kind.writes(),
+				Sharing:       s.Kind == sharing,
 			}
 		}
 		wants := r.history.Subscribers[name].Wants

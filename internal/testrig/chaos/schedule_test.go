@@ -42,13 +42,14 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 	all := subscription{Name: "all", Kind: plain, Types: "*", Takes: 5 * time.Millisecond, Flaky: true}
 	hook := subscription{Name: "hook", Kind: webhook, Types: "A", PerSecond: 25, RetryAfter: s.dice.IntN(2) == 0}
 	ledger := subscription{Name: "ledger", Kind: transactional, Types: "AC", Flaky: true}
-	shop := &program{Subscriptions: []subscription{all, {Name: "slow", Kind: plain, Types: "BC", Takes: 120 * time.Millisecond}, ledger}}
-	mail := &program{Group: "mail", Subscriptions: []subscription{{Name: "bulk", Kind: batch, Types: "ABC", Takes: 30 * time.Millisecond, Flaky: true}, hook, ledger}}
+	totals := subscription{Name: "totals", Kind: sharing, Types: "ABC", Flaky: true}
+	shop := &program{Subscriptions: []subscription{all, {Name: "slow", Kind: plain, Types: "BC", Takes: 120 * time.Millisecond}, ledger, totals}}
+	mail := &program{Group: "mail", Subscriptions: []subscription{{Name: "bulk", Kind: batch, Types: "ABC", Takes: 30 * time.Millisecond, Flaky: true}, hook, ledger, totals}}
 	relay := &program{Group: "relay", Subscriptions: []subscription{{Name: "broker", Kind: plain, Types: "*"}}}
 	search := &program{Group: "search", Subscriptions: []subscription{{Name: "index", Kind: batch, Types: "B"}}}
 	switch {
 	case seed%3 == 2: // A lone subscriber keeps its state in the event's own row.
-		all.Kind = pick(s, plain, batch, transactional)
+		all.Kind = pick(s, plain, batch, transactional, sharing)
 		shop.Subscriptions = []subscription{all}
 	case unnamedOnly:
 		shop.Subscriptions = append(shop.Subscriptions, mail.Subscriptions[:2]...)
@@ -162,7 +163,7 @@ func (s *schedule) deploys(p *program) track {
 
 func (s *schedule) newSubscription() subscription {
 	s.added++
-	return subscription{Name: fmt.Sprint("new", s.added), Kind: pick(s, plain, batch, transactional), Types: pick(s, "AB", "BC"), Flaky: true}
+	return subscription{Name: fmt.Sprint("new", s.added), Kind: pick(s, plain, batch, transactional, sharing), Types: pick(s, "AB", "BC"), Flaky: true}
 }
 
 // narrow unsubscribes a lagging subscriber from one type. The first subscriber keeps all types.

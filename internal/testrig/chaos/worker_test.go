@@ -55,8 +55,11 @@ const (
 	plain         handlerKind = "plain"
 	batch         handlerKind = "batch"
 	transactional handlerKind = "TypedTx"
+	sharing       handlerKind = "TypedTxBatch"
 	webhook       handlerKind = "webhook"
 )
+
+func (k handlerKind) writes() bool { return k == transactional || k == sharing }
 
 type subscription struct {
 	Name  string
@@ -127,6 +130,15 @@ func work(encoded string) error {
 func (j job) handler(s subscription, pool *pgxpool.Pool) (outbox.Handler, error) {
 	stored := groups.Stored(j.Program.Group, s.Name)
 	f := forwarder{j.Receiver + "/" + stored, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}}}
+	book := func(ctx context.Context, tx pgx.Tx, e *outbox.Event, p payload) error {
+		if _, err := tx.Exec(ctx, "INSERT INTO effect (subscriber, event) VALUES ($1, $2)", stored, p.N); err != nil {
+			return err
+		}
+		if s.Kind == sharing { // The receiver would take a call that has timed out for a running one.
+			ctx = context.WithoutCancel(ctx)
+		}
+		return f.Handle(ctx, e)
+	}
 	switch s.Kind {
 	case batch:
 		return f, nil
@@ -136,12 +148,9 @@ func (j job) handler(s subscription, pool *pgxpool.Pool) (outbox.Handler, error)
 		// still count as equal.
 		return struct{ outbox.Handler }{hook}, err
 	case transactional:
-		return outbox.TypedTx(pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, p payload) error {
-			if _, err := tx.Exec(ctx, "INSERT INTO effect (subscriber, event) VALUES ($1, $2)", stored, p.N); err != nil {
-				return err
-			}
-			return f.Handle(ctx, e)
-		}), nil
+		return outbox.TypedTx(pool, book), nil
+	case sharing:
+		return outbox.TypedTxBatch(pool, book), nil
 	}
 	return outbox.HandlerFunc(f.Handle), nil
 }

@@ -3,6 +3,7 @@ package deploys
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/dispatch"
 )
 
 // shared is a map that handlers and the test use concurrently.
@@ -49,9 +51,10 @@ func (t *trap) pass(e *outbox.Event, p place) {
 	}
 }
 
-// handler books each event in the table.
+// handler books each event in the table. Two replicas of three share transactions, so deploys
+// switch both ways.
 func (r *replica) handler(name string) outbox.Handler {
-	return outbox.TypedTx(r.pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ struct{}) error {
+	book := func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ struct{}) error {
 		switch d := r.script.defects.get(e.ID); {
 		case d.rejects:
 			return outbox.Undeliverable(errors.New("rejected on purpose"))
@@ -72,12 +75,16 @@ func (r *replica) handler(name string) outbox.Handler {
 		trap.pass(e, beforeCommit)
 		trap.pass(e, withinCall)
 		return err
-	})
+	}
+	if r.number%3 == 0 {
+		return outbox.TypedTx(r.pool, book)
+	}
+	return outbox.TypedTxBatch(r.pool, book)
 }
 
 // aroundCall is the middleware that acts outside the handler's transaction.
 func (r *replica) aroundCall(next outbox.Handler) outbox.Handler {
-	return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+	alone := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 		r.trap.Load().pass(e, beforeCall)
 		err := next.Handle(ctx, e)
 		if err != nil {
@@ -86,4 +93,21 @@ func (r *replica) aroundCall(next outbox.Handler) outbox.Handler {
 		r.trap.Load().pass(e, afterCall)
 		return err
 	})
+	return batchGuard{alone, r}
+}
+
+// batchGuard makes a trapped event run alone, because a shared transaction would time out.
+type batchGuard struct {
+	outbox.Handler
+	replica *replica
+}
+
+func (g batchGuard) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
+	return func(ctx context.Context, events []*outbox.Event) error {
+		trap := g.replica.trap.Load()
+		if trap != nil && slices.ContainsFunc(events, func(e *outbox.Event) bool { return e.ID == trap.event }) {
+			return errors.New("split on purpose")
+		}
+		return next(ctx, events)
+	}
 }

@@ -72,6 +72,9 @@ func slotOf(ctx context.Context, h *handler) (s slot, release func(), err error)
 	if admitted {
 		return s, func() {}, nil
 	}
+	if h.shares {
+		warnOfWrapper(ctx)
+	}
 	waitCtx, cancel := stopping.Context(ctx)
 	defer cancel()
 	if deadline, ok := ctx.Deadline(); ok {

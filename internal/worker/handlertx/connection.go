@@ -8,6 +8,7 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/internal/pg/insert"
@@ -16,13 +17,16 @@ import (
 
 // connection runs the transactions of one call. Tx is pgx.Tx or *sql.Tx.
 type connection[Tx any] interface {
-	// begin starts a transaction, and passes the result of [completeSQL] to read.
-	begin(ctx context.Context, read func(insert.Row) error) (Tx, error)
+	// begin starts a transaction, runs [completeSQL] with args, and passes the result to read.
+	begin(ctx context.Context, args []any, read func(insert.Row) error) (Tx, error)
+	// query runs statements in the transaction.
+	query() insert.Query
+	// inspect calls f, unless the driver is not pgx.
+	inspect(f func(*pgconn.PgConn) error) error
 	commit(ctx context.Context) error
 	// rollback ends the transaction if it is still open. Call it after each begin.
 	rollback(ctx context.Context) error
-	// discard keeps a connection of database/sql from being reused. Unlike pgx, database/sql cannot
-	// reset a whole pool.
+	// discard keeps a pool from reusing the connection.
 	discard()
 	release()
 }
@@ -40,15 +44,22 @@ func unlessEnded(err error) error {
 }
 
 // checkInTransaction detects a transaction that a statement such as ROLLBACK has ended, after which
-// pgx would report a successful commit. It reads the status of the server's last response. session
-// is a pgx.Tx or a connection of a database/sql driver; other drivers than pgx are not checked.
-func checkInTransaction(session any) error {
+// pgx would report a successful commit. It reads the status of the server's last response.
+func checkInTransaction(session *pgconn.PgConn) error {
 	const idle = 'I'
-	s, ok := session.(interface{ Conn() *pgx.Conn })
-	if ok && s.Conn() != nil && s.Conn().PgConn().TxStatus() == idle {
+	if session.TxStatus() == idle {
 		return errTxEnded
 	}
 	return nil
+}
+
+// inspectSession calls f if holder, a transaction or a driver's connection, belongs to pgx.
+func inspectSession(holder any, f func(*pgconn.PgConn) error) error {
+	h, ok := holder.(interface{ Conn() *pgx.Conn })
+	if !ok || h.Conn() == nil {
+		return nil
+	}
+	return f(h.Conn().PgConn())
 }
 
 type pgxConnection struct {
@@ -73,19 +84,19 @@ type batchSender interface {
 }
 
 // begin takes one round trip, unless db has a custom Begin.
-func (c *pgxConnection) begin(ctx context.Context, read func(insert.Row) error) (_ pgx.Tx, err error) {
+func (c *pgxConnection) begin(ctx context.Context, args []any, read func(insert.Row) error) (_ pgx.Tx, err error) {
 	if pgsession.IsCustomType(c.db) {
 		tx, err := pgsession.Begin(ctx, c.db, pgsession.Handler)
 		if err != nil {
 			return nil, err
 		}
 		c.tx = tx
-		return tx, read(tx.QueryRow(ctx, completeSQL, completeArgs(ctx)...))
+		return tx, read(tx.QueryRow(ctx, completeSQL, args...))
 	}
 
 	var batch pgx.Batch
 	batch.BeginTx(pgx.TxOptions{BeginQuery: string(pgsession.Handler)})
-	batch.Queue(completeSQL, completeArgs(ctx)...)
+	batch.Queue(completeSQL, args...)
 	results := c.db.(batchSender).SendBatch(ctx, &batch)
 	_, err = results.Exec()
 	if err == nil {
@@ -96,8 +107,12 @@ func (c *pgxConnection) begin(ctx context.Context, read func(insert.Row) error) 
 	return c.tx, cmp.Or(err, closeErr)
 }
 
+func (c *pgxConnection) query() insert.Query { return insert.OnPGX(c.tx) }
+
+func (c *pgxConnection) inspect(f func(*pgconn.PgConn) error) error { return inspectSession(c.tx, f) }
+
 func (c *pgxConnection) commit(ctx context.Context) error {
-	if err := checkInTransaction(c.tx); err != nil {
+	if err := c.inspect(checkInTransaction); err != nil {
 		return err
 	}
 	return c.tx.Commit(ctx)
@@ -119,6 +134,14 @@ type pooledConnection struct {
 	conn *pgxpool.Conn
 }
 
+func (c pooledConnection) inspect(f func(*pgconn.PgConn) error) error {
+	return inspectSession(c.conn, f)
+}
+
+func (c pooledConnection) discard() {
+	_ = c.conn.Conn().Close(context.Background()) // The connection is closed even after an error.
+}
+
 func (c pooledConnection) release() { c.conn.Release() }
 
 type sqlConnection struct {
@@ -134,16 +157,22 @@ func (d sqlDatabase) connect(ctx context.Context) (connection[*sql.Tx], error) {
 	return &sqlConnection{conn: conn}, nil
 }
 
-func (c *sqlConnection) begin(ctx context.Context, read func(insert.Row) error) (_ *sql.Tx, err error) {
+func (c *sqlConnection) begin(ctx context.Context, args []any, read func(insert.Row) error) (_ *sql.Tx, err error) {
 	c.tx, err = c.conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
 	if err != nil {
 		return nil, err
 	}
-	return c.tx, read(c.tx.QueryRowContext(ctx, completeSQL, completeArgs(ctx)...))
+	return c.tx, read(c.tx.QueryRowContext(ctx, completeSQL, args...))
+}
+
+func (c *sqlConnection) query() insert.Query { return insert.OnSQL(c.tx) }
+
+func (c *sqlConnection) inspect(f func(*pgconn.PgConn) error) error {
+	return c.conn.Raw(func(conn any) error { return inspectSession(conn, f) })
 }
 
 func (c *sqlConnection) commit(context.Context) error {
-	err := c.conn.Raw(checkInTransaction)
+	err := c.inspect(checkInTransaction)
 	if err != nil {
 		return err
 	}

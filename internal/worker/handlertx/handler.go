@@ -42,6 +42,9 @@ const (
 type handler struct {
 	dispatch.Handler
 	db database
+
+	shares bool // see [Shared]
+	share  func(ctx context.Context, events []*event.Event, work func(context.Context) error) error
 }
 
 // Transactional implements [dispatch.SelfCompleting].
@@ -65,7 +68,14 @@ func newHandler[T, Tx any](
 	fn func(context.Context, Tx, *event.Event, T) error,
 ) *handler {
 	h := &handler{db: db}
+	h.share = func(ctx context.Context, events []*event.Event, work func(context.Context) error) error {
+		c := call[Tx]{handler: h, connect: connect}
+		return c.share(ctx, events, work)
+	}
 	h.Handler = dispatch.Typed(func(ctx context.Context, e *event.Event, data T) error {
+		if shared, ok := ctx.Value(sharedTxKey{}).(sharedTx[Tx]); ok {
+			return shared.join(ctx, func(ctx context.Context, tx Tx) error { return fn(ctx, tx, e, data) })
+		}
 		c := call[Tx]{handler: h, connect: connect}
 		c.work = func(ctx context.Context, tx Tx, again bool) error {
 			if !again {
@@ -176,7 +186,8 @@ func (c *call[Tx]) transact(ctx context.Context) (t try) {
 		}
 	}()
 
-	tx, err := c.conn.begin(ctx, func(row insert.Row) error {
+	e, _ := event.FromContext(ctx)
+	tx, err := c.conn.begin(ctx, completeArgs(ctx, e), func(row insert.Row) error {
 		var r receipt
 		r, t.receiptErr = readReceipt(ctx, row)
 		warnOfIsolation(ctx, r.defaultIsolation)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -35,42 +36,51 @@ var (
 // again if it still exists.
 var errIDReused = dispatch.RetryAfter(time.Second, errors.New("complete: the server or its sequence was restarted, so the event is read again"))
 
-// completeSQL writes a receipt: the record that a subscriber has handled an event. It returns the
-// outbox's namespace, whether the receipt is new, the server's start time in microseconds, the
+// completeSQL writes receipts: the records that a subscriber has handled events. It returns the
+// outbox's namespace, whether all receipts are new, the server's start time in microseconds, the
 // transaction's id, and the session's default isolation level.
 //
 // The subscriber's name is sent in hex, because the service controls the connection's encoding.
 // The CASE runs before the function. Its txid_current makes a standby server fail with a read-only
-// error, even if it has not replicated the event yet. Migration 00026 explains the first two
-// settings. The third lowers the idle timeout to $5 milliseconds, where 0 means none. Without it, a
-// frozen process would keep the receipt locked, and block the replica that takes over.
+// error, even if it has not replicated the event yet. db/schema explains the first three settings.
+// The fourth lowers the idle timeout to $5 milliseconds, where 0 means none. Without it, a frozen
+// process would keep the receipt locked, and block the replica that takes over.
 const completeSQL = `
 SELECT c.namespace::text, c.first, (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, txid_current(),
     current_setting('default_transaction_isolation')
 FROM events.outbox_complete(
     CASE WHEN txid_current() IS NOT NULL
           AND set_config('outbox.registration', $3::text, true) IS NOT NULL
+          AND set_config('outbox.event_ids', $1::text, true) IS NOT NULL
           AND set_config('outbox.occurred_at', $4::text, true) IS NOT NULL
           AND set_config('idle_in_transaction_session_timeout', COALESCE(LEAST(
                   NULLIF($5::text::bigint, 0),
                   NULLIF(date_part('epoch', current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0)::bigint
               ), 0)::text, true) IS NOT NULL
-         THEN $1::text::bigint END,
+         THEN NULLIF($6::text, '')::bigint END,
     convert_from(decode($2::text, 'hex'), 'UTF8')) c`
 
 // idleMargin lets a handler's own timeout expire before the server ends its transaction.
 const idleMargin = time.Second
 
 // completeArgs returns the arguments of [completeSQL] for a context that [openCompletion] accepts.
-func completeArgs(ctx context.Context) []any {
-	e, _ := event.FromContext(ctx)
+func completeArgs(ctx context.Context, events ...*event.Event) []any {
+	var ids, times []string
+	for _, e := range events {
+		ids = append(ids, fmt.Sprint(e.ID))
+		times = append(times, fmt.Sprint(e.OccurredAt.UnixMicro()))
+	}
+	var onlyID string
+	if len(events) == 1 {
+		onlyID = ids[0]
+	}
 	completion := dispatch.CompletionOf(ctx)
 	var idleMS int64
 	if completion.Timeout > 0 {
 		idleMS = min(completion.Timeout.Milliseconds()+idleMargin.Milliseconds(), math.MaxInt32)
 	}
 	subscriber := hex.EncodeToString([]byte(subscriberOf(ctx)))
-	return []any{fmt.Sprint(e.ID), subscriber, groups.Registration(ctx), fmt.Sprint(e.OccurredAt.UnixMicro()), fmt.Sprint(idleMS)}
+	return []any{strings.Join(ids, ","), subscriber, groups.Registration(ctx), strings.Join(times, ","), fmt.Sprint(idleMS), onlyID}
 }
 
 // subscriberOf returns the stored name of the subscriber, for a context that [openCompletion]
@@ -101,7 +111,8 @@ func Complete(ctx context.Context, query insert.Query) error {
 	if err != nil {
 		return err
 	}
-	r, err := readReceipt(ctx, query(ctx, completeSQL, completeArgs(ctx)...))
+	e, _ := event.FromContext(ctx)
+	r, err := readReceipt(ctx, query(ctx, completeSQL, completeArgs(ctx, e)...))
 	switch {
 	case err == nil:
 		completion.Unconfirmed = r.txID

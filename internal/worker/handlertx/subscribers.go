@@ -21,7 +21,7 @@ type Subscribers struct {
 
 	mu         sync.Mutex
 	admissions []*admission
-	warned     sync.Map // the subscribers for which isolation_lowered has been logged
+	warned     sync.Map // of [warning]
 }
 
 // WithAdmission returns opts, extended by an admission if h comes from [OnPGX] or [OnSQL].
@@ -34,7 +34,15 @@ func (s *Subscribers) WithAdmission(subscriber string, h dispatch.Handler, opts 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.admissions = append(s.admissions, a)
-	return append(slices.Clone(opts), dispatch.WithAdmission(a))
+	opts = append(slices.Clone(opts), dispatch.WithAdmission(a))
+	if !ours.shares {
+		return opts
+	}
+	// All handlers of a subscriber that use the same pool can join each other's transactions.
+	first := slices.IndexFunc(s.admissions, func(o *admission) bool {
+		return o.subscriber == subscriber && o.handler.shares && o.handler.db == ours.db
+	})
+	return append(opts, dispatch.WithSharedTx(s.admissions[first]))
 }
 
 // bounded returns the admissions whose pool is known.
@@ -100,14 +108,30 @@ func warnOfIsolation(ctx context.Context, level string) {
 	if level != "repeatable read" && level != "serializable" {
 		return
 	}
+	log := logOnce(ctx, "isolation")
+	log.Warn().Str("subscriber", subscriberOf(ctx)).Str("default_isolation", level).
+		Msg("isolation_lowered: the handler's transactions are READ COMMITTED, unlike its connection's default; lock the rows that it relies on")
+}
+
+// warnOfWrapper logs once for each subscriber that Subscribe has not recognised a [Shared] handler.
+func warnOfWrapper(ctx context.Context) {
+	log := logOnce(ctx, "wrapper")
+	log.Warn().Str("subscriber", subscriberOf(ctx)).Str("reason", "the handler is wrapped in another handler").
+		Msg("sharing_off: each event gets its own transaction")
+}
+
+type warning struct{ subscriber, topic string }
+
+// logOnce returns the worker's logger for a subscriber's first warning about a topic, and a
+// disabled one afterwards.
+func logOnce(ctx context.Context, topic string) zerolog.Logger {
 	s, ok := ctx.Value(subscribersKey{}).(*Subscribers)
 	if !ok {
-		return
+		return zerolog.Nop()
 	}
-	subscriber := subscriberOf(ctx)
-	_, warned := s.warned.LoadOrStore(subscriber, true)
-	if !warned {
-		s.Log.Warn().Str("subscriber", subscriber).Str("default_isolation", level).
-			Msg("isolation_lowered: the handler's transactions are READ COMMITTED, unlike its connection's default; lock the rows that it relies on")
+	_, warned := s.warned.LoadOrStore(warning{subscriberOf(ctx), topic}, true)
+	if warned {
+		return zerolog.Nop()
 	}
+	return s.Log
 }

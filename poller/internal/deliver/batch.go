@@ -11,13 +11,14 @@ import (
 // batchSize is the maximum number of events in one handler call.
 const batchSize = 500
 
-// isBatchable reports whether row may be delivered in a batch. Retries, and events from a batch
-// that failed as a whole, are delivered alone.
+// mustRunAlone is true for retries, and for the events of a batch that failed as a whole.
+func mustRunAlone(row *queue.Row) bool {
+	return row.State != queue.Pending || row.Suspect || row.Unwanted
+}
+
+// isBatchable reports whether row may be delivered in a batch.
 func (r *Runner) isBatchable(row *queue.Row) bool {
-	if row.State != queue.Pending || row.Suspect || row.Unwanted {
-		return false
-	}
-	return r.cfg.TakesBatches != nil && r.cfg.TakesBatches(row.Subscriber, row.EventType)
+	return r.cfg.TakesBatches != nil && !mustRunAlone(row) && r.cfg.TakesBatches(row.Subscriber, row.EventType)
 }
 
 // deliverBatch delivers first together with other events that are ready. It does not wait for the
@@ -29,22 +30,23 @@ func (r *Runner) deliverBatch(first *queue.Row) {
 	runs := first.Queue().Gather(first, batchSize, func(row *queue.Row) bool {
 		return row.Origin == origin && r.isBatchable(row)
 	})
-	r.Start() // another goroutine takes the events that did not fit
-	if first.Paced {
-		r.cfg.WakeLoop()
-	}
+	r.startNext(first)
 
 	events := r.decodeRuns(runs)
 	if len(events) == 0 {
 		return
 	}
 	r.cfg.DeliverBatch(origin.HandlerContext, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
-		for _, run := range runs {
-			r.finishRun(run, events[:len(run)], outcomes[:len(run)])
-			events = events[len(run):]
-			outcomes = outcomes[len(run):]
-		}
+		r.finishRuns(runs, events, outcomes)
 	})
+}
+
+func (r *Runner) finishRuns(runs []queue.Run, events []*event.Event, outcomes []dispatch.Outcome) {
+	for _, run := range runs {
+		r.finishRun(run, events[:len(run)], outcomes[:len(run)])
+		events = events[len(run):]
+		outcomes = outcomes[len(run):]
+	}
 }
 
 // finishRun returns the outcomes of a run to the queue, which passes them on to be committed.

@@ -19,6 +19,7 @@ type Config struct {
 	Deliver      func(ctx context.Context, subscriber int, e *event.Event, done func(dispatch.Outcome))
 	TakesBatches func(subscriber int, eventType string) bool
 	DeliverBatch func(ctx context.Context, subscriber int, events []*event.Event, done func([]dispatch.Outcome))
+	SharedTx     func(subscriber int, eventType string) *dispatch.SharedTx
 	Report       func(subscriber int, e *event.Event, stored dispatch.Outcome)
 	Unclaimed    func(e *event.Event)
 
@@ -95,11 +96,20 @@ func (r *Runner) deliver(row *queue.Row) {
 		r.deliverBatch(row)
 		return
 	}
+	if tx := r.sharedTxOf(row); tx != nil {
+		r.deliverShared(row, tx)
+		return
+	}
+	r.startNext(row)
+	r.deliverOne(row)
+}
+
+// startNext lets another goroutine take the events that remain after a call has taken row.
+func (r *Runner) startNext(row *queue.Row) {
 	r.Start()
 	if row.Paced { // the fetch loop sets a timer if flow control delays the next call
 		r.cfg.WakeLoop()
 	}
-	r.deliverOne(row)
 }
 
 // deliverOne delivers a single event. If the event cannot be decoded, or the subscriber does not

@@ -12,9 +12,22 @@ type Run []*Row
 func (ls *Lanes) Gather(first *Row, limit int, accepts func(*Row) bool) []Run {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	return ls.gather(first, limit, limit, accepts)
+}
+
+// GatherShare is [Lanes.Gather] for a call that handles its events one after another. It leaves an
+// equal share of the ready lanes to each free slot, so that batching never lowers the concurrency.
+func (ls *Lanes) GatherShare(first *Row, limit int, accepts func(*Row) bool) []Run {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	share := 1 + ls.fresh.len()/(1+ls.slotsFor(&ls.fresh))
+	return ls.gather(first, limit, min(limit, share), accepts)
+}
+
+func (ls *Lanes) gather(first *Row, limit, maxLanes int, accepts func(*Row) bool) []Run {
 	fits := func(r *Row) bool { return accepts(r) && !ls.suspects.contains(r) }
 	heads := []*Row{first}
-	for len(heads) < limit {
+	for len(heads) < maxLanes {
 		r := ls.join(first, fits)
 		if r == nil {
 			break
@@ -96,9 +109,35 @@ func (run Run) EndAndReport(outcomes []dispatch.Outcome, report func(stored disp
 			run.Keep(i + 1)
 			return r.lanes.EndAndReport(Outcome{Row: r, Result: &outcomes[i]}, report)
 		}
-		r.lanes.endWithinRun(r)
+		r.lanes.endWithinRun(r, &outcomes[i])
 	}
 	return false
+}
+
+// Split requeues the runs of a batch as if they had not been attempted. Each of their events is then
+// delivered alone. If running is not nil, that aggregate's handler has yet to return. Its run then
+// takes over the batch's slot, and is returned for a later Split.
+func (ls *Lanes) Split(runs []Run, running *Aggregate) (rest []Run) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	slotsBefore := ls.running
+	for _, run := range runs {
+		head := run[0]
+		if running != nil && head.Aggregate == *running {
+			rest = append(rest, run)
+			continue
+		}
+		ls.flow.Ended(head.lane.call, head.flowEvent(), &dispatch.Outcome{Kind: dispatch.Untouched}, ls.nowIfNeeded())
+		ls.suspects.add(run)
+		ls.freeSlot(head)
+		ls.requeue(run...)
+	}
+	if len(rest) > 0 && ls.running < slotsBefore {
+		rest[0][0].lane.joined = false
+		ls.joined--
+		ls.running++
+	}
+	return rest
 }
 
 // addSuspects records that run was part of a batch that failed as a whole. It locks ls.mu.
@@ -110,11 +149,11 @@ func (ls *Lanes) addSuspects(run Run) {
 
 // endWithinRun submits a success for r, which is not the last event of its run, so the lane stays
 // in the running state. endWithinRun locks ls.mu.
-func (ls *Lanes) endWithinRun(r *Row) {
+func (ls *Lanes) endWithinRun(r *Row, result *dispatch.Outcome) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.flow.Ended(r.lane.call, r.flowEvent(), Delivered, ls.nowIfNeeded())
-	ls.submit(Outcome{Row: r, Result: Delivered})
+	ls.submit(Outcome{Row: r, Result: result})
 }
 
 // Keep keeps the first n events of the run, and returns the others to the front of their lane. They
@@ -124,14 +163,7 @@ func (run Run) Keep(n int) {
 		return
 	}
 	ls := run[0].lanes
-	l := run[0].lane
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.partitions.Has(l.partition) {
-		ls.putBack(l, run[n:]...)
-		return
-	}
-	for _, r := range run[n:] {
-		ls.drop(r)
-	}
+	ls.requeue(run[n:]...)
 }

@@ -153,12 +153,7 @@ func (ls *Lanes) EndAndReport(o Outcome, report func(stored dispatch.Outcome)) (
 
 	// There is no outcome to store. The event is requeued as if it had not been attempted.
 	ls.freeSlot(o.Row)
-	if ls.partitions.Has(l.partition) {
-		ls.putBack(l, o.Row)
-	} else { // the partition is moving to another worker
-		ls.drop(o.Row)
-		ls.reconcile(l)
-	}
+	ls.requeue(o.Row)
 	return true
 }
 
@@ -266,6 +261,20 @@ func (ls *Lanes) finish(r *Row, failed bool) (reload bool) {
 	}
 	ls.reconcile(l)
 	return l.needsReload
+}
+
+// requeue returns started rows of one lane to its queue, unless their partition is moving to
+// another worker.
+func (ls *Lanes) requeue(rows ...*Row) {
+	l := rows[0].lane
+	if ls.partitions.Has(l.partition) {
+		ls.putBack(l, rows...)
+		return
+	}
+	for _, r := range rows {
+		ls.drop(r)
+	}
+	ls.reconcile(l)
 }
 
 // putBack requeues rows that had been started. It sorts the queue, because an event with a lower id

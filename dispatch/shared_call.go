@@ -1,0 +1,112 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/timeout"
+)
+
+// sharedCall is one shared transaction.
+type sharedCall struct {
+	*SharedTx
+	events  []*event.Event
+	limited context.Context // ends at the timeout, even if a middleware detaches the handlers from it
+	running atomic.Int64    // the index of the latest event whose handler may have started
+
+	took      []time.Duration // of each handler that has ended
+	committed bool
+}
+
+type sharedCallKey struct{}
+
+// run waits for admission, and then for the transaction. It reports whether that has committed.
+func (c *sharedCall) run(parent context.Context, stalled func(*event.Event)) (committed bool) {
+	admitted, release, err := c.first.sharer.Admit(parent)
+	if err != nil {
+		return false
+	}
+	defer release()
+	if c.Limit() < minShared { // Sharing was suspended during the wait.
+		return false
+	}
+	ctx, cancel := timeout.Movable(admitted, sharedTimeout, errSharedTimeout, func(time.Duration) {})
+	defer cancel()
+	c.limited = ctx
+
+	ended := make(chan error, 1)
+	go c.callMiddleware(ctx, ended)
+	select {
+	case err = <-ended:
+		if err == nil {
+			c.sizer.committed(len(c.events), timeout.Elapsed(ctx))
+			return true
+		}
+	case <-ctx.Done():
+		defer func() {
+			stalled(c.events[c.running.Load()])
+			<-ended
+		}()
+	}
+	if admitted.Err() == nil {
+		c.recordFailure(len(c.events), cmp.Or(context.Cause(ctx), err))
+	}
+	return false
+}
+
+// callMiddleware sends nil on ended only if the transaction has committed, whatever the middleware
+// makes of its result. It also sends after a panic or a runtime.Goexit.
+func (c *sharedCall) callMiddleware(ctx context.Context, ended chan<- error) {
+	failure := errNotShared
+	defer func() {
+		value := recover()
+		if value != nil {
+			failure = fmt.Errorf("panic: %v", value)
+		}
+		ended <- failure
+	}()
+	err := c.subscriptionOf(c.events[0]).callShared(context.WithValue(ctx, sharedCallKey{}, c), slices.Clone(c.events))
+	if err != nil || c.committed {
+		failure = err
+	}
+}
+
+// transactShared is the [BatchFunc] that middleware wraps for a shared transaction.
+func transactShared(ctx context.Context, events []*event.Event) error {
+	c, ok := ctx.Value(sharedCallKey{}).(*sharedCall)
+	if !ok || !slices.EqualFunc(events, c.events, func(a, b *event.Event) bool { return a.ID == b.ID }) {
+		return fmt.Errorf("%w: a middleware has replaced the context or the events", errors.ErrUnsupported)
+	}
+	ctx = context.WithValue(ctx, completionKey{}, &Completion{Subscriber: c.first.name, Timeout: sharedTimeout})
+	err := c.first.sharer.ShareTx(ctx, events, func(ctx context.Context) error { return c.callHandlers(ctx, events) })
+	c.committed = err == nil
+	return err
+}
+
+// callHandlers gives each event the context and the timeout that it would have alone.
+func (c *sharedCall) callHandlers(ctx context.Context, events []*event.Event) error {
+	for i, e := range events {
+		c.running.Store(int64(i)) // before the check, so that a timeout cannot miss a starting handler
+		if err := c.limited.Err(); err != nil {
+			return err
+		}
+		sub := c.subscriptionOf(c.events[i])
+		var last result
+		c.d.newCall(event.NewContext(ctx, e), sub, e).run(
+			func(ctx context.Context) result { return sub.classify(ctx, sub.bare.Handle(ctx, e)) },
+			func(res result, took time.Duration) {
+				last = res
+				c.took = append(c.took, took)
+			})
+		if last.verdict != delivered {
+			return fmt.Errorf("event %d: %s", e.ID, last.text)
+		}
+	}
+	return nil
+}
