@@ -33,7 +33,7 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 	// statement, which would otherwise delay an event later.
 	if !r.caughtUp || l.sweepAt.IsZero() {
 		limit := l.sizes[schedule.Sweeping].Next(sweepRows)
-		slice, err = l.source.Sweep(ctx, r.Name, r.swept, r.cursor.SafeWatermark(), limit)
+		slice, err = l.source.Sweep(ctx, r.Name, r.swept, l.sweepEnd(r), limit)
 		if err != nil {
 			return err
 		}
@@ -48,6 +48,16 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 		l.stats.lastSweep.Store(int64(time.Since(epoch)))
 	}
 	return l.rescue(ctx, r, slice.Events)
+}
+
+// sweepEnd returns the highest id to sweep. Under load, it leaves the newest block of marks to a
+// later turn. A full block takes one lookup, but this one is read row by row while new events wait.
+func (l *fetchLoop) sweepEnd(r *reader) int64 {
+	const blockSize = 1024
+	if l.pace.Open {
+		return r.cursor.SafeWatermark() &^ (blockSize - 1)
+	}
+	return r.cursor.SafeWatermark()
 }
 
 // rescue schedules reloads for those events that the in-memory queues do not know about. It does
