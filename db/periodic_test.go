@@ -163,11 +163,89 @@ func TestActivePeers(t *testing.T) {
 func TestReaderStatesWithoutAKey(t *testing.T) {
 	t.Parallel()
 	_, conn := outboxWithDeadLetters(t, "shop")
-	exec(t, conn, "ALTER TABLE events.outbox DROP CONSTRAINT outbox_pkey CASCADE", "SET track_functions = pl", "BEGIN")
-	must(eventsdb.New(conn).ReaderStates(t.Context(), eventsdb.ReaderStatesParams{Names: []string{"mail"}}))(t)
-	var calls int
-	err := conn.QueryRow(t.Context(), "SELECT pg_stat_get_xact_function_calls('events.outbox_checkpoint'::regproc)").Scan(&calls)
-	if err != nil || calls != 1 {
-		t.Errorf("the checkpoint, which scans the table, was read %d times: %v", calls, err)
+	deliverBacklog(t, conn, 10)
+	exec(t, conn, "ALTER TABLE events.outbox DROP CONSTRAINT outbox_pkey CASCADE")
+	scans := tableScans(t, conn, func(q *eventsdb.Queries) error {
+		return ignored(q.ReaderStates(t.Context(), eventsdb.ReaderStatesParams{Names: []string{"mail"}, Named: true}))
+	})
+	if scans > 2 {
+		t.Errorf("the table was scanned %d times, want once for the checkpoint and once for later events", scans)
 	}
+}
+
+// tableScans returns how often a query reads all of events.outbox.
+func tableScans(t *testing.T, conn *pgx.Conn, query func(*eventsdb.Queries) error) int64 {
+	t.Helper()
+	const count = "SELECT pg_stat_get_xact_numscans('events.outbox'::regclass)"
+	exec(t, conn, "BEGIN")
+	defer exec(t, conn, "ROLLBACK")
+	before := value[int64](t, conn, count)
+	if err := query(eventsdb.New(conn)); err != nil {
+		t.Fatal(err)
+	}
+	return value[int64](t, conn, count) - before
+}
+
+// TestKeptPlansAfterABurst shows which periodic statements of the pool can keep the plan that was
+// made for a small table, and why NextToStamp cannot.
+func TestKeptPlansAfterABurst(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	_, conn := outboxWithDeadLetters(t, "")
+	deliverBacklog(t, conn, 10)
+	exec(t, conn, "ANALYZE events.outbox")
+	queries := periodicQueries{
+		"MoveDue": func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, 1000)) },
+		"CheckCheckpoint": func(q *eventsdb.Queries) error {
+			return ignored(q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: "mail", Sequence: sequence, AfterUnpublished: new(int64), Most: 200}))
+		},
+		"NextToStamp": func(q *eventsdb.Queries) error {
+			return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{PageSize: 3}))
+		},
+	}
+	for name, query := range queries {
+		for range 10 {
+			tableScans(t, conn, query)
+		}
+		if name != "NextToStamp" && !value[bool](t, conn, "SELECT generic_plans > 0 FROM pg_prepared_statements WHERE split_part(statement, ' ', 3) = $1", name) {
+			t.Errorf("the server keeps no plan for %s", name)
+		}
+	}
+	exec(t, conn, "SET plan_cache_mode = force_generic_plan")
+	deliverBacklog(t, conn, 5000)
+	exec(t, conn, "DELETE FROM events.outbox WHERE id = 4000", // The sweep must find something.
+		"INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES (4000, 'order', gen_random_uuid(), 'Placed', '{}')",
+		"DELETE FROM events.outbox_mark WHERE block = 3")
+	for name, query := range queries {
+		if scans := tableScans(t, conn, query); (scans > 0) != (name == "NextToStamp") {
+			t.Errorf("with its old plan, %s scans the table %d times", name, scans)
+		}
+	}
+}
+
+// TestHeldByOther covers each kind of session that can keep a worker from closing the gate.
+func TestHeldByOther(t *testing.T) {
+	t.Parallel()
+	d := pgtest.Database(t)
+	other := d.Connect(t)
+	waiter := eventsdb.New(d.Connect(t))
+	p := eventsdb.CloseGateParams{Attempts: 1, LockKey: int64(pgnames.GateLock), ClosedKey: pgnames.GateClosedLock}
+	check := func(holder string, want eventsdb.CloseGateRow) {
+		if got := must(waiter.CloseGate(t.Context(), p))(t); got != want {
+			t.Errorf("behind %s: %+v", holder, got)
+		}
+	}
+
+	must(eventsdb.New(other).CloseGate(t.Context(), p))(t)
+	check("a worker", eventsdb.CloseGateRow{HeldByOther: true})
+	err := eventsdb.New(other).OpenGate(t.Context(), eventsdb.OpenGateParams{LockKey: pgnames.GateLock, ClosedKey: p.ClosedKey})
+	if err != nil {
+		t.Fatal(err)
+	}
+	exec(t, other, "BEGIN", "SELECT events.publish('order', 1, 'Placed', '{}')")
+	check("a silent publisher", eventsdb.CloseGateRow{})
+	exec(t, other, "COMMIT", "SELECT events.outbox_close_gate()")
+	check("a worker of schema 26", eventsdb.CloseGateRow{HeldByOther: true})
+	exec(t, other, "SELECT pg_advisory_unlock_all()")
+	check("nobody", eventsdb.CloseGateRow{Closed: true})
 }

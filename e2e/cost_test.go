@@ -103,7 +103,7 @@ func TestStatementBudget(t *testing.T) {
 
 	idle := map[string]quota{
 		"ReaderStates":    {senders: workers, interval: 600 * time.Millisecond},
-		"Members":         {senders: workers, interval: 4 * second},
+		"Members":         {senders: workers, interval: 29 * second},
 		"MoveDue":         {senders: groups, interval: 980 * time.Millisecond},
 		"CheckCheckpoint": {senders: groups, interval: 2 * second},
 		"NextToStamp":     {senders: groups, interval: 5 * second},
@@ -116,6 +116,7 @@ func TestStatementBudget(t *testing.T) {
 	busy := maps.Clone(idle)
 	maps.Copy(busy, map[string]quota{
 		"FetchNewOfGroup":      {senders: workers, interval: second, perEvent: workers},
+		"Members":              {senders: workers, interval: 4 * second},
 		"Settle":               {perEvent: groups},
 		"Stamp":                {senders: workers, interval: 100 * time.Millisecond},
 		"NextToStamp":          {senders: 2 * groups, interval: 5 * second},
@@ -188,4 +189,31 @@ func TestIdleReplica(t *testing.T) {
 	proxy.Cut()
 	waitPartitions(t, []*running{replica}, "[64]")
 	eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+}
+
+// TestIdleStatementsArePrepared watches the connection on which each statement runs.
+func TestIdleStatementsArePrepared(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	var prepared sync.Map
+	pool := poolOf(t, db.URL, 4, func(config *pgxpool.Config) {
+		config.PrepareConn = func(ctx context.Context, conn *pgx.Conn) (bool, error) {
+			rows, _ := conn.Query(ctx, "SELECT split_part(statement, ' ', 3) FROM pg_prepared_statements")
+			names, err := pgx.CollectRows(rows, pgx.RowTo[string])
+			for _, name := range names {
+				prepared.Store(name, true)
+			}
+			return err == nil, err
+		}
+	})
+	_, handler := collect()
+	startWorker(t, outbox.Config{Pool: pool, Group: "mail"}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", handler) })
+	pgtest.Eventually(t, func() error {
+		for name, want := range map[string]bool{"MoveDue": true, "CheckCheckpoint": true, "NextToStamp": false} {
+			if _, got := prepared.Load(name); got != want {
+				return fmt.Errorf("%s is prepared: %t", name, got)
+			}
+		}
+		return nil
+	})
 }

@@ -34,6 +34,7 @@ type heldPartitions struct {
 	leader  bool    // this worker is the leader among the replicas
 
 	rebalanceAt time.Time // when to count the replicas again
+	stable      bool      // the last rebalance has left this worker with its quota
 	stableAt    time.Time // the last rebalance at which no partition was leaving
 	warnedStuck bool      // partitions_stuck has been logged since then
 	inspectedAt time.Time // the last check for frozen replicas
@@ -59,10 +60,14 @@ const (
 	// rebalanceIntervalStable applies otherwise. It can be long, because a replica that joins or
 	// leaves sends a notification, and watchPeers notices one that is killed.
 	rebalanceIntervalStable = 5 * time.Second
+	// idleRebalanceDelay postpones that count while there are no events, which a lost notification
+	// could delay.
+	idleRebalanceDelay = 25 * time.Second
 )
 
 // scheduleRebalance sets the time of the next rebalance, with 20% jitter.
 func (h *heldPartitions) scheduleRebalance(now time.Time, stable bool) {
+	h.stable = stable
 	interval := rebalanceInterval
 	if stable {
 		interval = rebalanceIntervalStable
@@ -85,11 +90,15 @@ func (l *fetchLoop) needsRebalance(now time.Time) (ready bool, next time.Time) {
 	if !held.shared {
 		return false, time.Time{}
 	}
-	if l.membersChanged || !now.Before(held.rebalanceAt) {
-		return true, held.rebalanceAt
+	next = held.rebalanceAt
+	if held.stable && l.caughtUp() && l.cfg.Listening() {
+		next = next.Add(idleRebalanceDelay)
+	}
+	if l.membersChanged || !now.Before(next) {
+		return true, next
 	}
 	canRelease := held.leaving != 0 && l.memory.Idle(held.leaving) != 0
-	return canRelease, held.rebalanceAt
+	return canRelease, next
 }
 
 // applyPartitions passes the current partitions to the queues, the queries and the statistics.

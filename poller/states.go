@@ -81,7 +81,7 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 			return err
 		}
 	}
-	if slices.ContainsFunc(l.readers, func(r *reader) bool { return !r.caughtUp }) {
+	if !l.caughtUp() {
 		l.checkpoints.Wake()
 		return l.countFleet(ctx, now)
 	}
@@ -89,6 +89,11 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 		l.skipPoll(now)
 	}
 	return nil
+}
+
+// caughtUp reports whether the last read of the states has found no event in any checkpoint.
+func (l *fetchLoop) caughtUp() bool {
+	return !slices.ContainsFunc(l.readers, func(r *reader) bool { return !r.caughtUp })
 }
 
 // skipPoll lets a read of the states that has found no event serve as the fallback poll.

@@ -13,13 +13,17 @@ const CloseGate = `-- name: CloseGate :one
 
 WITH wait AS MATERIALIZED (
     SELECT EXISTS (
-        SELECT FROM generate_series(1, $2::int)
+        SELECT FROM generate_series(1, $3::int)
         WHERE events.outbox_close_gate()
-    ) AS closed
+    ) AS closed, 'events.outbox'::regclass::oid::int AS table_key
 )
 SELECT
     w.closed::boolean AS closed,
-    (NOT w.closed AND EXISTS (
+    CASE
+    WHEN w.closed
+        THEN pg_advisory_lock($1::int, w.table_key) IS NULL -- always false
+    WHEN NOT pg_try_advisory_xact_lock_shared($1::int, w.table_key) THEN true
+    ELSE EXISTS (
         SELECT FROM pg_catalog.pg_locks l
         WHERE l.locktype = 'advisory'
             AND l.granted
@@ -30,15 +34,16 @@ SELECT
                 FROM pg_catalog.pg_database d
                 WHERE d.datname = current_database()
             )
-            AND l.classid::bigint = $1::bigint
+            AND l.classid::bigint = $2::bigint
             AND l.objid = 'events.outbox'::regclass::oid
-    ))::boolean AS held_by_other
+    ) END::boolean AS held_by_other
 FROM wait w
 `
 
 type CloseGateParams struct {
-	LockKey  int64
-	Attempts int32
+	ClosedKey int32
+	LockKey   int64
+	Attempts  int32
 }
 
 type CloseGateRow struct {
@@ -58,23 +63,32 @@ type CloseGateRow struct {
 // all attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
 // shows the lock's two keys as classid and objid. The query must read no table, because it would
 // hold the table's lock while it waits.
+//
+// Reading pg_locks costs as much as all the rest. So the gate's holder also takes the lock
+// closed_key, for which nobody queues, and which others can therefore test directly. Workers of
+// schema 26 and earlier do not take it.
 func (q *Queries) CloseGate(ctx context.Context, arg CloseGateParams) (CloseGateRow, error) {
-	row := q.db.QueryRow(ctx, CloseGate, arg.LockKey, arg.Attempts)
+	row := q.db.QueryRow(ctx, CloseGate, arg.ClosedKey, arg.LockKey, arg.Attempts)
 	var i CloseGateRow
 	err := row.Scan(&i.Closed, &i.HeldByOther)
 	return i, err
 }
 
-const OpenGate = `-- name: OpenGate :one
-SELECT pg_advisory_unlock($1::int, 'events.outbox'::regclass::oid::int)
+const OpenGate = `-- name: OpenGate :exec
+SELECT
+    pg_advisory_unlock($1::int, 'events.outbox'::regclass::oid::int),
+    pg_advisory_unlock($2::int, 'events.outbox'::regclass::oid::int)
 `
 
-// Releases the gate's lock.
-func (q *Queries) OpenGate(ctx context.Context, lockKey int32) (bool, error) {
-	row := q.db.QueryRow(ctx, OpenGate, lockKey)
-	var pg_advisory_unlock bool
-	err := row.Scan(&pg_advisory_unlock)
-	return pg_advisory_unlock, err
+type OpenGateParams struct {
+	ClosedKey int32
+	LockKey   int32
+}
+
+// Releases the locks of CloseGate, in reverse order.
+func (q *Queries) OpenGate(ctx context.Context, arg OpenGateParams) error {
+	_, err := q.db.Exec(ctx, OpenGate, arg.ClosedKey, arg.LockKey)
+	return err
 }
 
 const WakeGroups = `-- name: WakeGroups :exec

@@ -123,14 +123,14 @@ SELECT
             END,
             0
         ) < COALESCE(s.anchor_id, 0)
-        OR EXISTS (
+        OR (SELECT $2::bigint IS NULL) AND EXISTS (
             SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)
             WHERE s.group_name <> ''
                 OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)
         )
     )::boolean AS wrong,
     (unpublished.unmarked || slice.unmarked)::bigint[] AS missed,
-    COALESCE($2::bigint, s.swept, -9223372036854775807)::bigint AS was_swept,
+    COALESCE($3::bigint, s.swept, -9223372036854775807)::bigint AS was_swept,
     COALESCE(slice.reached, -9223372036854775807)::bigint AS swept,
     COALESCE(unpublished.reached, -9223372036854775807)::bigint AS swept_unpublished
 FROM
@@ -138,13 +138,13 @@ FROM
     events.outbox_checkpoint(s.name) AS c (ids),
     events.outbox_scan(
         s.name,
-        int8multirange(int8range($3::bigint, NULL, '()')) - c.ids,
+        int8multirange(int8range($2::bigint, NULL, '()')) - c.ids,
         true,
         $4::int
     ) AS unpublished (unmarked, reached),
     events.outbox_scan(
         s.name,
-        int8multirange(int8range(COALESCE($2::bigint, s.swept), NULL, '()'))
+        int8multirange(int8range(COALESCE($3::bigint, s.swept), NULL, '()'))
             - c.ids,
         false,
         $4::int
@@ -154,8 +154,8 @@ WHERE s.name = $5::text
 
 type CheckCheckpointParams struct {
 	Sequence         string
-	AfterID          *int64
 	AfterUnpublished *int64
+	AfterID          *int64
 	Most             int32
 	Subscriber       string
 }
@@ -176,12 +176,13 @@ type CheckCheckpointRow struct {
 //     the stored position.
 //   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 //
-// A scan that has reached the end returns the position before all ids.
+// A scan that has reached the end returns the position before all ids. Only a first call, without
+// after_unpublished, looks for pending events: later calls reuse a plan that can be too old for that.
 func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams) (CheckCheckpointRow, error) {
 	row := q.db.QueryRow(ctx, CheckCheckpoint,
 		arg.Sequence,
-		arg.AfterID,
 		arg.AfterUnpublished,
+		arg.AfterID,
 		arg.Most,
 		arg.Subscriber,
 	)

@@ -12,15 +12,23 @@
 -- all attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
 -- shows the lock's two keys as classid and objid. The query must read no table, because it would
 -- hold the table's lock while it waits.
+--
+-- Reading pg_locks costs as much as all the rest. So the gate's holder also takes the lock
+-- closed_key, for which nobody queues, and which others can therefore test directly. Workers of
+-- schema 26 and earlier do not take it.
 WITH wait AS MATERIALIZED (
     SELECT EXISTS (
         SELECT FROM generate_series(1, sqlc.arg(attempts)::int)
         WHERE events.outbox_close_gate()
-    ) AS closed
+    ) AS closed, 'events.outbox'::regclass::oid::int AS table_key
 )
 SELECT
     w.closed::boolean AS closed,
-    (NOT w.closed AND EXISTS (
+    CASE
+    WHEN w.closed
+        THEN pg_advisory_lock(sqlc.arg(closed_key)::int, w.table_key) IS NULL -- always false
+    WHEN NOT pg_try_advisory_xact_lock_shared(sqlc.arg(closed_key)::int, w.table_key) THEN true
+    ELSE EXISTS (
         SELECT FROM pg_catalog.pg_locks l
         WHERE l.locktype = 'advisory'
             AND l.granted
@@ -33,12 +41,14 @@ SELECT
             )
             AND l.classid::bigint = sqlc.arg(lock_key)::bigint
             AND l.objid = 'events.outbox'::regclass::oid
-    ))::boolean AS held_by_other
+    ) END::boolean AS held_by_other
 FROM wait w;
 
--- name: OpenGate :one
--- Releases the gate's lock.
-SELECT pg_advisory_unlock(sqlc.arg(lock_key)::int, 'events.outbox'::regclass::oid::int);
+-- name: OpenGate :exec
+-- Releases the locks of CloseGate, in reverse order.
+SELECT
+    pg_advisory_unlock(sqlc.arg(closed_key)::int, 'events.outbox'::regclass::oid::int),
+    pg_advisory_unlock(sqlc.arg(lock_key)::int, 'events.outbox'::regclass::oid::int);
 
 -- name: WakeGroups :exec
 -- Wakes the workers of other groups, if there are any, after this worker has closed the gate. One

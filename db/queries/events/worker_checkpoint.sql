@@ -97,7 +97,8 @@ WHERE pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
 --     the stored position.
 --   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 --
--- A scan that has reached the end returns the position before all ids.
+-- A scan that has reached the end returns the position before all ids. Only a first call, without
+-- after_unpublished, looks for pending events: later calls reuse a plan that can be too old for that.
 SELECT
     (
         COALESCE(
@@ -109,7 +110,7 @@ SELECT
             END,
             0
         ) < COALESCE(s.anchor_id, 0)
-        OR EXISTS (
+        OR (SELECT sqlc.narg(after_unpublished)::bigint IS NULL) AND EXISTS (
             SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)
             WHERE s.group_name <> ''
                 OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)

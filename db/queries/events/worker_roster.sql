@@ -302,7 +302,8 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
 --   erasures        A counter. When it changes, the worker reads its queued events again.
 --   namespace       With table_oid, the result of OutboxIdentity.
 --   caught_up       Whether all events are below the subscriber's checkpoint. A subquery reads that
---                   only once, even while a restore has yet to build outbox_pkey.
+--                   only once, even while a restore has yet to build outbox_pkey. It inlines
+--                   events.outbox_checkpoint, whose call would cost a quarter of the statement.
 --   first_retry_at  The earliest next_retry_at of any event that is owed, in retry or dead.
 --   onward          Whether this worker's partitions have onward rows to expand.
 --   active_peers    How many of the sessions in `peers` are owners, and have begun or ended a
@@ -324,9 +325,13 @@ SELECT
     (
         NOT EXISTS (
             SELECT FROM events.outbox e
-            WHERE e.id >= (
-                SELECT COALESCE(lower(events.outbox_checkpoint(s.name)), -9223372036854775807)
-            )
+            WHERE e.id >= COALESCE((
+                SELECT lower(s.unread)
+                FROM events.outbox anchor
+                WHERE anchor.id = ANY (ARRAY[s.anchor_id]) AND anchor.occurred_at = s.anchor_at
+                ORDER BY anchor.id
+                LIMIT 1
+            ), -9223372036854775807)
             ORDER BY e.id
             OFFSET 0
         )

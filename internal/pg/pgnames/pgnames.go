@@ -54,6 +54,8 @@ const (
 	// it in shared mode, and notify only if that fails. The second key is the OID of events.outbox
 	// (db/schema/05_notifications.sql).
 	GateLock int32 = 0x67617465 // "gate"
+	// GateClosedLock is held together with GateLock, and has the same second key: see CloseGate.
+	GateClosedLock int32 = 0x636c6f73 // "clos"
 	// ArchiveLock is held while events are archived. The second key is the OID of events.outbox.
 	ArchiveLock int32 = 0x61726368 // "arch"
 	// EraseLock is held during an erasure.

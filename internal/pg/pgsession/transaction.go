@@ -131,8 +131,9 @@ func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) e
 // statement gets its own transaction only if the session's settings differ. Inside a transaction,
 // the settings are left unchanged.
 //
-// All statements go through [db.FreshPlans], so they work in every pgx query mode and behind any
-// pooler. If a pool's session turns out to be read-only, the wrapper calls [Renew].
+// Statements go through [db.FreshPlans], so they work in every pgx query mode and behind any
+// pooler; [KeepPlans] makes exceptions. If a pool's session turns out to be read-only, the wrapper
+// calls [Renew].
 func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	switch on := on.(type) {
 	case *pgx.Conn:
@@ -170,13 +171,13 @@ func queryWithSettings(ctx context.Context, conn *pgx.Conn, sql string, args []a
 		return nil, err
 	}
 	if !needsTx {
-		return db.FreshPlans(conn).Query(ctx, sql, args...)
+		return query(ctx, conn, sql, args)
 	}
 	tx, err := Begin(ctx, conn, Single)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := db.FreshPlans(tx).Query(ctx, sql, args...)
+	rows, err := query(ctx, conn, sql, args)
 	return withCleanup(rows, err, func(err error) error {
 		if err != nil {
 			return cmp.Or(err, tx.Rollback(ctx))

@@ -47,6 +47,8 @@ type Database struct {
 
 	// checked is the session that Check has opened, until it is handed out.
 	checked atomic.Pointer[pgx.Conn]
+	// mainIsDirect is true once Check has found no transaction pooler behind the main address.
+	mainIsDirect atomic.Bool
 	// ownerSilentAt is when the owner's session last stopped responding.
 	ownerSilentAt atomic.Pointer[time.Time]
 	// ownerErr is the error of the last attempt to open the owner's session, or nil.
@@ -97,6 +99,7 @@ func (db *Database) Check(ctx context.Context, needs preflight.Needs, role strin
 	if err := db.checkDirect(ctx, conn); err != nil {
 		return errors.Join(err, conn.Close(ctx))
 	}
+	db.mainIsDirect.Store(db.cfg.ListenURL == "")
 	db.checked.Store(conn)
 	return nil
 }

@@ -46,7 +46,9 @@ func (db *Database) openPools(ctx context.Context) (err error) {
 		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "pool"
 	}
 
-	db.Spare, err = pgxpool.NewWithConfig(ctx, spareConfig(config, db.cfg.ConnectTimeout))
+	spare := spareConfig(config, db.cfg.ConnectTimeout)
+	pgsession.KeepPlans(spare.ConnConfig, db.mainIsDirect.Load)
+	db.Spare, err = pgxpool.NewWithConfig(ctx, spare)
 	if err != nil {
 		return fmt.Errorf("open pool: %w", err)
 	}

@@ -203,8 +203,7 @@ func (g *Gate) open(queries *eventsdb.Queries) error {
 	g.setState(Open) // The loop must know before publishers stop notifying.
 	g.holdsLock = false
 	return withTimeout(func(ctx context.Context) error {
-		_, err := queries.OpenGate(ctx, pgnames.GateLock)
-		return err
+		return queries.OpenGate(ctx, eventsdb.OpenGateParams{LockKey: pgnames.GateLock, ClosedKey: pgnames.GateClosedLock})
 	})
 }
 
@@ -219,7 +218,11 @@ func (g *Gate) tryClose(queries *eventsdb.Queries) error {
 		g.setState(Closing)
 	}
 	return withTimeout(func(ctx context.Context) error {
-		result, err := queries.CloseGate(ctx, eventsdb.CloseGateParams{Attempts: int32(attempts), LockKey: int64(pgnames.GateLock)})
+		result, err := queries.CloseGate(ctx, eventsdb.CloseGateParams{
+			Attempts:  int32(attempts),
+			LockKey:   int64(pgnames.GateLock),
+			ClosedKey: pgnames.GateClosedLock,
+		})
 		if err != nil {
 			return err
 		}

@@ -4331,7 +4331,7 @@ BEGIN
             EXECUTE $outbox_sql$
 -- An operator can declare which Neon endpoint is production, and a wait for the gate that times out
 -- no longer leaves it closed. The times of migrations get a time zone, and events.schedule with
--- attributes writes its row once.
+-- attributes writes its row once. Receipts are written, fenced and deleted as sets.
 
 SET LOCAL lock_timeout = '1s';
 
@@ -4386,6 +4386,203 @@ BEGIN
         event_type = schedule.event_type, payload = envelope,
         scheduled_at = DEFAULT, retry_at = NULL, last_error = NULL;
     RETURN chosen;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_settle(
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[],
+    delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    r RECORD;
+    owed TID[];
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY
+            (ARRAY(SELECT o.id
+                   FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                   WHERE o.old_count < 0 AND o.delay_us > -2))
+        ORDER BY e.id FOR KEY SHARE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity'))
+                                   || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                 ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
+    -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block)
+        JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                              ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
+                             ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
+            WHERE o.delay_us <> -2 OR o.place IS NOT NULL
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                      SELECT FROM events.outbox_receipt c
+                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));
+                CONTINUE;
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+                INSERT INTO events.outbox_owed
+                    (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                     retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false,
+                       r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i
+                      WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns)
+                          AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0
+                                   FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+
+        FOR r IN
+            SELECT o.name, array_agg(o.id) AS ids, (
+                SELECT ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                    SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                    FROM unnest(s.types) t (name))
+                FROM events.outbox_subscriber s
+                WHERE s.name = o.name AND s.types IS NOT NULL) AS patterns
+            FROM unnest(owed_ids, subscribers, owed, delays_us) o (id, name, place, delay_us)
+            WHERE o.delay_us = -2 AND NOT EXISTS (
+                SELECT FROM events.outbox_owed w WHERE w.ctid = o.place AND NOT w.onward OFFSET 0)
+            GROUP BY o.name
+        LOOP
+            DELETE FROM events.outbox_receipt c
+            WHERE c.outbox_id = ANY (r.ids) AND c.subscriber = r.name
+              AND ((SELECT e.event_type FROM events.outbox e
+                    WHERE e.id = ANY (ARRAY[c.outbox_id]) ORDER BY e.id)
+                   LIKE ANY (r.patterns)) IS NOT FALSE;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits)
+    JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_complete(
+    event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    ids CONSTANT BIGINT[] :=
+        string_to_array(COALESCE(event_id::text, current_setting('outbox.event_ids', true)), ',');
+    times CONSTANT BIGINT[] := string_to_array(current_setting('outbox.occurred_at', true), ',');
+    present INTEGER;
+    reused BOOLEAN;
+    written INTEGER;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
+            USING ERRCODE = 'feature_not_supported';
+    END IF;
+    SELECT count(*),
+           bool_or(extract(epoch FROM e.occurred_at) * 1000000 <> times[array_position(ids, e.id)])
+    INTO present, reused
+    FROM (SELECT o.id, o.occurred_at FROM events.outbox o
+          WHERE o.id = ANY (ids) ORDER BY o.id OFFSET 0) e;
+    IF present IS DISTINCT FROM cardinality(ids) THEN
+        RAISE EXCEPTION 'event % does not exist in database %',
+            array_to_string(ids, ' or '), current_database() USING ERRCODE = 'no_data_found';
+    ELSIF reused THEN
+        SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+        RETURN;
+    END IF;
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber)
+    SELECT unnest(ids), subscriber_name ON CONFLICT DO NOTHING;
+    GET DIAGNOSTICS written = ROW_COUNT;
+    SELECT m.namespace, written = present AND present = cardinality(ARRAY(
+        SELECT o.id FROM events.outbox o
+        WHERE o.id = ANY (ids)
+          AND ((o.published_at IS NULL
+                OR EXISTS (SELECT FROM events.outbox_subscriber s
+                           WHERE s.name = subscriber_name AND s.group_name <> ''))
+               AND NOT EXISTS (SELECT FROM events.outbox_mark k
+                               WHERE k.subscriber = subscriber_name AND k.block = o.id >> 10
+                                 AND get_bit(k.bits, (o.id & 1023)::int) = 1)
+               OR EXISTS (SELECT FROM events.outbox_owed w
+                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity'
+                            AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
+                          ORDER BY w.aggregate_type OFFSET 0))
+        ORDER BY o.id))
+    INTO namespace, first
+    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_fence_receipt() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    token TEXT := current_setting('outbox.registration', true);
+    passed BOOLEAN;
+BEGIN
+    IF token <> '' AND TG_RELID = to_regclass('events.outbox_receipt') THEN
+        passed := events.outbox_fence(NEW.subscriber, token::bigint); -- PERFORM would run a query
+        token := set_config('outbox.registration', '', true);
+    END IF;
+    RETURN NULL;
 END
 $$;
 
@@ -4854,6 +5051,192 @@ BEGIN
         key, at, aggregate_type::text, aggregate_id, event_type, version => version);
     UPDATE events.outbox_scheduled s SET payload = envelope WHERE s.key = chosen;
     RETURN chosen;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_settle(
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[],
+    delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    r RECORD;
+    owed TID[];
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY
+            (ARRAY(SELECT o.id
+                   FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                   WHERE o.old_count < 0 AND o.delay_us > -2))
+        ORDER BY e.id FOR KEY SHARE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity'))
+                                   || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                 ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
+    -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block)
+        JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                              ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
+                             ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                      SELECT FROM events.outbox_receipt c
+                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));
+                DELETE FROM events.outbox_receipt c
+                WHERE c.outbox_id = r.id AND c.subscriber = r.name
+                  AND NOT EXISTS (SELECT FROM events.outbox_owed w
+                                  WHERE w.ctid = r.place AND w.subscriber || '' = c.subscriber
+                                    AND NOT w.onward OFFSET 0)
+                  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s
+                      WHERE s.name = c.subscriber AND s.types IS NOT NULL AND NOT (
+                          SELECT e.event_type FROM events.outbox e
+                          WHERE e.id = ANY (ARRAY[r.id]) ORDER BY e.id
+                      ) LIKE ANY (ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                          SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'),
+                                         '*', '%')
+                          FROM unnest(s.types) t (name)
+                      )) OFFSET 0);
+                CONTINUE;
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+                INSERT INTO events.outbox_owed
+                    (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                     retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false,
+                       r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i
+                      WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns)
+                          AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0
+                                   FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits)
+    JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_complete(
+    event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
+            USING ERRCODE = 'feature_not_supported';
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox o
+        WHERE o.id = ANY (ARRAY[event_id])
+          AND (extract(epoch FROM o.occurred_at) * 1000000
+               <> NULLIF(current_setting('outbox.occurred_at', true), '')::bigint) IS NOT TRUE
+        ORDER BY o.id OFFSET 0)
+    THEN
+        IF EXISTS (SELECT FROM events.outbox o
+                   WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0)
+        THEN
+            SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+            RETURN;
+        END IF;
+        RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database()
+            USING ERRCODE = 'no_data_found';
+    END IF;
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber)
+    VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
+    first := FOUND;
+    SELECT m.namespace, first AND EXISTS (
+        SELECT FROM events.outbox o
+        WHERE o.id = ANY (ARRAY[event_id])
+          AND ((o.published_at IS NULL
+                OR EXISTS (SELECT FROM events.outbox_subscriber s
+                           WHERE s.name = subscriber_name AND s.group_name <> ''))
+               AND NOT EXISTS (SELECT FROM events.outbox_mark k
+                               WHERE k.subscriber = subscriber_name AND k.block = event_id >> 10
+                                 AND get_bit(k.bits, (event_id & 1023)::int) = 1)
+               OR EXISTS (SELECT FROM events.outbox_owed w
+                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity'
+                            AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
+                          ORDER BY w.aggregate_type OFFSET 0))
+        ORDER BY o.id OFFSET 0)
+    INTO namespace, first
+    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_fence_receipt() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    token CONSTANT TEXT := current_setting('outbox.registration', true);
+    passed BOOLEAN;
+BEGIN
+    IF token <> '' AND TG_RELID = to_regclass('events.outbox_receipt') THEN
+        passed := events.outbox_fence(NEW.subscriber, token::bigint); -- PERFORM would run a query
+    END IF;
+    RETURN NULL;
 END
 $$;
 
