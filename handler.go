@@ -43,7 +43,8 @@ type BatchHandler = dispatch.BatchHandler
 // [dispatch.BatchError.Fail].
 type BatchError = dispatch.BatchError
 
-// BatchWrapper is a handler that a [Middleware] returns in order to wrap batch calls too.
+// BatchWrapper is a handler that a [Middleware] returns in order to wrap batch calls too. For a
+// batch or a shared transaction, only the result of WrapBatch runs, and Handle does not.
 type BatchWrapper = dispatch.BatchWrapper
 
 // Middleware is a func(next Handler) Handler that wraps every handler. See [Worker.Use].

@@ -374,7 +374,10 @@ func (s *simulation) externalAction() {
 	case 7, 8:
 		s.startHandler()
 	case 9, 10:
-		if r := pick(s, s.running); r != nil {
+		r := pick(s, s.running)
+		if r != nil && r.State == queue.Pending && uniform(6).Draw(s.T, "splits") == 5 {
+			s.split(r)
+		} else if r != nil {
 			s.finishHandler(r, []dispatch.Kind{dispatch.Delivered, dispatch.Delivered, dispatch.Retry, dispatch.Dead}[uniform(4).Draw(s.T, "outcome")])
 		}
 	case 11:
@@ -498,6 +501,14 @@ func (s *simulation) checkStart(r *queue.Row) {
 			s.Fatalf("event %d was started for %s before %d of its aggregate (%s): %s", r.ID, name, earlier.id, outcome, s.describe())
 		}
 	}
+}
+
+// split ends r's run as the failure of a shared transaction does.
+func (s *simulation) split(r *queue.Row) {
+	s.Logf("the run of %d returns to its lane", r.ID)
+	s.running = slices.DeleteFunc(s.running, func(other *queue.Row) bool { return other == r })
+	r.Queue().Split([]queue.Run{append(queue.Run{r}, s.followers[r]...)}, nil)
+	delete(s.followers, r)
 }
 
 // finishHandler ends r's handler with the given outcome. In a batch, a failure hits a random event,

@@ -96,6 +96,9 @@ func (r *replica) aroundCall(next outbox.Handler) outbox.Handler {
 	return batchGuard{alone, r}
 }
 
+// sharedBookings counts the events that all histories have booked in shared transactions.
+var sharedBookings atomic.Int64
+
 // batchGuard makes a trapped event run alone, because a shared transaction would time out.
 type batchGuard struct {
 	outbox.Handler
@@ -108,6 +111,10 @@ func (g batchGuard) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
 		if trap != nil && slices.ContainsFunc(events, func(e *outbox.Event) bool { return e.ID == trap.event }) {
 			return errors.New("split on purpose")
 		}
-		return next(ctx, events)
+		err := next(ctx, events)
+		if err == nil {
+			sharedBookings.Add(int64(len(events)))
+		}
+		return err
 	}
 }

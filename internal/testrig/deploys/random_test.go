@@ -49,6 +49,10 @@ func TestHistories(t *testing.T) {
 	unknown := s.tally.unknown.Load()
 	t.Logf("%d histories, %d bookings, %d answers, of which %d unknown", played, s.tally.bookings.Load(), answers, unknown)
 	t.Logf("%d histories have ended early: %v", surprises.Load(), errSurprise)
+	t.Logf("%d bookings have shared a transaction", sharedBookings.Load())
+	if played >= 100 && sharedBookings.Load() == 0 {
+		t.Error("the histories do not cover shared transactions")
+	}
 	if played >= 100 && surprises.Load() > played/20 {
 		t.Error("more than 5% of the histories have ended early")
 	}
