@@ -44,7 +44,16 @@ type BatchHandler = dispatch.BatchHandler
 type BatchError = dispatch.BatchError
 
 // BatchWrapper is a handler that a [Middleware] returns in order to wrap batch calls too. For a
-// batch or a shared transaction, only the result of WrapBatch runs, and Handle does not.
+// batch or a shared transaction, only the result of WrapBatch runs, and Handle does not:
+//
+//	type timed struct{ outbox.Handler }
+//
+//	func (timed) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
+//		return func(ctx context.Context, events []*outbox.Event) error {
+//			defer logDuration(time.Now())
+//			return next(ctx, events)
+//		}
+//	}
 type BatchWrapper = dispatch.BatchWrapper
 
 // Middleware is a func(next Handler) Handler that wraps every handler. See [Worker.Use].

@@ -41,6 +41,7 @@ type SharedTx struct {
 
 var (
 	errSharedTimeout = fmt.Errorf("a shared transaction took %s: its handlers are slow, or wait for locks", sharedTimeout)
+	errKeepsFailing  = fmt.Errorf("%d shared transactions in a row have failed: see batch_split", maxFailuresInARow)
 	errNotShared     = errors.New("the shared transaction did not run to its end")
 	errMiddleware    = errors.New("a middleware does not return a BatchWrapper")
 )
@@ -89,11 +90,13 @@ func (s *SharedTx) subscriptionOf(e *event.Event) *subscription {
 
 // recordFailure makes the next transactions smaller, or suspends them.
 func (s *SharedTx) recordFailure(events int, err error) {
-	s.sizer.failed(events)
+	inARow := s.sizer.failed(events)
 	if errors.Is(err, errSharedTimeout) || errors.Is(err, errors.ErrUnsupported) {
-		s.sizer.suspend(time.Now())
-		s.logOff(err)
+		s.suspend(err)
 		return
+	}
+	if inARow >= maxFailuresInARow {
+		s.suspend(errKeepsFailing)
 	}
 	level := zerolog.InfoLevel
 	repeated := s.split.Swap(true)
@@ -102,6 +105,11 @@ func (s *SharedTx) recordFailure(events int, err error) {
 	}
 	s.d.log.WithLevel(level).Str("subscriber", s.d.logName(s.first.name)).Int("events", events).
 		Str("error", CleanError(err.Error())).Msg("batch_split: a shared transaction has failed, so its events run alone")
+}
+
+func (s *SharedTx) suspend(reason error) {
+	s.sizer.suspend(time.Now())
+	s.logOff(reason)
 }
 
 func (s *SharedTx) logOff(reason error) {

@@ -17,7 +17,7 @@ import (
 type sharedCall struct {
 	*SharedTx
 	events  []*event.Event
-	limited context.Context // ends at the timeout, even if a middleware detaches the handlers from it
+	limited context.Context // ends at the timeout
 	running atomic.Int64    // the index of the latest event whose handler may have started
 
 	took      []time.Duration // of each handler that has ended
@@ -83,13 +83,17 @@ func transactShared(ctx context.Context, events []*event.Event) error {
 	if !ok || !slices.EqualFunc(events, c.events, func(a, b *event.Event) bool { return a.ID == b.ID }) {
 		return fmt.Errorf("%w: a middleware has replaced the context or the events", errors.ErrUnsupported)
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	unregister := context.AfterFunc(c.limited, cancel) // A middleware may have detached ctx.
+	defer unregister()
 	ctx = context.WithValue(ctx, completionKey{}, &Completion{Subscriber: c.first.name, Timeout: sharedTimeout})
 	err := c.first.sharer.ShareTx(ctx, events, func(ctx context.Context) error { return c.callHandlers(ctx, events) })
 	c.committed = err == nil
 	return err
 }
 
-// callHandlers gives each event the context and the timeout that it would have alone.
+// callHandlers gives each event its own context. Its subscription's timeout applies too.
 func (c *sharedCall) callHandlers(ctx context.Context, events []*event.Event) error {
 	for i, e := range events {
 		c.running.Store(int64(i)) // before the check, so that a timeout cannot miss a starting handler
@@ -105,8 +109,19 @@ func (c *sharedCall) callHandlers(ctx context.Context, events []*event.Event) er
 				c.took = append(c.took, took)
 			})
 		if last.verdict != delivered {
-			return fmt.Errorf("event %d: %s", e.ID, last.text)
+			return handlerFailure{e.ID, last.text}
 		}
 	}
 	return nil
 }
+
+// handlerFailure is the error of a shared transaction in which a handler has failed.
+type handlerFailure struct {
+	id   int64
+	text string
+}
+
+func (f handlerFailure) Error() string { return fmt.Sprintf("event %d: %s", f.id, f.text) }
+
+// FailedEventID is for package outboxtest.
+func (f handlerFailure) FailedEventID() int64 { return f.id }

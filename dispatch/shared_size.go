@@ -17,12 +17,15 @@ const (
 	// suspension is how long events run alone after a timeout. Handlers whose shared transactions
 	// always deadlock thus lose less than a tenth of their time.
 	suspension = 10 * time.Second
+	// maxFailuresInARow also suspends sharing, for handlers that can only succeed alone.
+	maxFailuresInARow = 10
 )
 
 // txSizer chooses how many events share a transaction. The zero value is ready for use.
 type txSizer struct {
 	mu             sync.Mutex
 	size           int
+	failures       int // since the last commit
 	suspendedUntil time.Time
 }
 
@@ -38,15 +41,18 @@ func (s *txSizer) limit(now time.Time) int {
 func (s *txSizer) committed(events int, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.failures = 0
 	fitting := int(sharedTarget * time.Duration(events) / max(took, time.Millisecond))
 	s.size = max(minShared, min(2*cmp.Or(s.size, firstShared), fitting, maxShared))
 }
 
 // failed shrinks the transactions, so that frequent failures undo little work.
-func (s *txSizer) failed(events int) {
+func (s *txSizer) failed(events int) (inARow int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.size = max(minShared, events/4)
+	s.failures++
+	return s.failures
 }
 
 func (s *txSizer) suspend(now time.Time) {

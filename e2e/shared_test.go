@@ -76,13 +76,17 @@ func (l *sharedLedger) handler(driver string) outbox.Handler {
 	if driver == "pool" {
 		return outbox.TypedTxBatch(poolOf(l.t, l.URL, 4), l.onPGX)
 	}
+	return outbox.TypedSQLTxBatch(l.open(driver), l.onSQL)
+}
+
+func (l *sharedLedger) open(driver string) *sql.DB {
 	db, err := sql.Open(driver, l.URL)
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	l.t.Cleanup(func() { _ = db.Close() })
 	db.SetMaxOpenConns(4)
-	return outbox.TypedSQLTxBatch(db, l.onSQL)
+	return db
 }
 
 func (l *sharedLedger) start(h outbox.Handler, middleware ...outbox.Middleware) *running {
@@ -118,6 +122,9 @@ func (l *sharedLedger) awaitDone() {
 	eventually(l.t, l.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_receipt)")
 	l.awaitBooked(sharedEvents)
 }
+
+// timedOut reports whether sharing was suspended, as it can be on an overloaded machine.
+func timedOut(w *running) bool { return strings.Contains(w.log.String(), "transaction took") }
 
 // TestOnlyTheCulpritFails lets one event fail in each way that a handler can.
 func TestOnlyTheCulpritFails(t *testing.T) {
@@ -161,7 +168,7 @@ func TestOnlyTheCulpritFails(t *testing.T) {
 				w := l.start(l.handler(driver))
 				eventually(t, l.Pool, 1, fmt.Sprint("retry_count > 0 AND id = ", culprit))
 				l.awaitBooked(sharedEvents - 1 - behindCulprit + c.booked)
-				if calls.Load() < 2 && !strings.Contains(w.log.String(), "transaction took") {
+				if calls.Load() < 2 && !timedOut(w) {
 					t.Error("the culprit did not run both in a shared transaction and alone")
 				}
 			})
@@ -304,6 +311,7 @@ func TestWhatTurnsSharingOff(t *testing.T) {
 			})
 			return l.start(outbox.TypedTxBatch(pool, l.onPGX))
 		},
+		"in a row": around(func(context.Context, []*outbox.Event, dispatch.BatchFunc) error { return errors.New("no") }),
 		"has replaced": around(func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error {
 			return next(ctx, events[1:])
 		}),
@@ -322,14 +330,15 @@ func TestWhatTurnsSharingOff(t *testing.T) {
 					logged++
 				}
 			}
-			if logged != 1 {
+			if logged != 1 && !timedOut(w) {
 				t.Errorf("the reason was logged %d times", logged)
 			}
 		})
 	}
 }
 
-// Definitions share a transaction across types and versions, under a role without Outbox's grants.
+// Definitions share a transaction across types and versions, even if their handlers check
+// constraints early and take a role without Outbox's grants.
 func TestDefinitionsShareTransactions(t *testing.T) {
 	t.Parallel()
 	paid := outbox.Define[struct{}]("Paid", "order")
@@ -340,7 +349,7 @@ func TestDefinitionsShareTransactions(t *testing.T) {
 			refunded.SubscribeTxBatch(w, "ledger", l.Pool, l.onPGX)
 		},
 		"sql": func(l *sharedLedger, w *outbox.Worker) {
-			db := openSQL(l.t, l.DB)
+			db := l.open("postgres")
 			paid.SubscribeSQLTxBatch(w, "ledger", db, l.onSQL)
 			refunded.SubscribeSQLTxBatch(w, "ledger", db, l.onSQL)
 		},
@@ -351,14 +360,14 @@ func TestDefinitionsShareTransactions(t *testing.T) {
 			l.Exec(t, `UPDATE events.outbox SET event_type = 'Refunded', payload = payload || '{"data": 1}' WHERE id % 3 = 0;
 				GRANT ALL ON booked, booked_place_seq TO PUBLIC`)
 			l.after = func(ctx context.Context, tx ledgerTx, _ *outbox.Event) error {
-				return tx.exec(ctx, "SET LOCAL ROLE pg_read_all_stats")
+				return tx.exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE; SET LOCAL ROLE pg_read_all_stats")
 			}
 			w := startWorker(t, outbox.Config{DatabaseURL: l.URL, Group: "billing", Since: time.Unix(0, 0), Concurrency: 1}, func(w *outbox.Worker) {
 				w.Use(func(next outbox.Handler) outbox.Handler { return next })
 				subscribe(l, w)
 			})
 			l.awaitDone()
-			if !strings.Contains(w.log.String(), "transaction took") { // as on an overloaded machine
+			if !timedOut(w) {
 				l.await("SELECT EXISTS (SELECT FROM booked GROUP BY tx HAVING count(DISTINCT event % 3) = 3)")
 			}
 		})

@@ -36,8 +36,8 @@ type DeadLetter struct {
 // asks for is honoured. Every failure is written to the test log.
 //
 // The waiting events of an [outbox.TypedTxBatch] handler share transactions, as a backlog does in
-// production, and are ordered only per aggregate. Publish several before you call Deliver, to see
-// whether a SET LOCAL leaks from one to the next.
+// production, and are ordered only per aggregate. The test fails if an event fails there but
+// succeeds alone, which suggests a leaking SET LOCAL.
 //
 // An event without a subscriber is kept for a later Deliver that subscribes to it: see
 // [RequireSubscribed]. Scheduled events are delivered only if they are due: see [Advance].
@@ -82,6 +82,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	}
 	settled := make(chan struct{}, 1)
 	failures := failureLog{t: t, last: map[failureKey]DeadLetter{}}
+	sharing := &sharingCheck{t: t}
 	calls := callCheck{group: string(g)}
 	if err := calls.begin(t.Context(), db); err != nil {
 		t.Fatalf("outboxtest: read the subscriptions: %v", err)
@@ -91,12 +92,13 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 		Group:       string(g),
 		Since:       since,
 		Concurrency: 1,
-		Log:         zerolog.Nop(), // Failures go to the test log.
+		Log:         zerolog.New(sharing).Level(zerolog.InfoLevel),
 		Retry:       dispatch.ImpatientRetry{},
 		Observer: outbox.Observer{
 			Called: func(c outbox.Call) {
 				failures.record(c)
 				calls.record(c)
+				sharing.record(c)
 			},
 			Settled: func(outbox.SettledBatch) { pause.Signal(settled) },
 		},
@@ -104,7 +106,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	if err != nil {
 		t.Fatalf("outboxtest: %v", err)
 	}
-	w.Use(retryImmediately(t))
+	w.Use(sharing.around(retryImmediately(t)))
 	subscribe(w)
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -134,7 +136,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 // also logs the stack if a handler panics on its first attempt.
 func retryImmediately(t testing.TB) outbox.Middleware {
 	return func(next outbox.Handler) outbox.Handler {
-		impatient := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 			defer func() {
 				if r := recover(); r != nil {
 					if e.Attempt == 1 {
@@ -145,24 +147,6 @@ func retryImmediately(t testing.TB) outbox.Middleware {
 			}()
 			return dispatch.Impatient(next.Handle(ctx, e))
 		})
-		return batchLogger{impatient, t, outbox.SubscriberOf(next)}
-	}
-}
-
-// batchLogger is an [outbox.BatchWrapper], without which events would share no transactions.
-type batchLogger struct {
-	outbox.Handler
-	t          testing.TB
-	subscriber string
-}
-
-func (b batchLogger) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
-	return func(ctx context.Context, events []*outbox.Event) error {
-		err := next(ctx, events)
-		if err != nil {
-			b.t.Logf("%s failed with a batch of %d events: %v", b.subscriber, len(events), err)
-		}
-		return err
 	}
 }
 

@@ -176,8 +176,8 @@ type CheckCheckpointRow struct {
 //     the stored position.
 //   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 //
-// A scan that has reached the end returns the position before all ids. Only a first call, without
-// after_unpublished, looks for pending events: later calls reuse a plan that can be too old for that.
+// A scan that has reached the end returns the position before all ids. `wrong` includes the pending
+// events only if after_unpublished is NULL, because the sweep's plan can be too old to look them up.
 func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams) (CheckCheckpointRow, error) {
 	row := q.db.QueryRow(ctx, CheckCheckpoint,
 		arg.Sequence,

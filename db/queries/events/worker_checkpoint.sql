@@ -97,8 +97,8 @@ WHERE pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
 --     the stored position.
 --   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 --
--- A scan that has reached the end returns the position before all ids. Only a first call, without
--- after_unpublished, looks for pending events: later calls reuse a plan that can be too old for that.
+-- A scan that has reached the end returns the position before all ids. `wrong` includes the pending
+-- events only if after_unpublished is NULL, because the sweep's plan can be too old to look them up.
 SELECT
     (
         COALESCE(

@@ -35,7 +35,7 @@ type sweep struct {
 func newSweep(sequence string, subscribers []string) sweep {
 	s := sweep{unsaved: make(map[string]int64)}
 	for _, name := range subscribers {
-		s.next = append(s.next, eventsdb.CheckCheckpointParams{Subscriber: name, Sequence: sequence})
+		s.next = append(s.next, eventsdb.CheckCheckpointParams{Subscriber: name, Sequence: sequence, AfterUnpublished: new(int64(BeforeAll))})
 	}
 	return s
 }

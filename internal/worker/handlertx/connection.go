@@ -19,8 +19,7 @@ import (
 type connection[Tx any] interface {
 	// begin starts a transaction, runs [completeSQL] with args, and passes the result to read.
 	begin(ctx context.Context, args []any, read func(insert.Row) error) (Tx, error)
-	// query runs statements in the transaction.
-	query() insert.Query
+	exec(ctx context.Context, statement string) error
 	// inspect calls f, unless the driver is not pgx.
 	inspect(f func(*pgconn.PgConn) error) error
 	commit(ctx context.Context) error
@@ -52,6 +51,9 @@ func checkInTransaction(session *pgconn.PgConn) error {
 	}
 	return nil
 }
+
+// closeSession closes the connection, even if it returns an error.
+func closeSession(session *pgconn.PgConn) error { return session.Close(context.Background()) }
 
 // inspectSession calls f if holder, a transaction or a driver's connection, belongs to pgx.
 func inspectSession(holder any, f func(*pgconn.PgConn) error) error {
@@ -107,7 +109,10 @@ func (c *pgxConnection) begin(ctx context.Context, args []any, read func(insert.
 	return c.tx, cmp.Or(err, closeErr)
 }
 
-func (c *pgxConnection) query() insert.Query { return insert.OnPGX(c.tx) }
+func (c *pgxConnection) exec(ctx context.Context, statement string) error {
+	_, err := c.tx.Exec(ctx, statement)
+	return err
+}
 
 func (c *pgxConnection) inspect(f func(*pgconn.PgConn) error) error { return inspectSession(c.tx, f) }
 
@@ -138,10 +143,7 @@ func (c pooledConnection) inspect(f func(*pgconn.PgConn) error) error {
 	return inspectSession(c.conn, f)
 }
 
-func (c pooledConnection) discard() {
-	_ = c.conn.Conn().Close(context.Background()) // The connection is closed even after an error.
-}
-
+func (c pooledConnection) discard() { _ = c.inspect(closeSession) }
 func (c pooledConnection) release() { c.conn.Release() }
 
 type sqlConnection struct {
@@ -165,7 +167,10 @@ func (c *sqlConnection) begin(ctx context.Context, args []any, read func(insert.
 	return c.tx, read(c.tx.QueryRowContext(ctx, completeSQL, args...))
 }
 
-func (c *sqlConnection) query() insert.Query { return insert.OnSQL(c.tx) }
+func (c *sqlConnection) exec(ctx context.Context, statement string) error {
+	_, err := c.tx.ExecContext(ctx, statement)
+	return err
+}
 
 func (c *sqlConnection) inspect(f func(*pgconn.PgConn) error) error {
 	return c.conn.Raw(func(conn any) error { return inspectSession(conn, f) })
@@ -187,6 +192,7 @@ func (c *sqlConnection) rollback(context.Context) error {
 }
 
 func (c *sqlConnection) discard() {
+	_ = c.inspect(closeSession)                                  // With stdlib.OpenDBFromPool, it would return to the pgx pool.
 	_ = c.conn.Raw(func(any) error { return driver.ErrBadConn }) // Raw returns the same error.
 }
 

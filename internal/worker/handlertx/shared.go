@@ -10,17 +10,17 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 // A shared transaction writes all receipts first, so a handler that commits it would record events
-// that have not run. To prevent that, it begins with a fencing token that no group can have, and
-// the server refuses any COMMIT until [allowCommitSQL] has set the real one.
-const invalidRegistration = -1
-
-// allowCommitSQL also returns the transaction's id, which shows whether a handler has begun another.
-const allowCommitSQL = `SELECT txid_current() FROM set_config('outbox.registration', $1::text, true)`
+// that have not run. A cursor guards against that: COMMIT must run the query of a cursor WITH HOLD,
+// and this query fails. The other two statements fail if the cursor's transaction has ended.
+const (
+	forbidCommitSQL = `DECLARE outbox_shared CURSOR WITH HOLD FOR SELECT current_setting('a handler must not commit a shared transaction')`
+	checkOpenSQL    = `MOVE 0 IN outbox_shared`
+	allowCommitSQL  = `CLOSE outbox_shared`
+)
 
 var errHookNeedsEvent = fmt.Errorf("%w: a hook of the pool reads the event from its context", errors.ErrUnsupported)
 
@@ -33,7 +33,6 @@ func Shared(h dispatch.Handler) dispatch.Handler {
 // sharedTx is in the context of a handler that must use it, instead of beginning a transaction.
 type sharedTx[Tx any] struct {
 	tx   Tx
-	id   int64
 	conn connection[Tx]
 }
 
@@ -56,17 +55,7 @@ func (s sharedTx[Tx]) join(ctx context.Context, work func(context.Context, Tx) e
 	if inspected || err != nil {
 		return err
 	}
-	return s.checkID(s.conn.query()(ctx, "SELECT txid_current()"))
-}
-
-// checkID fails unless row has the id of the shared transaction.
-func (s sharedTx[Tx]) checkID(row insert.Row) error {
-	var id int64
-	err := row.Scan(&id)
-	if err == nil && id != s.id {
-		return errTxEnded
-	}
-	return err
+	return s.conn.exec(ctx, checkOpenSQL)
 }
 
 // ShareTx implements [dispatch.TxSharer].
@@ -84,35 +73,44 @@ func (c *call[Tx]) share(ctx context.Context, events []*event.Event, work func(c
 		return err
 	}
 	defer c.releaseConnection()
-	if hooksCtx.read.Load() { // The connection may now belong to the first event's tenant.
-		return errHookNeedsEvent
-	}
 	stop := c.disconnectAfter(ctx)
 	defer stop()
 	defer func() { _ = c.conn.rollback(ctx) }() // A failed rollback closes the connection.
 
-	var r receipt
-	args := completeArgs(groups.WithRegistration(ctx, invalidRegistration), events...)
-	tx, err := c.conn.begin(ctx, args, func(row insert.Row) (err error) {
-		r, err = readReceipt(hooksCtx, row)
-		return err
-	})
+	tx, err := c.beginShared(ctx, hooksCtx, events)
+	if hooksCtx.read.Load() { // The connection may now belong to the first event's tenant.
+		return errHookNeedsEvent
+	}
 	if err != nil {
 		return err
 	}
-	warnOfIsolation(ctx, r.defaultIsolation)
-
-	shared := sharedTx[Tx]{tx, r.txID, c.conn}
 	managed := context.WithValue(ctx, managedKey{}, dispatch.CompletionOf(ctx))
-	err = work(context.WithValue(managed, sharedTxKey{}, shared))
+	err = work(context.WithValue(managed, sharedTxKey{}, sharedTx[Tx]{tx, c.conn}))
 	if err != nil {
 		return err
 	}
-	err = shared.checkID(c.conn.query()(ctx, allowCommitSQL, groups.Registration(ctx)))
+	err = c.conn.exec(ctx, allowCommitSQL)
 	if err != nil {
 		return err
 	}
 	return c.conn.commit(ctx)
+}
+
+// beginShared writes the receipts of events in a new transaction that cannot commit yet.
+func (c *call[Tx]) beginShared(ctx, hooksCtx context.Context, events []*event.Event) (Tx, error) {
+	beginCtx := ctx
+	if _, isSQL := c.handler.db.(sqlDatabase); isSQL { // A driver can select a tenant in BeginTx.
+		beginCtx = hooksCtx
+	}
+	tx, err := c.conn.begin(beginCtx, completeArgs(ctx, events...), func(row insert.Row) error {
+		r, err := readReceipt(event.NewContext(ctx, events[0]), row)
+		warnOfIsolation(ctx, r.defaultIsolation)
+		return err
+	})
+	if err != nil {
+		return tx, err
+	}
+	return tx, c.conn.exec(ctx, forbidCommitSQL)
 }
 
 // disconnectAfter closes the connection's socket when ctx ends. The server then releases the locks
