@@ -177,7 +177,7 @@ type CheckCheckpointRow struct {
 //   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 //
 // A scan that has reached the end returns the position before all ids. `wrong` includes the pending
-// events only if after_unpublished is NULL, because the sweep's plan can be too old to look them up.
+// events only if after_unpublished is NULL, because the sweep's plan can be too old for that.
 func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams) (CheckCheckpointRow, error) {
 	row := q.db.QueryRow(ctx, CheckCheckpoint,
 		arg.Sequence,

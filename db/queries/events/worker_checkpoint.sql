@@ -98,7 +98,7 @@ WHERE pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
 --   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 --
 -- A scan that has reached the end returns the position before all ids. `wrong` includes the pending
--- events only if after_unpublished is NULL, because the sweep's plan can be too old to look them up.
+-- events only if after_unpublished is NULL, because the sweep's plan can be too old for that.
 SELECT
     (
         COALESCE(

@@ -114,9 +114,9 @@ func (run Run) EndAndReport(outcomes []dispatch.Outcome, report func(stored disp
 	return false
 }
 
-// Split requeues the runs of a batch as if they had not been attempted. Each of their events is then
-// delivered alone. If running is not nil, that aggregate's handler has yet to return. Its run then
-// takes over the batch's slot, and is returned for a later Split.
+// Split requeues the runs of a batch as if they had not been attempted. Each of their events is
+// then delivered alone. If running is not nil, that aggregate's handler has yet to return. Its run
+// then takes over the batch's slot, and is returned for a later Split.
 func (ls *Lanes) Split(runs []Run, running *Aggregate) (rest []Run) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
