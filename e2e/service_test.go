@@ -23,6 +23,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -281,7 +282,6 @@ func (s *service) selectTenant(next outbox.Handler) outbox.Handler {
 		if e.Attempt > 1 {
 			s.retried.Store(true)
 		}
-		s.before()
 		err := handle(context.WithValue(ctx, tenantKey{}, e.AggregateType))
 		if err != nil {
 			s.failedCalls.Add(1)
@@ -290,6 +290,7 @@ func (s *service) selectTenant(next outbox.Handler) outbox.Handler {
 		return err
 	}
 	alone := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		s.before()
 		return call(ctx, e, func(ctx context.Context) error { return next.Handle(ctx, e) })
 	})
 	return batchMiddleware{alone, func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error {
@@ -297,6 +298,9 @@ func (s *service) selectTenant(next outbox.Handler) outbox.Handler {
 		if s.hasSchemas && slices.ContainsFunc(events, func(e *outbox.Event) bool { return e.AggregateType != events[0].AggregateType }) {
 			return errors.New("two tenants cannot share a connection")
 		}
+		resume := timeout.Suspend(ctx) // A disturbance can take longer than a shared transaction may.
+		s.before()
+		resume()
 		return call(ctx, events[0], func(ctx context.Context) error { return next(ctx, events) })
 	}}
 }
