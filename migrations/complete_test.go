@@ -1,6 +1,8 @@
 package migrations_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -39,6 +41,37 @@ func TestCompleteComparesTheTime(t *testing.T) {
 		written := query[bool](t, db, "SELECT EXISTS (SELECT FROM events.outbox_receipt)")
 		if written != c.same || (first != nil) != c.same {
 			t.Errorf("%+v: has a receipt: %t, has an answer: %t", c, written, first != nil)
+		}
+	}
+}
+
+// TestCompleteASet spoils each event of a set in each way. The result must be that of this event.
+func TestCompleteASet(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('ledger');
+		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+		SELECT 'order', gen_random_uuid(), 'Paid', '{}', to_timestamp(i) FROM generate_series(1, 3) i`)
+	conn := db.Connect(t)
+	for spoil, want := range map[string]string{
+		"SELECT %d": "true",
+		"INSERT INTO events.outbox_receipt VALUES (%d, 'ledger')":                           "false",
+		"INSERT INTO events.outbox_mark VALUES ('ledger', 0, set_bit(0::bit(1024), %d, 1))": "false",
+		"UPDATE events.outbox SET published_at = now() WHERE id = %d":                       "false",
+		"UPDATE events.outbox SET occurred_at = now() WHERE id = %d":                        "reused",
+		"DELETE FROM events.outbox WHERE id = %d":                                           "does not exist",
+	} {
+		for id := 1; id <= 3; id++ {
+			_, err := conn.Exec(t.Context(), `ROLLBACK; BEGIN; SET LOCAL session_replication_role = replica;
+				SET LOCAL outbox.event_ids = '3,1,2'; SET LOCAL outbox.occurred_at = '3000000,1000000,2000000';`+fmt.Sprintf(spoil, id))
+			if err != nil {
+				t.Fatal(err)
+			}
+			var got string
+			err = conn.QueryRow(t.Context(), "SELECT COALESCE(first::text, 'reused') FROM events.outbox_complete(NULL, 'ledger')").Scan(&got)
+			if !strings.Contains(fmt.Sprint(got, err), want) {
+				t.Errorf("after %s: %q, %v; want %s", fmt.Sprintf(spoil, id), got, err, want)
+			}
 		}
 	}
 }

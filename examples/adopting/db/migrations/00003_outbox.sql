@@ -4526,30 +4526,32 @@ DECLARE
     ids CONSTANT BIGINT[] :=
         string_to_array(COALESCE(event_id::text, current_setting('outbox.event_ids', true)), ',');
     times CONSTANT BIGINT[] := string_to_array(current_setting('outbox.occurred_at', true), ',');
-    present INTEGER;
-    reused BOOLEAN;
+    reused BOOLEAN[];
     written INTEGER;
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
             USING ERRCODE = 'feature_not_supported';
     END IF;
-    SELECT count(*),
-           bool_or(extract(epoch FROM e.occurred_at) * 1000000 <> times[array_position(ids, e.id)])
-    INTO present, reused
-    FROM (SELECT o.id, o.occurred_at FROM events.outbox o
-          WHERE o.id = ANY (ids) ORDER BY o.id OFFSET 0) e;
-    IF present IS DISTINCT FROM cardinality(ids) THEN
-        RAISE EXCEPTION 'event % does not exist in database %',
-            array_to_string(ids, ' or '), current_database() USING ERRCODE = 'no_data_found';
-    ELSIF reused THEN
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber)
+    SELECT o.id, subscriber_name FROM events.outbox o
+    WHERE o.id = ANY (ids) AND (extract(epoch FROM o.occurred_at) * 1000000
+                                <> times[array_position(ids, o.id)]) IS NOT TRUE
+    ORDER BY o.id ON CONFLICT DO NOTHING;
+    GET DIAGNOSTICS written = ROW_COUNT;
+    IF written IS DISTINCT FROM cardinality(ids) THEN
+        reused := ARRAY(
+            SELECT extract(epoch FROM o.occurred_at) * 1000000 <> times[array_position(ids, o.id)]
+            FROM events.outbox o WHERE o.id = ANY (ids) ORDER BY o.id);
+        IF cardinality(reused) IS DISTINCT FROM cardinality(ids) THEN
+            RAISE EXCEPTION 'event % does not exist in database %',
+                array_to_string(ids, ' or '), current_database() USING ERRCODE = 'no_data_found';
+        END IF;
         SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+        first := CASE WHEN true = ANY (reused) THEN NULL ELSE false END;
         RETURN;
     END IF;
-    INSERT INTO events.outbox_receipt (outbox_id, subscriber)
-    SELECT unnest(ids), subscriber_name ON CONFLICT DO NOTHING;
-    GET DIAGNOSTICS written = ROW_COUNT;
-    SELECT m.namespace, written = present AND present = cardinality(ARRAY(
+    SELECT m.namespace, written = cardinality(ARRAY(
         SELECT o.id FROM events.outbox o
         WHERE o.id = ANY (ids)
           AND ((o.published_at IS NULL
