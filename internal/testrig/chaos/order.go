@@ -78,7 +78,7 @@ func (c *checker) checkOrder(events []int, calls []Call, finished bool) {
 			l.outcome[call.Event] = call.Answer
 		}
 	}
-	if finished {
+	if finished && !l.Sharing { // Its later calls may have been rolled back before it was removed.
 		l.checkEnd()
 	}
 }
