@@ -4533,6 +4533,7 @@ BEGIN
         RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
             USING ERRCODE = 'feature_not_supported';
     END IF;
+    LOCK TABLE events.outbox IN ACCESS SHARE MODE; -- first, as a TRUNCATE of all tables does
     INSERT INTO events.outbox_receipt (outbox_id, subscriber)
     SELECT o.id, subscriber_name FROM events.outbox o
     WHERE o.id = ANY (ids) AND (extract(epoch FROM o.occurred_at) * 1000000
