@@ -8,7 +8,9 @@ import (
 
 const (
 	// minShared, firstShared and maxShared bound the number of events in a shared transaction.
-	minShared, firstShared, maxShared = 2, 16, 128
+	minShared   = 2
+	firstShared = 16
+	maxShared   = 128
 	// sharedTarget is the duration that the number of events is chosen for.
 	sharedTarget = 200 * time.Millisecond
 	// sharedTimeout is below PostgreSQL's default deadlock_timeout, so that a shared transaction
