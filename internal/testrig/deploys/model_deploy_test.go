@@ -41,8 +41,9 @@ func (m *model) standBy(r release, d duty) {
 	}
 }
 
-// takeOver makes r the working release.
-func (m *model) takeOver(r release) {
+// takeOver makes r the working release. queued names the subscribers that have owed rows. The model
+// cannot know that for events that a subscriber only may handle, and compareStatus checks them.
+func (m *model) takeOver(r release, queued []string) {
 	for _, name := range r.names() {
 		s := m.subscriber(name)
 		for _, former := range m.formerSelves(r, name) {
@@ -75,7 +76,7 @@ func (m *model) takeOver(r release) {
 		case s.running:
 			s.registered = true
 			clear(s.leftover)
-		case removed && s.isEmpty():
+		case removed && s.isEmpty(slices.Contains(queued, s.name)):
 			s.unregister()
 		}
 		s.halted = s.paused && (s.halted || !r.subscribesLike(m.release))
@@ -221,10 +222,11 @@ func (s *subscriber) excuse(matches func(*event) bool) {
 	}
 }
 
-// isEmpty reports whether s has no types, waits or debts.
-func (s *subscriber) isEmpty() bool {
+// isEmpty reports whether s has no types, waits or debts. An optional debt counts only if s has
+// owed rows, such as the dead letter of a forgotten type.
+func (s *subscriber) isEmpty(hasOwedRows bool) bool {
 	for _, d := range s.debts {
-		if d.duty == must {
+		if d.duty == must || d.duty == may && hasOwedRows {
 			return false
 		}
 	}

@@ -79,7 +79,12 @@ func (p *player) followTakeover() error {
 		return err
 	}
 	p.author.noteTakeover(next, replicas[owner].declarations)
-	p.model.takeOver(next)
+	var queued []string
+	err = p.db.Pool.QueryRow(p.ctx, "SELECT array_agg(split_part(subscriber, '/', -1)) FROM events.outbox_owed").Scan(&queued)
+	if err != nil {
+		return err
+	}
+	p.model.takeOver(next, queued)
 	for _, r := range replicas {
 		err = p.author.check(r.release, r.declarations)
 		if err != nil {

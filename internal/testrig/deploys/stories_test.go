@@ -118,6 +118,9 @@ var stories = map[string]string{
 	"one of two givers keeps a retry through a rollback": `start a=OrderA,Refund b=OrderA,Refund; fail Refund x b; settle;
 		start a=OrderA b=OrderA c=Refund<a<b; stop old; inspect; start a=OrderA,Refund b=OrderA,Refund; stop old; inspect`,
 
+	"a removed giver keeps the retry of a forgotten type": `start a=Refund b=*; fail Other y; settle; stop all;
+		start a=Refund b=Order*; forget-standby; stop all; start a=Order*<b,Refund; inspect`,
+
 	"a rollback of a removal moves nothing": `start ledger=OrderA mail=Refund; start ledger=OrderA,Refund; stop old;
 		publish Refund x; settle; start ledger=OrderA mail=Refund; stop old`,
 
@@ -138,6 +141,16 @@ const lateSuccess = `unnamed; start a=Order*,Refund; start b=Order*; stall Refun
 
 var lateSuccessEndings = []string{
 	"rename a b", "rename a c", "rename b a", "start a=Order* c=Refund", "start a=Order*; settle; stop all; start a=Order*,Refund",
+}
+
+// loneMove moves a dead letter between lone subscribers, which keep failures in the event's row.
+// The giver stays registered, because of its pattern. No way back may revive the dead letter.
+const loneMove = `unnamed; start a=Order*; reject OrderA x; inspect; repair; stop all;
+	start b=OrderA<a; reject OrderA y; inspect; repair; stop all;`
+
+var loneMoveReturns = []string{
+	"start a=Order*", "start a=OrderA", "start a=Order* b=Refund", "start c<a=Order*", "start a<b=Order*",
+	"rename b a; start a=Order*", "start c=OrderA<b; stop all; start a=Order*",
 }
 
 // rollouts holds stories in which the release NEW adds a subscription to Refund to the release OLD.
@@ -190,6 +203,9 @@ func TestStories(t *testing.T) {
 	}
 	for _, ending := range lateSuccessEndings {
 		tell("after a late success, "+ending, lateSuccess+ending)
+	}
+	for _, back := range loneMoveReturns {
+		tell("after a lone move, "+back, loneMove+back+"; publish OrderA x; publish OrderA y; inspect")
 	}
 	for name, steps := range rollouts {
 		for addition, a := range additions {

@@ -24,7 +24,7 @@ func (p *Program) plan(s state) (next state, w work, err error) {
 	next = p.apply(s, w.moves()).withLinks(s, w.crossings)
 	w.changes = s.changesTo(next)
 	w.hookChanged = p.Group != "" && slices.Contains(s.hooked, p.Group) != p.Hooked
-	w.failureRecipients = p.failureRecipients(s, w.changes)
+	w.failureRecipients = p.failureRecipients(s, w.changes, w.moves())
 	return next, w, errors.Join(next.check(), w.check())
 }
 
@@ -65,8 +65,9 @@ func (p *Program) apply(s state, moved moves) state {
 }
 
 // failureRecipients returns the subscribers to whom the row failures must pass. All pass if a
-// subscriber joins others in the unnamed group. Otherwise only those of dropped types do.
-func (p *Program) failureRecipients(s state, all changes) (recipients []Subscriber) {
+// subscriber joins others in the unnamed group. Otherwise only those of dropped types do, and those
+// that move to a registered subscriber, whose marks can hide a row failure.
+func (p *Program) failureRecipients(s state, all changes, moved moves) (recipients []Subscriber) {
 	if p.Group != "" {
 		return nil
 	}
@@ -82,6 +83,11 @@ func (p *Program) failureRecipients(s state, all changes) (recipients []Subscrib
 	}
 	if !p.Lone() && slices.ContainsFunc(all, change.activates) {
 		return recipients
+	}
+	for _, m := range moved {
+		if s.has(m.taker) {
+			dropped = append(dropped, m.types.Include...)
+		}
 	}
 	return s.failureRecipientsOf(dropped)
 }
