@@ -197,7 +197,7 @@ func TestKeptPlansAfterABurst(t *testing.T) {
 	queries := periodicQueries{
 		"MoveDue": func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, 1000)) },
 		"CheckCheckpoint": func(q *eventsdb.Queries) error {
-			return ignored(q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: "mail", Sequence: sequence, AfterUnpublished: new(int64), Most: 200}))
+			return ignored(q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: "mail", Sequence: sequence, IgnorePending: true, Most: 200}))
 		},
 		"NextToStamp": func(q *eventsdb.Queries) error {
 			return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{PageSize: 3}))

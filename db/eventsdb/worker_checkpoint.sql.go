@@ -123,7 +123,7 @@ SELECT
             END,
             0
         ) < COALESCE(s.anchor_id, 0)
-        OR (SELECT $2::bigint IS NULL) AND EXISTS (
+        OR (SELECT NOT $2::boolean) AND EXISTS (
             SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)
             WHERE s.group_name <> ''
                 OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)
@@ -138,24 +138,25 @@ FROM
     events.outbox_checkpoint(s.name) AS c (ids),
     events.outbox_scan(
         s.name,
-        int8multirange(int8range($2::bigint, NULL, '()')) - c.ids,
+        int8multirange(int8range($4::bigint, NULL, '()')) - c.ids,
         true,
-        $4::int
+        $5::int
     ) AS unpublished (unmarked, reached),
     events.outbox_scan(
         s.name,
         int8multirange(int8range(COALESCE($3::bigint, s.swept), NULL, '()'))
             - c.ids,
         false,
-        $4::int
+        $5::int
     ) AS slice (unmarked, reached)
-WHERE s.name = $5::text
+WHERE s.name = $6::text
 `
 
 type CheckCheckpointParams struct {
 	Sequence         string
-	AfterUnpublished *int64
+	IgnorePending    bool
 	AfterID          *int64
+	AfterUnpublished *int64
 	Most             int32
 	Subscriber       string
 }
@@ -176,13 +177,14 @@ type CheckCheckpointRow struct {
 //     the stored position.
 //   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 //
-// A scan that has reached the end returns the position before all ids. `wrong` includes the pending
-// events only if after_unpublished is NULL, because the sweep's plan can be too old for that.
+// A scan that has reached the end returns the position before all ids. With ignore_pending, `wrong`
+// depends on the sequence alone. The sweep sets it, because its plan can be too old for the lookup.
 func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams) (CheckCheckpointRow, error) {
 	row := q.db.QueryRow(ctx, CheckCheckpoint,
 		arg.Sequence,
-		arg.AfterUnpublished,
+		arg.IgnorePending,
 		arg.AfterID,
+		arg.AfterUnpublished,
 		arg.Most,
 		arg.Subscriber,
 	)

@@ -97,8 +97,8 @@ WHERE pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
 --     the stored position.
 --   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 --
--- A scan that has reached the end returns the position before all ids. `wrong` includes the pending
--- events only if after_unpublished is NULL, because the sweep's plan can be too old for that.
+-- A scan that has reached the end returns the position before all ids. With ignore_pending, `wrong`
+-- depends on the sequence alone. The sweep sets it, because its plan can be too old for the lookup.
 SELECT
     (
         COALESCE(
@@ -110,7 +110,7 @@ SELECT
             END,
             0
         ) < COALESCE(s.anchor_id, 0)
-        OR (SELECT sqlc.narg(after_unpublished)::bigint IS NULL) AND EXISTS (
+        OR (SELECT NOT sqlc.arg(ignore_pending)::boolean) AND EXISTS (
             SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)
             WHERE s.group_name <> ''
                 OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)

@@ -22,7 +22,6 @@ func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscriber
 	s := newSweep(sequence, subscribers)
 	for _, p := range s.next {
 		timeout.Progress(ctx)
-		p.AfterUnpublished = nil // Only then does Wrong include the pending events.
 		p.Most = int32(pageSize)
 		result, err := q.CheckCheckpoint(ctx, p)
 		if errors.Is(err, pgx.ErrNoRows) { // The subscriber is not registered yet.

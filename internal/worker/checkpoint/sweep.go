@@ -35,7 +35,7 @@ type sweep struct {
 func newSweep(sequence string, subscribers []string) sweep {
 	s := sweep{unsaved: make(map[string]int64)}
 	for _, name := range subscribers {
-		s.next = append(s.next, eventsdb.CheckCheckpointParams{Subscriber: name, Sequence: sequence, AfterUnpublished: new(int64(BeforeAll))})
+		s.next = append(s.next, eventsdb.CheckCheckpointParams{Subscriber: name, Sequence: sequence})
 	}
 	return s
 }
@@ -67,6 +67,7 @@ func (s *sweep) scan(ctx context.Context, q *eventsdb.Queries, p *eventsdb.Check
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	p.Most = int32(s.size.Next(sweepRows))
+	p.IgnorePending = true
 	slice, err := q.CheckCheckpoint(ctx, *p)
 	if errors.Is(err, pgx.ErrNoRows) { // The subscriber is no longer registered.
 		return nil
