@@ -150,6 +150,9 @@ func (ls *Lanes) addSuspects(run Run) {
 // endWithinRun submits a success for r, which is not the last event of its run, so the lane stays
 // in the running state. endWithinRun locks ls.mu.
 func (ls *Lanes) endWithinRun(r *Row, result *dispatch.Outcome) {
+	if !result.Receipt {
+		result = Delivered // The shared result does not keep the batch's outcomes in memory.
+	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.flow.Ended(r.lane.call, r.flowEvent(), Delivered, ls.nowIfNeeded())
