@@ -24,7 +24,7 @@ import (
 const (
 	// sharedEvents is the backlog of a sharedLedger. Its ten aggregates take turns.
 	sharedEvents = 100
-	// culprit is the second event of an aggregate, and has others around it in the first transaction.
+	// culprit is the second event of an aggregate, with others around it in the first transaction.
 	culprit       = 12
 	behindCulprit = 8
 )

@@ -8,6 +8,7 @@ import (
 	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/settle"
 )
 
 // The sweep is a slow background scan for deliverable events that normal fetches have missed. That
@@ -53,9 +54,8 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 // sweepEnd returns the highest id to sweep. Under load, it leaves the newest block of marks to a
 // later turn. A full block takes one lookup, but this one is read row by row while new events wait.
 func (l *fetchLoop) sweepEnd(r *reader) int64 {
-	const blockSize = 1024
 	if l.pace.Open {
-		return r.cursor.SafeWatermark() &^ (blockSize - 1)
+		return r.cursor.SafeWatermark() &^ (settle.BlockSize - 1)
 	}
 	return r.cursor.SafeWatermark()
 }

@@ -203,9 +203,8 @@ func (s *Stamper) stampQueued(ctx context.Context) (failure error) {
 // stampBlock stamps one block, and requeues it on failure. After a timeout, blocks are stamped in
 // several smaller statements.
 func (s *Stamper) stampBlock(ctx context.Context, block int64) (stamped int, failure error) {
-	const blockSize = 1 << blockBits
-	for offset := 0; offset < blockSize && (failure == nil || isEventRejected(failure)); {
-		size := min(s.stampSize.Next(blockSize), blockSize-offset)
+	for offset := 0; offset < BlockSize && (failure == nil || isEventRejected(failure)); {
+		size := min(s.stampSize.Next(BlockSize), BlockSize-offset)
 		from := block<<blockBits + int64(offset)
 		n, err := s.stampRange(ctx, from, from+int64(size-1))
 		s.stampSize.Record(err)

@@ -57,7 +57,9 @@ const (
 	// blockBits is the number of low bits of an id that give its position within a block. A block
 	// is the range of ids that one row of events.outbox_mark covers.
 	blockBits = 10
-	blockMask = 1<<blockBits - 1
+	// BlockSize is the number of ids in a block.
+	BlockSize = 1 << blockBits
+	blockMask = BlockSize - 1
 )
 
 // PlanWrites converts a batch, which must be in id order, into query parameters.
@@ -140,7 +142,7 @@ func (w *Writes) appendOwedRow(id int64, subscriber string, oldCount, newCount i
 
 // addBits adds one bitmap per subscriber and block, with a bit set for each outcome.
 func (w *Writes) addBits() {
-	type bitmap [1 << blockBits / 8]byte
+	type bitmap [BlockSize / 8]byte
 	p := &w.Settle
 	bits := make([]bitmap, len(w.rules.Subscribers))
 	for i, o := range w.batch {
