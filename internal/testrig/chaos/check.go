@@ -184,6 +184,7 @@ func (c *checker) checkEffects() {
 		switch {
 		case e.Fate == FailedOver && effects[n] > 0:
 			c.report(WrongEffect, n, "took effect on a server that never had it")
+		case c.dropped(e) && slices.Contains(c.Waiting, n): // An accepted call was rolled back.
 		case accepted[n] && effects[n] == 0 && c.due(e) && !slices.Contains(c.Dead, n):
 			c.report(WrongEffect, n, "never took effect")
 		}

@@ -75,6 +75,7 @@ func TestCheck(t *testing.T) {
 		h.Events[1].Type = "B"
 		s.Wants["B"] = Span{0, 5}
 	}
+	waiting := func(_ *History, s *Subscriber) { s.Waiting = []int{1} }
 	both := func(a, b change) change { return func(h *History, s *Subscriber) { a(h, s); b(h, s) } }
 
 	for _, c := range []struct {
@@ -139,6 +140,9 @@ func TestCheck(t *testing.T) {
 		{"a kill doubles an effect", "a0 kill b0 b1 b2 b3", effects(0, 0, 1, 2, 3), []Kind{WrongEffect}},
 		{"a replay doubles an effect", "a0 replay a0 a1 a2 a3", effects(0, 0, 1, 2, 3), nil},
 		{"an effect is missing", "a0 a1 a2 a3", effects(0, 1, 2), []Kind{WrongEffect}},
+		{"a rolled-back event of a dropped type waits", "a0 a1 a2 a3", both(effects(0, 2, 3), both(narrowed, waiting)), nil},
+		{"a rolled-back event of a dropped type is gone", "a0 a1 a2 a3", both(effects(0, 2, 3), narrowed), []Kind{WrongEffect}},
+		{"only a dropped type may wait", "a0 a1 a2 a3", both(effects(0, 2, 3), waiting), []Kind{WrongEffect}},
 		{"effects out of order", "a0 a1 a2 a3", effects(0, 2, 1, 3), []Kind{Disorder}},
 		{"an effect of a lost event", "a0 a1 a2 a3", both(effects(0, 1, 2, 3), fate(FailedOver)), []Kind{WrongEffect}},
 		{"healthy while stuck", "a0 a1 a2 a3", func(_ *History, s *Subscriber) { s.Stuck = []Status{{}, {Healthy: true}} }, []Kind{FalseHealth}},
