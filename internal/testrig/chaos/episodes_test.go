@@ -205,10 +205,23 @@ func detour(right, other program, meanwhile episode) episode {
 			r.unprotect(missing, from)
 		}
 		r.deploy(right, 2)
+		if right.Group == "" {
+			r.awaitBackfills(missing)
+		}
 		for _, name := range only(other, right) {
 			r.whileUp(func() { r.despiteLocks(func() error { return admin.Forget(r.ctx, r.db.pool, name) }) })
 		}
 	}}
+}
+
+// awaitBackfills waits for the subscribers' backfills, which run after the partitions are taken.
+func (r *run) awaitBackfills(subscribers []string) {
+	const backfilling = "SELECT name FROM events.outbox_subscriber WHERE name = ANY ($1) AND isfinite(since)"
+	r.await("the backfills", func() bool {
+		var names []string
+		r.whileUp(func() { names = column[string](r, r.db.pool, backfilling, subscribers) })
+		return len(names) == 0
+	})
 }
 
 func (r *run) unprotect(subscribers []string, from time.Duration) {
