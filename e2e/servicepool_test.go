@@ -224,8 +224,14 @@ func stopDuringLongCall(s *service) {
 // carry nothing, as it does when a process is frozen.
 func freezeReplica(s *service) {
 	s.timeout = 10 * time.Second
-	held := s.holdFirstCalls()
+	held := newBlocker()
 	defer held.release()
+	s.during = func(_ context.Context, _ execFunc, e *outbox.Event, call int) error {
+		if call > 1 || e.ID > 2 { // Only the successor gets to the second round of payments.
+			return nil
+		}
+		return held.block()
+	}
 	frozen := s.start()
 	s.pay(2)
 	held.await(s.t, 2)
