@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 // Key is the constraint for a service's own aggregate keys: strings and integers.
@@ -44,7 +44,7 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 	case m.keyErr != nil:
 		return id, "", m.keyErr
 	case m.AggregateKey != "":
-		if err := insert.CheckText(m.AggregateKey); err != nil {
+		if err := validate.Text(m.AggregateKey); err != nil {
 			return id, "", fmt.Errorf("its key %w", err)
 		}
 		id = event.AggregateID(m.AggregateType, m.AggregateKey)
@@ -52,7 +52,7 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 		if m.AggregateID != uuid.Nil && m.AggregateID != id {
 			return id, "", errors.New("does not match AggregateKey: set only one of the two")
 		}
-	case insert.CheckText(m.definedKey) == nil:
+	case validate.Text(m.definedKey) == nil:
 		// Definition.Message accepts any bytes as a key, but only valid text can be stored.
 		key = m.definedKey
 	}

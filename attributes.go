@@ -11,7 +11,7 @@ import (
 	"unicode"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 // Attributes are the named values that an event carries beside its data, such as a tenant. They
@@ -97,7 +97,7 @@ func readAttributes(values map[string]string, attributes Attributes) error {
 	if attributes == "" || attributes == "null" {
 		return nil
 	}
-	if err := insert.CheckExactJSON([]byte(attributes)); err != nil {
+	if err := validate.ExactJSON([]byte(attributes)); err != nil {
 		return err
 	}
 	if !strings.HasPrefix(strings.TrimSpace(string(attributes)), "{") {

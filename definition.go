@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 // Definition binds the name of an event type to its aggregate type and to the Go type of its data,
@@ -36,8 +36,8 @@ type Definition[T any] struct {
 // versions that ends in T.
 func Define[T any](eventType, aggregateType string, lifts ...Lift) *Definition[T] {
 	err := errors.Join(
-		prefixError("event type", insert.CheckType(eventType)),
-		prefixError("aggregate type", insert.CheckType(aggregateType)),
+		prefixError("event type", validate.Type(eventType)),
+		prefixError("aggregate type", validate.Type(aggregateType)),
 	)
 	for i, l := range lifts {
 		next := reflect.TypeFor[T]()

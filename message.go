@@ -12,7 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 // Message is an event to publish.
@@ -165,23 +165,23 @@ func (m Message) toRow(ctx context.Context, index int) (row, []FieldError) {
 		envelope.Metadata.TraceState = event.TraceState(ctx)
 	}
 
-	check("aggregate_type", insert.CheckType(m.AggregateType))
+	check("aggregate_type", validate.Type(m.AggregateType))
 	aggregateID, key, err := m.aggregate()
 	check("aggregate_id", err)
 	envelope.Metadata.AggregateKey = key
-	check("event_type", insert.CheckType(m.EventType))
+	check("event_type", validate.Type(m.EventType))
 	data, err := marshal(m.Data)
 	check("data", err)
 	envelope.Data = data
 	if envelope.Version < 1 {
 		check("version", fmt.Errorf("%d is less than 1", envelope.Version))
 	}
-	check("correlation_id", insert.CheckText(envelope.Metadata.CorrelationID))
-	check("causation_id", insert.CheckText(envelope.Metadata.CausationID))
-	check("traceparent", insert.CheckText(envelope.Metadata.TraceParent))
+	check("correlation_id", validate.Text(envelope.Metadata.CorrelationID))
+	check("causation_id", validate.Text(envelope.Metadata.CausationID))
+	check("traceparent", validate.Text(envelope.Metadata.TraceParent))
 	envelope.Metadata.Attributes, err = mergeAttributes(AttributesFromContext(ctx), m.Attributes)
 	check("attributes", err)
-	occurredAt, err := insert.Timestamp(m.OccurredAt)
+	occurredAt, err := validate.Timestamp(m.OccurredAt)
 	check("occurred_at", err)
 	if problems != nil {
 		return row{}, problems
@@ -206,7 +206,7 @@ func marshal(data any) (json.RawMessage, error) {
 			data = json.RawMessage("null")
 		}
 		// Bypass encoding/json, which would copy the text.
-		return data, insert.CheckJSON(data)
+		return data, validate.JSON(data)
 	case []byte:
 		return nil, errors.New("is a []byte, which is ambiguous: use json.RawMessage for JSON text, a string for bytes")
 	case event.Envelope, *event.Envelope:
@@ -216,7 +216,7 @@ func marshal(data any) (json.RawMessage, error) {
 		if err != nil {
 			return nil, err
 		}
-		return text, insert.CheckJSONB(text)
+		return text, validate.JSONB(text)
 	}
 }
 

@@ -12,9 +12,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
 )
 
 var aggregateID = uuid.MustParse("0198a3c4-7a52-7cc3-98c4-dc0c0c07398f")
@@ -195,7 +196,7 @@ func TestMessageRejections(t *testing.T) {
 			t.Parallel()
 			m := message()
 			tt.change(&m)
-			_, err := publish(t.Context(), neverQueried(t), defaultPublisher, m)
+			_, err := publishOne(t.Context(), neverQueried(t), defaultPublisher, m)
 			var invalid *InvalidMessageError
 			if !errors.Is(err, ErrInvalidMessage) || !errors.As(err, &invalid) {
 				t.Fatalf("got %v, want an InvalidMessageError", err)
@@ -215,7 +216,7 @@ func TestInvalidMessageError(t *testing.T) {
 	t.Parallel()
 	t.Run("lists every problem", func(t *testing.T) {
 		t.Parallel()
-		_, err := publish(t.Context(), neverQueried(t), defaultPublisher, Message{Data: func() {}, Version: -1})
+		_, err := publishOne(t.Context(), neverQueried(t), defaultPublisher, Message{Data: func() {}, Version: -1})
 		want := "invalid message: aggregate_type: is empty; aggregate_id: is the nil UUID; event_type: is empty; " +
 			"data: " + marshalError(t, func() {}) + "; version: -1 is less than 1"
 		if err.Error() != want {
@@ -246,8 +247,8 @@ func TestInvalidMessageError(t *testing.T) {
 }
 
 // neverQueried fails the test if anything is sent to the database.
-func neverQueried(t *testing.T) insert.Query {
-	return func(_ context.Context, sql string, _ ...any) insert.Row {
+func neverQueried(t *testing.T) publish.Query {
+	return func(_ context.Context, sql string, _ ...any) pgx.Row {
 		t.Fatalf("sent to the database: %s", sql)
 		return nil
 	}

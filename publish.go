@@ -14,7 +14,7 @@ import (
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/spans"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
 )
 
 // Querier runs a query through pgx. It is implemented by pgx.Tx, *pgx.Conn and *pgxpool.Pool.
@@ -68,12 +68,12 @@ type SQLTx interface {
 // needs INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id,
 // occurred_at).
 func Publish(ctx context.Context, tx Tx, m Message) (int64, error) {
-	return publish(ctx, insert.OnPGX(tx), publisherOn(tx), m)
+	return publishOne(ctx, publish.OnPGX(tx), publisherOn(tx), m)
 }
 
 // PublishSQL is [Publish] for database/sql.
 func PublishSQL(ctx context.Context, tx SQLTx, m Message) (int64, error) {
-	return publish(ctx, insert.OnSQL(tx), defaultPublisher, m)
+	return publishOne(ctx, publish.OnSQL(tx), defaultPublisher, m)
 }
 
 // PublishBatch writes events in one round trip and returns their ids in the order of the messages.
@@ -83,12 +83,12 @@ func PublishSQL(ctx context.Context, tx SQLTx, m Message) (int64, error) {
 // The batch is one SQL statement. A few thousand messages are fine, but PostgreSQL rejects a
 // statement of a gigabyte or more.
 func PublishBatch(ctx context.Context, tx Tx, messages []Message) ([]int64, error) {
-	return publishBatch(ctx, insert.OnPGX(tx), publisherOn(tx), messages)
+	return publishBatch(ctx, publish.OnPGX(tx), publisherOn(tx), messages)
 }
 
 // PublishBatchSQL is [PublishBatch] for database/sql.
 func PublishBatchSQL(ctx context.Context, tx SQLTx, messages []Message) ([]int64, error) {
-	return publishBatch(ctx, insert.OnSQL(tx), defaultPublisher, messages)
+	return publishBatch(ctx, publish.OnSQL(tx), defaultPublisher, messages)
 }
 
 // PublishWithoutTransaction writes an event through a pool or a connection, and so commits it
@@ -98,12 +98,12 @@ func PublishBatchSQL(ctx context.Context, tx SQLTx, messages []Message) ([]int64
 // It gives up the outbox's atomicity: a crash between this call and another write loses one of the
 // two. After a network error, or if ctx is cancelled, the event may or may not have been stored.
 func PublishWithoutTransaction(ctx context.Context, db Querier, m Message) (int64, error) {
-	return publish(ctx, insert.OnPGX(db), publisherOn(db), m)
+	return publishOne(ctx, publish.OnPGX(db), publisherOn(db), m)
 }
 
 // PublishSQLWithoutTransaction is [PublishWithoutTransaction] for database/sql.
 func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message) (int64, error) {
-	return publish(ctx, insert.OnSQL(db), defaultPublisher, m)
+	return publishOne(ctx, publish.OnSQL(db), defaultPublisher, m)
 }
 
 // LookupPublicID returns the public id of an event: the id that its receivers see. It also works in
@@ -112,16 +112,16 @@ func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message)
 //
 // The role also needs SELECT on events.outbox_meta.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {
-	return lookupPublicID(ctx, insert.OnPGX(db), id)
+	return lookupPublicID(ctx, publish.OnPGX(db), id)
 }
 
 // LookupPublicIDSQL is [LookupPublicID] for database/sql. An unknown id returns an error that wraps
 // sql.ErrNoRows.
 func LookupPublicIDSQL(ctx context.Context, db SQLQuerier, id int64) (uuid.UUID, error) {
-	return lookupPublicID(ctx, insert.OnSQL(db), id)
+	return lookupPublicID(ctx, publish.OnSQL(db), id)
 }
 
-func publish(ctx context.Context, query insert.Query, source publisher, m Message) (int64, error) {
+func publishOne(ctx context.Context, query publish.Query, source publisher, m Message) (int64, error) {
 	r, problems := m.toRow(ctx, -1)
 	if problems != nil {
 		return 0, &InvalidMessageError{Fields: problems}
@@ -138,7 +138,7 @@ func publish(ctx context.Context, query insert.Query, source publisher, m Messag
 	statement := r.insertStatement(payload)
 	err := query(ctx, statement, r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt).Scan(&id)
 	if err != nil {
-		return 0, failPublishSpan(span, insert.Explain("publish", publishPrivileges, err))
+		return 0, failPublishSpan(span, publish.Explain("publish", publishPrivileges, err))
 	}
 	if span.IsRecording() {
 		span.SetAttributes(spans.EventID.Int64(id))
@@ -146,7 +146,7 @@ func publish(ctx context.Context, query insert.Query, source publisher, m Messag
 	return id, nil
 }
 
-func publishBatch(ctx context.Context, query insert.Query, source publisher, messages []Message) ([]int64, error) {
+func publishBatch(ctx context.Context, query publish.Query, source publisher, messages []Message) ([]int64, error) {
 	if len(messages) == 0 {
 		return nil, nil
 	}
@@ -171,8 +171,8 @@ func publishBatch(ctx context.Context, query insert.Query, source publisher, mes
 	return ids, nil
 }
 
-func insertBatch(ctx context.Context, query insert.Query, rows []row) ([]int64, error) {
-	var aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts insert.Array
+func insertBatch(ctx context.Context, query publish.Query, rows []row) ([]int64, error) {
+	var aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts publish.Array
 	for i := range rows {
 		r := &rows[i]
 		payload := r.payload()
@@ -189,7 +189,7 @@ func insertBatch(ctx context.Context, query insert.Query, rows []row) ([]int64, 
 	statement := insertBatchSQL
 	args := []any{aggregateTypesText, aggregateIDs.String(), eventTypesText, payloadsText, occurredAts.String()}
 	if slices.ContainsFunc(rows, func(r row) bool { return r.lockAggregate }) {
-		var locks insert.Array
+		var locks publish.Array
 		for i := range rows {
 			locks.Add(new(strconv.FormatBool(rows[i].lockAggregate)))
 		}
@@ -200,7 +200,7 @@ func insertBatch(ctx context.Context, query insert.Query, rows []row) ([]int64, 
 	var idsJSON string
 	err := query(ctx, statement, args...).Scan(&idsJSON)
 	if err != nil {
-		return nil, insert.Explain("publish batch", publishPrivileges, err)
+		return nil, publish.Explain("publish batch", publishPrivileges, err)
 	}
 
 	var ids []int64
@@ -213,11 +213,11 @@ func insertBatch(ctx context.Context, query insert.Query, rows []row) ([]int64, 
 	return ids, nil
 }
 
-func lookupPublicID(ctx context.Context, query insert.Query, id int64) (uuid.UUID, error) {
+func lookupPublicID(ctx context.Context, query publish.Query, id int64) (uuid.UUID, error) {
 	var namespace uuid.UUID
 	var occurredAt time.Time
 	if err := query(ctx, publicIDSQL, id).Scan(&namespace, &occurredAt); err != nil {
-		return uuid.Nil, insert.Explain(fmt.Sprintf("look up the public id of event %d", id), lookupPrivileges, err)
+		return uuid.Nil, publish.Explain(fmt.Sprintf("look up the public id of event %d", id), lookupPrivileges, err)
 	}
 	return event.PublicID(namespace, id, occurredAt), nil
 }

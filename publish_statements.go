@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
 )
 
 // These statements must run on any driver, so they are not sqlc queries: sqlc generates code for
@@ -79,7 +79,7 @@ var asUTF8 = strings.NewReplacer(
 // withUTF8Params applies [asUTF8] to statement if any of texts has a non-ASCII character. ASCII is
 // the same in all encodings, so it needs no conversion.
 func withUTF8Params(statement string, texts ...string) string {
-	if slices.ContainsFunc(texts, insert.Multibyte) {
+	if slices.ContainsFunc(texts, publish.Multibyte) {
 		return asUTF8.Replace(statement)
 	}
 	return statement

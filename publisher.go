@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/publish"
 )
 
 // publisher describes the connection that publishes an event, as far as that is known without a
@@ -46,7 +46,7 @@ func publisherOn(db Querier) publisher {
 func (p publisher) applyTo(r *row, m Message) {
 	meta := &r.envelope.Metadata
 	meta.Publisher = p.name
-	if !p.isUTF8 && m.AggregateKey == "" && insert.Multibyte(meta.AggregateKey) {
+	if !p.isUTF8 && m.AggregateKey == "" && publish.Multibyte(meta.AggregateKey) {
 		meta.AggregateKey = ""
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
 )
 
 // Queue adds an event to a batch of statements, so that it needs no round trip of its own. Nothing
@@ -64,7 +64,7 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 func readQueued(results pgx.BatchResults) error {
 	tag, err := results.Exec()
 	if mentionsOutbox(err) {
-		return insert.Explain("publish queued event", publishPrivileges, err)
+		return publish.Explain("publish queued event", publishPrivileges, err)
 	}
 	if err != nil {
 		return err

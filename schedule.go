@@ -6,7 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 // Like [insertSQL], these statements run on any driver. They use the same parameter numbers for
@@ -42,12 +43,12 @@ const schedulePrivileges = "USAGE ON SCHEMA events, and SELECT (key), INSERT, UP
 // Schedule returns the same errors as Publish. The database role needs SELECT (key), INSERT, UPDATE
 // and DELETE on events.outbox_scheduled.
 func Schedule(ctx context.Context, tx Tx, key string, at time.Time, m Message) error {
-	return schedule(ctx, insert.OnPGX(tx), publisherOn(tx), key, at, m)
+	return schedule(ctx, publish.OnPGX(tx), publisherOn(tx), key, at, m)
 }
 
 // ScheduleSQL is [Schedule] for database/sql.
 func ScheduleSQL(ctx context.Context, tx SQLTx, key string, at time.Time, m Message) error {
-	return schedule(ctx, insert.OnSQL(tx), defaultPublisher, key, at, m)
+	return schedule(ctx, publish.OnSQL(tx), defaultPublisher, key, at, m)
 }
 
 // Cancel deletes the event that was scheduled under key, and reports whether it found one. If it
@@ -57,15 +58,15 @@ func ScheduleSQL(ctx context.Context, tx SQLTx, key string, at time.Time, m Mess
 //
 // An empty or invalid key returns an [InvalidMessageError].
 func Cancel(ctx context.Context, tx Tx, key string) (bool, error) {
-	return cancelScheduled(ctx, insert.OnPGX(tx), key)
+	return cancelScheduled(ctx, publish.OnPGX(tx), key)
 }
 
 // CancelSQL is [Cancel] for database/sql.
 func CancelSQL(ctx context.Context, tx SQLTx, key string) (bool, error) {
-	return cancelScheduled(ctx, insert.OnSQL(tx), key)
+	return cancelScheduled(ctx, publish.OnSQL(tx), key)
 }
 
-func schedule(ctx context.Context, query insert.Query, source publisher, key string, at time.Time, m Message) error {
+func schedule(ctx context.Context, query publish.Query, source publisher, key string, at time.Time, m Message) error {
 	r, problems := m.toRow(ctx, -1)
 	check := func(field string, err error) {
 		if err != nil {
@@ -73,10 +74,10 @@ func schedule(ctx context.Context, query insert.Query, source publisher, key str
 		}
 	}
 	if key != "" {
-		check("key", insert.CheckType(key))
+		check("key", validate.Type(key))
 	}
 	// Round up to a whole microsecond, so that the event is never early.
-	dueAt, err := insert.Timestamp(at.Add(time.Microsecond - 1))
+	dueAt, err := validate.Timestamp(at.Add(time.Microsecond - 1))
 	if at.IsZero() {
 		err = errors.New("is the zero time")
 	}
@@ -97,17 +98,17 @@ func schedule(ctx context.Context, query insert.Query, source publisher, key str
 	statement := withUTF8Params(scheduleSQL, r.aggregateType, r.eventType, payload)
 	err = query(ctx, statement, r.aggregateType, r.aggregateID, r.eventType, payload, dueAt, key).Scan(new(bool))
 	if err != nil {
-		return failPublishSpan(span, insert.Explain("schedule", schedulePrivileges, err))
+		return failPublishSpan(span, publish.Explain("schedule", schedulePrivileges, err))
 	}
 	return nil
 }
 
-func cancelScheduled(ctx context.Context, query insert.Query, key string) (cancelled bool, err error) {
-	if err := insert.CheckType(key); err != nil {
+func cancelScheduled(ctx context.Context, query publish.Query, key string) (cancelled bool, err error) {
+	if err := validate.Type(key); err != nil {
 		return false, &InvalidMessageError{Fields: []FieldError{{Index: -1, Field: "key", Err: err}}}
 	}
 	if err := query(ctx, withUTF8Params(cancelSQL, key), key).Scan(&cancelled); err != nil {
-		return false, insert.Explain("cancel", schedulePrivileges, err)
+		return false, publish.Explain("cancel", schedulePrivileges, err)
 	}
 	return cancelled, nil
 }

@@ -13,9 +13,9 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 // EraseOptions are the options of [Erase].
@@ -79,7 +79,7 @@ const maxErasePasses = 5
 // copies. After an error, call it again.
 func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, err error) {
 	defer wrapError(&err, "erase")
-	if err := insert.CheckText(name); err != nil || parseAggregateName(name) == nil {
+	if err := validate.Text(name); err != nil || parseAggregateName(name) == nil {
 		return e, fmt.Errorf("%q %w", name, cmp.Or(err, errInvalidAggregate))
 	}
 

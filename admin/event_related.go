@@ -14,7 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 const (
@@ -122,7 +122,7 @@ type Place struct {
 func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 	defer wrapError(&err, "find an id")
 	text = strings.TrimSpace(text)
-	if insert.CheckText(text) != nil {
+	if validate.Text(text) != nil {
 		return p, ErrNotFound
 	}
 	if id, err := strconv.ParseInt(text, 10, 64); err == nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -62,7 +62,7 @@ func (i *Inbox) probe(ctx context.Context) error {
 	defer cancel()
 	const none = "{}"
 	if err := i.fallbackDB(ctx, receiveSQL, none, none, none, none, none, none, none, none, none).Scan(new(int)); err != nil {
-		return insert.Explain("receive", receiverPrivileges, err)
+		return publish.Explain("receive", receiverPrivileges, err)
 	}
 	return nil
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/internal/lib/secretfile"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -65,9 +65,9 @@ type Config struct {
 // Concurrent requests share a commit (group commit): events that arrive during one commit are
 // queued for the next. An idle inbox stores an event without delay.
 type Inbox struct {
-	db insert.Query
+	db publish.Query
 	// fallbackDB is db with Outbox's isolation level and without the pool's timeouts.
-	fallbackDB insert.Query
+	fallbackDB publish.Query
 	// resetPool closes the pool's connections, if the pool supports that.
 	resetPool func()
 	secrets   secretfile.Keys
@@ -135,8 +135,8 @@ func New(cfg Config) (*Inbox, error) {
 		fallbackDB = pgsession.Statements(db)
 	}
 	return &Inbox{
-		db:         insert.OnPGX(cfg.DB),
-		fallbackDB: insert.OnPGX(fallbackDB),
+		db:         publish.OnPGX(cfg.DB),
+		fallbackDB: publish.OnPGX(fallbackDB),
 		resetPool:  resetPool,
 		secrets:    secrets,
 		maxBytes:   cfg.MaxBytes,

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -37,7 +37,7 @@ func withEncodedKey(e cloudevent.Event, envelope event.Envelope, aggregateID str
 
 // mustEncodeKeys reports whether a row has an aggregate key that the database's encoding may be
 // unable to represent. It queries the server only if a key is not ASCII.
-func mustEncodeKeys(ctx context.Context, query insert.Query, rows []*row) (bool, error) {
+func mustEncodeKeys(ctx context.Context, query publish.Query, rows []*row) (bool, error) {
 	if !slices.ContainsFunc(rows, func(r *row) bool { return r.payloadWithEncodedKey != "" }) {
 		return false, nil
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -65,15 +65,15 @@ const receiverPrivileges = "the publisher's privileges, and SELECT and INSERT ON
 //
 // The role needs the privileges of a publisher, and SELECT and INSERT on events.outbox_received.
 func Receive(ctx context.Context, tx outbox.Tx, events ...*cloudevent.Event) (stored int, err error) {
-	return receive(ctx, insert.OnPGX(tx), events)
+	return receive(ctx, publish.OnPGX(tx), events)
 }
 
 // ReceiveSQL is [Receive] for database/sql.
 func ReceiveSQL(ctx context.Context, tx outbox.SQLTx, events ...*cloudevent.Event) (stored int, err error) {
-	return receive(ctx, insert.OnSQL(tx), events)
+	return receive(ctx, publish.OnSQL(tx), events)
 }
 
-func receive(ctx context.Context, query insert.Query, events []*cloudevent.Event) (int, error) {
+func receive(ctx context.Context, query publish.Query, events []*cloudevent.Event) (int, error) {
 	rows := make([]*row, len(events))
 	var problems []outbox.FieldError
 	for i, e := range events {
@@ -89,16 +89,16 @@ func receive(ctx context.Context, query insert.Query, events []*cloudevent.Event
 
 // insertRows runs statement, which is receiveSQL or durableSQL, and returns the number of new
 // events.
-func insertRows(ctx context.Context, query insert.Query, statement string, rows []*row) (stored int, err error) {
+func insertRows(ctx context.Context, query publish.Query, statement string, rows []*row) (stored int, err error) {
 	if len(rows) == 0 {
 		return 0, nil
 	}
 	encodeKeys, err := mustEncodeKeys(ctx, query, rows)
 	if err != nil {
-		return 0, insert.Explain("receive", receiverPrivileges, err)
+		return 0, publish.Explain("receive", receiverPrivileges, err)
 	}
 
-	var sources, ids, aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts insert.Array
+	var sources, ids, aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts publish.Array
 	var fingerprints, positions []string // array elements that never need quoting
 	seen := make(map[key]bool, len(rows))
 	for _, r := range rows {
@@ -133,7 +133,7 @@ func insertRows(ctx context.Context, query insert.Query, statement string, rows 
 		eventTypes.String(), payloads.String(), occurredAts.String(),
 		"{"+strings.Join(fingerprints, ",")+"}", "{"+strings.Join(positions, ",")+"}")
 	if err := query(ctx, statement, args...).Scan(&stored); err != nil {
-		return 0, insert.Explain("receive", receiverPrivileges, err)
+		return 0, publish.Explain("receive", receiverPrivileges, err)
 	}
 	return stored, nil
 }
@@ -142,7 +142,7 @@ func insertRows(ctx context.Context, query insert.Query, statement string, rows 
 // encoding. It encodes the arguments in base64, and rewrites the statement to decode them. If all
 // arguments are ASCII, which is the same in every encoding, it saves the server that work.
 func withUTF8Parameters(statement string, texts ...string) (string, []any) {
-	encoded := slices.ContainsFunc(texts, insert.Multibyte)
+	encoded := slices.ContainsFunc(texts, publish.Multibyte)
 	args := make([]any, len(texts))
 	for n, text := range texts {
 		if encoded {

@@ -8,7 +8,8 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish"
+	"github.com/outbox/outbox/internal/publish/validate"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -77,29 +78,29 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 		check("id", fmt.Errorf("has %d bytes together with the source, more than %d", n, maxKeyBytes))
 	}
 	if e.AggregateType != "" {
-		check("aggregate_type", insert.CheckType(e.AggregateType))
+		check("aggregate_type", validate.Type(e.AggregateType))
 	}
-	check("event_type", insert.CheckType(e.Type))
-	check("data", insert.CheckExactJSON(envelope.Data))
+	check("event_type", validate.Type(e.Type))
+	check("data", validate.ExactJSON(envelope.Data))
 	if envelope.Version < 1 {
 		check("version", fmt.Errorf("%d is less than 1", envelope.Version))
 	}
-	check("correlation_id", insert.CheckText(e.CorrelationID))
-	check("traceparent", insert.CheckText(e.TraceParent))
-	check("tracestate", insert.CheckText(e.TraceState))
-	check("subject", insert.CheckText(e.Subject))
-	check("causation_id", insert.CheckText(e.CausationID))
+	check("correlation_id", validate.Text(e.CorrelationID))
+	check("traceparent", validate.Text(e.TraceParent))
+	check("tracestate", validate.Text(e.TraceState))
+	check("subject", validate.Text(e.Subject))
+	check("causation_id", validate.Text(e.CausationID))
 
 	var err error
 	if problems == nil {
 		envelope.Metadata.Attributes, err = otherAttributes(e, r.aggregateID)
 		check("attributes", err)
 	}
-	if problems == nil && insert.Multibyte(senderKey) {
+	if problems == nil && publish.Multibyte(senderKey) {
 		r.payloadWithEncodedKey, err = withEncodedKey(*e, envelope, r.aggregateID)
 		check("attributes", err)
 	}
-	r.occurredAt, err = insert.Timestamp(e.Time)
+	r.occurredAt, err = validate.Timestamp(e.Time)
 	check("occurred_at", err)
 	if problems != nil {
 		return nil, problems
@@ -118,7 +119,7 @@ func otherAttributes(e *cloudevent.Event, aggregateID string) (event.Attributes,
 		object = append(append(object, ':'), value...)
 	}
 	for name, value := range e.Attributes {
-		if err := errors.Join(insert.CheckText(name), insert.CheckExactJSON(value)); err != nil {
+		if err := errors.Join(validate.Text(name), validate.ExactJSON(value)); err != nil {
 			return "", fmt.Errorf("%.100q: %w", name, err)
 		}
 		add(name, value)
@@ -134,7 +135,7 @@ func otherAttributes(e *cloudevent.Event, aggregateID string) (event.Attributes,
 	}
 	object[0] = '{' // replaces the leading comma
 	object = append(object, '}')
-	return event.Attributes(object), insert.CheckJSONB(object) // checks the total size
+	return event.Attributes(object), validate.JSONB(object) // checks the total size
 }
 
 func quote(text string) []byte {
@@ -146,5 +147,5 @@ func checkKey(s string) error {
 	if s == "" {
 		return errors.New("is empty")
 	}
-	return insert.CheckText(s)
+	return validate.Text(s)
 }

@@ -4,11 +4,11 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
@@ -48,7 +48,7 @@ func TestKeysReachTheInbox(t *testing.T) {
 				return
 			}
 			for _, m := range b.Read(t) {
-				if key := m.Attribute("aggregatekey"); insert.Multibyte(key) {
+				if key := m.Attribute("aggregatekey"); utf8.RuneCountInString(key) != len(key) {
 					t.Errorf("the header %q is not ASCII", key)
 				}
 			}

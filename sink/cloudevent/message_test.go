@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 // FuzzParseMessage checks that the body of any message survives, in its event or in its refusal.
@@ -22,7 +22,7 @@ func FuzzParseMessage(f *testing.F) {
 		if err != nil {
 			var r event.Refused
 			data := m.Refused(err).Data
-			if insert.CheckExactJSON(data) != nil || bytes.ContainsFunc(data, unprintable) || json.Unmarshal(data, &r) != nil {
+			if validate.ExactJSON(data) != nil || bytes.ContainsFunc(data, unprintable) || json.Unmarshal(data, &r) != nil {
 				t.Fatalf("not every database can store %q", data)
 			}
 			same := func(h event.RefusedHeader) bool {

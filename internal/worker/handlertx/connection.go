@@ -11,14 +11,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // connection runs the transactions of one call. Tx is pgx.Tx or *sql.Tx.
 type connection[Tx any] interface {
 	// begin starts a transaction, runs [completeSQL] with args, and passes the result to read.
-	begin(ctx context.Context, args []any, read func(insert.Row) error) (Tx, error)
+	begin(ctx context.Context, args []any, read func(pgx.Row) error) (Tx, error)
 	exec(ctx context.Context, statement string) error
 	// inspect calls f, unless the driver is not pgx.
 	inspect(f func(*pgconn.PgConn) error) error
@@ -86,7 +85,7 @@ type batchSender interface {
 }
 
 // begin takes one round trip, unless db has a custom Begin.
-func (c *pgxConnection) begin(ctx context.Context, args []any, read func(insert.Row) error) (_ pgx.Tx, err error) {
+func (c *pgxConnection) begin(ctx context.Context, args []any, read func(pgx.Row) error) (_ pgx.Tx, err error) {
 	if pgsession.IsCustomType(c.db) {
 		tx, err := pgsession.Begin(ctx, c.db, pgsession.Handler)
 		if err != nil {
@@ -159,7 +158,7 @@ func (d sqlDatabase) connect(ctx context.Context) (connection[*sql.Tx], error) {
 	return &sqlConnection{conn: conn}, nil
 }
 
-func (c *sqlConnection) begin(ctx context.Context, args []any, read func(insert.Row) error) (_ *sql.Tx, err error) {
+func (c *sqlConnection) begin(ctx context.Context, args []any, read func(pgx.Row) error) (_ *sql.Tx, err error) {
 	c.tx, err = c.conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
 	if err != nil {
 		return nil, err

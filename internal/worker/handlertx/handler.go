@@ -15,7 +15,6 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -187,7 +186,7 @@ func (c *call[Tx]) transact(ctx context.Context) (t try) {
 	}()
 
 	e, _ := event.FromContext(ctx)
-	tx, err := c.conn.begin(ctx, completeArgs(ctx, e), func(row insert.Row) error {
+	tx, err := c.conn.begin(ctx, completeArgs(ctx, e), func(row pgx.Row) error {
 		var r receipt
 		r, t.receiptErr = readReceipt(ctx, row)
 		warnOfIsolation(ctx, r.defaultIsolation)

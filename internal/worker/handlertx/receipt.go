@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/publish"
 )
 
 // ErrAlreadyDelivered is outbox.ErrAlreadyDelivered.
@@ -106,7 +106,7 @@ func openCompletion(ctx context.Context) (*dispatch.Completion, error) {
 }
 
 // Complete implements outbox.Complete.
-func Complete(ctx context.Context, query insert.Query) error {
+func Complete(ctx context.Context, query publish.Query) error {
 	completion, err := openCompletion(ctx)
 	if err != nil {
 		return err
@@ -149,14 +149,14 @@ type receipt struct {
 
 // readReceipt checks the result of [completeSQL] against the event in ctx. It returns the receipt
 // also with [ErrAlreadyDelivered].
-func readReceipt(ctx context.Context, row insert.Row) (r receipt, err error) {
+func readReceipt(ctx context.Context, row pgx.Row) (r receipt, err error) {
 	e, _ := event.FromContext(ctx)
 	var namespace uuid.UUID
 	var isFirstDelivery sql.NullBool // NULL if the id belongs to another event
 	var serverStart int64
 	err = row.Scan(&namespace, &isFirstDelivery, &serverStart, &r.txID, &r.defaultIsolation)
 	if err != nil {
-		return r, insert.Explain("complete", "EXECUTE on function events.outbox_complete", err)
+		return r, publish.Explain("complete", "EXECUTE on function events.outbox_complete", err)
 	}
 	// There is no namespace if events.outbox_meta was emptied. The event's time still identifies
 	// the event.

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 // A shared transaction writes all receipts first, so a handler that commits it would record events
@@ -102,7 +102,7 @@ func (c *call[Tx]) beginShared(ctx, hooksCtx context.Context, events []*event.Ev
 	if _, isSQL := c.handler.db.(sqlDatabase); isSQL { // A driver can select a tenant in BeginTx.
 		beginCtx = hooksCtx
 	}
-	tx, err := c.conn.begin(beginCtx, completeArgs(ctx, events...), func(row insert.Row) error {
+	tx, err := c.conn.begin(beginCtx, completeArgs(ctx, events...), func(row pgx.Row) error {
 		r, err := readReceipt(event.NewContext(ctx, events[0]), row)
 		warnOfIsolation(ctx, r.defaultIsolation)
 		return err

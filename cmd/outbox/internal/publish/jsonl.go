@@ -15,7 +15,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	storable "github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 const (
@@ -203,7 +203,7 @@ func (d *eventInput) set(name string, value json.RawMessage) error {
 }
 
 func decodeField[T any](name string, value json.RawMessage, to *T) error {
-	if err := storable.CheckJSONB(value); err != nil { // An unpaired surrogate would become U+FFFD.
+	if err := validate.JSONB(value); err != nil { // An unpaired surrogate would become U+FFFD.
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	err := json.Unmarshal(value, to)

@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
-	storable "github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 )
 
 // maxLimit caps --limit, to bound memory.
@@ -52,7 +52,7 @@ func newListCommand(app *cli.App) *cobra.Command {
 		if filter.Limit < 1 || filter.Limit > maxLimit {
 			return cli.UsageErrorf("--limit: %d is not between 1 and %d", filter.Limit, maxLimit)
 		}
-		if err := storable.CheckText(filter.KeyPrefix); err != nil {
+		if err := validate.Text(filter.KeyPrefix); err != nil {
 			return cli.UsageErrorf("--key-prefix %v", err)
 		}
 		return nil
@@ -122,7 +122,7 @@ func newCancelCommand(app *cli.App) *cobra.Command {
 			return cli.UsageErrorf("give the KEY of an event: `outbox scheduled list` shows them")
 		}
 		for _, key := range keys {
-			if err := storable.CheckType(key); err != nil {
+			if err := validate.Type(key); err != nil {
 				return cli.UsageErrorf("key %.40q %v", key, err)
 			}
 		}

@@ -1,4 +1,4 @@
-package insert
+package validate
 
 import (
 	"encoding/json"
@@ -26,18 +26,18 @@ const (
 	maxTextBytes = 1<<28 - 1
 )
 
-// CheckJSON returns an error if text is not a single JSON value, if jsonb would reject it, or if it
+// JSON returns an error if text is not a single JSON value, if jsonb would reject it, or if it
 // could not be read back.
-func CheckJSON(text []byte) error {
+func JSON(text []byte) error {
 	if !json.Valid(text) {
 		var value json.RawMessage
 		return fmt.Errorf("is not JSON: %w", json.Unmarshal(text, &value))
 	}
-	return CheckJSONB(text)
+	return JSONB(text)
 }
 
-// CheckJSONB is like [CheckJSON], but the caller guarantees that text is valid JSON.
-func CheckJSONB(text []byte) error {
+// JSONB is like [JSON], but the caller guarantees that text is valid JSON.
+func JSONB(text []byte) error {
 	if !utf8.Valid(text) {
 		return errors.New("is not valid UTF-8")
 	}

@@ -1,4 +1,4 @@
-package insert_test
+package validate_test
 
 import (
 	"context"
@@ -13,13 +13,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/publish/validate"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// Each case is also checked against PostgreSQL, except where CheckJSONB is deliberately stricter.
+// Each case is also checked against PostgreSQL, except where JSONB is deliberately stricter.
 func TestCheckJSONB(t *testing.T) {
 	t.Parallel()
 	nested := func(levels int) string { return strings.Repeat("[", levels) + strings.Repeat("]", levels) }
@@ -76,7 +76,7 @@ func TestCheckJSONB(t *testing.T) {
 			if !json.Valid([]byte(tt.text)) {
 				t.Fatal("the test is wrong: not JSON")
 			}
-			err := insert.CheckJSONB([]byte(tt.text))
+			err := validate.JSONB([]byte(tt.text))
 			if tt.want == "" && err != nil {
 				t.Fatalf("rejected: %v", err)
 			}
@@ -129,7 +129,7 @@ func FuzzCheckJSONB(f *testing.F) {
 		if !json.Valid([]byte(text)) {
 			return
 		}
-		err := insert.CheckJSONB([]byte(text))
+		err := validate.JSONB([]byte(text))
 		if err != nil && strings.Contains(err.Error(), "levels deep") {
 			return
 		}

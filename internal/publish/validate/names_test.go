@@ -1,4 +1,4 @@
-package insert
+package validate
 
 import (
 	"bytes"
@@ -27,8 +27,8 @@ func FuzzCheckExactJSON(f *testing.F) {
 		var value any
 		_ = decoder(text).Decode(&value)
 		again, _ := json.Marshal(value)
-		wantValid := CheckJSON(text) == nil && tokens(text) == tokens(again)
-		if err := CheckExactJSON(text); (err == nil) != wantValid {
+		wantValid := JSON(text) == nil && tokens(text) == tokens(again)
+		if err := ExactJSON(text); (err == nil) != wantValid {
 			t.Errorf("%s: %v", text, err)
 		}
 	})

@@ -1,16 +1,10 @@
-// Package insert contains the code that all inserts into events.outbox share. It validates that
-// PostgreSQL can store a value, and encodes parameters so that they work with every driver.
-//
-// Validation errors have no subject ("is empty"), so that the caller can prefix the field's name.
-package insert
+package publish
 
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5"
@@ -18,22 +12,15 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// maxTypeBytes is the maximum length of an aggregate type or event type. Both are indexed, and a
-// B-tree index row holds at most 2,704 bytes (PostgreSQL manual, "B-Tree Indexes").
-const maxTypeBytes = 2048
-
 // Query runs a statement that returns one row, with any driver.
-type Query func(ctx context.Context, sql string, args ...any) Row
-
-// Row is the row that a [Query] returns.
-type Row interface{ Scan(dest ...any) error }
+type Query func(ctx context.Context, sql string, args ...any) pgx.Row
 
 // OnPGX adapts a pgx pool, connection or transaction to a [Query].
 func OnPGX(db interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 },
 ) Query {
-	return func(ctx context.Context, sql string, args ...any) Row { return db.QueryRow(ctx, sql, args...) }
+	return func(ctx context.Context, sql string, args ...any) pgx.Row { return db.QueryRow(ctx, sql, args...) }
 }
 
 // OnSQL adapts a database/sql pool, connection or transaction to a [Query].
@@ -41,43 +28,9 @@ func OnSQL(db interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 },
 ) Query {
-	return func(ctx context.Context, sql string, args ...any) Row { return db.QueryRowContext(ctx, sql, args...) }
-}
-
-// CheckType returns an error if s is not a valid aggregate type or event type.
-func CheckType(s string) error {
-	if s == "" {
-		return errors.New("is empty")
+	return func(ctx context.Context, sql string, args ...any) pgx.Row {
+		return db.QueryRowContext(ctx, sql, args...)
 	}
-	if len(s) > maxTypeBytes {
-		return fmt.Errorf("has %d bytes, more than %d", len(s), maxTypeBytes)
-	}
-	return CheckText(s)
-}
-
-// CheckText returns an error if PostgreSQL cannot store s in a text column.
-func CheckText(s string) error {
-	if strings.IndexByte(s, 0) >= 0 {
-		return errors.New("contains NUL")
-	}
-	if !utf8.ValidString(s) {
-		return errors.New("is not valid UTF-8")
-	}
-	return nil
-}
-
-// Timestamp returns t as text for the database, or nil for the zero time.
-func Timestamp(t time.Time) (*string, error) {
-	if t.IsZero() {
-		return nil, nil
-	}
-	t = t.UTC()
-	if year := t.Year(); year < 1 || year > 9999 {
-		return nil, fmt.Errorf("is in the year %d, outside 1 to 9999", year)
-	}
-	// The format truncates to microseconds. The database would round instead.
-	text := t.Format("2006-01-02T15:04:05.000000Z")
-	return &text, nil
 }
 
 // Explain wraps a database error with the name of the operation, and adds advice for common setup

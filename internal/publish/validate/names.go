@@ -1,4 +1,4 @@
-package insert
+package validate
 
 import (
 	"bytes"
@@ -6,10 +6,10 @@ import (
 	"fmt"
 )
 
-// CheckExactJSON is like [CheckJSON], but also rejects an object with a duplicate key. jsonb would
+// ExactJSON is like [JSON], but also rejects an object with a duplicate key. jsonb would
 // silently keep only the last value.
-func CheckExactJSON(text []byte) error {
-	if err := CheckJSON(text); err != nil {
+func ExactJSON(text []byte) error {
+	if err := JSON(text); err != nil {
 		return err
 	}
 	var open []map[string]bool // the keys seen in each enclosing object
@@ -21,7 +21,7 @@ func CheckExactJSON(text []byte) error {
 		case '}':
 			open = open[:len(open)-1]
 		case '"':
-			n, _ := checkString(text[i:]) // CheckJSON has validated the string.
+			n, _ := checkString(text[i:]) // JSON has validated the string.
 			last = text[i : i+n]
 			i += n - 1
 		case ':':
