@@ -32,3 +32,18 @@ func CausationID(ctx context.Context) string { return event.CausationID(ctx) }
 
 // EventFromContext returns the event being handled, if ctx comes from a handler.
 func EventFromContext(ctx context.Context) (*Event, bool) { return event.FromContext(ctx) }
+
+type attributesKey struct{}
+
+// WithAttribute returns a context that adds an attribute to the events published with it. See
+// [Message.WithAttribute]. A handler's context does not inherit the attributes of the event being
+// handled.
+func WithAttribute(ctx context.Context, name, value string) context.Context {
+	return context.WithValue(ctx, attributesKey{}, AttributesFromContext(ctx).With(name, value))
+}
+
+// AttributesFromContext returns the attributes that [WithAttribute] has set in ctx.
+func AttributesFromContext(ctx context.Context) Attributes {
+	attributes, _ := ctx.Value(attributesKey{}).(Attributes)
+	return attributes
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
 
@@ -141,14 +142,16 @@ func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 // type that is defined as one of those, or a struct that only embeds one. Any other type, or a
 // NULL, fails when the message is published.
 func (d *Definition[T]) Message(aggregate any, data T) Message {
-	m := Message{
+	id, key := publish.Identify(d.aggregateType, aggregate)
+	return Message{
 		AggregateType: d.aggregateType,
+		AggregateID:   id,
 		EventType:     d.eventType,
 		Version:       d.Version(),
 		Data:          data,
 		LockAggregate: d.lockAggregate,
+		definedKey:    key,
 	}
-	return m.withAggregate(aggregate)
 }
 
 // Subscribe registers fn as the subscriber's handler for this event type. See [Worker.Subscribe]

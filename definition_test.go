@@ -169,8 +169,10 @@ func TestDefinitionMessage(t *testing.T) {
 		}
 	}
 	for key, says := range map[any]string{nil: "aggregate_id: is a <nil>", 1.5: "is a float64: name the aggregate by", uuid.Nil: "is the nil UUID"} {
-		if _, problems := placed3.Message(key, total3{}).toRow(t.Context(), -1); len(problems) != 1 || !strings.Contains(problems[0].Error(), says) {
-			t.Errorf("%v: %v", key, problems)
+		_, err := Publish(t.Context(), neverQueried{t: t}, placed3.Message(key, total3{}))
+		invalid, ok := errors.AsType[*InvalidMessageError](err)
+		if !ok || len(invalid.Fields) != 1 || !strings.Contains(err.Error(), says) {
+			t.Errorf("%v: %v", key, err)
 		}
 	}
 }
@@ -201,9 +203,10 @@ func TestDefinitionTakesEveryUUID(t *testing.T) {
 		[12]byte{1}:                          false,
 		(*uuid.UUID)(nil):                    false,
 	} {
-		r, problems := placed3.Message(key, total3{}).toRow(t.Context(), -1)
-		if (problems == nil) != valid || valid && r.aggregateID != id.String() {
-			t.Errorf("%#v: %q, %v", key, r.aggregateID, problems)
+		var batch pgx.Batch
+		err := Queue(t.Context(), &batch, placed3.Message(key, total3{}))
+		if (err == nil) != valid || valid && batch.QueuedQueries[0].Arguments[1] != id.String() {
+			t.Errorf("%#v: %+v, %v", key, batch.QueuedQueries, err)
 		}
 	}
 }

@@ -565,6 +565,46 @@ func ExampleWorker_ReadyHandler() {
 	// {"status":"ready","role":"owner","partitions":64,"degraded":false,"in_flight":0,"unsettled":0}
 }
 
+// The change and its event are sent in one round trip, and commit as one transaction.
+func ExampleQueue() {
+	databaseURL, drop := exampleDatabase()
+	defer drop()
+	ctx := context.Background()
+	pool, err := pgxpool.New(ctx, databaseURL)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer pool.Close()
+	_, err = pool.Exec(ctx, "CREATE TABLE payments (subscription uuid, amount int)")
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	var batch pgx.Batch
+	batch.Queue("INSERT INTO payments VALUES ($1, $2)", subscription, 4200)
+	err = outbox.Queue(ctx, &batch, outbox.Message{
+		AggregateType: "subscription", AggregateID: subscription,
+		EventType: "PaymentSucceeded", Data: payment{Amount: 4200, Currency: "EUR"},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	err = pool.SendBatch(ctx, &batch).Close()
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("committed", batch.Len(), "statements")
+	// Output:
+	// committed 2 statements
+}
+
+func ExampleMessage_WithAttribute() {
+	m := outbox.Message{AggregateType: "order", AggregateKey: "42", EventType: "OrderPaid"}
+	m = m.WithAttribute("tenant", "acme")
+	fmt.Println(m.Attributes.Get("tenant"))
+	// Output: acme
+}
+
 // publishPayment publishes the event that the examples handle.
 func publishPayment(databaseURL string) {
 	ctx := context.Background()

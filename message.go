@@ -1,18 +1,17 @@
 package outbox
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/publish/validate"
+	"github.com/outbox/outbox/internal/publish"
 )
 
 // Message is an event to publish.
@@ -64,10 +63,62 @@ type Message struct {
 	// locks in different orders can fail with a deadlock. Defaults to false.
 	LockAggregate bool `json:",omitempty"`
 
-	// definedKey is the string or integer key that was passed to [Definition.Message], as text.
-	definedKey string
-	// keyErr is set if the key had an unsupported type. Publishing the message reports it.
-	keyErr error
+	// definedKey is set by [Definition.Message].
+	definedKey publish.DefinedKey
+}
+
+// Attributes are the named values that an event carries beside its data, such as a tenant. They
+// come from the publisher (see [Message.WithAttribute]) or from a received CloudEvent. A handler
+// reads them with e.Metadata.Attributes.Get("tenant").
+type Attributes = event.Attributes
+
+// WithAttribute returns a copy of m with an attribute, such as a tenant or an actor. Sinks send it
+// as a CloudEvents extension. It replaces the context's attribute of that name, and an empty value
+// removes that attribute.
+//
+// A name has up to 20 lower-case ASCII letters and digits, and begins with a letter. The names that
+// Outbox sends itself, such as id and type, are reserved. A value has no control characters or
+// noncharacters, and no space at either end. A message can have 16 attributes, with 1,024 bytes of
+// names and values together. Publishing returns an [InvalidMessageError] otherwise.
+func (m Message) WithAttribute(name, value string) Message {
+	m.Attributes = m.Attributes.With(name, value)
+	return m
+}
+
+// Key is the constraint for a service's own aggregate keys: strings and integers.
+type Key interface {
+	~string | ~int | ~int16 | ~int32 | ~int64 | ~uint | ~uint16 | ~uint32 | ~uint64
+}
+
+// AggregateID derives an aggregate's UUID from a key such as 42 or "cus_9s6XK". The result is the
+// same in every service, and in SQL: events.aggregate_id('customer', 42). If key is a UUID in text
+// form, AggregateID returns that UUID.
+//
+// The id is a hash. To let handlers and operators see the key, publish with [Message.AggregateKey].
+func AggregateID[K Key](aggregateType string, key K) uuid.UUID {
+	return event.AggregateID(aggregateType, publish.KeyText(reflect.ValueOf(key)))
+}
+
+// inContext returns m in the form that package publish takes, with the attributes of ctx.
+func (m Message) inContext(ctx context.Context) publish.Message {
+	return publish.Message{
+		AggregateType: m.AggregateType,
+		AggregateID:   m.AggregateID,
+		AggregateKey:  m.AggregateKey,
+		DefinedKey:    m.definedKey,
+		EventType:     m.EventType,
+		Data:          m.Data,
+		Version:       m.Version,
+		Metadata: Metadata{
+			CorrelationID: m.CorrelationID,
+			CausationID:   m.CausationID,
+			TraceParent:   m.TraceParent,
+			Attributes:    m.Attributes,
+		},
+		OccurredAt:        m.OccurredAt,
+		LockAggregate:     m.LockAggregate,
+		ContextAttributes: AttributesFromContext(ctx),
+	}
 }
 
 // ErrInvalidMessage matches, with errors.Is, the error of a message that was rejected before
@@ -122,117 +173,14 @@ func (e FieldError) Error() string {
 
 func (e FieldError) Unwrap() error { return e.Err }
 
-// row is a validated message, ready for the INSERT. Every value is sent as text for the server to
-// parse, because all drivers and all pgx execution modes send text in the same way.
-type row struct {
-	aggregateType, aggregateID, eventType string
-	envelope                              event.Envelope
-	hasOwnTrace                           bool    // whether Message.TraceParent was set
-	occurredAt                            *string // nil for the database's now()
-	lockAggregate                         bool
+// invalid returns the error of a message that is not part of a batch.
+func invalid(problems publish.Problems) error {
+	return &InvalidMessageError{Fields: fieldErrors(-1, problems)}
 }
 
-// payload returns the envelope as JSON.
-func (r *row) payload() string {
-	return string(r.envelope.AppendJSON(make([]byte, 0, len(r.envelope.Data)+256)))
-}
-
-// toRow validates the message and fills unset metadata from ctx. For an invalid message it returns
-// the zero row and the problems. index is the message's position in its batch, or -1.
-func (m Message) toRow(ctx context.Context, index int) (row, []FieldError) {
-	var problems []FieldError
-	check := func(field string, err error) {
-		if err != nil {
-			problems = append(problems, FieldError{Index: index, Field: field, Err: err})
-		}
+func fieldErrors(index int, problems publish.Problems) (fields []FieldError) {
+	for _, p := range problems {
+		fields = append(fields, FieldError{Index: index, Field: p.Field, Err: p.Err})
 	}
-	envelope := event.Envelope{Version: m.Version, Metadata: event.Metadata{
-		CorrelationID: m.CorrelationID,
-		CausationID:   m.CausationID,
-		TraceParent:   m.TraceParent,
-	}}
-	if envelope.Version == 0 {
-		envelope.Version = 1
-	}
-	if envelope.Metadata.CorrelationID == "" {
-		envelope.Metadata.CorrelationID = event.CorrelationID(ctx)
-	}
-	if envelope.Metadata.CausationID == "" {
-		envelope.Metadata.CausationID = event.CausationID(ctx)
-	}
-	if envelope.Metadata.TraceParent == "" {
-		envelope.Metadata.TraceParent = event.TraceParent(ctx)
-		envelope.Metadata.TraceState = event.TraceState(ctx)
-	}
-
-	check("aggregate_type", validate.Type(m.AggregateType))
-	aggregateID, key, err := m.aggregate()
-	check("aggregate_id", err)
-	envelope.Metadata.AggregateKey = key
-	check("event_type", validate.Type(m.EventType))
-	data, err := marshal(m.Data)
-	check("data", err)
-	envelope.Data = data
-	if envelope.Version < 1 {
-		check("version", fmt.Errorf("%d is less than 1", envelope.Version))
-	}
-	check("correlation_id", validate.Text(envelope.Metadata.CorrelationID))
-	check("causation_id", validate.Text(envelope.Metadata.CausationID))
-	check("traceparent", validate.Text(envelope.Metadata.TraceParent))
-	envelope.Metadata.Attributes, err = mergeAttributes(AttributesFromContext(ctx), m.Attributes)
-	check("attributes", err)
-	occurredAt, err := validate.Timestamp(m.OccurredAt)
-	check("occurred_at", err)
-	if problems != nil {
-		return row{}, problems
-	}
-
-	return row{
-		aggregateType: m.AggregateType,
-		aggregateID:   aggregateID.String(),
-		eventType:     m.EventType,
-		envelope:      envelope,
-		hasOwnTrace:   m.TraceParent != "",
-		occurredAt:    occurredAt,
-		lockAggregate: m.LockAggregate,
-	}, nil
-}
-
-// marshal returns data as JSON text that jsonb accepts.
-func marshal(data any) (json.RawMessage, error) {
-	switch data := data.(type) {
-	case json.RawMessage:
-		if data == nil {
-			data = json.RawMessage("null")
-		}
-		// Bypass encoding/json, which would copy the text.
-		return data, validate.JSON(data)
-	case []byte:
-		return nil, errors.New("is a []byte, which is ambiguous: use json.RawMessage for JSON text, a string for bytes")
-	case event.Envelope, *event.Envelope:
-		return nil, errors.New("is an event.Envelope: Publish adds the envelope, so pass only its Data and Version")
-	default:
-		text, err := encode(data)
-		if err != nil {
-			return nil, err
-		}
-		return text, validate.JSONB(text)
-	}
-}
-
-func encode(data any) (_ json.RawMessage, err error) {
-	// The caller's MarshalJSON can panic, for instance on a nil pointer. That must not crash the
-	// service.
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("marshalling it panicked: %v", r)
-		}
-	}()
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false) // URLs stay readable in the table
-	if err := encoder.Encode(data); err != nil {
-		return nil, err
-	}
-	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), nil
+	return fields
 }

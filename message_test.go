@@ -93,11 +93,11 @@ func TestMessagePayload(t *testing.T) {
 			if tt.ctx != nil {
 				ctx = tt.ctx(ctx)
 			}
-			r, problems := m.toRow(ctx, -1)
+			r, problems := publish.Check(ctx, m.inContext(ctx))
 			if problems != nil {
 				t.Fatal(problems)
 			}
-			if got := r.payload(); got != tt.want {
+			if got := r.Payload(); got != tt.want {
 				t.Fatalf("got  %s\nwant %s", got, tt.want)
 			}
 		})
@@ -109,11 +109,11 @@ func TestMessageReplacesInvalidUTF8(t *testing.T) {
 	t.Parallel()
 	m := message()
 	m.Data = "a\xff"
-	r, problems := m.toRow(t.Context(), -1)
+	r, problems := publish.Check(t.Context(), m.inContext(t.Context()))
 	if problems != nil {
 		t.Fatal(problems)
 	}
-	payload := r.payload()
+	payload := r.Payload()
 	var got struct{ Data string }
 	err := json.Unmarshal([]byte(payload), &got)
 	// Decoding would replace the byte too, so the text itself must be valid.
@@ -196,7 +196,7 @@ func TestMessageRejections(t *testing.T) {
 			t.Parallel()
 			m := message()
 			tt.change(&m)
-			_, err := publishOne(t.Context(), neverQueried(t), defaultPublisher, m)
+			_, err := Publish(t.Context(), neverQueried{t: t}, m)
 			var invalid *InvalidMessageError
 			if !errors.Is(err, ErrInvalidMessage) || !errors.As(err, &invalid) {
 				t.Fatalf("got %v, want an InvalidMessageError", err)
@@ -216,7 +216,7 @@ func TestInvalidMessageError(t *testing.T) {
 	t.Parallel()
 	t.Run("lists every problem", func(t *testing.T) {
 		t.Parallel()
-		_, err := publishOne(t.Context(), neverQueried(t), defaultPublisher, Message{Data: func() {}, Version: -1})
+		_, err := Publish(t.Context(), neverQueried{t: t}, Message{Data: func() {}, Version: -1})
 		want := "invalid message: aggregate_type: is empty; aggregate_id: is the nil UUID; event_type: is empty; " +
 			"data: " + marshalError(t, func() {}) + "; version: -1 is less than 1"
 		if err.Error() != want {
@@ -234,7 +234,7 @@ func TestInvalidMessageError(t *testing.T) {
 		bad.EventType = ""
 		worse.Version = -2
 		worse.CausationID = "\x00"
-		_, err := publishBatch(t.Context(), neverQueried(t), defaultPublisher, []Message{message(), bad, message(), worse})
+		_, err := PublishBatch(t.Context(), neverQueried{t: t}, []Message{message(), bad, message(), worse})
 		want := "invalid message: message 1: event_type: is empty; message 3: version: -2 is less than 1; message 3: causation_id: contains NUL"
 		if err.Error() != want {
 			t.Fatalf("got  %s\nwant %s", err, want)
@@ -247,11 +247,14 @@ func TestInvalidMessageError(t *testing.T) {
 }
 
 // neverQueried fails the test if anything is sent to the database.
-func neverQueried(t *testing.T) publish.Query {
-	return func(_ context.Context, sql string, _ ...any) pgx.Row {
-		t.Fatalf("sent to the database: %s", sql)
-		return nil
-	}
+type neverQueried struct {
+	Tx
+	t *testing.T
+}
+
+func (n neverQueried) QueryRow(_ context.Context, sql string, _ ...any) pgx.Row {
+	n.t.Fatalf("sent to the database: %s", sql)
+	return nil
 }
 
 func BenchmarkMessageRow(b *testing.B) {
@@ -280,11 +283,11 @@ func BenchmarkMessageRow(b *testing.B) {
 			b.ReportAllocs()
 			b.SetBytes(int64(len(raw)))
 			for b.Loop() {
-				r, problems := m.toRow(b.Context(), -1)
+				r, problems := publish.Check(b.Context(), m.inContext(b.Context()))
 				if problems != nil {
 					b.Fatal(problems)
 				}
-				_ = r.payload()
+				_ = r.Payload()
 			}
 		})
 	}

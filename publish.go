@@ -3,17 +3,11 @@ package outbox
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
-	"fmt"
-	"slices"
-	"strconv"
-	"time"
+	"errors"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/internal/publish"
 )
 
@@ -68,12 +62,12 @@ type SQLTx interface {
 // needs INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id,
 // occurred_at).
 func Publish(ctx context.Context, tx Tx, m Message) (int64, error) {
-	return publishOne(ctx, publish.OnPGX(tx), publisherOn(tx), m)
+	return publishOne(ctx, publish.PGXWriter(tx), m)
 }
 
 // PublishSQL is [Publish] for database/sql.
 func PublishSQL(ctx context.Context, tx SQLTx, m Message) (int64, error) {
-	return publishOne(ctx, publish.OnSQL(tx), defaultPublisher, m)
+	return publishOne(ctx, publish.SQLWriter(tx), m)
 }
 
 // PublishBatch writes events in one round trip and returns their ids in the order of the messages.
@@ -83,12 +77,12 @@ func PublishSQL(ctx context.Context, tx SQLTx, m Message) (int64, error) {
 // The batch is one SQL statement. A few thousand messages are fine, but PostgreSQL rejects a
 // statement of a gigabyte or more.
 func PublishBatch(ctx context.Context, tx Tx, messages []Message) ([]int64, error) {
-	return publishBatch(ctx, publish.OnPGX(tx), publisherOn(tx), messages)
+	return publishBatch(ctx, publish.PGXWriter(tx), messages)
 }
 
 // PublishBatchSQL is [PublishBatch] for database/sql.
 func PublishBatchSQL(ctx context.Context, tx SQLTx, messages []Message) ([]int64, error) {
-	return publishBatch(ctx, publish.OnSQL(tx), defaultPublisher, messages)
+	return publishBatch(ctx, publish.SQLWriter(tx), messages)
 }
 
 // PublishWithoutTransaction writes an event through a pool or a connection, and so commits it
@@ -98,12 +92,53 @@ func PublishBatchSQL(ctx context.Context, tx SQLTx, messages []Message) ([]int64
 // It gives up the outbox's atomicity: a crash between this call and another write loses one of the
 // two. After a network error, or if ctx is cancelled, the event may or may not have been stored.
 func PublishWithoutTransaction(ctx context.Context, db Querier, m Message) (int64, error) {
-	return publishOne(ctx, publish.OnPGX(db), publisherOn(db), m)
+	return publishOne(ctx, publish.PGXWriter(db), m)
 }
 
 // PublishSQLWithoutTransaction is [PublishWithoutTransaction] for database/sql.
 func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message) (int64, error) {
-	return publishOne(ctx, publish.OnSQL(db), defaultPublisher, m)
+	return publishOne(ctx, publish.SQLWriter(db), m)
+}
+
+// Queue adds an event to a batch of statements, so that it needs no round trip of its own. Nothing
+// is written until you send the batch. If you need the event's id, use [Publish].
+//
+// A batch sent with tx.SendBatch joins that transaction. A batch sent on a pool or an idle
+// connection runs as one implicit transaction: either all its statements commit, or none. If the
+// batch contains a COMMIT, queue the event before it. Always check the error from closing the batch
+// results. An error from a callback or from Scan, such as pgx.ErrNoRows, does not roll back an
+// implicit transaction.
+//
+// The events of one aggregate are delivered in the order of the Queue calls. If two transactions
+// can write one aggregate at the same time, queue the statement that locks its row first, or set
+// [Message.LockAggregate]. Those locks are taken in the order of the Queue calls.
+//
+// An invalid message returns an [InvalidMessageError] and leaves the batch unchanged.
+//
+// The event occupies one position in the batch results, and returns no rows. If you read the
+// results one by one, call Exec for it. The error from Close explains a missing schema or
+// privilege, as Publish does. pgx returns the plain error instead if you read the result yourself,
+// or if the statement could not be prepared. In pgx's default mode, a missing schema already fails
+// while preparing.
+//
+// Queue cannot inspect the connection. As with [PublishSQL], the event's publisher is therefore the
+// executable's name, and the key passed to [Definition.Message] is stored only if it is ASCII.
+//
+// Correlation, causation and trace context come from ctx, as for Publish. If OpenTelemetry has a
+// tracer provider, Queue records a span named "create <event type>", and the event's deliveries
+// link to it. A message that sets its own TraceParent gets no span.
+//
+// The database role needs the same privileges as for Publish.
+func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
+	if batch == nil {
+		return errors.New("queue event: the batch is nil")
+	}
+	row, problems := publish.Check(ctx, m.inContext(ctx))
+	if problems != nil {
+		return invalid(problems)
+	}
+	publish.Queue(ctx, batch, row)
+	return nil
 }
 
 // LookupPublicID returns the public id of an event: the id that its receivers see. It also works in
@@ -112,119 +147,36 @@ func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message)
 //
 // The role also needs SELECT on events.outbox_meta.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {
-	return lookupPublicID(ctx, publish.OnPGX(db), id)
+	return publish.LookupPublicID(ctx, publish.OnPGX(db), id)
 }
 
 // LookupPublicIDSQL is [LookupPublicID] for database/sql. An unknown id returns an error that wraps
 // sql.ErrNoRows.
 func LookupPublicIDSQL(ctx context.Context, db SQLQuerier, id int64) (uuid.UUID, error) {
-	return lookupPublicID(ctx, publish.OnSQL(db), id)
+	return publish.LookupPublicID(ctx, publish.OnSQL(db), id)
 }
 
-func publishOne(ctx context.Context, query publish.Query, source publisher, m Message) (int64, error) {
-	r, problems := m.toRow(ctx, -1)
+func publishOne(ctx context.Context, w publish.Writer, m Message) (int64, error) {
+	row, problems := publish.Check(ctx, m.inContext(ctx))
 	if problems != nil {
-		return 0, &InvalidMessageError{Fields: problems}
+		return 0, invalid(problems)
 	}
-	source.applyTo(&r, m)
-
-	rows := [1]row{r}
-	ctx, span := startPublishSpan(ctx, rows[:], false)
-	defer span.End()
-	r = rows[0] // The row now carries the span's trace context.
-
-	var id int64
-	payload := r.payload()
-	statement := r.insertStatement(payload)
-	err := query(ctx, statement, r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt).Scan(&id)
-	if err != nil {
-		return 0, failPublishSpan(span, publish.Explain("publish", publishPrivileges, err))
-	}
-	if span.IsRecording() {
-		span.SetAttributes(spans.EventID.Int64(id))
-	}
-	return id, nil
+	return w.Insert(ctx, row)
 }
 
-func publishBatch(ctx context.Context, query publish.Query, source publisher, messages []Message) ([]int64, error) {
+func publishBatch(ctx context.Context, w publish.Writer, messages []Message) ([]int64, error) {
 	if len(messages) == 0 {
 		return nil, nil
 	}
-	rows := make([]row, len(messages))
-	var problems []FieldError
+	rows := make([]publish.Row, len(messages))
+	var fields []FieldError
 	for i, m := range messages {
-		r, fieldErrs := m.toRow(ctx, i)
-		problems = append(problems, fieldErrs...)
-		source.applyTo(&r, m)
-		rows[i] = r
+		row, problems := publish.Check(ctx, m.inContext(ctx))
+		fields = append(fields, fieldErrors(i, problems)...)
+		rows[i] = row
 	}
-	if problems != nil {
-		return nil, &InvalidMessageError{Fields: problems}
+	if fields != nil {
+		return nil, &InvalidMessageError{Fields: fields}
 	}
-
-	ctx, span := startPublishSpan(ctx, rows, true)
-	defer span.End()
-	ids, err := insertBatch(ctx, query, rows)
-	if err != nil {
-		return nil, failPublishSpan(span, err)
-	}
-	return ids, nil
+	return w.InsertBatch(ctx, rows)
 }
-
-func insertBatch(ctx context.Context, query publish.Query, rows []row) ([]int64, error) {
-	var aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts publish.Array
-	for i := range rows {
-		r := &rows[i]
-		payload := r.payload()
-		aggregateTypes.Add(&r.aggregateType)
-		aggregateIDs.Add(&r.aggregateID)
-		eventTypes.Add(&r.eventType)
-		payloads.Add(&payload)
-		occurredAts.Add(r.occurredAt)
-	}
-
-	aggregateTypesText := aggregateTypes.String()
-	eventTypesText := eventTypes.String()
-	payloadsText := payloads.String()
-	statement := insertBatchSQL
-	args := []any{aggregateTypesText, aggregateIDs.String(), eventTypesText, payloadsText, occurredAts.String()}
-	if slices.ContainsFunc(rows, func(r row) bool { return r.lockAggregate }) {
-		var locks publish.Array
-		for i := range rows {
-			locks.Add(new(strconv.FormatBool(rows[i].lockAggregate)))
-		}
-		statement = lockingInsertBatchSQL
-		args = append(args, locks.String())
-	}
-	statement = withUTF8Params(statement, aggregateTypesText, eventTypesText, payloadsText)
-	var idsJSON string
-	err := query(ctx, statement, args...).Scan(&idsJSON)
-	if err != nil {
-		return nil, publish.Explain("publish batch", publishPrivileges, err)
-	}
-
-	var ids []int64
-	if err := json.Unmarshal([]byte(idsJSON), &ids); err != nil {
-		return nil, fmt.Errorf("publish batch: read ids: %w", err)
-	}
-	if len(ids) != len(rows) {
-		return nil, fmt.Errorf("publish batch: %d of %d events were inserted: does a trigger on events.outbox skip rows?", len(ids), len(rows))
-	}
-	return ids, nil
-}
-
-func lookupPublicID(ctx context.Context, query publish.Query, id int64) (uuid.UUID, error) {
-	var namespace uuid.UUID
-	var occurredAt time.Time
-	if err := query(ctx, publicIDSQL, id).Scan(&namespace, &occurredAt); err != nil {
-		return uuid.Nil, publish.Explain(fmt.Sprintf("look up the public id of event %d", id), lookupPrivileges, err)
-	}
-	return event.PublicID(namespace, id, occurredAt), nil
-}
-
-// These are the privileges that the message of a permission error asks the user to grant.
-const (
-	publishPrivileges = "USAGE ON SCHEMA events, USAGE ON SEQUENCE events.outbox_id_seq, and ON events.outbox " +
-		"INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id, occurred_at)"
-	lookupPrivileges = "USAGE ON SCHEMA events, SELECT (id, occurred_at) ON events.outbox and SELECT ON events.outbox_meta"
-)

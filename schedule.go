@@ -2,32 +2,11 @@ package outbox
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"time"
 
 	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
-
-// Like [insertSQL], these statements run on any driver. They use the same parameter numbers for
-// text, so that [asUTF8] applies to them.
-var (
-	// The update repeats the parameters, because reading EXCLUDED would require the SELECT
-	// privilege on those columns.
-	scheduleSQL = strings.ReplaceAll(`
-INSERT INTO events.outbox_scheduled (aggregate_type, aggregate_id, event_type, payload, due_at, key)
-VALUES (EVENT, COALESCE(NULLIF(convert_from(convert_to($6::text, pg_client_encoding()), 'UTF8'), ''), gen_random_uuid()::text))
-ON CONFLICT (key) DO UPDATE
-SET (aggregate_type, aggregate_id, event_type, payload, due_at) = (EVENT), scheduled_at = DEFAULT, retry_at = NULL, last_error = NULL
-RETURNING true`, "EVENT", "$1::text, $2::text::uuid, $3::text, $4::text::jsonb, $5::text::timestamptz")
-
-	cancelSQL = `
-WITH cancelled AS (DELETE FROM events.outbox_scheduled WHERE key = $1::text RETURNING key)
-SELECT EXISTS (SELECT FROM cancelled)`
-)
-
-const schedulePrivileges = "USAGE ON SCHEMA events, and SELECT (key), INSERT, UPDATE, DELETE ON events.outbox_scheduled"
 
 // Schedule is a delayed [Publish]. If you commit tx, a worker publishes the event once the
 // database's clock reaches at. Until then the event blocks no other event. Its id, its OccurredAt
@@ -43,12 +22,12 @@ const schedulePrivileges = "USAGE ON SCHEMA events, and SELECT (key), INSERT, UP
 // Schedule returns the same errors as Publish. The database role needs SELECT (key), INSERT, UPDATE
 // and DELETE on events.outbox_scheduled.
 func Schedule(ctx context.Context, tx Tx, key string, at time.Time, m Message) error {
-	return schedule(ctx, publish.OnPGX(tx), publisherOn(tx), key, at, m)
+	return schedule(ctx, publish.PGXWriter(tx), key, at, m)
 }
 
 // ScheduleSQL is [Schedule] for database/sql.
 func ScheduleSQL(ctx context.Context, tx SQLTx, key string, at time.Time, m Message) error {
-	return schedule(ctx, publish.OnSQL(tx), defaultPublisher, key, at, m)
+	return schedule(ctx, publish.SQLWriter(tx), key, at, m)
 }
 
 // Cancel deletes the event that was scheduled under key, and reports whether it found one. If it
@@ -66,49 +45,17 @@ func CancelSQL(ctx context.Context, tx SQLTx, key string) (bool, error) {
 	return cancelScheduled(ctx, publish.OnSQL(tx), key)
 }
 
-func schedule(ctx context.Context, query publish.Query, source publisher, key string, at time.Time, m Message) error {
-	r, problems := m.toRow(ctx, -1)
-	check := func(field string, err error) {
-		if err != nil {
-			problems = append(problems, FieldError{Index: -1, Field: field, Err: err})
-		}
-	}
-	if key != "" {
-		check("key", validate.Type(key))
-	}
-	// Round up to a whole microsecond, so that the event is never early.
-	dueAt, err := validate.Timestamp(at.Add(time.Microsecond - 1))
-	if at.IsZero() {
-		err = errors.New("is the zero time")
-	}
-	check("at", err)
-	if !m.OccurredAt.IsZero() {
-		check("occurred_at", errors.New("is set, but a scheduled event occurs when it is due"))
-	}
+func schedule(ctx context.Context, w publish.Writer, key string, at time.Time, m Message) error {
+	row, problems := publish.CheckScheduled(ctx, key, at, m.inContext(ctx))
 	if problems != nil {
-		return &InvalidMessageError{Fields: problems}
+		return invalid(problems)
 	}
-
-	source.applyTo(&r, m)
-	rows := []row{r}
-	ctx, span := startPublishSpan(ctx, rows, false)
-	defer span.End()
-
-	payload := rows[0].payload()
-	statement := withUTF8Params(scheduleSQL, r.aggregateType, r.eventType, payload)
-	err = query(ctx, statement, r.aggregateType, r.aggregateID, r.eventType, payload, dueAt, key).Scan(new(bool))
-	if err != nil {
-		return failPublishSpan(span, publish.Explain("schedule", schedulePrivileges, err))
-	}
-	return nil
+	return w.Schedule(ctx, key, row)
 }
 
-func cancelScheduled(ctx context.Context, query publish.Query, key string) (cancelled bool, err error) {
+func cancelScheduled(ctx context.Context, query publish.Query, key string) (bool, error) {
 	if err := validate.Type(key); err != nil {
-		return false, &InvalidMessageError{Fields: []FieldError{{Index: -1, Field: "key", Err: err}}}
+		return false, invalid(publish.Problems{{Field: "key", Err: err}})
 	}
-	if err := query(ctx, withUTF8Params(cancelSQL, key), key).Scan(&cancelled); err != nil {
-		return false, publish.Explain("cancel", schedulePrivileges, err)
-	}
-	return cancelled, nil
+	return publish.Cancel(ctx, query, key)
 }

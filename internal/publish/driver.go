@@ -15,19 +15,23 @@ import (
 // Query runs a statement that returns one row, with any driver.
 type Query func(ctx context.Context, sql string, args ...any) pgx.Row
 
-// OnPGX adapts a pgx pool, connection or transaction to a [Query].
-func OnPGX(db interface {
+// Querier is a pgx pool, connection or transaction.
+type Querier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
-},
-) Query {
+}
+
+// SQLQuerier is a database/sql pool, connection or transaction.
+type SQLQuerier interface {
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+}
+
+// OnPGX adapts db to a [Query].
+func OnPGX(db Querier) Query {
 	return func(ctx context.Context, sql string, args ...any) pgx.Row { return db.QueryRow(ctx, sql, args...) }
 }
 
-// OnSQL adapts a database/sql pool, connection or transaction to a [Query].
-func OnSQL(db interface {
-	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
-},
-) Query {
+// OnSQL adapts db to a [Query].
+func OnSQL(db SQLQuerier) Query {
 	return func(ctx context.Context, sql string, args ...any) pgx.Row {
 		return db.QueryRowContext(ctx, sql, args...)
 	}

@@ -1,10 +1,8 @@
-package outbox
+package publish
 
 import (
 	"slices"
 	"strings"
-
-	"github.com/outbox/outbox/internal/publish"
 )
 
 // These statements must run on any driver, so they are not sqlc queries: sqlc generates code for
@@ -59,7 +57,7 @@ var lockingInsertBatchSQL = strings.Replace(insertBatchSQL, "ORDER BY m.position
     ORDER BY m.position`, 1)
 
 // insertStatement returns the statement that inserts r, whose payload is given.
-func (r *row) insertStatement(payload string) string {
+func (r *Row) insertStatement(payload string) string {
 	statement := insertSQL
 	if r.lockAggregate {
 		statement = lockingInsertSQL
@@ -79,7 +77,7 @@ var asUTF8 = strings.NewReplacer(
 // withUTF8Params applies [asUTF8] to statement if any of texts has a non-ASCII character. ASCII is
 // the same in all encodings, so it needs no conversion.
 func withUTF8Params(statement string, texts ...string) string {
-	if slices.ContainsFunc(texts, publish.Multibyte) {
+	if slices.ContainsFunc(texts, Multibyte) {
 		return asUTF8.Replace(statement)
 	}
 	return statement

@@ -1,9 +1,8 @@
-package outbox_test
+package publish_test
 
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"strings"
 	"testing"
@@ -185,11 +184,4 @@ func FuzzAttributes(f *testing.F) {
 		}
 		wantSent(t, stored)
 	})
-}
-
-func ExampleMessage_WithAttribute() {
-	m := outbox.Message{AggregateType: "order", AggregateKey: "42", EventType: "OrderPaid"}
-	m = m.WithAttribute("tenant", "acme")
-	fmt.Println(m.Attributes.Get("tenant"))
-	// Output: acme
 }

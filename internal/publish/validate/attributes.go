@@ -1,7 +1,6 @@
-package outbox
+package validate
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,41 +10,7 @@ import (
 	"unicode"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/publish/validate"
 )
-
-// Attributes are the named values that an event carries beside its data, such as a tenant. They
-// come from the publisher (see [Message.WithAttribute]) or from a received CloudEvent. A handler
-// reads them with e.Metadata.Attributes.Get("tenant").
-type Attributes = event.Attributes
-
-// WithAttribute returns a copy of m with an attribute, such as a tenant or an actor. Sinks send it
-// as a CloudEvents extension. It replaces the context's attribute of that name, and an empty value
-// removes that attribute.
-//
-// A name has up to 20 lower-case ASCII letters and digits, and begins with a letter. The names that
-// Outbox sends itself, such as id and type, are reserved. A value has no control characters or
-// noncharacters, and no space at either end. A message can have 16 attributes, with 1,024 bytes of
-// names and values together. Publishing returns an [InvalidMessageError] otherwise.
-func (m Message) WithAttribute(name, value string) Message {
-	m.Attributes = m.Attributes.With(name, value)
-	return m
-}
-
-type attributesKey struct{}
-
-// WithAttribute returns a context that adds an attribute to the events published with it. See
-// [Message.WithAttribute]. A handler's context does not inherit the attributes of the event being
-// handled.
-func WithAttribute(ctx context.Context, name, value string) context.Context {
-	return context.WithValue(ctx, attributesKey{}, AttributesFromContext(ctx).With(name, value))
-}
-
-// AttributesFromContext returns the attributes that [WithAttribute] has set in ctx.
-func AttributesFromContext(ctx context.Context) Attributes {
-	attributes, _ := ctx.Value(attributesKey{}).(Attributes)
-	return attributes
-}
 
 // Within these limits, every sink can send all attributes as headers, even if each byte has to be
 // percent-encoded. The SQL function events.outbox_envelope has the same rules.
@@ -63,14 +28,14 @@ var reservedAttributes = strings.Fields(`
 	aggregatekey eventversion correlationid causationid traceparent tracestate receivedsubject
 	receivedcontenttype receivedaggregatekey`)
 
-// mergeAttributes validates the attributes of a context and of a message, and returns them as they
+// Attributes validates the attributes of a context and of a message, and returns them as they
 // are stored.
-func mergeAttributes(ofContext, ofMessage Attributes) (Attributes, error) {
+func Attributes(ofContext, ofMessage event.Attributes) (event.Attributes, error) {
 	if ofContext == "" && ofMessage == "" {
 		return "", nil
 	}
 	values := make(map[string]string)
-	for _, attributes := range []Attributes{ofContext, ofMessage} {
+	for _, attributes := range []event.Attributes{ofContext, ofMessage} {
 		if err := readAttributes(values, attributes); err != nil {
 			return "", err
 		}
@@ -88,16 +53,16 @@ func mergeAttributes(ofContext, ofMessage Attributes) (Attributes, error) {
 		return "", fmt.Errorf("has %d bytes of names and values, more than %d", size, maxAttributeBytes)
 	}
 	object, err := json.Marshal(values)
-	return Attributes(object), err
+	return event.Attributes(object), err
 }
 
 // readAttributes copies attributes into values. Numbers and booleans become text, because that is
 // all that a header can carry. An empty or null value deletes its name.
-func readAttributes(values map[string]string, attributes Attributes) error {
+func readAttributes(values map[string]string, attributes event.Attributes) error {
 	if attributes == "" || attributes == "null" {
 		return nil
 	}
-	if err := validate.ExactJSON([]byte(attributes)); err != nil {
+	if err := ExactJSON([]byte(attributes)); err != nil {
 		return err
 	}
 	if !strings.HasPrefix(strings.TrimSpace(string(attributes)), "{") {

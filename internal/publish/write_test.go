@@ -1,4 +1,4 @@
-package outbox_test
+package publish_test
 
 import (
 	"context"
@@ -185,7 +185,7 @@ var awkwardStored = stored{
 	aggregateID:   orderID,
 	eventType:     awkward.EventType,
 	payload: `{"data": {"n": [9007199254740993, 1.10, -0.00000005], "s": "\"\\ 'é\n\\u0000 $1 ?", "nested": {"": [[], {}, null]}}, ` +
-		`"version": 3, "metadata": {"publisher": "outbox.test", "traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", ` +
+		`"version": 3, "metadata": {"publisher": "publish.test", "traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", ` +
 		`"causation_id": "11111111-1111-5111-8111-111111111111", "correlation_id": "req \"1\""}}`,
 	occurredAt: time.Date(2025, 3, 29, 21, 0, 0, 123456000, time.UTC),
 }
@@ -241,7 +241,7 @@ func TestPublish(t *testing.T) {
 				if err := s.commit(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				if got := read(t, db.Pool, id).payload; got != `{"data": "fine", "version": 1, "metadata": {"publisher": "outbox.test"}}` {
+				if got := read(t, db.Pool, id).payload; got != `{"data": "fine", "version": 1, "metadata": {"publisher": "publish.test"}}` {
 					t.Fatalf("got %s", got)
 				}
 			})
@@ -257,13 +257,13 @@ func TestPublish(t *testing.T) {
 				if len(ids) != 3 {
 					t.Fatalf("got ids %v", ids)
 				}
-				if got := read(t, db.Pool, ids[0]).payload; got != `{"data": null, "version": 1, "metadata": {"publisher": "outbox.test"}}` {
+				if got := read(t, db.Pool, ids[0]).payload; got != `{"data": null, "version": 1, "metadata": {"publisher": "publish.test"}}` {
 					t.Fatalf("got %s", got)
 				}
 				if got := read(t, db.Pool, ids[1]); got != awkwardStored {
 					t.Fatalf("got  %+v\nwant %+v", got, awkwardStored)
 				}
-				if got := read(t, db.Pool, ids[2]).payload; got != `{"data": "{\"", "version": 1, "metadata": {"publisher": "outbox.test"}}` {
+				if got := read(t, db.Pool, ids[2]).payload; got != `{"data": "{\"", "version": 1, "metadata": {"publisher": "publish.test"}}` {
 					t.Fatalf("got %s", got)
 				}
 			})
@@ -408,7 +408,7 @@ func TestPublishInsideAHandlerNamesItsCause(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (event.Metadata{CausationID: handled.PublicID.String(), CorrelationID: "workflow", Publisher: "outbox.test"}); got.Metadata != want {
+	if want := (event.Metadata{CausationID: handled.PublicID.String(), CorrelationID: "workflow", Publisher: "publish.test"}); got.Metadata != want {
 		t.Fatalf("got %+v, want %+v", got.Metadata, want)
 	}
 }

@@ -1,4 +1,4 @@
-package outbox
+package publish
 
 import (
 	"errors"
@@ -13,21 +13,14 @@ import (
 	"github.com/outbox/outbox/internal/publish/validate"
 )
 
-// Key is the constraint for a service's own aggregate keys: strings and integers.
-type Key interface {
-	~string | ~int | ~int16 | ~int32 | ~int64 | ~uint | ~uint16 | ~uint32 | ~uint64
+// DefinedKey is the key that was passed to outbox.Definition.Message, unless that was a UUID.
+type DefinedKey struct {
+	text string // a string or integer key
+	err  error  // set if the key had an unsupported type; [Check] reports it
 }
 
-// AggregateID derives an aggregate's UUID from a key such as 42 or "cus_9s6XK". The result is the
-// same in every service, and in SQL: events.aggregate_id('customer', 42). If key is a UUID in text
-// form, AggregateID returns that UUID.
-//
-// The id is a hash. To let handlers and operators see the key, publish with [Message.AggregateKey].
-func AggregateID[K Key](aggregateType string, key K) uuid.UUID {
-	return event.AggregateID(aggregateType, keyText(reflect.ValueOf(key)))
-}
-
-func keyText(key reflect.Value) string {
+// KeyText returns a string or an integer as text.
+func KeyText(key reflect.Value) string {
 	switch {
 	case key.CanInt():
 		return strconv.FormatInt(key.Int(), 10)
@@ -41,8 +34,8 @@ func keyText(key reflect.Value) string {
 func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 	id = m.AggregateID
 	switch {
-	case m.keyErr != nil:
-		return id, "", m.keyErr
+	case m.DefinedKey.err != nil:
+		return id, "", m.DefinedKey.err
 	case m.AggregateKey != "":
 		if err := validate.Text(m.AggregateKey); err != nil {
 			return id, "", fmt.Errorf("its key %w", err)
@@ -52,9 +45,9 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 		if m.AggregateID != uuid.Nil && m.AggregateID != id {
 			return id, "", errors.New("does not match AggregateKey: set only one of the two")
 		}
-	case validate.Text(m.definedKey) == nil:
+	case validate.Text(m.DefinedKey.text) == nil:
 		// Definition.Message accepts any bytes as a key, but only valid text can be stored.
-		key = m.definedKey
+		key = m.DefinedKey.text
 	}
 	if id == uuid.Nil {
 		return id, "", errors.New("is the nil UUID")
@@ -62,29 +55,27 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 	return id, event.OwnKey(m.AggregateType, id, key), nil
 }
 
-// withAggregate returns m with its aggregate set from a UUID, a string or an integer. Any other
-// type makes the message invalid.
-func (m Message) withAggregate(aggregate any) Message {
+// Identify returns the id of the aggregate that a UUID, a string or an integer names. With any other
+// type, the key makes its message invalid.
+func Identify(aggregateType string, aggregate any) (id uuid.UUID, key DefinedKey) {
 	if id, ok := aggregate.(uuid.UUID); ok { // The usual type needs no reflection.
-		m.AggregateID = id
-		return m
+		return id, key
 	}
 	v := reflect.ValueOf(aggregate)
 	id, isID := uuidOf(v)
 	switch {
 	case isID:
-		m.AggregateID = id
 	case v.CanInt(), v.CanUint(), v.Kind() == reflect.String:
-		m.definedKey = keyText(v)
-		m.AggregateID = event.AggregateID(m.AggregateType, m.definedKey)
+		key.text = KeyText(v)
+		id = event.AggregateID(aggregateType, key.text)
 	default:
-		m.keyErr = fmt.Errorf("is a %T: name the aggregate by a UUID, a text or a whole number", aggregate)
+		key.err = fmt.Errorf("is a %T: name the aggregate by a UUID, a text or a whole number", aggregate)
 	}
-	return m
+	return id, key
 }
 
 // uuidOf returns the UUID in v, which is the nil UUID for a NULL. ok is false if v has none of the
-// UUID types that [Definition.Message] lists.
+// UUID types that Definition.Message lists.
 func uuidOf(v reflect.Value) (id uuid.UUID, ok bool) {
 	if v.Kind() != reflect.Array && v.Kind() != reflect.Struct {
 		return id, false

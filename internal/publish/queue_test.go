@@ -1,10 +1,9 @@
-package outbox_test
+package publish_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"net"
 	"slices"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox"
@@ -24,39 +22,6 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
-
-// The change and its event are sent in one round trip, and commit as one transaction.
-func ExampleQueue() {
-	databaseURL, drop := exampleDatabase()
-	defer drop()
-	ctx := context.Background()
-	pool, err := pgxpool.New(ctx, databaseURL)
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer pool.Close()
-	_, err = pool.Exec(ctx, "CREATE TABLE payments (subscription uuid, amount int)")
-	if err != nil {
-		log.Fatal(err)
-	}
-
-	var batch pgx.Batch
-	batch.Queue("INSERT INTO payments VALUES ($1, $2)", subscription, 4200)
-	err = outbox.Queue(ctx, &batch, outbox.Message{
-		AggregateType: "subscription", AggregateID: subscription,
-		EventType: "PaymentSucceeded", Data: payment{Amount: 4200, Currency: "EUR"},
-	})
-	if err != nil {
-		log.Fatal(err)
-	}
-	err = pool.SendBatch(ctx, &batch).Close()
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println("committed", batch.Len(), "statements")
-	// Output:
-	// committed 2 statements
-}
 
 func TestQueue(t *testing.T) {
 	t.Parallel()
@@ -208,7 +173,7 @@ func TestQueueKeepsTheContextAsPublishDoes(t *testing.T) {
 			must(t, err)
 			send(t, db.Pool, batchOf(tt.ctx, t, m))
 			want := event.Metadata{
-				CorrelationID: "workflow", CausationID: cause, Publisher: "outbox.test",
+				CorrelationID: "workflow", CausationID: cause, Publisher: "publish.test",
 				TraceParent: tt.traceParent, TraceState: tt.traceState,
 			}
 			published := metadataOf(t, db.Pool, id)

@@ -1,4 +1,4 @@
-package outbox
+package publish
 
 import (
 	"context"
@@ -33,7 +33,7 @@ var (
 // rows use the trace context in ctx.
 //
 // The span covers the INSERT. Whether the transaction commits is not known yet.
-func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Context, trace.Span) {
+func startPublishSpan(ctx context.Context, rows []Row, batch bool) (context.Context, trace.Span) {
 	tracer := spans.Tracer(ctx)
 	ctx, inherited := inheritTrace(ctx)
 	name := "publish"
@@ -42,7 +42,7 @@ func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Cont
 	if eventType != "" {
 		name = "publish " + eventType
 	}
-	if slices.ContainsFunc(rows, func(r row) bool { return !r.hasOwnTrace }) {
+	if slices.ContainsFunc(rows, func(r Row) bool { return !r.hasOwnTrace }) {
 		options = producerSpan
 	}
 
@@ -71,7 +71,7 @@ func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Cont
 // would link to it.
 //
 // The span ends at once: the batch may never be sent.
-func traceCreation(ctx context.Context, r *row) {
+func traceCreation(ctx context.Context, r *Row) {
 	if r.hasOwnTrace {
 		return
 	}
@@ -105,7 +105,7 @@ func inheritTrace(ctx context.Context) (context.Context, trace.SpanContext) {
 
 // describePublishSpan adds attributes to span, and a link for each message that sets its own
 // TraceParent.
-func describePublishSpan(span trace.Span, rows []row, eventType string, batch bool) {
+func describePublishSpan(span trace.Span, rows []Row, eventType string, batch bool) {
 	if eventType != "" {
 		span.SetAttributes(semconv.MessagingDestinationName(eventType))
 	}
@@ -120,7 +120,7 @@ func describePublishSpan(span trace.Span, rows []row, eventType string, batch bo
 }
 
 // commonType returns the event type of all rows, or "" if they differ.
-func commonType(rows []row) string {
+func commonType(rows []Row) string {
 	for i := range rows {
 		if rows[i].eventType != rows[0].eventType {
 			return ""

@@ -1,4 +1,4 @@
-package outbox
+package publish
 
 import (
 	"os"
@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/publish"
 )
 
 // publisher describes the connection that publishes an event, as far as that is known without a
@@ -39,14 +38,14 @@ func publisherOn(db Querier) publisher {
 	return p
 }
 
-// applyTo records the publisher's name in r, the row of m.
+// applyTo records the publisher's name in r.
 //
-// It also omits a non-ASCII key of [Definition.Message] from the metadata, unless the database is
+// It also omits a non-ASCII key of Definition.Message from the metadata, unless the database is
 // known to use UTF-8. Definitions accept any key, so storing the key must not make the insert fail.
-func (p publisher) applyTo(r *row, m Message) {
+func (p publisher) applyTo(r *Row) {
 	meta := &r.envelope.Metadata
 	meta.Publisher = p.name
-	if !p.isUTF8 && m.AggregateKey == "" && publish.Multibyte(meta.AggregateKey) {
+	if !p.isUTF8 && !r.hasOwnKey && Multibyte(meta.AggregateKey) {
 		meta.AggregateKey = ""
 	}
 }
