@@ -88,13 +88,13 @@ func (w *Worker) drain(ctx context.Context) (Drained, error) {
 		return Drained{}, err
 	}
 
-	report := func(ctx context.Context) { w.reportPresence(ctx, db, p, nil, func() {}) }
-	ctx, stopTasks := w.startTasks(ctx, db, p, report)
+	report := func(ctx context.Context) { db.monitor.Report(ctx, nil, func() {}) }
+	ctx, stopTasks := w.startTasks(ctx, db, p, nil, report)
 	defer stopTasks()
 
 	result, err := p.Drain(ctx, move)
 	if err == nil {
-		w.reportRun(ctx, db, result.Waiting)
+		db.monitor.ReportRun(ctx, w.cfg.NextRunWithin, result.Waiting, w.recorder.Load())
 	}
 	result.Failed += refused
 	if !moved.NextDue.IsZero() {

@@ -1,28 +1,12 @@
 package outbox
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"strings"
+	"net/http"
 	"time"
 
-	"github.com/rs/zerolog"
-
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/lib/timeout"
-	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/pg/incident"
-	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/pg/preflight"
-	"github.com/outbox/outbox/internal/schema"
-	"github.com/outbox/outbox/internal/worker/presence"
-	"github.com/outbox/outbox/listener"
-	"github.com/outbox/outbox/poller"
+	"github.com/outbox/outbox/internal/worker/health"
 )
 
 // Health is a snapshot of a worker's state. See [Worker.Health].
@@ -99,62 +83,41 @@ type Wakes struct {
 
 // Health returns a snapshot of the worker's state. It is cheap and does not query the database.
 func (w *Worker) Health() Health {
-	h, _ := w.healthAndFault()
+	s := w.state()
+	if !s.Running {
+		return Health{Reason: "not running"}
+	}
+	h := Health{
+		Running:       true,
+		Owner:         s.Poller.Owner,
+		Partitions:    s.Poller.Partitions,
+		Keeper:        s.Poller.Keeper,
+		Connected:     s.Listener.Connected,
+		Listening:     s.Listener.Healthy,
+		Degraded:      s.Degraded,
+		Reason:        s.Reason,
+		InFlight:      s.Poller.InFlight,
+		Handling:      s.Poller.Handling,
+		Unsettled:     s.Poller.Unsettled,
+		LastSweep:     s.Poller.LastSweep,
+		OldestPending: s.Poller.OldestPending,
+		Rescues:       s.Poller.Rescues,
+		NotEnvelopes:  s.Poller.NotEnvelopes,
+		Reconnects:    s.Listener.Reconnects,
+		Wakes:         Wakes(s.Poller.Wakes),
+		ClockOffset:   w.clock.Offset(),
+	}
+	for _, r := range s.Poller.Receivers {
+		h.Receivers = append(h.Receivers, Receiver(r))
+	}
 	return h
 }
 
-// healthAndFault returns the worker's health, and the fault to report to `outbox status`. The fault
-// omits causes that the status command can find in the database by itself.
-func (w *Worker) healthAndFault() (Health, presence.Fault) {
-	p := w.poller.Load()
-	if p == nil {
-		return Health{Reason: "not running"}, presence.Fault{}
+func (w *Worker) state() health.State {
+	if w.poller.Load() == nil {
+		return health.State{}
 	}
-
-	var listenerState listener.State
-	if l := w.listener.Load(); l != nil {
-		listenerState = l.State()
-	}
-	newerSchema := schema.RefuseNewer(int(w.schemaVersion.Load()))
-	h, fault := buildHealth(p.Stats(), listenerState, w.dispatcher.Stalled(), newerSchema)
-	h.ClockOffset = w.clock.Offset()
-	if warning := w.clock.Warning(); warning != "" && !h.Degraded {
-		h.degrade(warning)
-		fault = presence.Fault{Kind: presence.Clock, Reason: warning}
-	}
-
-	// Each check below overrides the reason set above it, because it may have found the root cause.
-	if reason := w.obstacle.Load(); reason != nil {
-		h.degrade(*reason)
-	}
-	db := w.database.Load()
-	if err := db.OwnerErr(); err != nil {
-		h.degrade(errtext.Line(err))
-		fault = presence.FaultOf(presence.NoSession, err)
-	}
-	if err := db.monitors.Err(); err != nil {
-		h.degrade(errtext.Line(err))
-		fault = presence.FaultOf(presence.PoolFull, err)
-	}
-	if cause := db.incident.Load(); cause != nil {
-		h.degrade(withCause(cause, h.Reason))
-	}
-	return h, fault
-}
-
-func (h *Health) degrade(reason string) {
-	h.Degraded = true
-	h.Reason = reason
-}
-
-// withCause joins the symptom that the worker noticed, if any, with the database incident that
-// causes it.
-func withCause(cause *incident.Incident, symptom string) string {
-	if symptom == "" {
-		return cause.Error()
-	}
-	symptom, _, _ = strings.Cut(symptom, ": ") // Drop the symptom's own guess at the cause.
-	return symptom + ": " + cause.Error()
+	return w.database.Load().monitor.State()
 }
 
 // Check is a readiness check. It returns nil while the worker is running as an owner or a standby,
@@ -169,150 +132,29 @@ func withCause(cause *incident.Incident, symptom string) string {
 // becomes free in time, the error says that the pool is full. Check also detects a locked table and
 // a read-only server, which [Worker.Health] then reports.
 func (w *Worker) Check(ctx context.Context) error {
-	db := w.database.Load()
-	p := w.poller.Load()
-	if db == nil || p == nil {
+	if w.poller.Load() == nil {
 		return errors.New("the worker is not running")
 	}
-	select {
-	case <-p.Started():
-	default:
-		return cmp.Or(p.Stats().FetchCause, errors.New("the worker does not know yet whether it is the owner or a standby"))
-	}
-
-	if err := db.checkPool(ctx); err != nil {
-		return db.explainPool(err)
-	}
-	if err := db.OwnerErr(); err != nil {
-		return err
-	}
-
-	queries := eventsdb.New(pgsession.Statements(db.Pool))
-	installed, err := schema.ReadInstalled(ctx, queries)
-	if err != nil {
-		return fmt.Errorf("reach the database: %w", err)
-	}
-	w.recordSchemaVersion(installed.Version)
-	if err := preflight.CheckVersion(installed); err != nil {
-		return err
-	}
-	if err := w.checkObstacles(ctx, queries); err != nil {
-		return err
-	}
-	db.awaitDiagnosis(ctx)
-	return nil
+	return w.database.Load().monitor.Check(ctx)
 }
 
-const (
-	// obstacleInterval is how often a group's leader checks whether row-level security has been
-	// enabled. Row-level security would make fetches return no events, without an error.
-	obstacleInterval = 15 * time.Second
-	// obstacleIntervalOthers applies to the other replicas, to keep them quiet while they are idle.
-	obstacleIntervalOthers = 5 * time.Minute
-)
+// LiveHandler answers a liveness probe with 200 while the process runs. It does not check the
+// database, because a restart of the worker would not repair one. `outbox run --admin-addr` serves
+// it as /livez.
+func (w *Worker) LiveHandler() http.Handler { return health.LiveHandler() }
 
-// watchObstacles calls [Worker.checkObstacles] and reads the database's clock periodically, until
-// ctx is done. It ignores errors, because other tasks report a database outage.
-func (w *Worker) watchObstacles(ctx context.Context, db *database, p *poller.Poller) {
-	checkedAt := time.Now()
-	for pause.For(ctx, obstacleInterval) == nil {
-		if !p.Keeper() && w.obstacle.Load() == nil && time.Since(checkedAt) < obstacleIntervalOthers {
-			continue
-		}
-		checkedAt = time.Now()
-		queryCtx, cancel := timeout.PerWait(ctx, readyTimeout)
-		_ = w.checkObstacles(queryCtx, eventsdb.New(pgsession.Statements(db.Pool)))
-		_ = w.clock.Sync(queryCtx, db.Pool, w.cfg.Log)
-		cancel()
-	}
-}
-
-// checkObstacles returns an error if a database setting, such as row-level security, keeps the
-// worker from delivering. It logs when row-level security starts or stops hiding events.
-func (w *Worker) checkObstacles(ctx context.Context, queries *eventsdb.Queries) error {
-	err := preflight.CheckObstacles(ctx, queries, zerolog.Nop())
-	switch {
-	case errors.Is(err, ErrPrivileges):
-		previous := w.obstacle.Swap(new(err.Error()))
-		if previous == nil {
-			w.cfg.Log.Error().Err(err).Msg("row_security")
-		}
-	case err == nil:
-		previous := w.obstacle.Swap(nil)
-		if previous != nil {
-			w.cfg.Log.Info().Msg("row_security_recovered")
-		}
-	}
-	return err
-}
-
-// recordSchemaVersion stores the schema's version. A schema newer than this build is not an error,
-// because migrations are additive. It is logged once, and shows in [Worker.Health].
-func (w *Worker) recordSchemaVersion(version int32) {
-	before := w.schemaVersion.Swap(version)
-	if newer := schema.RefuseNewer(int(version)); newer != nil && before <= schema.Latest {
-		w.cfg.Log.Warn().Err(newer).Msg("newer_schema")
-	}
-}
-
-// buildHealth combines the states of the poller, the listener and the dispatcher. If there are
-// several faults, it reports the most serious one.
-func buildHealth(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerSchema error) (Health, presence.Fault) {
-	h := Health{
-		Running:       true,
-		Owner:         p.Owner,
-		Partitions:    p.Partitions,
-		Keeper:        p.Keeper,
-		Connected:     l.Connected,
-		Listening:     l.Healthy,
-		Degraded:      l.Degraded,
-		Reason:        l.Reason,
-		InFlight:      p.InFlight,
-		Handling:      p.Handling,
-		Unsettled:     p.Unsettled,
-		LastSweep:     p.LastSweep,
-		OldestPending: p.OldestPending,
-		Rescues:       p.Rescues,
-		NotEnvelopes:  p.NotEnvelopes,
-		Reconnects:    l.Reconnects,
-		Wakes:         Wakes(p.Wakes),
-	}
-	var unavailable []Receiver
-	for _, r := range p.Receivers {
-		h.Receivers = append(h.Receivers, Receiver(r))
-		if !r.AwaySince.IsZero() {
-			unavailable = append(unavailable, Receiver(r))
-		}
-	}
-
-	var fault presence.Fault
-	switch {
-	case p.SettleCause != nil:
-		h.degrade("delivered events cannot be marked as published: " + words.SingleSpaced(p.SettleCause.Error()))
-		return h, presence.FaultOf(presence.Marks, p.SettleCause)
-	case p.FetchCause != nil:
-		h.degrade("events cannot be fetched: " + words.SingleSpaced(p.FetchCause.Error()))
-		return h, presence.FaultOf(presence.Fetches, p.FetchCause)
-	case len(stalled) > 0:
-		fault.Kind = presence.Stalled
-		h.degrade(fmt.Sprintf("the receiver of %s has taken nothing since %s: events wait, and use up no attempt",
-			stalled[0].Subscriber, stalled[0].Since.UTC().Format(time.RFC3339)))
-	case len(unavailable) > 0:
-		h.degrade(fmt.Sprintf("the receiver of %s is away since %s: events wait, and use up no attempt: %s",
-			unavailable[0].Subscriber, unavailable[0].AwaySince.UTC().Format(time.RFC3339), words.SingleSpaced(unavailable[0].Reason)))
-	case l.Degraded:
-		fault.Kind = presence.Polling
-	case p.Unannounced:
-		fault.Kind = presence.Unannounced
-		h.degrade("events arrive that no notification announced: see `outbox migrate notify`")
-	case p.Owner && p.Gate == poller.GateLost && p.StopBy.IsZero(): // A stop closes that session.
-		fault.Kind = presence.Polling
-		h.degrade("the session of the gate is not connected: events are found by polling")
-	case newerSchema != nil:
-		h.degrade(newerSchema.Error())
-	}
-	if fault.Kind != "" {
-		fault.Reason = h.Reason
-	}
-	return h, fault
-}
+// ReadyHandler answers a readiness probe within two seconds: with 200 if [Worker.Check] returns
+// nil, and with 503 otherwise. `outbox run --admin-addr` serves it as /readyz. The body is a JSON
+// object:
+//
+//	status      "ready" or "not ready"
+//	role        "owner" or "standby"; absent if the worker is not ready
+//	partitions  the number of partitions, out of 64, that the worker holds
+//	degraded    true if the worker keeps running despite a fault
+//	reason      the fault, in one line; absent if there is none
+//	in_flight   the number of fetched events whose outcome is not written yet
+//	unsettled   the number of handled events whose outcome is not written yet
+//
+// The Outbox-Unchecked header lists the problems that the probe cannot detect, and the commands
+// that can.
+func (w *Worker) ReadyHandler() http.Handler { return health.ReadyHandler(w.Check, w.state) }

@@ -1,11 +1,7 @@
 package outbox
 
 import (
-	"context"
-	"fmt"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
@@ -149,67 +145,8 @@ func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 // DefaultSampleInterval is the default of [Observer.SampleInterval].
 const DefaultSampleInterval = 15 * time.Second
 
-// sampleTimeout limits one count of the backlog.
-const sampleTimeout = 15 * time.Second
-
-// sampler periodically counts the backlog for [Observer.Sampled]. It counts only while this worker
-// is the leader among its group's replicas.
-type sampler struct {
-	interval time.Duration
-	isLeader func() bool
-	count    func(context.Context) (admin.Backlog, error)
-	sampled  func(admin.Backlog, error)
-}
-
-// leaderCheckInterval is how often a sampler checks whether this worker has become the leader. The
-// check runs no query.
-const leaderCheckInterval = time.Second
-
-// run samples once per interval until ctx is done. It takes the first sample as soon as this worker
-// becomes the leader.
-func (s *sampler) run(ctx context.Context) {
-	tick := time.NewTicker(min(leaderCheckInterval, s.interval))
-	defer tick.Stop()
-	var next time.Time
-	for {
-		now := time.Now()
-		if !s.isLeader() {
-			next = now
-		} else if !now.Before(next) {
-			next = now.Add(s.interval)
-			s.sample(ctx)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
-}
-
-func (s *sampler) sample(ctx context.Context) {
-	countCtx, cancel := context.WithTimeoutCause(ctx, sampleTimeout, fmt.Errorf("it took longer than %s", sampleTimeout))
-	defer cancel()
-	b, err := s.count(countCtx)
-	if ctx.Err() == nil {
-		s.sampled(b, err)
-	}
-}
-
 // SampleInterval returns [Observer.SampleInterval], or its default if it was not set.
 func (w *Worker) SampleInterval() time.Duration { return w.cfg.Observer.SampleInterval }
 
 // Group returns [Config.Group].
 func (w *Worker) Group() string { return w.cfg.Group }
-
-func (w *Worker) newSampler(db *database, p *poller.Poller) *sampler {
-	o := w.cfg.Observer
-	count := func(ctx context.Context) (b Backlog, err error) {
-		err = pgsession.Within(ctx, db.Pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
-			b, err = admin.CountGroupBacklog(ctx, tx, w.cfg.Group)
-			return err
-		})
-		return b, err
-	}
-	return &sampler{interval: o.SampleInterval, isLeader: p.Keeper, count: count, sampled: o.Sampled}
-}

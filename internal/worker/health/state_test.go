@@ -1,4 +1,4 @@
-package outbox
+package health
 
 import (
 	"errors"
@@ -10,7 +10,7 @@ import (
 
 func TestHealthReason(t *testing.T) {
 	t.Parallel()
-	h, _ := buildHealth(poller.Stats{Owner: true, SettleCause: errors.New("failed to connect:\n\t127.0.0.1:1: refused\n\t[::1]:1: refused")}, listener.State{}, nil, nil)
+	h := newState(poller.Stats{Owner: true, SettleCause: errors.New("failed to connect:\n\t127.0.0.1:1: refused\n\t[::1]:1: refused")}, listener.State{}, nil, nil)
 	want := "delivered events cannot be marked as published: failed to connect: 127.0.0.1:1: refused [::1]:1: refused"
 	if !h.Degraded || h.Reason != want {
 		t.Errorf("degraded %v, %q, want %q", h.Degraded, h.Reason, want)

@@ -1,4 +1,4 @@
-package outbox
+package health
 
 import (
 	"context"
@@ -9,43 +9,28 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// readyTimeout limits the query of [Worker.ReadyHandler].
+// readyTimeout limits the query of [ReadyHandler].
 const readyTimeout = 2 * time.Second
 
-// LiveHandler answers a liveness probe with 200 while the process runs. It does not check the
-// database, because a restart of the worker would not repair one. `outbox run --admin-addr` serves
-// it as /livez.
-func (w *Worker) LiveHandler() http.Handler {
+// LiveHandler answers a liveness probe.
+func LiveHandler() http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
 		answerProbe(rw, http.StatusOK, map[string]string{"status": "alive"})
 	})
 }
 
-// ReadyHandler answers a readiness probe within two seconds: with 200 if [Worker.Check] returns
-// nil, and with 503 otherwise. `outbox run --admin-addr` serves it as /readyz. The body is a JSON
-// object:
-//
-//	status      "ready" or "not ready"
-//	role        "owner" or "standby"; absent if the worker is not ready
-//	partitions  the number of partitions, out of 64, that the worker holds
-//	degraded    true if the worker keeps running despite a fault
-//	reason      the fault, in one line; absent if there is none
-//	in_flight   the number of fetched events whose outcome is not written yet
-//	unsettled   the number of handled events whose outcome is not written yet
-//
-// The Outbox-Unchecked header lists the problems that the probe cannot detect, and the commands
-// that can.
-func (w *Worker) ReadyHandler() http.Handler {
+// ReadyHandler answers a readiness probe with the results of check and state.
+func ReadyHandler(check func(context.Context) error, state func() State) http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
 		defer cancel()
-		err := w.Check(ctx) // Check runs first, because Health reports its findings.
+		err := check(ctx) // The check runs first, because the state reports its findings.
 		code := http.StatusOK
 		if err != nil {
 			code = http.StatusServiceUnavailable
 		}
 		rw.Header().Set("Outbox-Unchecked", unchecked)
-		answerProbe(rw, code, readinessOf(w.Health(), err))
+		answerProbe(rw, code, readinessOf(state(), err))
 	})
 }
 
@@ -64,20 +49,20 @@ type readiness struct {
 	Unsettled  int    `json:"unsettled"`
 }
 
-func readinessOf(h Health, err error) readiness {
+func readinessOf(s State, err error) readiness {
 	r := readiness{
 		Status:     "ready",
 		Role:       "standby",
-		Partitions: h.Partitions,
-		Degraded:   h.Degraded,
-		InFlight:   h.InFlight,
-		Unsettled:  h.Unsettled,
+		Partitions: s.Poller.Partitions,
+		Degraded:   s.Degraded,
+		InFlight:   s.Poller.InFlight,
+		Unsettled:  s.Poller.Unsettled,
 	}
-	if h.Owner {
+	if s.Poller.Owner {
 		r.Role = "owner"
 	}
-	if h.Degraded {
-		r.Reason = h.Reason
+	if s.Degraded {
+		r.Reason = s.Reason
 	}
 	if err != nil {
 		r.Status = "not ready"

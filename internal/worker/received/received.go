@@ -1,4 +1,6 @@
-package outbox
+// Package received finds out whether another group handles an event that came from another service,
+// through package inbox. The dispatcher uses the answer to decide whether it may skip such an event.
+package received
 
 import (
 	"context"
@@ -11,7 +13,7 @@ import (
 )
 
 const (
-	// handledCacheTTL is how long [Worker.handledElsewhere] caches its answer for an event type.
+	// handledCacheTTL is how long [HandledElsewhere] caches its answer for an event type.
 	handledCacheTTL = time.Second
 	// handledTimeout limits the query for one answer.
 	handledTimeout = 5 * time.Second
@@ -19,13 +21,12 @@ const (
 	maxHandledTypes = 1000
 )
 
-// handledElsewhere returns a function that reports whether another group handles received events of
-// a type. Received events come from other services, through package inbox. The dispatcher uses the
-// answer to decide whether it may skip such an event.
+// HandledElsewhere returns a function that reports whether another group handles received events of
+// a type. pool returns the pool of the worker's current run.
 //
 // If the query fails, the function returns the last cached answer. Without one it returns false, so
 // that the event is kept as a dead letter.
-func (w *Worker) handledElsewhere() func(eventType string) bool {
+func HandledElsewhere(group string, pool func() pgsession.Pool) func(eventType string) bool {
 	type answer struct {
 		handled bool
 		at      time.Time
@@ -42,9 +43,9 @@ func (w *Worker) handledElsewhere() func(eventType string) bool {
 
 		ctx, cancel := context.WithTimeout(context.Background(), handledTimeout)
 		defer cancel()
-		queries := eventsdb.New(pgsession.Statements(w.database.Load().Pool))
+		queries := eventsdb.New(pgsession.Statements(pool()))
 		handled, err := queries.HandledByAnotherGroup(ctx, eventsdb.HandledByAnotherGroupParams{
-			GroupName: w.cfg.Group,
+			GroupName: group,
 			EventType: eventType,
 			ByPattern: eventType != event.RefusedType,
 		})

@@ -1,0 +1,72 @@
+// Package sampler periodically counts a group's backlog for the worker's metrics.
+package sampler
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+// sampleTimeout limits one count of the backlog.
+const sampleTimeout = 15 * time.Second
+
+// sampler counts only while this worker is the leader among its group's replicas.
+type sampler struct {
+	interval time.Duration
+	isLeader func() bool
+	count    func(context.Context) (admin.Backlog, error)
+	sampled  func(admin.Backlog, error)
+}
+
+// Run passes the backlog of group to sampled once per interval, until ctx is done.
+func Run(ctx context.Context, pool pgsession.Pool, group string, interval time.Duration, isLeader func() bool, sampled func(admin.Backlog, error)) {
+	count := func(ctx context.Context) (b admin.Backlog, err error) {
+		err = pgsession.Within(ctx, pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
+			b, err = admin.CountGroupBacklog(ctx, tx, group)
+			return err
+		})
+		return b, err
+	}
+	s := sampler{interval: interval, isLeader: isLeader, count: count, sampled: sampled}
+	s.run(ctx)
+}
+
+// leaderCheckInterval is how often a sampler checks whether this worker has become the leader. The
+// check runs no query.
+const leaderCheckInterval = time.Second
+
+// run samples once per interval until ctx is done. It takes the first sample as soon as this worker
+// becomes the leader.
+func (s *sampler) run(ctx context.Context) {
+	tick := time.NewTicker(min(leaderCheckInterval, s.interval))
+	defer tick.Stop()
+	var next time.Time
+	for {
+		now := time.Now()
+		if !s.isLeader() {
+			next = now
+		} else if !now.Before(next) {
+			next = now.Add(s.interval)
+			s.sample(ctx)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+func (s *sampler) sample(ctx context.Context) {
+	countCtx, cancel := context.WithTimeoutCause(ctx, sampleTimeout, fmt.Errorf("it took longer than %s", sampleTimeout))
+	defer cancel()
+	b, err := s.count(countCtx)
+	if ctx.Err() == nil {
+		s.sampled(b, err)
+	}
+}
