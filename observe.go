@@ -147,6 +147,3 @@ const DefaultSampleInterval = 15 * time.Second
 
 // SampleInterval returns [Observer.SampleInterval], or its default if it was not set.
 func (w *Worker) SampleInterval() time.Duration { return w.cfg.Observer.SampleInterval }
-
-// Group returns [Config.Group].
-func (w *Worker) Group() string { return w.cfg.Group }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/worker/connect"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -49,4 +51,27 @@ func waitRows(t *testing.T, db *pgtest.DB, n int, where string) {
 		}
 		return err
 	})
+}
+
+func TestWorkerArchives(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec := func(sql string) {
+		if _, err := db.Pool.Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+		SELECT 'order', gen_random_uuid(), 'Placed', '{}', now() - i * interval '1 day' FROM generate_series(1, 40) i`)
+	w, _ := runWorker(t, Config{DatabaseURL: db.URL, ArchiveAt: "04:00", Retention: 10 * 24 * time.Hour}, nil)
+	at, err := w.cfg.archiveTime()
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := w.newArchiver(*at, &database{Database: &connect.Database{Pool: db.Pool}}, w.poller.Load())
+	if !a.IsLeader() {
+		t.Error("the worker is not the leader")
+	}
+	a.RunOnce(t.Context())
+	waitRows(t, db, 9, "true")
 }

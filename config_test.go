@@ -17,6 +17,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -160,5 +161,58 @@ func TestDefaultLog(t *testing.T) {
 				t.Errorf("%s: want %q to be logged: %t, got %s", name, text, want, &out)
 			}
 		}
+	}
+}
+
+func TestInvalidArchiveSettings(t *testing.T) {
+	t.Parallel()
+	for _, c := range []Config{
+		{DatabaseURL: "postgres://h/d", ArchiveAt: "25:00"},
+		{DatabaseURL: "postgres://h/d", ArchiveAt: "04:00", ArchiveZone: "Mars/Olympus"},
+		{DatabaseURL: "postgres://h/d", Retention: time.Hour},
+		{DatabaseURL: "postgres://h/d", ArchiveAt: "04:00", Retention: -1},
+	} {
+		if _, err := NewWorker(c); err == nil {
+			t.Errorf("%+v: no error", c)
+		}
+	}
+}
+
+func TestDurationsWithoutUnit(t *testing.T) {
+	t.Parallel()
+	const day = 24 * 3600
+	for _, d := range []time.Duration{2, 7, 30, 365, 3650, 30 * 24, 3600, 30 * 24 * 60, day, 10 * day, 30 * day, 365 * day, 7000 * day, 30_000 * day} {
+		_, workerErr := NewWorker(Config{DatabaseURL: "postgres://h/d", ArchiveAt: "04:00", Retention: d})
+		_, archiveErr := admin.Archive(t.Context(), nil, admin.ArchiveOptions{Retention: d})
+		for _, err := range []error{workerErr, archiveErr} {
+			if err == nil || !strings.Contains(err.Error(), "its unit") {
+				t.Errorf("Retention %d: %v", d, err)
+			}
+		}
+	}
+	for _, d := range []time.Duration{
+		time.Nanosecond, time.Microsecond, 500 * time.Microsecond, 1500 * time.Microsecond, time.Millisecond,
+		540 * time.Millisecond, time.Second / 3, 54 * time.Second, day * time.Second,
+	} {
+		if _, err := NewWorker(Config{DatabaseURL: "postgres://h/d", ArchiveAt: "04:00", Retention: d}); err != nil {
+			t.Error(err)
+		}
+	}
+
+	var log strings.Builder
+	_, err := NewWorker(Config{DatabaseURL: "postgres://h/d", ShutdownGrace: 30, Log: zerolog.New(&log)})
+	if err != nil || !strings.Contains(log.String(), "ShutdownGrace is 30, which means 30ns") {
+		t.Errorf("error %v, log %q", err, log.String())
+	}
+}
+
+func TestDeprecatedLaneCap(t *testing.T) {
+	t.Parallel()
+	if got := (Config{LaneCap: 100}).poller().LaneCap; got != 100 {
+		t.Errorf("the poller gets %d, want 100", got)
+	}
+	_, err := NewWorker(Config{DatabaseURL: "postgres://localhost/billing", LaneCap: -1})
+	if err == nil || !strings.Contains(err.Error(), "LaneCap") {
+		t.Errorf("a negative number: %v", err)
 	}
 }
