@@ -13,7 +13,7 @@ import (
 // Queue adds the insert of r to batch.
 func Queue(ctx context.Context, batch *pgx.Batch, r Row) {
 	defaultPublisher.applyTo(&r)
-	traceCreation(ctx, &r)
+	r = traceCreation(ctx, r)
 
 	payload := r.Payload()
 	// Leaving out RETURNING saves work for both client and server.

@@ -28,14 +28,10 @@ var (
 )
 
 // startPublishSpan starts the span of a publish call, a "send" operation in the messaging
-// conventions (https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/). It writes
-// the span's trace context into each row whose message set none. Without a tracer provider, those
-// rows use the trace context in ctx.
+// conventions (https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/).
 //
 // The span covers the INSERT. Whether the transaction commits is not known yet.
 func startPublishSpan(ctx context.Context, rows []Row, batch bool) (context.Context, trace.Span) {
-	tracer := spans.Tracer(ctx)
-	ctx, inherited := inheritTrace(ctx)
 	name := "publish"
 	options := clientSpan
 	eventType := commonType(rows)
@@ -45,10 +41,31 @@ func startPublishSpan(ctx context.Context, rows []Row, batch bool) (context.Cont
 	if slices.ContainsFunc(rows, func(r Row) bool { return !r.hasOwnTrace }) {
 		options = producerSpan
 	}
+	return startSpan(ctx, name, options, rows, batch)
+}
 
+// traceCreation records the span of a [Queue] call, a "create" operation in the messaging
+// conventions, and returns r with the span's trace context. A message that sets its own TraceParent
+// gets no span, because no delivery would link to it.
+//
+// The span ends at once: the batch may never be sent.
+func traceCreation(ctx context.Context, r Row) Row {
+	rows := [1]Row{r}
+	if !r.hasOwnTrace {
+		_, span := startSpan(ctx, "create "+r.eventType, createSpan, rows[:], false)
+		span.End()
+	}
+	return rows[0]
+}
+
+// startSpan starts a span, and writes its trace context into each row whose message set none.
+// Without a tracer provider, those rows use the trace context in ctx.
+func startSpan(ctx context.Context, name string, options []trace.SpanStartOption, rows []Row, batch bool) (context.Context, trace.Span) {
+	tracer := spans.Tracer(ctx)
+	ctx, inherited := inheritTrace(ctx)
 	ctx, span := tracer.Start(ctx, name, options...)
 	if span.IsRecording() {
-		describePublishSpan(span, rows, eventType, batch)
+		describePublishSpan(span, rows, commonType(rows), batch)
 	}
 
 	sc := span.SpanContext()
@@ -63,30 +80,6 @@ func startPublishSpan(ctx context.Context, rows []Row, batch bool) (context.Cont
 		}
 	}
 	return ctx, span
-}
-
-// traceCreation records the span of a [Queue] call, a "create" operation in the messaging
-// conventions, and writes the span's trace context into r. Without a tracer provider, r uses the
-// trace context in ctx. A message that sets its own TraceParent gets no span, because no delivery
-// would link to it.
-//
-// The span ends at once: the batch may never be sent.
-func traceCreation(ctx context.Context, r *Row) {
-	if r.hasOwnTrace {
-		return
-	}
-	tracer := spans.Tracer(ctx)
-	ctx, inherited := inheritTrace(ctx)
-	_, span := tracer.Start(ctx, "create "+r.eventType, createSpan...)
-	defer span.End()
-	if span.IsRecording() {
-		span.SetAttributes(semconv.MessagingDestinationName(r.eventType))
-	}
-	sc := span.SpanContext()
-	if !sc.IsValid() || sc.Equal(inherited) { // The row already carries any inherited context.
-		return
-	}
-	r.envelope.Metadata.TraceParent, r.envelope.Metadata.TraceState = spans.Format(sc)
 }
 
 // inheritTrace gives ctx a parent span if it has none. The parent is the trace context that package

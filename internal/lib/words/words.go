@@ -115,9 +115,7 @@ func Moment(at, now time.Time) string {
 	switch days := int(day(at).Sub(day(now)).Hours() / 24); {
 	case days == 0:
 		return "at " + at.Format("15:04")
-	case days > 0 && days < 7:
-		return "on " + at.Format("Monday at 15:04")
-	case days < 0 && days > -7:
+	case -7 < days && days < 7:
 		return "on " + at.Format("Monday at 15:04")
 	case at.Year() != now.Year():
 		return "on " + at.Format("2 January 2006")

@@ -67,12 +67,10 @@ func Server(c *pgconn.Config) string {
 		if network, path := pgconn.NetworkAddress(f.Host, f.Port); network == "unix" {
 			name = path
 		}
-		// pgx can list a host twice in a row: with and without TLS.
-		if len(names) == 0 || names[len(names)-1] != name {
-			names = append(names, name)
-		}
+		names = append(names, name)
 	}
-	return strings.Join(names, ", ")
+	// pgx can list a host twice in a row: with and without TLS.
+	return strings.Join(slices.Compact(names), ", ")
 }
 
 // WithoutStatements is the connection option that stops pgx from using prepared statements.

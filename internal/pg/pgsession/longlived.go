@@ -1,9 +1,9 @@
 package pgsession
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -142,11 +142,7 @@ func applySettings(ctx context.Context, conn *pgconn.PgConn, settings []setting)
 	for done := false; err == nil && !done; {
 		done, err = readResult(p)
 	}
-	closeErr := p.Close()
-	if err == nil {
-		err = closeErr
-	}
-	return err
+	return cmp.Or(err, p.Close())
 }
 
 // readResult consumes the next result of p. done is true if no result was left.
@@ -164,11 +160,8 @@ func readResult(p *pgconn.Pipeline) (done bool, err error) {
 // isUnsupportedSetting reports whether err means that the server's platform does not support a
 // setting, or that a managed server forbids it. The session works without such a setting.
 func isUnsupportedSetting(err error) bool {
-	var pgErr *pgconn.PgError
-	if !errors.As(err, &pgErr) {
-		return false
-	}
-	return pgErr.Code == errtext.InvalidParameterValue || pgErr.Code == errtext.InsufficientPrivilege
+	state := errtext.SQLState(err)
+	return state == errtext.InvalidParameterValue || state == errtext.InsufficientPrivilege
 }
 
 // detectDeadPeer enables keepalives and the user timeout on a TCP connection. It ignores errors,

@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
@@ -25,14 +26,7 @@ type Archiver struct {
 // Run archives daily until ctx is done. If an archive fails or is interrupted, the next day's run
 // deletes the remaining events.
 func (a *Archiver) Run(ctx context.Context) {
-	for {
-		timer := time.NewTimer(time.Until(a.At.after(time.Now())))
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return
-		case <-timer.C:
-		}
+	for pause.For(ctx, time.Until(a.At.after(time.Now()))) == nil {
 		if a.IsLeader() {
 			a.RunOnce(ctx)
 		}
