@@ -3,7 +3,7 @@ package poller
 import (
 	"time"
 
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // agenda is the input to one scheduling decision of the fetch loop: which tasks are ready now, and
@@ -11,8 +11,8 @@ import (
 type agenda struct {
 	now    time.Time
 	next   time.Time // when to wake up if no task is ready
-	ready  [schedule.NumTasks]bool
-	reader [schedule.NumTasks]*reader // per task, the reader that has waited longest
+	ready  [readplan.NumTasks]bool
+	reader [readplan.NumTasks]*reader // per task, the reader that has waited longest
 }
 
 // wakeAt ensures that the loop wakes up no later than t. It ignores the zero time.
@@ -23,7 +23,7 @@ func (a *agenda) wakeAt(t time.Time) {
 }
 
 // add records that r needs task t at dueAt or later.
-func (a *agenda) add(t schedule.Task, r *reader, dueAt time.Time) {
+func (a *agenda) add(t readplan.Task, r *reader, dueAt time.Time) {
 	switch {
 	case dueAt.After(a.now):
 		a.wakeAt(dueAt)
@@ -37,11 +37,11 @@ func (a *agenda) add(t schedule.Task, r *reader, dueAt time.Time) {
 // reader is nil for a task that concerns the whole worker. Tasks take turns, and so do the readers
 // within each task.
 //
-// If nothing is ready, choose returns [schedule.NoTask] and the time at which to try again.
-func (l *fetchLoop) choose() (schedule.Task, *reader, time.Time) {
+// If nothing is ready, choose returns [readplan.NoTask] and the time at which to try again.
+func (l *fetchLoop) choose() (readplan.Task, *reader, time.Time) {
 	now := time.Now()
 	if !l.statesFresh || !now.Before(l.statesDueAt) {
-		return schedule.ReadingStates, nil, time.Time{}
+		return readplan.ReadingStates, nil, time.Time{}
 	}
 
 	a := agenda{now: now, next: l.statesDueAt}
@@ -50,11 +50,11 @@ func (l *fetchLoop) choose() (schedule.Task, *reader, time.Time) {
 		l.planReader(&a, r, fetchAt)
 	}
 	rebalanceNow, rebalanceAt := l.needsRebalance(now)
-	a.ready[schedule.Rebalancing] = rebalanceNow
+	a.ready[readplan.Rebalancing] = rebalanceNow
 	a.wakeAt(rebalanceAt)
 
 	task := l.turns.Next(a.ready)
-	if task == schedule.NoTask || task == schedule.Rebalancing {
+	if task == readplan.NoTask || task == readplan.Rebalancing {
 		return task, nil, a.next
 	}
 	r := a.reader[task]
@@ -66,14 +66,14 @@ func (l *fetchLoop) choose() (schedule.Task, *reader, time.Time) {
 // because the loop is woken when settled events free some.
 func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	if r.backfilling {
-		a.add(schedule.Preparing, r, r.prepareAt)
+		a.add(readplan.Preparing, r, r.prepareAt)
 		return
 	}
 	a.wakeAt(r.lanes.StartAt())
 	rows, bytes := r.lanes.Capacity()
 	waiting := r.lanes.WaitingReloads()
 	if waiting > 0 && rows > 0 && bytes > 0 {
-		a.add(schedule.Reloading, r, a.now)
+		a.add(readplan.Reloading, r, a.now)
 	}
 	if (l.held.active() != 0 || l.held.leader) && r.hasCapacity(rows, bytes) {
 		switch {
@@ -82,7 +82,7 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 		case r.cursor.NeedsFetch() && !l.pace.Open:
 			fetchAt = a.now
 		}
-		a.add(schedule.Fetching, r, fetchAt)
+		a.add(readplan.Fetching, r, fetchAt)
 	}
 	// The remaining tasks create more lanes (per-aggregate queues) that wait for a reload. Those
 	// use memory, so their number is limited.
@@ -94,21 +94,21 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	}
 	switch {
 	case r.resumed || len(r.recalls) > 0:
-		a.add(schedule.ScanningRetries, r, a.now)
+		a.add(readplan.ScanningRetries, r, a.now)
 	case !r.retries.Next.IsZero() && r.lanes.WantsRetries():
-		a.add(schedule.ScanningRetries, r, r.retries.Next)
+		a.add(readplan.ScanningRetries, r, r.retries.Next)
 	}
 	if r.replayRequested && !r.paused && rows > 0 {
-		a.add(schedule.Preparing, r, r.prepareAt)
+		a.add(readplan.Preparing, r, r.prepareAt)
 	}
 	if l.sweeping == nil || l.sweeping == r {
-		a.add(schedule.Sweeping, r, l.sweepAt)
+		a.add(readplan.Sweeping, r, l.sweepAt)
 	}
 }
 
 // nextFetch returns the time and the reason of the next fetch for all readers.
-func (l *fetchLoop) nextFetch(now time.Time) (time.Time, schedule.Reason) {
-	return l.pace.Next(now, schedule.Conditions{
+func (l *fetchLoop) nextFetch(now time.Time) (time.Time, readplan.Reason) {
+	return l.pace.Next(now, readplan.Conditions{
 		Woken:      l.wakePending,
 		Listening:  l.cfg.Listening(),
 		GateClosed: l.gate.Closed(),
@@ -121,7 +121,7 @@ const sharedReplayRows = 100
 
 // backgroundPageSize returns the page size for a replay or a backfill. It is at most rows, and at
 // most sharedRows if other subscribers use the session too.
-func (l *fetchLoop) backgroundPageSize(t schedule.Task, rows, sharedRows int) int {
+func (l *fetchLoop) backgroundPageSize(t readplan.Task, rows, sharedRows int) int {
 	if len(l.readers) > 1 {
 		rows = min(rows, sharedRows)
 	}

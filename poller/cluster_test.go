@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/member"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // TestWorkersShare simulates several replicas on one table. Partitions can move between any two
@@ -175,7 +175,7 @@ func (c *cluster) finish() {
 			s.loop.readMailbox()
 			task, r, _ := s.loop.choose()
 			switch {
-			case task != schedule.NoTask:
+			case task != readplan.NoTask:
 				s.must(s.loop.runTask(context.Background(), task, r))
 				idle = false
 			case s.hasWork():

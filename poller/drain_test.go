@@ -11,7 +11,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // A drain (see [Poller.Drain]) starts after a series of random steps. Transactions stay open and
@@ -56,8 +56,8 @@ func TestDrainEndsWhenNothingCanBeDelivered(t *testing.T) {
 type stoppedClock struct{ *simulation }
 
 func (s stoppedClock) Due(
-	ctx context.Context, subscriber string, r *schedule.Retries, limit int,
-) (schedule.DuePage, error) {
+	ctx context.Context, subscriber string, r *readplan.Retries, limit int,
+) (readplan.DuePage, error) {
 	page, err := s.simulation.Due(ctx, subscriber, r, limit)
 	page.NextIn = time.Hour
 	return page, err
@@ -88,7 +88,7 @@ func (s *simulation) runDrain(d *drain) {
 		loop.readMailbox()
 		loop.watchReceivers()
 		task, chosen, _ := loop.choose()
-		if task != schedule.NoTask {
+		if task != readplan.NoTask {
 			s.must(loop.runTask(context.Background(), task, chosen))
 		} else if errors.Is(d.onIdle(context.Background(), loop), errDrained) {
 			return

@@ -11,7 +11,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // TestRetriesFindEveryDueRow fails random events, advances the clock, and scans only when the retry
@@ -26,7 +26,7 @@ func TestRetriesFindEveryDueRow(t *testing.T) {
 			db.insertNext(tx, 1)
 		}
 		db.commit(tx)
-		var r schedule.Retries
+		var r readplan.Retries
 		clock := func() time.Time { return epoch.Add(time.Duration(db.now) * time.Microsecond) }
 		r.Restart(clock())
 		failed := map[int64]bool{} // failed events that no scan has found yet

@@ -9,7 +9,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // fetchPage fetches and queues one page of new events for the given reader (one subscriber's fetch
@@ -37,7 +37,7 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 		}
 	}
 	if !triggered || wasBehind {
-		reason = schedule.ForBacklog
+		reason = readplan.ForBacklog
 	}
 	l.stats.wakes.countPoll(reason)
 
@@ -56,7 +56,7 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 		events = max(events, int(min(advanced, int64(req.Limit))))
 	}
 	if isRound {
-		if reason != schedule.ForBacklog && notifications == 0 && !l.held.leads() {
+		if reason != readplan.ForBacklog && notifications == 0 && !l.held.leads() {
 			// The leader has opened the gate. Count the events as notifications, so that this
 			// worker also polls at the full rate under load.
 			l.pace.RecordNotifications(now, events)
@@ -65,11 +65,11 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 		l.pace.RecordServed(now, notifications)
 		l.pace.RecordFetch(now, found.took, events, found.bytes)
 		notified := notifications > 0 || l.mailbox.hasNotifications()
-		l.checkNotifications(found.newEvents, notified, reason == schedule.ForFallbackPoll)
+		l.checkNotifications(found.newEvents, notified, reason == readplan.ForFallbackPoll)
 	}
 
 	// A wake-up that finds nothing can mean that the id sequence was set back.
-	l.emptyWake = found.empty && (l.emptyWake || reason == schedule.ForWake)
+	l.emptyWake = found.empty && (l.emptyWake || reason == readplan.ForWake)
 	hasGaps := slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.NeedsSequenceRead() })
 	l.sequenceReadPending = l.emptyWake || hasGaps
 	if l.needsSequenceRead(readers, now) {
@@ -85,7 +85,7 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 	rows, bytes := first.lanes.Capacity()
 	req.MaxBytes = min(bytes, l.cfg.MaxBatchBytes)
 	page, _ := first.pageSize()
-	req.Limit = l.sizes[schedule.Fetching].Next(first.rowsThatFit(min(page, rows), req.MaxBytes))
+	req.Limit = l.sizes[readplan.Fetching].Next(first.rowsThatFit(min(page, rows), req.MaxBytes))
 	req.Expected = first.cursor.ExpectedRows(req.Limit)
 	if err := l.loadSpans(ctx, first); err != nil {
 		return nil, req, err
@@ -131,7 +131,7 @@ func (l *fetchLoop) loadSpans(ctx context.Context, r *reader) error {
 	if !r.cursor.NeedsSpans() {
 		return nil
 	}
-	limit := l.sizes[schedule.Fetching].Cap(maxSpans)
+	limit := l.sizes[readplan.Fetching].Cap(maxSpans)
 	spans, complete, err := l.source.Unmarked(ctx, r.Name, r.cursor.Position(), limit)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (l *fetchLoop) fetchAndQueue(
 ) (result fetchResult, err error) {
 	for _, r := range readers {
 		r.behind = true
-		r.lastTurn[schedule.Fetching] = l.turns.Current
+		r.lastTurn[readplan.Fetching] = l.turns.Current
 	}
 	began := time.Now()
 	page, err := l.readPage(ctx, readers, req)

@@ -15,7 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // stressFor replaces TestGateStress's fixed number of rounds with a duration. `make stress` sets
@@ -42,7 +42,7 @@ func stressGate(t *testing.T, groups ...string) {
 	var workers []*bundle
 	for _, group := range groups {
 		b := prepare(t, db, nil, func(c *Config) { c.Group = group })
-		b.paceLimits = schedule.PaceLimits{
+		b.paceLimits = readplan.PaceLimits{
 			OpenAt:      3,
 			OpenWithin:  20 * time.Millisecond,
 			KeepAt:      3,

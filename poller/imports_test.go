@@ -21,11 +21,11 @@ var stages = map[string]struct {
 	"cursor":    {},
 	"flow":      {},
 	"queue":     {imports: []string{"partition", "flow"}},
-	"schedule":  {imports: []string{"queue"}},
+	"readplan":  {imports: []string{"queue"}},
 	"deliver":   {imports: []string{"queue"}, clock: true},
 	"settle":    {imports: []string{"queue"}, database: true, clock: true},
 	"session":   {database: true, clock: true},
-	"fetch":     {imports: []string{"session", "cursor", "partition", "queue", "schedule", "flow"}, database: true},
+	"fetch":     {imports: []string{"session", "cursor", "partition", "queue", "readplan", "flow"}, database: true},
 	"member":    {imports: []string{"session", "partition"}, database: true, clock: true},
 	"gate":      {imports: []string{"session"}, database: true, clock: true},
 }

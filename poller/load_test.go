@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // queryCountingDB counts the expensive queries, which normal load should not need.
@@ -264,7 +264,7 @@ func TestRelaysUnderLoad(t *testing.T) {
 			db := &modelDB{blockOnFailure: true, now: 1}
 			loop := newTestLoop(t, db, smallPages)
 			loop.held.shared = true
-			loop.pace = schedule.NewPace(schedule.PaceLimits{OpenAt: 5, OpenWithin: never, KeepWithin: never}, never, never)
+			loop.pace = readplan.NewPace(readplan.PaceLimits{OpenAt: 5, OpenWithin: never, KeepWithin: never}, never, never)
 			fetchOnce(t, loop)
 			for n := range events {
 				db.commit(db.beginWithEvent(n))

@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
@@ -119,13 +119,13 @@ func (db *modelDB) limit(small int) int {
 
 func (db *modelDB) Expand(
 	_ context.Context, subscriber string, busy []uuid.UUID, _ int,
-) (heads []schedule.Due, err error) {
+) (heads []readplan.Due, err error) {
 	for _, d := range slices.Clone(db.owed) {
 		if d.subscriber != subscriber || !d.onward || !d.live() || db.inOtherPartition(d.key) || slices.Contains(busy, d.key.ID) {
 			continue
 		}
 		busy = append(busy, d.key.ID)
-		heads = append(heads, schedule.Due{ID: d.id, Aggregate: d.key})
+		heads = append(heads, readplan.Due{ID: d.id, Aggregate: d.key})
 		for i, r := range firstOf(db.replayed(subscriber, d.key, d.id), db.limit(2)) {
 			last := i+1 == db.limit(2)
 			if last || db.wants(subscriber, r) {

@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
@@ -371,8 +371,8 @@ func (db *modelDB) resumeID(subscriber string, after *record, watermark int64) i
 }
 
 func (db *modelDB) Due(
-	_ context.Context, subscriber string, at *schedule.Retries, limit int,
-) (d schedule.DuePage, err error) {
+	_ context.Context, subscriber string, at *readplan.Retries, limit int,
+) (d readplan.DuePage, err error) {
 	var next nextRetry
 	add := func(r *record) {
 		switch {
@@ -382,7 +382,7 @@ func (db *modelDB) Due(
 		case r.retryAt > db.now:
 			next.add(db, r.key, r.retryAt)
 		case db.after(at, r):
-			d.Rows = append(d.Rows, schedule.Due{ID: r.id, Aggregate: r.key, At: timestamp(r.retryAt)})
+			d.Rows = append(d.Rows, readplan.Due{ID: r.id, Aggregate: r.key, At: timestamp(r.retryAt)})
 		}
 	}
 	for _, r := range db.records {
@@ -393,7 +393,7 @@ func (db *modelDB) Due(
 			add(&record{id: r.id, key: r.key, retryAt: o.retryAt})
 		}
 	}
-	slices.SortStableFunc(d.Rows, func(a, b schedule.Due) int { return a.At.Time.Compare(b.At.Time) })
+	slices.SortStableFunc(d.Rows, func(a, b readplan.Due) int { return a.At.Time.Compare(b.At.Time) })
 	d.Rows = firstOf(d.Rows, limit)
 	d.NextIn, d.HasWaiting = next.in(db)
 	return d, nil
@@ -418,7 +418,7 @@ func (n *nextRetry) in(db *modelDB) (time.Duration, bool) {
 }
 
 // after reports whether r sorts after the position of the retry scan.
-func (db *modelDB) after(at *schedule.Retries, r *record) bool {
+func (db *modelDB) after(at *readplan.Retries, r *record) bool {
 	if at.AfterTime.InfinityModifier == pgtype.NegativeInfinity {
 		return true
 	}

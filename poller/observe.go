@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
@@ -66,11 +66,11 @@ type wakeCounters struct {
 }
 
 // countPoll counts a fetch if a poll timer caused it.
-func (w *wakeCounters) countPoll(why schedule.Reason) {
+func (w *wakeCounters) countPoll(why readplan.Reason) {
 	switch why {
-	case schedule.ForFallbackPoll:
+	case readplan.ForFallbackPoll:
 		w.fallbackPolls.Add(1)
-	case schedule.ForActivePoll:
+	case readplan.ForActivePoll:
 		w.activePolls.Add(1)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/worker/checkpoint"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 const (
@@ -41,7 +41,7 @@ func (l *fetchLoop) prepare(ctx context.Context, r *reader) error {
 // onward, into one row of events.outbox_owed per event. It then schedules reloads of those
 // aggregates.
 func (l *fetchLoop) expandReplays(ctx context.Context, r *reader) (progressed bool, err error) {
-	limit := l.backgroundPageSize(schedule.Preparing, prepareRows, sharedReplayRows)
+	limit := l.backgroundPageSize(readplan.Preparing, prepareRows, sharedReplayRows)
 	heads, err := l.source.Expand(ctx, r.Name, r.lanes.BusyAggregates(), limit)
 	if !r.backfilling { // After a backfill, the reader restarts and finds these rows anyway.
 		for _, h := range heads {
@@ -56,7 +56,7 @@ func (l *fetchLoop) expandReplays(ctx context.Context, r *reader) (progressed bo
 // backfill advances a one-time scan of the table. A subscriber needs one if it asks for past
 // events, or was absent for a time. See the SQL query Walk.
 func (l *fetchLoop) backfill(ctx context.Context, r *reader) (progressed bool, err error) {
-	limit := l.backgroundPageSize(schedule.Preparing, prepareRows, sharedBackfillRows)
+	limit := l.backgroundPageSize(readplan.Preparing, prepareRows, sharedBackfillRows)
 	progress, progressed, err := l.source.Backfill(ctx, r.Subscriber, r.backfilledTo, limit)
 	if !progressed {
 		return false, err

@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // reader is the fetch loop's state for one subscriber. It reads the subscriber's new events,
@@ -21,7 +21,7 @@ import (
 type reader struct {
 	*subscriber
 	cursor  cursor.Cursor
-	retries schedule.Retries
+	retries readplan.Retries
 
 	behind       bool                   // there may be more rows to fetch
 	crowdedSince time.Time              // zero unless the lanes are crowded; see pageSize
@@ -30,7 +30,7 @@ type reader struct {
 	since        queue.Moment           // events published before this time are skipped
 	replaying    bool                   // the last reload returned replayed events
 	payloadBytes int                    // mean payload size in the last read
-	lastTurn     [schedule.NumTasks]int // per task, the turn in which it last ran for this reader
+	lastTurn     [readplan.NumTasks]int // per task, the turn in which it last ran for this reader
 
 	// These fields belong to [fetchLoop.prepare].
 	backfilling      bool      // a backfill must finish before the reader may fetch
@@ -182,9 +182,9 @@ var noPayload = []byte("null")
 func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	limits := r.lanes.Limits()
 	freeRows, bytes := r.lanes.Capacity()
-	maxRows := l.sizes[schedule.Reloading].Next(limits.Rows)
+	maxRows := l.sizes[readplan.Reloading].Next(limits.Rows)
 	if r.replaying || r.replayRequested {
-		maxRows = l.backgroundPageSize(schedule.Reloading, limits.Rows, sharedReplayRows)
+		maxRows = l.backgroundPageSize(readplan.Reloading, limits.Rows, sharedReplayRows)
 	}
 	// The extra row reveals whether a lane has more events than fit.
 	perLane := min(maxRows, limits.PerLane(limits.Rows-freeRows, r.lanes.WaitingReloads())+1)
@@ -224,7 +224,7 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 	if r.resumed {
 		return l.makeDue(ctx, r)
 	}
-	limit := l.sizes[schedule.ScanningRetries].Next(l.cfg.MaxBatchSize)
+	limit := l.sizes[readplan.ScanningRetries].Next(l.cfg.MaxBatchSize)
 	found, err := l.source.Due(ctx, r.Name, &r.retries, limit)
 	if err != nil {
 		return err
@@ -249,7 +249,7 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 // reloadUnread keeps a due event above the cursor from overtaking the earlier events of its
 // aggregate. The reader may not have fetched those yet, because an event can become due without
 // ever having been attempted.
-func (r *reader) reloadUnread(d schedule.Due) {
+func (r *reader) reloadUnread(d readplan.Due) {
 	if at := r.cursor.Position(); d.ID > at {
 		r.lanes.DeferRange(d.Aggregate, min(at, r.cursor.SafeWatermark())+1, math.MaxInt64)
 	}
@@ -257,7 +257,7 @@ func (r *reader) reloadUnread(d schedule.Due) {
 
 // makeDue makes one page of a resumed subscriber's retries due immediately.
 func (l *fetchLoop) makeDue(ctx context.Context, r *reader) error {
-	limit := l.sizes[schedule.ScanningRetries].Next(l.cfg.MaxBatchSize)
+	limit := l.sizes[readplan.ScanningRetries].Next(l.cfg.MaxBatchSize)
 	n, err := l.source.MakeDue(ctx, r.Name, limit)
 	if err != nil {
 		return err

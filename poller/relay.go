@@ -9,7 +9,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller/internal/gate"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // Relayed requests a fetch because the leading replica has relayed a wake-up.
@@ -46,7 +46,7 @@ func (p *Poller) runRelay(ctx context.Context, g *gate.Gate) {
 			repeat = nil
 			err := queries.Notify(ctx, eventsdb.NotifyParams{Channel: channel})
 			if err != nil || !g.Closed() {
-				repeat = time.After(p.stretch(schedule.RelayInterval))
+				repeat = time.After(p.stretch(readplan.RelayInterval))
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // finish stops the random actions, and lets the loop schedule itself until three polls find no
@@ -47,7 +47,7 @@ func (s *simulation) finish() {
 		s.loop.watchReceivers()
 		task, r, _ := s.loop.choose()
 		switch {
-		case task != schedule.NoTask:
+		case task != readplan.NoTask:
 			s.must(s.loop.runTask(context.Background(), task, r))
 		case s.hasWork():
 		case s.advanceToNextRetry():
@@ -120,7 +120,7 @@ func (s *simulation) hasWork() bool { return s.loop.memory.Startable()+len(s.han
 // advanceToNextRetry moves the model's clock to the next retry, and reports whether there was one.
 // It fails the test if the loop has set no timer for that retry.
 func (s *simulation) advanceToNextRetry() (moved bool) {
-	advance := func(r *schedule.Retries, d schedule.DuePage) {
+	advance := func(r *readplan.Retries, d readplan.DuePage) {
 		// Fire the reader's timer even if no retry is waiting. The model's clock may already have
 		// been moved past this reader's retry on behalf of another reader.
 		if !d.HasWaiting && r.Next.IsZero() {

@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // interleave performs a few random external actions, as if they ran concurrently with a statement.
@@ -77,10 +77,10 @@ func (s *simulation) Reload(
 }
 
 func (s *simulation) Due(
-	ctx context.Context, subscriber string, r *schedule.Retries, limit int,
-) (schedule.DuePage, error) {
+	ctx context.Context, subscriber string, r *readplan.Retries, limit int,
+) (readplan.DuePage, error) {
 	if err := s.beginStatement("look for due retries"); err != nil {
-		return schedule.DuePage{}, err
+		return readplan.DuePage{}, err
 	}
 	defer s.interleave()
 	return s.view().Due(ctx, subscriber, r, limit)
@@ -139,7 +139,7 @@ func (s *simulation) Backfill(
 // expect them again, in order.
 func (s *simulation) Expand(
 	ctx context.Context, subscriber string, busy []uuid.UUID, rows int,
-) ([]schedule.Due, error) {
+) ([]readplan.Due, error) {
 	if err := s.beginStatement("expand"); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // simulation runs the real fetch loop against an in-memory database, on one goroutine. It plays all
@@ -229,15 +229,15 @@ func (s *simulation) stepFormerWorker() {
 func (s *simulation) step() {
 	switch uniform(12).Draw(s.T, "step") {
 	case 0:
-		s.forceTask(schedule.Preparing)
+		s.forceTask(readplan.Preparing)
 	case 1, 2, 3:
-		s.forceTask(schedule.Fetching)
+		s.forceTask(readplan.Fetching)
 	case 4:
-		s.forceTask(schedule.Reloading)
+		s.forceTask(readplan.Reloading)
 	case 5:
-		s.forceTask(schedule.ScanningRetries)
+		s.forceTask(readplan.ScanningRetries)
 	case 6:
-		s.forceTask(schedule.Sweeping)
+		s.forceTask(readplan.Sweeping)
 	case 7:
 		switch n := uniform(8).Draw(s.T, "lose ownership"); {
 		case n == 7 && s.foreignIDs && s.cluster == nil, n >= 4 && s.takeovers:
@@ -259,7 +259,7 @@ func (s *simulation) step() {
 }
 
 // forceTask runs task t for a random reader, regardless of the loop's timers.
-func (s *simulation) forceTask(t schedule.Task) {
+func (s *simulation) forceTask(t readplan.Task) {
 	loop := s.loop
 	loop.readMailbox()
 	if !loop.statesFresh || loop.sequenceReadPending && rapid.Bool().Draw(s.T, "idle tick") {
@@ -270,23 +270,23 @@ func (s *simulation) forceTask(t schedule.Task) {
 	}
 	loop.watchReceivers()
 	r := pick(s, loop.readers)
-	if t == schedule.Sweeping {
+	if t == readplan.Sweeping {
 		r = cmp.Or(loop.sweeping, r)
 		s.db.sweepOutside(r.Name)
 	}
 	rows, bytes := r.lanes.Capacity()
 	switch {
 	case r.backfilling:
-		t = schedule.Preparing
-	case t == schedule.Preparing && !r.replayRequested,
-		t == schedule.ScanningRetries && r.retries.Next.IsZero(),
-		t <= schedule.Fetching && (rows <= 0 || bytes <= 0):
+		t = readplan.Preparing
+	case t == readplan.Preparing && !r.replayRequested,
+		t == readplan.ScanningRetries && r.retries.Next.IsZero(),
+		t <= readplan.Fetching && (rows <= 0 || bytes <= 0):
 		return
-	case t == schedule.Fetching && uniform(4).Draw(s.T, "slow") == 3:
+	case t == readplan.Fetching && uniform(4).Draw(s.T, "slow") == 3:
 		// Treat all open transactions as long-running.
 		xids, _ := s.db.Transactions(context.Background(), s.db.holders())
 		r.cursor.Detach(xids)
-	case t == schedule.Fetching && uniform(4).Draw(s.T, "postpone the sequence read") == 3:
+	case t == readplan.Fetching && uniform(4).Draw(s.T, "postpone the sequence read") == 3:
 		loop.pace.Frequent = true
 		loop.sequenceReadAt = time.Now().Add(never)
 		defer func() {
@@ -562,7 +562,7 @@ func (s *simulation) finishHandler(r *queue.Row, kind dispatch.Kind) {
 func (s *simulation) outage() {
 	scope := pick(s, []dispatch.Scope{dispatch.ScopeDestination, dispatch.ScopeReceiver})
 	for range 16 {
-		for _, t := range []schedule.Task{schedule.Fetching, schedule.ScanningRetries, schedule.Reloading} {
+		for _, t := range []readplan.Task{readplan.Fetching, readplan.ScanningRetries, readplan.Reloading} {
 			s.forceTask(t)
 		}
 		for n := 0; n < 3 && s.startHandler(); n++ {

@@ -23,7 +23,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/session"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
@@ -227,7 +227,7 @@ func (c *comparison) compareReads() {
 		return text, err
 	})
 	c.requireSame("fetchDue", func(s statements) (string, error) {
-		var at schedule.Retries
+		var at readplan.Retries
 		at.Restart(time.Now())
 		d, err := s.Due(ctx, subscriber.Name, &at, req.Limit)
 		return fmt.Sprint(dueIDs(d.Rows), d.HasWaiting, d.HasDead), err
@@ -271,7 +271,7 @@ func sweepToEnd(
 	return slices.Compact(events), nil
 }
 
-func dueIDs(rows []schedule.Due) (ids []int64) {
+func dueIDs(rows []readplan.Due) (ids []int64) {
 	for _, r := range rows {
 		ids = append(ids, r.ID)
 	}

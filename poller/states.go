@@ -10,7 +10,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // errUnregistered makes the worker register its subscribers again.
@@ -101,7 +101,7 @@ func (l *fetchLoop) skipPoll(now time.Time) {
 	l.pace.RestartFallback(now, l.cfg.Listening())
 	if now.Sub(l.pollSkippedAt) >= l.cfg.PollInterval {
 		l.pollSkippedAt = now
-		l.stats.wakes.countPoll(schedule.ForFallbackPoll)
+		l.stats.wakes.countPoll(readplan.ForFallbackPoll)
 	}
 }
 
@@ -115,7 +115,7 @@ func (l *fetchLoop) countFleet(ctx context.Context, now time.Time) error {
 		return err
 	}
 	l.fleetCountedAt = now
-	l.pace.Fleet = schedule.Fleet(workers)
+	l.pace.Fleet = readplan.Fleet(workers)
 	l.stats.fleet.Store(workers)
 	return nil
 }
@@ -125,7 +125,7 @@ func (l *fetchLoop) countFleet(ctx context.Context, now time.Time) error {
 func (r *reader) pollRetries(state eventsdb.ReaderStatesRow, now time.Time) {
 	inFlight, _ := r.lanes.Counts()
 	due := !queue.MomentOf(state.Now).Before(queue.MomentOf(state.FirstRetryAt))
-	r.retries.Poll(now, schedule.Stored{Any: state.FirstRetryAt.Valid, Due: due}, inFlight == 0)
+	r.retries.Poll(now, readplan.Stored{Any: state.FirstRetryAt.Valid, Due: due}, inFlight == 0)
 }
 
 // oldestAge returns the age of the reader's oldest event in flight, or 0 if there is none. now must

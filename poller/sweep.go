@@ -7,7 +7,7 @@ import (
 
 	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/poller/internal/fetch"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
@@ -33,7 +33,7 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 	// The first sweep runs even if it can find nothing. The server needs milliseconds to plan the
 	// statement, which would otherwise delay an event later.
 	if !r.caughtUp || l.sweepAt.IsZero() {
-		limit := l.sizes[schedule.Sweeping].Next(sweepRows)
+		limit := l.sizes[readplan.Sweeping].Next(sweepRows)
 		slice, err = l.source.Sweep(ctx, r.Name, r.swept, l.sweepEnd(r), limit)
 		if err != nil {
 			return err

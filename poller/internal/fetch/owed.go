@@ -12,13 +12,13 @@ import (
 	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
-	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 // Due reads up to limit due retries, starting after the scan position of r.
 func (s *Source) Due(
-	ctx context.Context, subscriber string, r *schedule.Retries, limit int,
-) (page schedule.DuePage, err error) {
+	ctx context.Context, subscriber string, r *readplan.Retries, limit int,
+) (page readplan.DuePage, err error) {
 	err = s.session.Run(ctx, "fetch due retries", func(ctx context.Context) error {
 		found, err := s.session.Queries.FetchDue(ctx, eventsdb.FetchDueParams{
 			Subscriber: subscriber,
@@ -30,7 +30,7 @@ func (s *Source) Due(
 		})
 		for _, f := range found {
 			if f.NextRetryAt.Valid {
-				page.Rows = append(page.Rows, schedule.Due{
+				page.Rows = append(page.Rows, readplan.Due{
 					ID:        f.ID,
 					Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
 					At:        f.NextRetryAt,
@@ -72,7 +72,7 @@ func (s *Source) MakeDue(ctx context.Context, subscriber string, limit int) (n i
 // of each expanded request. It skips the aggregates in busy, which have events in flight.
 func (s *Source) Expand(
 	ctx context.Context, subscriber string, busy []uuid.UUID, limit int,
-) (heads []schedule.Due, err error) {
+) (heads []readplan.Due, err error) {
 	err = s.session.RunWrite(ctx, "prepare a replay", func(ctx context.Context) error {
 		found, err := s.session.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{
 			Subscriber: subscriber,
@@ -81,7 +81,7 @@ func (s *Source) Expand(
 			Most:       int64(limit),
 		})
 		for _, f := range found {
-			heads = append(heads, schedule.Due{
+			heads = append(heads, readplan.Due{
 				ID:        f.OutboxID,
 				Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
 			})

@@ -1,4 +1,4 @@
-package schedule
+package readplan
 
 // Task is a kind of work that the fetch loop does.
 type Task int
