@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/outbox/outbox/poller/internal/member"
 	"github.com/outbox/outbox/poller/internal/partition"
+	"github.com/outbox/outbox/poller/internal/partitionlock"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
@@ -204,11 +204,11 @@ func (c *cluster) finish() {
 
 // Members reports a random number of replicas, so that partitions keep moving. It reports the true
 // number once the simulation is finishing.
-func (s *simulation) Members(context.Context, bool) (member.Membership, error) {
+func (s *simulation) Members(context.Context, bool) (partitionlock.Membership, error) {
 	if s.quiet {
-		return member.Membership{Rank: slices.Index(s.cluster.workers, s), Count: len(s.cluster.workers)}, nil
+		return partitionlock.Membership{Rank: slices.Index(s.cluster.workers, s), Count: len(s.cluster.workers)}, nil
 	}
-	return member.Membership{Count: []int{1, 2, 3, 64}[uniform(4).Draw(s.T, "members")]}, nil
+	return partitionlock.Membership{Count: []int{1, 2, 3, 64}[uniform(4).Draw(s.T, "members")]}, nil
 }
 
 func (s *simulation) Acquire(_ context.Context, candidates partition.Set, limit int) (taken partition.Set, err error) {

@@ -11,13 +11,13 @@ import (
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
-	"github.com/outbox/outbox/poller/internal/member"
+	"github.com/outbox/outbox/poller/internal/partitionlock"
 )
 
 // identify finds out which outbox the session has reached, since the database may have been reset
 // or restored. It returns an error while a restore is unfinished, and in a copy of production.
 func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := timeout.PerWait(ctx, member.StalledAfter)
+	ctx, cancel := timeout.PerWait(ctx, partitionlock.StalledAfter)
 	defer cancel()
 	q := eventsdb.New(pgsession.OwnerStatements(conn))
 	// Read the identity first. The fetch loop then notices a restore that begins after the check.

@@ -17,17 +17,17 @@ var stages = map[string]struct {
 	database bool     // it may do I/O
 	clock    bool     // it may read the clock and start goroutines
 }{
-	"partition": {},
-	"cursor":    {},
-	"flow":      {},
-	"queue":     {imports: []string{"partition", "flow"}},
-	"readplan":  {imports: []string{"queue"}},
-	"deliver":   {imports: []string{"queue"}, clock: true},
-	"settle":    {imports: []string{"queue"}, database: true, clock: true},
-	"session":   {database: true, clock: true},
-	"fetch":     {imports: []string{"session", "cursor", "partition", "queue", "readplan", "flow"}, database: true},
-	"member":    {imports: []string{"session", "partition"}, database: true, clock: true},
-	"gate":      {imports: []string{"session"}, database: true, clock: true},
+	"partition":     {},
+	"cursor":        {},
+	"flow":          {},
+	"queue":         {imports: []string{"partition", "flow"}},
+	"readplan":      {imports: []string{"queue"}},
+	"deliver":       {imports: []string{"queue"}, clock: true},
+	"settle":        {imports: []string{"queue"}, database: true, clock: true},
+	"session":       {database: true, clock: true},
+	"fetch":         {imports: []string{"session", "cursor", "partition", "queue", "readplan", "flow"}, database: true},
+	"partitionlock": {imports: []string{"session", "partition"}, database: true, clock: true},
+	"gate":          {imports: []string{"session"}, database: true, clock: true},
 }
 
 func TestStagesKeepApart(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/poller/internal/member"
 	"github.com/outbox/outbox/poller/internal/partition"
+	"github.com/outbox/outbox/poller/internal/partitionlock"
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
@@ -141,7 +141,7 @@ func (l *fetchLoop) rebalance(ctx context.Context) error {
 		return err
 	}
 	stable := held.leaving == 0 && held.locked.Count() == quota
-	if (!stable || l.stats.peerSilent.Load()) && now.Sub(held.inspectedAt) > member.InspectInterval {
+	if (!stable || l.stats.peerSilent.Load()) && now.Sub(held.inspectedAt) > partitionlock.InspectInterval {
 		held.inspectedAt = now
 		if err := l.replica.TerminateStalled(ctx); err != nil {
 			return err
@@ -161,7 +161,7 @@ func (l *fetchLoop) warnIfStuck(now time.Time) {
 	case held.leaving == 0 || held.stableAt.IsZero():
 		held.stableAt = now
 		held.warnedStuck = false
-	case !held.warnedStuck && now.Sub(held.stableAt) > member.StalledAfter:
+	case !held.warnedStuck && now.Sub(held.stableAt) > partitionlock.StalledAfter:
 		held.warnedStuck = true
 		l.log.Warn().Int("partitions", held.leaving.Count()).
 			Msg("partitions_stuck: their events wait until a handler returns and its outcome is written")
@@ -244,7 +244,7 @@ const heartbeatInterval = time.Second
 // handOver keeps the session in use during a shutdown, until the handlers have returned. A replica
 // that shares the outbox releases each partition as soon as it has no events in flight, so that a
 // slow handler delays only its own partition. The other locks are released with the session.
-func (p *Poller) handOver(ctx context.Context, s *session.Session, replica *member.Replica, held *heldPartitions) error {
+func (p *Poller) handOver(ctx context.Context, s *session.Session, replica *partitionlock.Replica, held *heldPartitions) error {
 	var remaining partition.Set
 	if held.shared {
 		remaining = held.locked

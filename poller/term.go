@@ -15,7 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/gate"
-	"github.com/outbox/outbox/poller/internal/member"
+	"github.com/outbox/outbox/poller/internal/partitionlock"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/session"
 )
@@ -35,7 +35,7 @@ type term struct {
 // done, it returns the ownership that the caller must release, or nil on a standby.
 //
 // statementCtx outlives ctx. Cancelling it interrupts the running statement.
-func (p *Poller) runTerms(ctx, statementCtx context.Context) *member.Ownership {
+func (p *Poller) runTerms(ctx, statementCtx context.Context) *partitionlock.Ownership {
 	for {
 		ownership := p.elector.Acquire(ctx)
 		if ownership == nil {
@@ -63,7 +63,7 @@ const registerBackoff = time.Second
 
 // serve registers the subscribers and delivers events on one session. It returns nil when ctx is
 // done, or the error that made the session unusable.
-func (p *Poller) serve(ctx, statementCtx context.Context, ownership *member.Ownership) error {
+func (p *Poller) serve(ctx, statementCtx context.Context, ownership *partitionlock.Ownership) error {
 	held := newHeldPartitions(p.cfg.Share)
 	if err := p.register(ctx, ownership); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (p *Poller) serve(ctx, statementCtx context.Context, ownership *member.Owne
 
 // register records this worker's subscribers in the database. If that fails on a healthy
 // connection, it waits before returning, so that the worker does not reconnect in a tight loop.
-func (p *Poller) register(ctx context.Context, ownership *member.Ownership) error {
+func (p *Poller) register(ctx context.Context, ownership *partitionlock.Ownership) error {
 	var registration int64
 	err := p.identify(ctx, ownership.Conn)
 	for errors.Is(err, schema.ErrCopy) && p.drain == nil { // Wait for an operator.
@@ -125,7 +125,7 @@ func (p *Poller) register(ctx context.Context, ownership *member.Ownership) erro
 // previous session, so that call verifies the events in memory.
 func (p *Poller) runTerm(
 	ctx, statementCtx context.Context,
-	ownership *member.Ownership,
+	ownership *partitionlock.Ownership,
 	held *heldPartitions,
 	first bool,
 ) error {
@@ -227,7 +227,7 @@ func (p *Poller) becomeLeader(ctx context.Context, g *gate.Gate) {
 
 // joinReplicas adds the session to the replicas that share the outbox. A session that has already
 // joined keeps its partitions and, if it was the leader, that role.
-func (p *Poller) joinReplicas(ctx context.Context, replica *member.Replica, t term) error {
+func (p *Poller) joinReplicas(ctx context.Context, replica *partitionlock.Replica, t term) error {
 	t.held.members = 0 // unknown until the first rebalance
 	if t.held.leader {
 		t.becomeLeader()

@@ -1,5 +1,6 @@
 // Package partition hashes aggregates into 64 partitions, which replicas divide among themselves.
 // All events of an aggregate are in one partition, so one replica delivers them in order.
+// Package partitionlock takes and releases them.
 package partition
 
 import (
