@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/dispatch/internal/retry"
 	"github.com/outbox/outbox/internal/lib/groups"
 )
 
@@ -54,8 +56,7 @@ type Config struct {
 // registration. [Dispatcher.Deliver] is safe for concurrent use.
 type Dispatcher struct {
 	registry
-	retry            RetryPolicy
-	maxAttempts      int
+	scheduler        retry.Scheduler
 	timeout          time.Duration
 	onCall           func(Call)        // [Config.Called]
 	onFailure        func(Failure)     // [Config.Failed]
@@ -76,7 +77,7 @@ func New(cfg Config) (*Dispatcher, error) {
 	if cfg.Timeout < 0 {
 		errs = append(errs, fmt.Errorf("negative Timeout: %s", cfg.Timeout))
 	}
-	if p, ok := cfg.Retry.(backOff); ok && p.newBackOff == nil {
+	if p, ok := cfg.Retry.(retry.BackOff); ok && p.New == nil {
 		errs = append(errs, errors.New("no function given to BackOff in Retry"))
 	}
 	if len(errs) > 0 {
@@ -84,8 +85,6 @@ func New(cfg Config) (*Dispatcher, error) {
 	}
 
 	d := &Dispatcher{
-		retry:            cfg.Retry,
-		maxAttempts:      cfg.MaxAttempts,
 		timeout:          cfg.Timeout,
 		onCall:           cfg.Called,
 		onFailure:        cfg.Failed,
@@ -94,12 +93,14 @@ func New(cfg Config) (*Dispatcher, error) {
 		log:              cfg.Log,
 		group:            cfg.Group,
 	}
-	d.retries = make(map[string]retryOptions)
-	if d.retry == nil {
-		d.retry = DefaultRetry()
-	}
-	if d.maxAttempts == 0 {
-		d.maxAttempts = DefaultMaxAttempts
+	d.retries = make(map[string]retry.Options)
+	d.scheduler = retry.Scheduler{
+		Defaults: retry.Options{
+			Policy:      cmp.Or(cfg.Retry, DefaultRetry()),
+			MaxAttempts: cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts),
+		},
+		Impatient:  cfg.Retry == ImpatientRetry{},
+		CallPolicy: d.policyDelay,
 	}
 	if d.timeout == 0 {
 		d.timeout = DefaultTimeout

@@ -2,12 +2,12 @@
 // [Outcome]: delivered, retry, dead or untouched. It is part of the worker and is not meant to be
 // imported. Package outbox exports its handlers, middleware and retry policies.
 //
-// An event passes through these files:
+// An event passes through this code:
 //
-//	registry.go   finds the subscribers of the event's type, and applies middleware
-//	dispatch.go   calls the handler, decides the outcome and logs a failure
-//	call.go       applies the timeout, recovers a panic and classifies the error
-//	retry.go      computes the delay until the next attempt, if there is one
+//	registry.go     finds the subscribers of the event's type, and applies middleware
+//	dispatch.go     calls the handler, decides the outcome and logs a failure
+//	call.go         applies the timeout, recovers a panic and classifies the error
+//	internal/retry  computes the delay until the next attempt, if there is one
 //
 // The handler's result determines the outcome:
 //

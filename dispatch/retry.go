@@ -1,45 +1,15 @@
 package dispatch
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
-	"math/rand/v2"
 	"runtime/debug"
-	"sync"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+
+	"github.com/outbox/outbox/dispatch/internal/retry"
 )
-
-// maxDelay bounds every delay, so that now() + delay is always a valid timestamp.
-const maxDelay = 10 * 365 * 24 * time.Hour
-
-// minFreeDelay is the minimum delay of a free retry: one that does not count as an attempt. Free
-// retries can repeat forever, so they must not become a busy loop.
-const minFreeDelay = time.Second
-
-// maxFreeRate is the maximum sustained number of free retries per second. Without it, a missing
-// topic with 20,000 waiting aggregates would saturate a CPU core.
-const maxFreeRate = 1000
-
-// retrySpreader delays free retries so that they do not exceed maxFreeRate. The zero value is ready
-// to use.
-type retrySpreader struct {
-	mu   sync.Mutex
-	next time.Time // next unreserved time slot
-}
-
-// reserve reserves a time slot for one retry, and returns the amount to add to its delay.
-func (s *retrySpreader) reserve(now time.Time) time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.next.Before(now) {
-		s.next = now
-	}
-	d := s.next.Sub(now)
-	s.next = s.next.Add(time.Second / maxFreeRate)
-	return d
-}
 
 // RetryPolicy decides how long a failed event waits. It must be safe for concurrent use.
 type RetryPolicy interface {
@@ -65,26 +35,8 @@ func DefaultRetry() RetryPolicy {
 // The last step repeats until [Config.MaxAttempts] is reached. Without steps, events are never
 // retried. A negative step counts as 0.
 func Ladder(steps ...time.Duration) RetryPolicy {
-	return ladder{steps: steps, jitter: rand.Float64}
+	return retry.Ladder(steps)
 }
-
-type ladder struct {
-	steps  []time.Duration
-	jitter func() float64 // in [0, 1)
-}
-
-func (l ladder) Delay(attempt int) (time.Duration, bool) {
-	if len(l.steps) == 0 {
-		return 0, false
-	}
-	index := min(max(attempt, 1), len(l.steps)) - 1
-	step := clampDelay(l.steps[index])
-	return step + time.Duration(float64(step)*0.1*l.jitter()), true
-}
-
-// maxBackOffSteps bounds the work of one Delay: the state of a BackOff is not kept between
-// attempts, so attempt n costs n steps.
-const maxBackOffSteps = 1000
 
 // BackOff adapts a backoff from github.com/cenkalti/backoff/v4 to a [RetryPolicy]. A failed event
 // may wait for days and be retried by another process, so no backoff state is kept. For attempt n,
@@ -97,21 +49,7 @@ const maxBackOffSteps = 1000
 //     event, but it still ends the retries at the first single delay that is longer than it.
 //   - Do not use backoff.WithContext: a cancelled context would turn a failure into a dead letter.
 //   - newBackOff must return a new value each time: a BackOff is not safe for concurrent use.
-func BackOff(newBackOff func() backoff.BackOff) RetryPolicy { return backOff{newBackOff} }
-
-type backOff struct{ newBackOff func() backoff.BackOff }
-
-func (p backOff) Delay(attempt int) (d time.Duration, ok bool) {
-	b := p.newBackOff()
-	b.Reset() // one made as a struct literal has no first interval yet
-	for range min(max(attempt, 1), maxBackOffSteps) {
-		d = b.NextBackOff()
-		if d < 0 {
-			return 0, false
-		}
-	}
-	return d, true
-}
+func BackOff(newBackOff func() backoff.BackOff) RetryPolicy { return retry.BackOff{New: newBackOff} }
 
 // ImpatientRetry is a policy for tests that retries at once. As [Config.Retry], it also removes the
 // delays of [WithRetry].
@@ -119,6 +57,27 @@ type ImpatientRetry struct{}
 
 // Delay implements [RetryPolicy].
 func (ImpatientRetry) Delay(int) (time.Duration, bool) { return 0, true }
+
+// WithRetry overrides [Config.Retry] for all subscriptions with the same subscriber name.
+func WithRetry(policy RetryPolicy) SubscribeOption {
+	return func(s *subscription) {
+		s.retry.Policy = policy
+		if p, ok := policy.(retry.BackOff); policy == nil || (ok && p.New == nil) {
+			s.optionErr = errors.Join(s.optionErr, errors.New("retry policy is nil"))
+		}
+	}
+}
+
+// WithMaxAttempts overrides [Config.MaxAttempts] for all subscriptions with the same subscriber
+// name.
+func WithMaxAttempts(n int) SubscribeOption {
+	return func(s *subscription) {
+		s.retry.MaxAttempts = n
+		if n <= 0 {
+			s.optionErr = errors.Join(s.optionErr, fmt.Errorf("max attempts must be positive, not %d", n))
+		}
+	}
+}
 
 // Schedule describes the retries of one subscriber.
 type Schedule struct {
@@ -130,57 +89,29 @@ type Schedule struct {
 }
 
 // Delays returns [Schedule.Delays] for a subscriber without retry options.
-func (d *Dispatcher) Delays() []time.Duration { return d.schedule(retryOptions{}).Delays }
+func (d *Dispatcher) Delays() []time.Duration { return d.schedule(retry.Options{}).Delays }
 
 // Schedules returns the schedule of each subscriber, by name.
 func (d *Dispatcher) Schedules() map[string]Schedule {
-	common := d.schedule(retryOptions{}) // once, because a long schedule of a BackOff is costly
+	common := d.schedule(retry.Options{}) // once, because a long schedule of a BackOff is costly
 	schedules := make(map[string]Schedule)
 	for _, name := range d.Subscribers() {
 		schedules[name] = common
-		if o := d.retries[name]; o.policy != nil || o.maxAttempts != 0 {
+		if o := d.retries[name]; o.Policy != nil || o.MaxAttempts != 0 {
 			schedules[name] = d.schedule(o)
 		}
 	}
 	return schedules
 }
 
-func (d *Dispatcher) schedule(o retryOptions) Schedule {
-	const (
-		maxEntries  = 100
-		lastAttempt = 1000 // MaxAttempts can be too large to count up to
-	)
-	var delays []time.Duration
-	for attempt := 1; attempt <= lastAttempt; attempt++ {
-		delay, again := d.nextDelay(o, attempt)
-		if !again {
-			return Schedule{Attempts: attempt, Delays: delays}
-		}
-		if attempt <= maxEntries {
-			delays = append(delays, delay)
-			continue
-		}
-		mean := &delays[maxEntries-1]
-		*mean += (delay - *mean) / time.Duration(attempt-maxEntries+1)
-	}
-	return Schedule{Attempts: cmp.Or(o.maxAttempts, d.maxAttempts), Delays: delays}
-}
-
-// nextDelay returns the delay after the given failed attempt. ok is false if no attempt follows.
-func (d *Dispatcher) nextDelay(o retryOptions, attempt int) (delay time.Duration, ok bool) {
-	if attempt >= cmp.Or(o.maxAttempts, d.maxAttempts) {
-		return 0, false
-	}
-	delay, ok = d.policyDelay(cmp.Or(o.policy, d.retry), attempt)
-	if d.retry == (ImpatientRetry{}) {
-		return 0, ok
-	}
-	return clampDelay(delay), ok
+func (d *Dispatcher) schedule(o retry.Options) Schedule {
+	attempts, delays := d.scheduler.Schedule(o)
+	return Schedule{Attempts: attempts, Delays: delays}
 }
 
 // policyDelay calls the retry policy, and falls back to [DefaultRetry] if it panics. The policy is
 // user code, which must not crash the worker or lose the event.
-func (d *Dispatcher) policyDelay(policy RetryPolicy, attempt int) (delay time.Duration, ok bool) {
+func (d *Dispatcher) policyDelay(policy retry.Policy, attempt int) (delay time.Duration, ok bool) {
 	defer func() {
 		if r := recover(); r != nil {
 			d.log.Error().
@@ -193,5 +124,3 @@ func (d *Dispatcher) policyDelay(policy RetryPolicy, attempt int) (delay time.Du
 	}()
 	return policy.Delay(attempt)
 }
-
-func clampDelay(d time.Duration) time.Duration { return min(max(d, 0), maxDelay) }
