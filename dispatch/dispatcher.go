@@ -56,16 +56,10 @@ type Config struct {
 // registration. [Dispatcher.Deliver] is safe for concurrent use.
 type Dispatcher struct {
 	registry
-	scheduler        retry.Scheduler
-	timeout          time.Duration
-	onCall           func(Call)        // [Config.Called]
-	onFailure        func(Failure)     // [Config.Failed]
-	handledElsewhere func(string) bool // [Config.HandledElsewhere]
-	logsFailures     bool              // the opposite of [Config.CallerReports]
-	log              zerolog.Logger
-	group            string
-	calls            sync.Pool // reusable *call values
-	doubleEncoding   doubleEncodingWarner
+	cfg            Config
+	scheduler      retry.Scheduler
+	calls          sync.Pool // reusable *call values
+	doubleEncoding doubleEncodingWarner
 }
 
 // New returns a dispatcher without subscribers. If cfg is invalid, the error lists every problem.
@@ -84,15 +78,8 @@ func New(cfg Config) (*Dispatcher, error) {
 		return nil, fmt.Errorf("dispatch config: %w", errors.Join(errs...))
 	}
 
-	d := &Dispatcher{
-		timeout:          cfg.Timeout,
-		onCall:           cfg.Called,
-		onFailure:        cfg.Failed,
-		handledElsewhere: cfg.HandledElsewhere,
-		logsFailures:     !cfg.CallerReports,
-		log:              cfg.Log,
-		group:            cfg.Group,
-	}
+	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
+	d := &Dispatcher{cfg: cfg}
 	d.retries = make(map[string]retry.Options)
 	d.scheduler = retry.Scheduler{
 		Defaults: retry.Options{
@@ -102,11 +89,8 @@ func New(cfg Config) (*Dispatcher, error) {
 		Impatient:  cfg.Retry == ImpatientRetry{},
 		CallPolicy: d.policyDelay,
 	}
-	if d.timeout == 0 {
-		d.timeout = DefaultTimeout
-	}
 	return d, nil
 }
 
 // logName returns the name under which operators and their commands know a subscriber.
-func (d *Dispatcher) logName(subscriber string) string { return groups.Stored(d.group, subscriber) }
+func (d *Dispatcher) logName(subscriber string) string { return groups.Stored(d.cfg.Group, subscriber) }

@@ -40,20 +40,20 @@ func (d *Dispatcher) skip(s *subscription, e *event.Event) Outcome {
 	if e.Type != event.RefusedType && !s.skipLogged.Load() {
 		alreadyLogged := s.skipLogged.Swap(true)
 		if !alreadyLogged {
-			withEventFields(d.log.Info(), e).Str("subscriber", d.logName(s.name)).Str("source", e.Metadata.Source).
+			withEventFields(d.cfg.Log.Info(), e).Str("subscriber", d.logName(s.name)).Str("source", e.Metadata.Source).
 				Msg("received_events_are_not_sent_on: name their types to send them")
 		}
 	}
 
 	text := CleanError(d.unhandledReason(e))
-	if text == "" || (d.handledElsewhere != nil && d.handledElsewhere(e.Type)) {
+	if text == "" || (d.cfg.HandledElsewhere != nil && d.cfg.HandledElsewhere(e.Type)) {
 		return Outcome{Kind: Delivered, Passed: true}
 	}
-	if d.onCall != nil {
-		d.onCall(Call{Event: e, Subscriber: s.name, Result: ResultPermanent, Error: text})
+	if d.cfg.Called != nil {
+		d.cfg.Called(Call{Event: e, Subscriber: s.name, Result: ResultPermanent, Error: text})
 	}
-	if d.onFailure != nil {
-		d.onFailure(Failure{Event: e, Subscriber: s.name, Error: text})
+	if d.cfg.Failed != nil {
+		d.cfg.Failed(Failure{Event: e, Subscriber: s.name, Error: text})
 	}
 	return Outcome{Kind: Dead, Passed: true, Error: text, Ended: time.Now()}
 }

@@ -114,7 +114,7 @@ func (d *Dispatcher) schedule(o retry.Options) Schedule {
 func (d *Dispatcher) policyDelay(policy retry.Policy, attempt int) (delay time.Duration, ok bool) {
 	defer func() {
 		if r := recover(); r != nil {
-			d.log.Error().
+			d.cfg.Log.Error().
 				Int("attempt", attempt).
 				Str("error", CleanError(fmt.Sprintf("panic: %v", r))).
 				Bytes("stack", debug.Stack()).

@@ -103,7 +103,7 @@ func (s *SharedTx) recordFailure(events int, err error) {
 	if repeated {
 		level = zerolog.DebugLevel
 	}
-	s.d.log.WithLevel(level).Str("subscriber", s.d.logName(s.first.name)).Int("events", events).
+	s.d.cfg.Log.WithLevel(level).Str("subscriber", s.d.logName(s.first.name)).Int("events", events).
 		Str("error", CleanError(err.Error())).Msg("batch_split: a shared transaction has failed, so its events run alone")
 }
 
@@ -115,7 +115,7 @@ func (s *SharedTx) suspend(reason error) {
 func (s *SharedTx) logOff(reason error) {
 	_, logged := s.logged.LoadOrStore(reason.Error(), true)
 	if !logged {
-		s.d.log.Warn().Str("subscriber", s.d.logName(s.first.name)).Str("reason", CleanError(reason.Error())).
+		s.d.cfg.Log.Warn().Str("subscriber", s.d.logName(s.first.name)).Str("reason", CleanError(reason.Error())).
 			Msg("sharing_off: each event gets its own transaction")
 	}
 }
