@@ -55,10 +55,7 @@ func RetryAfter(d time.Duration, err error) error {
 // Three such errors in a row open the subscriber's circuit breaker. All events then wait, and
 // probes test whether the receiver has recovered. Unavailable(nil) is nil.
 func Unavailable(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &scopedError{err: err, scope: ScopeReceiver, certain: true}
+	return withScope(err, scopedError{scope: ScopeReceiver, certain: true})
 }
 
 // PerhapsUnavailable is like [Unavailable], for an error that a single event can also cause, such
@@ -68,10 +65,7 @@ func Unavailable(err error) error {
 //
 // A network error (*net.OpError) is treated this way even if it is not wrapped.
 func PerhapsUnavailable(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &scopedError{err: err, scope: ScopeReceiver}
+	return withScope(err, scopedError{scope: ScopeReceiver})
 }
 
 // Overloaded reports that the receiver temporarily cannot accept calls, as with HTTP 503. The
@@ -79,10 +73,7 @@ func PerhapsUnavailable(err error) error {
 // seconds. If most calls fail like this, the subscriber slows down, as with [Throttled]. Ten such
 // errors in a row open the circuit breaker, so that all events wait. Overloaded(nil) is nil.
 func Overloaded(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &scopedError{err: err, scope: ScopeReceiver, overloaded: true}
+	return withScope(err, scopedError{scope: ScopeReceiver, overloaded: true})
 }
 
 // blockedDelay is the default retry delay after a [Blocked] error.
@@ -93,19 +84,13 @@ const blockedDelay = 5 * time.Second
 // retried after 5 s, unless [RetryAfter] sets another delay. Events for other destinations
 // continue. Blocked(nil) is nil.
 func Blocked(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &scopedError{err: err, scope: ScopeDestination, certain: true}
+	return withScope(err, scopedError{scope: ScopeDestination, certain: true})
 }
 
 // PerhapsBlocked is like [PerhapsUnavailable], for a quick rejection that often affects only some
 // events, such as HTTP 404. Even while the circuit breaker is open, each new event is tried once.
 func PerhapsBlocked(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &scopedError{err: err, scope: ScopeDestination}
+	return withScope(err, scopedError{scope: ScopeDestination})
 }
 
 // Throttled reports that the receiver wants fewer calls, as with HTTP 429. The attempt does not
@@ -116,10 +101,7 @@ func PerhapsBlocked(err error) error {
 // tenant. Then only the event's aggregate waits, with exponential backoff. Throttled(pause, nil) is
 // nil.
 func Throttled(pause time.Duration, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &scopedError{err: RetryAfter(pause, err), scope: ScopeRate}
+	return withScope(RetryAfter(pause, err), scopedError{scope: ScopeRate})
 }
 
 // Impatient removes any requested delay from err, for tests that should not wait. The attempt
@@ -166,6 +148,15 @@ type scopedError struct {
 
 func (e *scopedError) Error() string { return e.err.Error() }
 func (e *scopedError) Unwrap() error { return e.err }
+
+// withScope wraps err in a copy of scoped. It returns nil if err is nil.
+func withScope(err error, scoped scopedError) error {
+	if err == nil {
+		return nil
+	}
+	scoped.err = err
+	return new(scoped)
+}
 
 // findScope returns the outermost scopedError in err, or a default if there is none.
 func findScope(err error) scopedError {

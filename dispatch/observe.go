@@ -41,16 +41,3 @@ type Failure struct {
 	// Free is true if the caller of [Dispatcher.Report] did not count the attempt.
 	Free bool
 }
-
-func (v verdict) result() Result {
-	switch v {
-	case delivered:
-		return ResultDelivered
-	case permanent:
-		return ResultPermanent
-	case interrupted:
-		return ResultInterrupted
-	default:
-		return ResultFailed
-	}
-}

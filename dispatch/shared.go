@@ -78,7 +78,7 @@ func (s *SharedTx) Deliver(ctx context.Context, events []*event.Event, stalled f
 			outcomes[i] = s.d.skip(sub, e)
 			continue
 		}
-		outcomes[i] = s.d.finishAttempt(sub, e, result{verdict: delivered}, c.took[0])
+		outcomes[i] = s.d.finishAttempt(sub, e, result{verdict: ResultDelivered}, c.took[0])
 		c.took = c.took[1:]
 	}
 	return outcomes

@@ -108,7 +108,7 @@ func (c *sharedCall) callHandlers(ctx context.Context, events []*event.Event) er
 				last = res
 				c.took = append(c.took, took)
 			})
-		if last.verdict != delivered {
+		if last.verdict != ResultDelivered {
 			return handlerFailure{e.ID, last.text}
 		}
 	}
