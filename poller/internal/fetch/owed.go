@@ -13,39 +13,37 @@ import (
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
+	"github.com/outbox/outbox/poller/internal/session"
 )
 
 // Due reads up to limit due retries, starting after the scan position of r.
 func (s *Source) Due(
 	ctx context.Context, subscriber string, r *readplan.Retries, limit int,
 ) (page readplan.DuePage, err error) {
-	err = s.session.Run(ctx, "fetch due retries", func(ctx context.Context) error {
-		found, err := s.session.Queries.FetchDue(ctx, eventsdb.FetchDueParams{
-			Subscriber: subscriber,
-			Named:      s.Named,
-			Others:     int64(s.others),
-			AfterTime:  r.AfterTime,
-			AfterID:    r.AfterID,
-			PageSize:   int64(limit),
-		})
-		for _, f := range found {
-			if f.NextRetryAt.Valid {
-				page.Rows = append(page.Rows, readplan.Due{
-					ID:        f.ID,
-					Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
-					At:        f.NextRetryAt,
-				})
-				continue
-			}
-			// The row without a retry time summarises the retries that are not due.
-			page.HasDead = f.Dead
-			if f.NextInUs != nil {
-				page.NextIn = time.Duration(*f.NextInUs) * time.Microsecond
-				page.HasWaiting = true
-			}
-		}
-		return err
+	found, err := session.Query(ctx, s.session, "fetch due retries", s.session.Queries.FetchDue, eventsdb.FetchDueParams{
+		Subscriber: subscriber,
+		Named:      s.Named,
+		Others:     int64(s.others),
+		AfterTime:  r.AfterTime,
+		AfterID:    r.AfterID,
+		PageSize:   int64(limit),
 	})
+	for _, f := range found {
+		if f.NextRetryAt.Valid {
+			page.Rows = append(page.Rows, readplan.Due{
+				ID:        f.ID,
+				Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
+				At:        f.NextRetryAt,
+			})
+			continue
+		}
+		// The row without a retry time summarises the retries that are not due.
+		page.HasDead = f.Dead
+		if f.NextInUs != nil {
+			page.NextIn = time.Duration(*f.NextInUs) * time.Microsecond
+			page.HasWaiting = true
+		}
+	}
 	return page, err
 }
 

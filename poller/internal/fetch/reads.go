@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/session"
 )
 
 // Unmarked returns up to limit id ranges in which the subscriber may have unprocessed events. It
@@ -19,18 +20,15 @@ func (s *Source) Unmarked(
 	if after == math.MaxInt64 {
 		return nil, true, nil
 	}
-	err = s.session.Run(ctx, "read the marks", func(ctx context.Context) error {
-		found, err := s.session.Queries.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{
-			Subscriber: subscriber,
-			Named:      s.Named,
-			FromID:     after + 1,
-			Most:       int32(limit),
-		})
-		for _, f := range found {
-			spans = append(spans, cursor.Span{First: f.FirstID, Last: f.LastID})
-		}
-		return err
+	found, err := session.Query(ctx, s.session, "read the marks", s.session.Queries.UnmarkedSpans, eventsdb.UnmarkedSpansParams{
+		Subscriber: subscriber,
+		Named:      s.Named,
+		FromID:     after + 1,
+		Most:       int32(limit),
 	})
+	for _, f := range found {
+		spans = append(spans, cursor.Span{First: f.FirstID, Last: f.LastID})
+	}
 	complete = len(spans) < limit || spans[len(spans)-1].Last == math.MaxInt64
 	return spans, complete, err
 }
@@ -59,24 +57,21 @@ func (s *Source) ByID(
 	}
 	return s.read(ctx, int64(maxBytes), maxBytes, func(payloadLimit int64) (rows []*queue.Row, err error) {
 		params.MaxBytes = payloadLimit
-		err = s.session.Run(ctx, "fetch late commits", func(ctx context.Context) error {
-			found, err := eventsdb.New(s.withBudget(maxBytes)).FetchByID(ctx, params)
-			for _, f := range found {
-				rows = append(rows, &queue.Row{
-					ID:          f.ID,
-					Aggregate:   queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
-					EventType:   f.EventType,
-					Payload:     f.Payload,
-					OccurredAt:  f.OccurredAt,
-					RetryCount:  f.RetryCount,
-					State:       queue.State(f.State),
-					BlockedFor:  f.Blocked,
-					MarkedFor:   f.Marked,
-					PublishedAt: queue.MomentOf(f.PublishedAt),
-				})
-			}
-			return err
-		})
+		found, err := session.Query(ctx, s.session, "fetch late commits", eventsdb.New(s.withBudget(maxBytes)).FetchByID, params)
+		for _, f := range found {
+			rows = append(rows, &queue.Row{
+				ID:          f.ID,
+				Aggregate:   queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
+				EventType:   f.EventType,
+				Payload:     f.Payload,
+				OccurredAt:  f.OccurredAt,
+				RetryCount:  f.RetryCount,
+				State:       queue.State(f.State),
+				BlockedFor:  f.Blocked,
+				MarkedFor:   f.Marked,
+				PublishedAt: queue.MomentOf(f.PublishedAt),
+			})
+		}
 		return rows, err
 	})
 }
@@ -113,27 +108,24 @@ func (s *Source) Reload(
 	results := make([]Reloaded, len(lanes))
 	rows, err := s.read(ctx, int64(maxBytes), maxBytes*len(lanes), func(payloadLimit int64) (rows []*queue.Row, err error) {
 		params.MaxBytes = payloadLimit
-		err = s.session.Run(ctx, "reload lanes", func(ctx context.Context) error {
-			found, err := eventsdb.New(s.withBudget(maxBytes*len(lanes))).ReloadLanes(ctx, params)
-			for _, f := range found {
-				e := &queue.Row{
-					ID:         f.ID,
-					Aggregate:  lanes[f.Lane-1].Key,
-					EventType:  f.EventType,
-					Payload:    f.Payload,
-					OccurredAt: f.OccurredAt,
-					RetryCount: f.RetryCount,
-					State:      queue.State(f.State),
-					Owed:       f.Owed,
-					Marked:     f.Marked,
-				}
-				r := &results[f.Lane-1]
-				r.Blocked = f.Blocked
-				r.Rows = append(r.Rows, e)
-				rows = append(rows, e)
+		found, err := session.Query(ctx, s.session, "reload lanes", eventsdb.New(s.withBudget(maxBytes*len(lanes))).ReloadLanes, params)
+		for _, f := range found {
+			e := &queue.Row{
+				ID:         f.ID,
+				Aggregate:  lanes[f.Lane-1].Key,
+				EventType:  f.EventType,
+				Payload:    f.Payload,
+				OccurredAt: f.OccurredAt,
+				RetryCount: f.RetryCount,
+				State:      queue.State(f.State),
+				Owed:       f.Owed,
+				Marked:     f.Marked,
 			}
-			return err
-		})
+			r := &results[f.Lane-1]
+			r.Blocked = f.Blocked
+			r.Rows = append(r.Rows, e)
+			rows = append(rows, e)
+		}
 		return rows, err
 	})
 	if err != nil {

@@ -48,14 +48,11 @@ func (s *Source) SetPartitions(partitions partition.Set) {
 // States returns each subscriber's stored state, such as whether it is paused or has retries.
 // Each row also says how many of peers, the other replicas' process ids, are active.
 func (s *Source) States(ctx context.Context, peers []int32) (list []eventsdb.ReaderStatesRow, err error) {
-	err = s.session.Run(ctx, "read the subscribers' states", func(ctx context.Context) (err error) {
-		list, err = s.session.Queries.ReaderStates(ctx, eventsdb.ReaderStatesParams{
-			Names:  s.Subscribers,
-			Named:  s.Named,
-			Peers:  peers,
-			Others: int64(s.others),
-		})
-		return err
+	list, err = session.Query(ctx, s.session, "read the subscribers' states", s.session.Queries.ReaderStates, eventsdb.ReaderStatesParams{
+		Names:  s.Subscribers,
+		Named:  s.Named,
+		Peers:  peers,
+		Others: int64(s.others),
 	})
 	if err == nil && s.wasReset(list) {
 		return nil, ErrReset
@@ -82,9 +79,5 @@ func (s *Source) wasReset(states []eventsdb.ReaderStatesRow) bool {
 
 // Workers counts the active workers of all groups.
 func (s *Source) Workers(ctx context.Context) (workers int64, err error) {
-	err = s.session.Run(ctx, "count the workers", func(ctx context.Context) (err error) {
-		workers, err = s.session.Queries.CountOwners(ctx, int64(pgnames.OwnerLock))
-		return err
-	})
-	return workers, err
+	return session.Query(ctx, s.session, "count the workers", s.session.Queries.CountOwners, int64(pgnames.OwnerLock))
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/session"
 )
 
 // Slice is the result of one statement of the sweep, the background scan for missed events.
@@ -25,32 +26,28 @@ type Unmarked struct {
 // Sweep scans about limit rows of the subscriber's checkpoint, the stored id ranges in which it may
 // still have unprocessed events. It considers only the ids in (after, upTo].
 func (s *Source) Sweep(ctx context.Context, subscriber string, after, upTo int64, limit int) (Slice, error) {
-	var slice Slice
-	err := s.session.Run(ctx, "sweep", func(ctx context.Context) error {
-		found, err := s.session.Queries.Sweep(ctx, eventsdb.SweepParams{
-			Subscriber: subscriber,
-			Named:      s.Named,
-			Others:     int64(s.others),
-			HoldBack:   s.BlockOnFailure,
-			AfterID:    after,
-			UpTo:       upTo,
-			Most:       int32(limit),
-		})
-		if err != nil {
-			return err
-		}
-		slice.Next = found[0].ID
-		for _, f := range found[1:] {
-			slice.Events = append(slice.Events, Unmarked{
-				ID:        f.ID,
-				Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
-				Type:      f.EventType,
-				Retry:     f.Retry,
-			})
-		}
-		return nil
+	found, err := session.Query(ctx, s.session, "sweep", s.session.Queries.Sweep, eventsdb.SweepParams{
+		Subscriber: subscriber,
+		Named:      s.Named,
+		Others:     int64(s.others),
+		HoldBack:   s.BlockOnFailure,
+		AfterID:    after,
+		UpTo:       upTo,
+		Most:       int32(limit),
 	})
-	return slice, err
+	if err != nil {
+		return Slice{}, err
+	}
+	slice := Slice{Next: found[0].ID}
+	for _, f := range found[1:] {
+		slice.Events = append(slice.Events, Unmarked{
+			ID:        f.ID,
+			Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
+			Type:      f.EventType,
+			Retry:     f.Retry,
+		})
+	}
+	return slice, nil
 }
 
 // ReopenCheckpoints adds ids to the checkpoints of all groups.

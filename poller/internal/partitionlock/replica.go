@@ -47,14 +47,10 @@ type Membership struct {
 // leader says whether it already has that role. If the worker is alone and holds all partitions,
 // Members also merges the partition locks into one.
 func (r *Replica) Members(ctx context.Context, leader bool) (m Membership, err error) {
-	var found eventsdb.MembersRow
-	err = r.session.Run(ctx, "list the replicas", func(ctx context.Context) (err error) {
-		found, err = r.session.Queries.Members(ctx, eventsdb.MembersParams{
-			MemberKeyBig: int64(r.elector.keys.Member),
-			Keeper:       leader,
-			KeeperKey:    r.elector.keys.Leader,
-		})
-		return err
+	found, err := session.Query(ctx, r.session, "list the replicas", r.session.Queries.Members, eventsdb.MembersParams{
+		MemberKeyBig: int64(r.elector.keys.Member),
+		Keeper:       leader,
+		KeeperKey:    r.elector.keys.Leader,
 	})
 	m = Membership{
 		Rank:   slices.Index(found.Pids, r.held.PID),
@@ -179,23 +175,19 @@ func (r *Replica) changeLocks(ctx context.Context, name string, statements func(
 
 // Join makes this session count as a replica.
 func (r *Replica) Join(ctx context.Context) error {
-	return r.session.Run(ctx, "join the other workers", func(ctx context.Context) error {
-		_, err := r.session.Queries.Join(ctx, r.elector.keys.Member)
-		return err
-	})
+	_, err := session.Query(ctx, r.session, "join the other workers", r.session.Queries.Join, r.elector.keys.Member)
+	return err
 }
 
 // Leave stops this session from counting as a replica, and gives up the leader's role. The session
 // keeps its partitions until it releases them.
 func (r *Replica) Leave(ctx context.Context, leader bool) error {
-	return r.session.Run(ctx, "leave the other workers", func(ctx context.Context) error {
-		_, err := r.session.Queries.Leave(ctx, eventsdb.LeaveParams{
-			MemberKey: r.elector.keys.Member,
-			Keeper:    leader,
-			KeeperKey: r.elector.keys.Leader,
-		})
-		return err
+	_, err := session.Query(ctx, r.session, "leave the other workers", r.session.Queries.Leave, eventsdb.LeaveParams{
+		MemberKey: r.elector.keys.Member,
+		Keeper:    leader,
+		KeeperKey: r.elector.keys.Leader,
 	})
+	return err
 }
 
 // TerminateStalled terminates the sessions of frozen replicas, which frees their partitions.

@@ -161,6 +161,17 @@ func (s *Session) Run(ctx context.Context, name string, statement func(context.C
 	return nil
 }
 
+// Query is [Session.Run] for a single query, which must use the connection of s.
+func Query[P, R any](
+	ctx context.Context, s *Session, name string, query func(context.Context, P) (R, error), params P,
+) (result R, err error) {
+	err = s.Run(ctx, name, func(ctx context.Context) (err error) {
+		result, err = query(ctx, params)
+		return err
+	})
+	return result, err
+}
+
 // Heartbeat runs a trivial statement, which shows other workers that this one is not frozen.
 func (s *Session) Heartbeat(ctx context.Context) error {
 	return s.Run(ctx, "heartbeat", func(ctx context.Context) error {
