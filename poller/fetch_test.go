@@ -48,7 +48,7 @@ func TestReadersSharePages(t *testing.T) {
 		for loop.memory.Startable() > 0 {
 			for r := loop.memory.Next(); r != nil; r = loop.memory.Next() {
 				got[r.Subscriber]++
-				r.Queue().End(queue.Outcome{Row: r, Result: queue.Delivered})
+				r.Queue().End(queue.Outcome{Row: r, Result: queue.Delivered}, nil)
 			}
 			loop.applySettlements(db.settle(outcomes))
 			outcomes = nil
@@ -95,7 +95,7 @@ func TestPagesFitALongLane(t *testing.T) {
 		if done.Row == nil || done.Row.ID != id {
 			t.Fatalf("without a reload, event %d is %+v", id, done.Row)
 		}
-		lanesOf(loop).End(done)
+		lanesOf(loop).End(done, nil)
 		loop.applySettlements(db.settle([]queue.Outcome{done}))
 	}
 }

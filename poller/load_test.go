@@ -95,7 +95,7 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 			t.Fatalf("the drain stops after %d events", handled)
 		}
 		for _, run := range batches[0] {
-			run.End(slices.Repeat([]dispatch.Outcome{{Kind: dispatch.Delivered}}, len(run)))
+			run.End(slices.Repeat([]dispatch.Outcome{{Kind: dispatch.Delivered}}, len(run)), nil)
 		}
 		batches = batches[1:]
 		handled += len(outcomes)
@@ -174,7 +174,7 @@ func TestReloadedLateCommitComesOnce(t *testing.T) {
 	}
 	for range 2 {
 		done := queue.Outcome{Row: lanesOf(loop).Next(), Result: queue.Delivered}
-		lanesOf(loop).End(done)
+		lanesOf(loop).End(done, nil)
 		loop.applySettlements(db.settle([]queue.Outcome{done}))
 	}
 	fetchOnce(t, loop)

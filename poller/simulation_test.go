@@ -555,7 +555,7 @@ func (s *simulation) finishHandler(r *queue.Row, kind dispatch.Kind) {
 			s.lastOutcome[c] = result.Kind
 		}
 	}
-	queue.Run(run).End(outcomes)
+	queue.Run(run).End(outcomes, nil)
 }
 
 // outage fails enough deliveries in a row that the circuit breaker can open.
@@ -575,7 +575,7 @@ func (s *simulation) outage() {
 			delete(s.followers, r)
 			s.running = s.running[:len(s.running)-1]
 			s.Logf("%d meets an outage", r.ID)
-			queue.Run(run).End([]dispatch.Outcome{{Kind: dispatch.Retry, Unavailable: true, Scope: scope, Delay: time.Duration(n) * 9 * time.Microsecond}})
+			queue.Run(run).End([]dispatch.Outcome{{Kind: dispatch.Retry, Unavailable: true, Scope: scope, Delay: time.Duration(n) * 9 * time.Microsecond}}, nil)
 		}
 		s.writeOutcomes()
 		s.reportSettled()

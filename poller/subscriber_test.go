@@ -21,7 +21,7 @@ func TestReceiverAwayForAMoment(t *testing.T) {
 	o.poller.settle = func(o queue.Outcome) { written = append(written, queue.Settlement{Outcome: o, Applied: true}) }
 	call := func(id int, result *dispatch.Outcome) {
 		ls.OfferPage([]*queue.Row{{ID: int64(id), Aggregate: aggregateKey(id), Payload: []byte("1")}})
-		ls.End(queue.Outcome{Row: ls.Next(), Result: result})
+		ls.End(queue.Outcome{Row: ls.Next(), Result: result}, nil)
 	}
 	failure := &dispatch.Outcome{
 		Kind:        dispatch.Retry,

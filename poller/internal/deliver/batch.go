@@ -56,7 +56,7 @@ func (r *Runner) finishRun(run queue.Run, events []*event.Event, outcomes []disp
 	if failed >= 0 {
 		report = r.reporter(run[failed], events[failed])
 	}
-	wakeLoop := run.EndAndReport(outcomes, report)
+	wakeLoop := run.End(outcomes, report)
 	if wakeLoop {
 		r.cfg.WakeLoop()
 	}

@@ -135,14 +135,11 @@ func (r *Runner) deliverOne(row *queue.Row) {
 
 	r.cfg.Deliver(row.Origin.HandlerContext, row.Subscriber, e, func(o dispatch.Outcome) {
 		if o.Kind == dispatch.Delivered && !o.Receipt {
-			r.finish(row, queue.Delivered) // the shared result avoids an allocation
+			r.finish(row, queue.Delivered, nil) // the shared result avoids an allocation
 			return
 		}
 		result := o // copied here, so that o does not escape to the heap on the path above
-		wakeLoop := row.Queue().EndAndReport(queue.Outcome{Row: row, Result: &result}, r.reporter(row, e))
-		if wakeLoop {
-			r.cfg.WakeLoop()
-		}
+		r.finish(row, &result, r.reporter(row, e))
 	})
 }
 
@@ -174,12 +171,12 @@ func (r *Runner) ReportUnclaimed(row *queue.Row) {
 // finishWithoutHandler finishes an event for which no handler was called. Flow control ignores such
 // an outcome, because it says nothing about the receiver.
 func (r *Runner) finishWithoutHandler(row *queue.Row, kind dispatch.Kind, reason string) {
-	r.finish(row, &dispatch.Outcome{Kind: kind, Error: reason, Passed: true})
+	r.finish(row, &dispatch.Outcome{Kind: kind, Error: reason, Passed: true}, nil)
 }
 
 // finish returns an outcome to the queue, which passes it on to be committed.
-func (r *Runner) finish(row *queue.Row, result *dispatch.Outcome) {
-	wakeLoop := row.Queue().End(queue.Outcome{Row: row, Result: result})
+func (r *Runner) finish(row *queue.Row, result *dispatch.Outcome, report func(dispatch.Outcome)) {
+	wakeLoop := row.Queue().End(queue.Outcome{Row: row, Result: result}, report)
 	if wakeLoop {
 		r.cfg.WakeLoop()
 	}

@@ -31,7 +31,7 @@ func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
 	offer(9, 1, 1, 1)
 	for _, result := range []*dispatch.Outcome{&pausing, Delivered, refused, refused} {
 		now = now.Add(time.Second)
-		ls.End(Outcome{Row: ls.Next(), Result: result})
+		ls.End(Outcome{Row: ls.Next(), Result: result}, nil)
 	}
 	if ls.Startable() != 0 || ls.StartAt().IsZero() {
 		t.Fatal("the throttled aggregate does not wait for the rate limit")
@@ -42,7 +42,7 @@ func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
 	for ls.Startable() > 0 {
 		r := ls.Next()
 		started = append(started, r.ID)
-		ls.End(Outcome{Row: r, Result: Delivered})
+		ls.End(Outcome{Row: r, Result: Delivered}, nil)
 	}
 	if want := []int64{6, 8, 5, 7}; !slices.Equal(started, want) {
 		t.Errorf("started %v, want %v", started, want)

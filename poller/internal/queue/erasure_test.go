@@ -14,7 +14,7 @@ func TestEventThatComesBackAfterAnErasureIsReadAgain(t *testing.T) {
 	b.offerAll(100, 101)
 	b.expectStarts(100)
 	b.NoteErasures(1)
-	b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}})
+	b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}}, nil)
 	b.expectReloads(100)
 	if inFlight, _ := b.Counts(); inFlight != 0 {
 		t.Errorf("%d events are in memory", inFlight)

@@ -419,7 +419,7 @@ func TestLanes(t *testing.T) {
 		b.offerAll(100, 101)
 		for range 2 {
 			b.expectStarts(100)
-			b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}})
+			b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}}, nil)
 		}
 	})
 
@@ -427,7 +427,7 @@ func TestLanes(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offerAll(100)
 		b.expectStarts(100)
-		b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate, Pause: time.Hour}})
+		b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate, Pause: time.Hour}}, nil)
 		b.offerAll(200)
 		b.expectStarts()
 		b.Pause(true)
@@ -752,7 +752,7 @@ func TestSettlerGetsALaneInOrder(t *testing.T) {
 				if r := ls.Next(); r == nil {
 					runtime.Gosched()
 				} else {
-					ls.End(Outcome{Row: r, Result: Delivered})
+					ls.End(Outcome{Row: r, Result: Delivered}, nil)
 					ended.Add(1)
 				}
 			}

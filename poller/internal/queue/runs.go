@@ -94,20 +94,15 @@ func (ls *Lanes) extend(run Run, limit int, fits func(*Row) bool) Run {
 }
 
 // End records the outcomes of a run, like [Lanes.End]. The events after the first failure count as
-// not attempted, and return to the lane.
-func (run Run) End(outcomes []dispatch.Outcome) (wakeLoop bool) {
-	return run.EndAndReport(outcomes, nil)
-}
-
-// EndAndReport is like [Run.End], and calls report for the first failure: see [Lanes.EndAndReport].
-func (run Run) EndAndReport(outcomes []dispatch.Outcome, report func(stored dispatch.Outcome)) (wakeLoop bool) {
+// not attempted, and return to the lane. report is called only for that failure.
+func (run Run) End(outcomes []dispatch.Outcome, report func(stored dispatch.Outcome)) (wakeLoop bool) {
 	for i, r := range run {
 		if i == len(run)-1 || outcomes[i].Kind != dispatch.Delivered {
 			if outcomes[i].OfBatch {
 				r.lanes.addSuspects(run[i:])
 			}
 			run.Keep(i + 1)
-			return r.lanes.EndAndReport(Outcome{Row: r, Result: &outcomes[i]}, report)
+			return r.lanes.End(Outcome{Row: r, Result: &outcomes[i]}, report)
 		}
 		r.lanes.endWithinRun(r, &outcomes[i])
 	}

@@ -44,7 +44,7 @@ func TestSplitLeavesTheSlotToTheRunningHandler(t *testing.T) {
 				t.Errorf("event %d has started after %v; alone: %t", r.ID, ended, r.Suspect)
 			}
 			b.expectStarts()
-			b.End(Outcome{Row: r, Result: &dispatch.Outcome{Kind: dispatch.Delivered}})
+			b.End(Outcome{Row: r, Result: &dispatch.Outcome{Kind: dispatch.Delivered}}, nil)
 			ended[r.ID] = true
 		}
 		if _, running := b.Counts(); len(ended) != 6 || running != 0 {

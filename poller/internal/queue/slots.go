@@ -115,12 +115,11 @@ func (ls *Lanes) Pause(paused bool) {
 // End frees the slot of a handled row and passes its outcome to the settler. Both happen under one
 // lock, so the settler receives a lane's outcomes in order. End reports whether the caller must
 // wake the fetch loop.
-func (ls *Lanes) End(o Outcome) (wakeLoop bool) { return ls.EndAndReport(o, nil) }
-
-// EndAndReport is like [Lanes.End]. For a failure it first calls report with the outcome that will
-// be stored, which flow control may have changed. An event that returns to its queue is reported as
-// a retry without a delay. report may be nil.
-func (ls *Lanes) EndAndReport(o Outcome, report func(stored dispatch.Outcome)) (wakeLoop bool) {
+//
+// For a failure it first calls report with the outcome that will be stored, which flow control may
+// have changed. An event that returns to its queue is reported as a retry without a delay. report
+// may be nil.
+func (ls *Lanes) End(o Outcome, report func(stored dispatch.Outcome)) (wakeLoop bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l := o.Row.lane
