@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"encoding"
 	"encoding/json"
@@ -125,8 +126,7 @@ func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) 
 		return
 	}
 	seen[t] = true
-	for i := range t.NumField() {
-		field := t.Field(i)
+	for field := range t.Fields() {
 		tag := field.Tag.Get("json")
 		if tag == "-" {
 			continue
@@ -148,10 +148,7 @@ func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) 
 		if !embedded && !field.IsExported() {
 			continue
 		}
-		if name == "" {
-			name = field.Name
-		}
-		f.names = append(f.names, name)
+		f.names = append(f.names, cmp.Or(name, field.Name))
 		list := strings.Split(options, ",")
 		if !optional && !slices.Contains(list, "omitempty") && !slices.Contains(list, "omitzero") {
 			f.required = true

@@ -254,10 +254,8 @@ func (l *Listener) newPgxListener() *pgxlisten.Listener {
 // session receives an echo.
 func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
 	if l.attempted {
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-time.After(l.backoff.NextBackOff()):
+		if err := pause.For(ctx, l.backoff.NextBackOff()); err != nil {
+			return nil, err
 		}
 	}
 	l.attempted = true

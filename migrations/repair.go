@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -434,7 +435,7 @@ func (r *repairer) transact(ctx context.Context, do func(pgx.Tx) error) error {
 		if try == r.tries || !isLocked(err) {
 			return err
 		}
-		waitBeforeRetry(ctx)
+		_ = pause.For(ctx, lockRetryDelay) // The next attempt fails if ctx has ended.
 	}
 }
 

@@ -270,10 +270,7 @@ func (p *Poller) runWithRetry(ctx context.Context, s *session.Session, t term) e
 		if inFlight, _ := p.memory().Counts(); inFlight == 0 && time.Since(failingSince) > rejectionTimeout {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(delays.NextBackOff()):
-		}
+		_ = pause.For(ctx, delays.NextBackOff()) // The next fetch loop checks ctx.
 	}
 }
 

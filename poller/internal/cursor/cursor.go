@@ -1,5 +1,9 @@
 package cursor
 
+import (
+	"cmp"
+)
+
 // Cursor is one subscriber's read position in events.outbox. It also tracks the gaps: the ids below
 // the position that no fetch has returned, where an open transaction can still commit an event.
 //
@@ -201,12 +205,7 @@ type pageSize struct {
 	lastRows         int // number of rows in the previous page
 }
 
-func (p *pageSize) size() int {
-	if p.current == 0 {
-		return p.initial
-	}
-	return p.current
-}
+func (p *pageSize) size() int { return cmp.Or(p.current, p.initial) }
 
 // expected estimates the number of rows in the next page: limit during a backlog, and otherwise a
 // few more than in the previous page.

@@ -2,6 +2,7 @@ package cursor
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 )
@@ -121,9 +122,7 @@ func (w *watermark) trackHolders(holders []string) {
 // slow returns the transactions that the proof has been waiting for too long.
 func (w *watermark) slow() (list []string) {
 	if w.reads >= slowAfterReads {
-		for tx := range w.awaited {
-			list = append(list, tx)
-		}
+		list = slices.Collect(maps.Keys(w.awaited))
 	}
 	return list
 }

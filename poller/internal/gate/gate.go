@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -139,10 +140,8 @@ func (g *Gate) run(ctx context.Context) {
 		if conn != nil {
 			session.Close(ctx, conn)
 		}
-		select {
-		case <-ctx.Done():
+		if err := pause.For(ctx, delays.NextBackOff()); err != nil {
 			return
-		case <-time.After(delays.NextBackOff()):
 		}
 	}
 }

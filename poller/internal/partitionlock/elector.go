@@ -123,10 +123,7 @@ func (e *Elector) Acquire(ctx context.Context) *Ownership {
 		}
 		e.logState("owner_unreachable", err)
 		e.OnFailure(err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(delays.NextBackOff()):
-		}
+		_ = pause.For(ctx, delays.NextBackOff()) // The loop condition checks ctx.
 	}
 	return nil
 }
