@@ -8,20 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/schema"
 )
-
-// defineFunction creates or replaces a function. PostgreSQL lets PUBLIC execute every new function,
-// so for a SECURITY DEFINER function it revokes that privilege in the same transaction.
-func (r *repairer) defineFunction(ctx context.Context, function schema.Object) error {
-	return r.restrictAfter(ctx, function.Definition, function.Name)
-}
-
-// restrictFunction revokes EXECUTE on a SECURITY DEFINER function from PUBLIC. Restoring a dump
-// without its privileges lets PUBLIC execute every function.
-func (r *repairer) restrictFunction(ctx context.Context, privilege schema.Object) error {
-	return r.restrictAfter(ctx, "", privilege.Name)
-}
 
 // restrictAfter runs a statement, which can be empty, and then [revokeFromPublic], in one
 // transaction. signature is the name of the function with its arguments.

@@ -186,7 +186,8 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindFunction:
 		return r.createFunction(ctx, want)
 	case schema.KindExecute:
-		return r.restrictFunction(ctx, want)
+		// Restoring a dump without its privileges lets PUBLIC execute every function.
+		return r.restrictAfter(ctx, "", want.Name)
 	case schema.KindTrigger:
 		// Recreating a trigger also enables it.
 		if strings.Contains(want.Definition, "outbox_clear_marks()") {
@@ -308,7 +309,9 @@ func (r *repairer) createTable(ctx context.Context, d schema.Difference) error {
 // createFunction restores a function. The expected definitions are those of the default NOTIFY
 // mode, so after restoring a notify function it reapplies the database's current mode.
 func (r *repairer) createFunction(ctx context.Context, want schema.Object) error {
-	if err := r.defineFunction(ctx, want); err != nil {
+	// PostgreSQL lets PUBLIC execute every new function, so a SECURITY DEFINER function must lose
+	// that privilege in the same transaction.
+	if err := r.restrictAfter(ctx, want.Definition, want.Name); err != nil {
 		return err
 	}
 	if !strings.HasPrefix(want.Name, "outbox_notify") {

@@ -30,12 +30,8 @@ func readSources(from, to int) ([]source, error) {
 	if from < 0 || to > Latest || from >= to {
 		return nil, fmt.Errorf("there is no step from version %d to %d: this build knows versions up to %d", from, to, Latest)
 	}
-	steps, err := embeddedSteps()
-	if err != nil {
-		return nil, err
-	}
 	var list []source
-	for _, step := range steps[from:to] {
+	for _, step := range embeddedSteps()[from:to] {
 		text, err := readSQL(files, step.Name)
 		if err != nil {
 			return nil, err
