@@ -43,9 +43,9 @@ func Command(
 }
 
 // OutboxCommand makes cmd call do with a connection to a migrated database, without a timeout. It
-// suits commands that change the outbox and need no validation.
-func OutboxCommand(app *cli.App, cmd *cobra.Command, do func(context.Context, *pgx.Conn) error) *cobra.Command {
-	return Command(app, cmd, nil, func(ctx context.Context, target *Target) error {
+// suits commands that change the outbox. See [Command] for check.
+func OutboxCommand(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do func(context.Context, *pgx.Conn) error) *cobra.Command {
+	return Command(app, cmd, check, func(ctx context.Context, target *Target) error {
 		return target.WithOutbox(ctx, 0, do)
 	})
 }

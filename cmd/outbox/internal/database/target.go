@@ -137,6 +137,17 @@ func (target *Target) ConnConfig(session string) *pgx.ConnConfig {
 	return config
 }
 
+// PoolConfig returns the settings of a pool that opens up to size connections on demand. See
+// [Target.ConnConfig] for session.
+func (target *Target) PoolConfig(session string, size int32) *pgxpool.Config {
+	config := target.Config.Copy()
+	config.ConnConfig = target.ConnConfig(session)
+	config.MaxConns = size
+	config.MinConns = 0
+	config.MinIdleConns = 0
+	return config
+}
+
 // ConnectDirect opens a long-lived session as a worker does, and verifies that the session is not
 // pooled and reaches the same database as main.
 func (target *Target) ConnectDirect(ctx context.Context, main *pgx.Conn, role string) (*pgx.Conn, error) {

@@ -15,7 +15,6 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/console"
-	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // DefaultConsoleAddress is where `outbox console` and the demo listen by default.
@@ -114,15 +113,8 @@ func OpenConsole(
 	listen string,
 	log zerolog.Logger,
 ) (http.Handler, func(), error) {
-	config := target.Config.Copy()
-	config.MaxConns = 4
-	config.MinConns = 0
-	config.MinIdleConns = 0
+	config := target.PoolConfig("console", 4)
 	config.MaxConnIdleTime = time.Minute
-	if config.ConnConfig.RuntimeParams["application_name"] == "" {
-		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "console"
-	}
-
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, nil, err

@@ -18,7 +18,6 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
 	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -124,7 +123,8 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 		return err
 	}
 
-	pool, err := openPool(ctx, target)
+	// Two connections are enough, because the inbox inserts in batches.
+	pool, err := pgxpool.NewWithConfig(ctx, target.PoolConfig("receive", 2))
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 		return cli.UsageError(err)
 	}
 	if f.listen != "" {
-		stop, err := f.serve(ctx, in, pool, len(f.secretFiles) > 0, log)
+		stop, err := f.serve(ctx, in, pool, log)
 		if err != nil {
 			return err
 		}
@@ -151,13 +151,7 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 	return nil
 }
 
-func (f *receiveFlags) serve(
-	ctx context.Context,
-	in http.Handler,
-	pool *pgxpool.Pool,
-	signed bool,
-	log zerolog.Logger,
-) (stop func(), err error) {
+func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool.Pool, log zerolog.Logger) (stop func(), err error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		// The server's default timeout is meant for small requests.
@@ -170,7 +164,7 @@ func (f *receiveFlags) serve(
 	if err != nil {
 		return nil, fmt.Errorf("--listen: %w", err)
 	}
-	log.Info().Stringer("address", bound).Bool("signed", signed).Msg("receiving")
+	log.Info().Stringer("address", bound).Bool("signed", len(f.secretFiles) > 0).Msg("receiving")
 	return stop, nil
 }
 
@@ -182,17 +176,4 @@ func checkSchema(ctx context.Context, conn *pgx.Conn) error {
 			installed.Version, minSchemaVersion, installed.UpgradeAdvice())
 	}
 	return err
-}
-
-// openPool returns a pool of two connections. That is enough, because the inbox inserts in
-// batches.
-func openPool(ctx context.Context, target *database.Target) (*pgxpool.Pool, error) {
-	config := target.Config.Copy()
-	config.MaxConns = 2
-	config.MinConns = 0
-	config.MinIdleConns = 0
-	if config.ConnConfig.RuntimeParams["application_name"] == "" {
-		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "receive"
-	}
-	return pgxpool.NewWithConfig(ctx, config)
 }

@@ -65,7 +65,7 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 		return err
 	}
 
-	return database.OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) (err error) {
+	return database.OutboxCommand(app, cmd, nil, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if requireAudit {
 			if err := audit.Check(ctx, conn, false, true); err != nil {
 				return err

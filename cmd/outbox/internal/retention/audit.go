@@ -40,7 +40,7 @@ published.`,
   outbox run --group relay --audit …   copy from now on
   outbox audit backfill                copy the events that were processed before
   outbox archive --require-audit       delete old events that have a copy`,
-	}, database.OutboxCommand(app, create, func(ctx context.Context, conn *pgx.Conn) error {
+	}, database.OutboxCommand(app, create, nil, func(ctx context.Context, conn *pgx.Conn) error {
 		made, err := audit.Create(ctx, conn)
 		switch {
 		case err != nil:
@@ -69,7 +69,7 @@ again.`,
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events that it would copy")
 	cli.MarkFlagOnly(cmd.Flags(), "dry-run")
 
-	return database.OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) error {
+	return database.OutboxCommand(app, cmd, nil, func(ctx context.Context, conn *pgx.Conn) error {
 		if err := audit.Check(ctx, conn, !dryRun, true); err != nil {
 			return err
 		}

@@ -58,9 +58,7 @@ records who has erased which aggregate id. Running workers drop the events that 
 		}
 		return nil
 	}
-	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		return target.WithOutbox(ctx, 0, e.run)
-	})
+	return database.OutboxCommand(app, cmd, check, e.run)
 }
 
 func (e *eraser) setAggregate(name string) error {

@@ -29,7 +29,7 @@ put it into a script that also runs on branches: it would release their workers.
 	cmd.Flags().BoolVar(&off, "off", false, "take the declaration back")
 	cli.MarkFlagOnly(cmd.Flags(), "off")
 
-	return database.OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) error {
+	return database.OutboxCommand(app, cmd, nil, func(ctx context.Context, conn *pgx.Conn) error {
 		q := database.Queries(conn)
 		var endpoint string
 		if !off {

@@ -54,31 +54,29 @@ Without --confirm it only names the database that it would reset.`,
 		return nil
 	}
 
-	database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			endpoints, err := database.Queries(conn).Endpoints(ctx)
-			if err != nil {
-				return cli.NothingChanged(ctx, err)
-			}
-			declared := endpoints.Production != ""
-			if declared && endpoints.Production == endpoints.Server {
-				return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production, as `outbox protect` has declared", endpoints.Server))
-			}
-			name, err := unusedDatabase(ctx, database.Queries(conn), declared)
-			if err != nil {
-				return cli.NothingChanged(ctx, err)
-			}
-			location := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
-			if confirmed != name {
-				return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed",
-					location)
-			}
-			if err := resetCopy(ctx, conn, declared); err != nil {
-				return err
-			}
-			return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n",
+	database.OutboxCommand(app, cmd, check, func(ctx context.Context, conn *pgx.Conn) error {
+		endpoints, err := database.Queries(conn).Endpoints(ctx)
+		if err != nil {
+			return cli.NothingChanged(ctx, err)
+		}
+		declared := endpoints.Production != ""
+		if declared && endpoints.Production == endpoints.Server {
+			return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production, as `outbox protect` has declared", endpoints.Server))
+		}
+		name, err := unusedDatabase(ctx, database.Queries(conn), declared)
+		if err != nil {
+			return cli.NothingChanged(ctx, err)
+		}
+		location := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
+		if confirmed != name {
+			return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed",
 				location)
-		})
+		}
+		if err := resetCopy(ctx, conn, declared); err != nil {
+			return err
+		}
+		return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n",
+			location)
 	})
 	cmd.Flag("database-url").Usage = "the `URL` of the copy"
 	cli.MarkFlagOnly(cmd.Flags(), "database-url")

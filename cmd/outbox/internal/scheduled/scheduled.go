@@ -129,24 +129,22 @@ func newCancelCommand(app *cli.App) *cobra.Command {
 		return nil
 	}
 
-	return database.Command(app, &cobra.Command{
+	return database.OutboxCommand(app, &cobra.Command{
 		Use:     "cancel KEY...",
 		Short:   "Delete scheduled events, so that they are never published",
 		Long:    "Delete scheduled events, so that they are never published. If a key has no event, the command cancels the others and fails.",
 		Example: "  outbox scheduled cancel remind/17",
 		Args:    cobra.ArbitraryArgs,
-	}, check, func(ctx context.Context, target *database.Target) error {
-		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			cancelled, err := admin.CancelScheduled(ctx, conn, keys...)
-			if err != nil {
-				return err
-			}
-			done := "cancelled " + words.Quantity(int64(len(cancelled)), "event")
-			keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(cancelled, key) })
-			if len(keys) > 0 {
-				return fmt.Errorf("%s; unknown, or published already: %s", done, words.Clean(strings.Join(keys, ", ")))
-			}
-			return app.Printf("%s\n", done)
-		})
+	}, check, func(ctx context.Context, conn *pgx.Conn) error {
+		cancelled, err := admin.CancelScheduled(ctx, conn, keys...)
+		if err != nil {
+			return err
+		}
+		done := "cancelled " + words.Quantity(int64(len(cancelled)), "event")
+		keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(cancelled, key) })
+		if len(keys) > 0 {
+			return fmt.Errorf("%s; unknown, or published already: %s", done, words.Clean(strings.Join(keys, ", ")))
+		}
+		return app.Printf("%s\n", done)
 	})
 }

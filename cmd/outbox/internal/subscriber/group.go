@@ -150,7 +150,6 @@ func groupCommand(
 ) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = complete.FirstArgument(app, complete.Groups)
-	var names []string
 	check := func(cmd *cobra.Command, args []string) error {
 		if wanted := strings.Fields(cmd.Use)[1:]; len(args) != len(wanted) {
 			return cli.UsageErrorf("give %s, with '' for the unnamed group: see `%s --help`",
@@ -164,13 +163,10 @@ func groupCommand(
 				return cli.UsageError(err)
 			}
 		}
-		names = args
 		return nil
 	}
 
-	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			return do(ctx, conn, names)
-		})
+	return database.OutboxCommand(app, cmd, check, func(ctx context.Context, conn *pgx.Conn) error {
+		return do(ctx, conn, cmd.Flags().Args())
 	})
 }

@@ -247,7 +247,6 @@ func subscriberCommand(
 ) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = complete.FirstArgument(app, complete.Subscribers)
-	names := []string{"", ""}
 	wanted := "give the name of one subscriber"
 	if strings.Contains(cmd.Use, "NEW-NAME") {
 		wanted = "give the name of a subscriber, and the new one"
@@ -256,12 +255,9 @@ func subscriberCommand(
 		if len(args) != 1+strings.Count(cmd.Use, "NEW-NAME") || slices.Contains(args, "") {
 			return cli.UsageErrorf("%s: see `%s --help`", wanted, cmd.CommandPath())
 		}
-		copy(names, args)
 		return nil
 	}
-	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			return target.Explain(database.ExplainPrivilege(do(ctx, conn, names[0], names[1]), conn.Config().User))
-		})
+	return database.OutboxCommand(app, cmd, check, func(ctx context.Context, conn *pgx.Conn) error {
+		return do(ctx, conn, cmd.Flags().Arg(0), cmd.Flags().Arg(1))
 	})
 }
