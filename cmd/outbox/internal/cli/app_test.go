@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"io"
 	"strings"
 	"testing"
 )
@@ -9,7 +10,7 @@ func TestAsk(t *testing.T) {
 	t.Parallel()
 	for answer, want := range map[string]bool{"y\n": true, "YES\n": true, " yes \n": true, "n\n": false, "\n": false, "": false, "yesterday\n": false} {
 		var question strings.Builder
-		app := &App{Stdin: strings.NewReader(answer), Stderr: &question}
+		app := &App{Stdin: strings.NewReader(answer), Stdout: io.Discard, Stderr: &question}
 		if got, err := app.Confirm(t.Context(), "Retry 3 dead letters?"); err != nil || got != want {
 			t.Errorf("%q: %v, %v", answer, got, err)
 		}

@@ -9,11 +9,20 @@ import (
 	"os/user"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/outbox/outbox/admin"
 )
 
-// Confirm asks a question on standard error, and reports whether the answer is y or yes.
-func (a *App) Confirm(ctx context.Context, question string) (bool, error) {
+// AddYesFlag adds -y and --yes, with which a command skips [App.Confirm].
+func AddYesFlag(cmd *cobra.Command, yes *bool) {
+	cmd.Flags().BoolVarP(yes, "yes", "y", false, "do not ask for confirmation")
+	MarkFlagOnly(cmd.Flags(), "yes")
+}
+
+// Confirm asks a question on standard error, and reports whether the answer is y or yes. If not,
+// it prints that nothing was changed.
+func (a *App) Confirm(ctx context.Context, question string) (confirmed bool, err error) {
 	fmt.Fprintf(a.Stderr, "%s [y/N] ", question)
 	answer := make(chan string, 1)
 	go func() { // Without an answer, this goroutine runs until the process exits.
@@ -22,11 +31,14 @@ func (a *App) Confirm(ctx context.Context, question string) (bool, error) {
 	}()
 	select {
 	case line := <-answer:
-		return line == "y" || line == "yes", nil
+		if line == "y" || line == "yes" {
+			return true, nil
+		}
 	case <-ctx.Done():
 		fmt.Fprintln(a.Stderr)
-		return false, ctx.Err()
+		err = ctx.Err()
 	}
+	return false, errors.Join(err, a.Printf("nothing was changed\n"))
 }
 
 // Operator returns user@host, which identifies the operator in audit records.

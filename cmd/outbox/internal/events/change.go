@@ -46,9 +46,9 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	flags := cmd.Flags()
 	addFilterFlags(app, cmd, &s.filter)
 	flags.BoolVar(&s.all, "all", false, "select all eligible events, instead of ids or filters")
-	flags.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	cli.AddYesFlag(cmd, &yes)
 	flags.BoolVar(&dryRun, "dry-run", false, "only count the selected events")
-	cli.MarkFlagOnly(flags, "all", "yes", "dry-run")
+	cli.MarkFlagOnly(flags, "all", "dry-run")
 	if c.supportsWait {
 		waiting.add(cmd)
 	}
@@ -94,7 +94,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 			question := fmt.Sprintf("%s %s in database %q at %s?",
 				c.verb, s, cmp.Or(server.Database, server.User), errtext.Server(&server.Config))
 			if confirmed, err := app.Confirm(ctx, question); !confirmed {
-				return done, errors.Join(err, app.Printf("nothing was changed\n"))
+				return done, err
 			}
 		}
 		return c.apply(ctx, conn, s)

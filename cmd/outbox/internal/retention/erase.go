@@ -48,8 +48,8 @@ records who has erased which aggregate id. Running workers drop the events that 
 	flags := cmd.Flags()
 	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.setAggregate)
 	flags.BoolVar(&e.dryRun, "dry-run", false, "count the rows, and change nothing")
-	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask for confirmation")
-	cli.MarkFlagOnly(flags, "aggregate", "dry-run", "yes")
+	cli.AddYesFlag(cmd, &e.yes)
+	cli.MarkFlagOnly(flags, "aggregate", "dry-run")
 	complete.Flag(app, cmd, "aggregate", complete.AggregateTypes)
 
 	check := func(*cobra.Command, []string) error {
@@ -122,10 +122,7 @@ func (e *eraser) preview(ctx context.Context, conn *pgx.Conn) (confirmed bool, e
 	if !screen.IsTerminal(e.app.Stdin) {
 		return false, errors.New("confirm with --yes: nothing was changed")
 	}
-	if confirmed, err := e.app.Confirm(ctx, "Erase these rows permanently, including undelivered events?"); !confirmed {
-		return false, errors.Join(err, e.app.Printf("nothing was changed\n"))
-	}
-	return true, nil
+	return e.app.Confirm(ctx, "Erase these rows permanently, including undelivered events?")
 }
 
 func (e *eraser) report(verb string, erasure admin.Erasure) error {

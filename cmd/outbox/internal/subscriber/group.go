@@ -94,8 +94,7 @@ group is written ''.`,
 		}
 		return app.Printf("removed %s\n", label)
 	})
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
-	cli.MarkFlagOnly(cmd.Flags(), "yes")
+	cli.AddYesFlag(cmd, &yes)
 	return cmd
 }
 

@@ -2,7 +2,6 @@ package subscriber
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -87,7 +86,7 @@ func (m merge) run(ctx context.Context, app *cli.App, conn *pgx.Conn) (bool, err
 	}
 	confirmed, err := app.Confirm(ctx, effect+". Merge them?")
 	if !confirmed {
-		return false, errors.Join(err, app.Printf("nothing was changed\n"))
+		return false, err
 	}
 	return true, m.rename(conn)
 }

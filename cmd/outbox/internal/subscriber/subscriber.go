@@ -117,8 +117,8 @@ delivered again.`,
 	cmd.Flags().Var(&since, "since",
 		"where to start: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
-	cli.MarkFlagOnly(cmd.Flags(), "since", "dry-run", "yes")
+	cli.AddYesFlag(cmd, &yes)
+	cli.MarkFlagOnly(cmd.Flags(), "since", "dry-run")
 	return cmd
 }
 
@@ -131,11 +131,7 @@ func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name strin
 	}
 	question := fmt.Sprintf("The handler runs again, so its effects repeat, even with TypedTx. Replay %s to %s?",
 		screen.Count(planned.Events, "event"), words.Clean(name))
-	confirmed, err := app.Confirm(ctx, question)
-	if !confirmed {
-		return false, errors.Join(err, app.Printf("nothing was changed\n"))
-	}
-	return true, nil
+	return app.Confirm(ctx, question)
 }
 
 // replay runs [admin.Replay], with a progress line if standard error is a terminal.
@@ -205,8 +201,7 @@ dead letters stay.`,
 		}
 		return app.Printf("removed %s\n", name)
 	})
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
-	cli.MarkFlagOnly(cmd.Flags(), "yes")
+	cli.AddYesFlag(cmd, &yes)
 	return cmd
 }
 
@@ -232,10 +227,7 @@ func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, label string
 	if !screen.IsTerminal(app.Stdin) {
 		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
 	}
-	if confirmed, err := app.Confirm(ctx, loss+". Remove it anyway?"); !confirmed {
-		return false, errors.Join(err, app.Printf("nothing was changed\n"))
-	}
-	return true, nil
+	return app.Confirm(ctx, loss+". Remove it anyway?")
 }
 
 // subscriberCommand makes cmd take a subscriber's name and call do. If cmd.Use contains NEW-NAME,
