@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,20 +23,13 @@ const (
 	ExitBrokenPipe  = 141 // 128 + SIGPIPE
 )
 
-// usageError is a mistake in the command line or the environment.
-type usageError struct{ err error }
-
-func (e *usageError) Error() string { return e.err.Error() }
-
-func (e *usageError) Unwrap() error { return e.err }
-
 // UsageErrorf formats an error that makes the process exit with [ExitUsage].
 func UsageErrorf(format string, args ...any) error {
-	return &usageError{fmt.Errorf(format, args...)}
+	return UsageError(fmt.Errorf(format, args...))
 }
 
 // UsageError marks err, which must not be nil, as a mistake in the command line or environment.
-func UsageError(err error) error { return &usageError{err} }
+func UsageError(err error) error { return WithExitCode(ExitUsage, err) }
 
 // exitError is an error with a specific exit code.
 type exitError struct {
@@ -59,16 +53,12 @@ func (a *App) exit(ctx context.Context, cmd *cobra.Command, err error) int {
 		return ExitBrokenPipe
 	}
 	code := ExitFailure
-	if _, usage := errors.AsType[*usageError](err); usage || !a.started {
+	if !a.started {
 		code = ExitUsage
+		err = cmp.Or(UnknownCommandError(cmd, a.args), err)
 	}
 	if e, ok := errors.AsType[*exitError](err); ok {
 		code = e.code
-	}
-	if !a.started {
-		if unknown := UnknownCommandError(cmd, a.args); unknown != nil {
-			err = unknown
-		}
 	}
 	fmt.Fprintf(a.Stderr, "outbox: %s\n", ErrorLine(ctx, err))
 	return code
