@@ -86,13 +86,10 @@ func parseListFilter(v url.Values) (f admin.Filter, err error) {
 	return f, f.Validate()
 }
 
-// listCommand returns the CLI command that lists the events matching f.
-func listCommand(f admin.Filter) string {
-	text := "outbox events list"
+// filterFlags returns the flags of `outbox events` that select the events matching f.
+func filterFlags(f admin.Filter) (text string) {
 	for _, name := range []string{"state", "type", "aggregate", "subscriber", "error-contains", "older-than", "newer-than"} {
-		if value := filterParams(f).Get(name); value != "" {
-			text += " --" + name + " " + words.Shell(value)
-		}
+		text += words.Flag(name, filterParams(f).Get(name))
 	}
 	return text
 }

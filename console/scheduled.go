@@ -75,7 +75,7 @@ func (c *Console) showScheduled(w http.ResponseWriter, r *http.Request) error {
 	}
 	if f.KeyPrefix != "" {
 		link.Set("key-prefix", f.KeyPrefix)
-		p.CLICommand += " --key-prefix " + words.Shell(f.KeyPrefix)
+		p.CLICommand += words.Flag("key-prefix", f.KeyPrefix)
 	}
 	if v.Has("after") {
 		p.First = "scheduled?" + link.Encode()

@@ -43,14 +43,11 @@ func searchLink(f admin.Filter, q admin.Query, consented bool) string {
 
 // searchCommand returns the CLI command for the same search.
 func searchCommand(f admin.Filter, q admin.Query) string {
-	line := []string{listCommand(f)}
+	line := []string{"outbox events list", filterFlags(f)}
 	for _, condition := range q.Data {
-		line = append(line, "--data", words.Shell(condition))
+		line = append(line, words.Flag("data", condition))
 	}
-	if q.CorrelationID != "" {
-		line = append(line, "--correlation-id", words.Shell(q.CorrelationID))
-	}
-	return strings.Join(line, " ")
+	return strings.Join(line, "") + words.Flag("correlation-id", q.CorrelationID)
 }
 
 // search runs one step of a search, and returns the page's HTTP status. A step scans a limited

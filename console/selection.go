@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -52,9 +51,7 @@ func (c *Console) choose(ctx context.Context, verb admin.Verb, v url.Values) (se
 	for _, id := range eventIDs(parts) {
 		s.command += " " + strconv.FormatInt(id, 10)
 	}
-	if subscriber := v.Get("subscriber"); subscriber != "" {
-		s.command += " --subscriber " + words.Shell(subscriber)
-	}
+	s.command += words.Flag("subscriber", v.Get("subscriber"))
 	return s, nil
 }
 
@@ -81,7 +78,7 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 	if len(statesFor[verb]) == 1 {
 		f.State = "" // The command implies the state, so omit the flag.
 	}
-	s.command = strings.Replace(listCommand(f), "events list", "events "+string(verb)+" --all", 1)
+	s.command = "outbox events " + string(verb) + " --all" + filterFlags(f)
 	return s, nil
 }
 

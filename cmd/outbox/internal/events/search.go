@@ -3,7 +3,6 @@ package events
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -79,27 +78,21 @@ func readSearch(
 // nextSearchCommand returns the command line that continues the search. It omits the connection
 // URL, which may contain a password.
 func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q admin.Query, after int64) string {
-	line := []string{cmd.CommandPath()}
-	add := func(flag, value string) {
-		if value != "" {
-			line = append(line, "--"+flag, words.Shell(value))
-		}
-	}
+	line := cmd.CommandPath()
 	for _, condition := range q.Data {
-		add("data", condition)
+		line += words.Flag("data", condition)
 	}
-	add("correlation-id", q.CorrelationID)
-	add("type", f.EventType)
-	add("aggregate", f.Aggregate())
-	add("subscriber", f.Subscriber)
-	add("error-contains", f.ErrorContains)
+	line += words.Flag("correlation-id", q.CorrelationID)
+	line += words.Flag("type", f.EventType)
+	line += words.Flag("aggregate", f.Aggregate())
+	line += words.Flag("subscriber", f.Subscriber)
+	line += words.Flag("error-contains", f.ErrorContains)
 	for _, flag := range []string{"state", "older-than", "newer-than", "limit", "output"} {
 		if cmd.Flags().Changed(flag) {
-			add(flag, cmd.Flag(flag).Value.String())
+			line += words.Flag(flag, cmd.Flag(flag).Value.String())
 		}
 	}
-	add("after", fmt.Sprint(after))
-	return strings.Join(line, " ")
+	return line + words.Flag("after", fmt.Sprint(after))
 }
 
 // note says how far the search went, and how to continue it. next is nil if the search is complete.

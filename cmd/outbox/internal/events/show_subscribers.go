@@ -68,10 +68,7 @@ func (d eventDetail) failureFacts(l admin.Lack) (facts []screen.Fact) {
 // remedies returns the commands that resolve this failure without affecting other subscribers.
 func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 	command := func(name string, verb admin.Verb) screen.Fact {
-		text := fmt.Sprintf("outbox events %s %d", verb, d.ID)
-		if l.Subscriber != "" {
-			text += " --subscriber " + words.Shell(l.Subscriber)
-		}
+		text := fmt.Sprintf("outbox events %s %d", verb, d.ID) + words.Flag("subscriber", l.Subscriber)
 		return screen.Fact{Name: name, Text: text, Tone: screen.Bold}
 	}
 

@@ -42,16 +42,11 @@ func ResumeCommandLine(subscriber string) string {
 
 // filterFlags returns the command-line flags that express a problem's filter.
 func filterFlags(f admin.Filter) (line string) {
-	add := func(flag, value string) {
-		if value != "" {
-			line += " --" + flag + " " + words.Shell(value)
-		}
-	}
 	if f.State != admin.Unpublished { // the default
-		add("state", string(f.State))
+		line += words.Flag("state", string(f.State))
 	}
-	add("type", f.EventType)
-	add("subscriber", f.Subscriber)
-	add("error-contains", f.ErrorContains)
+	line += words.Flag("type", f.EventType)
+	line += words.Flag("subscriber", f.Subscriber)
+	line += words.Flag("error-contains", f.ErrorContains)
 	return line
 }
