@@ -84,10 +84,7 @@ in UTC.`
 			return errors.Join(CheckFilter(filter), checkSearch(cmd, search, page))
 		},
 		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-			if search.IsZero() {
-				return readPage(ctx, conn, filter, page)
-			}
-			return readSearch(ctx, conn, cmd, filter, search, page)
+			return readPage(ctx, conn, cmd, filter, search, page)
 		},
 	})
 }
@@ -103,20 +100,29 @@ type Page struct {
 	now      time.Time   // the database's time
 }
 
-func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page admin.Page) (*Page, error) {
+// readPage reads one page of a list, or one step of a search if q is not zero.
+func readPage(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.Filter, q admin.Query, page admin.Page) (*Page, error) {
 	now, err := database.Queries(conn).ServerTime(ctx)
 	if err != nil {
 		return nil, err
 	}
-	list, err := admin.List(ctx, conn, filter, page)
-	filtered := filter != admin.Filter{State: filter.State}
-	return &Page{
-		Events:   list.Events,
-		Next:     list.Next,
-		state:    filter.State,
-		filtered: filtered,
-		now:      now.Time,
-	}, err
+	p := &Page{state: f.State, filtered: f != admin.Filter{State: f.State} || !q.IsZero(), now: now.Time}
+	if q.IsZero() {
+		list, err := admin.List(ctx, conn, f, page)
+		p.Events = list.Events
+		p.Next = list.Next
+		return p, err
+	}
+
+	page.Newest = true
+	found, err := admin.Search(ctx, conn, f, q, page)
+	p.Events = found.Events
+	p.Next = found.Next
+	p.Search = &searchProgress{Searched: found.Searched, BackTo: found.Reached}
+	if found.Next != nil {
+		p.Search.NextCommand = nextSearchCommand(cmd, f, q, *found.Next)
+	}
+	return p, err
 }
 
 // Footnote says how to get the next page.

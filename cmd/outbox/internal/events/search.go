@@ -1,16 +1,13 @@
 package events
 
 import (
-	"context"
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -42,37 +39,6 @@ type searchProgress struct {
 	Searched    int64      `json:"searched"`
 	BackTo      *time.Time `json:"back_to"`
 	NextCommand string     `json:"next_command,omitempty"`
-}
-
-func readSearch(
-	ctx context.Context,
-	conn *pgx.Conn,
-	cmd *cobra.Command,
-	f admin.Filter,
-	q admin.Query,
-	page admin.Page,
-) (*Page, error) {
-	now, err := database.Queries(conn).ServerTime(ctx)
-	if err != nil {
-		return nil, err
-	}
-	page.Newest = true
-	found, err := admin.Search(ctx, conn, f, q, page)
-	if err != nil {
-		return nil, err
-	}
-	progress := &searchProgress{Searched: found.Searched, BackTo: found.Reached}
-	if found.Next != nil {
-		progress.NextCommand = nextSearchCommand(cmd, f, q, *found.Next)
-	}
-	return &Page{
-		Events:   found.Events,
-		Next:     found.Next,
-		Search:   progress,
-		state:    f.State,
-		filtered: true,
-		now:      now.Time,
-	}, nil
 }
 
 // nextSearchCommand returns the command line that continues the search. It omits the connection
