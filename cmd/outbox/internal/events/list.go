@@ -200,7 +200,7 @@ func (p *Page) Text(display screen.Screen) string {
 				{Text: subscriber},
 				{Text: when(p.now, &e.OccurredAt)},
 				{Text: next(p.now, l.NextRetryAt)},
-				{Text: attemptsText(l.Attempts)},
+				{Text: screen.NonZero(l.Attempts)},
 				{Text: aggregateLabel(display, e)},
 				{Text: errtext.WithoutBrokerAddress(l.LastError)},
 			})
@@ -220,14 +220,6 @@ func StateTone(state admin.State) screen.Tone {
 		return screen.Good
 	}
 	return screen.Plain
-}
-
-// attemptsText formats the number of failed attempts. Zero means none or unknown, and returns "".
-func attemptsText(n int) string {
-	if n == 0 {
-		return ""
-	}
-	return fmt.Sprint(n)
 }
 
 // aggregateLabel returns TYPE/KEY, or TYPE/ID if the aggregate has no key. On a terminal it

@@ -13,13 +13,12 @@ import (
 
 // subscribers returns the event's outcome for each subscriber.
 func (d eventDetail) subscribers() (facts []screen.Fact) {
+	add := func(subscriber, answer string, tone screen.Tone) {
+		facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel(subscriber) + ": " + answer, Tone: tone})
+	}
 	for _, l := range d.LackedBy {
 		if l.Subscriber == "" {
-			facts = append(facts, screen.Fact{
-				Name: "subscriber",
-				Text: SubscriberLabel("") + ": " + d.stateText(l),
-				Tone: StateTone(l.State),
-			})
+			add("", d.stateText(l), StateTone(l.State))
 			facts = append(facts, d.failureFacts(l)...)
 		}
 	}
@@ -37,11 +36,7 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 		if o.Reason != "" {
 			answer += " (" + words.Clean(o.Reason) + ")"
 		}
-		facts = append(facts, screen.Fact{
-			Name: "subscriber",
-			Text: SubscriberLabel(o.Subscriber) + ": " + answer,
-			Tone: tone,
-		})
+		add(o.Subscriber, answer, tone)
 		// LackedBy lists the outstanding deliveries by subscriber. If it is empty, the state
 		// applies to the whole event, and the header already shows the failure.
 		if o.Outstanding != nil && len(d.LackedBy) > 0 {

@@ -1,12 +1,12 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -205,14 +205,10 @@ func newStatusCommand(app *cli.App) *cobra.Command {
 func stepsText(display screen.Screen, steps []migrations.Step) string {
 	table := screen.Table{Columns: []screen.Column{{Title: "VERSION"}, {Title: "NAME"}, {Title: "APPLIED"}}}
 	for _, step := range steps {
-		applied := "pending"
-		if !step.AppliedAt.IsZero() {
-			applied = step.AppliedAt.UTC().Format(time.RFC3339)
-		}
 		table.Rows = append(table.Rows, []screen.Cell{
 			{Text: fmt.Sprint(step.Version)},
 			{Text: step.Name},
-			{Text: applied},
+			{Text: cmp.Or(screen.RFC3339(&step.AppliedAt), "pending")},
 		})
 	}
 	return display.Table(table)

@@ -1,7 +1,6 @@
 package scheduled
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -100,7 +99,7 @@ func (l scheduledList) Text(display screen.Screen) string {
 			{Text: screen.RFC3339(&e.DueAt)},
 			state,
 			{Text: e.EventType},
-			{Text: e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())},
+			{Text: e.Aggregate()},
 			{Text: e.LastError},
 		})
 	}

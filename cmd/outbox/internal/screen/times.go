@@ -42,6 +42,14 @@ func Duration(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/day)
 }
 
+// Age formats the time since t. It returns "" if t is nil.
+func Age(now time.Time, t *time.Time) string {
+	if t == nil {
+		return ""
+	}
+	return Duration(max(0, now.Sub(*t)))
+}
+
 // Ago formats a past time as "5m ago". It returns "" if t is nil or zero.
 func Ago(now time.Time, t *time.Time) string {
 	if t == nil || t.IsZero() {

@@ -1,6 +1,7 @@
 package screen
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/outbox/outbox/internal/lib/words"
@@ -8,6 +9,14 @@ import (
 
 // Count returns n with its noun, such as "1 event" or "2 events".
 func Count[N int | int64](n N, noun string) string { return words.Quantity(int64(n), noun) }
+
+// NonZero formats n for a table. It returns "" for zero, which means none or unknown.
+func NonZero(n int) string {
+	if n == 0 {
+		return ""
+	}
+	return strconv.Itoa(n)
+}
 
 // MinTextWidth is the narrowest column that text is wrapped to.
 const MinTextWidth = 20

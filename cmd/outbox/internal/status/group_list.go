@@ -71,16 +71,12 @@ func groupTable(o *admin.Overview) screen.Table {
 
 	for _, g := range o.Groups {
 		state, verdict := g.State()
-		oldest := ""
-		if g.OldestAt != nil {
-			oldest = screen.Duration(max(0, o.At.Sub(*g.OldestAt)))
-		}
 		t.Rows = append(t.Rows, []screen.Cell{
 			{Text: g.Label()},
 			{Text: state, Tone: verdictTones[verdict]},
 			{Text: words.Count(int64(len(g.Owners)))},
 			{Text: g.Lacks.String()},
-			{Text: oldest},
+			{Text: screen.Age(o.At, g.OldestAt)},
 			countCell(g.Dead, screen.Bad),
 			{Text: strings.Join(g.HoldsBack(), ", ")},
 		})

@@ -22,10 +22,18 @@ type ProblemJSON struct {
 	Remedies     []admin.Remedy    `json:"remedies"`
 }
 
-func (s *statusReport) problemsJSON() []ProblemJSON {
+// verdictJSON is the part of the JSON output that needs no counts.
+type verdictJSON struct {
+	Verdict  admin.Verdict `json:"verdict"`
+	Headline string        `json:"headline"`
+	Summary  string        `json:"summary"`
+	Problems []ProblemJSON `json:"problems"`
+}
+
+func (s *statusReport) verdictJSON() verdictJSON {
 	problems := []ProblemJSON{}
 	for _, p := range s.Problems {
-		remedies := s.remedies(p)
+		remedies := remediesOf(p)
 		problems = append(problems, ProblemJSON{
 			Kind:         p.Kind,
 			Title:        p.Title,
@@ -39,15 +47,12 @@ func (s *statusReport) problemsJSON() []ProblemJSON {
 			Remedies:     remedies,
 		})
 	}
-	return problems
+	return verdictJSON{s.Verdict, s.Headline, s.Summary, problems}
 }
 
 // reportJSON is the top level of the JSON output.
 type reportJSON struct {
-	Verdict       admin.Verdict `json:"verdict"`
-	Headline      string        `json:"headline"`
-	Summary       string        `json:"summary"`
-	Problems      []ProblemJSON `json:"problems"`
+	verdictJSON
 	Pending       int64         `json:"pending"`
 	Held          int64         `json:"held"`
 	Retrying      int64         `json:"retrying"`
@@ -102,10 +107,7 @@ func (s *statusReport) MarshalJSON() ([]byte, error) {
 	}
 
 	return json.Marshal(reportJSON{
-		Verdict:        s.Verdict,
-		Headline:       s.Headline,
-		Summary:        s.Summary,
-		Problems:       s.problemsJSON(),
+		verdictJSON:    s.verdictJSON(),
 		Pending:        s.Pending,
 		Held:           s.Held,
 		Retrying:       s.Retrying,

@@ -30,10 +30,5 @@ func (l *lockedStatus) ReadError() error {
 
 // MarshalJSON returns only the verdict and problem fields of the full report.
 func (l *lockedStatus) MarshalJSON() ([]byte, error) {
-	return json.Marshal(struct {
-		Verdict  admin.Verdict `json:"verdict"`
-		Headline string        `json:"headline"`
-		Summary  string        `json:"summary"`
-		Problems []ProblemJSON `json:"problems"`
-	}{l.status.Verdict, l.status.Headline, l.status.Summary, l.status.problemsJSON()})
+	return json.Marshal(l.status.verdictJSON())
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// remedies returns at least one remedy for the problem.
-func (s *statusReport) remedies(p admin.Problem) []admin.Remedy {
+// remediesOf returns at least one remedy for the problem.
+func remediesOf(p admin.Problem) []admin.Remedy {
 	if len(p.Remedies) > 0 {
 		return p.Remedies
 	}

@@ -123,7 +123,7 @@ func (s *statusReport) verdictText(display screen.Screen) string {
 		if p.Holds > 0 || p.HoldsAtLeast {
 			paragraph(2, "Holds up "+p.HoldsNumber().String()+" "+p.HoldsWhat+".")
 		}
-		for _, r := range s.remedies(p) {
+		for _, r := range remediesOf(p) {
 			if r.When != "" {
 				paragraph(2, r.When+":")
 			}
@@ -143,15 +143,6 @@ func wrapParagraph(display screen.Screen, indent int, text string) string {
 }
 
 func (s *statusReport) countTable() screen.Table {
-	next := ""
-	oldest := ""
-	if s.NextRetry != nil {
-		next = screen.Until(s.At, s.NextRetry)
-	}
-	if s.OldestAt != nil {
-		oldest = screen.Duration(max(0, s.At.Sub(*s.OldestAt)))
-	}
-
 	return screen.Table{
 		Columns: []screen.Column{
 			{Title: "PENDING"},
@@ -166,9 +157,9 @@ func (s *statusReport) countTable() screen.Table {
 			countCell(s.Number(admin.Pending), screen.Plain),
 			countCell(s.Number(admin.Held), screen.Warning),
 			countCell(s.Number(admin.Retrying), screen.Warning),
-			{Text: next},
+			{Text: screen.Until(s.At, s.NextRetry)},
 			countCell(s.Number(admin.Dead), screen.Bad),
-			{Text: oldest},
+			{Text: screen.Age(s.At, s.OldestAt)},
 			{Text: words.Count(int64(s.Rates.Published.Now()))},
 		}},
 	}

@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
@@ -31,9 +30,9 @@ func (s *statusReport) workerTable() screen.Table {
 			}
 			t.Rows = append(t.Rows, []screen.Cell{
 				{Text: cmp.Or(r.Host, r.Client, "unknown")},
-				{Text: pidText(r.ProcessID)},
+				{Text: screen.NonZero(r.ProcessID)},
 				{Text: r.Version},
-				{Text: pidText(int(r.PID))},
+				{Text: screen.NonZero(int(r.PID))},
 				{Text: sinks},
 				{Text: fmt.Sprintf("%d/%d", r.Partitions, pgnames.Partitions)},
 				{Text: r.State, Tone: verdictTones[r.Verdict]},
@@ -41,12 +40,4 @@ func (s *statusReport) workerTable() screen.Table {
 		}
 	}
 	return t
-}
-
-// pidText returns "" for an unknown pid.
-func pidText(pid int) string {
-	if pid == 0 {
-		return ""
-	}
-	return strconv.Itoa(pid)
 }
