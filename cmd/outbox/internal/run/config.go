@@ -8,7 +8,6 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
-	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
 	"github.com/outbox/outbox/internal/lib/groups"
 )
 
@@ -87,19 +86,4 @@ func (f *runFlags) setGroup(config *outbox.Config) error {
 		return cli.UsageErrorf("--begin-now needs --group, and excludes --since")
 	}
 	return nil
-}
-
-// sinkSettings returns the worker's settings that sinks need. target is nil if the connection URL
-// is invalid.
-func (f *runFlags) sinkSettings(config outbox.Config, target *database.Target) sinks.WorkerSettings {
-	settings := sinks.WorkerSettings{
-		Log:            config.Log,
-		DryRun:         f.dryRun,
-		HandlerTimeout: config.HandlerTimeout,
-		Concurrency:    config.Concurrency,
-	}
-	if target != nil {
-		settings.Database = target.Database()
-	}
-	return settings
 }

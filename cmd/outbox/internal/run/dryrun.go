@@ -72,7 +72,7 @@ func checkAdminAddress(ctx context.Context, address string) (unchecked []string,
 func reportSinks(ctx context.Context, app *cli.App, target *database.Target, opened []sinks.Named) error {
 	failed := sinks.Check(ctx, opened, 10*time.Second)
 	var errs []error
-	for _, s := range opened {
+	for i, s := range opened {
 		state := "ready"
 		var unchecked []string
 		switch to := s.Sink.(type) {
@@ -82,7 +82,7 @@ func reportSinks(ctx context.Context, app *cli.App, target *database.Target, ope
 		case sink.PartialChecker:
 			unchecked = to.Unchecked()
 		}
-		if err := failed[s.Name]; err != nil {
+		if err := failed[i]; err != nil {
 			state = "not ready"
 			errs = append(errs, fmt.Errorf("%s: %w", s.Name, err))
 		}

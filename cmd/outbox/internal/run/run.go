@@ -61,7 +61,11 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	target, targetErr := database.Resolve(app, cmd, &f.database)
 	config, configErr := workerConfig(app, cmd, f, target)
 	groupErr := f.setGroup(&config)
-	opened, sinkErr := sinks.Open(app, cmd, &f.sinks, f.sinkSettings(config, target))
+	var databaseName string
+	if target != nil {
+		databaseName = target.Database()
+	}
+	opened, sinkErr := sinks.Open(app, cmd, &f.sinks, config, databaseName, f.dryRun)
 	passwords, passwordsErr := httpserve.ReadPasswords(f.console.PasswordFile)
 	if err := errors.Join(targetErr, configErr, groupErr, sinkErr, passwordsErr); err != nil {
 		return err

@@ -11,9 +11,9 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// Check connects to all brokers in parallel. It returns the errors of those that would not accept
-// events, by sink name.
-func Check(ctx context.Context, sinks []Named, timeout time.Duration) map[string]error {
+// Check connects to all brokers in parallel. It returns an error for each sink, which is nil unless
+// the sink would not accept events.
+func Check(ctx context.Context, sinks []Named, timeout time.Duration) []error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	answers := make([]error, len(sinks))
@@ -24,18 +24,14 @@ func Check(ctx context.Context, sinks []Named, timeout time.Duration) map[string
 		}
 	}
 	group.Wait()
-	failed := make(map[string]error)
-	for i, err := range answers {
-		if err != nil {
-			failed[sinks[i].Name] = err
-		}
-	}
-	return failed
+	return answers
 }
 
 // LogNotReady logs the brokers that are not ready. The worker still starts, and their events wait.
 func LogNotReady(ctx context.Context, group string, sinks []Named, log zerolog.Logger) {
-	for name, err := range Check(ctx, sinks, 2*time.Second) {
-		log.Warn().Str("subscriber", groups.Stored(group, name)).Err(err).Msg("sink_not_ready")
+	for i, err := range Check(ctx, sinks, 2*time.Second) {
+		if err != nil {
+			log.Warn().Str("subscriber", groups.Stored(group, sinks[i].Name)).Err(err).Msg("sink_not_ready")
+		}
 	}
 }

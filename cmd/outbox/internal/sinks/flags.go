@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox"
@@ -65,9 +64,6 @@ func (f *Flags) AddMessageFlags(cmd *cobra.Command) {
 			return err
 		})
 }
-
-// LogWarnings logs flag values that are valid but probably not intended.
-func (f *Flags) LogWarnings(group string, log zerolog.Logger) { f.overrides.warn(group, log) }
 
 // Subscribe subscribes each sink to its event types.
 func (f *Flags) Subscribe(worker *outbox.Worker, sinks []Named) error {

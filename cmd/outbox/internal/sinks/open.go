@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"strings"
-	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/sink"
@@ -29,34 +29,22 @@ type Named struct {
 // BrokerSchemes lists the URL schemes of the brokers that are linked into the CLI.
 var BrokerSchemes = []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}
 
-// webhookFlags are the common flags that need at least one webhook sink.
-var webhookFlags = []string{
-	"webhook-header",
-	"webhook-token-file",
-	"webhook-format",
-	"webhook-secret",
-	"webhook-secret-file",
-	"webhook-permanent",
-}
-
-// WorkerSettings are the settings of the worker that also apply to its sinks.
-type WorkerSettings struct {
-	Database       string // the database's name, for the default CloudEvents source
-	Log            zerolog.Logger
-	DryRun         bool
-	HandlerTimeout time.Duration
-	Concurrency    int
-}
+// rejectFunc records a usage error. Its text follows the name by which the user has set the flag.
+type rejectFunc func(flag, format string, args ...any)
 
 // Open creates the sinks that the flags describe, and returns all validation errors joined.
-func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]Named, error) {
-	common, err := commonOptions(app, f, worker)
-	if len(f.specs) == 0 {
-		return nil, errors.Join(err, cli.UsageErrorf("run needs --sink: stdout, discard, an http:// or https:// address to post to, or that of a broker: see `outbox sinks`"))
-	}
-	errs := []error{err}
+// database is the name of the worker's database, for the default CloudEvents source.
+func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker outbox.Config, database string, dryRun bool) ([]Named, error) {
+	var errs []error
 	reject := func(flag, format string, args ...any) {
 		errs = append(errs, cli.UsageErrorf("%s"+format, append([]any{app.FlagSource(flag)}, args...)...))
+	}
+
+	common := commonOptions(app, f, worker, database, reject)
+	common.DryRun = dryRun
+	if len(f.specs) == 0 {
+		errs = append(errs, cli.UsageErrorf("run needs --sink: stdout, discard, an http:// or https:// address to post to, or that of a broker: see `outbox sinks`"))
+		return nil, errors.Join(errs...)
 	}
 
 	var sinks []Named
@@ -113,12 +101,12 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]
 	// Reject flags that none of these sinks would use.
 	f.overrides.check(sinks, reject)
 	list := Describe(sinks)
-	for _, flag := range webhookFlags {
+	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
 		// Ignoring the flag would let the user believe that requests are signed.
-		if !hasWebhook && cmd.Flags().Changed(flag) {
-			reject(flag, " is only for an http:// or https:// sink, and %s is %s", app.FlagSource("sink"), list)
+		if !hasWebhook && flag.Changed && strings.HasPrefix(flag.Name, "webhook-") {
+			reject(flag.Name, " is only for an http:// or https:// sink, and %s is %s", app.FlagSource("sink"), list)
 		}
-	}
+	})
 
 	if !usesSource && f.source != "" {
 		reject("source", " is only for a sink that sends it, and %s is %s", app.FlagSource("sink"), list)
@@ -131,17 +119,12 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]
 }
 
 // commonOptions returns the options common to all sinks.
-func commonOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options, error) {
-	var errs []error
-	reject := func(flag, format string, args ...any) {
-		errs = append(errs, cli.UsageErrorf("%s"+format, append([]any{app.FlagSource(flag)}, args...)...))
-	}
+func commonOptions(app *cli.App, f *Flags, worker outbox.Config, database string, reject rejectFunc) sink.Options {
 	o := sink.Options{
-		Source:  cloudevent.DefaultSource(worker.Database),
+		Source:  cloudevent.DefaultSource(database),
 		Stdout:  app.Stdout,
 		Webhook: f.webhook,
 		Schemes: BrokerSchemes,
-		DryRun:  worker.DryRun,
 		Log:     worker.Log,
 	}
 
@@ -168,7 +151,7 @@ func commonOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options,
 	o.Webhook.Structured = f.format.Value == "structured"
 	o.Webhook.Timeout = worker.HandlerTimeout
 	o.Webhook.Concurrency = worker.Concurrency
-	return o, errors.Join(errs...)
+	return o
 }
 
 // Describe lists sinks for a message, with secrets redacted. It omits default names.

@@ -283,7 +283,7 @@ func (p overridesBySink) set(f overrideFlag, text string) error {
 }
 
 // check rejects overrides that no sink would use.
-func (p overridesBySink) check(sinks []Named, reject func(flag, format string, args ...any)) {
+func (p overridesBySink) check(sinks []Named, reject rejectFunc) {
 	var names []string
 	for _, s := range sinks {
 		names = append(names, s.Name)
@@ -313,11 +313,11 @@ func (p overridesBySink) check(sinks []Named, reject func(flag, format string, a
 	}
 }
 
-// warn logs event types that look like a list. They are not rejected, because a type may contain
-// any character.
-func (p overridesBySink) warn(group string, log zerolog.Logger) {
-	for _, name := range slices.Sorted(maps.Keys(p)) {
-		for _, t := range p[name].types {
+// LogWarnings logs event types that look like a list. They are not rejected, because a type may
+// contain any character.
+func (f *Flags) LogWarnings(group string, log zerolog.Logger) {
+	for _, name := range slices.Sorted(maps.Keys(f.overrides)) {
+		for _, t := range f.overrides[name].types {
 			if strings.ContainsAny(t, ";|") {
 				log.Warn().Str("subscriber", groups.Stored(group, name)).Str("event_type", t).
 					Msg("type_looks_like_a_list: put a comma between types")
