@@ -14,16 +14,12 @@ import (
 
 // eventInput is an event as the user described it, in a JSON line or with flags.
 type eventInput struct {
-	AggregateType string
-	AggregateID   string
-	EventType     string
-	Type          string          // an alias of EventType
-	Data          json.RawMessage // raw, so that numbers keep every digit
-	Version       *int
-	CorrelationID string
-	CausationID   string
-	Attributes    outbox.Attributes
-	LockAggregate bool
+	outbox.Message // has the fields that need no conversion
+
+	AggregateID string          // a UUID or a key
+	Type        string          // an alias of EventType
+	Data        json.RawMessage // raw, so that numbers keep every digit
+	Version     *int
 }
 
 // message converts the input to a message, and returns its invalid fields. Publishing validates the
@@ -36,15 +32,8 @@ func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outb
 		*name = string(input.Trim([]byte(*name)))
 	}
 
-	m = outbox.Message{
-		AggregateType: d.AggregateType,
-		EventType:     d.EventType,
-		Data:          d.Data,
-		CorrelationID: d.CorrelationID,
-		CausationID:   d.CausationID,
-		Attributes:    d.Attributes,
-		LockAggregate: d.LockAggregate,
-	}
+	m = d.Message
+	m.Data = d.Data
 
 	if d.EventType == "" {
 		m.EventType = d.Type
