@@ -2,12 +2,10 @@ package console
 
 import (
 	"cmp"
-	"fmt"
 	"html/template"
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/outbox/outbox/admin"
@@ -24,12 +22,9 @@ type cataloguePage struct {
 // eventTypeRow is one row of the catalogue.
 type eventTypeRow struct {
 	admin.EventType
-	Aggregates      string // the aggregate types, comma-separated
-	From            string // the publishers, comma-separated
 	To              []typeSubscriber
 	Chart           template.HTML
 	Rate            string // handler calls per minute, averaged over the subscribers
-	VersionList     string // the data versions, comma-separated
 	AllHref         string
 	UnpublishedHref string
 }
@@ -83,8 +78,6 @@ func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
 func viewType(t admin.EventType, failing map[string]bool) eventTypeRow {
 	v := eventTypeRow{
 		EventType:       t,
-		Aggregates:      strings.Join(t.AggregateTypes, ", "),
-		From:            cmp.Or(strings.Join(t.Publishers, ", "), "–"),
 		Rate:            perMinute(t.Calls.All.Now() / float64(max(1, len(t.Subscribers)))),
 		AllHref:         "events?state=all&type=" + url.QueryEscape(t.Name),
 		UnpublishedHref: "events?state=unpublished&type=" + url.QueryEscape(t.Name),
@@ -92,11 +85,6 @@ func viewType(t admin.EventType, failing map[string]bool) eventTypeRow {
 	for _, s := range t.Subscribers {
 		v.To = append(v.To, typeSubscriber{s, failing[s]})
 	}
-	var versions []string
-	for _, n := range t.Versions {
-		versions = append(versions, fmt.Sprint(n))
-	}
-	v.VersionList = strings.Join(versions, ", ")
 	v.Chart = chart(t.Name+": "+v.Rate+" a minute", chartSeries{"soft", false, &t.Calls.All}, chartSeries{"bad", false, &t.Calls.Failed})
 	return v
 }

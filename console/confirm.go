@@ -32,14 +32,14 @@ type confirmPage struct {
 
 // sample is one of the events that a page lists to illustrate an action.
 type sample struct {
-	ID                int64
-	Type, Href, Error string
+	admin.Event
+	Error string
 }
 
 // sampleOf returns e with the given subscriber's last error. If subscriber is empty, it uses the
 // event's own error, or else the first error of any subscriber.
 func sampleOf(e admin.Event, subscriber string) sample {
-	s := sample{ID: e.ID, Type: e.EventType, Href: eventLink(e.ID), Error: e.LastError}
+	s := sample{Event: e, Error: e.LastError}
 	for _, delivery := range e.LackedBy {
 		switch subscriber {
 		case "":

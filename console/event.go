@@ -35,8 +35,7 @@ type eventPage struct {
 
 	AggregateEvents []neighbour // the nearby events of the same aggregate
 	Causes          []neighbour // the causation chain: the cause, this event and its effects
-	More            string      // the label of the link to all events of the aggregate
-	MoreHref        string
+	MoreHref        string      // the link to all events of the aggregate
 	IDs             []identifier
 }
 
@@ -57,11 +56,10 @@ type attempt struct{ State, Name, Error, Text string }
 
 // neighbour is an event that is related to the page's event, by aggregate or by causation.
 type neighbour struct {
-	ID         int64
-	Type, Href string
-	State      admin.State
-	At         template.HTML
-	Depth      int // the indentation in the causation chain
+	admin.Event
+	Href  string // empty for the page's own event
+	At    template.HTML
+	Depth int // the indentation in the causation chain
 }
 
 // parseEventID parses an event id from a request parameter.
@@ -290,7 +288,7 @@ func (p *eventPage) nextAttempt(subscriber string, at time.Time) timelineStep {
 // listNeighbours fills in the other events of the aggregate, and the causation chain.
 func (p *eventPage) listNeighbours(a admin.Around) {
 	view := func(e admin.Event, depth int) neighbour {
-		n := neighbour{ID: e.ID, Type: e.EventType, State: e.State, At: clockTime(e.OccurredAt, p.Now), Depth: depth}
+		n := neighbour{Event: e, At: clockTime(e.OccurredAt, p.Now), Depth: depth}
 		if e.ID != p.ID {
 			n.Href = eventLink(e.ID)
 		}
@@ -301,7 +299,6 @@ func (p *eventPage) listNeighbours(a admin.Around) {
 	}
 	if len(a.Order) > 0 {
 		p.MoreHref = aggregateLink(p.AggregateType + "/" + p.AggregateID.String())
-		p.More = "All events of this " + p.AggregateType
 	}
 
 	if a.Cause == nil && len(a.Effects) == 0 {

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -24,8 +22,7 @@ type eventsPage struct {
 	Notice      string
 	Tabs        []tab
 	Filter      admin.Filter
-	Types       []string // the options of the type menu
-	Aggregate   string
+	Types       []string     // the options of the type menu
 	Age         string       // the selected value of the "Committed" menu
 	Ages        []menuOption // the options of that menu
 	FilterError string
@@ -68,21 +65,13 @@ type tab struct {
 // menuOption is an option of a select element.
 type menuOption struct{ Value, Name string }
 
-// eventRow is one event in the list.
+// eventRow is one event in the list. Its Attempts and BlockedBy cover all subscribers.
 type eventRow struct {
-	ID            int64
-	Type, Href    string
-	AggregateType string
-	AggregateID   uuid.UUID
-	AggregateKey  string
-	State         admin.State
-	Attempts      int
-	MaxAttempts   int
-	Next          template.HTML // the time of the next retry
-	Committed     template.HTML
-	Error         string
-	BlockedText   string // the text before the link to BlockedBy
-	BlockedBy     int64  // the id of the event that blocks this one, or 0
+	admin.Event
+	MaxAttempts int
+	Next        template.HTML // the time of the next retry
+	Error       string
+	BlockedText string // the text before the link to BlockedBy
 }
 
 // pageSize is the number of events on one page.
@@ -122,7 +111,6 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 		layout:      layout{Title: "Events", Section: "Events", Now: time.Now().UTC()},
 		Tabs:        tabsOf(o, f.State),
 		Filter:      f,
-		Aggregate:   f.Aggregate(),
 		Age:         v.Get("newer-than"),
 		Query:       search,
 		MixedStates: f.State == admin.All || f.State == admin.Unpublished,
@@ -375,19 +363,10 @@ func (p *eventsPage) explainEmpty(more bool) {
 // error and the earliest retry.
 func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
 	v := eventRow{
-		ID:            e.ID,
-		Type:          e.EventType,
-		Href:          eventLink(e.ID),
-		AggregateType: e.AggregateType,
-		AggregateID:   e.AggregateID,
-		AggregateKey:  e.AggregateKey,
-		State:         e.State,
-		Attempts:      e.Attempts,
-		Committed:     clockTime(e.OccurredAt, now),
-		Error:         e.LastError,
-		BlockedBy:     e.BlockedBy,
-		MaxAttempts:   o.Rates.MaxAttempts(),
-		BlockedText:   "waits for",
+		Event:       e,
+		Error:       e.LastError,
+		MaxAttempts: o.Rates.MaxAttempts(),
+		BlockedText: "waits for",
 	}
 	if e.State == admin.Published {
 		v.Error = ""

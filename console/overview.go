@@ -30,7 +30,7 @@ type overviewPage struct {
 	Groups      []groupRow // empty if there is only the unnamed group
 	Subscribers []subscriberRow
 	Facts       []fact
-	Replicas    []replicaRow
+	Replicas    []admin.Replica
 	Unchecked   string // a note on the problems that this page cannot detect
 }
 
@@ -123,7 +123,7 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	}
 	p.Facts = factsOf(o)
 	for _, g := range o.Groups {
-		p.Replicas = append(p.Replicas, replicasOf(g)...)
+		p.Replicas = append(p.Replicas, g.Replicas()...)
 	}
 	p.Unchecked = admin.Unchecked
 	return c.render(w, "overview", http.StatusOK, p)

@@ -6,10 +6,10 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -27,7 +27,7 @@ type subscriberPage struct {
 	ChartStart  string // the time at the left edge of the charts
 	Failures    []failureTable
 	Subscribed  []string // the subscribed event types and patterns
-	Replicas    []replicaRow
+	Replicas    []admin.Replica
 }
 
 func subscriberLink(name string) string { return "subscriber?name=" + url.QueryEscape(name) }
@@ -93,12 +93,9 @@ func concerns(p admin.Problem, s *admin.SubscriberStatus) bool {
 }
 
 // replicasServing returns the workers of g that run the subscriber, including standbys.
-func replicasServing(g admin.Group, subscriber string) []replicaRow {
-	localName := subscriber
-	if g.Name != "" {
-		localName = strings.TrimPrefix(subscriber, g.Name+"/")
-	}
-	return slices.DeleteFunc(replicasOf(g), func(r replicaRow) bool { return !slices.Contains(r.Subscribers, localName) })
+func replicasServing(g admin.Group, subscriber string) []admin.Replica {
+	localName := groups.Local(g.Name, subscriber)
+	return slices.DeleteFunc(g.Replicas(), func(r admin.Replica) bool { return !slices.Contains(r.Subscribers, localName) })
 }
 
 func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"time"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -100,14 +99,8 @@ type failuresPage struct {
 	State         admin.State
 	Error, Note   string
 	Buttons       []button
-	Rows          []failedEvent
+	Rows          []sample
 	Newest, Older string // the URLs of the first and the next page
-}
-
-type failedEvent struct {
-	sample
-	Aggregate string
-	Committed time.Time
 }
 
 func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
@@ -155,7 +148,7 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	for _, e := range slices.Backward(events) {
-		p.Rows = append(p.Rows, failedEvent{sampleOf(e, p.Subscriber), e.Aggregate(), e.OccurredAt})
+		p.Rows = append(p.Rows, sampleOf(e, p.Subscriber))
 	}
 	return c.render(w, "failures", http.StatusOK, p)
 }

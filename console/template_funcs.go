@@ -12,14 +12,17 @@ import (
 
 // templateFuncs are the formatting functions that templates can call.
 var templateFuncs = template.FuncMap{
-	"icon":       icon,
-	"count":      words.Count,
-	"stateLabel": stateLabel,
-	"shortID":    shortID,
-	"clockTime":  clockTime,
-	"exactTime":  exactTime,
-	"timeUntil":  timeUntil,
-	"date":       date,
+	"icon":        icon,
+	"count":       words.Count,
+	"stateLabel":  stateLabel,
+	"shortID":     shortID,
+	"clockTime":   clockTime,
+	"exactTime":   exactTime,
+	"timeUntil":   timeUntil,
+	"date":        date,
+	"join":        strings.Join,
+	"eventLink":   eventLink,
+	"verdictIcon": func(v admin.Verdict) template.HTML { return icon(verdictIcons[v]) },
 }
 
 // stateLabels holds the display name of each event state.
