@@ -37,10 +37,10 @@ type eventsPage struct {
 	ShowHints bool     // whether to explain the syntax of the search box
 
 	Rows             []eventRow
-	MixedStates      bool     // whether the list can contain events in different states
-	Count, Match     string   // the list's heading, such as "3" and "events match"
-	BulkActions      []button // the actions on all matching events
-	SelectionActions []button // the actions on the selected rows; Href holds the verb
+	MixedStates      bool         // whether the list can contain events in different states
+	Count, Match     string       // the list's heading, such as "3" and "events match"
+	BulkActions      []button     // the actions on all matching events
+	SelectionActions []listAction // the actions on the selected rows
 	PrevHref         string
 	NextHref         string
 	OldestFirst      bool
@@ -58,8 +58,7 @@ type eventsPage struct {
 // tab selects the events in one state.
 type tab struct {
 	Name, Count, Href string
-	Selected          bool
-	state             admin.State
+	State             admin.State
 }
 
 // menuOption is an option of a select element.
@@ -108,15 +107,16 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 
 	f, filterErr := parseListFilter(v)
 	p := &eventsPage{
-		layout:      layout{Title: "Events", Section: "Events", Now: time.Now().UTC()},
-		Tabs:        tabsOf(o, f.State),
-		Filter:      f,
-		Age:         v.Get("newer-than"),
-		Query:       search,
-		MixedStates: f.State == admin.All || f.State == admin.Unpublished,
-		Filtered:    f != admin.Filter{State: f.State} || !search.IsZero(),
-		OldestFirst: v.Get("order") == "oldest",
-		CLICommand:  searchCommand(f, search),
+		layout:           layout{Title: "Events", Section: "Events", Now: time.Now().UTC()},
+		Tabs:             tabsOf(o),
+		Filter:           f,
+		Age:              v.Get("newer-than"),
+		Query:            search,
+		SelectionActions: listActions[f.State],
+		MixedStates:      f.State == admin.All || f.State == admin.Unpublished,
+		Filtered:         f != admin.Filter{State: f.State} || !search.IsZero(),
+		OldestFirst:      v.Get("order") == "oldest",
+		CLICommand:       searchCommand(f, search),
 	}
 	p.fillMenus(o)
 	if n, err := strconv.ParseInt(v.Get("discarded"), 10, 64); err == nil {
@@ -229,7 +229,6 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 		return err
 	}
 	p.offerBulk()
-	p.offerForSelection()
 	if len(p.Rows) == 0 {
 		p.explainEmpty(list.Next != nil)
 	}
@@ -277,7 +276,7 @@ func matchWords(n int) string {
 // overview can be a few seconds old. The "Retrying" and "Dead" tabs count an event once for each
 // subscriber, as `outbox status` does.
 func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool) error {
-	selected := slices.IndexFunc(p.Tabs, func(t tab) bool { return t.Selected })
+	selected := slices.IndexFunc(p.Tabs, func(t tab) bool { return t.State == p.Filter.State })
 	if p.Filtered || selected < 0 {
 		return nil
 	}
@@ -297,34 +296,29 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool)
 	return err
 }
 
-// offerBulk adds the actions on all events that match.
+// listAction is an action on the events of a list.
+type listAction struct {
+	Text string
+	Verb admin.Verb
+}
+
+// listActions holds the actions that the list of each state offers.
+var listActions = map[admin.State][]listAction{
+	admin.Retrying:  {{"Retry", admin.VerbRetry}},
+	admin.Dead:      {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
+	admin.Published: {{"Send again", admin.VerbResend}},
+}
+
+// offerBulk adds the actions on all events that match. A filter cannot select events to resend.
 func (p *eventsPage) offerBulk() {
 	suffix := " all " + p.Count + " events…"
 	if p.Count == "1" {
 		suffix = " this event…"
 	}
-	bulkButton := func(text, verb string) button {
-		q := filterParams(p.Filter)
-		q.Set("do", verb)
-		return button{Text: text + suffix, Href: "confirm?" + q.Encode(), Writes: true}
-	}
-	switch p.Filter.State {
-	case admin.Retrying:
-		p.BulkActions = []button{bulkButton("Retry", "retry")}
-	case admin.Dead:
-		p.BulkActions = []button{bulkButton("Discard", "discard"), bulkButton("Retry", "retry")}
-	}
-}
-
-// offerForSelection adds the actions on the rows that the user selects.
-func (p *eventsPage) offerForSelection() {
-	switch p.Filter.State {
-	case admin.Retrying:
-		p.SelectionActions = []button{{Text: "Retry…", Href: "retry"}}
-	case admin.Dead:
-		p.SelectionActions = []button{{Text: "Discard…", Href: "discard"}, {Text: "Retry…", Href: "retry"}}
-	case admin.Published:
-		p.SelectionActions = []button{{Text: "Send again…", Href: "resend"}}
+	for _, action := range p.SelectionActions {
+		if action.Verb != admin.VerbResend {
+			p.BulkActions = append(p.BulkActions, filterButton(action.Text+suffix, action.Verb, p.Filter))
+		}
 	}
 }
 
@@ -413,23 +407,15 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
 	return v
 }
 
-func tabsOf(o *admin.Overview, selected admin.State) []tab {
-	tabs := []tab{{Name: "All", Href: "events", state: admin.All}}
+func tabsOf(o *admin.Overview) []tab {
+	tabs := []tab{{Name: "All", Href: "events", State: admin.All}}
 	for _, t := range backlogOf(o) {
-		count := t.Count
 		if t.None {
-			count = ""
+			t.Count = ""
 		}
-		tabs = append(tabs, tab{
-			Name:     t.Name,
-			Count:    count,
-			Href:     t.Href,
-			Selected: string(selected) == t.State,
-			state:    admin.State(t.State),
-		})
+		tabs = append(tabs, tab{Name: t.Name, Count: t.Count, Href: t.Href, State: t.State})
 	}
-	tabs[0].Selected = selected == admin.All
-	return append(tabs, tab{Name: "Published", Href: "events?state=published", Selected: selected == admin.Published, state: admin.Published})
+	return append(tabs, tab{Name: "Published", Href: "events?state=published", State: admin.Published})
 }
 
 // redirect responds with 303 See Other. Unlike http.Redirect it keeps the URL relative, so that the

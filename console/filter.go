@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -37,6 +38,13 @@ func filterParams(f admin.Filter) url.Values {
 	return v
 }
 
+// filterButton returns a button that leads to the confirmation of an action on all matches of f.
+func filterButton(text string, verb admin.Verb, f admin.Filter) button {
+	v := filterParams(f)
+	v.Set("do", string(verb))
+	return button{Text: text, Href: "confirm?" + v.Encode(), Writes: true}
+}
+
 // aggregateLink returns the URL that lists all events of an aggregate, such as order/17.
 func aggregateLink(name string) string {
 	return "events?" + url.Values{"state": {string(admin.All)}, "aggregate": {name}}.Encode()
@@ -58,13 +66,10 @@ func parseActionFilter(v url.Values) (admin.Filter, error) {
 // parseListFilter parses the query parameters of a list, except those that [parseSearch] handles.
 func parseListFilter(v url.Values) (f admin.Filter, err error) {
 	f = admin.Filter{
-		State:         admin.State(v.Get("state")),
+		State:         cmp.Or(admin.State(v.Get("state")), admin.All),
 		EventType:     v.Get("type"),
 		Subscriber:    v.Get("subscriber"),
 		ErrorContains: strings.TrimSpace(v.Get("error-contains")),
-	}
-	if f.State == "" {
-		f.State = admin.All
 	}
 	if text := strings.TrimSpace(v.Get("aggregate")); text != "" {
 		if id, err := uuid.Parse(text); err == nil {

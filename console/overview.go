@@ -51,8 +51,24 @@ type button struct {
 
 // tile shows one backlog figure, such as the number of events in a state.
 type tile struct {
-	Name, State, Href, Count, Note string
-	None                           bool // whether the count is zero
+	Name, Href, Count, Note string
+	State                   admin.State
+	None                    bool // whether the count is zero
+}
+
+// countTile returns the tile for a subscriber's n events in a state. An empty subscriber means any.
+func countTile(name, subscriber string, state admin.State, n admin.Number, note string) tile {
+	t := tile{
+		Name:  name,
+		State: state,
+		Href:  deliveriesLink(subscriber, state),
+		Count: n.String(),
+		None:  n == admin.Number{},
+	}
+	if !t.None {
+		t.Note = note
+	}
+	return t
 }
 
 // vital is a key metric: its current value, and a chart of the last hour.
@@ -171,13 +187,8 @@ func viewProblem(q admin.Problem) problemView {
 			Writes: true,
 		})
 	case q.Kind == admin.ProblemFailing && q.Event == 0 && q.Exact && !q.Uncounted:
-		v := filterParams(q.Filter)
-		v.Set("do", "retry")
-		p.Buttons = append(p.Buttons, button{
-			Text:   "Retry " + words.AtMost(q.Events, admin.ProblemsAtMost) + " events…",
-			Href:   "confirm?" + v.Encode(),
-			Writes: true,
-		})
+		text := "Retry " + words.AtMost(q.Events, admin.ProblemsAtMost) + " events…"
+		p.Buttons = append(p.Buttons, filterButton(text, admin.VerbRetry, q.Filter))
 		p.Hint = "Retry once the cause is fixed."
 	case q.Kind == admin.ProblemFailing && q.Holds > 0:
 		p.Icon = "held"
@@ -188,19 +199,12 @@ func viewProblem(q admin.Problem) problemView {
 func eventLink(id int64) string { return fmt.Sprintf("event?id=%d", id) }
 
 func backlogOf(o *admin.Overview) []tile {
-	newTile := func(name string, state admin.State, note string) tile {
+	newTile := func(state admin.State, note string) tile {
 		n := o.Number(state)
 		if n.N == 0 {
 			note = ""
 		}
-		return tile{
-			Name:  name,
-			State: string(state),
-			Href:  "events?state=" + string(state),
-			Count: n.String(),
-			Note:  note,
-			None:  n == admin.Number{},
-		}
+		return countTile(stateLabel(state), "", state, n, note)
 	}
 
 	next := "retried automatically"
@@ -216,10 +220,10 @@ func backlogOf(o *admin.Overview) []tile {
 		pending = "the oldest is from " + words.Clock(*o.OldestAt, o.At)
 	}
 	return []tile{
-		newTile("Pending", admin.Pending, pending),
-		newTile("Held up", admin.Held, "wait for an earlier one"),
-		newTile("Retrying", admin.Retrying, next),
-		newTile("Dead", admin.Dead, "wait for a decision"),
+		newTile(admin.Pending, pending),
+		newTile(admin.Held, "wait for an earlier one"),
+		newTile(admin.Retrying, next),
+		newTile(admin.Dead, "wait for a decision"),
 	}
 }
 

@@ -52,6 +52,7 @@ func searchCommand(f admin.Filter, q admin.Query) string {
 
 // search runs one step of a search, and returns the page's HTTP status. A step scans a limited
 // range of events, and links to the next step. This is the console's only call of [admin.Search].
+// It offers no action on all matches, because that would include events that no step has shown.
 //
 // A match reveals part of a payload, so a search in the data obeys [Config.Payloads]. A search for
 // a correlation id does not, because an event's page shows that id to every user.
@@ -89,8 +90,6 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v ur
 	}
 	p.keepSearchInTabs(restricted)
 	p.describeStep(found, page.After != nil, searchLink(p.Filter, p.Query, restricted))
-	// Offer no action on all matches, because it would include events that no step has shown.
-	p.offerForSelection()
 	if len(p.Rows) > 0 {
 		return http.StatusOK, nil
 	}
@@ -139,7 +138,7 @@ func (p *eventsPage) describeStep(found admin.SearchResult, continued bool, star
 func (p *eventsPage) keepSearchInTabs(consented bool) {
 	for i := range p.Tabs {
 		f := p.Filter
-		f.State = p.Tabs[i].state
+		f.State = p.Tabs[i].State
 		if f.State == admin.Published {
 			f.Subscriber = ""
 		}

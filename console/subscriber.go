@@ -99,21 +99,8 @@ func replicasServing(g admin.Group, subscriber string) []admin.Replica {
 }
 
 func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
-	count := func(name string, state admin.State, n admin.Number, note string) tile {
-		t := tile{
-			Name:  name,
-			State: string(state),
-			Href:  deliveriesLink(s.Name, state),
-			Count: n.String(),
-			None:  n == admin.Number{},
-		}
-		if !t.None {
-			t.Note = note
-		}
-		return t
-	}
-	lag := count("Lag in events", admin.Unpublished, s.Lacks, "without dead letters")
-	lag.State = string(admin.Pending)
+	lag := countTile("Lag in events", s.Name, admin.Unpublished, s.Lacks, "without dead letters")
+	lag.State = admin.Pending
 	age := tile{Name: "Lag in seconds", State: lag.State, Href: lag.Href + "&order=oldest", Count: "0", None: true}
 	if s.BehindSince != nil {
 		age.Count = words.Count(int64(max(0, now.Sub(*s.BehindSince)) / time.Second))
@@ -123,8 +110,8 @@ func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
 	return []tile{
 		lag,
 		age,
-		count("Retrying", admin.Retrying, s.Failures(admin.Retrying), "retried automatically"),
-		count("Dead", admin.Dead, s.Failures(admin.Dead), "wait for a decision"),
+		countTile("Retrying", s.Name, admin.Retrying, s.Failures(admin.Retrying), "retried automatically"),
+		countTile("Dead", s.Name, admin.Dead, s.Failures(admin.Dead), "wait for a decision"),
 	}
 }
 
