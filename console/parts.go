@@ -16,22 +16,18 @@ import (
 // There is one value for each subscriber: its escaped name, followed by delta-encoded event ids.
 // "mail 100 1 2" stands for the events 100, 101 and 103.
 func encodeParts(parts []admin.Part) (texts []string) {
-	bySubscriber := make(map[string]*strings.Builder)
+	bySubscriber := make(map[string][]byte)
 	last := make(map[string]int64)
 	var names []string
 	for _, p := range parts {
-		b := bySubscriber[p.Subscriber]
-		if b == nil {
-			b = &strings.Builder{}
-			b.WriteString(url.QueryEscape(p.Subscriber))
-			bySubscriber[p.Subscriber] = b
+		if bySubscriber[p.Subscriber] == nil {
 			names = append(names, p.Subscriber)
 		}
-		fmt.Fprintf(b, " %d", p.Event-last[p.Subscriber])
+		bySubscriber[p.Subscriber] = fmt.Appendf(bySubscriber[p.Subscriber], " %d", p.Event-last[p.Subscriber])
 		last[p.Subscriber] = p.Event
 	}
 	for _, name := range names {
-		texts = append(texts, bySubscriber[name].String())
+		texts = append(texts, url.QueryEscape(name)+string(bySubscriber[name]))
 	}
 	return texts
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"html/template"
+	"slices"
 	"strings"
 	"time"
 
@@ -120,9 +121,7 @@ func chart(label string, series ...chartSeries) template.HTML {
 	const height = 40.0
 	top := 1e-9 // A positive minimum avoids a division by zero.
 	for _, l := range series {
-		for _, v := range l.values {
-			top = max(top, v)
-		}
+		top = max(top, slices.Max(l.values[:]))
 	}
 	top *= 1.15
 

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -45,13 +46,10 @@ It changes nothing. It sends one notification, on a channel of its own.`,
 	}
 
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		if direct == nil {
-			direct = target
-		}
 		ctx, cancel := timeout.PerWait(ctx, database.QueryTimeout)
 		defer cancel()
 		e := NewExamination(target, limits)
-		e.direct = direct
+		e.direct = cmp.Or(direct, target)
 		e.pooled = pooled
 		e.Run(ctx, Checks)
 		var err error

@@ -241,8 +241,5 @@ func aggregateLabel(display screen.Screen, e admin.Event) string {
 // SubscriberLabel returns a subscriber's name for display. name is empty for an event that has no
 // subscriber.
 func SubscriberLabel(name string) string {
-	if name == "" {
-		return "(nobody)"
-	}
-	return words.Clean(name)
+	return cmp.Or(words.Clean(name), "(nobody)")
 }

@@ -1,6 +1,7 @@
 package httpserve
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,10 +65,7 @@ func ParseAddress(s string) (string, error) {
 	if err != nil || port == "" {
 		return "", fmt.Errorf("%s is not an address, such as :9090 (this machine only) or 0.0.0.0:9090", cli.Quote(s))
 	}
-	if host == "" {
-		host = "127.0.0.1"
-	}
-	return net.JoinHostPort(host, port), nil
+	return net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port), nil
 }
 
 // IsLoopback reports whether only this machine can reach an address.

@@ -25,11 +25,9 @@ const MinTextWidth = 20
 // indented by its length.
 func HangingIndent(prefix, text string, width int) string {
 	var b strings.Builder
-	for i, line := range Wrap(text, max(width-len(prefix), MinTextWidth)) {
-		if i > 0 {
-			prefix = strings.Repeat(" ", len(prefix))
-		}
+	for _, line := range Wrap(text, max(width-len(prefix), MinTextWidth)) {
 		b.WriteString(prefix + line + "\n")
+		prefix = strings.Repeat(" ", len(prefix))
 	}
 	return b.String()
 }

@@ -65,9 +65,7 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker outbox.Config, data
 			continue
 		}
 
-		if name == "" {
-			name = parsed.Subscriber()
-		}
+		name = cmp.Or(name, parsed.Subscriber())
 		switch {
 		case taken[name]:
 			reject("sink", ": two sinks are called %s. Give each a name of its own, such as --sink receipts=https://…",

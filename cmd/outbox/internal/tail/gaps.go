@@ -37,9 +37,7 @@ func unseenAfter(newest []int64, limit int) unseenIDs {
 	if len(newest) == limit {
 		u.spans[0].first = newest[limit-1]
 	}
-	seen := slices.Clone(newest)
-	slices.Reverse(seen)
-	u.markSeen(seen)
+	u.markSeen(slices.Sorted(slices.Values(newest)))
 	return u
 }
 
@@ -81,11 +79,9 @@ func (u *unseenIDs) nextRanges() (first, last []int64) {
 	}
 	older := u.spans[u.nextOlder:min(newest, u.nextOlder+gapsPerPoll)]
 	u.nextOlder += len(older)
-	for _, part := range [][]span{older, u.spans[newest:]} {
-		for _, s := range part {
-			first = append(first, s.first)
-			last = append(last, s.last)
-		}
+	for _, s := range slices.Concat(older, u.spans[newest:]) {
+		first = append(first, s.first)
+		last = append(last, s.last)
 	}
 	return first, last
 }

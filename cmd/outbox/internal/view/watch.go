@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -36,8 +37,5 @@ func watch(ctx context.Context, app *cli.App, format string, read func() (Report
 		return head + "\n\n" + render(last, display, format), display, nil
 	})
 
-	if firstErr != nil {
-		return firstErr
-	}
-	return cli.OutputError(err)
+	return cmp.Or(firstErr, cli.OutputError(err))
 }
