@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/outbox/outbox/dispatch"
 )
 
 // producerOptions applies the client's options for producing, which come from the address and from
@@ -79,29 +77,6 @@ func (s *Sink) warnOfIgnoredOptions() {
 // deliveryTimeout limits one delivery, including its retries.
 func (o *producerOptions) deliveryTimeout() time.Duration {
 	return minDeliveryTimeout + max(o.timeout-defaultRequestTimeout, 0)
-}
-
-// reportDataLoss tells the log and the program that a broker has lost confirmed records.
-func (s *Sink) reportDataLoss(b *batch) {
-	if !s.logged.Lately(fmt.Sprint("lost ", b.partition), time.Now()) {
-		s.log.Warn().Stringer("sink", s).Str("topic", b.topic).Int32("partition", b.number).Err(b.err).
-			Msg("records_may_be_lost: the broker lacks records that it has confirmed; replay the recent events")
-	}
-	o := s.options
-	switch {
-	case o.stopsOnDataLoss:
-		err := fmt.Errorf("produce to %s: kgo.StopProducerOnDataLossDetected has stopped the sink: topic %s: %w", s.name, b.topic, b.err)
-		o.stopped.Store(&err)
-	case o.onDataLoss != nil:
-		go o.onDataLoss(b.topic, b.number) // as franz-go does, so it may block
-	}
-}
-
-func (o *producerOptions) checkStopped() error {
-	if err := o.stopped.Load(); err != nil {
-		return dispatch.Unavailable(*err)
-	}
-	return nil
 }
 
 func eachHook[H kgo.Hook](o *producerOptions, call func(H)) {

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"math"
 	"time"
 
@@ -124,12 +123,4 @@ func (p *producer) restart(b *batch) {
 func (p *producer) forget(b *batch) {
 	delete(p.sequences, b.log())
 	p.start = nil
-}
-
-// showsDataLoss reports whether the broker lacks records that it has confirmed before this batch,
-// and has not deleted them for their age.
-func (b *batch) showsDataLoss() bool {
-	missed := errors.Is(b.err, kerr.OutOfOrderSequenceNumber) || errors.Is(b.err, kerr.UnknownProducerID)
-	expired := b.sequence != nil && b.logStart > 0 && b.logStart >= b.sequence.endOffset
-	return missed && !expired
 }
