@@ -82,18 +82,6 @@ func parseConverter(a *sink.Address, option, columnOption string, types ...strin
 	return c, nil
 }
 
-// receiveUnconverted is [receive], but refuses the address of a sink that wraps the events' data.
-func receiveUnconverted(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
-	form, err := parseRouterForm(a)
-	if err != nil {
-		return nil, err
-	}
-	if form.value != nil && form.value.json {
-		return nil, errors.New("option value-converter: an inbox cannot unwrap JsonConverter's bodies, so give it a topic that is written without this option")
-	}
-	return receive(a, userOpts)
-}
-
 // apply rewrites r, which is the record of e.
 func (f routerForm) apply(r *kgo.Record, e *event.Event) {
 	if f.key != nil {

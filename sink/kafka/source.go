@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,9 +29,12 @@ const (
 	requestTimeout = 5 * time.Second
 )
 
-// unreadable lists the errors of a topic that is forbidden or deleted. They are no outage, because
-// the other topics can still be read.
-var unreadable = []error{kerr.TopicAuthorizationFailed, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition}
+// isUnreadable reports whether err concerns a topic that is forbidden or deleted. That is no
+// outage, because the other topics can still be read.
+func isUnreadable(err error) bool {
+	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.UnknownTopicID) ||
+		errors.Is(err, kerr.UnknownTopicOrPartition)
+}
 
 // reader implements [message.Reader] as a member of a consumer group. It keeps its client and its
 // membership during an outage. If it rejoined as a new member, the brokers would wait for the old
@@ -43,11 +47,14 @@ type reader struct {
 }
 
 func receive(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
-	name := a.Path
-	if name == "" {
-		name = defaultTopic
+	form, err := parseRouterForm(a)
+	if err != nil {
+		return nil, err
 	}
-	topic, err := message.ParseTemplate(name)
+	if form.value != nil && form.value.json {
+		return nil, errors.New("option value-converter: an inbox cannot unwrap JsonConverter's bodies, so give it a topic that is written without this option")
+	}
+	topic, err := message.ParseTemplate(cmp.Or(a.Path, defaultTopic))
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +156,7 @@ func (r *reader) poll(ctx context.Context) (fetches kgo.Fetches, err error) {
 	for _, failure := range fetches.Errors() {
 		switch {
 		case errors.Is(failure.Err, context.DeadlineExceeded):
-		case !isAny(failure.Err, unreadable):
+		case !isUnreadable(failure.Err):
 			err = failure.Err
 		case failure.Topic == "": // from findStale: the client is rejoining
 		case errors.Is(failure.Err, kerr.TopicAuthorizationFailed):
@@ -225,7 +232,7 @@ func (r *reader) Confirm(ctx context.Context) error {
 	defer cancel()
 	err := r.client.CommitUncommittedOffsets(kgo.PreCommitFnContext(ctx, r.commits.addLabels))
 	rebalancing := errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration)
-	if err != nil && !rebalancing && !isAny(err, unreadable) {
+	if err != nil && !rebalancing && !isUnreadable(err) {
 		return fmt.Errorf("receive from %s: commit the offsets: %w", r.brokers.name, r.brokers.describeConnError(err))
 	}
 	return nil
