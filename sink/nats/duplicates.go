@@ -97,18 +97,9 @@ func (s *sharing) isShared(since time.Time) bool {
 	return s.shared
 }
 
-// streams returns the names of the streams whose subjects overlap one of the filters.
-func (s *sharing) streams(filters ...string) (names []string, err error) {
+// streams is [streamNames] with a timeout.
+func (s *sharing) streams(filters ...string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 	defer cancel()
-	for _, filter := range filters {
-		list := s.js.StreamNames(ctx, jetstream.WithStreamListSubject(filter))
-		for name := range list.Name() {
-			names = append(names, name)
-		}
-		if err := list.Err(); err != nil {
-			return nil, err
-		}
-	}
-	return names, nil
+	return streamNames(ctx, s.js, filters...)
 }

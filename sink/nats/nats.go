@@ -173,11 +173,7 @@ func open(a *sink.Address, source string, userOpts []client.Option) (*Sink, erro
 // connect returns a Sink with only the settings that sinks and sources share. action, such as
 // "publish to", begins its error messages.
 func connect(a *sink.Address, action string, userOpts []client.Option) (*Sink, error) {
-	path := a.Path
-	if path == "" {
-		path = defaultSubject
-	}
-	subject, subjectErr := message.ParseTemplate(path)
+	subject, subjectErr := message.ParseTemplate(cmp.Or(a.Path, defaultSubject))
 	s := &Sink{
 		subject:     subject,
 		filter:      broker.Filter(subject),

@@ -107,14 +107,10 @@ func (r *reader) Connect(ctx context.Context) error {
 	})
 }
 
-func (r *reader) declareConsumer(ctx context.Context) (err error) {
+func (r *reader) declareConsumer(ctx context.Context) error {
 	subject := r.server.filter
-	var names []string
-	list := r.server.js.StreamNames(ctx, jetstream.WithStreamListSubject(subject))
-	for name := range list.Name() {
-		names = append(names, name)
-	}
-	if err := list.Err(); err != nil {
+	names, err := streamNames(ctx, r.server.js, subject)
+	if err != nil {
 		return err
 	}
 	if len(names) != 1 {

@@ -140,6 +140,20 @@ func (s *Sink) streamName(ctx context.Context, subject string) (name string, err
 	return name, err
 }
 
+// streamNames returns the names of the streams whose subjects overlap one of the filters.
+func streamNames(ctx context.Context, js jetstream.JetStream, filters ...string) (names []string, _ error) {
+	for _, filter := range filters {
+		list := js.StreamNames(ctx, jetstream.WithStreamListSubject(filter))
+		for name := range list.Name() {
+			names = append(names, name)
+		}
+		if err := list.Err(); err != nil {
+			return nil, err
+		}
+	}
+	return names, nil
+}
+
 // streamConfig returns the configuration of a stream.
 func (s *Sink) streamConfig(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
 	err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.INFO."+name, func(ctx context.Context) error {
