@@ -152,41 +152,46 @@ func (s *Sink) addAtomically(ctx context.Context, c *connection, entries []*entr
 	}
 }
 
-// execAndReplicate runs a MULTI and waits for the configured number of Redis replicas. WAIT covers
-// only the writes of its own connection, so the client's Watch is used to pin a connection.
+// execAndReplicate runs a MULTI and waits for the configured number of Redis replicas.
 func (s *Sink) execAndReplicate(ctx context.Context, c *connection, entries []*entry) []error {
 	if s.replicas == 0 {
 		return s.execMulti(ctx, c.TxPipeline(), entries)
 	}
 
-	// In a cluster, Watch needs a key to choose the node. The key is unwatched right away.
-	var route []string
-	if c.cluster != nil {
-		route = []string{entries[0].stream}
-	}
 	errs := make([]error, len(entries))
-	err := c.Watch(ctx, func(tx *client.Tx) (err error) {
-		if route != nil {
-			err = tx.Unwatch(ctx).Err()
-		}
+	err := c.pinned(ctx, entries[0].stream, func(tx *client.Tx) error {
 		// If the replicas may be lagging, wait before writing. Otherwise every failed attempt would
 		// add a duplicate on the primary.
-		if err == nil && !s.caughtUp.Load() {
-			err = s.awaitReplicas(ctx, tx)
-		}
-		if err != nil {
-			return err
+		if !s.caughtUp.Load() {
+			if err := s.awaitReplicas(ctx, tx); err != nil {
+				return err
+			}
 		}
 		errs = s.execMulti(ctx, tx.TxPipeline(), entries)
 		if !slices.Contains(errs, nil) {
 			return nil
 		}
 		return s.awaitReplicas(ctx, tx)
-	}, route...)
+	})
 	for i := range errs {
 		errs[i] = cmp.Or(errs[i], err)
 	}
 	return errs
+}
+
+// pinned runs work on one connection to the primary of a stream. WAIT covers only the writes of its
+// own connection, so the client's Watch is used to pin a connection.
+func (c *connection) pinned(ctx context.Context, stream string, work func(*client.Tx) error) error {
+	if c.cluster == nil {
+		return c.Watch(ctx, work)
+	}
+	// In a cluster, Watch needs a key to choose the node. The key is unwatched right away.
+	return c.Watch(ctx, func(tx *client.Tx) error {
+		if err := tx.Unwatch(ctx).Err(); err != nil {
+			return err
+		}
+		return work(tx)
+	}, stream)
 }
 
 func (s *Sink) awaitReplicas(ctx context.Context, tx *client.Tx) error {

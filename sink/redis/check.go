@@ -106,17 +106,8 @@ func (s *Sink) checkReplicas(ctx context.Context, c *connection) error {
 		return nil
 	}
 	wait := func(tx *client.Tx) error { return s.requireReplicas(ctx, tx, replicaCheckTimeout) }
-	if c.cluster == nil {
-		return c.Watch(ctx, wait)
-	}
-	// Run the same commands as execAndReplicate.
-	err := c.Watch(ctx, func(tx *client.Tx) error {
-		if err := tx.Unwatch(ctx).Err(); err != nil {
-			return err
-		}
-		return wait(tx)
-	}, s.stream.Pattern("_"))
-	if broker.IsFixed(s.stream) || err != nil && !isForbiddenKey(err) {
+	err := c.pinned(ctx, s.stream.Pattern("_"), wait)
+	if c.cluster == nil || broker.IsFixed(s.stream) || err != nil && !isForbiddenKey(err) {
 		return err
 	}
 	return c.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error { return node.Watch(ctx, wait) })

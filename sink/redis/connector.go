@@ -44,6 +44,14 @@ type connection struct {
 	users     sync.WaitGroup
 }
 
+// eachPrimary calls do for the only server, or concurrently for all primaries of a cluster.
+func (c *connection) eachPrimary(ctx context.Context, do func(context.Context, client.Cmdable) error) error {
+	if c.cluster == nil {
+		return do(ctx, c)
+	}
+	return c.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error { return do(ctx, node) })
+}
+
 func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*connector, error) {
 	database, err := strconv.Atoi(cmp.Or(a.Path, "0"))
 	if err != nil {

@@ -19,12 +19,9 @@ type eviction struct {
 // queryEviction queries all primaries. If a server does not reveal its policy, the result is marked
 // as unknown.
 func queryEviction(ctx context.Context, c *connection) eviction {
-	if c.cluster == nil {
-		return queryServerEviction(ctx, c)
-	}
 	var mu sync.Mutex
 	all := eviction{known: true}
-	err := c.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error {
+	err := c.eachPrimary(ctx, func(ctx context.Context, node client.Cmdable) error {
 		one := queryServerEviction(ctx, node)
 		mu.Lock()
 		defer mu.Unlock()

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -125,7 +127,7 @@ func (r *reader) scan(ctx context.Context) (names []string, err error) {
 		return []string{pattern}, nil
 	}
 	var mu sync.Mutex
-	scan := func(ctx context.Context, server client.Cmdable) error {
+	err = r.conn.eachPrimary(ctx, func(ctx context.Context, server client.Cmdable) error {
 		mu.Lock()
 		defer mu.Unlock()
 		keys := server.ScanType(ctx, 0, pattern, 1000, "stream").Iterator()
@@ -139,12 +141,7 @@ func (r *reader) scan(ctx context.Context) (names []string, err error) {
 			}
 		}
 		return keys.Err()
-	}
-	if r.conn.cluster == nil {
-		err = scan(ctx, r.conn)
-	} else {
-		err = r.conn.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error { return scan(ctx, node) })
-	}
+	})
 	return names, err
 }
 
@@ -233,11 +230,7 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 
 // readPending reads entries that were delivered to the group, but not acknowledged.
 func (r *reader) readPending(ctx context.Context, b *message.Batch) error {
-	var streams []string
-	for name := range r.hasPending {
-		streams = append(streams, name)
-	}
-	older, err := r.read(ctx, streams, "0", -1)
+	older, err := r.read(ctx, slices.Collect(maps.Keys(r.hasPending)), "0", -1)
 	if err != nil {
 		return err
 	}
@@ -257,10 +250,7 @@ func (r *reader) read(ctx context.Context, streams []string, from string, block 
 	if r.conn.cluster != nil && len(streams) > 1 {
 		return r.poll(ctx, streams, from, count)
 	}
-	args := append([]string(nil), streams...)
-	for range streams {
-		args = append(args, from)
-	}
+	args := slices.Concat(streams, slices.Repeat([]string{from}, len(streams)))
 	answer := make(chan *client.XStreamSliceCmd, 1)
 	go func() { // the client does not stop waiting when ctx ends
 		answer <- r.conn.XReadGroup(ctx, &client.XReadGroupArgs{
