@@ -1,7 +1,6 @@
 package outboxtest
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -20,13 +19,13 @@ type PublishedEvent[T any] struct {
 // is a [DB], or an open transaction whose uncommitted events you want to see.
 func Published[T any](t testing.TB, db outbox.Querier, d *outbox.Definition[T]) []PublishedEvent[T] {
 	t.Helper()
-	return published(t, onPGX(db), d)
+	return decode(t, readEvents(t, db.QueryRow(t.Context(), eventsSQL)), d)
 }
 
 // PublishedSQL is [Published] for database/sql.
 func PublishedSQL[T any](t testing.TB, db outbox.SQLQuerier, d *outbox.Definition[T]) []PublishedEvent[T] {
 	t.Helper()
-	return published(t, onSQL(db), d)
+	return decode(t, readEvents(t, db.QueryRowContext(t.Context(), eventsSQL)), d)
 }
 
 // RequirePublished fails the test unless exactly one event of type d has the data want and belongs
@@ -34,37 +33,25 @@ func PublishedSQL[T any](t testing.TB, db outbox.SQLQuerier, d *outbox.Definitio
 // a failure lists the fields that differ.
 func RequirePublished[T any](t testing.TB, db outbox.Querier, d *outbox.Definition[T], key any, want T) {
 	t.Helper()
-	requirePublished(t, onPGX(db), d, key, want)
+	requirePublished(t, readEvents(t, db.QueryRow(t.Context(), eventsSQL)), d, key, want)
 }
 
 // RequirePublishedSQL is [RequirePublished] for database/sql.
 func RequirePublishedSQL[T any](t testing.TB, db outbox.SQLQuerier, d *outbox.Definition[T], key any, want T) {
 	t.Helper()
-	requirePublished(t, onSQL(db), d, key, want)
+	requirePublished(t, readEvents(t, db.QueryRowContext(t.Context(), eventsSQL)), d, key, want)
 }
 
-// textQuery runs a query that returns a single text value, through pgx or database/sql.
-type textQuery func(ctx context.Context, sql string) (string, error)
+// eventsSQL returns all events in the outbox as one JSON array, in id order.
+const eventsSQL = `
+SELECT COALESCE(json_agg(o ORDER BY o.id), '[]')::text
+FROM (SELECT outbox.*, namespace FROM events.outbox LEFT JOIN events.outbox_meta ON true) o`
 
-func onPGX(db outbox.Querier) textQuery {
-	return func(ctx context.Context, sql string) (text string, err error) {
-		err = db.QueryRow(ctx, sql).Scan(&text)
-		return text, err
-	}
-}
-
-func onSQL(db outbox.SQLQuerier) textQuery {
-	return func(ctx context.Context, sql string) (text string, err error) {
-		err = db.QueryRowContext(ctx, sql).Scan(&text)
-		return text, err
-	}
-}
-
-// readEvents returns all events in the outbox, in id order.
-func readEvents(t testing.TB, q textQuery) []*outbox.Event {
+// readEvents reads the result of eventsSQL, from pgx or database/sql.
+func readEvents(t testing.TB, result interface{ Scan(dest ...any) error }) []*outbox.Event {
 	t.Helper()
-	text, err := q(t.Context(), `SELECT COALESCE(json_agg(o ORDER BY o.id), '[]')::text
-		FROM (SELECT outbox.*, namespace FROM events.outbox LEFT JOIN events.outbox_meta ON true) o`)
+	var text string
+	err := result.Scan(&text)
 	var rows []row
 	if err == nil {
 		err = json.Unmarshal([]byte(text), &rows)
@@ -77,11 +64,6 @@ func readEvents(t testing.TB, q textQuery) []*outbox.Event {
 		list[i] = rows[i].event()
 	}
 	return list
-}
-
-func published[T any](t testing.TB, q textQuery, d *outbox.Definition[T]) []PublishedEvent[T] {
-	t.Helper()
-	return decode(t, readEvents(t, q), d)
 }
 
 // decode returns the events of type d, with their data decoded.
@@ -100,9 +82,8 @@ func decode[T any](t testing.TB, all []*outbox.Event, d *outbox.Definition[T]) (
 	return list
 }
 
-func requirePublished[T any](t testing.TB, q textQuery, d *outbox.Definition[T], key any, want T) {
+func requirePublished[T any](t testing.TB, all []*outbox.Event, d *outbox.Definition[T], key any, want T) {
 	t.Helper()
-	all := readEvents(t, q)
 	wanted := Event(t, d.Message(key, want))
 	subject := fmt.Sprintf("%s of %s %v", d.Type(), d.AggregateType(), key)
 	var found int
