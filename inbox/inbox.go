@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,9 +124,6 @@ func New(cfg Config) (*Inbox, error) {
 		return nil, fmt.Errorf("inbox: %w", err)
 	}
 
-	if cfg.MaxBytes == 0 {
-		cfg.MaxBytes = DefaultMaxBytes
-	}
 	resetPool := func() {}
 	if pool, ok := cfg.DB.(interface{ Reset() }); ok {
 		resetPool = pool.Reset
@@ -139,7 +137,7 @@ func New(cfg Config) (*Inbox, error) {
 		fallbackDB: publish.OnPGX(fallbackDB),
 		resetPool:  resetPool,
 		secrets:    secrets,
-		maxBytes:   cfg.MaxBytes,
+		maxBytes:   cmp.Or(cfg.MaxBytes, DefaultMaxBytes),
 		log:        cfg.Log,
 	}, nil
 }

@@ -45,14 +45,11 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 		}
 	}
 
-	r := &row{key: key{e.Source, e.ID}, aggregateType: e.AggregateType, eventType: e.Type}
-	if r.aggregateType == "" {
-		r.aggregateType = e.Source
-	}
+	r := &row{key: key{e.Source, e.ID}, aggregateType: cmp.Or(e.AggregateType, e.Source), eventType: e.Type}
 	id := outbox.AggregateID(r.aggregateType, cmp.Or(e.Subject, e.ID))
 	r.aggregateID = id.String()
 	envelope := event.Envelope{
-		Version: e.Version,
+		Version: cmp.Or(e.Version, 1),
 		Data:    e.Data,
 		Metadata: event.Metadata{
 			Source:        e.Source,
@@ -65,9 +62,6 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	}
 	senderKey := senderAggregateKey(e, r.aggregateType, id)
 	envelope.Metadata.AggregateKey = cmp.Or(senderKey, event.OwnKey(r.aggregateType, id, e.Subject))
-	if envelope.Version == 0 {
-		envelope.Version = 1
-	}
 	if envelope.Data == nil {
 		envelope.Data = json.RawMessage("null")
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -218,14 +219,10 @@ func (f *failureLog) record(c outbox.Call) {
 
 // deadLetters returns the failures that no success has followed. Once the worker is idle, these are
 // the dead letters.
-func (f *failureLog) deadLetters() (list []DeadLetter) {
+func (f *failureLog) deadLetters() []DeadLetter {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, d := range f.last {
-		list = append(list, d)
-	}
-	slices.SortFunc(list, func(a, b DeadLetter) int {
+	return slices.SortedFunc(maps.Values(f.last), func(a, b DeadLetter) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Subscriber, b.Subscriber))
 	})
-	return list
 }

@@ -2,6 +2,7 @@ package outboxtest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -40,10 +41,7 @@ func differences(got, want json.RawMessage) (lines []string) {
 		}
 
 		if !equalJSON(got, want) {
-			if path == "" {
-				path = "data"
-			}
-			lines = append(lines, fmt.Sprintf("  %s: %s, want %s", path, formatJSON(got), formatJSON(want)))
+			lines = append(lines, fmt.Sprintf("  %s: %s, want %s", cmp.Or(path, "data"), formatJSON(got), formatJSON(want)))
 		}
 	}
 	compare("", decodeJSON(got), decodeJSON(want))

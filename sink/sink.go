@@ -1,6 +1,7 @@
 package sink
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -60,11 +61,7 @@ func Parse(spec string, opts Options) (Sink, error) {
 	case spec == "":
 		return nil, errors.New("no sink given: " + opts.choices())
 	case strings.EqualFold(spec, "stdout"):
-		w := opts.Stdout
-		if w == nil {
-			w = os.Stdout
-		}
-		return asSink(NewStdout(w, opts.Source))
+		return asSink(NewStdout(cmp.Or[io.Writer](opts.Stdout, os.Stdout), opts.Source))
 	case strings.EqualFold(spec, "discard"):
 		return Discard{}, nil
 	case isHTTP(spec):

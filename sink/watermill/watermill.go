@@ -5,6 +5,7 @@
 package watermill
 
 import (
+	"cmp"
 	"context"
 
 	wm "github.com/ThreeDotsLabs/watermill/message"
@@ -33,10 +34,7 @@ type Config struct {
 // New returns a handler that publishes each event, or an error if cfg.Topic is invalid. The UUID of
 // a message is the event's public id.
 func New(cfg Config) (outbox.Handler, error) {
-	if cfg.Topic == "" {
-		cfg.Topic = "outbox.event.{aggregate_type}"
-	}
-	topic, err := message.ParseTemplate(cfg.Topic)
+	topic, err := message.ParseTemplate(cmp.Or(cfg.Topic, "outbox.event.{aggregate_type}"))
 	if err != nil {
 		return nil, err
 	}
