@@ -14,19 +14,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/sink/brokertest/internal/child"
 )
-
-// process is a child process that leads its own process group, so that signals also reach its
-// descendants.
-type process struct {
-	group int
-	ended chan struct{}
-}
-
-func (p process) kill() {
-	_ = syscall.Kill(-p.group, syscall.SIGKILL)
-	<-p.ended
-}
 
 // noSpinning holds the Erlang flags that keep idle scheduler threads from busy-waiting.
 const noSpinning = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none"
@@ -51,50 +40,35 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+dir+"/plugins", "RABBITMQ_PID_FILE="+dir+"/pid", "RABBITMQ_CONFIG_FILE="+dir+"/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE="+dir+"/none",
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="+noSpinning, "RABBITMQ_CTL_ERL_ARGS="+noSpinning,
 	)
-	output := filepath.Join(dir, "output")
-	launch := func(name string, args ...string) process {
+	launch := func(p *child.Process, name string, args ...string) {
 		cmd := exec.Command(name, args...)
 		cmd.Env = environ
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-		if f, err := os.OpenFile(output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err == nil {
-			defer f.Close()
-			cmd.Stdout = f
-			cmd.Stderr = f
-		}
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		p := process{cmd.Process.Pid, make(chan struct{})}
-		go func() {
-			_ = cmd.Wait()
-			close(p.ended)
-		}()
-		return p
+		must(t, p.Launch(cmd, filepath.Join(dir, "output")))
 	}
+	var epmd, server child.Process
 	// Start epmd explicitly. The server would otherwise start a daemon that outlives the test.
-	epmd := launch("epmd", "-port", fmt.Sprint(epmdPort))
+	launch(&epmd, "epmd", "-port", fmt.Sprint(epmdPort))
 	url := fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
-	var server process
 	b := &Broker{server: fmt.Sprintf("127.0.0.1:%d", port), Address: url + "?create=true"}
 	b.Start = func() {
-		server = launch(program)
+		launch(&server, program)
 		for range 4800 { // startup can take minutes on a busy machine
 			if conn, err := amqp.Dial(url); err == nil {
 				_ = conn.Close()
 				return
 			}
 			select {
-			case <-server.ended: // a killed server may still hold the node name or a port
-				server = launch(program)
+			case <-server.Exited(): // a killed server may still hold the node name or a port
+				launch(&server, program)
 			case <-time.After(100 * time.Millisecond):
 			}
 		}
-		said, _ := os.ReadFile(output)
-		t.Errorf("rabbitmq-server is not ready: %s", said)
+		t.Errorf("rabbitmq-server is not ready: %s", server.Log())
 	}
-	b.Stop = func() { server.kill() }
-	b.Freeze = func() { _ = syscall.Kill(-server.group, syscall.SIGSTOP) }
-	b.Thaw = func() { _ = syscall.Kill(-server.group, syscall.SIGCONT) }
+	b.Stop = server.Kill
+	b.Freeze = server.Freeze
+	b.Thaw = server.Thaw
 	b.control = func(t testing.TB, args ...string) {
 		t.Helper()
 		cmd := exec.Command(filepath.Join(folder, "rabbitmqctl"), args...)
@@ -152,7 +126,7 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	b.Start()
 	t.Cleanup(func() {
 		b.Stop()
-		epmd.kill()
+		epmd.Kill()
 	})
 	return b
 }

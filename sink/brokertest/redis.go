@@ -6,14 +6,15 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 
 	redisclient "github.com/redis/go-redis/v9"
 
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/sink/brokertest/internal/child"
 )
 
 func startRedis(t testing.TB) *Broker { return startRedisWith(t) }
@@ -31,7 +32,7 @@ func startRedisWith(t testing.TB, first ...string) *Broker {
 	port := freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)
 	client := redisclient.NewClient(&redisclient.Options{Addr: server, ReadTimeout: time.Minute})
-	var cmd *exec.Cmd
+	var process child.Process
 	b := &Broker{server: server, Address: "redis://" + server + "/0"}
 	b.Start = func() {
 		// With everysec, a slow disk makes Redis answer before it writes, and a kill loses entries.
@@ -39,8 +40,8 @@ func startRedisWith(t testing.TB, first ...string) *Broker {
 		if b.Password != "" {
 			args = append(args, "--user", "default", "off", "--user", "outbox", "on", ">"+b.Password, "~*", "&*", "+@all")
 		}
-		cmd = exec.Command(program, slices.Concat(first, args)...)
-		if err := cmd.Start(); err != nil {
+		cmd := exec.Command(program, slices.Concat(first, args)...)
+		if err := process.Launch(cmd, filepath.Join(dir, "log")); err != nil {
 			t.Error(err)
 		}
 		for range 3000 {
@@ -51,12 +52,9 @@ func startRedisWith(t testing.TB, first ...string) *Broker {
 		}
 		t.Error("redis-server is not ready")
 	}
-	b.Stop = func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	}
-	b.Freeze = func() { _ = cmd.Process.Signal(syscall.SIGSTOP) }
-	b.Thaw = func() { _ = cmd.Process.Signal(syscall.SIGCONT) }
+	b.Stop = process.Kill
+	b.Freeze = process.Freeze
+	b.Thaw = process.Thaw
 	limit := func(t testing.TB, bytes string) {
 		t.Helper()
 		if err := client.ConfigSet(t.Context(), "maxmemory", bytes).Err(); err != nil {

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/sink/brokertest/internal/child"
 )
 
 // Options configures Kafka Connect.
@@ -45,6 +45,8 @@ type Connector struct {
 
 // Connect is a Kafka Connect worker.
 type Connect struct {
+	child.Process
+
 	// URL is the address of the REST API.
 	URL string
 
@@ -52,8 +54,6 @@ type Connect struct {
 	connectors []Connector
 	dir        string
 	args       []string
-	process    *os.Process
-	exited     chan struct{}
 }
 
 // PostgresSettings returns the settings for logical decoding, and for a free port on loopback,
@@ -99,7 +99,7 @@ func Start(t testing.TB, o Options) *Connect {
 	t.Cleanup(func() {
 		c.Kill()
 		if t.Failed() {
-			log, _ := os.ReadFile(filepath.Join(c.dir, "log"))
+			log := c.Log()
 			t.Logf("Kafka Connect's log ends:\n%s", log[max(0, len(log)-5000):])
 		}
 	})
@@ -138,19 +138,7 @@ func (c *Connect) writeProperties(name string, lines []string) string {
 
 // Start starts a stopped worker with its offsets, and returns at once.
 func (c *Connect) Start() {
-	log, err := os.Create(filepath.Join(c.dir, "log"))
-	must(c.t, err)
-	defer log.Close()
-	cmd := exec.Command("java", c.args...)
-	cmd.Stdout = log
-	cmd.Stderr = log
-	must(c.t, cmd.Start())
-	c.process = cmd.Process
-	c.exited = make(chan struct{})
-	go func() {
-		_ = cmd.Wait()
-		close(c.exited)
-	}()
+	must(c.t, c.Launch(exec.Command("java", c.args...), filepath.Join(c.dir, "log")))
 }
 
 // AwaitStreaming waits until each connector has finished its snapshot and reads its slot.
@@ -160,7 +148,7 @@ func (c *Connect) AwaitStreaming() {
 		for !connector.streams(c.t) {
 			select {
 			case <-time.After(200 * time.Millisecond):
-			case <-c.exited:
+			case <-c.Exited():
 				c.t.Fatal("Kafka Connect has exited")
 			case <-timeout:
 				c.t.Fatalf("the connector %s does not read its slot", connector.Name)
@@ -177,22 +165,6 @@ func (c Connector) streams(t testing.TB) (streams bool) {
 		WHERE slot_name = $1 AND state = 'streaming')`, c.Name).Scan(&streams))
 	return streams
 }
-
-// Stop shuts the worker down in order, so that it stores its offsets.
-func (c *Connect) Stop() { c.end(syscall.SIGTERM) }
-
-// Kill ends the process at once.
-func (c *Connect) Kill() { c.end(syscall.SIGKILL) }
-
-func (c *Connect) end(signal os.Signal) {
-	if c.process != nil {
-		_ = c.process.Signal(signal)
-		<-c.exited
-	}
-}
-
-// PID returns the id of the process.
-func (c *Connect) PID() int { return c.process.Pid }
 
 func must(t testing.TB, err error) {
 	t.Helper()

@@ -8,14 +8,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/outbox/outbox/sink/brokertest/internal/child"
 )
 
 const clusterID = "b3V0Ym94LWtyYWZ0LXJpZw"
 
 // Node is one process of a cluster.
 type Node struct {
+	child.Process
+
 	ID int
 	// Address is the listener OPEN, which needs no login and grants all permissions.
 	Address string
@@ -27,8 +30,6 @@ type Node struct {
 
 	cluster *Cluster
 	dir     string
-	process *os.Process
-	exited  chan struct{}
 }
 
 func (c *Cluster) newNode(id int, voter string) *Node {
@@ -94,39 +95,22 @@ func (n *Node) formatBroker() {
 }
 
 func (n *Node) launch() {
-	log, err := os.Create(n.path("log"))
-	must(n.cluster.t, err)
-	defer log.Close()
-	cmd := n.cluster.Java("kafka.Kafka", n.writeSettings())
-	cmd.Stdout = log
-	cmd.Stderr = log
-	must(n.cluster.t, cmd.Start())
-	n.process = cmd.Process
-	n.exited = make(chan struct{})
-	go func() {
-		_ = cmd.Wait()
-		close(n.exited)
-	}()
+	_ = os.Remove(n.path("log")) // awaitStarted must not find the line of the previous start
+	must(n.cluster.t, n.Launch(n.cluster.Java("kafka.Kafka", n.writeSettings()), n.path("log")))
 }
 
 func (n *Node) awaitStarted() {
 	timeout := time.After(3 * time.Minute)
-	for !bytes.Contains(n.log(), []byte("Kafka Server started")) {
+	for !bytes.Contains(n.Log(), []byte("Kafka Server started")) {
 		select {
 		case <-time.After(50 * time.Millisecond):
 			continue
-		case <-n.exited:
+		case <-n.Exited():
 		case <-timeout:
 		}
-		log := n.log()
+		log := n.Log()
 		n.cluster.t.Fatalf("Kafka's node %d has not started. Its log ends:\n%s", n.ID, log[max(0, len(log)-5000):])
 	}
-}
-
-func (n *Node) log() []byte {
-	log, err := os.ReadFile(n.path("log"))
-	must(n.cluster.t, err)
-	return log
 }
 
 // Start starts a stopped broker with its data, and waits until it serves clients.
@@ -134,25 +118,3 @@ func (n *Node) Start() {
 	n.launch()
 	n.awaitStarted()
 }
-
-// Kill ends the process at once.
-func (n *Node) Kill() { n.end(syscall.SIGKILL) }
-
-// Stop shuts the broker down in order, so that it first hands over its partitions.
-func (n *Node) Stop() { n.end(syscall.SIGTERM) }
-
-func (n *Node) end(signal os.Signal) {
-	if n.process != nil {
-		_ = n.process.Signal(signal)
-		<-n.exited
-	}
-}
-
-// Freeze suspends the process. Its connections stay open, like those of a lost machine.
-func (n *Node) Freeze() { _ = n.process.Signal(syscall.SIGSTOP) }
-
-// Thaw resumes a frozen process.
-func (n *Node) Thaw() { _ = n.process.Signal(syscall.SIGCONT) }
-
-// PID returns the id of the process.
-func (n *Node) PID() int { return n.process.Pid }
