@@ -96,9 +96,7 @@ func must(t testing.TB, err error) {
 func freePort(t testing.TB) int {
 	t.Helper()
 	address, err := freeport.Address()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	awaitClosed(address)
 	return int(netip.MustParseAddrPort(address).Port())
 }

@@ -99,9 +99,7 @@ func TestOutagesNATSLeader(t *testing.T) {
 		must(t, err)
 		kill[info.Cluster.Leader]()
 	})
-	messages, err := readNATS(t.Context(), js)
-	must(t, err)
-	checkArrived(t, messages, underLoadEvents)
+	checkArrived(t, readNATS(t, js), underLoadEvents)
 }
 
 // Sentinel promotes the replica while the old primary still accepts writes, which are then lost.

@@ -2,6 +2,7 @@ package brokertest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -78,29 +80,25 @@ func startFakeKafka(t testing.TB) *Broker {
 	b.Fill = func(testing.TB) { full.Store(true) }
 	b.Drain = func(testing.TB) { full.Store(false) }
 	b.Stop = func() { b.kafka.Close() }
-	b.Allow = func(t testing.TB, aggregateTypes ...string) { // Existing topics are kept.
-		t.Helper()
-		client, err := kgo.NewClient(kgo.SeedBrokers(server))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.Close()
-		for _, name := range aggregateTypes {
-			topic := kmsg.NewCreateTopicsRequestTopic()
-			topic.Topic = "outbox.event." + name
-			topic.NumPartitions = 4
-			topic.ReplicationFactor = 1
-			request := kmsg.NewPtrCreateTopicsRequest()
-			request.Topics = append(request.Topics, topic)
-			if _, err := request.RequestWith(t.Context(), client); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	b.Allow = func(t testing.TB, aggregateTypes ...string) { createTopics(t, server, aggregateTypes) }
 	b.Read = func(t testing.TB) []Message { return readKafka(t, server, "outbox.event.") }
 	b.Start()
 	t.Cleanup(func() { b.Stop() })
 	return b
+}
+
+// createTopics creates the topic of each aggregate type. Existing topics are kept.
+func createTopics(t testing.TB, server string, aggregateTypes []string) {
+	t.Helper()
+	admin, err := kadm.NewOptClient(kgo.SeedBrokers(server))
+	must(t, err)
+	defer admin.Close()
+	for _, name := range aggregateTypes {
+		_, err := admin.CreateTopic(t.Context(), -1, -1, nil, "outbox.event."+name)
+		if !errors.Is(err, kerr.TopicAlreadyExists) {
+			must(t, err)
+		}
+	}
 }
 
 // refusal returns a response that fails every partition of the request with reason.
@@ -144,25 +142,13 @@ func readKafka(t testing.TB, server, prefix string) (list []Message) {
 
 func countRecords(ctx context.Context, t testing.TB, client *kgo.Client, prefix string) (n int) {
 	t.Helper()
-	all, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)
+	ends, err := kadm.NewClient(client).ListEndOffsets(ctx)
 	must(t, err)
-	request := kmsg.NewPtrListOffsetsRequest()
-	for _, topic := range all.Topics {
-		asked := kmsg.ListOffsetsRequestTopic{Topic: *topic.Topic}
-		for _, p := range topic.Partitions {
-			asked.Partitions = append(asked.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: -1})
+	ends.Each(func(end kadm.ListedOffset) {
+		if strings.HasPrefix(end.Topic, prefix) {
+			must(t, end.Err)
+			n += int(end.Offset)
 		}
-		if strings.HasPrefix(asked.Topic, prefix) {
-			request.Topics = append(request.Topics, asked)
-		}
-	}
-	ends, err := request.RequestWith(ctx, client)
-	must(t, err)
-	for _, topic := range ends.Topics {
-		for _, p := range topic.Partitions {
-			must(t, kerr.ErrorForCode(p.ErrorCode))
-			n += int(p.Offset)
-		}
-	}
+	})
 	return n
 }

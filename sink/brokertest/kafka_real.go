@@ -5,14 +5,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/outbox/outbox/sink/brokertest/kraft"
 )
@@ -33,6 +30,7 @@ func RealKafka(t testing.TB, o kraft.Options) *Broker {
 		Stop:    node.Kill,
 		Freeze:  node.Freeze,
 		Thaw:    node.Thaw,
+		Allow:   func(t testing.TB, aggregateTypes ...string) { createTopics(t, node.Address, aggregateTypes) },
 		Read:    func(t testing.TB) []Message { return readKafka(t, node.Address, "outbox.event.") },
 	}
 	b.Start = func() {
@@ -49,15 +47,6 @@ func RealKafka(t testing.TB, o kraft.Options) *Broker {
 		}
 		node.Settings = append(node.Settings, protocols+protocol)
 		node.Start()
-	}
-	b.Allow = func(t testing.TB, aggregateTypes ...string) { // Existing topics are kept.
-		t.Helper()
-		for _, name := range aggregateTypes {
-			_, err := cluster.Admin.CreateTopic(t.Context(), -1, -1, nil, "outbox.event."+name)
-			if !errors.Is(err, kerr.TopicAlreadyExists) {
-				must(t, err)
-			}
-		}
 	}
 	return b
 }

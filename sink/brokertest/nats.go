@@ -1,7 +1,6 @@
 package brokertest
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -90,56 +89,48 @@ func startNATSBy(t testing.TB, run func(b *Broker, dir string) (stop func())) *B
 		stop = run(b, dir)
 	}
 	b.Stop = func() { stop() }
-	manage := func(t testing.TB, do func(ctx context.Context, js jetstream.JetStream) error) {
+	connect := func(t testing.TB) (_ jetstream.JetStream, end func()) {
 		t.Helper()
 		conn, err := natsclient.Connect("nats://"+address, natsclient.Timeout(time.Minute))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+		must(t, err)
 		js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute))
-		if err == nil {
-			err = do(t.Context(), js)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		return js, conn.Close
 	}
 	b.Allow = func(t testing.TB, aggregateTypes ...string) {
 		t.Helper()
-		manage(t, func(ctx context.Context, js jetstream.JetStream) error {
-			config := jetstream.StreamConfig{Name: "OUTBOX"}
-			for _, name := range aggregateTypes {
-				config.Subjects = append(config.Subjects, "outbox.event."+name+".*")
-			}
-			_, err := js.CreateOrUpdateStream(ctx, config)
-			return err
-		})
+		js, end := connect(t)
+		defer end()
+		config := jetstream.StreamConfig{Name: "OUTBOX"}
+		for _, name := range aggregateTypes {
+			config.Subjects = append(config.Subjects, "outbox.event."+name+".*")
+		}
+		_, err := js.CreateOrUpdateStream(t.Context(), config)
+		must(t, err)
 	}
 	b.Fill = func(t testing.TB) {
 		t.Helper()
-		manage(t, func(ctx context.Context, js jetstream.JetStream) error {
-			_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "FILL", Subjects: []string{"fill"}})
-			for err == nil {
-				_, err = js.Publish(ctx, "fill", make([]byte, 1<<20-1<<10))
-			}
-			if _, full := errors.AsType[*jetstream.APIError](err); full {
-				return nil
-			}
-			return err
-		})
+		js, end := connect(t)
+		defer end()
+		_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "FILL", Subjects: []string{"fill"}})
+		for err == nil {
+			_, err = js.Publish(t.Context(), "fill", make([]byte, 1<<20-1<<10))
+		}
+		if _, full := errors.AsType[*jetstream.APIError](err); !full {
+			t.Fatal(err)
+		}
 	}
 	b.Drain = func(t testing.TB) {
 		t.Helper()
-		manage(t, func(ctx context.Context, js jetstream.JetStream) error { return js.DeleteStream(ctx, "FILL") })
+		js, end := connect(t)
+		defer end()
+		must(t, js.DeleteStream(t.Context(), "FILL"))
 	}
-	b.Read = func(t testing.TB) (list []Message) {
+	b.Read = func(t testing.TB) []Message {
 		t.Helper()
-		manage(t, func(ctx context.Context, js jetstream.JetStream) (err error) {
-			list, err = readNATS(ctx, js)
-			return err
-		})
-		return list
+		js, end := connect(t)
+		defer end()
+		return readNATS(t, js)
 	}
 	b.Start()
 	t.Cleanup(func() { b.Stop() })
@@ -147,22 +138,19 @@ func startNATSBy(t testing.TB, run func(b *Broker, dir string) (stop func())) *B
 }
 
 // readNATS returns all messages of the stream OUTBOX.
-func readNATS(ctx context.Context, js jetstream.JetStream) (list []Message, _ error) {
-	stream, err := js.Stream(ctx, "OUTBOX")
-	if err != nil {
-		return nil, err
-	}
+func readNATS(t testing.TB, js jetstream.JetStream) (list []Message) {
+	t.Helper()
+	stream, err := js.Stream(t.Context(), "OUTBOX")
+	must(t, err)
 	state := stream.CachedInfo().State
 	for seq := max(state.FirstSeq, 1); seq <= state.LastSeq; seq++ {
-		stored, err := stream.GetMsg(ctx, seq)
-		if err != nil {
-			return nil, err
-		}
+		stored, err := stream.GetMsg(t.Context(), seq)
+		must(t, err)
 		m := Message{Headers: map[string]string{}, Body: string(stored.Data)}
 		for name, values := range stored.Header {
 			m.Headers[name] = values[0]
 		}
 		list = append(list, m)
 	}
-	return list, nil
+	return list
 }

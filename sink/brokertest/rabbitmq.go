@@ -82,13 +82,9 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	open := func(t testing.TB) (*amqp.Channel, func() error) {
 		t.Helper()
 		conn, err := amqp.Dial(url)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		channel, err := conn.Channel()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return channel, conn.Close
 	}
 	// Allow only adds bindings. Existing bindings remain.
@@ -101,9 +97,7 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 		for _, name := range aggregateTypes {
 			err = errors.Join(err, channel.QueueBind("outbox", name+".#", "outbox", false, nil))
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 	}
 	b.Read = func(t testing.TB) (list []Message) {
 		t.Helper()

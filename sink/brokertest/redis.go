@@ -57,35 +57,25 @@ func startRedisWith(t testing.TB, first ...string) *Broker {
 	b.Thaw = process.Thaw
 	limit := func(t testing.TB, bytes string) {
 		t.Helper()
-		if err := client.ConfigSet(t.Context(), "maxmemory", bytes).Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, client.ConfigSet(t.Context(), "maxmemory", bytes).Err())
 	}
 	b.Fill = func(t testing.TB) { limit(t, "1") }
 	b.Drain = func(t testing.TB) { limit(t, "0") }
 	// A string at the key of the stream for "order" makes writes fail until that type is allowed.
 	b.Allow = func(t testing.TB, aggregateTypes ...string) {
 		t.Helper()
-		if err := client.Set(t.Context(), "outbox.event.order", "no stream", 0).Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, client.Set(t.Context(), "outbox.event.order", "no stream", 0).Err())
 		for _, name := range aggregateTypes {
-			if err := client.Del(t.Context(), "outbox.event."+name).Err(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, client.Del(t.Context(), "outbox.event."+name).Err())
 		}
 	}
 	b.Read = func(t testing.TB) (list []Message) {
 		t.Helper()
 		keys, err := client.Keys(t.Context(), "outbox.event.*").Result()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, key := range keys {
 			entries, err := client.XRange(t.Context(), key, "-", "+").Result()
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			for _, e := range entries {
 				m := Message{Headers: map[string]string{}}
 				for name, value := range e.Values {
