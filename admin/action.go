@@ -93,7 +93,11 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 		p.Failed = r.Failed
 		p.Gone = r.Gone
 		p.Left = r.Events - r.Published - r.Failed - r.Gone
-		p.FailedEvents, err = readEvents(ctx, q, r.FailedIds, false)
+		subscribers, err := readRoster(ctx, q)
+		if err != nil {
+			return err
+		}
+		p.FailedEvents, err = subscribers.readEvents(ctx, r.FailedIds)
 		return err
 	})
 	return p, err
@@ -102,19 +106,15 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 // record writes the audit record of an action. q must be the transaction that makes the change, so
 // that both are committed together.
 func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
-	p := eventsdb.RecordActionParams{
+	changed := batchOf(parts)
+	return q.RecordAction(ctx, eventsdb.RecordActionParams{
 		ID:          action,
 		Verb:        string(verb),
 		Operator:    strings.ToValidUTF8(o.By, "\uFFFD"),
 		About:       o.About,
-		OutboxIds:   []int64{},
-		Subscribers: []string{},
-	}
-	for _, part := range parts {
-		p.OutboxIds = append(p.OutboxIds, part.Event)
-		p.Subscribers = append(p.Subscribers, part.Subscriber)
-	}
-	return q.RecordAction(ctx, p)
+		OutboxIds:   changed.Ids,
+		Subscribers: changed.Subscribers,
+	})
 }
 
 // Done returns how many deliveries have succeeded, failed again or been deleted.
@@ -156,7 +156,7 @@ func (o Order) applyInBatches(
 ) (n int, err error) {
 	err = inBatches(parts, func(p partBatch) error {
 		var changed []Part
-		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
+		err := changeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			changed, err = change(q, p)
 			if err != nil || len(changed) == 0 {
 				return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -53,7 +52,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 	action := uuid.New()
 	err = inBatches(parts, func(p partBatch) error {
 		var deleted []Part
-		err := inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
+		err := withLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			deleted, err = discardBatch(ctx, db, tx, p, save)
 			if err != nil || len(deleted) == 0 {
 				return err
@@ -73,9 +72,6 @@ func discardBatch(
 	ctx context.Context, db DB, tx pgx.Tx, p partBatch, save CopyFunc,
 ) (deleted []Part, err error) {
 	q := queries(tx)
-	if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
-		return nil, err
-	}
 
 	// A dead letter is stored in events.outbox, or for a single subscriber in events.outbox_owed.
 	// Lock the two tables in the same order as workers do.
@@ -88,28 +84,24 @@ func discardBatch(
 		return nil, err
 	}
 
-	ids := slices.Clone(dead)
 	for _, id := range dead {
 		deleted = append(deleted, Part{Event: id})
 	}
-	var params eventsdb.DiscardOwedParams
 	for _, o := range owed {
-		ids = append(ids, o.OutboxID)
 		deleted = append(deleted, Part{o.OutboxID, o.Subscriber})
-		params.Ids = append(params.Ids, o.OutboxID)
-		params.Subscribers = append(params.Subscribers, o.Subscriber)
 	}
-	if len(ids) == 0 {
+	if len(deleted) == 0 {
 		return nil, nil
 	}
 
-	if err := copyEvents(ctx, tx, save, sortedUnique(ids)); err != nil {
+	if err := copyEvents(ctx, tx, save, eventIDs(deleted)); err != nil {
 		return nil, err
 	}
 	if err := setIdleTimeout(ctx, db, q); err != nil {
 		return nil, err
 	}
-	if err := q.DiscardOwed(ctx, params); err != nil {
+	owedParts := batchOf(deleted[len(dead):])
+	if err := q.DiscardOwed(ctx, eventsdb.DiscardOwedParams(owedParts)); err != nil {
 		return nil, err
 	}
 	return deleted, q.DiscardBatch(ctx, dead)

@@ -208,7 +208,7 @@ func lockStoppedGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.Grou
 // changeRoster runs change in a transaction that holds the lock on the roster (the registered
 // groups and subscribers), so that no worker can register meanwhile.
 func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, groupList) error) error {
-	return changeDeliveriesTx(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+	return changeDeliveries(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		// Foreign keys cascade a rename or a deletion to the subscriber's rows in
 		// events.outbox_mark and events.outbox_owed. Cascading works only while triggers are
 		// enabled.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -101,7 +102,7 @@ func ReplayWithProgress(
 			p.FromIds = append(p.FromIds, start.ID)
 			events += start.Events
 		}
-		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) error {
+		err := changeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 			if err := q.ReplayFrom(ctx, p); err != nil {
 				return err
 			}

@@ -32,7 +32,7 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 	if err != nil {
 		return nil, err
 	}
-	for batch := range slices.Chunk(sortedUnique(eventsOf(unpublished)), batchSize) {
+	for batch := range slices.Chunk(eventIDs(unpublished), batchSize) {
 		receivers, err := queries(db).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: batch, Subscriber: subscriber})
 		if err != nil {
 			return nil, fmt.Errorf("find handled events: %w", err)
@@ -47,15 +47,7 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 	if err != nil {
 		return nil, err
 	}
-	return sortedUnique(append(ids, eventsOf(published)...)), nil
-}
-
-func eventsOf(parts []Part) []int64 {
-	ids := make([]int64, len(parts))
-	for i, part := range parts {
-		ids[i] = part.Event
-	}
-	return ids
+	return sortedUnique(append(ids, eventIDs(published)...)), nil
 }
 
 // Resend redelivers events that subscriber has already handled. If subscriber is empty, each event

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -46,7 +47,7 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 	}
 	err = inBatches(parts, func(p partBatch) error {
 		var batch retryResult
-		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
+		err := changeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			batch, err = retryBatch(ctx, q, p)
 			if err != nil || len(batch.parts) == 0 {
 				return err
@@ -115,12 +116,8 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 			r.count++
 		}
 	}
-	due := eventsdb.OvertakersParams{Bound: LookAhead}
-	for _, part := range r.parts {
-		due.Ids = append(due.Ids, part.Event)
-		due.Subscribers = append(due.Subscribers, part.Subscriber)
-	}
-	r.overtaken, err = q.Overtakers(ctx, due)
+	due := batchOf(r.parts)
+	r.overtaken, err = q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: due.Ids, Subscribers: due.Subscribers, Bound: LookAhead})
 	return r, err
 }
 

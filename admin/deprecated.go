@@ -82,13 +82,6 @@ func IDs(ctx context.Context, db DB, f Filter) ([]int64, error) {
 	return eventIDs(parts), nil
 }
 
-func eventIDs(parts []Part) (ids []int64) {
-	for _, p := range parts {
-		ids = append(ids, p.Event)
-	}
-	return sortedUnique(ids)
-}
-
 // NotDeadError lists the events that are not dead letters. The call that returns it has changed
 // nothing.
 //
@@ -175,10 +168,7 @@ func redrive(
 	ctx context.Context, db DB, ids []int64, choose func(context.Context, DB, []int64) ([]Part, error),
 ) (done Redriven, err error) {
 	defer wrapError(&err, "redrive")
-	err = inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
-			return err
-		}
+	err = withLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		if _, err := q.LockFailed(ctx, ids); err != nil {
 			return err
 		}

@@ -122,7 +122,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, 
 	again := true
 	for pass := 0; again && pass < maxErasePasses; pass++ {
 		var done Erasure
-		err := changeDeliveriesTx(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
+		err := changeDeliveries(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			// The error texts are deleted by ON DELETE CASCADE, which works only while triggers are
 			// enabled.
 			if err := pgsession.CheckTriggers(ctx, tx); err != nil {

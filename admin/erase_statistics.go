@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // dropStatistics removes sampled values from PostgreSQL's planner statistics (pg_stats), where
@@ -34,9 +35,8 @@ func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error 
 		if dryRun && table.Owned {
 			continue
 		}
-		literal := strings.ReplaceAll(table.Quoted, "'", "''")
 		e.add(table.Name, 0, fmt.Sprintf("pg_stats has some of its values: "+
-			"as its owner, run SELECT events.outbox_drop_statistics('%s')", literal))
+			"as its owner, run SELECT events.outbox_drop_statistics(%s)", words.SQLLiteral(table.Quoted)))
 	}
 	return nil
 }

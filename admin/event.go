@@ -7,8 +7,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
-
-	"github.com/outbox/outbox/db/eventsdb"
 )
 
 // State is the delivery state of an event.
@@ -135,24 +133,15 @@ func (l Lack) Standing() State {
 func Read(ctx context.Context, db DB, ids []int64) (events []Event, err error) {
 	defer wrapError(&err, "read events")
 	err = withRoster(ctx, db, func(r *roster) (err error) {
-		events, err = r.readEvents(ctx, ids, false)
+		events, err = r.readEvents(ctx, ids)
 		return err
 	})
 	return events, err
 }
 
-// readEvents is [Read] for a caller that has already begun the transaction of q.
-func readEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, withPayloads bool) ([]Event, error) {
-	r, err := readRoster(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	return r.readEvents(ctx, ids, withPayloads)
-}
-
-func (r *roster) readEvents(ctx context.Context, ids []int64, withPayloads bool) ([]Event, error) {
+func (r *roster) readEvents(ctx context.Context, ids []int64) ([]Event, error) {
 	events := make([]Event, 0, len(ids))
-	if err := r.forEachState(ctx, ids, withPayloads, func(s *eventState) { events = append(events, s.Event) }); err != nil {
+	if err := r.forEachState(ctx, ids, false, func(s *eventState) { events = append(events, s.Event) }); err != nil {
 		return events, err
 	}
 	return events, addAggregateKeys(ctx, r.q, events)
@@ -171,6 +160,5 @@ func finiteOrNil(t pgtype.Timestamptz) *time.Time {
 	if !t.Valid || t.InfinityModifier != pgtype.Finite {
 		return nil
 	}
-	at := t.Time.UTC()
-	return &at
+	return new(t.Time.UTC())
 }

@@ -203,8 +203,7 @@ func microsecondsOrNil(d time.Duration) *int64 {
 	if d == 0 {
 		return nil
 	}
-	us := d.Microseconds()
-	return &us
+	return new(d.Microseconds())
 }
 
 // Page selects one page of the results of [List] or [Search].

@@ -188,16 +188,21 @@ const batchSize = 500
 // parameter type of every query that takes parts.
 type partBatch = eventsdb.RedriveOwedParams
 
+// batchOf converts parts. The arrays are never nil, because a nil slice would be sent as SQL NULL.
+func batchOf(parts []Part) partBatch {
+	p := partBatch{Ids: []int64{}, Subscribers: []string{}}
+	for _, part := range parts {
+		p.Ids = append(p.Ids, part.Event)
+		p.Subscribers = append(p.Subscribers, part.Subscriber)
+	}
+	return p
+}
+
 // inBatches sorts and deduplicates parts, and calls act for each batch.
 func inBatches(parts []Part, act func(p partBatch) error) error {
 	parts = slices.Compact(slices.SortedFunc(slices.Values(parts), compareParts))
 	for batch := range slices.Chunk(parts, batchSize) {
-		var p partBatch
-		for _, part := range batch {
-			p.Ids = append(p.Ids, part.Event)
-			p.Subscribers = append(p.Subscribers, part.Subscriber)
-		}
-		if err := act(p); err != nil {
+		if err := act(batchOf(batch)); err != nil {
 			return err
 		}
 	}
@@ -209,4 +214,12 @@ func sortedUnique(ids []int64) []int64 { return slices.Compact(slices.Sorted(sli
 
 func compareParts(a, b Part) int {
 	return cmp.Or(cmp.Compare(a.Event, b.Event), strings.Compare(a.Subscriber, b.Subscriber))
+}
+
+// eventIDs returns the distinct ids of the events in parts, sorted.
+func eventIDs(parts []Part) (ids []int64) {
+	for _, p := range parts {
+		ids = append(ids, p.Event)
+	}
+	return sortedUnique(ids)
 }

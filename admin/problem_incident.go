@@ -5,8 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -40,8 +38,7 @@ func incidentProblem(found *incident.Incident) Problem {
 func readUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
 	ownsTx := pgsession.GetsSettings(db)
 	for {
-		err := inSnapshot(ctx, db, func(tx pgx.Tx) error {
-			q := queries(tx)
+		err := inSnapshot(ctx, db, func(q *eventsdb.Queries) error {
 			if ownsTx {
 				if err := q.LimitLockWaits(ctx, incident.LockedAfter.Milliseconds()); err != nil {
 					return err

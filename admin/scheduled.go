@@ -80,8 +80,7 @@ type ScheduledFilter struct {
 // events, use [PageScheduled].
 func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []ScheduledEvent, err error) {
 	defer wrapError(&err, "list the scheduled events")
-	err = inSnapshot(ctx, db, func(tx pgx.Tx) error {
-		q := queries(tx)
+	err = inSnapshot(ctx, db, func(q *eventsdb.Queries) error {
 		server, err := q.ServerState(ctx)
 		if err != nil {
 			return err
@@ -109,10 +108,7 @@ func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []Sche
 // that were still waiting.
 func CancelScheduled(ctx context.Context, db DB, keys ...string) (cancelled []string, err error) {
 	defer wrapError(&err, "cancel scheduled events")
-	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
-			return err
-		}
+	err = withLockTimeout(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		cancelled, err = q.CancelScheduled(ctx, keys)
 		return err
 	})

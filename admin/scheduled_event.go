@@ -57,10 +57,7 @@ func ShowScheduled(
 // finds audit records only by event id.
 func CancelScheduledEvent(ctx context.Context, db DB, key string, scheduledAt time.Time, o Order) (err error) {
 	defer wrapError(&err, "cancel a scheduled event")
-	return inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
-			return err
-		}
+	return withLockTimeout(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		cancelled, err := q.CancelScheduledVersion(ctx, eventsdb.CancelScheduledVersionParams{
 			Key:         key,
 			ScheduledAt: pgtype.Timestamptz{Time: scheduledAt, Valid: true},

@@ -155,7 +155,3 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 	}
 	return b, nil
 }
-
-func secondsToAge(seconds float64) time.Duration {
-	return time.Duration(max(0, seconds) * float64(time.Second))
-}

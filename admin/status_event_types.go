@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -33,8 +31,7 @@ type EventType struct {
 // of the last hour.
 func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err error) {
 	defer wrapError(&err, "read the catalogue")
-	err = inSnapshot(ctx, db, func(tx pgx.Tx) error {
-		q := queries(tx)
+	err = inSnapshot(ctx, db, func(q *eventsdb.Queries) error {
 		if _, err := q.TuneTransaction(ctx); err != nil {
 			return err
 		}
@@ -51,7 +48,11 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 		if err != nil {
 			return err
 		}
-		unpublishedByType, err := countUnpublishedByType(ctx, q)
+		unpublished, err := q.UnpublishedTypes(ctx, ProblemsAtMost)
+		unpublishedByType := make(map[string]int64)
+		for _, r := range unpublished {
+			unpublishedByType[r.EventType] = r.Events
+		}
 		for _, r := range rows {
 			t := EventType{
 				Name:           r.EventType,
@@ -72,14 +73,4 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 		return err
 	})
 	return types, rates, err
-}
-
-// countUnpublishedByType counts the oldest [ProblemsAtMost] unpublished events by event type.
-func countUnpublishedByType(ctx context.Context, q *eventsdb.Queries) (map[string]int64, error) {
-	rows, err := q.UnpublishedTypes(ctx, ProblemsAtMost)
-	counts := make(map[string]int64)
-	for _, r := range rows {
-		counts[r.EventType] = r.Events
-	}
-	return counts, err
 }

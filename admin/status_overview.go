@@ -132,8 +132,8 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 
 // inSnapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
 // transaction, the caller's isolation level applies instead.
-func inSnapshot(ctx context.Context, db DB, fn func(pgx.Tx) error) error {
-	return pgsession.Within(ctx, db, pgsession.Snapshot, fn)
+func inSnapshot(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
+	return pgsession.Within(ctx, db, pgsession.Snapshot, func(tx pgx.Tx) error { return fn(queries(tx)) })
 }
 
 // statusFacts holds the raw data from which [Overview.diagnose] derives the problems.

@@ -209,7 +209,7 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 			Client:      row.Client,
 		},
 		Destination: pgnames.Destination(row.Application),
-		Silent:      secondsToAge(row.IdleS),
+		Silent:      time.Duration(max(0, row.IdleS) * float64(time.Second)),
 		sessionAge:  time.Duration(row.AgeS * float64(time.Second)),
 	}}
 

@@ -60,23 +60,25 @@ func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Qu
 	return err
 }
 
+// withLockTimeout is like [inTransaction], but each statement waits at most lockTimeout for a lock.
+func withLockTimeout(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+	return inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
+			return err
+		}
+		return fn(tx, q)
+	})
+}
+
 // maxDeadlockAttempts is how many times a change is tried if it deadlocks. Deadlocks can happen
 // because old workers, built for schema version 15, lock rows in no fixed order.
 const maxDeadlockAttempts = 3
 
 // changeDeliveries runs change in a transaction, and notifies the workers so that they pick up the
 // changed deliveries at once. After a deadlock it calls change again, in a new transaction.
-func changeDeliveries(ctx context.Context, db DB, change func(q *eventsdb.Queries) error) error {
-	return changeDeliveriesTx(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return change(q) })
-}
-
-// changeDeliveriesTx is like [changeDeliveries], but also passes the transaction to change.
-func changeDeliveriesTx(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+func changeDeliveries(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	for attempt := 1; ; attempt++ {
-		err := inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-			if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
-				return err
-			}
+		err := withLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 			if err := setIdleTimeout(ctx, db, q); err != nil {
 				return err
 			}
