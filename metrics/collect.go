@@ -29,8 +29,23 @@ func counterOf[T any](name, help string, value func(T) float64) scrapedMetric[T]
 	return scrapedMetric[T]{desc(name, help), prometheus.CounterValue, value}
 }
 
+// scrapedMetrics lists the metrics that share one kind of snapshot.
+type scrapedMetrics[T any] []scrapedMetric[T]
+
+func (list scrapedMetrics[T]) describe(to chan<- *prometheus.Desc) {
+	for _, metric := range list {
+		to <- metric.desc
+	}
+}
+
+func (list scrapedMetrics[T]) collect(to chan<- prometheus.Metric, snapshot T, labels ...string) {
+	for _, metric := range list {
+		to <- prometheus.MustNewConstMetric(metric.desc, metric.kind, metric.value(snapshot), labels...)
+	}
+}
+
 // workerMetrics come from the worker's in-memory state. Every replica exports them.
-var workerMetrics = []scrapedMetric[outbox.Health]{
+var workerMetrics = scrapedMetrics[outbox.Health]{
 	gaugeOf("running",
 		"1 while the worker runs.",
 		func(h outbox.Health) float64 { return boolToFloat(h.Running) }),
@@ -94,7 +109,7 @@ func wakesByKind(h outbox.Health) map[string]int64 {
 
 // backlogMetrics come from the latest sample of the database. Only the leader among a
 // group's replicas takes samples.
-var backlogMetrics = []scrapedMetric[sample]{
+var backlogMetrics = scrapedMetrics[sample]{
 	gaugeOf("pending_events",
 		"Number of the group's undelivered events that have never failed. Capped at 100,001.",
 		func(s sample) float64 { return float64(s.Pending) }),
@@ -119,7 +134,7 @@ var backlogMetrics = []scrapedMetric[sample]{
 }
 
 // scheduledMetrics are omitted if the worker's role cannot read the scheduled events.
-var scheduledMetrics = []scrapedMetric[admin.Scheduled]{
+var scheduledMetrics = scrapedMetrics[admin.Scheduled]{
 	gaugeOf("scheduled_events",
 		"Number of events scheduled for later, across all groups. Capped at 10,001.",
 		func(s admin.Scheduled) float64 { return float64(s.Events.N) }),
@@ -129,7 +144,7 @@ var scheduledMetrics = []scrapedMetric[admin.Scheduled]{
 }
 
 // subscriberMetrics describe each subscriber of the leader's group.
-var subscriberMetrics = []scrapedMetric[admin.SubscriberBacklog]{
+var subscriberMetrics = scrapedMetrics[admin.SubscriberBacklog]{
 	gaugeOf("subscriber_behind_aggregates",
 		"Number of aggregates with events that the subscriber has not received. Capped at 100,001.",
 		func(b admin.SubscriberBacklog) float64 { return float64(b.Aggregates) }, "subscriber"),
@@ -152,7 +167,7 @@ var groupInfo = desc("group_info",
 
 // groupMetrics cover every group, not only the leader's own, because a group that is down cannot
 // report itself.
-var groupMetrics = []scrapedMetric[admin.GroupPresence]{
+var groupMetrics = scrapedMetrics[admin.GroupPresence]{
 	gaugeOf("group_partitions",
 		"Number of the group's 64 partitions that a worker holds; 0 while the group is down.",
 		func(g admin.GroupPresence) float64 { return float64(g.Partitions) }, "group"),
@@ -169,21 +184,11 @@ func (m *Metrics) Describe(to chan<- *prometheus.Desc) {
 	for _, c := range m.collectors {
 		c.Describe(to)
 	}
-	for _, metric := range workerMetrics {
-		to <- metric.desc
-	}
-	for _, metric := range backlogMetrics {
-		to <- metric.desc
-	}
-	for _, metric := range subscriberMetrics {
-		to <- metric.desc
-	}
-	for _, metric := range groupMetrics {
-		to <- metric.desc
-	}
-	for _, metric := range scheduledMetrics {
-		to <- metric.desc
-	}
+	workerMetrics.describe(to)
+	backlogMetrics.describe(to)
+	subscriberMetrics.describe(to)
+	groupMetrics.describe(to)
+	scheduledMetrics.describe(to)
 	to <- groupInfo
 	to <- lastSweep
 	to <- wakes
@@ -203,9 +208,7 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 		h = w.Health()
 		interval = w.SampleInterval()
 	}
-	for _, metric := range workerMetrics {
-		to <- prometheus.MustNewConstMetric(metric.desc, metric.kind, metric.value(h))
-	}
+	workerMetrics.collect(to, h)
 	to <- prometheus.MustNewConstMetric(groupInfo, prometheus.GaugeValue, 1, m.group())
 	if !h.LastSweep.IsZero() {
 		to <- prometheus.MustNewConstMetric(lastSweep, prometheus.GaugeValue, unixSeconds(h.LastSweep))
@@ -224,23 +227,15 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 	if s == nil || !h.Keeper || time.Since(s.taken) > maxSampleAge(interval) {
 		return
 	}
-	for _, metric := range backlogMetrics {
-		to <- prometheus.MustNewConstMetric(metric.desc, metric.kind, metric.value(*s))
-	}
+	backlogMetrics.collect(to, *s)
 	if s.Scheduled.Readable {
-		for _, metric := range scheduledMetrics {
-			to <- prometheus.MustNewConstMetric(metric.desc, metric.kind, metric.value(s.Scheduled))
-		}
+		scheduledMetrics.collect(to, s.Scheduled)
 	}
 	for _, workers := range s.Groups {
-		for _, metric := range groupMetrics {
-			to <- prometheus.MustNewConstMetric(metric.desc, metric.kind, metric.value(workers), workers.Name)
-		}
+		groupMetrics.collect(to, workers, workers.Name)
 	}
 	for _, b := range s.Subscribers {
-		for _, metric := range subscriberMetrics {
-			to <- prometheus.MustNewConstMetric(metric.desc, metric.kind, metric.value(b), b.Subscriber)
-		}
+		subscriberMetrics.collect(to, b, b.Subscriber)
 	}
 }
 
