@@ -3,12 +3,9 @@ package admin
 import (
 	"context"
 	"errors"
-	"slices"
-	"strconv"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // OwnPoller is the name of a placeholder subscriber. When Outbox adopts a service's existing outbox
@@ -62,39 +59,4 @@ func handOverFailures(
 	}
 	n, err := q.EndRowFailures(ctx, failed)
 	return nil, forNamed, int(n), err
-}
-
-// ownPollerProblems returns a problem if the service's own poller has left an event unpublished for
-// longer than slowAfter.
-func (o *Overview) ownPollerProblems(s *SubscriberStatus, f *statusFacts) []Problem {
-	overdue := f.subscribers[s.Name].longestDue
-	if overdue.age(o.At) <= slowAfter {
-		return nil
-	}
-	text := "Event " + strconv.FormatInt(overdue.id, 10) + " has waited " + words.Duration(overdue.age(o.At)) +
-		" for your own poller. " +
-		"While that is registered, no named group sets published_at, and the archive cannot delete new events."
-	return []Problem{f.subscriberProblem(s, ProblemSlow, "is behind", text,
-		thenCheck("If the poller should run, start it"),
-		Remedy{
-			When:    "If it has stopped permanently, and the group that replaces it has started",
-			Command: "outbox subscriber forget " + OwnPoller,
-		})}
-}
-
-// hasOwnPoller reports whether the poller of an adopted table is registered.
-func (o *Overview) hasOwnPoller() bool {
-	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.OwnPoller })
-}
-
-// reportOwnPollerOnly sets the verdict and its texts for an adopted table on which no worker has
-// run yet.
-func (o *Overview) reportOwnPollerOnly() {
-	o.Verdict = Well
-	if len(o.Problems) > 0 {
-		o.Verdict = Warn
-	}
-	o.Headline = "Adopted: your own poller delivers"
-	o.Summary = "No worker has run yet. " +
-		"A worker with --group NAME runs beside the poller, and takes no events from it. See docs/adopting.md."
 }

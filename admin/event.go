@@ -1,12 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/event"
 )
 
 // State is the delivery state of an event.
@@ -147,18 +150,37 @@ func (r *roster) readEvents(ctx context.Context, ids []int64) ([]Event, error) {
 	return events, addAggregateKeys(ctx, r.q, events)
 }
 
-// finiteOrZero returns t in UTC, or the zero time if t is NULL or infinite.
-func finiteOrZero(t pgtype.Timestamptz) time.Time {
-	if t.InfinityModifier != pgtype.Finite {
-		return time.Time{}
-	}
-	return t.Time.UTC()
+// Aggregate returns the name of the event's aggregate, such as "order/17", in the form that
+// [Filter.SetAggregate] accepts.
+func (e Event) Aggregate() string {
+	return e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())
 }
 
-// finiteOrNil returns t in UTC, or nil if t is NULL or infinite.
-func finiteOrNil(t pgtype.Timestamptz) *time.Time {
-	if !t.Valid || t.InfinityModifier != pgtype.Finite {
+// hashedUUIDVersion is the version of the UUIDs that [event.AggregateID] derives from keys.
+const hashedUUIDVersion = 8
+
+// addAggregateKeys fills in the AggregateKey of each event. The key is stored in the payload, so it
+// is read only for aggregates whose id was derived from a key.
+func addAggregateKeys(ctx context.Context, q *eventsdb.Queries, events []Event) error {
+	var hashed []int64
+	for _, e := range events {
+		if e.AggregateID.Version() == hashedUUIDVersion {
+			hashed = append(hashed, e.ID)
+		}
+	}
+	if len(hashed) == 0 {
 		return nil
 	}
-	return new(t.Time.UTC())
+
+	rows, err := q.AggregateKeys(ctx, hashed)
+	keys := make(map[aggregate]string)
+	for _, r := range rows {
+		if key := event.OwnKey(r.AggregateType, r.AggregateID, r.Key); key != "" {
+			keys[aggregate{r.AggregateType, r.AggregateID}] = key
+		}
+	}
+	for i, e := range events {
+		events[i].AggregateKey = keys[aggregate{e.AggregateType, e.AggregateID}]
+	}
+	return err
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -45,39 +44,4 @@ func firstWithEvents(ctx context.Context, q *eventsdb.Queries, candidates []aggr
 		}
 	}
 	return aggregate{}, false, nil
-}
-
-// hashedUUIDVersion is the version of the UUIDs that [event.AggregateID] derives from keys.
-const hashedUUIDVersion = 8
-
-// addAggregateKeys fills in the AggregateKey of each event. The key is stored in the payload, so it
-// is read only for aggregates whose id was derived from a key.
-func addAggregateKeys(ctx context.Context, q *eventsdb.Queries, events []Event) error {
-	var hashed []int64
-	for _, e := range events {
-		if e.AggregateID.Version() == hashedUUIDVersion {
-			hashed = append(hashed, e.ID)
-		}
-	}
-	if len(hashed) == 0 {
-		return nil
-	}
-
-	rows, err := q.AggregateKeys(ctx, hashed)
-	keys := make(map[aggregate]string)
-	for _, r := range rows {
-		if key := event.OwnKey(r.AggregateType, r.AggregateID, r.Key); key != "" {
-			keys[aggregate{r.AggregateType, r.AggregateID}] = key
-		}
-	}
-	for i, e := range events {
-		events[i].AggregateKey = keys[aggregate{e.AggregateType, e.AggregateID}]
-	}
-	return err
-}
-
-// Aggregate returns the name of the event's aggregate, such as "order/17", in the form that
-// [Filter.SetAggregate] accepts.
-func (e Event) Aggregate() string {
-	return e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -178,34 +177,6 @@ func (f Filter) String() string {
 	return text
 }
 
-// scanParams converts f to the parameters of a query that examines up to limit events.
-func (f Filter) scanParams(limit int64) eventsdb.LookOldestParams {
-	return eventsdb.LookOldestParams{
-		State:         string(cmp.Or(f.State, Unpublished)),
-		AggregateType: textOrNil(f.AggregateType),
-		AggregateID:   f.AggregateID,
-		EventType:     textOrNil(f.EventType),
-		ErrorContains: textOrNil(f.ErrorContains),
-		OlderThanUs:   microsecondsOrNil(f.OlderThan),
-		NewerThanUs:   microsecondsOrNil(f.NewerThan),
-		Most:          limit,
-	}
-}
-
-func textOrNil(s string) *string {
-	if s == "" {
-		return nil
-	}
-	return &s
-}
-
-func microsecondsOrNil(d time.Duration) *int64 {
-	if d == 0 {
-		return nil
-	}
-	return new(d.Microseconds())
-}
-
 // Page selects one page of the results of [List] or [Search].
 type Page struct {
 	// Limit is the maximum number of events on the page. It must be at least 1.
@@ -221,15 +192,6 @@ func (p Page) validate() error {
 		return fmt.Errorf("the page limit must be at least 1, got %d", p.Limit)
 	}
 	return nil
-}
-
-// span returns the range of ids that this page and all later pages cover.
-func (p Page) span() span {
-	s := span{math.MinInt64, math.MaxInt64, p.Newest}
-	if p.After != nil {
-		return s.after(*p.After)
-	}
-	return s
 }
 
 // Listing is one page of events.
@@ -289,4 +251,14 @@ func Count(ctx context.Context, db DB, f Filter, limit int) (n int, complete boo
 		return err
 	})
 	return n, complete, err
+}
+
+// normalize applies the default state to f, and resolves an ambiguous aggregate name. If f has the
+// state [All] and names the outbox's only subscriber, the subscriber condition is dropped.
+func (r *roster) normalize(ctx context.Context, f Filter) (Filter, error) {
+	f.State = cmp.Or(f.State, Unpublished)
+	if f.State == All && r.isOnlySubscriber(f.Subscriber) {
+		f.Subscriber = ""
+	}
+	return f.resolveAggregate(ctx, r.q)
 }

@@ -99,15 +99,6 @@ func partsOf(id int64, deliveries []Lack) (parts []Part) {
 	return parts
 }
 
-// part returns the Part that addresses l. A state that is stored in events.outbox belongs to the
-// whole event, so its Part has no subscriber.
-func (l Lack) part(id int64) Part {
-	if l.fromEventRow {
-		return Part{Event: id}
-	}
-	return Part{id, l.Subscriber}
-}
-
 // StateError is returned by [Choose] if events do not exist, or are not in the requested state.
 type StateError struct {
 	State      State           // the requested state
@@ -208,9 +199,6 @@ func inBatches(parts []Part, act func(p partBatch) error) error {
 	}
 	return nil
 }
-
-// sortedUnique returns a sorted copy of ids without duplicates.
-func sortedUnique(ids []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
 
 func compareParts(a, b Part) int {
 	return cmp.Or(cmp.Compare(a.Event, b.Event), strings.Compare(a.Subscriber, b.Subscriber))

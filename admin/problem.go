@@ -8,65 +8,11 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
-
-// Problem is a condition that needs an operator's attention, or soon may. [Look] returns the
-// problems in [Overview].Problems.
-type Problem struct {
-	// Kind classifies the problem. Programs should test Kind rather than the texts.
-	Kind ProblemKind
-	// Title states the problem in a few words, such as "mail is paused".
-	Title string
-	// Text explains the problem in full sentences.
-	Text string
-	// Errors lists the errors of the affected events, most frequent first.
-	Errors []ErrorCount
-	// Holds counts the events that the problem blocks. HoldsWhat is the phrase to print after that
-	// number, such as "later events of 38 aggregates".
-	Holds     int64
-	HoldsWhat string
-
-	// Events counts the directly affected events, as opposed to those blocked behind them.
-	Events int64
-	// Event is the id of the affected event if there is only one, and otherwise 0.
-	Event int64
-	// Subscriber names the affected subscriber. It is empty unless the problem concerns exactly
-	// one.
-	Subscriber string
-	// Filter selects the affected events. It is zero if the problem is not about particular events.
-	Filter Filter
-
-	// Group names the affected group, if that is a named group.
-	Group string
-	// HoldsAtLeast is true if Holds is only a lower bound.
-	HoldsAtLeast bool
-	// Uncounted is true if the latest failures did not count towards the retry limit, as after the
-	// HTTP status 429.
-	Uncounted bool
-	// Remedies lists ways to fix or investigate a problem of the workers, the groups, the database
-	// or scheduled events. They are alternatives, not steps. The first one never loses events.
-	Remedies []Remedy
-	// Exact is true if Filter selects only the failures of this problem, so that it is safe to use
-	// for a retry. It is set only for [ProblemFailing], and is based on the first [ProblemsAtMost]
-	// failures.
-	Exact bool
-
-	deliberate bool // the events wait because a release has dropped their type
-}
 
 // isFault reports whether the problem lowers the verdict.
 func (p Problem) isFault() bool { return !p.deliberate }
-
-// Remedy is one way to fix a [Problem].
-type Remedy struct {
-	// When introduces the command, such as "Restore the trigger".
-	When string `json:"when"`
-	// Command is a shell command or an SQL statement.
-	Command string `json:"command"`
-}
-
-// HoldsNumber returns Holds and HoldsAtLeast as a [Number].
-func (p *Problem) HoldsNumber() Number { return Number{p.Holds, p.HoldsAtLeast} }
 
 // setHolds records that the problem blocks n events.
 func (p *Problem) setHolds(n Number) {
@@ -106,44 +52,6 @@ func (f *statusFacts) subscriberProblem(s *SubscriberStatus, kind ProblemKind, t
 	p.setHolds(s.Lacks)
 	return p
 }
-
-// ErrorCount is an error text and its frequency.
-type ErrorCount struct {
-	Events int64  // the number of events with this error or a similar one
-	Text   string // the error, on one line
-}
-
-// ProblemKind classifies a [Problem].
-type ProblemKind string
-
-// The kinds of problems.
-const (
-	ProblemAway    ProblemKind = "away"    // a subscriber's circuit breaker is open
-	ProblemFailing ProblemKind = "failing" // events have failed and are being retried
-	ProblemDead    ProblemKind = "dead"    // events have failed permanently
-	ProblemPaused  ProblemKind = "paused"  // an operator has paused a subscriber
-	ProblemSlow    ProblemKind = "slow"    // events lag, although none of them has failed
-
-	ProblemThrottled ProblemKind = "throttled" // a worker limits its rate at a receiver's request
-
-	ProblemDown      ProblemKind = "down"      // a group has no worker
-	ProblemDiffering ProblemKind = "differing" // a standby is configured differently
-	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
-	ProblemStuck     ProblemKind = "stuck"     // a worker, partition or subscriber is stalled
-	ProblemStarting  ProblemKind = "starting"  // a subscriber's backfill is running
-	ProblemStopping  ProblemKind = "stopping"  // a worker that shuts down waits for its handlers
-	ProblemAwaited   ProblemKind = "awaited"   // events wait for a release that is not running
-	ProblemOverdue   ProblemKind = "overdue"   // scheduled events were not published on time
-
-	ProblemMarks    ProblemKind = "marks"    // a worker cannot record deliveries; do not restart it
-	ProblemWorker   ProblemKind = "worker"   // a worker reports another fault that blocks events
-	ProblemDegraded ProblemKind = "degraded" // a worker reports a fault, but still delivers
-
-	ProblemLocked       ProblemKind = "locked"        // a session locks a table or an event
-	ProblemReadOnly     ProblemKind = "read_only"     // the workers' new sessions cannot write
-	ProblemConnections  ProblemKind = "connections"   // a connection limit is reached
-	ProblemInvalidIndex ProblemKind = "invalid_index" // a failed REINDEX left an index behind
-)
 
 // noticeableDelay is how long an event may be due before the summary mentions the delay.
 const noticeableDelay = 5 * time.Second
@@ -256,4 +164,56 @@ func (o *Overview) reportNoWorkers(waiting Number) {
 	if len(o.Subscribers) > 0 && !o.Grouped() && len(o.Workers.StandingBy) == 0 {
 		o.Summary += o.nextRunNote(&o.Groups[0]) + " Start the worker's program again." + crashNote
 	}
+}
+
+// hasOwnPoller reports whether the poller of an adopted table is registered.
+func (o *Overview) hasOwnPoller() bool {
+	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.OwnPoller })
+}
+
+// reportOwnPollerOnly sets the verdict and its texts for an adopted table on which no worker has
+// run yet.
+func (o *Overview) reportOwnPollerOnly() {
+	o.Verdict = Well
+	if len(o.Problems) > 0 {
+		o.Verdict = Warn
+	}
+	o.Headline = "Adopted: your own poller delivers"
+	o.Summary = "No worker has run yet. " +
+		"A worker with --group NAME runs beside the poller, and takes no events from it. See docs/adopting.md."
+}
+
+// reportDegraded adds to the summary why the workers are degraded, if the database shows a cause.
+// It does not change the verdict, because every event is still delivered and the cause can be
+// deliberate.
+func (o *Overview) reportDegraded() {
+	cause := o.degradedReason()
+	switch {
+	case cause == "":
+	case o.Verdict == Well:
+		o.Headline = "Delivering, but degraded"
+		o.Summary = cause
+	default:
+		o.Summary += " " + cause
+	}
+}
+
+// degradedReason describes the schema version or notification setting that degrades the active
+// workers. It returns "" if there is none.
+func (o *Overview) degradedReason() string {
+	// A worker behind a transaction pooler always polls, so it does not need notifications.
+	listens := slices.ContainsFunc(o.Workers.Owners, func(w Owner) bool { return !pgnames.Pooled(w.Application) })
+	switch {
+	case len(o.Workers.Owners) == 0:
+		return ""
+	case o.SchemaVersion > o.SchemaNeeded:
+		return fmt.Sprintf("The schema has version %d, and this build knows %d: use a newer outbox.",
+			o.SchemaVersion, o.SchemaNeeded)
+	case o.Notify == "missing":
+		return "The trigger that notifies workers is missing, so they poll. `outbox migrate up` repairs it."
+	case o.Notify == "off" && listens:
+		return "Publishers do not notify, so workers poll. " +
+			"Unless you use two-phase commit, run `outbox migrate notify gated`."
+	}
+	return ""
 }

@@ -317,3 +317,32 @@ func commonHTTPStatus(errors []ErrorCount) string {
 	}
 	return status
 }
+
+// overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.
+func (o *Overview) overdueProblems() []Problem {
+	s := o.Scheduled
+	awaitsRun := len(o.Workers.Owners) == 0 && slices.ContainsFunc(o.Groups, func(g Group) bool { return g.BetweenRuns })
+	if s.Overdue.N == 0 || awaitsRun && s.sampleError == "" {
+		return nil
+	}
+	p := Problem{
+		Kind:     ProblemOverdue,
+		Events:   s.Overdue.N,
+		Title:    s.Overdue.Of("scheduled event") + " overdue",
+		Text:     fmt.Sprintf("The first was due %s ago. ", words.Duration(o.At.Sub(s.FirstDue))),
+		Remedies: []Remedy{{"To see them", "outbox scheduled list --overdue"}},
+	}
+	p.setHolds(s.Overdue)
+	switch {
+	case s.sampleError != "":
+		p.Text += "A constraint or a trigger of events.outbox refuses events. " +
+			"Workers try those again within five minutes."
+		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.sampleError)}}
+	case len(o.Workers.Owners) == 0:
+		p.Text += "The next worker that runs publishes them."
+	default:
+		p.Text += "Workers from before schema 17 publish none. " +
+			"Newer ones log scheduled_stalled if they cannot, and skip events that an open transaction has cancelled."
+	}
+	return []Problem{p}
+}

@@ -33,6 +33,21 @@ type failedDelivery struct {
 	truncated   bool   // the stored error is longer than lowerError
 }
 
+// recordFailures records the event's retrying deliveries, and counts the event once for each
+// failure that blocks it.
+func (f *statusFacts) recordFailures(s *eventState) {
+	var blockers []Part
+	for _, l := range s.outstanding {
+		switch blocker := l.part(l.Behind); {
+		case l.State == Retrying:
+			f.recordFailure(s, l)
+		case l.Held && !slices.Contains(blockers, blocker):
+			blockers = append(blockers, blocker)
+			f.heldBehind[blocker]++
+		}
+	}
+}
+
 // recordFailure adds the retrying delivery l of the event s to f.failures.
 func (f *statusFacts) recordFailure(s *eventState, l Lack) {
 	part := l.part(s.ID)

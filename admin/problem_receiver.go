@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/outbox/outbox/internal/lib/words"
@@ -14,20 +13,6 @@ func (w Owner) limitOf(s *SubscriberStatus) presence.Limit {
 		return presence.Limit{}
 	}
 	return (*w.report.Limits)[s.Name]
-}
-
-// addLimits sums up the rate limits that the workers of g report for s.
-func (s *SubscriberStatus) addLimits(g *Group) {
-	for _, w := range g.Owners {
-		limit := w.limitOf(s)
-		s.RateLimit += limit.Rate
-		s.RateLimitStatus = cmp.Or(s.RateLimitStatus, limit.Status)
-	}
-}
-
-// isThrottled reports whether events wait for an adaptive rate limit.
-func (s *SubscriberStatus) isThrottled() bool {
-	return s.RateLimit > 0 && s.Lacks.N > 0 && s.isActive()
 }
 
 // receiverProblems reports the receivers that slow down the workers of g, or that were unavailable

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -265,4 +266,24 @@ func (o *Overview) lagProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	}
 	text += "The handler may be slow: see “Backlog grows” in the runbook."
 	return f.subscriberProblem(s, ProblemSlow, "is behind", text)
+}
+
+func percent(fraction float64) string { return fmt.Sprintf("%d %%", int(100*fraction)) }
+
+// ownPollerProblems returns a problem if the service's own poller has left an event unpublished for
+// longer than slowAfter.
+func (o *Overview) ownPollerProblems(s *SubscriberStatus, f *statusFacts) []Problem {
+	overdue := f.subscribers[s.Name].longestDue
+	if overdue.age(o.At) <= slowAfter {
+		return nil
+	}
+	text := "Event " + strconv.FormatInt(overdue.id, 10) + " has waited " + words.Duration(overdue.age(o.At)) +
+		" for your own poller. " +
+		"While that is registered, no named group sets published_at, and the archive cannot delete new events."
+	return []Problem{f.subscriberProblem(s, ProblemSlow, "is behind", text,
+		thenCheck("If the poller should run, start it"),
+		Remedy{
+			When:    "If it has stopped permanently, and the group that replaces it has started",
+			Command: "outbox subscriber forget " + OwnPoller,
+		})}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 )
 
 // Limits of [Query].Data. They keep paths and numbers small enough for PostgreSQL to parse.
@@ -116,9 +115,6 @@ func quoteJSON(text string) string {
 	quoted, _ := json.Marshal(text) // A string always marshals.
 	return string(quoted)
 }
-
-// isText reports whether s is valid as PostgreSQL text: UTF-8 without NUL bytes.
-func isText(s string) bool { return utf8.ValidString(s) && !strings.ContainsRune(s, 0) }
 
 // compileConditions returns an SQL/JSON path predicate that requires all conditions to hold, and
 // the predicate's variables as a JSON object. The predicate is empty if there are no conditions. It

@@ -290,38 +290,6 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 	s.outstanding = append(s.outstanding, l)
 }
 
-// owedDelivery converts a row of events.outbox_owed. A next_retry_at of infinity marks a dead
-// letter.
-func owedDelivery(row eventsdb.OwedOfRow) Lack {
-	l := Lack{
-		Subscriber:  row.Subscriber,
-		State:       Waiting,
-		RetryCount:  int(row.RetryCount),
-		NextRetryAt: finiteOrNil(row.NextRetryAt),
-		fromOwedRow: true,
-	}
-	switch {
-	case row.NextRetryAt.InfinityModifier == pgtype.Infinity:
-		l.State = Dead
-	case row.RetryCount > 0 || row.LastError != nil:
-		l.State = Retrying
-	}
-	if row.LastError != nil {
-		l.LastError = *row.LastError
-	}
-	return l
-}
-
-// statesBySeverity orders the states of an outstanding delivery from best to worst.
-var statesBySeverity = []State{Waiting, Held, Retrying, Dead}
-
-func worseState(a, b State) State {
-	if slices.Index(statesBySeverity, b) > slices.Index(statesBySeverity, a) {
-		return b
-	}
-	return a
-}
-
 // eventFor returns the public view of the event, restricted to deliveries. Its State is the worst
 // of their states, or [Published] if deliveries is empty.
 func (s *eventState) eventFor(deliveries []Lack) Event {

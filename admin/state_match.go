@@ -5,7 +5,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -62,16 +61,6 @@ func (r *roster) scanPageWith(
 		}
 	}
 	return m.position(), nil
-}
-
-// normalize applies the default state to f, and resolves an ambiguous aggregate name. If f has the
-// state [All] and names the outbox's only subscriber, the subscriber condition is dropped.
-func (r *roster) normalize(ctx context.Context, f Filter) (Filter, error) {
-	f.State = cmp.Or(f.State, Unpublished)
-	if f.State == All && r.isOnlySubscriber(f.Subscriber) {
-		f.Subscriber = ""
-	}
-	return f.resolveAggregate(ctx, r.q)
 }
 
 // matching is the default [matcher]. It derives the full state of each event.
@@ -185,39 +174,6 @@ func (s span) startsBefore(other span) bool {
 	return s.descending && s.last > other.last || !s.descending && s.first < other.first
 }
 
-func (f Filter) matchesError(text string) bool {
-	return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
-}
-
-// apply reports whether s matches the state, subscriber and error text of f. It returns the event
-// with only the matching deliveries. The sources have already checked type, aggregate and age.
-func (f Filter) apply(s *eventState) (e Event, matches bool) {
-	if f.State == Published {
-		return s.Event, f.matchesError(s.LastError)
-	}
-	if f.State == All && f.Subscriber == "" && f.matchesError(s.LastError) {
-		return s.Event, true
-	}
-
-	deliveries := s.outstandingFor(f.Subscriber)
-	state := f.State
-	switch worst := s.eventFor(deliveries).State; state {
-	case Pending, Waiting, Held:
-		// These states match only if they are the event's worst state. Pending includes Waiting.
-		if worst != state && (state != Pending || worst != Waiting) {
-			return e, false
-		}
-		if state == Pending {
-			state = Waiting
-		}
-	}
-	deliveries = slices.DeleteFunc(deliveries, func(l Lack) bool {
-		stateMatches := state == All || state == Unpublished || l.Standing() == state
-		return !stateMatches || !f.matchesError(l.LastError)
-	})
-	return s.eventFor(deliveries), len(deliveries) > 0
-}
-
 // sources returns the sources that together find every event that can match f.
 func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 	switch {
@@ -314,4 +270,55 @@ func (r *roster) idsFromOwed(
 		}
 	}
 	return ids, true, nil
+}
+
+// scanParts is a faster [roster.scanPage] for [Count] and [Find], which only need to know which
+// deliveries match. The events passed to visit may have only ID and LackedBy set.
+func (r *roster) scanParts(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
+	if f.State == Dead || f.State == Retrying {
+		return r.scanPageWith(ctx, r.matchingFailures, f, p, scanLimit, visit)
+	}
+	return r.scanPage(ctx, f, p, scanLimit, visit)
+}
+
+// matchingFailures is a [matcher] for the states [Dead] and [Retrying].
+//
+// A failure is stored either in events.outbox or, for a single subscriber, in events.outbox_owed.
+// Only an event with a failure in events.outbox needs its full state derived. For other events, the
+// rows in events.outbox_owed are enough. That avoids the slowest queries, which read each
+// subscriber's progress and the aggregate's earlier events.
+func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([]Event, error) {
+	failedRows, err := r.q.FailedRowsAmong(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	found, err := r.matching(ctx, f, failedRows)
+	if err != nil {
+		return nil, err
+	}
+
+	owed, err := r.q.OwedOf(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range owed {
+		_, rowFailed := slices.BinarySearch(failedRows, row.OutboxID)
+		l := owedDelivery(row)
+		otherSubscriber := f.Subscriber != "" && f.Subscriber != l.Subscriber
+		if rowFailed || otherSubscriber || l.State != f.State || !f.matchesError(l.LastError) {
+			continue
+		}
+
+		if len(found) == 0 || found[len(found)-1].ID != row.OutboxID {
+			found = append(found, Event{ID: row.OutboxID})
+		}
+		e := &found[len(found)-1]
+		e.LackedBy = append(e.LackedBy, l)
+		// Sort the names bytewise, to agree with [roster.matching]. OwedOf sorts them by the
+		// database's collation.
+		slices.SortFunc(e.LackedBy, func(a, b Lack) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
+	}
+
+	slices.SortFunc(found, func(a, b Event) int { return cmp.Compare(a.ID, b.ID) })
+	return found, nil
 }

@@ -1,18 +1,14 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // roster is the list of an outbox's subscribers, loaded at the start of a transaction. The state of
@@ -53,29 +49,6 @@ func withRoster(ctx context.Context, db DB, fn func(*roster) error) error {
 		}
 		return fn(r)
 	})
-}
-
-// withReadTx runs fn in a transaction for reading. On a pgx pool or connection, all statements
-// share one snapshot, so an event that changes meanwhile is seen in only one state.
-//
-// The transaction always ends with a rollback. If db is the caller's transaction, that restores its
-// planner settings.
-func withReadTx(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
-	// A custom DB gets no snapshot, because requesting one would bypass its Begin method.
-	kind := pgsession.Reading
-	switch db.(type) {
-	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
-		kind = pgsession.Snapshot
-	}
-	tx, err := pgsession.Begin(ctx, db, kind)
-	if err != nil {
-		return err
-	}
-	err = fn(queries(tx))
-
-	finishCtx, cancel := withGracePeriod(ctx, finishTimeout)
-	defer cancel()
-	return cmp.Or(err, tx.Rollback(finishCtx))
 }
 
 // readRoster loads the subscribers. It also tunes the planner for index lookups, for the rest of

@@ -87,14 +87,6 @@ func (g *GroupWorkers) Label() string {
 	return g.Name
 }
 
-// displayName returns the group's name for use in a sentence.
-func (g *GroupWorkers) displayName() string {
-	if g.Name == "" {
-		return "the unnamed group"
-	}
-	return "group " + g.Name
-}
-
 // State returns a short description of the group's health, such as "ok" or "down", and its
 // severity.
 func (g *Group) State() (string, Verdict) {

@@ -6,11 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pg/incident"
-	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -130,36 +126,6 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	return o, nil
 }
 
-// inSnapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
-// transaction, the caller's isolation level applies instead.
-func inSnapshot(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
-	return pgsession.Within(ctx, db, pgsession.Snapshot, func(tx pgx.Tx) error { return fn(queries(tx)) })
-}
-
-// statusFacts holds the raw data from which [Overview.diagnose] derives the problems.
-type statusFacts struct {
-	*backlogCounter
-	// failures holds the retrying deliveries that were counted.
-	failures map[Part]failedDelivery
-	// heldBehind counts the events that each failure blocks.
-	heldBehind map[Part]int64
-	// dead holds the newest dead letters, grouped by subscriber and error.
-	dead []eventsdb.DeadEventsRow
-	// ids holds the lowest and the highest event id.
-	ids eventsdb.EventIDRangeRow
-	// types lists the event types that workers have seen.
-	types []eventsdb.OutboxType
-	// rowSecurity lists the tables in which row-level security may hide rows from this role or from
-	// a worker.
-	rowSecurity []eventsdb.RowSecurityRow
-
-	// incidents lists the conditions of the database that hinder workers, such as locks.
-	incidents []*incident.Incident
-	// twoPhase is true if notifications are off and the server allows two-phase commit. A prepared
-	// transaction cannot notify, so the setting is probably deliberate.
-	twoPhase bool
-}
-
 // readOverview reads the overview's data and fills in f. It leaves the verdict and the problems to
 // [Overview.diagnose].
 func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Overview, error) {
@@ -234,42 +200,6 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 		return nil, err
 	}
 	return o, nil
-}
-
-// recordFailures records the event's retrying deliveries, and counts the event once for each
-// failure that blocks it.
-func (f *statusFacts) recordFailures(s *eventState) {
-	var blockers []Part
-	for _, l := range s.outstanding {
-		switch blocker := l.part(l.Behind); {
-		case l.State == Retrying:
-			f.recordFailure(s, l)
-		case l.Held && !slices.Contains(blockers, blocker):
-			blockers = append(blockers, blocker)
-			f.heldBehind[blocker]++
-		}
-	}
-}
-
-// read loads the facts that counting the backlog does not provide.
-func (f *statusFacts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
-	f.dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
-	if err != nil {
-		return fmt.Errorf("read the dead letters: %w", err)
-	}
-	f.ids, err = q.EventIDRange(ctx)
-	if err != nil {
-		return fmt.Errorf("read the range of event ids: %w", err)
-	}
-	f.rowSecurity, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})
-	if err != nil {
-		return fmt.Errorf("check row-level security: %w", err)
-	}
-	f.types, err = q.EventTypes(ctx)
-	if err != nil {
-		return fmt.Errorf("read the event types: %w", err)
-	}
-	return nil
 }
 
 // setCounts copies the event counts from f to the overview and its groups.

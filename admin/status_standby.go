@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
@@ -192,50 +190,4 @@ func movePeriods(ctx context.Context, q *eventsdb.Queries, group, newGroup strin
 		}
 	}
 	return nil
-}
-
-// awaitedProblems reports the events that wait for a release which is not running. While a
-// standby is connected, [ProblemDiffering] covers them instead.
-func (o *Overview) awaitedProblems(g *Group) []Problem {
-	if len(g.Differing) > 0 {
-		return nil
-	}
-	var problems []Problem
-	for _, awaited := range g.Awaited {
-		if awaited.Events == (Number{}) {
-			continue
-		}
-		title := awaited.Events.Of("event") + " wait for a new release of " + awaited.Subscriber
-		if awaited.Events == (Number{N: 1}) {
-			title = "1 event waits for a new release of " + awaited.Subscriber
-		}
-		cause := "At %s a standby subscribed it to %s, but no such replica has taken over. "
-		if awaited.Dropped {
-			cause = "At %s a release dropped its subscription to %s. "
-		}
-		problems = append(problems, Problem{
-			deliberate: awaited.Dropped,
-			Kind:       ProblemAwaited,
-			Group:      g.Name,
-			Subscriber: awaited.Subscriber,
-			Events:     awaited.Events.N,
-			Title:      title,
-			Text: fmt.Sprintf(cause+"Events since then hold up neither published_at nor the archive.",
-				words.Clock(awaited.Since, o.At), strings.Join(awaited.Types, ", ")),
-			Remedies: []Remedy{
-				thenCheck("Deploy a release with that subscription, which then gets the events"),
-				{"If no such release will come, give the events up", awaited.forgetCommand(g.Name)},
-			},
-		})
-	}
-	return problems
-}
-
-// forgetCommand returns the command that ends this wait, and no other.
-func (a Awaited) forgetCommand(group string) string {
-	command := "outbox group forget-standby " + cmp.Or(group, "''") + " --subscriber " + words.Shell(a.Subscriber)
-	for _, eventType := range a.Types {
-		command += " --type " + words.Shell(eventType)
-	}
-	return command
 }

@@ -63,18 +63,6 @@ type SubscriberStatus struct {
 	late          *lateEvent // nil unless the subscriber lags by more than slowAfter
 }
 
-// lateEvent is the event that has been due the longest for an active subscriber.
-type lateEvent struct {
-	eventTime
-	partition int32
-	worker    *Owner // the worker that holds the partition, or nil
-	stuck     bool   // no handler call has returned in the last minute
-	explained bool   // an incident, a worker fault or a rate limit is the known cause
-}
-
-// slowAfter is how long an event may be due before the lag is reported as a problem.
-const slowAfter = time.Minute
-
 // addSubscribers fills in the status of each subscriber, both in its group and in o.Subscribers.
 func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) (err error) {
 	for i := range o.Groups {
@@ -204,18 +192,22 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	return "ok", Well
 }
 
-func percent(fraction float64) string { return fmt.Sprintf("%d %%", int(100*fraction)) }
-
 // severity ranks the subscriber's verdict, from 0 for [Well] to 2 for [Bad].
 func (s *SubscriberStatus) severity() int {
 	_, verdict := s.State(time.Time{})
 	return slices.Index([]Verdict{Well, Warn, Bad}, verdict)
 }
 
-// statusOf returns the status of the named subscriber, or nil if there is none.
-func (o *Overview) statusOf(name string) *SubscriberStatus {
-	if i := slices.IndexFunc(o.Subscribers, func(s SubscriberStatus) bool { return s.Name == name }); i >= 0 {
-		return &o.Subscribers[i]
+// addLimits sums up the rate limits that the workers of g report for s.
+func (s *SubscriberStatus) addLimits(g *Group) {
+	for _, w := range g.Owners {
+		limit := w.limitOf(s)
+		s.RateLimit += limit.Rate
+		s.RateLimitStatus = cmp.Or(s.RateLimitStatus, limit.Status)
 	}
-	return nil
+}
+
+// isThrottled reports whether events wait for an adaptive rate limit.
+func (s *SubscriberStatus) isThrottled() bool {
+	return s.RateLimit > 0 && s.Lacks.N > 0 && s.isActive()
 }

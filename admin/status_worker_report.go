@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -60,21 +59,6 @@ func lastRunOf(group string, reports []presence.Report) presence.Run {
 		}
 	}
 	return presence.Run{}
-}
-
-func (s Session) hasReport() bool { return s.ProcessID != 0 }
-
-// location tells an operator where to find the worker, such as "on billing-7d4 (process 1, session
-// 4585)". The text is meant to follow the word "worker". Without a report, it names only the
-// session.
-func (s Session) location() string {
-	switch {
-	case !s.hasReport():
-		return fmt.Sprintf("of session %d", s.PID)
-	case s.PID == 0:
-		return fmt.Sprintf("on %s (process %d)", s.Host, s.ProcessID)
-	}
-	return fmt.Sprintf("on %s (process %d, session %d)", s.Host, s.ProcessID, s.PID)
 }
 
 // Replica is one row in the table of workers that `outbox status` and the console display.

@@ -1,35 +1,23 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// DB is the database handle that the functions of this package run on: a *pgxpool.Pool, a *pgx.Conn
-// or a pgx.Tx. With a pgx.Tx, changes take effect when the caller commits.
-type DB interface {
-	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
-	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
-	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
-	Begin(ctx context.Context) (pgx.Tx, error)
-}
-
 // lockTimeout is how long an action waits for a lock that another session holds.
 const lockTimeout = 5 * time.Second
-
-// ErrCommitUnknown means that the server's response to COMMIT was lost, so the transaction may or
-// may not have been committed. Test for it with errors.Is.
-var ErrCommitUnknown = errors.New("the response to COMMIT was lost: check whether the last batch was committed")
 
 // finishTimeout is how long COMMIT or ROLLBACK may take after the caller's context is cancelled.
 const finishTimeout = 5 * time.Second
@@ -116,14 +104,66 @@ func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context,
 	}
 }
 
-// wrapError prefixes a non-nil *err with the name of the operation. It is meant to be deferred.
-func wrapError(err *error, operation string) {
-	if *err != nil {
-		*err = fmt.Errorf("%s: %w", operation, *err)
-	}
-}
-
 // queries returns the generated queries on conn, set up so that PostgreSQL plans each statement for
 // its actual parameters. With a generic plan, the optional filters in
 // db/queries/events/admin_events.sql could not use an index.
 func queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }
+
+// withReadTx runs fn in a transaction for reading. On a pgx pool or connection, all statements
+// share one snapshot, so an event that changes meanwhile is seen in only one state.
+//
+// The transaction always ends with a rollback. If db is the caller's transaction, that restores its
+// planner settings.
+func withReadTx(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
+	// A custom DB gets no snapshot, because requesting one would bypass its Begin method.
+	kind := pgsession.Reading
+	switch db.(type) {
+	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
+		kind = pgsession.Snapshot
+	}
+	tx, err := pgsession.Begin(ctx, db, kind)
+	if err != nil {
+		return err
+	}
+	err = fn(queries(tx))
+
+	finishCtx, cancel := withGracePeriod(ctx, finishTimeout)
+	defer cancel()
+	return cmp.Or(err, tx.Rollback(finishCtx))
+}
+
+// inSnapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
+// transaction, the caller's isolation level applies instead.
+func inSnapshot(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
+	return pgsession.Within(ctx, db, pgsession.Snapshot, func(tx pgx.Tx) error { return fn(queries(tx)) })
+}
+
+// readUnlessLocked runs read in a snapshot with a lock timeout, so that a status check does not
+// hang on a locked table. After a timeout it looks for a lasting lock that blocks reads, and
+// returns that as an *incident.Incident. If there is none, it tries again.
+//
+// If db is the caller's transaction, the caller's lock timeout applies, and read runs only once.
+func readUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
+	ownsTx := pgsession.GetsSettings(db)
+	for {
+		err := inSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+			if ownsTx {
+				if err := q.LimitLockWaits(ctx, incident.LockedAfter.Milliseconds()); err != nil {
+					return err
+				}
+			}
+			return read(q)
+		})
+		if !ownsTx || errtext.SQLState(err) != errtext.LockNotAvailable {
+			return err
+		}
+
+		lock, err := incident.FindLock(ctx, queries(db), incident.Workers{})
+		if err != nil {
+			return err
+		}
+		if lock != nil && lock.BlocksReads {
+			return lock
+		}
+	}
+}

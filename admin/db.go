@@ -1,0 +1,30 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// DB is the database handle that the functions of this package run on: a *pgxpool.Pool, a *pgx.Conn
+// or a pgx.Tx. With a pgx.Tx, changes take effect when the caller commits.
+type DB interface {
+	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
+	Begin(ctx context.Context) (pgx.Tx, error)
+}
+
+// ErrCommitUnknown means that the server's response to COMMIT was lost, so the transaction may or
+// may not have been committed. Test for it with errors.Is.
+var ErrCommitUnknown = errors.New("the response to COMMIT was lost: check whether the last batch was committed")
+
+// wrapError prefixes a non-nil *err with the name of the operation. It is meant to be deferred.
+func wrapError(err *error, operation string) {
+	if *err != nil {
+		*err = fmt.Errorf("%s: %w", operation, *err)
+	}
+}

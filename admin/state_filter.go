@@ -1,0 +1,66 @@
+package admin
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// scanParams converts f to the parameters of a query that examines up to limit events.
+func (f Filter) scanParams(limit int64) eventsdb.LookOldestParams {
+	return eventsdb.LookOldestParams{
+		State:         string(cmp.Or(f.State, Unpublished)),
+		AggregateType: textOrNil(f.AggregateType),
+		AggregateID:   f.AggregateID,
+		EventType:     textOrNil(f.EventType),
+		ErrorContains: textOrNil(f.ErrorContains),
+		OlderThanUs:   microsecondsOrNil(f.OlderThan),
+		NewerThanUs:   microsecondsOrNil(f.NewerThan),
+		Most:          limit,
+	}
+}
+
+// span returns the range of ids that this page and all later pages cover.
+func (p Page) span() span {
+	s := span{math.MinInt64, math.MaxInt64, p.Newest}
+	if p.After != nil {
+		return s.after(*p.After)
+	}
+	return s
+}
+
+func (f Filter) matchesError(text string) bool {
+	return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
+}
+
+// apply reports whether s matches the state, subscriber and error text of f. It returns the event
+// with only the matching deliveries. The sources have already checked type, aggregate and age.
+func (f Filter) apply(s *eventState) (e Event, matches bool) {
+	if f.State == Published {
+		return s.Event, f.matchesError(s.LastError)
+	}
+	if f.State == All && f.Subscriber == "" && f.matchesError(s.LastError) {
+		return s.Event, true
+	}
+
+	deliveries := s.outstandingFor(f.Subscriber)
+	state := f.State
+	switch worst := s.eventFor(deliveries).State; state {
+	case Pending, Waiting, Held:
+		// These states match only if they are the event's worst state. Pending includes Waiting.
+		if worst != state && (state != Pending || worst != Waiting) {
+			return e, false
+		}
+		if state == Pending {
+			state = Waiting
+		}
+	}
+	deliveries = slices.DeleteFunc(deliveries, func(l Lack) bool {
+		stateMatches := state == All || state == Unpublished || l.Standing() == state
+		return !stateMatches || !f.matchesError(l.LastError)
+	})
+	return s.eventFor(deliveries), len(deliveries) > 0
+}
