@@ -97,7 +97,7 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 		if err != nil {
 			return err
 		}
-		p.FailedEvents, err = subscribers.readEvents(ctx, r.FailedIds)
+		p.FailedEvents, err = readEvents(ctx, subscribers, r.FailedIds)
 		return err
 	})
 	return p, err

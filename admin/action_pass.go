@@ -57,12 +57,12 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 		return r.forEachState(ctx, ids, false, func(s *eventState) {
 			exists[s.ID] = true
 			deliveries := s.outstandingFor(subscriber)
-			var retrying []Lack
+			var retrying []statesDelivery
 			var waiting []string
 			for _, l := range deliveries {
-				if l.State == Retrying {
+				if l.State == statesRetrying {
 					retrying = append(retrying, l)
-				} else if l.State == Waiting && l.Subscriber != "" {
+				} else if l.State == statesWaiting && l.Subscriber != "" {
 					waiting = append(waiting, l.Subscriber)
 				}
 			}
@@ -70,7 +70,7 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 			case len(retrying) > 0:
 				parts = append(parts, partsOf(s.ID, retrying)...)
 			case len(waiting) == 0:
-				stateErr.Other[s.ID] = s.State
+				stateErr.Other[s.ID] = State(s.State)
 			case len(deliveries) == 1: // Dead letters count, so that a repeated call hits nobody else.
 				parts = append(parts, Part{s.ID, waiting[0]})
 			default:
@@ -147,7 +147,7 @@ func passWaiting(ctx context.Context, q *eventsdb.Queries, p partBatch) (passed 
 		return nil, err
 	}
 
-	isWaiting := func(l Lack) bool { return l.State == Waiting }
+	isWaiting := func(l statesDelivery) bool { return l.State == statesWaiting }
 	for i, name := range p.Subscribers {
 		s := states[p.Ids[i]]
 		if s == nil || name == "" || !slices.ContainsFunc(s.outstandingFor(name), isWaiting) {

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -20,7 +19,7 @@ type DB interface {
 
 // ErrCommitUnknown means that the server's response to COMMIT was lost, so the transaction may or
 // may not have been committed. Test for it with errors.Is.
-var ErrCommitUnknown = errors.New("the response to COMMIT was lost: check whether the last batch was committed")
+var ErrCommitUnknown = transactionErrCommitUnknown
 
 // wrapError prefixes a non-nil *err with the name of the operation. It is meant to be deferred.
 func wrapError(err *error, operation string) {

@@ -11,8 +11,39 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
+// deliveryAnswer says whether a subscriber has received an event.
+type deliveryAnswer string
+
+// The answers, which admin.Answer documents.
+const (
+	deliveryDelivered     deliveryAnswer = "delivered"
+	deliveryNotSubscribed deliveryAnswer = "not_subscribed"
+	deliveryOutstanding   deliveryAnswer = "outstanding"
+	deliveryDiscarded     deliveryAnswer = "discarded"
+	deliveryUnknown       deliveryAnswer = "unknown"
+)
+
+// deliveryOutcome is the answer for one subscriber. admin.Outcome documents the fields.
+type deliveryOutcome struct {
+	Subscriber  string
+	Answer      deliveryAnswer
+	Reason      string
+	Outstanding *statesDelivery
+	CanResend   bool
+}
+
+// deliveryEvent is an event with its state and its history.
+type deliveryEvent struct {
+	*eventState
+	Failures  []eventsdb.AttemptsOfRow
+	Actions   []eventsdb.ActionsOnRow
+	Stopped   map[string]string // why a subscriber currently receives no events
+	Unclaimed bool              // it is a dead letter because its type has no subscriber
+	GivenUp   bool              // an operator has discarded the event as a whole
+}
+
 // outcomes returns the event's outcome for each subscriber, sorted by name.
-func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outcome, error) {
+func outcomes(ctx context.Context, r *roster, d *deliveryEvent) ([]deliveryOutcome, error) {
 	history, err := readSubscriptionHistory(ctx, r.q, d)
 	if err != nil {
 		return nil, err
@@ -26,36 +57,36 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 		registered[row.Name] = row
 	}
 
-	deadInRow := slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow && l.State == Dead })
-	var all []Outcome
+	deadInRow := slices.ContainsFunc(d.outstanding, func(l statesDelivery) bool { return l.fromEventRow && l.State == statesDead })
+	var all []deliveryOutcome
 	for _, m := range r.membersWhere(func(m *member) bool { return m.Name != "" }) {
 		current := registered[m.Name]
-		o := Outcome{Subscriber: m.Name}
-		switch outstanding := s.outstandingFor(m.Name); {
+		o := deliveryOutcome{Subscriber: m.Name}
+		switch outstanding := d.outstandingFor(m.Name); {
 		case len(outstanding) > 0:
-			o = d.outstanding(outstanding[0])
+			o = d.outcomeOf(outstanding[0])
 		case current.Withheld && current.Wanted && deadInRow:
 			// The event is a dead letter from before Outbox adopted the service's table. The
 			// subscriber skipped it when it first started.
-			o.Answer = AnswerOutstanding
-			o.Outstanding = &Lack{Subscriber: m.Name, State: Waiting}
+			o.Answer = deliveryOutstanding
+			o.Outstanding = &statesDelivery{Subscriber: m.Name, State: statesWaiting}
 			o.Reason = "it gets this adopted dead letter when an operator retries it"
 		case m.missing != m.MissingSince.Valid:
-			o.Answer = AnswerUnknown
+			o.Answer = deliveryUnknown
 			o.Reason = "the running worker has not registered its subscribers"
 		default:
 			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
 			o.Answer = v.answer
 			o.Reason = v.reason
-			o.CanResend = slices.Contains(s.doneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
+			o.CanResend = slices.Contains(d.doneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
 		}
-		if (o.Answer == AnswerOutstanding || o.Answer == AnswerDiscarded) && history.mayHaveRepeated(m.Name) {
+		if (o.Answer == deliveryOutstanding || o.Answer == deliveryDiscarded) && history.mayHaveRepeated(m.Name) {
 			o.Reason = strings.TrimPrefix(o.Reason+"; it may have been delivered before a resend or replay", "; ")
 		}
 		all = append(all, o)
 	}
 
-	awaiting, err := r.standbysAwaiting(ctx, d.ID)
+	awaiting, err := standbysAwaiting(ctx, r, d.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -64,22 +95,22 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 
 // withRetired adds the outcomes of the subscribers that a move or a merge has removed, if they may
 // have received the event. A subscriber that has had the same name takes over such an outcome.
-func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
+func (h *subscriptionHistory) withRetired(all []deliveryOutcome) []deliveryOutcome {
 	for _, s := range h.subscriptions {
 		timeline := h.retired(s)
 		if timeline == nil || !timeline[0].RecordedAt.Time.Equal(s.RecordedAt.Time) {
 			continue
 		}
 		v := h.verdictFor(eventsdb.SubscribersOfEventRow{Name: s.Subscriber}, timeline)
-		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == s.Subscriber })
+		i := slices.IndexFunc(all, func(o deliveryOutcome) bool { return o.Subscriber == s.Subscriber })
 		if i < 0 {
-			i = slices.IndexFunc(all, func(o Outcome) bool { return h.wasCalled(o.Subscriber, s.Subscriber) })
+			i = slices.IndexFunc(all, func(o deliveryOutcome) bool { return h.wasCalled(o.Subscriber, s.Subscriber) })
 		}
 		switch {
-		case v.answer == AnswerNotSubscribed:
+		case v.answer == deliveryNotSubscribed:
 		case i < 0:
-			all = append(all, Outcome{Subscriber: s.Subscriber, Answer: v.answer, Reason: v.reason})
-		case all[i].Answer == AnswerNotSubscribed, all[i].Answer == AnswerUnknown && v.answer == AnswerDelivered:
+			all = append(all, deliveryOutcome{Subscriber: s.Subscriber, Answer: v.answer, Reason: v.reason})
+		case all[i].Answer == deliveryNotSubscribed, all[i].Answer == deliveryUnknown && v.answer == deliveryDelivered:
 			all[i].Answer = v.answer
 			all[i].Reason = v.reason
 		}
@@ -89,7 +120,7 @@ func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
 
 // standbysAwaiting returns the subscribers that will receive the event when a standby replica takes
 // over. Such a standby subscribes to types that the active workers skip: see [Awaited].
-func (r *roster) standbysAwaiting(ctx context.Context, id int64) (subscribers []string, err error) {
+func standbysAwaiting(ctx context.Context, r *roster, id int64) (subscribers []string, err error) {
 	groups := make(map[string]bool)
 	for _, m := range r.members {
 		groups[m.GroupName] = true
@@ -114,22 +145,33 @@ func (r *roster) standbysAwaiting(ctx context.Context, id int64) (subscribers []
 
 // withStandbys changes "not subscribed" to "outstanding" for the subscribers in awaiting. It also
 // adds those subscribers that exist only in the standby's release.
-func withStandbys(all []Outcome, awaiting []string) []Outcome {
+func withStandbys(all []deliveryOutcome, awaiting []string) []deliveryOutcome {
 	for _, name := range awaiting {
-		waiting := Outcome{
+		waiting := deliveryOutcome{
 			Subscriber:  name,
-			Answer:      AnswerOutstanding,
+			Answer:      deliveryOutstanding,
 			Reason:      "a new release that subscribes to this type gets the event when it takes over",
-			Outstanding: &Lack{Subscriber: name, State: Waiting},
+			Outstanding: &statesDelivery{Subscriber: name, State: statesWaiting},
 		}
-		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == name })
+		i := slices.IndexFunc(all, func(o deliveryOutcome) bool { return o.Subscriber == name })
 		switch {
 		case i < 0:
 			all = append(all, waiting)
-		case all[i].Answer == AnswerNotSubscribed:
+		case all[i].Answer == deliveryNotSubscribed:
 			all[i] = waiting
 		}
 	}
-	slices.SortFunc(all, func(a, b Outcome) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
+	slices.SortFunc(all, func(a, b deliveryOutcome) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
 	return all
+}
+
+// outcomeOf returns the outcome for a subscriber that has yet to receive the event.
+func (d *deliveryEvent) outcomeOf(l statesDelivery) deliveryOutcome {
+	o := deliveryOutcome{Subscriber: l.Subscriber, Answer: deliveryOutstanding, Outstanding: &l}
+	if why := d.Stopped[l.Subscriber]; why != "" {
+		o.Reason = l.Subscriber + " " + why
+	} else if slices.Contains(d.keptFor, l) {
+		o.Reason = l.Subscriber + " is missing"
+	}
+	return o
 }

@@ -20,7 +20,7 @@ import (
 // does not record whether a subscriber handled an event or skipped it, so [deliveryVerdict] infers
 // that from this history.
 type subscriptionHistory struct {
-	event         *Detail
+	event         *deliveryEvent
 	unavailable   string         // why the history cannot be read, or ""
 	subscriptions []subscription // sorted by subscriber, then by time
 	replays       []eventsdb.ReplaysReachingRow
@@ -40,7 +40,7 @@ type subscription struct {
 
 // readSubscriptionHistory loads the history for d. A missing table or privilege is not an error: it
 // is reported in the field unavailable.
-func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Detail) (*subscriptionHistory, error) {
+func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *deliveryEvent) (*subscriptionHistory, error) {
 	h := &subscriptionHistory{event: d}
 	access, err := q.SubscriptionsAccess(ctx)
 	switch {
@@ -97,13 +97,13 @@ func newSubscription(row eventsdb.SubscriptionsOfEventRow, eventType string, rec
 	case row.Types == nil:
 		s.onRead = unknownBecause("its program did not register its types")
 	case len(row.Types) == 0:
-		s.onRead = deliveryVerdict{AnswerNotSubscribed, "it began after this event"}
+		s.onRead = deliveryVerdict{deliveryNotSubscribed, "it began after this event"}
 	case len(matching) == 0:
-		s.onRead = deliveryVerdict{answer: AnswerNotSubscribed}
+		s.onRead = deliveryVerdict{answer: deliveryNotSubscribed}
 	case !received:
-		s.onRead = deliveryVerdict{answer: AnswerDelivered}
+		s.onRead = deliveryVerdict{answer: deliveryDelivered}
 	case eventType == event.RefusedType && !slices.Contains(matching, eventType):
-		s.onRead = deliveryVerdict{AnswerNotSubscribed, "a pattern does not match refused messages"}
+		s.onRead = deliveryVerdict{deliveryNotSubscribed, "a pattern does not match refused messages"}
 	case row.Received == nil:
 		s.onRead = unknownBecause("its release did not record whether it takes received events")
 	default:
@@ -128,9 +128,9 @@ func receivedVerdict(eventType string, matching []string, acceptsReceived map[st
 	case slices.ContainsFunc(matching, func(pattern string) bool { return acceptsReceived[pattern] != first }):
 		return unknownBecause("its patterns differ in whether they take received events")
 	case first:
-		return deliveryVerdict{answer: AnswerDelivered}
+		return deliveryVerdict{answer: deliveryDelivered}
 	}
-	return deliveryVerdict{AnswerNotSubscribed, "it skips events that were received from elsewhere"}
+	return deliveryVerdict{deliveryNotSubscribed, "it skips events that were received from elsewhere"}
 }
 
 // subscriptionsOf returns the subscriptions of a registered subscriber, oldest first. It excludes
@@ -163,7 +163,7 @@ func (h *subscriptionHistory) wasCalled(subscriber, name string) bool {
 // skipsNow reports whether a subscriber would skip the event if it read it now.
 func (h *subscriptionHistory) skipsNow(subscriber string) bool {
 	subscriptions := h.subscriptionsOf(subscriber)
-	return len(subscriptions) > 0 && subscriptions[len(subscriptions)-1].onRead.answer == AnswerNotSubscribed
+	return len(subscriptions) > 0 && subscriptions[len(subscriptions)-1].onRead.answer == deliveryNotSubscribed
 }
 
 // recordReplayEnd records that a replay has queued all its events, so that they can later count as

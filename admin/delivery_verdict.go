@@ -21,16 +21,16 @@ import (
 //  3. If two histories are possible and their answers differ, the answer is unknown.
 //  4. A move or merge records the events that it reassigns, which overrides rules 1 and 2.
 type deliveryVerdict struct {
-	answer Answer
+	answer deliveryAnswer
 	reason string
 }
 
-func unknownBecause(reason string) deliveryVerdict { return deliveryVerdict{AnswerUnknown, reason} }
+func unknownBecause(reason string) deliveryVerdict { return deliveryVerdict{deliveryUnknown, reason} }
 
 // or combines two verdicts of which either could be true (rule 3). If they disagree, the result is
 // unknown, with doubt as its reason.
 func (v deliveryVerdict) or(other deliveryVerdict, doubt string) deliveryVerdict {
-	if v.answer == other.answer || v.answer == AnswerUnknown {
+	if v.answer == other.answer || v.answer == deliveryUnknown {
 		return v
 	}
 	return unknownBecause(doubt)
@@ -40,9 +40,9 @@ func (v deliveryVerdict) or(other deliveryVerdict, doubt string) deliveryVerdict
 // verdict for that second read alone.
 func (v deliveryVerdict) then(next deliveryVerdict) deliveryVerdict {
 	switch {
-	case next.answer == AnswerNotSubscribed && v.answer == AnswerDelivered:
+	case next.answer == deliveryNotSubscribed && v.answer == deliveryDelivered:
 		return unknownBecause("it stopped taking received events, perhaps before it had handled this one")
-	case next.answer == AnswerNotSubscribed:
+	case next.answer == deliveryNotSubscribed:
 		return v
 	}
 	return next
@@ -53,6 +53,13 @@ const (
 	maxActions = 100
 	// deadRetryCount is the lowest retry_count that a dead letter can have.
 	deadRetryCount = 10
+)
+
+// The verbs of events.outbox_action that affect a verdict.
+const (
+	verbRetry   = "retry"
+	verbResend  = "resend"
+	verbDiscard = "discard"
 )
 
 // verdictBuilder steps through one subscriber's history, and updates the verdict as it goes.
@@ -83,7 +90,7 @@ func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventR
 		b.applyDeletion(i)
 		b.applyActions(i)
 	}
-	if b.verdict.answer == AnswerNotSubscribed && b.verdict.reason != reasonCeded {
+	if b.verdict.answer == deliveryNotSubscribed && b.verdict.reason != reasonCeded {
 		b.checkSkip()
 	}
 	return b.verdict
@@ -120,7 +127,7 @@ func (b *verdictBuilder) applyRead(s subscription) {
 	case s.Unread && b.subscriber.Withheld:
 		// The event was a dead letter when the unnamed group was given a name. That rename marked
 		// it as processed, whether or not the subscriber had read it.
-		skipped := deliveryVerdict{answer: AnswerNotSubscribed}
+		skipped := deliveryVerdict{answer: deliveryNotSubscribed}
 		b.verdict = s.onRead.or(skipped, "the event was a dead letter when its group was named")
 	case s.Unread:
 		b.verdict = s.onRead
@@ -135,7 +142,7 @@ func (b *verdictBuilder) applyRead(s subscription) {
 // began.
 func (b *verdictBuilder) applyOwed(s subscription) {
 	readAgain := b.verdict.then(s.onRead)
-	claimed := s.Unclaimed && !b.event.Unclaimed()
+	claimed := s.Unclaimed && !b.event.Unclaimed
 	switch {
 	case !s.matches:
 	case s.Owed, claimed && !b.claimContested(s):
@@ -157,7 +164,7 @@ func (b *verdictBuilder) applyMove(s subscription) {
 	case s.Ceded && b.mayHaveRepeated(s.Subscriber):
 		b.verdict = unknownBecause(reasonCeded + ", perhaps only for a resend or replay")
 	case s.Ceded:
-		b.conclude(deliveryVerdict{AnswerNotSubscribed, reasonCeded}, s.RecordedAt.Time)
+		b.conclude(deliveryVerdict{deliveryNotSubscribed, reasonCeded}, s.RecordedAt.Time)
 	}
 }
 
@@ -165,7 +172,7 @@ func (b *verdictBuilder) applyMove(s subscription) {
 // subscriber stays a dead letter until a new subscriber claims it. But another worker program may
 // have claimed it first, or an operator may have discarded it.
 func (b *verdictBuilder) claimContested(s subscription) bool {
-	return b.event.GivenUp("") || slices.ContainsFunc(b.subscriptions, func(other subscription) bool {
+	return b.event.GivenUp || slices.ContainsFunc(b.subscriptions, func(other subscription) bool {
 		return other.Unclaimed && other.matches && !other.RegisteredAt.Time.Equal(s.RegisteredAt.Time)
 	})
 }
@@ -176,7 +183,7 @@ func (b *verdictBuilder) claimContested(s subscription) bool {
 func (b *verdictBuilder) applyDeletion(i int) {
 	d := b.event
 	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""
-	if !publishedHere || d.RetryCount < deadRetryCount || b.verdict.answer != AnswerDelivered {
+	if !publishedHere || d.RetryCount < deadRetryCount || b.verdict.answer != deliveryDelivered {
 		return
 	}
 	namedSince := slices.ContainsFunc(b.timeline[i:], func(s subscription) bool { return s.GroupName != "" })
@@ -190,7 +197,7 @@ func (b *verdictBuilder) applyDeletion(i int) {
 	var lastFailure time.Time
 	for _, f := range d.Failures {
 		if f.Subscriber == b.subscriber.Name || f.Subscriber == b.timeline[i].Name {
-			lastFailure = f.At
+			lastFailure = f.EndedAt.Time
 		}
 	}
 
@@ -199,11 +206,11 @@ func (b *verdictBuilder) applyDeletion(i int) {
 		if !slices.Contains(a.Subscribers, "") {
 			continue
 		}
-		if a.Verb == VerbDiscard && !a.At.Before(*d.PublishedAt) {
-			b.verdict = deliveryVerdict{AnswerDiscarded, "by " + a.By}
+		if a.Verb == verbDiscard && !a.DoneAt.Time.Before(*d.PublishedAt) {
+			b.verdict = deliveryVerdict{deliveryDiscarded, "by " + a.Operator}
 			return
 		}
-		retried = a.Verb == VerbRetry && a.At.After(lastFailure)
+		retried = a.Verb == verbRetry && a.DoneAt.Time.After(lastFailure)
 	}
 	if !retried {
 		b.verdict = unknownBecause("after its failures it either succeeded, or a DELETE gave it up")
@@ -217,15 +224,15 @@ func (b *verdictBuilder) applyActions(i int) {
 	var discardedAt time.Time
 	for _, a := range b.event.Actions {
 		switch {
-		case !b.during(i, a.At):
-		case a.Verb == VerbDiscard && slices.Contains(a.Subscribers, "") && b.verdict.answer == AnswerDiscarded:
-			discardedAt = a.At
+		case !b.during(i, a.DoneAt.Time):
+		case a.Verb == verbDiscard && slices.Contains(a.Subscribers, "") && b.verdict.answer == deliveryDiscarded:
+			discardedAt = a.DoneAt.Time
 		case !slices.Contains(a.Subscribers, s.Name):
-		case a.Verb == VerbDiscard:
-			discardedAt = a.At
-			b.conclude(deliveryVerdict{AnswerDiscarded, "by " + a.By}, a.At)
+		case a.Verb == verbDiscard:
+			discardedAt = a.DoneAt.Time
+			b.conclude(deliveryVerdict{deliveryDiscarded, "by " + a.Operator}, a.DoneAt.Time)
 		case s.matches:
-			b.conclude(b.verdict.then(s.onRead), a.At)
+			b.conclude(b.verdict.then(s.onRead), a.DoneAt.Time)
 		}
 	}
 
@@ -267,7 +274,7 @@ func (b *verdictBuilder) checkSkip() {
 	switch {
 	case predecessor:
 		b.verdict = unknownBecause("a forgotten subscriber of this name may have received it")
-	case slices.ContainsFunc(b.event.Failures, func(f Failure) bool { return f.Subscriber == b.subscriber.Name }):
+	case slices.ContainsFunc(b.event.Failures, func(f eventsdb.AttemptsOfRow) bool { return f.Subscriber == b.subscriber.Name }):
 		b.verdict = unknownBecause("an attempt failed, and its subscriptions do not explain what followed")
 	case b.subscriber.Wanted && b.verdict.reason == "":
 		b.verdict.reason = "it subscribed to this type later"
@@ -281,8 +288,8 @@ func (h *subscriptionHistory) mayHaveRepeated(subscriber string) bool {
 		names = append(names, s.Name)
 	}
 	isOwn := func(name string) bool { return slices.Contains(names, name) }
-	resent := slices.ContainsFunc(h.event.Actions, func(a Action) bool {
-		return a.Verb == VerbResend && slices.ContainsFunc(a.Subscribers, isOwn)
+	resent := slices.ContainsFunc(h.event.Actions, func(a eventsdb.ActionsOnRow) bool {
+		return a.Verb == verbResend && slices.ContainsFunc(a.Subscribers, isOwn)
 	})
 	return resent || slices.ContainsFunc(h.replays, func(r eventsdb.ReplaysReachingRow) bool {
 		return isOwn(r.Subscriber) && r.EndedAt.Time.After(h.event.OccurredAt)

@@ -116,13 +116,15 @@ func requireDeadParts(ctx context.Context, db DB, ids []int64) ([]Part, error) {
 
 // selectDeadParts returns the dead letters of the given events, and skips events that have none.
 func selectDeadParts(ctx context.Context, db DB, ids []int64) (parts []Part, err error) {
-	events, err := Read(ctx, db, ids)
-	for _, e := range events {
-		if e.State == Dead {
-			dead := slices.DeleteFunc(e.LackedBy, func(l Lack) bool { return l.State != Dead })
-			parts = append(parts, partsOf(e.ID, dead)...)
-		}
-	}
+	defer wrapError(&err, "read events")
+	err = withRoster(ctx, db, func(r *roster) error {
+		return r.forEachState(ctx, ids, false, func(s *eventState) {
+			if s.State == statesDead {
+				dead := slices.DeleteFunc(s.LackedBy, func(l statesDelivery) bool { return l.State != statesDead })
+				parts = append(parts, partsOf(s.ID, dead)...)
+			}
+		})
+	})
 	return parts, err
 }
 

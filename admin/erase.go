@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/publish/validate"
@@ -75,25 +74,12 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 		return e, fmt.Errorf("%q %w", name, cmp.Or(err, errInvalidAggregate))
 	}
 
-	var found *eraseTarget
-	err = inTransaction(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
-		found, err = findEraseTarget(ctx, tx, eraseCandidates(name))
-		return err
-	})
-	if err != nil {
-		return e, err
+	action := uuid.New()
+	record := func(q *eventsdb.Queries, erased aggregate) error {
+		return Order{By: o.By, About: erased.String()}.record(ctx, q, action, VerbErase, nil)
 	}
-	if err := found.addReplicaIdentities(ctx, db, o.DryRun); err != nil {
-		return e, err
-	}
-
-	e = found.Erasure
-	if !o.DryRun && e.Rows() > 0 {
-		e, err = found.eraseAll(ctx, db, o.By)
-	}
-	if err == nil {
-		err = e.dropStatistics(ctx, db, o.DryRun)
-	}
+	done, err := eraseAggregate(ctx, db, name, o.DryRun, record)
+	e = Erasure{done.AggregateType, done.AggregateID, convertAll(done.Tables, func(t eraseTable) ErasedTable { return ErasedTable(t) })}
 	return e, cmp.Or(err, e.remainingDataError())
 }
 

@@ -69,7 +69,7 @@ func asCopyTable(t eventsdb.ErasableTablesRow) (c copyTable, hasCopies bool) {
 
 // eraseCopies deletes the copies of the given events from all tables. It lists the tables again,
 // because an archive run may have just created one.
-func (t *eraseTarget) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *Erasure) error {
+func (t *eraseTarget) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *eraseResult) error {
 	tables, err := queries(tx).ErasableTables(ctx)
 	for _, table := range tables {
 		if c, hasCopies := asCopyTable(table); hasCopies {
@@ -97,7 +97,7 @@ func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
 	sql := fmt.Sprintf("SELECT %s, COALESCE((%s)::text, ''), CASE WHEN %s THEN NULL ELSE COALESCE(%s, 'null') END",
 		c.id, c.aggregateID, c.ofAggregate(), c.data)
 	before := len(t.ids)
-	err := c.withSavepoint(ctx, tx, &t.Erasure, func(db eventsdb.DBTX) error {
+	err := c.withSavepoint(ctx, tx, &t.eraseResult, func(db eventsdb.DBTX) error {
 		rows, err := db.Query(ctx, sql+c.fromClause("true"), t.typ, t.id.String())
 		if err != nil {
 			return err
@@ -123,7 +123,7 @@ func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
 
 // erase deletes the target's copies among ids. It counts them first, so that a table without any
 // needs no DELETE privilege.
-func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []int64, done *Erasure) error {
+func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []int64, done *eraseResult) error {
 	from := c.fromClause("("+c.aggregateID+")::text = ANY ($3::text[])") + " AND " + c.id + " = ANY ($4::bigint[])"
 	args := []any{t.typ, t.id.String(), t.refused.aggregateIDs, ids}
 	return c.withSavepoint(ctx, tx, done, func(db eventsdb.DBTX) error {
@@ -143,7 +143,7 @@ func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []i
 // withSavepoint runs fn in a savepoint. If the server rejects a statement, the error is recorded in
 // e as the table's problem. That way, one protected table does not prevent erasing the others. A
 // deadlock or a cancellation is returned as an error.
-func (c copyTable) withSavepoint(ctx context.Context, tx pgx.Tx, e *Erasure, fn func(eventsdb.DBTX) error) error {
+func (c copyTable) withSavepoint(ctx context.Context, tx pgx.Tx, e *eraseResult, fn func(eventsdb.DBTX) error) error {
 	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return fn(pgsession.Statements(tx)) })
 	pg, rejected := errors.AsType[*pgconn.PgError](err)
 	if rejected && pg.Code != errtext.DeadlockDetected && ctx.Err() == nil {

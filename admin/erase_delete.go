@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,6 +15,64 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
+// eraseResult is the result of an erasure. admin.Erasure documents the fields.
+type eraseResult struct {
+	AggregateType string
+	AggregateID   uuid.UUID
+	Tables        []eraseTable
+}
+
+// eraseTable is the result for one table. It converts to admin.ErasedTable.
+type eraseTable struct {
+	Name    string
+	Rows    int64
+	Problem string
+}
+
+func (e eraseResult) hasRows() bool {
+	return slices.ContainsFunc(e.Tables, func(t eraseTable) bool { return t.Rows > 0 })
+}
+
+// add adds rows to the entry for table, and creates the entry if needed. It keeps the first problem
+// that is not empty.
+func (e *eraseResult) add(table string, rows int64, problem string) {
+	for i, t := range e.Tables {
+		if t.Name == table {
+			e.Tables[i] = eraseTable{table, t.Rows + rows, cmp.Or(t.Problem, problem)}
+			return
+		}
+	}
+	e.Tables = append(e.Tables, eraseTable{table, rows, problem})
+}
+
+// eraseRecordFunc writes the audit record, in each transaction that has erased something.
+type eraseRecordFunc func(q *eventsdb.Queries, erased aggregate) error
+
+// eraseAggregate erases the aggregate with the given name, which [parseAggregateName] must accept. A dry run
+// only counts the rows.
+func eraseAggregate(ctx context.Context, db transactionDB, name string, dryRun bool, record eraseRecordFunc) (e eraseResult, err error) {
+	var found *eraseTarget
+	err = inTransaction(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
+		found, err = findEraseTarget(ctx, tx, eraseCandidates(name))
+		return err
+	})
+	if err != nil {
+		return e, err
+	}
+	if err := found.addReplicaIdentities(ctx, db, dryRun); err != nil {
+		return e, err
+	}
+
+	e = found.eraseResult
+	if !dryRun && e.hasRows() {
+		e, err = found.eraseAll(ctx, db, record)
+	}
+	if err == nil {
+		err = e.dropStatistics(ctx, db, dryRun)
+	}
+	return e, err
+}
+
 // maxErasePasses limits the transactions of one erasure, in case new events keep arriving and
 // failing.
 const maxErasePasses = 5
@@ -24,9 +83,8 @@ const maxErasePasses = 5
 // During the transaction, a publisher can commit a new event behind a failed one. Workers skip the
 // new event until the failed event's outcome is written, which never happens once that event is
 // deleted. So the next pass erases the new event too.
-func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, error) {
-	total := t.Erasure
-	action := uuid.New()
+func (t *eraseTarget) eraseAll(ctx context.Context, db transactionDB, record eraseRecordFunc) (eraseResult, error) {
+	total := t.eraseResult
 	total.Tables = nil
 	for _, table := range t.Tables {
 		total.add(table.Name, 0, table.Problem)
@@ -34,7 +92,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, 
 
 	again := true
 	for pass := 0; again && pass < maxErasePasses; pass++ {
-		var done Erasure
+		var done eraseResult
 		err := changeDeliveries(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			// The error texts are deleted by ON DELETE CASCADE, which works only while triggers are
 			// enabled.
@@ -42,10 +100,10 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, 
 				return err
 			}
 			done, again, err = t.erasePass(ctx, tx)
-			if err != nil || done.Rows() == 0 {
+			if err != nil || !done.hasRows() {
 				return err
 			}
-			return Order{By: by, About: t.aggregate.String()}.record(ctx, q, action, VerbErase, nil)
+			return record(q, t.aggregate)
 		})
 		if err != nil {
 			return total, explainPrivilege(err)
@@ -65,7 +123,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, 
 // error texts and copies. Each source is locked before its destination is cleared, so a concurrent
 // writer has either finished or finds no event. The events themselves are deleted last, because
 // that locks rows of events.outbox_mark which all workers need.
-func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done Erasure, blocked bool, err error) {
+func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done eraseResult, blocked bool, err error) {
 	q := queries(tx)
 	if err := q.LockErasure(ctx, pgnames.EraseLock); err != nil {
 		return done, false, err
@@ -122,7 +180,7 @@ func (t *eraseTarget) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids 
 
 // clearTexts clears the texts in the operators' actions and the workers' statistics that may quote
 // an error of the given events.
-func (t *eraseTarget) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Erasure) error {
+func (t *eraseTarget) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *eraseResult) error {
 	actions, err := q.ActionsQuoting(ctx, ids)
 	if err != nil {
 		return err
@@ -139,7 +197,7 @@ func (t *eraseTarget) clearTexts(ctx context.Context, q *eventsdb.Queries, ids [
 
 // deleteEvents deletes the given events. It tells the triggers of events.outbox, which normally
 // protect undelivered events, to allow that.
-func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Erasure) error {
+func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *eraseResult) error {
 	if err := q.SetErasing(ctx, "on"); err != nil {
 		return err
 	}

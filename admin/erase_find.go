@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,7 +14,7 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// The names of the outbox's own tables, as they appear in an [Erasure].
+// The names of the outbox's own tables, as they appear in a [eraseResult].
 const (
 	eventTable     = "events.outbox"
 	scheduledTable = "events.outbox_scheduled"
@@ -31,8 +30,8 @@ const auditTable = "audit.events"
 // those places is the slow phase of [Erase], so it happens first, without locking any rows.
 type eraseTarget struct {
 	aggregate
-	// Erasure holds the number of rows found in each table.
-	Erasure
+	// eraseResult holds the number of rows found in each table.
+	eraseResult
 	// ids lists the events found, including those of which only copies remain.
 	ids     []int64
 	refused refusedMessages
@@ -68,14 +67,14 @@ func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (fo
 		return nil, err
 	}
 	for _, a := range candidates {
-		t := &eraseTarget{aggregate: a, Erasure: Erasure{AggregateType: a.typ, AggregateID: a.id}}
+		t := &eraseTarget{aggregate: a, eraseResult: eraseResult{AggregateType: a.typ, AggregateID: a.id}}
 		if err := t.find(ctx, tx, tables); err != nil {
 			return nil, err
 		}
 		switch {
-		case found != nil && found.Rows() > 0 && t.Rows() > 0:
+		case found != nil && found.hasRows() && t.hasRows():
 			return nil, fmt.Errorf("two aggregates have this name: choose %q or %q", found.aggregate, a)
-		case found == nil, t.Rows() > 0:
+		case found == nil, t.hasRows():
 			found = t
 		}
 	}
@@ -123,7 +122,7 @@ func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.Era
 
 // countFailures counts the events' rows in events.outbox_owed and events.outbox_attempt, and adds
 // both counts to e. It returns the count for events.outbox_owed.
-func (e *Erasure) countFailures(ctx context.Context, q *eventsdb.Queries, ids []int64) (owed int64, err error) {
+func (e *eraseResult) countFailures(ctx context.Context, q *eventsdb.Queries, ids []int64) (owed int64, err error) {
 	n, err := q.CountFailuresOf(ctx, ids)
 	e.add(owedTable, n.Owed, "")
 	e.add(attemptTable, n.Attempts, "")
@@ -144,18 +143,6 @@ func (t *eraseTarget) countTexts(ctx context.Context, q *eventsdb.Queries) error
 	t.add(actionTable, int64(len(actions)), "")
 	t.add(minuteTable, minutes, "")
 	return err
-}
-
-// add adds rows to the entry for table, and creates the entry if needed. It keeps the first problem
-// that is not empty.
-func (e *Erasure) add(table string, rows int64, problem string) {
-	for i, t := range e.Tables {
-		if t.Name == table {
-			e.Tables[i] = ErasedTable{table, t.Rows + rows, cmp.Or(t.Problem, problem)}
-			return
-		}
-	}
-	e.Tables = append(e.Tables, ErasedTable{table, rows, problem})
 }
 
 // refusedMessages identifies the incoming messages about an aggregate that the inbox refused. The
@@ -191,11 +178,11 @@ func (t *eraseTarget) findRefused(ctx context.Context, tx pgx.Tx) error {
 }
 
 // isSubjectOf reports whether data is a refused message about the aggregate.
-func (a aggregate) isSubjectOf(data []byte) bool {
+func (t *eraseTarget) isSubjectOf(data []byte) bool {
 	var r event.Refused
 	if err := json.Unmarshal(data, &r); err != nil {
 		// Another publisher has used the event type of refused messages for its own data.
 		return false
 	}
-	return cloudevent.RefusedIsAbout(r, a.typ, a.id)
+	return cloudevent.RefusedIsAbout(r, t.typ, t.id)
 }

@@ -19,7 +19,7 @@ import (
 //
 // It drops the statistics of the tables that the current role owns. For each other table, it
 // records a problem in e.
-func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error {
+func (e *eraseResult) dropStatistics(ctx context.Context, db transactionDB, dryRun bool) error {
 	tables, err := queries(db).TablesWithStatistics(ctx, e.outboxTables())
 	if err != nil || len(tables) == 0 {
 		return err
@@ -44,8 +44,8 @@ func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error 
 // dropOwnedStatistics drops the statistics of the tables that the role owns, and returns the tables
 // that still have statistics. It uses one transaction per table, because the table lock can block
 // publishers.
-func (e *Erasure) dropOwnedStatistics(
-	ctx context.Context, db DB, tables []eventsdb.TablesWithStatisticsRow,
+func (e *eraseResult) dropOwnedStatistics(
+	ctx context.Context, db transactionDB, tables []eventsdb.TablesWithStatisticsRow,
 ) ([]eventsdb.TablesWithStatisticsRow, error) {
 	for _, table := range tables {
 		if !table.Owned {
@@ -65,7 +65,7 @@ func (e *Erasure) dropOwnedStatistics(
 
 // outboxTables returns the tables in e that are known to hold outbox data. It omits a table that
 // has the columns of [CopyTable] but no copy of the aggregate, because that table may be unrelated.
-func (e Erasure) outboxTables() (names []string) {
+func (e eraseResult) outboxTables() (names []string) {
 	for _, t := range e.Tables {
 		if t.Rows > 0 || strings.HasPrefix(t.Name, eventTable) || t.Name == auditTable {
 			names = append(names, t.Name)

@@ -117,18 +117,51 @@ type Lack struct {
 
 	// fromEventRow is true if the state comes from the retry columns of events.outbox.
 	fromEventRow bool
-	// fromOwedRow is true if the state comes from a row of events.outbox_owed, for this event or an
-	// earlier one.
-	fromOwedRow bool
 }
 
 // Standing returns the event's state for this subscriber. Unlike the field State, it distinguishes
 // [Held] from [Waiting].
 func (l Lack) Standing() State {
-	if l.State == Waiting && l.Held {
-		return Held
+	return State(statesDelivery{State: statesState(l.State), Held: l.Held}.Standing())
+}
+
+func eventOf(e statesEvent) Event {
+	return Event{
+		ID:            e.ID,
+		State:         State(e.State),
+		AggregateType: e.AggregateType,
+		AggregateID:   e.AggregateID,
+		EventType:     e.EventType,
+		Payload:       e.Payload,
+		OccurredAt:    e.OccurredAt,
+		PublishedAt:   e.PublishedAt,
+		RetryCount:    e.RetryCount,
+		LastError:     e.LastError,
+		NextRetryAt:   e.NextRetryAt,
+		BlockedBy:     e.BlockedBy,
+		LackedBy:      convertAll(e.LackedBy, lackOf),
 	}
-	return l.State
+}
+
+func lackOf(l statesDelivery) Lack {
+	return Lack{
+		Subscriber:   l.Subscriber,
+		State:        State(l.State),
+		RetryCount:   l.RetryCount,
+		LastError:    l.LastError,
+		NextRetryAt:  l.NextRetryAt,
+		Behind:       l.Behind,
+		Held:         l.Held,
+		fromEventRow: l.fromEventRow,
+	}
+}
+
+// convertAll converts each element of list. It returns nil for an empty list.
+func convertAll[From, To any](list []From, convert func(From) To) (converted []To) {
+	for _, element := range list {
+		converted = append(converted, convert(element))
+	}
+	return converted
 }
 
 // Read returns the events with the given ids, sorted by id and without payloads. It skips ids that
@@ -136,15 +169,15 @@ func (l Lack) Standing() State {
 func Read(ctx context.Context, db DB, ids []int64) (events []Event, err error) {
 	defer wrapError(&err, "read events")
 	err = withRoster(ctx, db, func(r *roster) (err error) {
-		events, err = r.readEvents(ctx, ids)
+		events, err = readEvents(ctx, r, ids)
 		return err
 	})
 	return events, err
 }
 
-func (r *roster) readEvents(ctx context.Context, ids []int64) ([]Event, error) {
+func readEvents(ctx context.Context, r *roster, ids []int64) ([]Event, error) {
 	events := make([]Event, 0, len(ids))
-	if err := r.forEachState(ctx, ids, false, func(s *eventState) { events = append(events, s.Event) }); err != nil {
+	if err := r.forEachState(ctx, ids, false, func(s *eventState) { events = append(events, eventOf(s.statesEvent)) }); err != nil {
 		return events, err
 	}
 	return events, addAggregateKeys(ctx, r.q, events)

@@ -216,19 +216,19 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 	}
 
 	l.Events = []Event{}
-	err = withRoster(ctx, db, func(r *roster) (err error) {
-		l.Next, err = r.scanPage(ctx, f, p, LookAtMost, func(e Event) { l.Events = append(l.Events, e) })
+	err = withScan(ctx, db, f, func(r *roster, filter statesFilter) (err error) {
+		l.Next, err = r.scanPage(ctx, filter, statesPage(p), LookAtMost, func(e statesEvent) { l.Events = append(l.Events, eventOf(e)) })
 		if err != nil {
 			return err
 		}
-		return r.completePage(ctx, f, p, l.Events)
+		return completePage(ctx, r, f, p, l.Events)
 	})
 	return l, err
 }
 
 // completePage fills in the aggregate keys and attempt counts of events. If the first page is
 // empty, it checks that f.Subscriber exists, so that a typo does not look like an empty backlog.
-func (r *roster) completePage(ctx context.Context, f Filter, p Page, events []Event) error {
+func completePage(ctx context.Context, r *roster, f Filter, p Page, events []Event) error {
 	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
 		return checkSubscriberExists(ctx, r.q, f.Subscriber)
 	}
@@ -245,8 +245,8 @@ func Count(ctx context.Context, db DB, f Filter, limit int) (n int, complete boo
 	if err := f.Validate(); err != nil {
 		return 0, false, err
 	}
-	err = withRoster(ctx, db, func(r *roster) error {
-		next, err := r.scanParts(ctx, f, Page{Limit: max(1, limit)}, LookAtMost, func(Event) { n++ })
+	err = withScan(ctx, db, f, func(r *roster, filter statesFilter) error {
+		next, err := r.scanParts(ctx, filter, statesPage{Limit: max(1, limit)}, LookAtMost, func(statesEvent) { n++ })
 		complete = next == nil
 		return err
 	})
@@ -255,10 +255,31 @@ func Count(ctx context.Context, db DB, f Filter, limit int) (n int, complete boo
 
 // normalize applies the default state to f, and resolves an ambiguous aggregate name. If f has the
 // state [All] and names the outbox's only subscriber, the subscriber condition is dropped.
-func (r *roster) normalize(ctx context.Context, f Filter) (Filter, error) {
+func (f Filter) normalize(ctx context.Context, r *roster) (statesFilter, error) {
 	f.State = cmp.Or(f.State, Unpublished)
 	if f.State == All && r.isOnlySubscriber(f.Subscriber) {
 		f.Subscriber = ""
 	}
-	return f.resolveAggregate(ctx, r.q)
+	f, err := f.resolveAggregate(ctx, r.q)
+	return statesFilter{
+		State:         statesState(f.State),
+		AggregateType: f.AggregateType,
+		AggregateID:   f.AggregateID,
+		EventType:     f.EventType,
+		Subscriber:    f.Subscriber,
+		ErrorContains: f.ErrorContains,
+		OlderThan:     f.OlderThan,
+		NewerThan:     f.NewerThan,
+	}, err
+}
+
+// withScan is like [withRoster], but also passes the normalized form of f to scan.
+func withScan(ctx context.Context, db DB, f Filter, scan func(*roster, statesFilter) error) error {
+	return withRoster(ctx, db, func(r *roster) error {
+		filter, err := f.normalize(ctx, r)
+		if err != nil {
+			return err
+		}
+		return scan(r, filter)
+	})
 }

@@ -57,8 +57,14 @@ func (d *Detail) deliveredTo(subscribers []string) bool {
 	return true
 }
 
-// outstanding returns the outcome for a subscriber that has yet to receive the event.
-func (d *Detail) outstanding(l Lack) Outcome {
+// outcomeOf converts the outcome for one of the event's subscribers.
+func (d *Detail) outcomeOf(found deliveryOutcome) Outcome {
+	o := Outcome{Subscriber: found.Subscriber, Answer: Answer(found.Answer), Reason: found.Reason, CanResend: found.CanResend}
+	if found.Outstanding == nil {
+		return o
+	}
+
+	l := lackOf(*found.Outstanding)
 	// l has no attempt counts. Take them from d.LackedBy, or from d itself if the failure applies
 	// to the whole event.
 	i := slices.IndexFunc(d.LackedBy, func(counted Lack) bool { return counted.Subscriber == l.Subscriber })
@@ -72,12 +78,6 @@ func (d *Detail) outstanding(l Lack) Outcome {
 	case l.State == Dead:
 		l.Attempts = d.Attempts
 	}
-
-	o := Outcome{Subscriber: l.Subscriber, Answer: AnswerOutstanding, Outstanding: &l}
-	if why := d.Stopped[l.Subscriber]; why != "" {
-		o.Reason = l.Subscriber + " " + why
-	} else if slices.Contains(d.KeptFor, l.Subscriber) {
-		o.Reason = l.Subscriber + " is missing"
-	}
+	o.Outstanding = &l
 	return o
 }

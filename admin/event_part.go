@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -53,22 +52,20 @@ const findPageSize = 15_000
 func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (parts []Part, err error) {
 	var after *int64
 	lastID := int64(math.MaxInt64)
-	collect := func(e Event) {
+	collect := func(e statesEvent) {
 		if e.ID <= lastID {
 			parts = append(parts, partsOf(e.ID, e.LackedBy)...)
 		}
 	}
 
 	for ; limit > 0; limit -= pageSize {
-		page := Page{Limit: min(limit, pageSize), After: after}
-		err = withRoster(ctx, db, func(r *roster) (err error) {
-			f, err = f.resolveAggregate(ctx, r.q)
-			if err != nil {
-				return err
-			}
+		page := statesPage{Limit: min(limit, pageSize), After: after}
+		err = withScan(ctx, db, f, func(r *roster, filter statesFilter) (err error) {
 			// Pin the resolved aggregate, so that later pages cannot resolve the name differently.
+			f.AggregateType = filter.AggregateType
+			f.AggregateID = filter.AggregateID
 			f.aggregateName = ""
-			after, err = r.scanParts(ctx, f, page, math.MaxInt64, collect)
+			after, err = r.scanParts(ctx, filter, page, math.MaxInt64, collect)
 			if err != nil || after == nil || page.After != nil {
 				return err
 			}
@@ -87,12 +84,12 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 
 // partsOf returns the distinct parts that identify an event's deliveries. If deliveries is empty,
 // it returns one part without a subscriber, which stands for the whole event.
-func partsOf(id int64, deliveries []Lack) (parts []Part) {
+func partsOf(id int64, deliveries []statesDelivery) (parts []Part) {
 	if len(deliveries) == 0 {
 		return []Part{{Event: id}}
 	}
 	for _, l := range deliveries {
-		if part := l.part(id); !slices.Contains(parts, part) {
+		if part := Part(l.part(id)); !slices.Contains(parts, part) {
 			parts = append(parts, part)
 		}
 	}
@@ -147,11 +144,11 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 				parts = append(parts, Part{s.ID, subscriber})
 				return
 			}
-			matching := slices.DeleteFunc(s.outstandingFor(subscriber), func(l Lack) bool {
-				return l.State != state
+			matching := slices.DeleteFunc(s.outstandingFor(subscriber), func(l statesDelivery) bool {
+				return State(l.State) != state
 			})
-			if len(matching) == 0 && (s.State != state || stateErr.Subscriber != "") {
-				stateErr.Other[s.ID] = s.State
+			if len(matching) == 0 && (State(s.State) != state || stateErr.Subscriber != "") {
+				stateErr.Other[s.ID] = State(s.State)
 				return
 			}
 			parts = append(parts, partsOf(s.ID, matching)...)
@@ -200,10 +197,6 @@ func inBatches(parts []Part, act func(p partBatch) error) error {
 	return nil
 }
 
-func compareParts(a, b Part) int {
-	return cmp.Or(cmp.Compare(a.Event, b.Event), strings.Compare(a.Subscriber, b.Subscriber))
-}
-
 // eventIDs returns the distinct ids of the events in parts, sorted.
 func eventIDs(parts []Part) (ids []int64) {
 	for _, p := range parts {
@@ -211,3 +204,5 @@ func eventIDs(parts []Part) (ids []int64) {
 	}
 	return sortedUnique(ids)
 }
+
+func compareParts(a, b Part) int { return statesCompareParts(statesPart(a), statesPart(b)) }

@@ -63,7 +63,7 @@ func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Aro
 			}
 		}
 
-		all, err := r.readEvents(ctx, slices.Concat(ids, effects, []int64{cause}))
+		all, err := readEvents(ctx, r, slices.Concat(ids, effects, []int64{cause}))
 		if err != nil {
 			return err
 		}

@@ -78,7 +78,7 @@ func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 	defer wrapError(&err, fmt.Sprintf("show event %d", id))
 	for _, withPayload := range []bool{true, false} {
 		err = withRoster(ctx, db, func(r *roster) (err error) {
-			d, err = r.show(ctx, id, withPayload)
+			d, err = show(ctx, r, id, withPayload)
 			return err
 		})
 		if !pgsession.Unsendable(err) {
@@ -89,7 +89,7 @@ func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 }
 
 // show implements [Show] within the roster's transaction.
-func (r *roster) show(ctx context.Context, id int64, withPayload bool) (*Detail, error) {
+func show(ctx context.Context, r *roster, id int64, withPayload bool) (*Detail, error) {
 	facts, err := r.q.SchemaFacts(ctx)
 	if err != nil {
 		return nil, err
@@ -104,12 +104,13 @@ func (r *roster) show(ctx context.Context, id int64, withPayload bool) (*Detail,
 
 	// A payload that is not an envelope has no aggregate key, so the error can be ignored.
 	envelope, _ := event.ParseEnvelope(s.Payload)
-	s.AggregateKey = event.OwnKey(s.AggregateType, s.AggregateID, envelope.Metadata.AggregateKey)
-	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
-	if err := r.countLater(ctx, d); err != nil {
+	d := &Detail{Event: eventOf(s.statesEvent), PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
+	d.AggregateKey = event.OwnKey(s.AggregateType, s.AggregateID, envelope.Metadata.AggregateKey)
+	if err := countLater(ctx, r, d); err != nil {
 		return nil, err
 	}
-	if err := d.readHistory(ctx, r.q); err != nil {
+	failures, actions, err := d.readHistory(ctx, r.q)
+	if err != nil {
 		return nil, err
 	}
 
@@ -123,27 +124,35 @@ func (r *roster) show(ctx context.Context, id int64, withPayload bool) (*Detail,
 		d.KeptFor = append(d.KeptFor, l.Subscriber)
 	}
 
-	d.Stopped, err = r.stopReasons(ctx, s.outstanding)
+	d.Stopped, err = stopReasons(ctx, r, s.outstanding)
 	if err != nil {
 		return nil, err
 	}
-	d.Outcomes, err = r.outcomes(ctx, d, s)
+	found, err := outcomes(ctx, r, &deliveryEvent{
+		eventState: s,
+		Failures:   failures,
+		Actions:    actions,
+		Stopped:    d.Stopped,
+		Unclaimed:  d.Unclaimed(),
+		GivenUp:    d.GivenUp(""),
+	})
 	if err != nil {
 		return nil, err
 	}
+	d.Outcomes = convertAll(found, d.outcomeOf)
 	return d, d.readDeliveries(ctx, r.q)
 }
 
 // stopReasons returns the value of [Detail].Stopped. It skips dead letters, because they wait for
 // an operator rather than for their subscriber.
-func (r *roster) stopReasons(ctx context.Context, deliveries []Lack) (map[string]string, error) {
+func stopReasons(ctx context.Context, r *roster, deliveries []statesDelivery) (map[string]string, error) {
 	server, err := r.q.SchemaThere(ctx)
 	if err != nil {
 		return nil, err
 	}
 	reasons := make(map[string]string)
 	for _, l := range deliveries {
-		if l.Subscriber == "" || l.State == Dead {
+		if l.Subscriber == "" || l.State == statesDead {
 			continue
 		}
 		switch m := r.member(l.Subscriber); {
@@ -160,7 +169,7 @@ func (r *roster) stopReasons(ctx context.Context, deliveries []Lack) (map[string
 
 // countLater fills in how many later events of the aggregate were published, and how many wait for
 // d.
-func (r *roster) countLater(ctx context.Context, d *Detail) error {
+func countLater(ctx context.Context, r *roster, d *Detail) error {
 	around, err := r.q.Surroundings(ctx, eventsdb.SurroundingsParams{ID: d.ID, Bound: CountAtMost})
 	d.LaterWaiting = around.LaterWaiting
 	d.LaterPublished = around.LaterPublished
@@ -180,7 +189,7 @@ func (r *roster) countLater(ctx context.Context, d *Detail) error {
 	return r.forEachState(ctx, later, false, func(s *eventState) {
 		held := false
 		for i, blocker := range d.LackedBy {
-			waits := func(l Lack) bool { return l.Subscriber == blocker.Subscriber && l.State != Dead }
+			waits := func(l statesDelivery) bool { return l.Subscriber == blocker.Subscriber && l.State != statesDead }
 			if s.ID != d.ID && hasNextAttempt(blocker) && slices.ContainsFunc(s.outstanding, waits) {
 				d.LackedBy[i].LaterWaiting++
 				held = held || blocker.State == Retrying
@@ -192,11 +201,12 @@ func (r *roster) countLater(ctx context.Context, d *Detail) error {
 	})
 }
 
-// readHistory fills in the event's failed attempts and the operators' actions on it.
-func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) error {
+// readHistory fills in the event's failed attempts and the operators' actions on it. It also
+// returns their rows.
+func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) ([]eventsdb.AttemptsOfRow, []eventsdb.ActionsOnRow, error) {
 	failed, err := q.AttemptsOf(ctx, d.ID)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	lastPanic := make(map[string]int) // subscriber to index in failed
 	for i, f := range failed {
@@ -218,7 +228,7 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) error {
 
 	actions, err := q.ActionsOn(ctx, d.ID)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	for _, a := range actions {
 		d.Actions = append(d.Actions, Action{
@@ -233,7 +243,7 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) error {
 	one := []Event{d.Event}
 	err = countAttempts(ctx, q, one)
 	d.Event = one[0]
-	return err
+	return failed, actions, err
 }
 
 // countAttempts fills in the Attempts of events from events.outbox_attempt. If no attempt is

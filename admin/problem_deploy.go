@@ -12,11 +12,11 @@ import (
 
 // isStopping reports whether the worker is shutting down, and waits for its handlers. The report of
 // a frozen worker is out of date.
-func (w Owner) isStopping() bool { return w.report.Stop.Calls > 0 && w.Silent <= SilentAfter }
+func (w problemWorker) isStopping() bool { return w.report.Stop.Calls > 0 && !w.Frozen }
 
 // stoppingProblems reports the workers of g that are shutting down. They have no remedy, because
 // ending such a worker's session would let another replica start the same events.
-func (o *Overview) stoppingProblems(g *Group) (problems []Problem) {
+func (f *statusFacts) stoppingProblems(g *problemGroup) (problems []problemProblem) {
 	for _, w := range g.Owners {
 		if !w.isStopping() {
 			continue
@@ -25,56 +25,56 @@ func (o *Overview) stoppingProblems(g *Group) (problems []Problem) {
 		if len(g.Differing) > 0 {
 			waiting = "All events of the group wait until then, because the next release is set up differently."
 		}
-		problems = append(problems, Problem{
-			Kind:  ProblemStopping,
+		problems = append(problems, problemProblem{
+			Kind:  kindStopping,
 			Group: g.Name,
 			Title: "A worker of " + g.displayName() + " is stopping",
 			Text: fmt.Sprintf("The worker %s still runs %s, until %s at the latest. %s",
-				w.location(), words.Quantity(int64(w.report.Stop.Calls), "call"), words.Clock(w.report.Stop.By, o.At), waiting),
+				w.location(), words.Quantity(int64(w.report.Stop.Calls), "call"), words.Clock(w.report.Stop.By, f.At), waiting),
 		})
 	}
 	return problems
 }
 
 // waitsForStop reports whether a stopping worker explains the late event of s.
-func (o *Overview) waitsForStop(s *SubscriberStatus) bool {
+func (f *statusFacts) waitsForStop(s *problemSubscriber) bool {
 	if s.late.worker != nil {
 		return s.late.worker.isStopping()
 	}
-	return slices.ContainsFunc(o.Groups, func(g Group) bool {
-		return g.Name == s.Group && slices.ContainsFunc(g.Owners, Owner.isStopping)
+	return slices.ContainsFunc(f.Groups, func(g problemGroup) bool {
+		return g.Name == s.Group && slices.ContainsFunc(g.Owners, problemWorker.isStopping)
 	})
 }
 
 // awaitedProblems reports the events that wait for a release which is not running. While a
-// standby is connected, [ProblemDiffering] covers them instead.
-func (o *Overview) awaitedProblems(g *Group) []Problem {
+// standby is connected, [kindDiffering] covers them instead.
+func (f *statusFacts) awaitedProblems(g *problemGroup) []problemProblem {
 	if len(g.Differing) > 0 {
 		return nil
 	}
-	var problems []Problem
+	var problems []problemProblem
 	for _, awaited := range g.Awaited {
-		if awaited.Events == (Number{}) {
+		if awaited.Events == (statesNumber{}) {
 			continue
 		}
 		title := awaited.Events.Of("event") + " wait for a new release of " + awaited.Subscriber
-		if awaited.Events == (Number{N: 1}) {
+		if awaited.Events == (statesNumber{N: 1}) {
 			title = "1 event waits for a new release of " + awaited.Subscriber
 		}
 		cause := "At %s a standby subscribed it to %s, but no such replica has taken over. "
 		if awaited.Dropped {
 			cause = "At %s a release dropped its subscription to %s. "
 		}
-		problems = append(problems, Problem{
+		problems = append(problems, problemProblem{
 			deliberate: awaited.Dropped,
-			Kind:       ProblemAwaited,
+			Kind:       kindAwaited,
 			Group:      g.Name,
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
 			Title:      title,
 			Text: fmt.Sprintf(cause+"Events since then hold up neither published_at nor the archive.",
-				words.Clock(awaited.Since, o.At), strings.Join(awaited.Types, ", ")),
-			Remedies: []Remedy{
+				words.Clock(awaited.Since, f.At), strings.Join(awaited.Types, ", ")),
+			Remedies: []problemRemedy{
 				thenCheck("Deploy a release with that subscription, which then gets the events"),
 				{"If no such release will come, give the events up", awaited.forgetCommand(g.Name)},
 			},
@@ -84,7 +84,7 @@ func (o *Overview) awaitedProblems(g *Group) []Problem {
 }
 
 // forgetCommand returns the command that ends this wait, and no other.
-func (a Awaited) forgetCommand(group string) string {
+func (a problemAwaited) forgetCommand(group string) string {
 	command := "outbox group forget-standby " + cmp.Or(group, "''") + " --subscriber " + words.Shell(a.Subscriber)
 	for _, eventType := range a.Types {
 		command += " --type " + words.Shell(eventType)
@@ -94,17 +94,17 @@ func (a Awaited) forgetCommand(group string) string {
 
 // askAboutRename extends the problem of a missing subscriber, if another one has appeared in its
 // place. The usual advice, to start the old program, would then repeat events.
-func (o *Overview) askAboutRename(p Problem) Problem {
-	i := slices.IndexFunc(o.successors, func(pair eventsdb.SuccessorsRow) bool { return pair.Name == p.Subscriber })
+func (f *statusFacts) askAboutRename(p problemProblem) problemProblem {
+	i := slices.IndexFunc(f.successors, func(pair eventsdb.SuccessorsRow) bool { return pair.Name == p.Subscriber })
 	if i < 0 {
 		return p
 	}
-	successor := o.successors[i].NewName
+	successor := f.successors[i].NewName
 	p.Text += " Was it renamed to " + successor + "? The old name would then repeat the events that the new one has handled."
 	if len(p.Remedies) > 1 { // Otherwise its own program is standing by.
 		command := "outbox subscriber rename " + words.ShellArgument(p.Subscriber, successor)
 		p.Remedies[0] = thenCheck("Only if it was not renamed, start its program again")
-		p.Remedies = slices.Insert(p.Remedies, 1, Remedy{"If it was renamed, stop the workers and merge the two", command})
+		p.Remedies = slices.Insert(p.Remedies, 1, problemRemedy{"If it was renamed, stop the workers and merge the two", command})
 	}
 	return p
 }

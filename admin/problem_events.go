@@ -14,19 +14,19 @@ import (
 
 // lastAttemptWasFree reports whether the latest failure is known not to have counted towards the
 // retry limit.
-func (l Lack) lastAttemptWasFree() bool {
+func (l statesDelivery) lastAttemptWasFree() bool {
 	return l.RetryCount == 0 || httpStatus.FindString(l.LastError) == "429"
 }
 
 // deadLetterForecast returns a sentence that predicts when the first retrying event will become a
 // dead letter. It returns "" if there is no prediction.
-func (o *Overview) deadLetterForecast(f *statusFacts) string {
+func (f *statusFacts) deadLetterForecast() string {
 	var first time.Time
 	for _, l := range f.failures {
-		if s := o.statusOf(l.Subscriber); l.lastAttemptWasFree() || s != nil && !s.isActive() {
+		if s := f.statusOf(l.Subscriber); l.lastAttemptWasFree() || s != nil && !s.Active {
 			continue // This delivery is not using up its attempts.
 		}
-		left, known := o.Rates.scheduleOf(l.Subscriber).timeLeft(l.RetryCount)
+		left, known := f.TimeLeft(l.Subscriber, l.RetryCount)
 		if l.NextRetryAt == nil || !known {
 			continue
 		}
@@ -38,40 +38,40 @@ func (o *Overview) deadLetterForecast(f *statusFacts) string {
 	if first.IsZero() {
 		return ""
 	}
-	return " If nobody acts, the first event is given up " + words.Moment(first, o.At) + "."
+	return " If nobody acts, the first event is given up " + words.Moment(first, f.At) + "."
 }
 
 // unavailableProblems returns a problem for each subscriber whose circuit breaker is open.
-func (o *Overview) unavailableProblems(f *statusFacts) (problems []Problem) {
-	for _, s := range o.Subscribers {
+func (f *statusFacts) unavailableProblems() (problems []problemProblem) {
+	for _, s := range f.Subscribers {
 		if s.AwaySince == nil || s.PausedAt != nil {
 			continue
 		}
-		p := f.subscriberProblem(&s, ProblemAway, "is unavailable",
-			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, o.At)+". "+
+		p := f.subscriberProblem(&s, kindAway, "is unavailable",
+			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, f.At)+". "+
 				"Its events use up no attempts, and go out as soon as the receiver accepts one.")
-		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.Reason)}}
+		p.Errors = []problemErrorCount{{Text: words.SingleSpaced(s.Reason)}}
 		problems = append(problems, p)
 	}
 	return problems
 }
 
 // failureClass groups the retrying deliveries of one subscriber that have the same [errorPattern].
-// A class is reported as one [Problem], so that one cause does not produce thousands of problems.
+// A class is reported as one [problemProblem], so that one cause does not produce thousands of problems.
 type failureClass struct {
-	subscriber        string        // empty if the failures concern several subscribers, or none
-	errors            []ErrorCount  // the distinct error texts, most frequent first
-	parts             map[Part]bool // the failed deliveries
-	events            int64         // the number of failed deliveries
-	first             Part          // the delivery with the lowest event id
-	nextRetry         time.Time     // the earliest next attempt
-	held              int64         // the number of later events that the failures block
-	blockedAggregates int64         // the number of aggregates with such events
-	usedAttempt       bool          // at least one failure counted towards the retry limit
+	subscriber        string              // empty if the failures concern several subscribers, or none
+	errors            []problemErrorCount // the distinct error texts, most frequent first
+	parts             map[statesPart]bool // the failed deliveries
+	events            int64               // the number of failed deliveries
+	first             statesPart          // the delivery with the lowest event id
+	nextRetry         time.Time           // the earliest next attempt
+	held              int64               // the number of later events that the failures block
+	blockedAggregates int64               // the number of aggregates with such events
+	usedAttempt       bool                // at least one failure counted towards the retry limit
 }
 
 // add adds a failed delivery to the class. held is the number of events that it blocks.
-func (c *failureClass) add(part Part, failure failedDelivery, held int64) {
+func (c *failureClass) add(part statesPart, failure failedDelivery, held int64) {
 	c.parts[part] = true
 	c.events++
 	c.held += held
@@ -82,20 +82,23 @@ func (c *failureClass) add(part Part, failure failedDelivery, held int64) {
 	}
 }
 
+// subscriberError is an error text or pattern of one subscriber.
+type subscriberError struct{ subscriber, message string }
+
 // classifyFailures groups the retrying deliveries into classes, sorted by their first event.
 func (f *statusFacts) classifyFailures() (classes []*failureClass) {
-	byPattern := make(map[bySubscriber[string]]*failureClass)
-	byText := make(map[bySubscriber[string]]*failureClass)
-	occurrences := make(map[bySubscriber[string]]int64)
-	for _, part := range slices.SortedFunc(maps.Keys(f.failures), compareParts) {
+	byPattern := make(map[subscriberError]*failureClass)
+	byText := make(map[subscriberError]*failureClass)
+	occurrences := make(map[subscriberError]int64)
+	for _, part := range slices.SortedFunc(maps.Keys(f.failures), statesCompareParts) {
 		failure := f.failures[part]
 		subscriber := failure.soleSubscriber()
-		text := bySubscriber[string]{subscriber, words.SingleSpaced(failure.LastError)}
+		text := subscriberError{subscriber, words.SingleSpaced(failure.LastError)}
 		occurrences[text]++
 		if byText[text] == nil {
-			pattern := bySubscriber[string]{subscriber, errorPattern(text.key)}
+			pattern := subscriberError{subscriber, errorPattern(text.message)}
 			if byPattern[pattern] == nil {
-				byPattern[pattern] = &failureClass{subscriber: subscriber, first: part, parts: make(map[Part]bool)}
+				byPattern[pattern] = &failureClass{subscriber: subscriber, first: part, parts: make(map[statesPart]bool)}
 				classes = append(classes, byPattern[pattern])
 			}
 			byText[text] = byPattern[pattern]
@@ -104,10 +107,10 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 	}
 
 	for text, class := range byText {
-		class.errors = append(class.errors, ErrorCount{occurrences[text], text.key})
+		class.errors = append(class.errors, problemErrorCount{occurrences[text], text.message})
 	}
 	for _, class := range classes {
-		slices.SortFunc(class.errors, func(a, b ErrorCount) int {
+		slices.SortFunc(class.errors, func(a, b problemErrorCount) int {
 			return cmp.Or(cmp.Compare(b.Events, a.Events), cmp.Compare(a.Text, b.Text))
 		})
 	}
@@ -117,17 +120,23 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 // inexactFilterHint is appended to a problem's text if no filter selects exactly its events.
 const inexactFilterHint = " No filter selects only these events, so list them and retry them by id."
 
-// maxFailureProblems limits the number of [ProblemFailing] problems. If there are more classes, the
+// maxFailureProblems limits the number of [kindFailing] problems. If there are more classes, the
 // last problem combines the smallest ones.
 const maxFailureProblems = 5
 
-// maxShownErrors limits the length of [Problem].Errors.
+// maxShownErrors limits the length of [problemProblem].Errors.
 const maxShownErrors = 3
 
+// mostFrequent sorts errors, and returns those that a problem shows.
+func mostFrequent(errors []problemErrorCount) []problemErrorCount {
+	slices.SortStableFunc(errors, func(a, b problemErrorCount) int { return cmp.Compare(b.Events, a.Events) })
+	return errors[:min(maxShownErrors, len(errors))]
+}
+
 // failureProblems returns a problem for each class of retrying deliveries, largest class first.
-func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
+func (f *statusFacts) failureProblems() (problems []problemProblem) {
 	classes := slices.DeleteFunc(f.classifyFailures(), func(class *failureClass) bool {
-		s := o.statusOf(class.subscriber)
+		s := f.statusOf(class.subscriber)
 		// This subscriber stands for a poller that the service ran before it adopted Outbox. That
 		// poller has its own retry schedule and alerts.
 		if s != nil && s.ownPoller {
@@ -142,9 +151,9 @@ func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
 
 	for i, class := range classes {
 		if i == maxFailureProblems-1 && len(classes) > maxFailureProblems {
-			return append(problems, o.otherFailuresProblem(classes[i:]))
+			return append(problems, f.otherFailuresProblem(classes[i:]))
 		}
-		p := o.classProblem(class, f)
+		p := f.classProblem(class)
 		p.Uncounted = !class.usedAttempt
 		if p.Uncounted {
 			p.Text += " The latest attempts did not count."
@@ -158,30 +167,30 @@ func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
 }
 
 // classProblem describes one class of failures.
-func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
-	p := Problem{
-		Kind:       ProblemFailing,
+func (f *statusFacts) classProblem(class *failureClass) problemProblem {
+	p := problemProblem{
+		Kind:       kindFailing,
 		Subscriber: class.subscriber,
 		Events:     class.events,
 		Errors:     class.errors[:min(maxShownErrors, len(class.errors))],
 		Holds:      class.held,
 	}
 	p.Filter, p.Exact = f.filterFor(class)
-	s := o.statusOf(class.subscriber)
+	s := f.statusOf(class.subscriber)
 	who := "A handler"
-	events := Number{class.events, f.total.retryingCapped}
+	events := statesNumber{class.events, f.total.retryingCapped}
 	p.HoldsAtLeast = f.total.capped
 	if s != nil {
 		who = s.Name
 		p.Subscriber = s.Name
 		p.Group = s.Group
-		events.AtLeast = s.failing.AtLeast
+		events.AtLeast = f.perSubscriber[s.Name].retryingCapped
 		p.HoldsAtLeast = s.Lacks.AtLeast
 	}
 
 	e := f.failures[class.first]
 	if class.held > 0 || p.HoldsAtLeast {
-		aggregates := Number{N: class.blockedAggregates, AtLeast: p.HoldsAtLeast && class.events > 1}
+		aggregates := statesNumber{N: class.blockedAggregates, AtLeast: p.HoldsAtLeast && class.events > 1}
 		p.HoldsWhat = p.laterEventsNoun() + " of " + aggregates.Of("aggregate")
 		if class.events == 1 {
 			p.HoldsWhat = p.laterEventsNoun() + " of this aggregate"
@@ -189,7 +198,7 @@ func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 	}
 
 	next := "The next attempt is due."
-	if in := class.nextRetry.Sub(o.At); in > 0 {
+	if in := class.nextRetry.Sub(f.At); in > 0 {
 		next = "The next attempt is in " + words.Duration(in) + "."
 	}
 	if class.events == 1 {
@@ -221,16 +230,15 @@ func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 }
 
 // otherFailuresProblem combines several small classes into one problem.
-func (o *Overview) otherFailuresProblem(classes []*failureClass) Problem {
-	p := Problem{Kind: ProblemFailing, Filter: Filter{State: Retrying}, HoldsAtLeast: o.capped[Held]}
+func (f *statusFacts) otherFailuresProblem(classes []*failureClass) problemProblem {
+	p := problemProblem{Kind: kindFailing, Filter: statesFilter{State: statesRetrying}, HoldsAtLeast: f.heldCapped()}
 	for _, class := range classes {
 		p.Events += class.events
 		p.Holds += class.held
 		p.Errors = append(p.Errors, class.errors...)
 	}
-	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
-	p.Errors = p.Errors[:min(maxShownErrors, len(p.Errors))]
-	p.Title = Number{p.Events, o.capped[Retrying]}.String() + " events fail for other reasons"
+	p.Errors = mostFrequent(p.Errors)
+	p.Title = statesNumber{p.Events, f.total.retryingCapped}.String() + " events fail for other reasons"
 	p.Text = "They are retried automatically." + inexactFilterHint
 	if p.Holds > 0 || p.HoldsAtLeast {
 		p.HoldsWhat = p.laterEventsNoun()
@@ -239,30 +247,30 @@ func (o *Overview) otherFailuresProblem(classes []*failureClass) Problem {
 }
 
 // pausedProblems returns a problem for each subscriber that an operator has paused.
-func (o *Overview) pausedProblems(f *statusFacts) (problems []Problem) {
-	for _, s := range o.Subscribers {
+func (f *statusFacts) pausedProblems() (problems []problemProblem) {
+	for _, s := range f.Subscribers {
 		if s.PausedAt != nil {
-			text := "Since " + words.Clock(*s.PausedAt, o.At) + ". Its events wait, and use up no attempts."
-			problems = append(problems, f.subscriberProblem(&s, ProblemPaused, "is paused", text))
+			text := "Since " + words.Clock(*s.PausedAt, f.At) + ". Its events wait, and use up no attempts."
+			problems = append(problems, f.subscriberProblem(&s, kindPaused, "is paused", text))
 		}
 	}
 	return problems
 }
 
 // deadLetterProblems returns one problem for all dead letters, or nil if there are none.
-func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
-	if o.Dead == 0 {
+func (f *statusFacts) deadLetterProblems() []problemProblem {
+	if f.total.dead == 0 {
 		return nil
 	}
-	p := Problem{
-		Kind:   ProblemDead,
-		Events: o.Dead,
-		Title:  o.Number(Dead).String() + " dead letters",
-		Filter: Filter{State: Dead},
+	p := problemProblem{
+		Kind:   kindDead,
+		Events: f.total.dead,
+		Title:  statesNumber{f.total.dead, f.total.deadCapped}.String() + " dead letters",
+		Filter: statesFilter{State: statesDead},
 		Text: "They are not tried again, and stay until an operator retries or discards them. " +
 			"Their subscribers continue without them.",
 	}
-	if o.Dead == 1 {
+	if f.total.dead == 1 {
 		p.Title = "1 dead letter"
 		p.Text = "It is not tried again, and stays until an operator retries or discards it. " +
 			"Its subscriber continues without it."
@@ -274,18 +282,17 @@ func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 		if d.Subscriber != "" {
 			text = d.Subscriber + ": " + text
 		}
-		same := slices.IndexFunc(p.Errors, func(e ErrorCount) bool {
+		same := slices.IndexFunc(p.Errors, func(e problemErrorCount) bool {
 			return errorPattern(e.Text) == errorPattern(text)
 		})
 		if same >= 0 {
 			p.Errors[same].Events += d.Events
 		} else {
-			p.Errors = append(p.Errors, ErrorCount{d.Events, text})
+			p.Errors = append(p.Errors, problemErrorCount{d.Events, text})
 		}
 	}
-	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
-	p.Errors = p.Errors[:min(maxShownErrors, len(p.Errors))]
-	return []Problem{p}
+	p.Errors = mostFrequent(p.Errors)
+	return []problemProblem{p}
 }
 
 var (
@@ -308,7 +315,7 @@ func errorPattern(text string) string {
 }
 
 // commonHTTPStatus returns the HTTP status that all errors begin with, or "".
-func commonHTTPStatus(errors []ErrorCount) string {
+func commonHTTPStatus(errors []problemErrorCount) string {
 	status := httpStatus.FindString(errors[0].Text)
 	for _, e := range errors {
 		if httpStatus.FindString(e.Text) != status {
@@ -319,30 +326,29 @@ func commonHTTPStatus(errors []ErrorCount) string {
 }
 
 // overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.
-func (o *Overview) overdueProblems() []Problem {
-	s := o.Scheduled
-	awaitsRun := len(o.Workers.Owners) == 0 && slices.ContainsFunc(o.Groups, func(g Group) bool { return g.BetweenRuns })
-	if s.Overdue.N == 0 || awaitsRun && s.sampleError == "" {
+func (f *statusFacts) overdueProblems() []problemProblem {
+	awaitsRun := len(f.Owners) == 0 && slices.ContainsFunc(f.Groups, func(g problemGroup) bool { return g.BetweenRuns })
+	if f.Overdue.N == 0 || awaitsRun && f.ScheduledError == "" {
 		return nil
 	}
-	p := Problem{
-		Kind:     ProblemOverdue,
-		Events:   s.Overdue.N,
-		Title:    s.Overdue.Of("scheduled event") + " overdue",
-		Text:     fmt.Sprintf("The first was due %s ago. ", words.Duration(o.At.Sub(s.FirstDue))),
-		Remedies: []Remedy{{"To see them", "outbox scheduled list --overdue"}},
+	p := problemProblem{
+		Kind:     kindOverdue,
+		Events:   f.Overdue.N,
+		Title:    f.Overdue.Of("scheduled event") + " overdue",
+		Text:     fmt.Sprintf("The first was due %s ago. ", words.Duration(f.At.Sub(f.FirstDue))),
+		Remedies: []problemRemedy{{"To see them", "outbox scheduled list --overdue"}},
 	}
-	p.setHolds(s.Overdue)
+	p.setHolds(f.Overdue)
 	switch {
-	case s.sampleError != "":
+	case f.ScheduledError != "":
 		p.Text += "A constraint or a trigger of events.outbox refuses events. " +
 			"Workers try those again within five minutes."
-		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.sampleError)}}
-	case len(o.Workers.Owners) == 0:
+		p.Errors = []problemErrorCount{{Text: words.SingleSpaced(f.ScheduledError)}}
+	case len(f.Owners) == 0:
 		p.Text += "The next worker that runs publishes them."
 	default:
 		p.Text += "Workers from before schema 17 publish none. " +
 			"Newer ones log scheduled_stalled if they cannot, and skip events that an open transaction has cancelled."
 	}
-	return []Problem{p}
+	return []problemProblem{p}
 }

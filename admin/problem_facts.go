@@ -7,21 +7,22 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// statusFacts holds the raw data from which [Overview.diagnose] derives the problems.
+// statusFacts holds the raw data from which [statusFacts.diagnose] derives the problems.
 type statusFacts struct {
 	*backlogCounter
 	// failures holds the retrying deliveries that were counted.
-	failures map[Part]failedDelivery
+	failures map[statesPart]failedDelivery
 	// heldBehind counts the events that each failure blocks.
-	heldBehind map[Part]int64
+	heldBehind map[statesPart]int64
 	// dead holds the newest dead letters, grouped by subscriber and error.
 	dead []eventsdb.DeadEventsRow
 	// ids holds the lowest and the highest event id.
 	ids eventsdb.EventIDRangeRow
-	// types lists the event types that workers have seen.
-	types []eventsdb.OutboxType
+	// successors lists the pairs of subscribers that look like an undeclared rename.
+	successors []eventsdb.SuccessorsRow
 	// rowSecurity lists the tables in which row-level security may hide rows from this role or from
 	// a worker.
 	rowSecurity []eventsdb.RowSecurityRow
@@ -31,47 +32,129 @@ type statusFacts struct {
 	// twoPhase is true if notifications are off and the server allows two-phase commit. A prepared
 	// transaction cannot notify, so the setting is probably deliberate.
 	twoPhase bool
+
+	// These are as in admin.Overview.
+	At                      time.Time
+	Standby                 bool
+	SchemaVersion           int
+	Notify                  string
+	Grouped, NobodyDelivers bool
+	Groups                  []problemGroup
+	Subscribers             []problemSubscriber
+
+	Owners        []problemWorker // the active workers of all groups
+	BlockedBy     *problemWorker  // a session that holds a group's lock but is no worker, or nil
+	HasStandby    bool            // a worker waits to take over
+	LastActiveAt  time.Time       // the latest minute in which a worker was active, or zero
+	PublishedRate float64         // the events published in the last minute
+
+	Overdue        statesNumber // the scheduled events that are overdue
+	FirstDue       time.Time    // the earliest due time of a scheduled event
+	ScheduledError string       // why events.outbox has rejected one of them, or ""
+
+	// TimeLeft returns the time from a delivery's next attempt to its last one.
+	TimeLeft func(subscriber string, retryCount int) (left time.Duration, known bool)
+}
+
+// newFacts returns empty facts that are ready for [statusFacts.recordFailures].
+func newFacts() *statusFacts {
+	return &statusFacts{failures: make(map[statesPart]failedDelivery), heldBehind: make(map[statesPart]int64)}
+}
+
+// problemGroup holds the facts about a group. Fields without a comment are as in admin.Group.
+type problemGroup struct {
+	Name                           string
+	Owners, StandingBy, Differing  []problemWorker
+	BlockedBy                      *problemWorker
+	Partitions                     int
+	Subscribers                    []problemSubscriber
+	Awaited                        []problemAwaited
+	Lacks                          statesNumber
+	Stamps, OwnPoller, BetweenRuns bool
+
+	Down             bool         // nobody delivers its events
+	PartlyServed     bool         // it runs, but leaves partitions without a worker
+	gatesPublishedAt bool         // events stay unpublished until it has read them
+	lastRun          presence.Run // its last drain, or the zero value
+}
+
+// problemWorker holds the facts about a session. Fields without a comment are as in admin.Owner.
+type problemWorker struct {
+	PID               int32
+	User, Application string
+	Partitions        int
+	Silent            time.Duration
+
+	Frozen      bool            // it has been silent for longer than a healthy worker is
+	Subscribers []string        // its subscribers or sinks; set in a group's Owners and Differing
+	report      presence.Report // what it says about itself, or the zero value
+}
+
+// problemSubscriber holds the facts about a subscriber. Fields without a comment are as in
+// admin.SubscriberStatus.
+type problemSubscriber struct {
+	Name, Group                     string
+	PausedAt, AwaySince, FailsSince *time.Time
+	Reason, RateLimitStatus         string
+	Lacks                           statesNumber
+	Missing                         bool
+	Started                         *float64
+
+	Active    bool       // it should be handling its events now
+	Throttled bool       // its events wait for an adaptive rate limit
+	ownPoller bool       // it stands for the service's own poller
+	late      *lateEvent // nil unless it lags by more than slowAfter
+}
+
+// problemAwaited is a subscription that the active workers do not serve, as in admin.Awaited.
+type problemAwaited struct {
+	Subscriber string
+	Types      []string
+	Since      time.Time
+	Events     statesNumber
+	Dropped    bool
 }
 
 // lateEvent is the event that has been due the longest for an active subscriber.
 type lateEvent struct {
 	eventTime
 	partition int32
-	worker    *Owner // the worker that holds the partition, or nil
-	stuck     bool   // no handler call has returned in the last minute
-	explained bool   // an incident, a worker fault or a rate limit is the known cause
+	worker    *problemWorker // the worker that holds the partition, or nil
+	stuck     bool           // no handler call has returned in the last minute
+	explained bool           // an incident, a worker fault or a rate limit is the known cause
 }
 
 // slowAfter is how long an event may be due before the lag is reported as a problem.
 const slowAfter = time.Minute
 
 // statusOf returns the status of the named subscriber, or nil if there is none.
-func (o *Overview) statusOf(name string) *SubscriberStatus {
-	if i := slices.IndexFunc(o.Subscribers, func(s SubscriberStatus) bool { return s.Name == name }); i >= 0 {
-		return &o.Subscribers[i]
+func (f *statusFacts) statusOf(name string) *problemSubscriber {
+	if i := slices.IndexFunc(f.Subscribers, func(s problemSubscriber) bool { return s.Name == name }); i >= 0 {
+		return &f.Subscribers[i]
 	}
 	return nil
 }
 
 // displayName returns the group's name for use in a sentence.
-func (g *GroupWorkers) displayName() string {
+func (g *problemGroup) displayName() string {
 	if g.Name == "" {
 		return "the unnamed group"
 	}
 	return "group " + g.Name
 }
 
-func (s Session) hasReport() bool { return s.ProcessID != 0 }
+// hasReport reports whether the worker writes reports. Older releases do not.
+func (w problemWorker) hasReport() bool { return w.report.ID != 0 }
 
 // location tells an operator where to find the worker, such as "on billing-7d4 (process 1, session
 // 4585)". The text is meant to follow the word "worker". Without a report, it names only the
 // session.
-func (s Session) location() string {
+func (w problemWorker) location() string {
 	switch {
-	case !s.hasReport():
-		return fmt.Sprintf("of session %d", s.PID)
-	case s.PID == 0:
-		return fmt.Sprintf("on %s (process %d)", s.Host, s.ProcessID)
+	case !w.hasReport():
+		return fmt.Sprintf("of session %d", w.PID)
+	case w.PID == 0:
+		return fmt.Sprintf("on %s (process %d)", w.report.Host, w.report.ID)
 	}
-	return fmt.Sprintf("on %s (process %d, session %d)", s.Host, s.ProcessID, s.PID)
+	return fmt.Sprintf("on %s (process %d, session %d)", w.report.Host, w.report.ID, w.PID)
 }

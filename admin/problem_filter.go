@@ -21,10 +21,10 @@ const (
 	shortPhraseLen = 40
 )
 
-// failedDelivery is a retrying delivery, with the data needed to test a [Filter] against it in
+// failedDelivery is a retrying delivery, with the data needed to test a [statesFilter] against it in
 // memory.
 type failedDelivery struct {
-	Lack
+	statesDelivery
 	eventType, aggregateType string
 	// subscribers names the subscribers that wait for the retry. A failure stored in events.outbox
 	// can concern several subscribers, or none.
@@ -36,10 +36,10 @@ type failedDelivery struct {
 // recordFailures records the event's retrying deliveries, and counts the event once for each
 // failure that blocks it.
 func (f *statusFacts) recordFailures(s *eventState) {
-	var blockers []Part
+	var blockers []statesPart
 	for _, l := range s.outstanding {
 		switch blocker := l.part(l.Behind); {
-		case l.State == Retrying:
+		case l.State == statesRetrying:
 			f.recordFailure(s, l)
 		case l.Held && !slices.Contains(blockers, blocker):
 			blockers = append(blockers, blocker)
@@ -49,17 +49,17 @@ func (f *statusFacts) recordFailures(s *eventState) {
 }
 
 // recordFailure adds the retrying delivery l of the event s to f.failures.
-func (f *statusFacts) recordFailure(s *eventState, l Lack) {
+func (f *statusFacts) recordFailure(s *eventState, l statesDelivery) {
 	part := l.part(s.ID)
 	failure, seen := f.failures[part]
 	if !seen {
 		searched := firstRunes(l.LastError, searchedErrorLen)
 		failure = failedDelivery{
-			Lack:          l,
-			eventType:     s.EventType,
-			aggregateType: s.AggregateType,
-			lowerError:    strings.ToLower(searched),
-			truncated:     len(searched) < len(l.LastError),
+			statesDelivery: l,
+			eventType:      s.EventType,
+			aggregateType:  s.AggregateType,
+			lowerError:     strings.ToLower(searched),
+			truncated:      len(searched) < len(l.LastError),
 		}
 		failure.LastError = firstRunes(searched, shownErrorLen)
 	}
@@ -84,8 +84,8 @@ func (d failedDelivery) soleSubscriber() string {
 //
 // It tries the phrases that the errors have in common, first alone and then with the event type.
 // exact reports whether the result matches none of the other failures that were counted.
-func (f *statusFacts) filterFor(class *failureClass) (filter Filter, exact bool) {
-	base := Filter{State: Retrying}
+func (f *statusFacts) filterFor(class *failureClass) (filter statesFilter, exact bool) {
+	base := statesFilter{State: statesRetrying}
 	if !f.isOnlySubscriber(class.subscriber) || f.hasFailureOfOthers(class.subscriber) {
 		base.Subscriber = class.subscriber
 	}
@@ -120,7 +120,7 @@ func (f *statusFacts) countsOfClass(class *failureClass) *eventCounts {
 	if class.subscriber == "" {
 		return &f.total
 	}
-	return f.subscribers[class.subscriber]
+	return f.perSubscriber[class.subscriber]
 }
 
 // hasFailureOfOthers reports whether any failure does not belong to subscriber alone.
@@ -135,7 +135,7 @@ func (f *statusFacts) hasFailureOfOthers(subscriber string) bool {
 
 // matchesOtherClass reports whether filter may match a failure outside class. A truncated error
 // counts as a match, because its missing part is unknown.
-func (f *statusFacts) matchesOtherClass(filter Filter, class *failureClass) bool {
+func (f *statusFacts) matchesOtherClass(filter statesFilter, class *failureClass) bool {
 	text := strings.ToLower(filter.ErrorContains)
 	for part, failure := range f.failures {
 		switch {
@@ -176,7 +176,7 @@ func (f *statusFacts) sharedPhrases(class *failureClass) []string {
 	})
 }
 
-// phrases returns candidates for [Filter].ErrorContains: the pieces of lastError between its ids,
+// phrases returns candidates for [statesFilter].ErrorContains: the pieces of lastError between its ids,
 // numbers and quoted strings, longest first. Each long piece is preceded by a shortened version.
 // Every phrase can pass through a terminal or a web form unchanged.
 func phrases(lastError string) (all []string) {

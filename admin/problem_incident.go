@@ -6,23 +6,24 @@ import (
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 
-func incidentProblem(found *incident.Incident) Problem {
-	p := Problem{Kind: ProblemKind(found.Kind), Title: found.Title, Text: found.Text}
+// incidentProblem returns the problem that describes an incident of the database.
+func incidentProblem(found *incident.Incident) problemProblem {
+	p := problemProblem{Kind: problemKind(found.Kind), Title: found.Title, Text: found.Text}
 	for _, remedy := range found.Remedies {
-		p.Remedies = append(p.Remedies, Remedy(remedy))
+		p.Remedies = append(p.Remedies, problemRemedy(remedy))
 	}
 	return p
 }
 
 // incidentProblems returns a problem for each incident of the database.
-func (f *statusFacts) incidentProblems() (problems []Problem) {
+func (f *statusFacts) incidentProblems() (problems []problemProblem) {
 	for _, found := range f.incidents {
 		p := incidentProblem(found)
 		switch {
 		case found.StopsAll && f.total.undelivered > 0:
 			p.setHolds(f.total.backlog())
 		case found.Kind == incident.InvalidIndex:
-			p.setHolds(Number{})
+			p.setHolds(statesNumber{})
 		}
 		problems = append(problems, p)
 	}

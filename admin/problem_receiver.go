@@ -7,32 +7,32 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// limitOf returns the adaptive rate limit that the worker reports for s, or the zero value.
-func (w Owner) limitOf(s *SubscriberStatus) presence.Limit {
-	if w.report.Limits == nil || w.Silent > SilentAfter { // A frozen worker's report is out of date.
+// limitOf returns the adaptive rate limit that the worker reports for subscriber, or the zero value.
+func (w problemWorker) limitOf(subscriber string) presence.Limit {
+	if w.report.Limits == nil || w.Frozen { // A frozen worker's report is out of date.
 		return presence.Limit{}
 	}
-	return (*w.report.Limits)[s.Name]
+	return (*w.report.Limits)[subscriber]
 }
 
 // receiverProblems reports the receivers that slow down the workers of g, or that were unavailable
 // at the end of its last drain.
-func (o *Overview) receiverProblems(g *Group, f *statusFacts) (problems []Problem) {
+func (f *statusFacts) receiverProblems(g *problemGroup) (problems []problemProblem) {
 	for _, s := range g.Subscribers {
 		status, unavailable := g.lastRun.Unavailable[s.Name]
 		switch {
-		case s.isThrottled():
+		case s.Throttled:
 			text := "Its receiver " + describeResponse(s.RateLimitStatus) + ". Refused calls use no attempts."
 			for _, w := range g.Owners {
-				if rate := w.limitOf(&s).Rate; rate > 0 {
+				if rate := w.limitOf(s.Name).Rate; rate > 0 {
 					text += fmt.Sprintf(" The worker %s limits itself to %s calls a second.", w.location(), formatRate(rate))
 				}
 			}
-			problems = append(problems, f.subscriberProblem(&s, ProblemThrottled, "is throttled", text))
+			problems = append(problems, f.subscriberProblem(&s, kindThrottled, "is throttled", text))
 		case unavailable && len(g.Owners) == 0 && s.Lacks.N > 0 && s.PausedAt == nil && s.AwaySince == nil:
 			text := fmt.Sprintf("The last run ended at %s, while its receiver %s. The next run tries again.",
-				words.Clock(g.lastRun.EndedAt, o.At), describeResponse(status))
-			problems = append(problems, f.subscriberProblem(&s, ProblemAway, "was unavailable", text))
+				words.Clock(g.lastRun.EndedAt, f.At), describeResponse(status))
+			problems = append(problems, f.subscriberProblem(&s, kindAway, "was unavailable", text))
 		}
 	}
 	return problems
@@ -45,6 +45,7 @@ func describeResponse(status string) string {
 	return "answered " + status
 }
 
+// formatRate formats a number of calls per second.
 func formatRate(rate float64) string {
 	if rate < 10 {
 		return fmt.Sprintf("%.2g", rate)

@@ -8,54 +8,55 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // stallProblems returns the problems that stop or delay delivery although no event has failed, such
 // as a group that is down, a hung worker or a missing subscriber.
-func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
-	if o.Standby {
+func (f *statusFacts) stallProblems() (problems []problemProblem) {
+	if f.Standby {
 		return nil
 	}
-	for i := range o.Groups {
-		g := &o.Groups[i]
-		if g.isDown() && o.Grouped() {
-			problems = append(problems, o.downProblem(g))
+	for i := range f.Groups {
+		g := &f.Groups[i]
+		if g.Down && f.Grouped {
+			problems = append(problems, f.downProblem(g))
 		}
-		problems = append(problems, o.faultProblems(g, f)...)
-		problems = append(problems, o.stoppingProblems(g)...)
+		problems = append(problems, f.faultProblems(g)...)
+		problems = append(problems, f.stoppingProblems(g)...)
 		problems = append(problems, g.workerProblems(f)...)
-		problems = append(problems, o.receiverProblems(g, f)...)
-		problems = append(problems, o.awaitedProblems(g)...)
+		problems = append(problems, f.receiverProblems(g)...)
+		problems = append(problems, f.awaitedProblems(g)...)
 	}
 
-	for i := range o.Subscribers {
-		switch s := &o.Subscribers[i]; {
+	for i := range f.Subscribers {
+		switch s := &f.Subscribers[i]; {
 		case s.ownPoller:
-			problems = append(problems, o.ownPollerProblems(s, f)...)
+			problems = append(problems, f.ownPollerProblems(s)...)
 		case s.Missing:
-			problems = append(problems, o.askAboutRename(o.missingProblem(s, f)))
+			problems = append(problems, f.askAboutRename(f.missingProblem(s)))
 		case s.Started != nil:
 			text := "Its worker has searched " + percent(*s.Started) + " of the table for its events. " +
 				"Delivery begins after that."
-			watch := Remedy{"To follow it", "outbox status --watch"}
-			problems = append(problems, f.subscriberProblem(s, ProblemStarting, "is starting", text, watch))
+			watch := problemRemedy{"To follow it", "outbox status --watch"}
+			problems = append(problems, f.subscriberProblem(s, kindStarting, "is starting", text, watch))
 		case s.late != nil && !s.late.explained:
-			problems = append(problems, o.lagProblem(s, f))
+			problems = append(problems, f.lagProblem(s))
 		}
 	}
 
 	// Report a delayed published_at only if nothing else explains it.
-	age := f.unstamped.longestDue.age(o.At)
-	awaitsRun := slices.ContainsFunc(o.Groups, func(g Group) bool { return g.BetweenRuns && g.Stamps })
-	explained := awaitsRun || slices.ContainsFunc(problems, Problem.isFault) || f.writesBlocked()
-	if age > slowAfter && !explained && len(o.Workers.Owners) > 0 {
-		problems = append(problems, Problem{
-			Kind:   ProblemSlow,
+	age := f.unstamped.longestDue.age(f.At)
+	awaitsRun := slices.ContainsFunc(f.Groups, func(g problemGroup) bool { return g.BetweenRuns && g.Stamps })
+	explained := awaitsRun || slices.ContainsFunc(problems, problemProblem.isFault) || f.writesBlocked()
+	if age > slowAfter && !explained && len(f.Owners) > 0 {
+		problems = append(problems, problemProblem{
+			Kind:   kindSlow,
 			Events: f.unstamped.undelivered,
 			Title:  f.unstamped.backlog().Of("event") + " not marked as published",
-			Filter: Filter{State: Pending},
+			Filter: statesFilter{State: statesPending},
 			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". " +
 				"No worker reports a cause: see their logs, and “Cannot mark” in the runbook.",
 		})
@@ -63,37 +64,32 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 	return problems
 }
 
-// recordKnownCauses flags the groups and late events whose delay is explained by the database, or
+// recordKnownCauses flags the late events whose delay is explained by the database, or
 // by a fault that their worker reports. The operator then gets advice on the cause only, and not on
 // its symptoms.
-func (o *Overview) recordKnownCauses(f *statusFacts) {
-	for i := range o.Groups {
-		o.Groups[i].writesBlocked = f.allStopped()
-		o.Groups[i].workersUnknown = o.Standby
-	}
-
+func (f *statusFacts) recordKnownCauses() {
 	hidesAllRows := func(table eventsdb.RowSecurityRow) bool { return table.Closed }
-	byDatabase := o.Standby || slices.ContainsFunc(f.rowSecurity, hidesAllRows) || f.writesBlocked()
-	for _, s := range o.Subscribers {
+	byDatabase := f.Standby || slices.ContainsFunc(f.rowSecurity, hidesAllRows) || f.writesBlocked()
+	for _, s := range f.Subscribers {
 		if late := s.late; late != nil {
-			throttled := late.worker != nil && late.worker.limitOf(&s).Rate > 0 && !late.stuck
-			late.explained = byDatabase || throttled || o.waitsForStop(&s) || late.worker != nil && late.worker.isHalted()
+			throttled := late.worker != nil && late.worker.limitOf(s.Name).Rate > 0 && !late.stuck
+			late.explained = byDatabase || throttled || f.waitsForStop(&s) || late.worker != nil && late.worker.isHalted()
 		}
 	}
 }
 
-// describeWorker returns a worker's location and subscribers. The text is meant to follow the word
+// describe returns a worker's location and subscribers. The text is meant to follow the word
 // "worker".
-func (g *Group) describeWorker(s Session) string {
-	names := strings.Join(g.subscribersOf(s), ", ")
-	if addresses := pgnames.Destination(s.Application); addresses != "" && addresses != names {
+func (w problemWorker) describe() string {
+	names := strings.Join(w.Subscribers, ", ")
+	if addresses := pgnames.Destination(w.Application); addresses != "" && addresses != names {
 		names += " (" + addresses + ")" // Two workers may differ only in their sinks' addresses.
 	}
-	return s.location() + " with " + names
+	return w.location() + " with " + names
 }
 
-func terminateRemedy(when string, pid int32) Remedy {
-	return Remedy{when, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
+func terminateRemedy(when string, pid int32) problemRemedy {
+	return problemRemedy{when, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
 }
 
 // restartRemedy is the remedy for a hung handler. Terminating the session is not enough, because
@@ -101,14 +97,14 @@ func terminateRemedy(when string, pid int32) Remedy {
 //
 // The advice points to the log first. A server that rejects all writes, as with a full disk, also
 // rejects the worker's fault report, so that the worker merely looks hung.
-func restartRemedy(worker Session) Remedy {
+func restartRemedy(worker problemWorker) problemRemedy {
 	const advice = "If its log says settle_failing, correct that cause. Otherwise restart that worker"
 	if !worker.hasReport() {
 		return terminateRemedy(advice+", or let another take over", worker.PID)
 	}
-	return Remedy{
+	return problemRemedy{
 		When:    advice + ". On its host, this stops the process",
-		Command: fmt.Sprintf(`test "$(uname -n)" = %s && kill %d`, words.Shell(worker.Host), worker.ProcessID),
+		Command: fmt.Sprintf(`test "$(uname -n)" = %s && kill %d`, words.Shell(worker.report.Host), worker.report.ID),
 	}
 }
 
@@ -116,13 +112,13 @@ const crashNote = " If it keeps crashing, see “The service crashes at each sta
 
 // downProblem reports a group that has no active worker. It deliberately suggests no command that
 // starts one, because the wrong program would consume the group's events.
-func (o *Overview) downProblem(g *Group) Problem {
-	p := Problem{
-		Kind:  ProblemDown,
+func (f *statusFacts) downProblem(g *problemGroup) problemProblem {
+	p := problemProblem{
+		Kind:  kindDown,
 		Group: g.Name,
 		Title: "Group " + g.Name + " is down",
 		Text:  "It has no worker. " + g.retentionNote(),
-		Remedies: []Remedy{
+		Remedies: []problemRemedy{
 			thenCheck("Start its program again"),
 			{"If it is permanently gone, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")},
 		},
@@ -132,44 +128,44 @@ func (o *Overview) downProblem(g *Group) Problem {
 		p.Text = "It has no worker, and is still registered. " +
 			"Only it sets published_at, so no event is marked as published or archived."
 	}
-	p.Text += o.nextRunNote(g)
+	p.Text += f.nextRunNote(g)
 	if len(g.StandingBy) == 0 && g.BlockedBy == nil {
 		p.Text += crashNote
 	}
 	if len(g.StandingBy) > 0 {
 		// The group's program is already running.
-		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
+		p.Remedies = []problemRemedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
 	}
 	if b := g.BlockedBy; b != nil {
 		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, but is not a worker.", b.PID, cmp.Or(b.Application, b.User))
-		p.Remedies = []Remedy{terminateRemedy("End that session", b.PID)}
+		p.Remedies = []problemRemedy{terminateRemedy("End that session", b.PID)}
 	}
 
 	p.setHolds(g.Lacks)
 	if g.Lacks.N > 0 {
-		furthest := slices.MaxFunc(g.Subscribers, func(a, b SubscriberStatus) int {
+		furthest := slices.MaxFunc(g.Subscribers, func(a, b problemSubscriber) int {
 			return cmp.Compare(a.Lacks.N, b.Lacks.N)
 		})
-		p.Filter = Filter{State: Unpublished, Subscriber: furthest.Name}
+		p.Filter = statesFilter{State: statesUnpublished, Subscriber: furthest.Name}
 	}
 	return p
 }
 
 // nextRunNote returns a sentence, with a leading space, on the deadline that the group's last drain
 // has declared. It returns "" if there is none, or if a worker is active.
-func (o *Overview) nextRunNote(g *Group) string {
+func (f *statusFacts) nextRunNote(g *problemGroup) string {
 	if g.lastRun.NextBy.IsZero() || len(g.Owners) > 0 {
 		return ""
 	}
 	verb := "is"
-	if g.lastRun.NextBy.Before(o.At) {
+	if g.lastRun.NextBy.Before(f.At) {
 		verb = "was"
 	}
-	return fmt.Sprintf(" The next run of %s %s due by %s.", g.displayName(), verb, words.Clock(g.lastRun.NextBy, o.At))
+	return fmt.Sprintf(" The next run of %s %s due by %s.", g.displayName(), verb, words.Clock(g.lastRun.NextBy, f.At))
 }
 
 // retentionNote explains what happens to the events that a named group is not receiving.
-func (g *Group) retentionNote() string {
+func (g *problemGroup) retentionNote() string {
 	if g.gatesPublishedAt {
 		return "Its events are kept. They get no published_at, and the archive cannot delete them."
 	}
@@ -178,48 +174,48 @@ func (g *Group) retentionNote() string {
 
 // workerProblems reports differently configured standbys, silent workers, and partitions without a
 // worker.
-func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
-	stopping := slices.ContainsFunc(g.Owners, Owner.isStopping)
+func (g *problemGroup) workerProblems(f *statusFacts) (problems []problemProblem) {
+	stopping := slices.ContainsFunc(g.Owners, problemWorker.isStopping)
 	if len(g.Differing) > 0 && !stopping {
-		problems = append(problems, Problem{
-			Kind:  ProblemDiffering,
+		problems = append(problems, problemProblem{
+			Kind:  kindDiffering,
 			Group: g.Name,
 			Title: "Another program stands by in " + g.displayName(),
 			Text: fmt.Sprintf("The worker %s delivers. "+
 				"The worker %s stands by and gets no events, because the two are set up differently. "+
 				"During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
-				g.describeWorker(g.Owners[0].Session), g.describeWorker(g.Differing[0])),
-			Remedies: []Remedy{
+				g.Owners[0].describe(), g.Differing[0].describe()),
+			Remedies: []problemRemedy{
 				thenCheck("Otherwise stop the worker that does not belong here, or give it a new group (--group, Config.Group)"),
 			},
 		})
 	}
 
 	for _, w := range g.Owners {
-		if w.Silent > SilentAfter {
-			problems = append(problems, Problem{
-				Kind:  ProblemStuck,
+		if w.Frozen {
+			problems = append(problems, problemProblem{
+				Kind:  kindStuck,
 				Group: g.Name,
 				Title: "A worker of " + g.displayName() + " may hang",
 				Text: fmt.Sprintf("The worker %s has been silent for %s. It has %d of %d partitions.",
 					w.location(), words.Duration(w.Silent), w.Partitions, pgnames.Partitions),
-				Remedies: []Remedy{terminateRemedy("Restart that worker, or let another take over", w.PID)},
+				Remedies: []problemRemedy{terminateRemedy("Restart that worker, or let another take over", w.PID)},
 			})
 		}
 	}
 
 	// A worker hands over a partition only after recording all its deliveries. While writes fail,
 	// unserved partitions are therefore only a symptom.
-	if g.hasUnservedPartitions() && !stopping && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.isHalted) {
-		unserved := words.Quantity(int64(pgnames.Partitions-g.Partitions()), "partition")
-		least := slices.MinFunc(g.Owners, func(a, b Owner) int { return a.Partitions - b.Partitions })
-		problems = append(problems, Problem{
-			Kind:  ProblemStuck,
+	if g.PartlyServed && !stopping && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, problemWorker.isHalted) {
+		unserved := words.Quantity(int64(pgnames.Partitions-g.Partitions), "partition")
+		least := slices.MinFunc(g.Owners, func(a, b problemWorker) int { return a.Partitions - b.Partitions })
+		problems = append(problems, problemProblem{
+			Kind:  kindStuck,
 			Group: g.Name,
 			Title: "No replica serves " + unserved + " of " + g.displayName(),
 			Text: fmt.Sprintf("Their events wait. The worker %s has only %d of %d.",
 				least.location(), least.Partitions, pgnames.Partitions),
-			Remedies: []Remedy{terminateRemedy("If this lasts, restart that worker, or end its session", least.PID)},
+			Remedies: []problemRemedy{terminateRemedy("If this lasts, restart that worker, or end its session", least.PID)},
 		})
 	}
 	return problems
@@ -227,11 +223,11 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 
 // missingProblem reports a subscriber that is still registered, but that no worker of its group
 // runs any more.
-func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
-	g := &o.Groups[slices.IndexFunc(o.Groups, func(g Group) bool { return g.Name == s.Group })]
+func (f *statusFacts) missingProblem(s *problemSubscriber) problemProblem {
+	g := &f.Groups[slices.IndexFunc(f.Groups, func(g problemGroup) bool { return g.Name == s.Group })]
 	text := "No worker has this subscriber"
 	if since := finiteOrNil(f.member(s.Name).MissingSince); since != nil {
-		text = "No worker has had this subscriber since " + words.Clock(*since, o.At)
+		text = "No worker has had this subscriber since " + words.Clock(*since, f.At)
 	}
 	if s.Group == "" {
 		text += ". If it returns, it gets the events that the archive has left."
@@ -240,20 +236,20 @@ func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	}
 
 	if len(g.Differing) > 0 {
-		return f.subscriberProblem(s, ProblemMissing, "is missing", text+" The program that stands by may have it.")
+		return f.subscriberProblem(s, kindMissing, "is missing", text+" The program that stands by may have it.")
 	}
-	return f.subscriberProblem(s, ProblemMissing, "is missing", text,
+	return f.subscriberProblem(s, kindMissing, "is missing", text,
 		thenCheck("Start its program again, with this subscriber"),
-		Remedy{"If it is permanently gone", "outbox subscriber forget " + words.ShellArgument(s.Name)})
+		problemRemedy{"If it is permanently gone", "outbox subscriber forget " + words.ShellArgument(s.Name)})
 }
 
 // lagProblem reports a subscriber that is behind or stuck. s.late must not be nil.
-func (o *Overview) lagProblem(s *SubscriberStatus, f *statusFacts) Problem {
+func (f *statusFacts) lagProblem(s *problemSubscriber) problemProblem {
 	late := s.late
-	text := fmt.Sprintf("Event %d has waited for %s. ", late.id, words.Duration(late.age(o.At)))
+	text := fmt.Sprintf("Event %d has waited for %s. ", late.id, words.Duration(late.age(f.At)))
 	if late.worker == nil {
 		text += fmt.Sprintf("No replica serves its partition, %d.", late.partition)
-		return f.subscriberProblem(s, ProblemSlow, "is behind", text)
+		return f.subscriberProblem(s, kindSlow, "is behind", text)
 	}
 
 	text += fmt.Sprintf("The worker %s has its partition, %d. ", late.worker.location(), late.partition)
@@ -262,28 +258,29 @@ func (o *Overview) lagProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	}
 	if late.stuck {
 		text += "No call of the handler has ended in the last minute."
-		return f.subscriberProblem(s, ProblemStuck, "is stuck", text, restartRemedy(late.worker.Session))
+		return f.subscriberProblem(s, kindStuck, "is stuck", text, restartRemedy(*late.worker))
 	}
 	text += "The handler may be slow: see “Backlog grows” in the runbook."
-	return f.subscriberProblem(s, ProblemSlow, "is behind", text)
+	return f.subscriberProblem(s, kindSlow, "is behind", text)
 }
 
+// percent formats the progress of a backfill.
 func percent(fraction float64) string { return fmt.Sprintf("%d %%", int(100*fraction)) }
 
 // ownPollerProblems returns a problem if the service's own poller has left an event unpublished for
 // longer than slowAfter.
-func (o *Overview) ownPollerProblems(s *SubscriberStatus, f *statusFacts) []Problem {
-	overdue := f.subscribers[s.Name].longestDue
-	if overdue.age(o.At) <= slowAfter {
+func (f *statusFacts) ownPollerProblems(s *problemSubscriber) []problemProblem {
+	overdue := f.perSubscriber[s.Name].longestDue
+	if overdue.age(f.At) <= slowAfter {
 		return nil
 	}
-	text := "Event " + strconv.FormatInt(overdue.id, 10) + " has waited " + words.Duration(overdue.age(o.At)) +
+	text := "Event " + strconv.FormatInt(overdue.id, 10) + " has waited " + words.Duration(overdue.age(f.At)) +
 		" for your own poller. " +
 		"While that is registered, no named group sets published_at, and the archive cannot delete new events."
-	return []Problem{f.subscriberProblem(s, ProblemSlow, "is behind", text,
+	return []problemProblem{f.subscriberProblem(s, kindSlow, "is behind", text,
 		thenCheck("If the poller should run, start it"),
-		Remedy{
+		problemRemedy{
 			When:    "If it has stopped permanently, and the group that replaces it has started",
-			Command: "outbox subscriber forget " + OwnPoller,
+			Command: "outbox subscriber forget " + groups.OwnPoller,
 		})}
 }

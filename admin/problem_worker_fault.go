@@ -14,73 +14,70 @@ import (
 )
 
 // faultAdvice holds the texts that explain one kind of worker fault to operators. Workers report
-// their current fault to the database (see package presence), and [Look] turns it into a [Problem].
+// their current fault to the database (see package presence), and [Look] turns it into a [problemProblem].
 type faultAdvice struct {
-	kind  ProblemKind
-	state string // a short label for the table of workers
-	title string // the problem's title, after the words "A worker"
-	text  string // the explanation
-	fix   Remedy // the default remedy
+	kind  problemKind
+	state string        // a short label for the table of workers
+	title string        // the problem's title, after the words "A worker"
+	text  string        // the explanation
+	fix   problemRemedy // the default remedy
 }
 
 const noRestart = "The worker keeps trying. Do not restart it: that repeats the events that it could not mark."
-
-// thenCheck returns a remedy for a manual action. Its command only verifies the result.
-func thenCheck(action string) Remedy { return Remedy{action + ". Then check", "outbox status"} }
 
 // adviceByFault holds the advice for each known kind of fault. To "mark" an event means to record
 // in the database that it was delivered.
 var adviceByFault = map[presence.FaultKind]faultAdvice{
 	presence.Marks: {
-		kind:  ProblemMarks,
+		kind:  kindMarks,
 		state: "cannot mark",
 		title: "cannot mark events",
 		text:  "The database refuses its marks. " + noRestart,
-		fix: Remedy{"Correct the cause. " +
+		fix: problemRemedy{"Correct the cause. " +
 			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
 	presence.Audit: {
-		kind:  ProblemMarks,
+		kind:  kindMarks,
 		state: "cannot mark",
 		title: "cannot mark events, because the audit fails",
 		text:  "An event is marked only together with its copy in audit.events. " + noRestart,
 		fix:   thenCheck("Make audit.events accept the copies"),
 	},
 	presence.Hook: {
-		kind:  ProblemMarks,
+		kind:  kindMarks,
 		state: "cannot mark",
 		title: "cannot mark events, because OnPublished fails",
 		text:  "An event is marked only if that hook of your service succeeds. " + noRestart,
 		fix:   thenCheck("Correct the cause that the log line settle_failing gives"),
 	},
 	presence.LockedEvent: {
-		kind:  ProblemMarks,
+		kind:  kindMarks,
 		state: "cannot mark",
 		title: "cannot mark a locked event",
 		text:  "PostgreSQL does not show which transaction holds this row lock. " + noRestart,
-		fix: Remedy{
+		fix: problemRemedy{
 			"Find the holder among the open transactions that have written, oldest first",
 			"SELECT pid, usename, application_name, xact_start FROM pg_stat_activity " +
 				"WHERE datname = current_database() AND backend_xid IS NOT NULL ORDER BY xact_start;",
 		},
 	},
 	presence.Fetches: {
-		kind:  ProblemWorker,
+		kind:  kindWorker,
 		state: "cannot fetch",
 		title: "cannot fetch events",
 		text:  "Its events wait. The worker keeps trying, so a restart does not help.",
-		fix: Remedy{"Correct the cause. " +
+		fix: problemRemedy{"Correct the cause. " +
 			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
 	presence.Copy: {
-		kind:  ProblemWorker,
+		kind:  kindWorker,
 		state: "waits in a copy",
 		title: "waits, because this is a copy of production",
 		text:  "It continues by itself afterwards.",
 		fix:   thenCheck("Find out which of the two applies: see “Branches” in docs/neon.md"),
 	},
 	presence.PoolFull: {
-		kind:  ProblemWorker,
+		kind:  kindWorker,
 		state: "pool is full",
 		title: "waits, because its connection pool is full",
 		text: "The database answers, but handlers wait for a connection of that process. " +
@@ -88,45 +85,45 @@ var adviceByFault = map[presence.FaultKind]faultAdvice{
 		fix: thenCheck("Free the connections that the service holds, or enlarge its pool"),
 	},
 	presence.NoSession: {
-		kind:  ProblemWorker,
+		kind:  kindWorker,
 		state: "cannot connect",
 		title: "cannot open its session",
 		text:  "It can neither deliver nor take over. The worker keeps trying, so a restart does not help.",
 		fix:   thenCheck("Make its direct address reachable"),
 	},
 	presence.Stalled: {
-		kind:  ProblemWorker,
+		kind:  kindWorker,
 		state: "output stalled",
 		title: "waits for the reader of its output",
 		text:  "A restart of the worker does not help.",
 		fix:   thenCheck("Make that program read again"),
 	},
 	presence.Unannounced: {
-		kind:  ProblemDegraded,
+		kind:  kindDegraded,
 		state: "polls",
 		title: "is degraded: publishers do not notify",
 		text:  "It finds events by polling, which adds latency.",
-		fix:   Remedy{"Check the trigger", "outbox doctor"},
+		fix:   problemRemedy{"Check the trigger", "outbox doctor"},
 	},
 	presence.Polling: {
-		kind:  ProblemDegraded,
+		kind:  kindDegraded,
 		state: "polls",
 		title: "is degraded: notifications do not arrive",
 		text:  "It finds events by polling, which adds latency.",
-		fix:   Remedy{"Check its direct address. On its host and with its settings, run", "outbox doctor"},
+		fix:   problemRemedy{"Check its direct address. On its host and with its settings, run", "outbox doctor"},
 	},
 	presence.Clock: {
-		kind:  ProblemDegraded,
+		kind:  kindDegraded,
 		state: "wrong clock",
 		title: "has a wrong clock",
 		text:  "It still delivers.",
-		fix:   Remedy{"On its host, run", "timedatectl set-ntp true"},
+		fix:   problemRemedy{"On its host, run", "timedatectl set-ntp true"},
 	},
 }
 
 // unknownFault is the advice for a kind of fault that only a newer release knows.
 var unknownFault = faultAdvice{
-	kind:  ProblemWorker,
+	kind:  kindWorker,
 	state: "has a fault",
 	title: "reports a fault",
 	text:  "This build does not know that kind of fault.",
@@ -134,38 +131,38 @@ var unknownFault = faultAdvice{
 }
 
 // advice returns the advice on the worker's fault. Its kind is empty if there is no fault.
-func (s Session) advice() faultAdvice {
-	if s.report.Fault.Kind == "" {
+func (w problemWorker) advice() faultAdvice {
+	if w.report.Fault.Kind == "" {
 		return faultAdvice{}
 	}
-	return cmp.Or(adviceByFault[s.report.Fault.Kind], unknownFault)
+	return cmp.Or(adviceByFault[w.report.Fault.Kind], unknownFault)
 }
 
 // isHalted reports whether the worker has a fault that blocks delivery.
-func (s Session) isHalted() bool {
-	kind := s.advice().kind
-	return kind == ProblemMarks || kind == ProblemWorker
+func (w problemWorker) isHalted() bool {
+	kind := w.advice().kind
+	return kind == kindMarks || kind == kindWorker
 }
 
 // faultProblems returns one problem for each kind of fault that the workers of g report.
-func (o *Overview) faultProblems(g *Group, f *statusFacts) (problems []Problem) {
-	var faulty []Session
+func (f *statusFacts) faultProblems(g *problemGroup) (problems []problemProblem) {
+	var faulty []problemWorker
 	for _, w := range g.Owners {
-		if w.Silent <= SilentAfter { // The report of a frozen worker is out of date.
-			faulty = append(faulty, w.Session)
+		if !w.Frozen { // The report of a frozen worker is out of date.
+			faulty = append(faulty, w)
 		}
 	}
 	faulty = append(faulty, g.StandingBy...)
-	faulty = slices.DeleteFunc(faulty, func(s Session) bool { return s.Fault == "" || f.explains(s.report.Fault) })
+	faulty = slices.DeleteFunc(faulty, func(s problemWorker) bool { return s.report.Fault.Reason == "" || f.explains(s.report.Fault) })
 
 	for len(faulty) > 0 {
 		first := faulty[0]
 		before := len(faulty)
-		faulty = slices.DeleteFunc(faulty, func(s Session) bool {
+		faulty = slices.DeleteFunc(faulty, func(s problemWorker) bool {
 			return s.report.Fault.Kind == first.report.Fault.Kind
 		})
 		others := before - len(faulty) - 1
-		problems = append(problems, o.faultProblem(g, first, others))
+		problems = append(problems, f.faultProblem(g, first, others))
 	}
 	return problems
 }
@@ -188,52 +185,52 @@ func (f *statusFacts) explains(fault presence.Fault) bool {
 
 // faultProblem describes the fault of worker. others is the number of other replicas that report
 // the same kind of fault.
-func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
+func (f *statusFacts) faultProblem(g *problemGroup, worker problemWorker, others int) problemProblem {
 	advice := worker.advice()
 	subject := "A worker "
 	if g.Name != "" {
 		subject = "A worker of " + g.displayName() + " "
 	}
-	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.location(), worker.Fault, advice.text)
+	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.location(), worker.report.Fault.Reason, advice.text)
 	if others > 0 {
 		text += fmt.Sprintf(" %d of the other replicas report the same.", others)
 	}
-	p := Problem{
+	p := problemProblem{
 		Kind:     advice.kind,
 		Group:    g.Name,
 		Title:    subject + advice.title,
 		Text:     text,
-		Remedies: []Remedy{advice.fix},
+		Remedies: []problemRemedy{advice.fix},
 	}
 
 	switch {
 	case !worker.isHalted():
-		p.setHolds(Number{})
+		p.setHolds(statesNumber{})
 	case len(g.Owners) == 1 && g.Owners[0].PID == worker.PID && g.Lacks.N > 0:
 		p.setHolds(g.Lacks)
 	}
 
 	switch kind := worker.report.Fault.Kind; {
 	case worker.report.Fault.SQLState == errtext.ReadOnlyTransaction:
-		p.Remedies = []Remedy{reconnectRemedy(worker)}
+		p.Remedies = []problemRemedy{reconnectRemedy(worker)}
 	case kind == presence.Audit:
 		p.Remedies = auditRemedies(worker, advice.fix)
-	case kind == presence.Unannounced && o.Notify == "off":
-		p.Remedies = []Remedy{{"Turn notifications on", "outbox migrate notify gated"}}
-	case kind == presence.Unannounced && o.Notify == schema.Missing:
-		p.Remedies = []Remedy{{"Restore the trigger", "outbox migrate up"}}
+	case kind == presence.Unannounced && f.Notify == "off":
+		p.Remedies = []problemRemedy{{"Turn notifications on", "outbox migrate notify gated"}}
+	case kind == presence.Unannounced && f.Notify == schema.Missing:
+		p.Remedies = []problemRemedy{{"Restore the trigger", "outbox migrate up"}}
 	}
 	return p
 }
 
 // reconnectRemedy is the remedy for sessions that are still read-only, because they began under a
 // read-only default that has since been removed.
-func reconnectRemedy(worker Session) Remedy {
+func reconnectRemedy(worker problemWorker) problemRemedy {
 	const reconnect = "A pooler keeps sessions that began read-only. Let it reconnect (PgBouncer: RECONNECT)"
 	if worker.User == "" {
 		return thenCheck(reconnect)
 	}
-	return Remedy{
+	return problemRemedy{
 		When: reconnect + ", or end the idle sessions of the worker's role until this problem is gone",
 		Command: "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle'" +
 			" AND usename = " + words.SQLLiteral(worker.User) + " AND application_name !~ '^outbox/(owner|listener|gate)';",
@@ -242,21 +239,21 @@ func reconnectRemedy(worker Session) Remedy {
 
 // auditRemedies returns a specific remedy for a failing insert into audit.events, or general if the
 // cause is not recognised.
-func auditRemedies(worker Session, general Remedy) []Remedy {
+func auditRemedies(worker problemWorker, general problemRemedy) []problemRemedy {
 	fault := worker.report.Fault
 	switch {
 	case fault.SQLState == errtext.UndefinedTable:
-		return []Remedy{{
+		return []problemRemedy{{
 			When:    "If the table was renamed, rename it back. Otherwise create it, as the schema's owner",
 			Command: "outbox audit create",
 		}}
 	case fault.SQLState == errtext.InsufficientPrivilege && worker.User != "":
 		role := pgx.Identifier{worker.User}.Sanitize()
 		grant := fmt.Sprintf("GRANT USAGE ON SCHEMA audit TO %s; GRANT INSERT ON audit.events TO %[1]s;", role)
-		return []Remedy{{"As the owner of the audit, run", grant}}
+		return []problemRemedy{{"As the owner of the audit, run", grant}}
 	case fault.Check != "":
 		drop := "ALTER TABLE audit.events DROP CONSTRAINT " + pgx.Identifier{fault.Check}.Sanitize() + ";"
-		return []Remedy{{"Correct that constraint. If it is a mistake, drop it", drop}}
+		return []problemRemedy{{"Correct that constraint. If it is a mistake, drop it", drop}}
 	}
-	return []Remedy{general}
+	return []problemRemedy{general}
 }

@@ -59,28 +59,25 @@ func Search(ctx context.Context, db DB, f Filter, q Query, p Page) (SearchResult
 }
 
 // searchWithin is [Search] with explicit limits, which tests lower.
-func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits stepLimits) (_ SearchResult, err error) {
+func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits stepLimits) (result SearchResult, err error) {
 	defer wrapError(&err, "search events")
 	if err := errors.Join(f.Validate(), q.Validate(), p.validate()); err != nil {
 		return SearchResult{}, err
 	}
 
 	f.State = cmp.Or(f.State, All)
-	step := &searchStep{query: q, page: p, limits: limits}
-	step.result.Events = []Event{}
-	err = withRoster(ctx, db, func(r *roster) (err error) {
-		step.roster = r
-		step.filter, err = r.normalize(ctx, f)
+	result.Events = []Event{}
+	err = withScan(ctx, db, f, func(r *roster, filter statesFilter) error {
+		step := searchStep{roster: r, filter: filter, query: searchQuery(q), page: statesPage(p), limits: limits}
+		err := step.run(ctx)
+		result.Events = append(result.Events, convertAll(step.result.Events, eventOf)...)
+		result.Next = step.result.Next
+		result.Searched = step.result.Searched
+		result.Reached = step.result.Reached
 		if err != nil {
 			return err
 		}
-		if err := step.run(ctx); err != nil {
-			return err
-		}
-		if err := step.readReached(ctx); err != nil {
-			return err
-		}
-		return r.completePage(ctx, f, p, step.result.Events)
+		return completePage(ctx, r, f, p, result.Events)
 	})
-	return step.result, err
+	return result, err
 }

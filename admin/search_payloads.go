@@ -19,15 +19,29 @@ type stepLimits struct {
 // maxSearchBatch is the most events that an [idSource] reads between two checks of [stepLimits].
 const maxSearchBatch = 4000
 
+// searchQuery holds the conditions on payloads. It converts from admin.Query.
+type searchQuery struct {
+	CorrelationID string
+	Data          []string
+}
+
+// searchResult is what one step has found. admin.SearchResult documents the fields.
+type searchResult struct {
+	Events   []statesEvent
+	Next     *int64
+	Searched int64
+	Reached  *time.Time
+}
+
 // searchStep is the state of one call of [Search].
 type searchStep struct {
 	roster *roster
-	filter Filter
-	query  Query
-	page   Page
+	filter statesFilter
+	query  searchQuery
+	page   statesPage
 	limits stepLimits
 
-	result SearchResult
+	result searchResult
 	lastID int64 // the id of the last searched event
 }
 
@@ -60,14 +74,14 @@ func (s *searchStep) run(ctx context.Context) error {
 		}
 		if searched < len(ids) {
 			s.result.Next = new(s.lastID)
-			return nil
+			return s.readReached(ctx)
 		}
 		if s.full() || s.result.Searched >= s.limits.events || !time.Now().Before(deadline) {
 			break
 		}
 	}
 	s.result.Next = m.position()
-	return nil
+	return s.readReached(ctx)
 }
 
 func (s *searchStep) full() bool { return len(s.result.Events) == s.page.Limit }
@@ -77,17 +91,17 @@ func (s *searchStep) full() bool { return len(s.result.Events) == s.page.Limit }
 // of rows to find one match.
 func (s *searchStep) candidates(ctx context.Context) ([]idSource, error) {
 	r := s.roster
-	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f Filter) ([]idSource, error) {
+	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f statesFilter) ([]idSource, error) {
 		switch {
 		case f.AggregateID.Valid:
-			return []idSource{r.rowSource(Filter{
+			return []idSource{r.rowSource(statesFilter{
 				AggregateType: f.AggregateType,
 				AggregateID:   f.AggregateID,
-			}, All)}, nil
-		case f.State == Published, f.State == All && f.Subscriber == "":
-			return []idSource{r.rowSource(Filter{}, All)}, nil
+			}, statesAll)}, nil
+		case f.State == statesPublished, f.State == statesAll && f.Subscriber == "":
+			return []idSource{r.rowSource(statesFilter{}, statesAll)}, nil
 		}
-		return r.sources(ctx, Filter{State: f.State, Subscriber: f.Subscriber})
+		return r.sources(ctx, statesFilter{State: f.State, Subscriber: f.Subscriber})
 	})
 }
 
@@ -128,7 +142,7 @@ func (s *searchStep) testPayloads(ctx context.Context, ids []int64, timeout time
 	return s.roster.q.SearchPayloads(ctx, eventsdb.SearchPayloadsParams{
 		Ids:           ids,
 		TimeoutUs:     timeout.Microseconds(),
-		Published:     s.filter.State == Published,
+		Published:     s.filter.State == statesPublished,
 		EventType:     textOrNil(s.filter.EventType),
 		AggregateType: textOrNil(s.filter.AggregateType),
 		OlderThanUs:   microsecondsOrNil(s.filter.OlderThan),
@@ -139,7 +153,7 @@ func (s *searchStep) testPayloads(ctx context.Context, ids []int64, timeout time
 	})
 }
 
-// readReached fills in [SearchResult].Reached.
+// readReached fills in s.result.Reached.
 func (s *searchStep) readReached(ctx context.Context) error {
 	if s.result.Searched == 0 {
 		return nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // backlogCounter counts outstanding deliveries in total, per group and per subscriber, for [Look]
@@ -20,8 +21,8 @@ type backlogCounter struct {
 	limit int64
 	seen  map[int64]bool // ids of the events that were already counted
 
-	total               eventCounts
-	groups, subscribers map[string]*eventCounts
+	total                   eventCounts
+	perGroup, perSubscriber map[string]*eventCounts
 	// unstamped counts the events that no subscriber waits for, but whose published_at is not set.
 	unstamped eventCounts
 	// visit, if not nil, is called once for each counted event.
@@ -83,18 +84,18 @@ func (e eventTime) timeOrNil() *time.Time {
 }
 
 // add counts the given deliveries of one event. Dead letters are counted separately, in SQL.
-func (c *eventCounts) add(s *eventState, deliveries []Lack, now time.Time) {
-	worst := Published
+func (c *eventCounts) add(s *eventState, deliveries []statesDelivery, now time.Time) {
+	worst := statesPublished
 	anyLive := false
 	anyNotOwed := false
 	rowCounted := false
 	for _, l := range deliveries {
 		worst = worseState(worst, l.Standing())
-		anyLive = anyLive || l.State != Dead
+		anyLive = anyLive || l.State != statesDead
 		anyNotOwed = anyNotOwed || !l.fromOwedRow
 		c.longestDue.keepEarlier(s.ID, s.dueAt(l))
 		// A failure stored in events.outbox counts once, however many subscribers share it.
-		if l.State != Retrying || l.fromEventRow && rowCounted {
+		if l.State != statesRetrying || l.fromEventRow && rowCounted {
 			continue
 		}
 		c.retrying++
@@ -117,9 +118,9 @@ func (c *eventCounts) add(s *eventState, deliveries []Lack, now time.Time) {
 		c.aggregates[aggregate{s.AggregateType, s.AggregateID}] = true
 	}
 	switch worst {
-	case Waiting:
+	case statesWaiting:
 		c.pending++
-	case Held:
+	case statesHeld:
 		c.held++
 	default:
 		return
@@ -129,7 +130,7 @@ func (c *eventCounts) add(s *eventState, deliveries []Lack, now time.Time) {
 	}
 }
 
-func (c *eventCounts) backlog() Number { return Number{c.undelivered, c.capped} }
+func (c *eventCounts) backlog() statesNumber { return statesNumber{c.undelivered, c.capped} }
 
 // countEvents counts up to limit+1 events for each subscriber and kind of delivery. The extra event
 // shows whether the limit was exceeded. visit may be nil.
@@ -137,17 +138,17 @@ func (r *roster) countEvents(
 	ctx context.Context, now time.Time, limit int64, visit func(*eventState),
 ) (*backlogCounter, error) {
 	c := &backlogCounter{
-		roster:      r,
-		now:         now,
-		limit:       limit,
-		seen:        make(map[int64]bool),
-		groups:      map[string]*eventCounts{"": {}},
-		subscribers: make(map[string]*eventCounts),
-		visit:       visit,
+		roster:        r,
+		now:           now,
+		limit:         limit,
+		seen:          make(map[int64]bool),
+		perGroup:      map[string]*eventCounts{"": {}},
+		perSubscriber: make(map[string]*eventCounts),
+		visit:         visit,
 	}
 	for _, m := range r.members {
-		c.groups[m.GroupName] = &eventCounts{}
-		c.subscribers[m.Name] = &eventCounts{aggregates: make(map[aggregate]bool)}
+		c.perGroup[m.GroupName] = &eventCounts{}
+		c.perSubscriber[m.Name] = &eventCounts{aggregates: make(map[aggregate]bool)}
 	}
 
 	steps := []func(context.Context) error{c.countUnmarked, c.countOwed, c.countFailedRows, c.countUnpublished}
@@ -167,25 +168,25 @@ func (c *backlogCounter) add(s *eventState) {
 	}
 	c.seen[s.ID] = true
 	c.total.add(s, s.outstanding, c.now)
-	if len(s.outstanding) == 1 && s.outstanding[0].Subscriber == "" && s.outstanding[0].State == Waiting {
+	if len(s.outstanding) == 1 && s.outstanding[0].Subscriber == "" && s.outstanding[0].State == statesWaiting {
 		c.unstamped.add(s, s.outstanding, c.now)
 	}
 
-	byGroup := make(map[string][]Lack)
+	byGroup := make(map[string][]statesDelivery)
 	for i, l := range s.outstanding {
 		if l.Subscriber == "" && l.fromEventRow {
 			continue
 		}
-		c.subscribers[l.Subscriber].add(s, s.outstanding[i:i+1], c.now)
+		c.perSubscriber[l.Subscriber].add(s, s.outstanding[i:i+1], c.now)
 		if m := c.member(l.Subscriber); m.Registered {
 			byGroup[m.GroupName] = append(byGroup[m.GroupName], l)
 		}
 	}
 	for group, deliveries := range byGroup {
-		c.groups[group].add(s, deliveries, c.now)
+		c.perGroup[group].add(s, deliveries, c.now)
 	}
 	for i, l := range s.keptFor {
-		c.subscribers[l.Subscriber].add(s, s.keptFor[i:i+1], c.now)
+		c.perSubscriber[l.Subscriber].add(s, s.keptFor[i:i+1], c.now)
 	}
 
 	if c.visit != nil {
@@ -199,12 +200,24 @@ func (c *backlogCounter) addNew(ctx context.Context, ids []int64) error {
 	return c.forEachState(ctx, unseen, false, c.add)
 }
 
+// heldCapped reports whether the total of held events is a lower bound.
+func (c *backlogCounter) heldCapped() bool {
+	for _, counts := range c.perSubscriber {
+		// Counting stopped at the limit, and the subscriber's failures may block some of the events
+		// beyond it.
+		if counts.capped && counts.retrying > 0 {
+			return true
+		}
+	}
+	return c.total.capped && c.hasRowInRetry
+}
+
 // countsFor returns all counts that m's events contribute to. m's own counts come first.
 func (c *backlogCounter) countsFor(m *member) []*eventCounts {
 	if !m.Registered {
-		return []*eventCounts{c.subscribers[m.Name], &c.total}
+		return []*eventCounts{c.perSubscriber[m.Name], &c.total}
 	}
-	return []*eventCounts{c.subscribers[m.Name], c.groups[m.GroupName], &c.total}
+	return []*eventCounts{c.perSubscriber[m.Name], c.perGroup[m.GroupName], &c.total}
 }
 
 // countUnmarked counts the events that subscribers have not marked yet. A subscriber marks an event
@@ -233,7 +246,7 @@ func (c *backlogCounter) countScan(ctx context.Context, scan markScan) (err erro
 	rest := allIDs
 	for !rest.empty() && len(scan.subscribers) > 0 {
 		highest := slices.Max(slices.Collect(maps.Values(unmarked)))
-		find := c.unmarkedSource(Filter{}, scan)
+		find := c.unmarkedSource(statesFilter{}, scan)
 		var ids []int64
 		ids, rest, err = find(ctx, rest, min(readBatchSize, c.limit+1-highest))
 		if err != nil {
@@ -241,7 +254,7 @@ func (c *backlogCounter) countScan(ctx context.Context, scan markScan) (err erro
 		}
 		found := len(ids)
 		scanned += int64(found)
-		if scan.state == Unpublished && !slices.ContainsFunc(scan.subscribers, ignoresEventRow) {
+		if scan.state == statesUnpublished && !slices.ContainsFunc(scan.subscribers, ignoresEventRow) {
 			ids, err = c.withoutDead(ctx, ids)
 			if err != nil {
 				return err
@@ -290,7 +303,7 @@ func (c *backlogCounter) capSubscriber(m *member, first eventTime) {
 		// A subscriber that has left the unnamed group affects only its own counts, at index 0.
 		counts.capped = counts.capped || i == 0 || !m.isFormer()
 	}
-	if counts := c.subscribers[m.Name]; counts.undelivered == 0 {
+	if counts := c.perSubscriber[m.Name]; counts.undelivered == 0 {
 		counts.longestDue = first
 	}
 }
@@ -302,7 +315,7 @@ func (c *backlogCounter) withoutDead(ctx context.Context, ids []int64) ([]int64,
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	findDead := c.rowSource(Filter{}, Dead)
+	findDead := c.rowSource(statesFilter{}, statesDead)
 	dead, _, err := findDead(ctx, span{first: slices.Min(ids), last: slices.Max(ids)}, int64(len(ids)))
 	slices.Sort(dead)
 	return slices.DeleteFunc(ids, func(id int64) bool {
@@ -341,7 +354,7 @@ func (c *backlogCounter) countOwed(ctx context.Context) error {
 		capped := int64(len(live)) > c.limit
 		for _, counts := range c.countsFor(m) {
 			counts.capped = counts.capped || capped || !complete
-			counts.retryingCapped = counts.retryingCapped || capped && c.subscribers[m.Name].retrying > 0
+			counts.retryingCapped = counts.retryingCapped || capped && c.perSubscriber[m.Name].retrying > 0
 		}
 	}
 	return nil
@@ -362,10 +375,10 @@ func (c *backlogCounter) countFailedRows(ctx context.Context) error {
 	}
 
 	c.total.dead += dead
-	c.groups[""].dead += dead
-	affected := []*eventCounts{&c.total, c.groups[""]}
+	c.perGroup[""].dead += dead
+	affected := []*eventCounts{&c.total, c.perGroup[""]}
 	for _, m := range c.membersWhere((*member).usesEventRow) {
-		affected = append(affected, c.subscribers[m.Name])
+		affected = append(affected, c.perSubscriber[m.Name])
 	}
 	for _, counts := range affected {
 		counts.deadCapped = counts.deadCapped || dead > c.limit
@@ -390,7 +403,7 @@ func (c *backlogCounter) attributeDeadRows(ctx context.Context, deadRows int64) 
 	}
 	counts, err := c.q.CountDeadRowsBySubscriber(ctx, params)
 	for _, count := range counts {
-		c.subscribers[count.Name].dead += count.Dead
+		c.perSubscriber[count.Name].dead += count.Dead
 	}
 	return err
 }
@@ -401,7 +414,7 @@ func (c *backlogCounter) countUnpublished(ctx context.Context) error {
 	if c.namedGroupOnly {
 		return nil
 	}
-	findUnpublished := c.rowSource(Filter{}, Unpublished)
+	findUnpublished := c.rowSource(statesFilter{}, statesUnpublished)
 	for _, descending := range []bool{false, true} {
 		ids, rest, err := findUnpublished(ctx, span{allIDs.first, allIDs.last, descending}, c.limit+1)
 		if err != nil {
@@ -421,4 +434,30 @@ func (c *backlogCounter) countUnpublished(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// statesLimit bounds the ids that a scan lists, and the figure that a lower bound displays. It equals
+// admin.ProblemsAtMost.
+const statesLimit = 10_000
+
+// statesNumber is a count that may be a lower bound. It converts to admin.Number.
+type statesNumber struct {
+	N       int64
+	AtLeast bool
+}
+
+// String formats the number for display, such as "1,284", or "10,000+" for a lower bound.
+func (n statesNumber) String() string {
+	if n.AtLeast {
+		return words.Count(min(n.N, statesLimit)) + "+"
+	}
+	return words.Count(n.N)
+}
+
+// Of formats the number with a noun, such as "1 event" or "10,000+ events". Pass the singular.
+func (n statesNumber) Of(noun string) string {
+	if n.AtLeast {
+		return n.String() + " " + words.Plural(noun)
+	}
+	return words.Quantity(n.N, noun)
 }

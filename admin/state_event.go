@@ -2,14 +2,33 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
 )
+
+// statesEvent is the part of an admin.Event that this package reads or derives.
+type statesEvent struct {
+	ID            int64
+	State         statesState
+	AggregateType string
+	AggregateID   uuid.UUID
+	EventType     string
+	Payload       json.RawMessage
+	OccurredAt    time.Time
+	PublishedAt   *time.Time
+	RetryCount    int
+	LastError     string
+	NextRetryAt   *time.Time
+	BlockedBy     int64
+	LackedBy      []statesDelivery
+}
 
 // eventState is an event together with its delivery state for each subscriber. No column stores
 // that state, so it is derived here for all lists, counts and status reports.
@@ -22,13 +41,13 @@ import (
 //   - An earlier event of the aggregate has an onward row: an owed row that also covers all later
 //     events of the aggregate.
 type eventState struct {
-	Event
+	statesEvent
 	// outstanding holds the deliveries that have not succeeded yet, sorted by subscriber. An entry
 	// with fromEventRow and an empty Subscriber stands for the event as a whole.
-	outstanding []Lack
+	outstanding []statesDelivery
 	// keptFor holds the deliveries to subscribers that have left the unnamed group, and that will
 	// receive the event if they return. These deliveries do not affect the event's state.
-	keptFor []Lack
+	keptFor []statesDelivery
 	// doneBy names the subscribers of the event's type that have no outstanding delivery.
 	doneBy []string
 	// unmarkedBy names the subscribers that have yet to mark the event, whether or not they want
@@ -48,7 +67,7 @@ type bySubscriber[K comparable] struct {
 // stateInputs holds the database rows from which the states of a batch of events are derived.
 type stateInputs struct {
 	// owed holds the owed rows of the events.
-	owed map[Part]eventsdb.OwedOfRow
+	owed map[statesPart]eventsdb.OwedOfRow
 	// firstOwed holds each subscriber's earliest owed row in each aggregate, excluding dead
 	// letters.
 	firstOwed map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow
@@ -97,7 +116,7 @@ func (r *roster) forEachState(ctx context.Context, ids []int64, withPayloads boo
 // readStateInputs loads everything that [roster.deriveState] needs for a batch of events.
 func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
 	inputs := &stateInputs{
-		owed:         make(map[Part]eventsdb.OwedOfRow),
+		owed:         make(map[statesPart]eventsdb.OwedOfRow),
 		firstOwed:    make(map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow),
 		firstInRetry: make(map[aggregate]int64),
 		marks:        make(map[bySubscriber[int64]]bitmap),
@@ -112,7 +131,7 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 		return nil, err
 	}
 	for _, w := range owed {
-		inputs.owed[Part{w.OutboxID, w.Subscriber}] = w
+		inputs.owed[statesPart{w.OutboxID, w.Subscriber}] = w
 	}
 
 	types := make(map[string]bool)
@@ -185,7 +204,7 @@ func (in *stateInputs) isMarked(m *member, id int64) bool {
 
 // deriveState computes the state of the event in row.
 func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *eventState {
-	s := &eventState{Event: Event{
+	s := &eventState{statesEvent: statesEvent{
 		ID:            row.ID,
 		AggregateType: row.AggregateType,
 		AggregateID:   row.AggregateID,
@@ -209,31 +228,31 @@ func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 	// restricted to a named group, because named groups ignore the retry columns of events.outbox.
 	if !row.PublishedAt.Valid && !r.namedGroupOnly {
 		s.NextRetryAt = fromRow.NextRetryAt
-		rowListed := slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow })
-		if len(s.outstanding) == 0 || fromRow.State != Waiting && !rowListed {
+		rowListed := slices.ContainsFunc(s.outstanding, func(l statesDelivery) bool { return l.fromEventRow })
+		if len(s.outstanding) == 0 || fromRow.State != statesWaiting && !rowListed {
 			s.outstanding = slices.Insert(s.outstanding, 0, fromRow)
 		}
 	}
 
-	differsFromRow := func(l Lack) bool {
+	differsFromRow := func(l statesDelivery) bool {
 		othersAreDone := l.Subscriber != "" && len(s.doneBy) > 0
 		return l.fromOwedRow || l.State != fromRow.State || l.Behind != fromRow.Behind || othersAreDone
 	}
 	s.uniform = !row.PublishedAt.Valid && !slices.ContainsFunc(s.outstanding, differsFromRow)
-	s.Event = s.eventFor(s.outstanding)
+	s.statesEvent = s.eventFor(s.outstanding)
 	return s
 }
 
 // rowDelivery returns the delivery state that the retry columns in events.outbox describe. The
 // result is meaningful only for an unpublished event.
-func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInputs) Lack {
-	l := Lack{State: Waiting, RetryCount: s.RetryCount, LastError: s.LastError, fromEventRow: true}
+func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInputs) statesDelivery {
+	l := statesDelivery{State: statesWaiting, RetryCount: s.RetryCount, LastError: s.LastError, fromEventRow: true}
 	switch {
 	case nextRetryAt.InfinityModifier == pgtype.Infinity:
-		l.State = Dead
+		l.State = statesDead
 		return l
 	case nextRetryAt.Valid:
-		l.State = Retrying
+		l.State = statesRetrying
 		l.NextRetryAt = finiteOrNil(nextRetryAt)
 	}
 	if first, ok := inputs.firstInRetry[aggregate{s.AggregateType, s.AggregateID}]; ok && first < s.ID {
@@ -245,7 +264,7 @@ func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateIn
 
 // addSubscriber derives the event's state for m, and records it in s. fromRow is the result of
 // [eventState.rowDelivery].
-func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fromRow Lack, inputs *stateInputs) {
+func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fromRow statesDelivery, inputs *stateInputs) {
 	subscribed, wants := inputs.wanted[bySubscriber[string]{m.Name, s.EventType}]
 	// Workers built for schema version 15 register no types, so their subscribers appear to want
 	// all of them. PassedOver means that such a worker delivered this type only to others.
@@ -257,18 +276,18 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 		s.unmarkedBy = append(s.unmarkedBy, m.Name)
 	}
 
-	owedRow, isOwed := inputs.owed[Part{s.ID, m.Name}]
+	owedRow, isOwed := inputs.owed[statesPart{s.ID, m.Name}]
 	key := bySubscriber[aggregate]{m.Name, aggregate{s.AggregateType, s.AggregateID}}
 	first, aggregateIsOwed := inputs.firstOwed[key]
-	l := Lack{State: Waiting}
+	l := statesDelivery{State: statesWaiting}
 	switch {
 	case isOwed:
 		l = owedDelivery(owedRow)
 	case wants && unmarked && m.isFormer():
-		s.keptFor = append(s.keptFor, Lack{Subscriber: m.Name, State: Waiting})
+		s.keptFor = append(s.keptFor, statesDelivery{Subscriber: m.Name, State: statesWaiting})
 		return
 	case wants && unmarked:
-		failedOrHeld := fromRow.State != Waiting || fromRow.Held && !inputs.isMarked(m, fromRow.Behind)
+		failedOrHeld := fromRow.State != statesWaiting || fromRow.Held && !inputs.isMarked(m, fromRow.Behind)
 		if m.usesEventRow() && !publishedAt.Valid && failedOrHeld {
 			l = fromRow
 		}
@@ -282,7 +301,7 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 		return
 	}
 
-	if aggregateIsOwed && first.OutboxID < s.ID && l.State != Dead && !l.Held {
+	if aggregateIsOwed && first.OutboxID < s.ID && l.State != statesDead && !l.Held {
 		l.Behind = first.OutboxID
 		l.Held = first.Failed
 	}
@@ -291,10 +310,10 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 }
 
 // eventFor returns the public view of the event, restricted to deliveries. Its State is the worst
-// of their states, or [Published] if deliveries is empty.
-func (s *eventState) eventFor(deliveries []Lack) Event {
-	e := s.Event
-	e.State = Published
+// of their states, or [statesPublished] if deliveries is empty.
+func (s *eventState) eventFor(deliveries []statesDelivery) statesEvent {
+	e := s.statesEvent
+	e.State = statesPublished
 	e.BlockedBy = 0
 	e.LackedBy = nil
 	for _, l := range deliveries {
@@ -303,33 +322,31 @@ func (s *eventState) eventFor(deliveries []Lack) Event {
 			e.BlockedBy = l.Behind
 		}
 		if !s.uniform {
-			// Clear the private flag, so that callers can compare the Lack with a literal.
-			l.fromOwedRow = false
 			e.LackedBy = append(e.LackedBy, l)
 		}
 	}
-	if s.uniform && e.State == Waiting {
-		e.State = Pending
+	if s.uniform && e.State == statesWaiting {
+		e.State = statesPending
 	}
 	return e
 }
 
 // outstandingFor returns a copy of the outstanding deliveries to subscriber. For an empty
 // subscriber, it returns all deliveries that count towards the event's state.
-func (s *eventState) outstandingFor(subscriber string) []Lack {
+func (s *eventState) outstandingFor(subscriber string) []statesDelivery {
 	if subscriber == "" {
 		return slices.Clone(s.outstanding)
 	}
-	return slices.DeleteFunc(slices.Concat(s.outstanding, s.keptFor), func(l Lack) bool {
+	return slices.DeleteFunc(slices.Concat(s.outstanding, s.keptFor), func(l statesDelivery) bool {
 		return l.Subscriber != subscriber
 	})
 }
 
 // dueAt returns the earliest time at which a worker could attempt the delivery l. It returns the
 // zero time if l is dead or waits behind an earlier event.
-func (s *eventState) dueAt(l Lack) time.Time {
+func (s *eventState) dueAt(l statesDelivery) time.Time {
 	switch {
-	case l.State == Dead, l.Behind != 0:
+	case l.State == statesDead, l.Behind != 0:
 		return time.Time{}
 	case l.NextRetryAt != nil:
 		return *l.NextRetryAt

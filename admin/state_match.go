@@ -19,21 +19,17 @@ const firstScanSize = 250
 // No index contains an event's state, so a scan has two stages. First, several sources (see
 // [idSource]) find candidate ids through indexes, each examining at most scanLimit events. Then the
 // state of each candidate is derived and tested against f.
-func (r *roster) scanPage(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
+func (r *roster) scanPage(ctx context.Context, f statesFilter, p statesPage, scanLimit int64, visit func(statesEvent)) (next *int64, err error) {
 	return r.scanPageWith(ctx, r.matching, f, p, scanLimit, visit)
 }
 
 // matcher returns the events among ids that match f, in ascending id order.
-type matcher func(ctx context.Context, f Filter, ids []int64) ([]Event, error)
+type matcher func(ctx context.Context, f statesFilter, ids []int64) ([]statesEvent, error)
 
 // scanPageWith is like [roster.scanPage], but tests the candidates with match.
 func (r *roster) scanPageWith(
-	ctx context.Context, match matcher, f Filter, p Page, scanLimit int64, visit func(Event),
+	ctx context.Context, match matcher, f statesFilter, p statesPage, scanLimit int64, visit func(statesEvent),
 ) (next *int64, err error) {
-	f, err = r.normalize(ctx, f)
-	if err != nil {
-		return nil, err
-	}
 	sources, err := r.perAggregateType(ctx, f, r.sources)
 	if err != nil {
 		return nil, err
@@ -64,7 +60,7 @@ func (r *roster) scanPageWith(
 }
 
 // matching is the default [matcher]. It derives the full state of each event.
-func (r *roster) matching(ctx context.Context, f Filter, ids []int64) (found []Event, err error) {
+func (r *roster) matching(ctx context.Context, f statesFilter, ids []int64) (found []statesEvent, err error) {
 	err = r.forEachState(ctx, ids, false, func(s *eventState) {
 		if e, matches := f.apply(s); matches {
 			found = append(found, e)
@@ -76,7 +72,7 @@ func (r *roster) matching(ctx context.Context, f Filter, ids []int64) (found []E
 // perAggregateType returns sourcesOf(f). If f has an aggregate id but no aggregate type, it
 // combines the sources of each type that uses the id, because no index starts with aggregate_id.
 func (r *roster) perAggregateType(
-	ctx context.Context, f Filter, sourcesOf func(context.Context, Filter) ([]idSource, error),
+	ctx context.Context, f statesFilter, sourcesOf func(context.Context, statesFilter) ([]idSource, error),
 ) ([]idSource, error) {
 	if !f.AggregateID.Valid || f.AggregateType != "" {
 		return sourcesOf(ctx, f)
@@ -118,7 +114,7 @@ func newMerger(sources []idSource, s span, limit int64) *merger {
 	}
 }
 
-// position returns the [Page].After value at which the scan resumes, or nil if it is complete.
+// position returns the [statesPage].After value at which the scan resumes, or nil if it is complete.
 func (m *merger) position() *int64 {
 	switch {
 	case m.unscanned.empty():
@@ -175,31 +171,31 @@ func (s span) startsBefore(other span) bool {
 }
 
 // sources returns the sources that together find every event that can match f.
-func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
+func (r *roster) sources(ctx context.Context, f statesFilter) ([]idSource, error) {
 	switch {
-	case f.State == Published:
-		return []idSource{r.rowSource(f, Published)}, nil
-	case f.State == All && f.Subscriber == "" && f.ErrorContains == "":
-		return []idSource{r.rowSource(f, All)}, nil
-	case f.State == All && f.Subscriber == "":
-		return []idSource{r.owedSource(f), r.rowSource(f, All)}, nil
-	case f.State == Dead:
-		return []idSource{r.owedSource(f), r.rowSource(f, Dead)}, nil
-	case f.State == Retrying:
-		ids, err := r.q.RowsInRetry(ctx, ProblemsAtMost)
-		if len(ids) == ProblemsAtMost {
+	case f.State == statesPublished:
+		return []idSource{r.rowSource(f, statesPublished)}, nil
+	case f.State == statesAll && f.Subscriber == "" && f.ErrorContains == "":
+		return []idSource{r.rowSource(f, statesAll)}, nil
+	case f.State == statesAll && f.Subscriber == "":
+		return []idSource{r.owedSource(f), r.rowSource(f, statesAll)}, nil
+	case f.State == statesDead:
+		return []idSource{r.owedSource(f), r.rowSource(f, statesDead)}, nil
+	case f.State == statesRetrying:
+		ids, err := r.q.RowsInRetry(ctx, statesLimit)
+		if len(ids) == statesLimit {
 			// Too many events are retrying to list their ids, so scan all unpublished events.
-			return []idSource{r.owedSource(f), r.rowSource(f, Unpublished)}, err
+			return []idSource{r.owedSource(f), r.rowSource(f, statesUnpublished)}, err
 		}
 		return []idSource{r.owedSource(f), r.listSource(f, ids)}, err
 	}
 
 	members := r.membersWhere(func(m *member) bool { return f.Subscriber == "" || m.Name == f.Subscriber })
-	if f.State == Held && !r.hasRowInRetry {
+	if f.State == statesHeld && !r.hasRowInRetry {
 		// No event is retrying in events.outbox, so only failures in events.outbox_owed can block
 		// events. Starting from those rows avoids scanning the whole backlog of a group that is
 		// down.
-		ids, complete, err := r.idsFromOwed(ctx, members, true, ProblemsAtMost)
+		ids, complete, err := r.idsFromOwed(ctx, members, true, statesLimit)
 		if err != nil || complete {
 			return []idSource{r.listSource(f, ids)}, err
 		}
@@ -211,14 +207,14 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 	}
 	sources := []idSource{r.owedSource(f), onward}
 	if f.Subscriber == "" {
-		sources = append(sources, r.rowSource(f, Unpublished))
+		sources = append(sources, r.rowSource(f, statesUnpublished))
 		members = slices.DeleteFunc(members, (*member).isFormer)
 	} else if slices.ContainsFunc(members, (*member).usesEventRow) {
-		retrying, err := r.q.RowsInRetry(ctx, ProblemsAtMost)
+		retrying, err := r.q.RowsInRetry(ctx, statesLimit)
 		if err != nil {
 			return nil, err
 		}
-		sources = append(sources, r.rowSource(f, Dead), r.listSource(f, retrying))
+		sources = append(sources, r.rowSource(f, statesDead), r.listSource(f, retrying))
 	}
 
 	scans, err := r.planMarkScans(ctx, members)
@@ -232,20 +228,20 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 // row is a row of events.outbox_owed that queues an event and all later events of its aggregate. If
 // there are too many such events to list, the source scans all events, starting at the first queued
 // one.
-func (r *roster) onwardSource(ctx context.Context, f Filter, members []*member) (idSource, error) {
-	ids, complete, err := r.idsFromOwed(ctx, members, false, ProblemsAtMost)
+func (r *roster) onwardSource(ctx context.Context, f statesFilter, members []*member) (idSource, error) {
+	ids, complete, err := r.idsFromOwed(ctx, members, false, statesLimit)
 	if err != nil || complete {
 		return r.listSource(f, ids), err
 	}
 
-	for _, state := range []State{Waiting, Retrying} {
-		first, _, err := r.owedSource(Filter{State: state, Subscriber: f.Subscriber})(ctx, allIDs, 1)
+	for _, state := range []statesState{statesWaiting, statesRetrying} {
+		first, _, err := r.owedSource(statesFilter{State: state, Subscriber: f.Subscriber})(ctx, allIDs, 1)
 		if err != nil {
 			return nil, err
 		}
 		ids = append(ids, first...)
 	}
-	return r.rowSource(f, All).startingAt(slices.Min(ids)), nil
+	return r.rowSource(f, statesAll).startingAt(slices.Min(ids)), nil
 }
 
 // idsFromOwed returns the events that have an onward row (see [roster.onwardSource]) for one of
@@ -274,20 +270,20 @@ func (r *roster) idsFromOwed(
 
 // scanParts is a faster [roster.scanPage] for [Count] and [Find], which only need to know which
 // deliveries match. The events passed to visit may have only ID and LackedBy set.
-func (r *roster) scanParts(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
-	if f.State == Dead || f.State == Retrying {
+func (r *roster) scanParts(ctx context.Context, f statesFilter, p statesPage, scanLimit int64, visit func(statesEvent)) (next *int64, err error) {
+	if f.State == statesDead || f.State == statesRetrying {
 		return r.scanPageWith(ctx, r.matchingFailures, f, p, scanLimit, visit)
 	}
 	return r.scanPage(ctx, f, p, scanLimit, visit)
 }
 
-// matchingFailures is a [matcher] for the states [Dead] and [Retrying].
+// matchingFailures is a [matcher] for the states [statesDead] and [statesRetrying].
 //
 // A failure is stored either in events.outbox or, for a single subscriber, in events.outbox_owed.
 // Only an event with a failure in events.outbox needs its full state derived. For other events, the
 // rows in events.outbox_owed are enough. That avoids the slowest queries, which read each
 // subscriber's progress and the aggregate's earlier events.
-func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([]Event, error) {
+func (r *roster) matchingFailures(ctx context.Context, f statesFilter, ids []int64) ([]statesEvent, error) {
 	failedRows, err := r.q.FailedRowsAmong(ctx, ids)
 	if err != nil {
 		return nil, err
@@ -310,15 +306,15 @@ func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 		}
 
 		if len(found) == 0 || found[len(found)-1].ID != row.OutboxID {
-			found = append(found, Event{ID: row.OutboxID})
+			found = append(found, statesEvent{ID: row.OutboxID})
 		}
 		e := &found[len(found)-1]
 		e.LackedBy = append(e.LackedBy, l)
 		// Sort the names bytewise, to agree with [roster.matching]. OwedOf sorts them by the
 		// database's collation.
-		slices.SortFunc(e.LackedBy, func(a, b Lack) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
+		slices.SortFunc(e.LackedBy, func(a, b statesDelivery) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
 	}
 
-	slices.SortFunc(found, func(a, b Event) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(found, func(a, b statesEvent) int { return cmp.Compare(a.ID, b.ID) })
 	return found, nil
 }

@@ -41,7 +41,7 @@ type member struct {
 }
 
 // withRoster loads the roster and passes it to fn, inside the transaction of [withReadTx].
-func withRoster(ctx context.Context, db DB, fn func(*roster) error) error {
+func withRoster(ctx context.Context, db transactionDB, fn func(*roster) error) error {
 	return withReadTx(ctx, db, func(q *eventsdb.Queries) error {
 		r, err := readRoster(ctx, q)
 		if err != nil {

@@ -57,7 +57,7 @@ type idSource func(ctx context.Context, s span, limit int64) (ids []int64, rest 
 
 // scanRows examines up to limit rows of events.outbox in spans, and returns the ids of those whose
 // columns match f. The spans must be in scan order.
-func (r *roster) scanRows(ctx context.Context, f Filter, spans []span, limit int64) (eventsdb.LookOldestRow, error) {
+func (r *roster) scanRows(ctx context.Context, f statesFilter, spans []span, limit int64) (eventsdb.LookOldestRow, error) {
 	if len(spans) == 0 {
 		return eventsdb.LookOldestRow{}, nil
 	}
@@ -73,9 +73,9 @@ func (r *roster) scanRows(ctx context.Context, f Filter, spans []span, limit int
 	return r.q.LookOldest(ctx, p)
 }
 
-// rowSource finds the events whose row in events.outbox matches f and has the given state: [All],
-// [Published], [Unpublished] or [Dead].
-func (r *roster) rowSource(f Filter, state State) idSource {
+// rowSource finds the events whose row in events.outbox matches f and has the given state: [statesAll],
+// [statesPublished], [statesUnpublished] or [statesDead].
+func (r *roster) rowSource(f statesFilter, state statesState) idSource {
 	f.State = state
 	return func(ctx context.Context, s span, limit int64) ([]int64, span, error) {
 		found, err := r.scanRows(ctx, f, []span{s}, limit)
@@ -87,8 +87,8 @@ func (r *roster) rowSource(f Filter, state State) idSource {
 }
 
 // listSource finds the events among ids that match f, ignoring f.State.
-func (r *roster) listSource(f Filter, ids []int64) idSource {
-	f.State = All
+func (r *roster) listSource(f statesFilter, ids []int64) idSource {
+	f.State = statesAll
 	ids = sortedUnique(ids)
 	return func(ctx context.Context, s span, limit int64) ([]int64, span, error) {
 		next, rest := s.take(ids, limit)
@@ -113,9 +113,9 @@ func (s span) take(ids []int64, limit int64) ([]int64, span) {
 
 // owedSource finds the events that have a matching row in events.outbox_owed, the table of each
 // subscriber's retries, dead letters and replays.
-func (r *roster) owedSource(f Filter) idSource {
-	if f.State == Pending || f.State == Held {
-		f.State = Waiting
+func (r *roster) owedSource(f statesFilter) idSource {
+	if f.State == statesPending || f.State == statesHeld {
+		f.State = statesWaiting
 	}
 	return func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error) {
 		common := f.scanParams(limit)
@@ -157,8 +157,8 @@ func (find idSource) startingAt(id int64) idSource {
 // Subscribers share a scan so that such an id costs one lookup in total, instead of one each.
 type markScan struct {
 	subscribers []string
-	state       State // which rows to scan: Unpublished or All
-	firstID     int64 // the lowest id to scan
+	state       statesState // which rows to scan: Unpublished or All
+	firstID     int64       // the lowest id to scan
 }
 
 // planMarkScans returns scans that together find the unmarked events of members. A scan covers only
@@ -169,8 +169,8 @@ func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []
 		return nil, err
 	}
 
-	unpublished := markScan{state: Unpublished, firstID: math.MinInt64}
-	anyState := markScan{state: All, firstID: math.MinInt64}
+	unpublished := markScan{state: statesUnpublished, firstID: math.MinInt64}
+	anyState := markScan{state: statesAll, firstID: math.MinInt64}
 	for _, m := range members {
 		switch {
 		case !m.Registered:
@@ -183,7 +183,7 @@ func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []
 			if err != nil {
 				return nil, err
 			}
-			scans = append(scans, markScan{[]string{m.Name}, All, first})
+			scans = append(scans, markScan{[]string{m.Name}, statesAll, first})
 			fallthrough
 		default:
 			unpublished.subscribers = append(unpublished.subscribers, m.Name)
@@ -219,13 +219,13 @@ func (r *roster) firstIDPublishedSince(ctx context.Context, at pgtype.Timestampt
 const blocksPerQuery = 512
 
 // unmarkedSource finds the events that at least one of the scan's subscribers has not marked.
-func (r *roster) unmarkedSource(f Filter, scan markScan) idSource {
+func (r *roster) unmarkedSource(f statesFilter, scan markScan) idSource {
 	f.State = scan.state
 	return idSource(func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error) {
 		ranges := r.checkpointRanges(scan, s.descending)
 		for !s.empty() {
 			// Skip ahead to the next existing event, and load the marks from there on.
-			next, err := r.scanRows(ctx, Filter{State: scan.state}, s.intersect(ranges), 1)
+			next, err := r.scanRows(ctx, statesFilter{State: scan.state}, s.intersect(ranges), 1)
 			if err != nil || next.Looked == 0 {
 				return ids, noIDs, err
 			}

@@ -103,7 +103,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		return b, err
 	}
 
-	groups, _, err := r.readGroups(ctx, b.At)
+	groups, _, err := readGroups(ctx, r, b.At)
 	if err != nil {
 		return b, err
 	}
@@ -140,7 +140,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 	b.OldestPendingAge = total.firstPending.age(b.At)
 
 	for _, m := range r.members {
-		counts := counter.subscribers[m.Name]
+		counts := counter.perSubscriber[m.Name]
 		if counts.undelivered+counts.dead > 0 || m.PausedAt.Valid || m.missing {
 			b.Subscribers = append(b.Subscribers, SubscriberBacklog{
 				Subscriber: m.Name,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -31,8 +32,8 @@ func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *st
 	return incident.Find(ctx, q, workers)
 }
 
-// read loads the facts that counting the backlog does not provide.
-func (f *statusFacts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
+// readFacts loads the facts that counting the backlog does not provide.
+func readFacts(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (err error) {
 	f.dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
 	if err != nil {
 		return fmt.Errorf("read the dead letters: %w", err)
@@ -45,10 +46,6 @@ func (f *statusFacts) read(ctx context.Context, q *eventsdb.Queries) (err error)
 	if err != nil {
 		return fmt.Errorf("check row-level security: %w", err)
 	}
-	f.types, err = q.EventTypes(ctx)
-	if err != nil {
-		return fmt.Errorf("read the event types: %w", err)
-	}
 	return nil
 }
 
@@ -59,4 +56,109 @@ func readSuccessors(ctx context.Context, q *eventsdb.Queries) ([]eventsdb.Succes
 		return nil, err
 	}
 	return q.Successors(ctx)
+}
+
+// diagnose completes f from the overview, and sets the problems, verdict, headline and summary that
+// follow from it.
+func (o *Overview) diagnose(f *statusFacts) {
+	for i := range o.Groups {
+		g := &o.Groups[i]
+		g.writesBlocked = f.allStopped()
+		g.workersUnknown = o.Standby
+		f.Groups = append(f.Groups, groupFacts(g))
+	}
+	f.At = o.At
+	f.Standby = o.Standby
+	f.SchemaVersion = o.SchemaVersion
+	f.Notify = o.Notify
+	f.Grouped = o.Grouped()
+	f.NobodyDelivers = o.NobodyDelivers()
+	f.Subscribers = convertAll(o.Subscribers, subscriberFacts)
+	f.Owners = convertAll(o.Workers.Owners, Owner.facts)
+	f.BlockedBy = blockerFacts(o.Workers.BlockedBy)
+	f.HasStandby = len(o.Workers.StandingBy) > 0
+	f.LastActiveAt = o.Rates.LastAt
+	f.PublishedRate = o.Rates.Published.Now()
+	f.Overdue = statesNumber(o.Scheduled.Overdue)
+	f.FirstDue = o.Scheduled.FirstDue
+	f.ScheduledError = o.Scheduled.sampleError
+	f.TimeLeft = func(subscriber string, retryCount int) (time.Duration, bool) {
+		return o.Rates.scheduleOf(subscriber).timeLeft(retryCount)
+	}
+
+	report := f.diagnose()
+	o.Verdict = Verdict(report.Verdict)
+	o.Headline = report.Headline
+	o.Summary = report.Summary
+	o.Problems = convertAll(report.Problems, problemOf)
+}
+
+func groupFacts(g *Group) problemGroup {
+	facts := problemGroup{
+		Name:             g.Name,
+		Owners:           convertAll(g.Owners, Owner.facts),
+		StandingBy:       convertAll(g.StandingBy, Session.facts),
+		Differing:        convertAll(g.Differing, Session.facts),
+		BlockedBy:        blockerFacts(g.BlockedBy),
+		Partitions:       g.Partitions(),
+		Subscribers:      convertAll(g.Subscribers, subscriberFacts),
+		Awaited:          convertAll(g.Awaited, awaitedFacts),
+		Lacks:            statesNumber(g.Lacks),
+		Stamps:           g.Stamps,
+		OwnPoller:        g.OwnPoller,
+		BetweenRuns:      g.BetweenRuns,
+		Down:             g.isDown(),
+		PartlyServed:     g.hasUnservedPartitions(),
+		gatesPublishedAt: g.gatesPublishedAt,
+		lastRun:          g.lastRun,
+	}
+	for i, o := range g.Owners {
+		facts.Owners[i].Subscribers = g.subscribersOf(o.Session)
+	}
+	for i, s := range g.Differing {
+		facts.Differing[i].Subscribers = g.subscribersOf(s)
+	}
+	return facts
+}
+
+func subscriberFacts(s SubscriberStatus) problemSubscriber {
+	return problemSubscriber{
+		Name:            s.Name,
+		Group:           s.Group,
+		PausedAt:        s.PausedAt,
+		AwaySince:       s.AwaySince,
+		FailsSince:      s.FailsSince,
+		Reason:          s.Reason,
+		RateLimitStatus: s.RateLimitStatus,
+		Lacks:           statesNumber(s.Lacks),
+		Missing:         s.Missing,
+		Started:         s.Started,
+		Active:          s.isActive(),
+		Throttled:       s.isThrottled(),
+		ownPoller:       s.ownPoller,
+		late:            s.late,
+	}
+}
+
+func awaitedFacts(a Awaited) problemAwaited {
+	return problemAwaited{Subscriber: a.Subscriber, Types: a.Types, Since: a.Since, Events: statesNumber(a.Events), Dropped: a.Dropped}
+}
+
+func (s Session) facts() problemWorker {
+	return problemWorker{PID: s.PID, User: s.User, Application: s.Application, report: s.report}
+}
+
+func (o Owner) facts() problemWorker {
+	w := o.Session.facts()
+	w.Partitions = o.Partitions
+	w.Silent = o.Silent
+	w.Frozen = o.Silent > SilentAfter
+	return w
+}
+
+func blockerFacts(s *Session) *problemWorker {
+	if s == nil {
+		return nil
+	}
+	return new(s.facts())
 }

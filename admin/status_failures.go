@@ -43,8 +43,8 @@ func FailuresByError(
 	}
 
 	c := errorClassifier{byText: make(map[string]int), byPattern: make(map[string]int)}
-	err = withRoster(ctx, db, func(r *roster) error {
-		next, err := r.scanPage(ctx, f, Page{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
+	err = withScan(ctx, db, f, func(r *roster, filter statesFilter) error {
+		next, err := r.scanPage(ctx, filter, statesPage{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
 		complete = next == nil
 		return err
 	})
@@ -73,7 +73,7 @@ type errorClassifier struct {
 
 // add classifies the failure of e. e must come from a filter by subscriber, so that LackedBy has at
 // most one entry.
-func (c *errorClassifier) add(e Event) {
+func (c *errorClassifier) add(e statesEvent) {
 	text := e.LastError
 	if len(e.LackedBy) > 0 {
 		text = e.LackedBy[0].LastError

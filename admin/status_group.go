@@ -53,7 +53,7 @@ func Groups(ctx context.Context, db DB) ([]Group, error) {
 }
 
 // readGroups returns the groups with their workers, but without event counts.
-func (r *roster) readGroups(ctx context.Context, now time.Time) ([]Group, Workers, error) {
+func readGroups(ctx context.Context, r *roster, now time.Time) ([]Group, Workers, error) {
 	groups, all, err := findWorkers(ctx, r.q)
 	if err != nil {
 		return nil, all, err
@@ -101,7 +101,7 @@ func (g *Group) State() (string, Verdict) {
 		return "blocked", Bad
 	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.Silent > SilentAfter }):
 		return "a worker is silent", Bad
-	case slices.ContainsFunc(g.Owners, Owner.isHalted):
+	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.facts().isHalted() }):
 		return "a worker fails", Bad
 	case slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.Started != nil }):
 		return "starting", Warn

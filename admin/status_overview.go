@@ -62,8 +62,6 @@ type Overview struct {
 	Scheduled Scheduled
 
 	capped map[State]bool // the states whose count stopped at the limit
-
-	successors []eventsdb.SuccessorsRow // see [readSuccessors]
 }
 
 // Number returns the count for state, which is [Pending], [Held], [Retrying] or [Dead].
@@ -108,7 +106,7 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	defer wrapError(&err, "read the outbox's status")
 	var f *statusFacts
 	err = readUnlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
-		f = &statusFacts{failures: make(map[Part]failedDelivery), heldBehind: make(map[Part]int64)}
+		f = newFacts()
 		o, err = readOverview(ctx, q, f)
 		return err
 	})
@@ -164,11 +162,11 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 		f.twoPhase = settings.MaxPreparedTransactions > 0
 	}
 
-	o.Groups, o.Workers, err = r.readGroups(ctx, o.At)
+	o.Groups, o.Workers, err = readGroups(ctx, r, o.At)
 	if err != nil {
 		return nil, err
 	}
-	o.successors, err = readSuccessors(ctx, q)
+	f.successors, err = readSuccessors(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +190,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 	if err != nil {
 		return nil, fmt.Errorf("count events: %w", err)
 	}
-	if err := f.read(ctx, q); err != nil {
+	if err := readFacts(ctx, q, f); err != nil {
 		return nil, err
 	}
 	o.setCounts(f)
@@ -217,25 +215,33 @@ func (o *Overview) setCounts(f *statusFacts) {
 
 	o.capped = map[State]bool{
 		Pending:  t.capped,
-		Held:     t.capped && f.hasRowInRetry,
+		Held:     f.heldCapped(),
 		Retrying: t.retryingCapped,
 		Dead:     t.deadCapped,
-	}
-	for _, counts := range f.subscribers {
-		// Counting stopped at the limit, and the subscriber's failures may block some of the events
-		// beyond it. So the count of held events is a lower bound too.
-		if counts.capped && counts.retrying > 0 {
-			o.capped[Held] = true
-		}
 	}
 
 	for i := range o.Groups {
 		g := &o.Groups[i]
-		if t := f.groups[g.Name]; t != nil {
-			g.Lacks = t.backlog()
+		if t := f.perGroup[g.Name]; t != nil {
+			g.Lacks = Number(t.backlog())
 			g.OldestAt = t.oldest.timeOrNil()
 			g.Dead = Number{t.dead, t.deadCapped}
 			g.hasUnpublished = t.blocksPublishedAt
 		}
 	}
 }
+
+// Number is a count that may be a lower bound. This package stops counting at a limit, so that a
+// status check stays fast on a large backlog.
+type Number struct {
+	// N is the number of items that were counted.
+	N int64
+	// AtLeast is true if counting stopped at the limit, so that the real number may be higher.
+	AtLeast bool
+}
+
+// String formats the number for display, such as "1,284", or "10,000+" for a lower bound.
+func (n Number) String() string { return statesNumber(n).String() }
+
+// Of formats the number with a noun, such as "1 event" or "10,000+ events". Pass the singular.
+func (n Number) Of(noun string) string { return statesNumber(n).Of(noun) }

@@ -46,8 +46,6 @@ type Problem struct {
 	// for a retry. It is set only for [ProblemFailing], and is based on the first [ProblemsAtMost]
 	// failures.
 	Exact bool
-
-	deliberate bool // the events wait because a release has dropped their type
 }
 
 // Remedy is one way to fix a [Problem].
@@ -106,5 +104,30 @@ func ProblemOf(err error) (p Problem, ok bool) {
 	if !ok {
 		return Problem{}, false
 	}
-	return incidentProblem(cause), true
+	return problemOf(incidentProblem(cause)), true
+}
+
+func problemOf(p problemProblem) Problem {
+	return Problem{
+		Kind:         ProblemKind(p.Kind),
+		Title:        p.Title,
+		Text:         p.Text,
+		Errors:       convertAll(p.Errors, func(e problemErrorCount) ErrorCount { return ErrorCount(e) }),
+		Holds:        p.Holds,
+		HoldsWhat:    p.HoldsWhat,
+		HoldsAtLeast: p.HoldsAtLeast,
+		Events:       p.Events,
+		Event:        p.Event,
+		Subscriber:   p.Subscriber,
+		Group:        p.Group,
+		Exact:        p.Exact,
+		Uncounted:    p.Uncounted,
+		Remedies:     convertAll(p.Remedies, func(r problemRemedy) Remedy { return Remedy(r) }),
+		Filter: Filter{
+			State:         State(p.Filter.State),
+			Subscriber:    p.Filter.Subscriber,
+			EventType:     p.Filter.EventType,
+			ErrorContains: p.Filter.ErrorContains,
+		},
+	}
 }

@@ -64,19 +64,21 @@ type SubscriberStatus struct {
 }
 
 // addSubscribers fills in the status of each subscriber, both in its group and in o.Subscribers.
-func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) (err error) {
+func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) error {
+	types, err := f.q.EventTypes(ctx)
+	if err != nil {
+		return fmt.Errorf("read the event types: %w", err)
+	}
 	for i := range o.Groups {
 		g := &o.Groups[i]
 		for _, m := range f.membersWhere(func(m *member) bool { return m.Registered && m.GroupName == g.Name }) {
-			s := o.subscriberStatus(m, g, f)
-			overdue := f.subscribers[m.Name].longestDue
+			s := o.subscriberStatus(m, g, f, types)
+			overdue := f.perSubscriber[m.Name].longestDue
 			if s.isActive() && overdue.age(o.At) > slowAfter {
-				s.late, err = locateLate(ctx, f.q, g, overdue)
+				s.late, err = locateLate(ctx, f.q, g, overdue, s.Calls.All.Now() == 0)
 				if err != nil {
 					return err
 				}
-				justConnected := s.late.worker != nil && s.late.worker.connectedWithin(slowAfter)
-				s.late.stuck = s.Calls.All.Now() == 0 && !justConnected
 			}
 			g.Subscribers = append(g.Subscribers, s)
 		}
@@ -87,8 +89,8 @@ func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) (err erro
 }
 
 // subscriberStatus builds the status of m from the event counts and the rates.
-func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) SubscriberStatus {
-	t := f.subscribers[m.Name]
+func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts, types []eventsdb.OutboxType) SubscriberStatus {
+	t := f.perSubscriber[m.Name]
 	s := SubscriberStatus{
 		Name:        m.Name,
 		Group:       g.Name,
@@ -98,7 +100,7 @@ func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) Subscri
 		Failing:     t.retrying,
 		Dead:        t.dead,
 		Waiting:     t.pending + t.held,
-		Lacks:       t.backlog(),
+		Lacks:       Number(t.backlog()),
 		BehindSince: t.oldest.timeOrNil(),
 		down:        len(g.Owners) == 0 && !o.Standby,
 		betweenRuns: g.BetweenRuns,
@@ -128,7 +130,7 @@ func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) Subscri
 		s.AwaySince = new(breaker.Since.UTC())
 		s.Reason = cmp.Or(breaker.Reason, "the error was deleted with its event")
 	}
-	for _, t := range f.types {
+	for _, t := range types {
 		if slices.Contains(t.Subscribers, m.Name) {
 			s.Types = append(s.Types, t.EventType)
 		}
@@ -137,15 +139,18 @@ func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) Subscri
 }
 
 // locateLate finds the partition of a late event, and the worker that holds that partition.
-func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event eventTime) (late *lateEvent, err error) {
-	late = &lateEvent{eventTime: event}
+// idle is true if no call of the handler has returned in the last minute.
+func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event eventTime, idle bool) (late *lateEvent, err error) {
+	late = &lateEvent{eventTime: event, stuck: idle}
 	late.partition, err = q.PartitionOfEvent(ctx, event.id)
 	if err != nil {
 		return nil, fmt.Errorf("find the partition of event %d: %w", event.id, err)
 	}
 	holdsPartition := func(o Owner) bool { return o.partitionMask&(1<<late.partition) != 0 }
 	if i := slices.IndexFunc(g.Owners, holdsPartition); i >= 0 {
-		late.worker = &g.Owners[i]
+		late.worker = new(g.Owners[i].facts())
+		justConnected := g.Owners[i].connectedWithin(slowAfter)
+		late.stuck = idle && !justConnected
 	}
 	return late, nil
 }
@@ -201,7 +206,7 @@ func (s *SubscriberStatus) severity() int {
 // addLimits sums up the rate limits that the workers of g report for s.
 func (s *SubscriberStatus) addLimits(g *Group) {
 	for _, w := range g.Owners {
-		limit := w.limitOf(s)
+		limit := w.facts().limitOf(s.Name)
 		s.RateLimit += limit.Rate
 		s.RateLimitStatus = cmp.Or(s.RateLimitStatus, limit.Status)
 	}

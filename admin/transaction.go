@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -16,6 +17,15 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
+// transactionDB is a pool, a connection or the caller's transaction.
+type transactionDB interface {
+	eventsdb.DBTX
+	pgsession.Beginner
+}
+
+// transactionErrCommitUnknown means that the transaction may or may not have been committed.
+var transactionErrCommitUnknown = errors.New("the response to COMMIT was lost: check whether the last batch was committed")
+
 // lockTimeout is how long an action waits for a lock that another session holds.
 const lockTimeout = 5 * time.Second
 
@@ -24,7 +34,7 @@ const finishTimeout = 5 * time.Second
 
 // inTransaction runs fn in a read-write transaction, and commits if fn succeeds. It returns
 // [ErrCommitUnknown] if the outcome of the COMMIT is unknown.
-func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+func inTransaction(ctx context.Context, db transactionDB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	tx, err := pgsession.Begin(ctx, db, pgsession.Writing)
 	if err != nil {
 		return err
@@ -43,13 +53,13 @@ func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Qu
 	// Cancelling ctx must not interrupt the COMMIT, because that would leave its outcome unknown.
 	err = tx.Commit(finishCtx)
 	if errtext.MayHaveCommitted(err) {
-		return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
+		return fmt.Errorf("%w (%w)", transactionErrCommitUnknown, err)
 	}
 	return err
 }
 
 // withLockTimeout is like [inTransaction], but each statement waits at most lockTimeout for a lock.
-func withLockTimeout(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+func withLockTimeout(ctx context.Context, db transactionDB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	return inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 			return err
@@ -64,7 +74,7 @@ const maxDeadlockAttempts = 3
 
 // changeDeliveries runs change in a transaction, and notifies the workers so that they pick up the
 // changed deliveries at once. After a deadlock it calls change again, in a new transaction.
-func changeDeliveries(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+func changeDeliveries(ctx context.Context, db transactionDB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	for attempt := 1; ; attempt++ {
 		err := withLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 			if err := setIdleTimeout(ctx, db, q); err != nil {
@@ -86,7 +96,7 @@ func changeDeliveries(ctx context.Context, db DB, change func(tx pgx.Tx, q *even
 //
 // Only a custom implementation of [DB] needs this. On a pgx pool or connection, pgsession.Begin has
 // already set the timeout, and a caller's transaction keeps its own settings.
-func setIdleTimeout(ctx context.Context, db DB, q *eventsdb.Queries) error {
+func setIdleTimeout(ctx context.Context, db transactionDB, q *eventsdb.Queries) error {
 	_, isCallersTx := db.(pgx.Tx)
 	if isCallersTx || pgsession.GetsSettings(db) {
 		return nil
@@ -114,7 +124,7 @@ func queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsessi
 //
 // The transaction always ends with a rollback. If db is the caller's transaction, that restores its
 // planner settings.
-func withReadTx(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
+func withReadTx(ctx context.Context, db transactionDB, fn func(*eventsdb.Queries) error) error {
 	// A custom DB gets no snapshot, because requesting one would bypass its Begin method.
 	kind := pgsession.Reading
 	switch db.(type) {
@@ -134,7 +144,7 @@ func withReadTx(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) er
 
 // inSnapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
 // transaction, the caller's isolation level applies instead.
-func inSnapshot(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
+func inSnapshot(ctx context.Context, db transactionDB, fn func(*eventsdb.Queries) error) error {
 	return pgsession.Within(ctx, db, pgsession.Snapshot, func(tx pgx.Tx) error { return fn(queries(tx)) })
 }
 
@@ -143,7 +153,7 @@ func inSnapshot(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) er
 // returns that as an *incident.Incident. If there is none, it tries again.
 //
 // If db is the caller's transaction, the caller's lock timeout applies, and read runs only once.
-func readUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
+func readUnlessLocked(ctx context.Context, db transactionDB, read func(*eventsdb.Queries) error) error {
 	ownsTx := pgsession.GetsSettings(db)
 	for {
 		err := inSnapshot(ctx, db, func(q *eventsdb.Queries) error {
