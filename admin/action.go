@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -78,7 +79,7 @@ var ErrNoAction = errors.New("no such action")
 // [Retried] or [Resent]. Follow does not wait: poll it until [Progress].Left is 0.
 func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 	defer wrapError(&err, "follow an action")
-	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	err = transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		r, err := q.ActionProgress(ctx, id)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return ErrNoAction
@@ -156,7 +157,7 @@ func (o Order) applyInBatches(
 ) (n int, err error) {
 	err = inBatches(parts, func(p partBatch) error {
 		var changed []Part
-		err := changeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
+		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			changed, err = change(q, p)
 			if err != nil || len(changed) == 0 {
 				return err

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -52,7 +53,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 	action := uuid.New()
 	err = inBatches(parts, func(p partBatch) error {
 		var deleted []Part
-		err := withLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
+		err := transaction.WithLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			deleted, err = discardBatch(ctx, db, tx, p, save)
 			if err != nil || len(deleted) == 0 {
 				return err
@@ -71,7 +72,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 func discardBatch(
 	ctx context.Context, db DB, tx pgx.Tx, p partBatch, save CopyFunc,
 ) (deleted []Part, err error) {
-	q := queries(tx)
+	q := transaction.Queries(tx)
 
 	// A dead letter is stored in events.outbox, or for a single subscriber in events.outbox_owed.
 	// Lock the two tables in the same order as workers do.
@@ -97,7 +98,7 @@ func discardBatch(
 	if err := copyEvents(ctx, tx, save, eventIDs(deleted)); err != nil {
 		return nil, err
 	}
-	if err := setIdleTimeout(ctx, db, q); err != nil {
+	if err := transaction.SetIdleTimeout(ctx, db, q); err != nil {
 		return nil, err
 	}
 	owedParts := batchOf(deleted[len(dead):])

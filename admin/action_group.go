@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -208,7 +209,7 @@ func lockStoppedGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.Grou
 // changeRoster runs change in a transaction that holds the lock on the roster (the registered
 // groups and subscribers), so that no worker can register meanwhile.
 func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, groupList) error) error {
-	return changeDeliveries(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+	return transaction.ChangeDeliveries(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		// Foreign keys cascade a rename or a deletion to the subscriber's rows in
 		// events.outbox_mark and events.outbox_owed. Cascading works only while triggers are
 		// enabled.

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -57,14 +58,14 @@ func ReplayWithProgress(
 	ctx context.Context, db DB, subscriber string, o ReplayOptions, progress func(done, all Replayed),
 ) (done Replayed, err error) {
 	defer wrapError(&err, "replay")
-	q := queries(db)
+	q := transaction.Queries(db)
 	if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
 		return done, err
 	}
 
 	// Find the first event to replay in each aggregate.
 	var starts []eventsdb.FirstSinceRow
-	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
+	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
 		err := q.TuneLookups(ctx)
 		if err != nil {
 			return err
@@ -102,7 +103,7 @@ func ReplayWithProgress(
 			p.FromIds = append(p.FromIds, start.ID)
 			events += start.Events
 		}
-		err := changeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 			if err := q.ReplayFrom(ctx, p); err != nil {
 				return err
 			}

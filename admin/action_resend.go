@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -33,7 +34,7 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 		return nil, err
 	}
 	for batch := range slices.Chunk(eventIDs(unpublished), batchSize) {
-		receivers, err := queries(db).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: batch, Subscriber: subscriber})
+		receivers, err := transaction.Queries(db).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: batch, Subscriber: subscriber})
 		if err != nil {
 			return nil, fmt.Errorf("find handled events: %w", err)
 		}
@@ -61,7 +62,7 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 // committed.
 func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order) (done Resent, err error) {
 	defer wrapError(&err, "resend")
-	q := queries(db)
+	q := transaction.Queries(db)
 	if subscriber != "" {
 		if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
 			return done, err

@@ -6,6 +6,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -47,7 +48,7 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 	}
 	err = inBatches(parts, func(p partBatch) error {
 		var batch retryResult
-		err := changeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
+		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			batch, err = retryBatch(ctx, q, p)
 			if err != nil || len(batch.parts) == 0 {
 				return err

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
@@ -42,7 +43,7 @@ func (e *UnknownSubscriberError) Error() string {
 // built before schema version 16.
 func SubscribedTypes(ctx context.Context, db DB, subscriber string) (types []string, err error) {
 	defer wrapError(&err, "read the subscribed types")
-	q := queries(db)
+	q := transaction.Queries(db)
 	types, err = q.SubscribedTypes(ctx, subscriber)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, checkSubscriberExists(ctx, q, subscriber)
@@ -71,7 +72,7 @@ func Resume(ctx context.Context, db DB, subscriber string, o Order) (err error) 
 
 // setPaused stores the paused state, records the action, and notifies the workers.
 func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Order) (since time.Time, err error) {
-	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	err = transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		at, err := q.PauseSubscriber(ctx, eventsdb.PauseSubscriberParams{Name: subscriber, Paused: paused})
 		if errors.Is(err, pgx.ErrNoRows) {
 			return checkSubscriberExists(ctx, q, subscriber)

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/values"
@@ -148,7 +149,7 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 	}
 
 	// During a restore, the rows that protect an undelivered event may not be loaded yet.
-	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return schema.CheckRestored(ctx, q) })
+	err = transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return schema.CheckRestored(ctx, q) })
 	if err != nil {
 		return archived, err
 	}
@@ -175,7 +176,7 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 	if o.DryRun {
 		return archived, nil
 	}
-	return archived, inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return pruneHistory(ctx, q) })
+	return archived, transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return pruneHistory(ctx, q) })
 }
 
 // archiveScan is the state of one [Archive] run. published_at has no index, but events are
@@ -233,7 +234,7 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 
 // withArchiveLock runs fn in a transaction that holds the archive lock, or returns [ErrArchiving].
 func withArchiveLock(ctx context.Context, db DB, o ArchiveOptions, fn func(pgx.Tx, *eventsdb.Queries) error) error {
-	return inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+	return transaction.Write(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		acquired, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{
 			OnlyLook:  o.DryRun,
 			TimeoutMs: o.Timeout.Milliseconds(),
@@ -291,8 +292,8 @@ func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveO
 			return result, err
 		}
 	}
-	q := queries(tx)
-	if err := setIdleTimeout(ctx, db, q); err != nil {
+	q := transaction.Queries(tx)
+	if err := transaction.SetIdleTimeout(ctx, db, q); err != nil {
 		return result, err
 	}
 	result.Events, err = q.DeletePublished(ctx, allowed)

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/admin/internal/archivefile"
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -29,7 +30,7 @@ func CopyLines(w io.Writer) CopyFunc {
 // writeLines implements [CopyLines]. It fails if any event cannot be read, so that no event is
 // deleted without a copy.
 func writeLines(ctx context.Context, w io.Writer, tx pgx.Tx, ids []int64) error {
-	q := queries(tx)
+	q := transaction.Queries(tx)
 	for batch := range slices.Chunk(ids, linesPerQuery) {
 		lines, err := q.EventLines(ctx, batch)
 		if pgsession.Unsendable(err) {

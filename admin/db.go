@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/admin/internal/transaction"
 )
 
 // DB is the database handle that the functions of this package run on: a *pgxpool.Pool, a *pgx.Conn
@@ -19,7 +21,7 @@ type DB interface {
 
 // ErrCommitUnknown means that the server's response to COMMIT was lost, so the transaction may or
 // may not have been committed. Test for it with errors.Is.
-var ErrCommitUnknown = transactionErrCommitUnknown
+var ErrCommitUnknown = transaction.ErrCommitUnknown
 
 // wrapError prefixes a non-nil *err with the name of the operation. It is meant to be deferred.
 func wrapError(err *error, operation string) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -170,7 +171,7 @@ func redrive(
 	ctx context.Context, db DB, ids []int64, choose func(context.Context, DB, []int64) ([]Part, error),
 ) (done Redriven, err error) {
 	defer wrapError(&err, "redrive")
-	err = withLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+	err = transaction.WithLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		if _, err := q.LockFailed(ctx, ids); err != nil {
 			return err
 		}
@@ -204,7 +205,7 @@ func DiscardAny(ctx context.Context, db DB, ids []int64, keep Keep) (discarded i
 	for batch := range slices.Chunk(sortedUnique(ids), batchSize) {
 		// Count the copied events, because Discard counts an event once for each subscriber.
 		var copied []int64
-		err := inTransaction(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) error {
+		err := transaction.Write(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) error {
 			parts, err := selectDeadParts(ctx, tx, batch)
 			if err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -70,7 +71,7 @@ func asCopyTable(t eventsdb.ErasableTablesRow) (c copyTable, hasCopies bool) {
 // eraseCopies deletes the copies of the given events from all tables. It lists the tables again,
 // because an archive run may have just created one.
 func (t *eraseTarget) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *eraseResult) error {
-	tables, err := queries(tx).ErasableTables(ctx)
+	tables, err := transaction.Queries(tx).ErasableTables(ctx)
 	for _, table := range tables {
 		if c, hasCopies := asCopyTable(table); hasCopies {
 			if err := c.erase(ctx, tx, t, ids, done); err != nil {

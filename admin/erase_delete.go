@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -50,9 +51,9 @@ type eraseRecordFunc func(q *eventsdb.Queries, erased aggregate) error
 
 // eraseAggregate erases the aggregate with the given name, which [parseAggregateName] must accept. A dry run
 // only counts the rows.
-func eraseAggregate(ctx context.Context, db transactionDB, name string, dryRun bool, record eraseRecordFunc) (e eraseResult, err error) {
+func eraseAggregate(ctx context.Context, db transaction.DB, name string, dryRun bool, record eraseRecordFunc) (e eraseResult, err error) {
 	var found *eraseTarget
-	err = inTransaction(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
+	err = transaction.Write(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
 		found, err = findEraseTarget(ctx, tx, eraseCandidates(name))
 		return err
 	})
@@ -83,7 +84,7 @@ const maxErasePasses = 5
 // During the transaction, a publisher can commit a new event behind a failed one. Workers skip the
 // new event until the failed event's outcome is written, which never happens once that event is
 // deleted. So the next pass erases the new event too.
-func (t *eraseTarget) eraseAll(ctx context.Context, db transactionDB, record eraseRecordFunc) (eraseResult, error) {
+func (t *eraseTarget) eraseAll(ctx context.Context, db transaction.DB, record eraseRecordFunc) (eraseResult, error) {
 	total := t.eraseResult
 	total.Tables = nil
 	for _, table := range t.Tables {
@@ -93,7 +94,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db transactionDB, record era
 	again := true
 	for pass := 0; again && pass < maxErasePasses; pass++ {
 		var done eraseResult
-		err := changeDeliveries(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
+		err := transaction.ChangeDeliveries(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			// The error texts are deleted by ON DELETE CASCADE, which works only while triggers are
 			// enabled.
 			if err := pgsession.CheckTriggers(ctx, tx); err != nil {
@@ -124,7 +125,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db transactionDB, record era
 // writer has either finished or finds no event. The events themselves are deleted last, because
 // that locks rows of events.outbox_mark which all workers need.
 func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done eraseResult, blocked bool, err error) {
-	q := queries(tx)
+	q := transaction.Queries(tx)
 	if err := q.LockErasure(ctx, pgnames.EraseLock); err != nil {
 		return done, false, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -62,7 +63,7 @@ func eraseCandidates(name string) []aggregate {
 // findEraseTarget returns the one candidate that has data in the database, or the first candidate
 // if none has. It returns an error if several have data, because the name is then ambiguous.
 func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (found *eraseTarget, err error) {
-	tables, err := queries(tx).ErasableTables(ctx)
+	tables, err := transaction.Queries(tx).ErasableTables(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +85,7 @@ func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (fo
 // find locates and counts the target's data. It reads scheduled events, then events, then copies.
 // Data moves in that order, so an event that is moved meanwhile is not missed.
 func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
-	q := queries(tx)
+	q := transaction.Queries(tx)
 	params := eventsdb.EventsOfAggregateParams{AggregateType: t.typ, AggregateID: t.id}
 	scheduled, err := q.CountScheduledOfAggregate(ctx, eventsdb.CountScheduledOfAggregateParams(params))
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
@@ -15,14 +16,14 @@ const identityLockWaitMs = 2000
 // addReplicaIdentities prepares the tables of copies that earlier releases created. They have no
 // replica identity, so PostgreSQL refuses to delete from them if they are in a publication. For
 // each table that it cannot alter, it records a problem in e.
-func (e *eraseResult) addReplicaIdentities(ctx context.Context, db transactionDB, dryRun bool) error {
+func (e *eraseResult) addReplicaIdentities(ctx context.Context, db transaction.DB, dryRun bool) error {
 	var names []string
 	for _, table := range e.Tables {
 		if table.Rows > 0 {
 			names = append(names, table.Name)
 		}
 	}
-	tables, err := queries(db).TablesWithoutIdentity(ctx, names)
+	tables, err := transaction.Queries(db).TablesWithoutIdentity(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -35,7 +36,7 @@ func (e *eraseResult) addReplicaIdentities(ctx context.Context, db transactionDB
 		if !table.Owned || dryRun {
 			continue
 		}
-		err := inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		err := transaction.Write(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 			if err := q.LimitLockWaits(ctx, identityLockWaitMs); err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -19,8 +20,8 @@ import (
 //
 // It drops the statistics of the tables that the current role owns. For each other table, it
 // records a problem in e.
-func (e *eraseResult) dropStatistics(ctx context.Context, db transactionDB, dryRun bool) error {
-	tables, err := queries(db).TablesWithStatistics(ctx, e.outboxTables())
+func (e *eraseResult) dropStatistics(ctx context.Context, db transaction.DB, dryRun bool) error {
+	tables, err := transaction.Queries(db).TablesWithStatistics(ctx, e.outboxTables())
 	if err != nil || len(tables) == 0 {
 		return err
 	}
@@ -45,13 +46,13 @@ func (e *eraseResult) dropStatistics(ctx context.Context, db transactionDB, dryR
 // that still have statistics. It uses one transaction per table, because the table lock can block
 // publishers.
 func (e *eraseResult) dropOwnedStatistics(
-	ctx context.Context, db transactionDB, tables []eventsdb.TablesWithStatisticsRow,
+	ctx context.Context, db transaction.DB, tables []eventsdb.TablesWithStatisticsRow,
 ) ([]eventsdb.TablesWithStatisticsRow, error) {
 	for _, table := range tables {
 		if !table.Owned {
 			continue
 		}
-		err := inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+		err := transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 			return q.DropStatistics(ctx, table.Quoted)
 		})
 		if pg, rejected := errors.AsType[*pgconn.PgError](err); rejected && ctx.Err() == nil {
@@ -60,7 +61,7 @@ func (e *eraseResult) dropOwnedStatistics(
 			return nil, err
 		}
 	}
-	return queries(db).TablesWithStatistics(ctx, e.outboxTables())
+	return transaction.Queries(db).TablesWithStatistics(ctx, e.outboxTables())
 }
 
 // outboxTables returns the tables in e that are known to hold outbox data. It omits a table that

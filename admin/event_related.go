@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/publish/validate"
@@ -126,14 +127,14 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 		return p, ErrNotFound
 	}
 	if id, err := strconv.ParseInt(text, 10, 64); err == nil {
-		events, err := queries(db).EventsByID(ctx, eventsdb.EventsByIDParams{Ids: []int64{id}})
+		events, err := transaction.Queries(db).EventsByID(ctx, eventsdb.EventsByIDParams{Ids: []int64{id}})
 		if err == nil && len(events) == 0 {
 			err = ErrNotFound
 		}
 		return Place{Event: id}, err
 	}
 
-	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	err = transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		if err := q.TuneLookups(ctx); err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 )
@@ -79,7 +80,7 @@ type ScheduledFilter struct {
 // events, use [PageScheduled].
 func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []ScheduledEvent, err error) {
 	defer wrapError(&err, "list the scheduled events")
-	err = inSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+	err = transaction.Snapshot(ctx, db, func(q *eventsdb.Queries) error {
 		server, err := q.ServerState(ctx)
 		if err != nil {
 			return err
@@ -107,7 +108,7 @@ func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []Sche
 // that were still waiting.
 func CancelScheduled(ctx context.Context, db DB, keys ...string) (cancelled []string, err error) {
 	defer wrapError(&err, "cancel scheduled events")
-	err = withLockTimeout(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	err = transaction.WithLockTimeout(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		cancelled, err = q.CancelScheduled(ctx, keys)
 		return err
 	})
@@ -178,7 +179,7 @@ func ShowScheduled(
 	ctx context.Context, db DB, key string, withPayload bool,
 ) (e ScheduledEvent, payload json.RawMessage, err error) {
 	defer wrapError(&err, "show a scheduled event")
-	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
+	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
 		now, err := beginScheduledLookup(ctx, q)
 		if err != nil {
 			return err
@@ -208,7 +209,7 @@ func ShowScheduled(
 // finds audit records only by event id.
 func CancelScheduledEvent(ctx context.Context, db DB, key string, scheduledAt time.Time, o Order) (err error) {
 	defer wrapError(&err, "cancel a scheduled event")
-	return withLockTimeout(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	return transaction.WithLockTimeout(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		cancelled, err := q.CancelScheduledVersion(ctx, eventsdb.CancelScheduledVersionParams{
 			Key:         key,
 			ScheduledAt: pgtype.Timestamptz{Time: scheduledAt, Valid: true},

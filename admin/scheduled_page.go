@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -50,7 +51,7 @@ func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string)
 		return page, err
 	}
 
-	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
+	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
 		now, err := beginScheduledLookup(ctx, q)
 		if err != nil {
 			return err

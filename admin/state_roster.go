@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -40,9 +41,9 @@ type member struct {
 	checkpoint []span
 }
 
-// withRoster loads the roster and passes it to fn, inside the transaction of [withReadTx].
-func withRoster(ctx context.Context, db transactionDB, fn func(*roster) error) error {
-	return withReadTx(ctx, db, func(q *eventsdb.Queries) error {
+// withRoster loads the roster and passes it to fn, inside the transaction of [transaction.Read].
+func withRoster(ctx context.Context, db transaction.DB, fn func(*roster) error) error {
+	return transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
 		r, err := readRoster(ctx, q)
 		if err != nil {
 			return err

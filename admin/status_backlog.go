@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin/internal/transaction"
 )
 
 // Backlog counts the undelivered events of an outbox, for metrics. Each count stops at
@@ -88,7 +90,7 @@ func CountGroupBacklog(ctx context.Context, tx pgx.Tx, group string) (Backlog, e
 // countBacklog counts for one group, or for all groups if group is nil.
 func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err error) {
 	defer wrapError(&err, "count the backlog")
-	r, err := readRoster(ctx, queries(tx))
+	r, err := readRoster(ctx, transaction.Queries(tx))
 	if err != nil {
 		return b, err
 	}

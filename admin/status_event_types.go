@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/typepattern"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -36,7 +37,7 @@ type EventType struct {
 // of the last hour.
 func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err error) {
 	defer wrapError(&err, "read the catalogue")
-	err = inSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+	err = transaction.Snapshot(ctx, db, func(q *eventsdb.Queries) error {
 		if _, err := q.TuneTransaction(ctx); err != nil {
 			return err
 		}

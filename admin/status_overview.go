@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/schema"
 )
@@ -105,7 +106,7 @@ const (
 func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	defer wrapError(&err, "read the outbox's status")
 	var f *statusFacts
-	err = readUnlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
+	err = transaction.ReadUnlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
 		f = newFacts()
 		o, err = readOverview(ctx, q, f)
 		return err
@@ -116,7 +117,7 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 
 	// Look for incidents, such as lock waits, only after the transaction above has ended. Otherwise
 	// a migration could be waiting for that transaction's own locks.
-	f.incidents, err = o.findIncidents(ctx, queries(db), f)
+	f.incidents, err = o.findIncidents(ctx, transaction.Queries(db), f)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -82,7 +83,7 @@ type Workers struct {
 // FindWorkers returns the active workers and the standbys. Unlike [Look], it reads no events.
 func FindWorkers(ctx context.Context, db DB) (w Workers, err error) {
 	defer wrapError(&err, "look for workers")
-	_, w, err = findWorkers(ctx, queries(db))
+	_, w, err = findWorkers(ctx, transaction.Queries(db))
 	return w, err
 }
 

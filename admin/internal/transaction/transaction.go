@@ -1,4 +1,4 @@
-package admin
+package transaction
 
 import (
 	"cmp"
@@ -17,14 +17,14 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// transactionDB is a pool, a connection or the caller's transaction.
-type transactionDB interface {
+// DB is a pool, a connection or the caller's transaction.
+type DB interface {
 	eventsdb.DBTX
 	pgsession.Beginner
 }
 
-// transactionErrCommitUnknown means that the transaction may or may not have been committed.
-var transactionErrCommitUnknown = errors.New("the response to COMMIT was lost: check whether the last batch was committed")
+// ErrCommitUnknown means that the transaction may or may not have been committed.
+var ErrCommitUnknown = errors.New("the response to COMMIT was lost: check whether the last batch was committed")
 
 // lockTimeout is how long an action waits for a lock that another session holds.
 const lockTimeout = 5 * time.Second
@@ -32,9 +32,9 @@ const lockTimeout = 5 * time.Second
 // finishTimeout is how long COMMIT or ROLLBACK may take after the caller's context is cancelled.
 const finishTimeout = 5 * time.Second
 
-// inTransaction runs fn in a read-write transaction, and commits if fn succeeds. It returns
+// Write runs fn in a read-write transaction, and commits if fn succeeds. It returns
 // [ErrCommitUnknown] if the outcome of the COMMIT is unknown.
-func inTransaction(ctx context.Context, db transactionDB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+func Write(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	tx, err := pgsession.Begin(ctx, db, pgsession.Writing)
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func inTransaction(ctx context.Context, db transactionDB, fn func(tx pgx.Tx, q *
 	defer cancel()
 	defer tx.Rollback(finishCtx) //nolint:errcheck // the original error is the useful one
 
-	if err := fn(tx, queries(tx)); err != nil {
+	if err := fn(tx, Queries(tx)); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
@@ -53,14 +53,14 @@ func inTransaction(ctx context.Context, db transactionDB, fn func(tx pgx.Tx, q *
 	// Cancelling ctx must not interrupt the COMMIT, because that would leave its outcome unknown.
 	err = tx.Commit(finishCtx)
 	if errtext.MayHaveCommitted(err) {
-		return fmt.Errorf("%w (%w)", transactionErrCommitUnknown, err)
+		return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
 	}
 	return err
 }
 
-// withLockTimeout is like [inTransaction], but each statement waits at most lockTimeout for a lock.
-func withLockTimeout(ctx context.Context, db transactionDB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
-	return inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+// WithLockTimeout is like [Write], but each statement waits at most lockTimeout for a lock.
+func WithLockTimeout(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+	return Write(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 			return err
 		}
@@ -72,12 +72,12 @@ func withLockTimeout(ctx context.Context, db transactionDB, fn func(tx pgx.Tx, q
 // because old workers, built for schema version 15, lock rows in no fixed order.
 const maxDeadlockAttempts = 3
 
-// changeDeliveries runs change in a transaction, and notifies the workers so that they pick up the
+// ChangeDeliveries runs change in a transaction, and notifies the workers so that they pick up the
 // changed deliveries at once. After a deadlock it calls change again, in a new transaction.
-func changeDeliveries(ctx context.Context, db transactionDB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+func ChangeDeliveries(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	for attempt := 1; ; attempt++ {
-		err := withLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-			if err := setIdleTimeout(ctx, db, q); err != nil {
+		err := WithLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+			if err := SetIdleTimeout(ctx, db, q); err != nil {
 				return err
 			}
 			if err := change(tx, q); err != nil {
@@ -91,12 +91,12 @@ func changeDeliveries(ctx context.Context, db transactionDB, change func(tx pgx.
 	}
 }
 
-// setIdleTimeout makes the server terminate the transaction if this process freezes, so that its
+// SetIdleTimeout makes the server terminate the transaction if this process freezes, so that its
 // row locks cannot block workers forever.
 //
 // Only a custom implementation of [DB] needs this. On a pgx pool or connection, pgsession.Begin has
 // already set the timeout, and a caller's transaction keeps its own settings.
-func setIdleTimeout(ctx context.Context, db transactionDB, q *eventsdb.Queries) error {
+func SetIdleTimeout(ctx context.Context, db DB, q *eventsdb.Queries) error {
 	_, isCallersTx := db.(pgx.Tx)
 	if isCallersTx || pgsession.GetsSettings(db) {
 		return nil
@@ -114,17 +114,17 @@ func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context,
 	}
 }
 
-// queries returns the generated queries on conn, set up so that PostgreSQL plans each statement for
+// Queries returns the generated queries on conn, set up so that PostgreSQL plans each statement for
 // its actual parameters. With a generic plan, the optional filters in
 // db/queries/events/admin_events.sql could not use an index.
-func queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }
+func Queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }
 
-// withReadTx runs fn in a transaction for reading. On a pgx pool or connection, all statements
+// Read runs fn in a transaction for reading. On a pgx pool or connection, all statements
 // share one snapshot, so an event that changes meanwhile is seen in only one state.
 //
 // The transaction always ends with a rollback. If db is the caller's transaction, that restores its
 // planner settings.
-func withReadTx(ctx context.Context, db transactionDB, fn func(*eventsdb.Queries) error) error {
+func Read(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
 	// A custom DB gets no snapshot, because requesting one would bypass its Begin method.
 	kind := pgsession.Reading
 	switch db.(type) {
@@ -135,28 +135,28 @@ func withReadTx(ctx context.Context, db transactionDB, fn func(*eventsdb.Queries
 	if err != nil {
 		return err
 	}
-	err = fn(queries(tx))
+	err = fn(Queries(tx))
 
 	finishCtx, cancel := withGracePeriod(ctx, finishTimeout)
 	defer cancel()
 	return cmp.Or(err, tx.Rollback(finishCtx))
 }
 
-// inSnapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
+// Snapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
 // transaction, the caller's isolation level applies instead.
-func inSnapshot(ctx context.Context, db transactionDB, fn func(*eventsdb.Queries) error) error {
-	return pgsession.Within(ctx, db, pgsession.Snapshot, func(tx pgx.Tx) error { return fn(queries(tx)) })
+func Snapshot(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
+	return pgsession.Within(ctx, db, pgsession.Snapshot, func(tx pgx.Tx) error { return fn(Queries(tx)) })
 }
 
-// readUnlessLocked runs read in a snapshot with a lock timeout, so that a status check does not
+// ReadUnlessLocked runs read in a snapshot with a lock timeout, so that a status check does not
 // hang on a locked table. After a timeout it looks for a lasting lock that blocks reads, and
 // returns that as an *incident.Incident. If there is none, it tries again.
 //
 // If db is the caller's transaction, the caller's lock timeout applies, and read runs only once.
-func readUnlessLocked(ctx context.Context, db transactionDB, read func(*eventsdb.Queries) error) error {
+func ReadUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
 	ownsTx := pgsession.GetsSettings(db)
 	for {
-		err := inSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+		err := Snapshot(ctx, db, func(q *eventsdb.Queries) error {
 			if ownsTx {
 				if err := q.LimitLockWaits(ctx, incident.LockedAfter.Milliseconds()); err != nil {
 					return err
@@ -168,7 +168,7 @@ func readUnlessLocked(ctx context.Context, db transactionDB, read func(*eventsdb
 			return err
 		}
 
-		lock, err := incident.FindLock(ctx, queries(db), incident.Workers{})
+		lock, err := incident.FindLock(ctx, Queries(db), incident.Workers{})
 		if err != nil {
 			return err
 		}
