@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -62,7 +63,7 @@ func (f Filter) Validate() error {
 		{"text of the error", f.ErrorContains},
 		{"subscriber", f.Subscriber},
 	} {
-		if !isText(text.value) {
+		if !pgvalue.IsText(text.value) {
 			errs = append(errs, fmt.Errorf("the %s %q is not UTF-8", text.name, text.value))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -226,7 +227,7 @@ func (g *problemGroup) workerProblems(f *statusFacts) (problems []problemProblem
 func (f *statusFacts) missingProblem(s *problemSubscriber) problemProblem {
 	g := &f.Groups[slices.IndexFunc(f.Groups, func(g problemGroup) bool { return g.Name == s.Group })]
 	text := "No worker has this subscriber"
-	if since := finiteOrNil(f.member(s.Name).MissingSince); since != nil {
+	if since := pgvalue.FiniteOrNil(f.member(s.Name).MissingSince); since != nil {
 		text = "No worker has had this subscriber since " + words.Clock(*since, f.At)
 	}
 	if s.Group == "" {

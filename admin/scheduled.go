@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
@@ -60,7 +61,7 @@ func scheduledEventOf(r eventsdb.ListScheduledRow, now time.Time) ScheduledEvent
 		EventType:     r.EventType,
 		Overdue:       r.RetryAt.Valid || r.DueAt.Time.Before(overdueBefore(now).Time),
 		LastError:     r.LastError,
-		RetryAt:       finiteOrNil(r.RetryAt),
+		RetryAt:       pgvalue.FiniteOrNil(r.RetryAt),
 	}
 }
 
@@ -158,8 +159,8 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 	number := func(n int64) Number { return Number{min(n, bound), n >= bound} }
 	s.Events = number(waiting.Events + refused.Events)
 	s.Overdue = number(waiting.Overdue + refused.Events)
-	first := eventTime{at: finiteOrZero(waiting.FirstDueAt)}
-	first.keepEarlier(0, finiteOrZero(refused.FirstDueAt))
+	first := eventTime{at: pgvalue.FiniteOrZero(waiting.FirstDueAt)}
+	first.keepEarlier(0, pgvalue.FiniteOrZero(refused.FirstDueAt))
 	s.FirstDue = first.at
 	s.sampleError = refused.Error
 	return s, nil

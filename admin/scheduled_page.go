@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -72,7 +73,7 @@ func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string)
 			}
 			if row.AtLimit {
 				page.Next = scheduledCursor(row)
-				page.SearchedUntil = finiteOrZero(row.NextAt)
+				page.SearchedUntil = pgvalue.FiniteOrZero(row.NextAt)
 			}
 		}
 		if len(rows) > limit {

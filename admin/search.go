@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 )
 
 // Query holds the conditions that [Search] tests payloads against. An event must match every field
@@ -30,7 +32,7 @@ func (q Query) IsZero() bool { return q.CorrelationID == "" && len(q.Data) == 0 
 
 // Validate returns an error if q is malformed. The error never quotes the searched values.
 func (q Query) Validate() error {
-	if !isText(q.CorrelationID) {
+	if !pgvalue.IsText(q.CorrelationID) {
 		return errors.New("a correlation id must be UTF-8 text without NUL")
 	}
 	_, _, err := compileConditions(q.Data)

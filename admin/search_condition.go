@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 )
 
 // Limits of [Query].Data. They keep paths and numbers small enough for PostgreSQL to parse.
@@ -45,7 +47,7 @@ func parseCondition(text string) (condition, error) {
 	if len(text) > maxConditionBytes {
 		return condition{}, fmt.Errorf("a search in the data is longer than %d bytes", maxConditionBytes)
 	}
-	if !isText(text) {
+	if !pgvalue.IsText(text) {
 		return condition{}, errConditionText
 	}
 	path, rest, err := parsePath(text)
@@ -105,7 +107,7 @@ func unquoteJSON(quoted string) (string, error) {
 	if err := json.Unmarshal([]byte(quoted), &text); err != nil {
 		return "", errors.New("a name or value in quotes must be a valid JSON string")
 	}
-	if !isText(text) {
+	if !pgvalue.IsText(text) {
 		return "", errConditionText
 	}
 	return text, nil

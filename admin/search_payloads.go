@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -143,12 +144,12 @@ func (s *searchStep) testPayloads(ctx context.Context, ids []int64, timeout time
 		Ids:           ids,
 		TimeoutUs:     timeout.Microseconds(),
 		Published:     s.filter.State == statesPublished,
-		EventType:     textOrNil(s.filter.EventType),
-		AggregateType: textOrNil(s.filter.AggregateType),
-		OlderThanUs:   microsecondsOrNil(s.filter.OlderThan),
-		NewerThanUs:   microsecondsOrNil(s.filter.NewerThan),
-		CorrelationID: textOrNil(s.query.CorrelationID),
-		Predicate:     textOrNil(predicate),
+		EventType:     pgvalue.TextOrNil(s.filter.EventType),
+		AggregateType: pgvalue.TextOrNil(s.filter.AggregateType),
+		OlderThanUs:   pgvalue.MicrosecondsOrNil(s.filter.OlderThan),
+		NewerThanUs:   pgvalue.MicrosecondsOrNil(s.filter.NewerThan),
+		CorrelationID: pgvalue.TextOrNil(s.query.CorrelationID),
+		Predicate:     pgvalue.TextOrNil(predicate),
 		Variables:     variables,
 	})
 }
@@ -160,7 +161,7 @@ func (s *searchStep) readReached(ctx context.Context) error {
 	}
 	rows, err := s.roster.q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: []int64{s.lastID}})
 	if len(rows) > 0 {
-		s.result.Reached = finiteOrNil(rows[0].OccurredAt)
+		s.result.Reached = pgvalue.FiniteOrNil(rows[0].OccurredAt)
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -78,7 +79,7 @@ func owedDelivery(row eventsdb.OwedOfRow) statesDelivery {
 		Subscriber:  row.Subscriber,
 		State:       statesWaiting,
 		RetryCount:  int(row.RetryCount),
-		NextRetryAt: finiteOrNil(row.NextRetryAt),
+		NextRetryAt: pgvalue.FiniteOrNil(row.NextRetryAt),
 		fromOwedRow: true,
 	}
 	switch {

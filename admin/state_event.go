@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -210,8 +211,8 @@ func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 		AggregateID:   row.AggregateID,
 		EventType:     row.EventType,
 		Payload:       row.Payload,
-		OccurredAt:    finiteOrZero(row.OccurredAt),
-		PublishedAt:   finiteOrNil(row.PublishedAt),
+		OccurredAt:    pgvalue.FiniteOrZero(row.OccurredAt),
+		PublishedAt:   pgvalue.FiniteOrNil(row.PublishedAt),
 		RetryCount:    int(row.RetryCount),
 	}}
 	if row.LastError != nil {
@@ -253,7 +254,7 @@ func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateIn
 		return l
 	case nextRetryAt.Valid:
 		l.State = statesRetrying
-		l.NextRetryAt = finiteOrNil(nextRetryAt)
+		l.NextRetryAt = pgvalue.FiniteOrNil(nextRetryAt)
 	}
 	if first, ok := inputs.firstInRetry[aggregate{s.AggregateType, s.AggregateID}]; ok && first < s.ID {
 		l.Behind = first

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -35,12 +36,12 @@ type statesPage struct {
 func (f statesFilter) scanParams(limit int64) eventsdb.LookOldestParams {
 	return eventsdb.LookOldestParams{
 		State:         string(cmp.Or(f.State, statesUnpublished)),
-		AggregateType: textOrNil(f.AggregateType),
+		AggregateType: pgvalue.TextOrNil(f.AggregateType),
 		AggregateID:   f.AggregateID,
-		EventType:     textOrNil(f.EventType),
-		ErrorContains: textOrNil(f.ErrorContains),
-		OlderThanUs:   microsecondsOrNil(f.OlderThan),
-		NewerThanUs:   microsecondsOrNil(f.NewerThan),
+		EventType:     pgvalue.TextOrNil(f.EventType),
+		ErrorContains: pgvalue.TextOrNil(f.ErrorContains),
+		OlderThanUs:   pgvalue.MicrosecondsOrNil(f.OlderThan),
+		NewerThanUs:   pgvalue.MicrosecondsOrNil(f.NewerThan),
 		Most:          limit,
 	}
 }

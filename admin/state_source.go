@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -130,7 +131,7 @@ func (r *roster) owedSource(f statesFilter) idSource {
 			OlderThanUs:   common.OlderThanUs,
 			NewerThanUs:   common.NewerThanUs,
 			PageSize:      limit,
-			Subscriber:    textOrNil(f.Subscriber),
+			Subscriber:    pgvalue.TextOrNil(f.Subscriber),
 		}
 		if s.descending {
 			ids, err = r.q.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams(p))

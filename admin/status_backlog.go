@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/admin/internal/transaction"
 )
 
@@ -146,7 +147,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		if counts.undelivered+counts.dead > 0 || m.PausedAt.Valid || m.missing {
 			b.Subscribers = append(b.Subscribers, SubscriberBacklog{
 				Subscriber: m.Name,
-				PausedAt:   finiteOrZero(m.PausedAt),
+				PausedAt:   pgvalue.FiniteOrZero(m.PausedAt),
 				Missing:    m.missing,
 				Aggregates: min(int64(len(counts.aggregates)), bound),
 				Dead:       counts.dead,

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -94,7 +95,7 @@ func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts, types [
 	s := SubscriberStatus{
 		Name:        m.Name,
 		Group:       g.Name,
-		PausedAt:    finiteOrNil(m.PausedAt),
+		PausedAt:    pgvalue.FiniteOrNil(m.PausedAt),
 		Missing:     m.missing,
 		Took95:      o.Rates.Took95[m.Name],
 		Failing:     t.retrying,
