@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
@@ -70,12 +71,12 @@ var ErrDataRemains = errors.New("data may remain")
 // copies. After an error, call it again.
 func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, err error) {
 	defer wrapError(&err, "erase")
-	if err := validate.Text(name); err != nil || parseAggregateName(name) == nil {
-		return e, fmt.Errorf("%q %w", name, cmp.Or(err, errInvalidAggregate))
+	if err := validate.Text(name); err != nil || aggregate.ParseName(name) == nil {
+		return e, fmt.Errorf("%q %w", name, cmp.Or(err, aggregate.ErrInvalidName))
 	}
 
 	action := uuid.New()
-	record := func(q *eventsdb.Queries, erased aggregate) error {
+	record := func(q *eventsdb.Queries, erased aggregate.Ref) error {
 		return Order{By: o.By, About: erased.String()}.record(ctx, q, action, VerbErase, nil)
 	}
 	done, err := eraseAggregate(ctx, db, name, o.DryRun, record)

@@ -99,7 +99,7 @@ func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
 		c.id, c.aggregateID, c.ofAggregate(), c.data)
 	before := len(t.ids)
 	err := c.withSavepoint(ctx, tx, &t.eraseResult, func(db eventsdb.DBTX) error {
-		rows, err := db.Query(ctx, sql+c.fromClause("true"), t.typ, t.id.String())
+		rows, err := db.Query(ctx, sql+c.fromClause("true"), t.Type, t.ID.String())
 		if err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
 // needs no DELETE privilege.
 func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []int64, done *eraseResult) error {
 	from := c.fromClause("("+c.aggregateID+")::text = ANY ($3::text[])") + " AND " + c.id + " = ANY ($4::bigint[])"
-	args := []any{t.typ, t.id.String(), t.refused.aggregateIDs, ids}
+	args := []any{t.Type, t.ID.String(), t.refused.aggregateIDs, ids}
 	return c.withSavepoint(ctx, tx, done, func(db eventsdb.DBTX) error {
 		var count int64
 		if err := db.QueryRow(ctx, "SELECT count(*)"+from, args...).Scan(&count); err != nil || count == 0 {

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -47,9 +48,9 @@ func (e *eraseResult) add(table string, rows int64, problem string) {
 }
 
 // eraseRecordFunc writes the audit record, in each transaction that has erased something.
-type eraseRecordFunc func(q *eventsdb.Queries, erased aggregate) error
+type eraseRecordFunc func(q *eventsdb.Queries, erased aggregate.Ref) error
 
-// eraseAggregate erases the aggregate with the given name, which [parseAggregateName] must accept. A dry run
+// eraseAggregate erases the aggregate with the given name, which [aggregate.ParseName] must accept. A dry run
 // only counts the rows.
 func eraseAggregate(ctx context.Context, db transaction.DB, name string, dryRun bool, record eraseRecordFunc) (e eraseResult, err error) {
 	var found *eraseTarget
@@ -104,7 +105,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db transaction.DB, record er
 			if err != nil || !done.hasRows() {
 				return err
 			}
-			return record(q, t.aggregate)
+			return record(q, t.Ref)
 		})
 		if err != nil {
 			return total, explainPrivilege(err)
@@ -129,7 +130,7 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done eraseResul
 	if err := q.LockErasure(ctx, pgnames.EraseLock); err != nil {
 		return done, false, err
 	}
-	scheduled, err := q.EraseScheduled(ctx, eventsdb.EraseScheduledParams{AggregateType: t.typ, AggregateID: t.id})
+	scheduled, err := q.EraseScheduled(ctx, eventsdb.EraseScheduledParams{AggregateType: t.Type, AggregateID: t.ID})
 	if err != nil {
 		return done, false, err
 	}
@@ -165,8 +166,8 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done eraseResul
 // whether any of the events is retrying.
 func (t *eraseTarget) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
 	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{
-		AggregateType: t.typ,
-		AggregateID:   t.id,
+		AggregateType: t.Type,
+		AggregateID:   t.ID,
 		Refused:       t.refused.eventIDs,
 	})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
@@ -30,7 +31,7 @@ const auditTable = "audit.events"
 // eraseTarget is an aggregate to erase, and the places where the database holds its data. Finding
 // those places is the slow phase of [Erase], so it happens first, without locking any rows.
 type eraseTarget struct {
-	aggregate
+	aggregate.Ref
 	// eraseResult holds the number of rows found in each table.
 	eraseResult
 	// ids lists the events found, including those of which only copies remain.
@@ -41,18 +42,18 @@ type eraseTarget struct {
 // aggregateIDs returns the target's aggregate id, and the aggregate ids under which the inbox
 // stored the messages about the target that it refused.
 func (t *eraseTarget) aggregateIDs() []string {
-	return append([]string{t.id.String()}, t.refused.aggregateIDs...)
+	return append([]string{t.ID.String()}, t.refused.aggregateIDs...)
 }
 
 // eraseCandidates returns the aggregates that name can refer to. If the key is a UUID in braces or
-// without hyphens, it adds the aggregate with that UUID to the result of [parseAggregateName].
+// without hyphens, it adds the aggregate with that UUID to the result of [aggregate.ParseName].
 // `outbox publish` and PostgreSQL's uuid type both accept those spellings.
-func eraseCandidates(name string) []aggregate {
-	all := parseAggregateName(name)
-	typ := all[0].typ
+func eraseCandidates(name string) []aggregate.Ref {
+	all := aggregate.ParseName(name)
+	typ := all[0].Type
 	key := name[len(typ)+1:]
 	if uuid.Validate(key) == nil {
-		a := aggregate{typ, uuid.MustParse(key)}
+		a := aggregate.Ref{Type: typ, ID: uuid.MustParse(key)}
 		if a != all[0] {
 			all = append(all, a)
 		}
@@ -62,19 +63,19 @@ func eraseCandidates(name string) []aggregate {
 
 // findEraseTarget returns the one candidate that has data in the database, or the first candidate
 // if none has. It returns an error if several have data, because the name is then ambiguous.
-func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (found *eraseTarget, err error) {
+func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate.Ref) (found *eraseTarget, err error) {
 	tables, err := transaction.Queries(tx).ErasableTables(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, a := range candidates {
-		t := &eraseTarget{aggregate: a, eraseResult: eraseResult{AggregateType: a.typ, AggregateID: a.id}}
+		t := &eraseTarget{Ref: a, eraseResult: eraseResult{AggregateType: a.Type, AggregateID: a.ID}}
 		if err := t.find(ctx, tx, tables); err != nil {
 			return nil, err
 		}
 		switch {
 		case found != nil && found.hasRows() && t.hasRows():
-			return nil, fmt.Errorf("two aggregates have this name: choose %q or %q", found.aggregate, a)
+			return nil, fmt.Errorf("two aggregates have this name: choose %q or %q", found.Ref, a)
 		case found == nil, t.hasRows():
 			found = t
 		}
@@ -86,7 +87,7 @@ func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (fo
 // Data moves in that order, so an event that is moved meanwhile is not missed.
 func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
 	q := transaction.Queries(tx)
-	params := eventsdb.EventsOfAggregateParams{AggregateType: t.typ, AggregateID: t.id}
+	params := eventsdb.EventsOfAggregateParams{AggregateType: t.Type, AggregateID: t.ID}
 	scheduled, err := q.CountScheduledOfAggregate(ctx, eventsdb.CountScheduledOfAggregateParams(params))
 	if err != nil {
 		return err
@@ -185,5 +186,5 @@ func (t *eraseTarget) isSubjectOf(data []byte) bool {
 		// Another publisher has used the event type of refused messages for its own data.
 		return false
 	}
-	return cloudevent.RefusedIsAbout(r, t.typ, t.id)
+	return cloudevent.RefusedIsAbout(r, t.Type, t.ID)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 )
@@ -206,14 +207,14 @@ func addAggregateKeys(ctx context.Context, q *eventsdb.Queries, events []Event) 
 	}
 
 	rows, err := q.AggregateKeys(ctx, hashed)
-	keys := make(map[aggregate]string)
+	keys := make(map[aggregate.Ref]string)
 	for _, r := range rows {
 		if key := event.OwnKey(r.AggregateType, r.AggregateID, r.Key); key != "" {
-			keys[aggregate{r.AggregateType, r.AggregateID}] = key
+			keys[aggregate.Ref{Type: r.AggregateType, ID: r.AggregateID}] = key
 		}
 	}
 	for i, e := range events {
-		events[i].AggregateKey = keys[aggregate{e.AggregateType, e.AggregateID}]
+		events[i].AggregateKey = keys[aggregate.Ref{Type: e.AggregateType, ID: e.AggregateID}]
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -78,13 +79,13 @@ func (f *Filter) SetAggregate(text string) error {
 	if !strings.Contains(text, "/") {
 		return nil
 	}
-	candidates := parseAggregateName(text)
+	candidates := aggregate.ParseName(text)
 	if len(candidates) == 0 {
-		return errInvalidAggregate
+		return aggregate.ErrInvalidName
 	}
 
-	f.AggregateType = candidates[0].typ
-	f.AggregateID = uuid.NullUUID{UUID: candidates[0].id, Valid: true}
+	f.AggregateType = candidates[0].Type
+	f.AggregateID = uuid.NullUUID{UUID: candidates[0].ID, Valid: true}
 	f.aggregateName = text
 	if len(candidates) == 1 && candidates[0].String() == text {
 		f.aggregateName = ""
@@ -94,9 +95,9 @@ func (f *Filter) SetAggregate(text string) error {
 
 // aggregateCandidates returns the aggregates that the text passed to SetAggregate can refer to. It
 // returns nil if the caller has changed AggregateType or AggregateID since then.
-func (f Filter) aggregateCandidates() []aggregate {
-	candidates := parseAggregateName(f.aggregateName)
-	if !f.AggregateID.Valid || !slices.Contains(candidates, aggregate{f.AggregateType, f.AggregateID.UUID}) {
+func (f Filter) aggregateCandidates() []aggregate.Ref {
+	candidates := aggregate.ParseName(f.aggregateName)
+	if !f.AggregateID.Valid || !slices.Contains(candidates, aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID.UUID}) {
 		return nil
 	}
 	return candidates
@@ -108,10 +109,10 @@ func (f Filter) resolveAggregate(ctx context.Context, q *eventsdb.Queries) (Filt
 	if len(candidates) < 2 {
 		return f, nil
 	}
-	a, found, err := firstWithEvents(ctx, q, candidates)
+	a, found, err := aggregate.FirstWithEvents(ctx, q, candidates)
 	if found {
-		f.AggregateType = a.typ
-		f.AggregateID.UUID = a.id
+		f.AggregateType = a.Type
+		f.AggregateID.UUID = a.ID
 	}
 	return f, err
 }
@@ -127,14 +128,14 @@ func (f Filter) Aggregate() string {
 	case f.AggregateType == "":
 		return f.AggregateID.UUID.String()
 	}
-	return aggregate{f.AggregateType, f.AggregateID.UUID}.String()
+	return aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID.UUID}.String()
 }
 
 // MatchesAggregate reports whether the given aggregate meets the aggregate conditions of f.
 func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
 	typeMatches := f.AggregateType == "" || f.AggregateType == aggregateType
 	idMatches := !f.AggregateID.Valid || f.AggregateID.UUID == id
-	return typeMatches && idMatches || slices.Contains(f.aggregateCandidates(), aggregate{aggregateType, id})
+	return typeMatches && idMatches || slices.Contains(f.aggregateCandidates(), aggregate.Ref{Type: aggregateType, ID: id})
 }
 
 // String describes the filter in words, such as "dead letters, of type InvoicePaid". The audit

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
@@ -142,9 +143,9 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 		if err != nil {
 			return err
 		}
-		a, found, err := firstWithEvents(ctx, q, candidates)
+		a, found, err := aggregate.FirstWithEvents(ctx, q, candidates)
 		if err != nil || found {
-			p = Place{AggregateType: a.typ, AggregateID: a.id}
+			p = Place{AggregateType: a.Type, AggregateID: a.ID}
 			return err
 		}
 		if id, parseErr := uuid.Parse(text); parseErr == nil {
@@ -160,12 +161,12 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 
 // candidatesFor returns the aggregates that text can refer to. An id or key without a type is tried
 // with every aggregate type that workers have seen.
-func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]aggregate, error) {
-	all := parseAggregateName(text)
+func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]aggregate.Ref, error) {
+	all := aggregate.ParseName(text)
 	var types []string
 	if len(all) > 0 {
-		types = []string{all[0].typ}
-		text = text[len(all[0].typ)+1:]
+		types = []string{all[0].Type}
+		text = text[len(all[0].Type)+1:]
 	} else {
 		known, err := q.EventTypes(ctx)
 		if err != nil {
@@ -178,10 +179,10 @@ func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]agg
 	}
 
 	for _, t := range slices.Compact(types) {
-		all = append(all, aggregate{t, event.AggregateID(t, text)})
+		all = append(all, aggregate.Ref{Type: t, ID: event.AggregateID(t, text)})
 		// uuid.Parse also accepts other spellings of a UUID, such as one without hyphens.
 		if id, err := uuid.Parse(text); err == nil {
-			all = append(all, aggregate{t, id})
+			all = append(all, aggregate.Ref{Type: t, ID: id})
 		}
 	}
 	return slices.Compact(all), nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -42,7 +43,7 @@ type eventCounts struct {
 	capped, retryingCapped, deadCapped bool
 	// aggregates is the set of aggregates with undelivered events. It is nil except in the counts
 	// of a single subscriber.
-	aggregates map[aggregate]bool
+	aggregates map[aggregate.Ref]bool
 	// blocksPublishedAt is true if an event stays unpublished until these subscribers process it.
 	blocksPublishedAt bool
 
@@ -115,7 +116,7 @@ func (c *eventCounts) add(s *eventState, deliveries []statesDelivery, now time.T
 	c.blocksPublishedAt = c.blocksPublishedAt || anyNotOwed && s.PublishedAt == nil
 	c.oldest.keepEarlier(s.ID, s.OccurredAt)
 	if c.aggregates != nil {
-		c.aggregates[aggregate{s.AggregateType, s.AggregateID}] = true
+		c.aggregates[aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}] = true
 	}
 	switch worst {
 	case statesWaiting:
@@ -148,7 +149,7 @@ func (r *roster) countEvents(
 	}
 	for _, m := range r.members {
 		c.perGroup[m.GroupName] = &eventCounts{}
-		c.perSubscriber[m.Name] = &eventCounts{aggregates: make(map[aggregate]bool)}
+		c.perSubscriber[m.Name] = &eventCounts{aggregates: make(map[aggregate.Ref]bool)}
 	}
 
 	steps := []func(context.Context) error{c.countUnmarked, c.countOwed, c.countFailedRows, c.countUnpublished}

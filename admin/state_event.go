@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -71,10 +72,10 @@ type stateInputs struct {
 	owed map[statesPart]eventsdb.OwedOfRow
 	// firstOwed holds each subscriber's earliest owed row in each aggregate, excluding dead
 	// letters.
-	firstOwed map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow
+	firstOwed map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow
 	// firstInRetry holds the id of each aggregate's earliest event that is retrying according to
 	// events.outbox.
-	firstInRetry map[aggregate]int64
+	firstInRetry map[aggregate.Ref]int64
 	// marks is keyed by subscriber and block number (id >> blockBits).
 	marks map[bySubscriber[int64]]bitmap
 	// wanted has an entry for each subscriber and each event type that it subscribes to.
@@ -118,8 +119,8 @@ func (r *roster) forEachState(ctx context.Context, ids []int64, withPayloads boo
 func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
 	inputs := &stateInputs{
 		owed:         make(map[statesPart]eventsdb.OwedOfRow),
-		firstOwed:    make(map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow),
-		firstInRetry: make(map[aggregate]int64),
+		firstOwed:    make(map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow),
+		firstInRetry: make(map[aggregate.Ref]int64),
 		marks:        make(map[bySubscriber[int64]]bitmap),
 		wanted:       make(map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow),
 	}
@@ -164,13 +165,13 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 // rows. An aggregate's events are delivered in order, so these block the later ones.
 func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow, inputs *stateInputs) error {
 	var params eventsdb.FirstInRetryParams
-	seen := make(map[aggregate]bool, len(rows))
+	seen := make(map[aggregate.Ref]bool, len(rows))
 	for i := range rows {
-		a := aggregate{rows[i].AggregateType, rows[i].AggregateID}
+		a := aggregate.Ref{Type: rows[i].AggregateType, ID: rows[i].AggregateID}
 		if !seen[a] {
 			seen[a] = true
-			params.AggregateTypes = append(params.AggregateTypes, a.typ)
-			params.AggregateIds = append(params.AggregateIds, a.id)
+			params.AggregateTypes = append(params.AggregateTypes, a.Type)
+			params.AggregateIds = append(params.AggregateIds, a.ID)
 		}
 	}
 
@@ -185,7 +186,7 @@ func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 			return err
 		}
 		for _, f := range first {
-			inputs.firstOwed[bySubscriber[aggregate]{m.Name, aggregate{f.AggregateType, f.AggregateID}}] = f
+			inputs.firstOwed[bySubscriber[aggregate.Ref]{m.Name, aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}}] = f
 		}
 	}
 
@@ -194,7 +195,7 @@ func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 	}
 	first, err := r.q.FirstInRetry(ctx, params)
 	for _, f := range first {
-		inputs.firstInRetry[aggregate{f.AggregateType, f.AggregateID}] = f.ID
+		inputs.firstInRetry[aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}] = f.ID
 	}
 	return err
 }
@@ -256,7 +257,7 @@ func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateIn
 		l.State = statesRetrying
 		l.NextRetryAt = pgvalue.FiniteOrNil(nextRetryAt)
 	}
-	if first, ok := inputs.firstInRetry[aggregate{s.AggregateType, s.AggregateID}]; ok && first < s.ID {
+	if first, ok := inputs.firstInRetry[aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}]; ok && first < s.ID {
 		l.Behind = first
 		l.Held = true
 	}
@@ -278,7 +279,7 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 	}
 
 	owedRow, isOwed := inputs.owed[statesPart{s.ID, m.Name}]
-	key := bySubscriber[aggregate]{m.Name, aggregate{s.AggregateType, s.AggregateID}}
+	key := bySubscriber[aggregate.Ref]{m.Name, aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}}
 	first, aggregateIsOwed := inputs.firstOwed[key]
 	l := statesDelivery{State: statesWaiting}
 	switch {
