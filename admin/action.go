@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -94,7 +95,7 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 		p.Failed = r.Failed
 		p.Gone = r.Gone
 		p.Left = r.Events - r.Published - r.Failed - r.Gone
-		subscribers, err := readRoster(ctx, q)
+		subscribers, err := states.ReadRoster(ctx, q)
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -53,16 +54,16 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 	stateErr := &StateError{State: "waiting or retrying", Subscriber: subscriber, Other: make(map[int64]State)}
 	exists := make(map[int64]bool)
 	var ambiguous error
-	err = withRoster(ctx, db, func(r *roster) error {
-		return r.forEachState(ctx, ids, false, func(s *eventState) {
+	err = states.WithRoster(ctx, db, func(r *states.Roster) error {
+		return r.ForEachState(ctx, ids, false, func(s *states.Derived) {
 			exists[s.ID] = true
-			deliveries := s.outstandingFor(subscriber)
-			var retrying []statesDelivery
+			deliveries := s.OutstandingFor(subscriber)
+			var retrying []states.Delivery
 			var waiting []string
 			for _, l := range deliveries {
-				if l.State == statesRetrying {
+				if l.State == states.Retrying {
 					retrying = append(retrying, l)
-				} else if l.State == statesWaiting && l.Subscriber != "" {
+				} else if l.State == states.Waiting && l.Subscriber != "" {
 					waiting = append(waiting, l.Subscriber)
 				}
 			}
@@ -78,7 +79,7 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 			}
 		})
 	})
-	stateErr.Missing = slices.DeleteFunc(sortedUnique(ids), func(id int64) bool { return exists[id] })
+	stateErr.Missing = slices.DeleteFunc(states.SortedUnique(ids), func(id int64) bool { return exists[id] })
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("choose events: %w", err)
@@ -137,26 +138,26 @@ func passBatch(ctx context.Context, q *eventsdb.Queries, p partBatch, alsoWaitin
 
 // passWaiting stores a failure for each waiting delivery in p, where its worker would store it.
 func passWaiting(ctx context.Context, q *eventsdb.Queries, p partBatch) (passed []Part, err error) {
-	r, err := readRoster(ctx, q)
+	r, err := states.ReadRoster(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	states := make(map[int64]*eventState)
-	err = r.forEachState(ctx, p.Ids, false, func(s *eventState) { states[s.ID] = s })
+	byID := make(map[int64]*states.Derived)
+	err = r.ForEachState(ctx, p.Ids, false, func(s *states.Derived) { byID[s.ID] = s })
 	if err != nil {
 		return nil, err
 	}
 
-	isWaiting := func(l statesDelivery) bool { return l.State == statesWaiting }
+	isWaiting := func(l states.Delivery) bool { return l.State == states.Waiting }
 	for i, name := range p.Subscribers {
-		s := states[p.Ids[i]]
-		if s == nil || name == "" || !slices.ContainsFunc(s.outstandingFor(name), isWaiting) {
+		s := byID[p.Ids[i]]
+		if s == nil || name == "" || !slices.ContainsFunc(s.OutstandingFor(name), isWaiting) {
 			continue
 		}
 		part := Part{s.ID, name}
-		unmarked := slices.Contains(s.unmarkedBy, name)
+		unmarked := slices.Contains(s.UnmarkedBy, name)
 		var changed int64
-		if unmarked && s.PublishedAt == nil && name == r.loneSubscriber() {
+		if unmarked && s.PublishedAt == nil && name == r.LoneSubscriber() {
 			part.Subscriber = ""
 			changed, err = q.PassWaitingEvent(ctx, eventsdb.PassWaitingEventParams{ID: s.ID, Subscriber: name})
 		} else {

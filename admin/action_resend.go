@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -48,7 +49,7 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 	if err != nil {
 		return nil, err
 	}
-	return sortedUnique(append(ids, eventIDs(published)...)), nil
+	return states.SortedUnique(append(ids, eventIDs(published)...)), nil
 }
 
 // Resend redelivers events that subscriber has already handled. If subscriber is empty, each event
@@ -69,7 +70,7 @@ func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order)
 		}
 	}
 
-	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: sortedUnique(ids), Subscriber: subscriber})
+	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: states.SortedUnique(ids), Subscriber: subscriber})
 	if err != nil || len(receivers) == 0 {
 		return done, err
 	}

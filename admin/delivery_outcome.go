@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/worker/periods"
 )
@@ -28,13 +29,13 @@ type deliveryOutcome struct {
 	Subscriber  string
 	Answer      deliveryAnswer
 	Reason      string
-	Outstanding *statesDelivery
+	Outstanding *states.Delivery
 	CanResend   bool
 }
 
 // deliveryEvent is an event with its state and its history.
 type deliveryEvent struct {
-	*eventState
+	*states.Derived
 	Failures  []eventsdb.AttemptsOfRow
 	Actions   []eventsdb.ActionsOnRow
 	Stopped   map[string]string // why a subscriber currently receives no events
@@ -43,12 +44,12 @@ type deliveryEvent struct {
 }
 
 // outcomes returns the event's outcome for each subscriber, sorted by name.
-func outcomes(ctx context.Context, r *roster, d *deliveryEvent) ([]deliveryOutcome, error) {
-	history, err := readSubscriptionHistory(ctx, r.q, d)
+func outcomes(ctx context.Context, r *states.Roster, d *deliveryEvent) ([]deliveryOutcome, error) {
+	history, err := readSubscriptionHistory(ctx, r.Queries, d)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := r.q.SubscribersOfEvent(ctx, d.ID)
+	rows, err := r.Queries.SubscribersOfEvent(ctx, d.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -57,28 +58,28 @@ func outcomes(ctx context.Context, r *roster, d *deliveryEvent) ([]deliveryOutco
 		registered[row.Name] = row
 	}
 
-	deadInRow := slices.ContainsFunc(d.outstanding, func(l statesDelivery) bool { return l.fromEventRow && l.State == statesDead })
+	deadInRow := slices.ContainsFunc(d.Outstanding, func(l states.Delivery) bool { return l.FromEventRow && l.State == states.Dead })
 	var all []deliveryOutcome
-	for _, m := range r.membersWhere(func(m *member) bool { return m.Name != "" }) {
+	for _, m := range r.MembersWhere(func(m *states.Member) bool { return m.Name != "" }) {
 		current := registered[m.Name]
 		o := deliveryOutcome{Subscriber: m.Name}
-		switch outstanding := d.outstandingFor(m.Name); {
+		switch outstanding := d.OutstandingFor(m.Name); {
 		case len(outstanding) > 0:
 			o = d.outcomeOf(outstanding[0])
 		case current.Withheld && current.Wanted && deadInRow:
 			// The event is a dead letter from before Outbox adopted the service's table. The
 			// subscriber skipped it when it first started.
 			o.Answer = deliveryOutstanding
-			o.Outstanding = &statesDelivery{Subscriber: m.Name, State: statesWaiting}
+			o.Outstanding = &states.Delivery{Subscriber: m.Name, State: states.Waiting}
 			o.Reason = "it gets this adopted dead letter when an operator retries it"
-		case m.missing != m.MissingSince.Valid:
+		case m.Missing != m.MissingSince.Valid:
 			o.Answer = deliveryUnknown
 			o.Reason = "the running worker has not registered its subscribers"
 		default:
 			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
 			o.Answer = v.answer
 			o.Reason = v.reason
-			o.CanResend = slices.Contains(d.doneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
+			o.CanResend = slices.Contains(d.DoneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
 		}
 		if (o.Answer == deliveryOutstanding || o.Answer == deliveryDiscarded) && history.mayHaveRepeated(m.Name) {
 			o.Reason = strings.TrimPrefix(o.Reason+"; it may have been delivered before a resend or replay", "; ")
@@ -120,18 +121,18 @@ func (h *subscriptionHistory) withRetired(all []deliveryOutcome) []deliveryOutco
 
 // standbysAwaiting returns the subscribers that will receive the event when a standby replica takes
 // over. Such a standby subscribes to types that the active workers skip: see [Awaited].
-func standbysAwaiting(ctx context.Context, r *roster, id int64) (subscribers []string, err error) {
+func standbysAwaiting(ctx context.Context, r *states.Roster, id int64) (subscribers []string, err error) {
 	groups := make(map[string]bool)
-	for _, m := range r.members {
+	for _, m := range r.Members {
 		groups[m.GroupName] = true
 	}
 	for group := range groups {
-		bySubscriber, err := periods.Read(ctx, r.q, group)
+		bySubscriber, err := periods.Read(ctx, r.Queries, group)
 		if err != nil {
 			return nil, err
 		}
 		for _, period := range slices.Concat(slices.Collect(maps.Values(bySubscriber))...) {
-			skipped, err := period.Skipped(ctx, r.q, id)
+			skipped, err := period.Skipped(ctx, r.Queries, id)
 			if err != nil {
 				return nil, err
 			}
@@ -151,7 +152,7 @@ func withStandbys(all []deliveryOutcome, awaiting []string) []deliveryOutcome {
 			Subscriber:  name,
 			Answer:      deliveryOutstanding,
 			Reason:      "a new release that subscribes to this type gets the event when it takes over",
-			Outstanding: &statesDelivery{Subscriber: name, State: statesWaiting},
+			Outstanding: &states.Delivery{Subscriber: name, State: states.Waiting},
 		}
 		i := slices.IndexFunc(all, func(o deliveryOutcome) bool { return o.Subscriber == name })
 		switch {
@@ -166,11 +167,11 @@ func withStandbys(all []deliveryOutcome, awaiting []string) []deliveryOutcome {
 }
 
 // outcomeOf returns the outcome for a subscriber that has yet to receive the event.
-func (d *deliveryEvent) outcomeOf(l statesDelivery) deliveryOutcome {
+func (d *deliveryEvent) outcomeOf(l states.Delivery) deliveryOutcome {
 	o := deliveryOutcome{Subscriber: l.Subscriber, Answer: deliveryOutstanding, Outstanding: &l}
 	if why := d.Stopped[l.Subscriber]; why != "" {
 		o.Reason = l.Subscriber + " " + why
-	} else if slices.Contains(d.keptFor, l) {
+	} else if slices.Contains(d.KeptFor, l) {
 		o.Reason = l.Subscriber + " is missing"
 	}
 	return o

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -118,10 +119,10 @@ func requireDeadParts(ctx context.Context, db DB, ids []int64) ([]Part, error) {
 // selectDeadParts returns the dead letters of the given events, and skips events that have none.
 func selectDeadParts(ctx context.Context, db DB, ids []int64) (parts []Part, err error) {
 	defer wrapError(&err, "read events")
-	err = withRoster(ctx, db, func(r *roster) error {
-		return r.forEachState(ctx, ids, false, func(s *eventState) {
-			if s.State == statesDead {
-				dead := slices.DeleteFunc(s.LackedBy, func(l statesDelivery) bool { return l.State != statesDead })
+	err = states.WithRoster(ctx, db, func(r *states.Roster) error {
+		return r.ForEachState(ctx, ids, false, func(s *states.Derived) {
+			if s.State == states.Dead {
+				dead := slices.DeleteFunc(s.LackedBy, func(l states.Delivery) bool { return l.State != states.Dead })
 				parts = append(parts, partsOf(s.ID, dead)...)
 			}
 		})
@@ -152,7 +153,7 @@ func Redrive(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 // Deprecated: Use [Find] and [Retry].
 func RedriveAny(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 	done := Redriven{Overtaken: make(map[int64]int64), Waiting: make(map[int64]int64)}
-	for batch := range slices.Chunk(sortedUnique(ids), batchSize) {
+	for batch := range slices.Chunk(states.SortedUnique(ids), batchSize) {
 		more, err := redrive(ctx, db, batch, selectDeadParts)
 		if err != nil {
 			return done, err
@@ -202,7 +203,7 @@ func DiscardAny(ctx context.Context, db DB, ids []int64, keep Keep) (discarded i
 		// Let Discard return its error for a missing CopyFunc.
 		return Discard(ctx, db, nil, nil, Order{})
 	}
-	for batch := range slices.Chunk(sortedUnique(ids), batchSize) {
+	for batch := range slices.Chunk(states.SortedUnique(ids), batchSize) {
 		// Count the copied events, because Discard counts an event once for each subscriber.
 		var copied []int64
 		err := transaction.Write(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) error {
@@ -219,7 +220,7 @@ func DiscardAny(ctx context.Context, db DB, ids []int64, keep Keep) (discarded i
 		if err != nil {
 			return discarded, err
 		}
-		discarded += len(sortedUnique(copied))
+		discarded += len(states.SortedUnique(copied))
 	}
 	return discarded, nil
 }
@@ -248,12 +249,12 @@ func (d *Detail) readDeliveries(ctx context.Context, q *eventsdb.Queries) error 
 		return err
 	}
 
-	states := make(map[string]State)
+	bySubscriber := make(map[string]State)
 	if i := slices.IndexFunc(types, func(t eventsdb.OutboxType) bool { return t.EventType == d.EventType }); i >= 0 {
 		for _, name := range types[i].Subscribers {
-			states[name] = Published
+			bySubscriber[name] = Published
 			if d.GivenUp(name) {
-				states[name] = Dead
+				bySubscriber[name] = Dead
 			}
 		}
 	}
@@ -261,10 +262,10 @@ func (d *Detail) readDeliveries(ctx context.Context, q *eventsdb.Queries) error 
 		if l.Subscriber == "" { // The event had no subscriber.
 			return nil
 		}
-		states[l.Subscriber] = l.State
+		bySubscriber[l.Subscriber] = l.State
 	}
 
-	for name, state := range states {
+	for name, state := range bySubscriber {
 		if state != Published && state != Dead {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -150,7 +151,7 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done eraseResul
 		return done, false, err
 	}
 
-	if ids := sortedUnique(slices.Concat(t.ids, events)); len(ids) > 0 {
+	if ids := states.SortedUnique(slices.Concat(t.ids, events)); len(ids) > 0 {
 		if err := t.eraseCopies(ctx, tx, ids, &done); err != nil {
 			return done, false, err
 		}

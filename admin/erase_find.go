@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
@@ -100,7 +101,7 @@ func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.Era
 		return err
 	}
 
-	t.ids = sortedUnique(append(t.ids, t.refused.eventIDs...))
+	t.ids = states.SortedUnique(append(t.ids, t.refused.eventIDs...))
 	t.add(eventTable, int64(len(t.ids)), "")
 	t.add(scheduledTable, scheduled, "")
 	if _, err := t.countFailures(ctx, q, t.ids); err != nil {

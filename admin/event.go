@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 )
@@ -123,10 +124,10 @@ type Lack struct {
 // Standing returns the event's state for this subscriber. Unlike the field State, it distinguishes
 // [Held] from [Waiting].
 func (l Lack) Standing() State {
-	return State(statesDelivery{State: statesState(l.State), Held: l.Held}.Standing())
+	return State(states.Delivery{State: states.State(l.State), Held: l.Held}.Standing())
 }
 
-func eventOf(e statesEvent) Event {
+func eventOf(e states.Event) Event {
 	return Event{
 		ID:            e.ID,
 		State:         State(e.State),
@@ -144,7 +145,7 @@ func eventOf(e statesEvent) Event {
 	}
 }
 
-func lackOf(l statesDelivery) Lack {
+func lackOf(l states.Delivery) Lack {
 	return Lack{
 		Subscriber:   l.Subscriber,
 		State:        State(l.State),
@@ -153,7 +154,7 @@ func lackOf(l statesDelivery) Lack {
 		NextRetryAt:  l.NextRetryAt,
 		Behind:       l.Behind,
 		Held:         l.Held,
-		fromEventRow: l.fromEventRow,
+		fromEventRow: l.FromEventRow,
 	}
 }
 
@@ -169,19 +170,19 @@ func convertAll[From, To any](list []From, convert func(From) To) (converted []T
 // do not exist.
 func Read(ctx context.Context, db DB, ids []int64) (events []Event, err error) {
 	defer wrapError(&err, "read events")
-	err = withRoster(ctx, db, func(r *roster) (err error) {
+	err = states.WithRoster(ctx, db, func(r *states.Roster) (err error) {
 		events, err = readEvents(ctx, r, ids)
 		return err
 	})
 	return events, err
 }
 
-func readEvents(ctx context.Context, r *roster, ids []int64) ([]Event, error) {
+func readEvents(ctx context.Context, r *states.Roster, ids []int64) ([]Event, error) {
 	events := make([]Event, 0, len(ids))
-	if err := r.forEachState(ctx, ids, false, func(s *eventState) { events = append(events, eventOf(s.statesEvent)) }); err != nil {
+	if err := r.ForEachState(ctx, ids, false, func(s *states.Derived) { events = append(events, eventOf(s.Event)) }); err != nil {
 		return events, err
 	}
-	return events, addAggregateKeys(ctx, r.q, events)
+	return events, addAggregateKeys(ctx, r.Queries, events)
 }
 
 // Aggregate returns the name of the event's aggregate, such as "order/17", in the form that

@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -218,8 +219,8 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 	}
 
 	l.Events = []Event{}
-	err = withScan(ctx, db, f, func(r *roster, filter statesFilter) (err error) {
-		l.Next, err = r.scanPage(ctx, filter, statesPage(p), LookAtMost, func(e statesEvent) { l.Events = append(l.Events, eventOf(e)) })
+	err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) (err error) {
+		l.Next, err = r.ScanPage(ctx, filter, states.Page(p), LookAtMost, func(e states.Event) { l.Events = append(l.Events, eventOf(e)) })
 		if err != nil {
 			return err
 		}
@@ -230,14 +231,14 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 
 // completePage fills in the aggregate keys and attempt counts of events. If the first page is
 // empty, it checks that f.Subscriber exists, so that a typo does not look like an empty backlog.
-func completePage(ctx context.Context, r *roster, f Filter, p Page, events []Event) error {
+func completePage(ctx context.Context, r *states.Roster, f Filter, p Page, events []Event) error {
 	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
-		return checkSubscriberExists(ctx, r.q, f.Subscriber)
+		return checkSubscriberExists(ctx, r.Queries, f.Subscriber)
 	}
-	if err := addAggregateKeys(ctx, r.q, events); err != nil {
+	if err := addAggregateKeys(ctx, r.Queries, events); err != nil {
 		return err
 	}
-	return countAttempts(ctx, r.q, events)
+	return countAttempts(ctx, r.Queries, events)
 }
 
 // Count returns how many events match f, up to limit. It examines no more events than [List] does
@@ -247,8 +248,8 @@ func Count(ctx context.Context, db DB, f Filter, limit int) (n int, complete boo
 	if err := f.Validate(); err != nil {
 		return 0, false, err
 	}
-	err = withScan(ctx, db, f, func(r *roster, filter statesFilter) error {
-		next, err := r.scanParts(ctx, filter, statesPage{Limit: max(1, limit)}, LookAtMost, func(statesEvent) { n++ })
+	err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
+		next, err := r.ScanParts(ctx, filter, states.Page{Limit: max(1, limit)}, LookAtMost, func(states.Event) { n++ })
 		complete = next == nil
 		return err
 	})
@@ -257,14 +258,14 @@ func Count(ctx context.Context, db DB, f Filter, limit int) (n int, complete boo
 
 // normalize applies the default state to f, and resolves an ambiguous aggregate name. If f has the
 // state [All] and names the outbox's only subscriber, the subscriber condition is dropped.
-func (f Filter) normalize(ctx context.Context, r *roster) (statesFilter, error) {
+func (f Filter) normalize(ctx context.Context, r *states.Roster) (states.Filter, error) {
 	f.State = cmp.Or(f.State, Unpublished)
-	if f.State == All && r.isOnlySubscriber(f.Subscriber) {
+	if f.State == All && r.IsOnlySubscriber(f.Subscriber) {
 		f.Subscriber = ""
 	}
-	f, err := f.resolveAggregate(ctx, r.q)
-	return statesFilter{
-		State:         statesState(f.State),
+	f, err := f.resolveAggregate(ctx, r.Queries)
+	return states.Filter{
+		State:         states.State(f.State),
 		AggregateType: f.AggregateType,
 		AggregateID:   f.AggregateID,
 		EventType:     f.EventType,
@@ -275,9 +276,9 @@ func (f Filter) normalize(ctx context.Context, r *roster) (statesFilter, error) 
 	}, err
 }
 
-// withScan is like [withRoster], but also passes the normalized form of f to scan.
-func withScan(ctx context.Context, db DB, f Filter, scan func(*roster, statesFilter) error) error {
-	return withRoster(ctx, db, func(r *roster) error {
+// withScan is like [states.WithRoster], but also passes the normalized form of f to scan.
+func withScan(ctx context.Context, db DB, f Filter, scan func(*states.Roster, states.Filter) error) error {
+	return states.WithRoster(ctx, db, func(r *states.Roster) error {
 		filter, err := f.normalize(ctx, r)
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -52,26 +53,26 @@ const findPageSize = 15_000
 func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (parts []Part, err error) {
 	var after *int64
 	lastID := int64(math.MaxInt64)
-	collect := func(e statesEvent) {
+	collect := func(e states.Event) {
 		if e.ID <= lastID {
 			parts = append(parts, partsOf(e.ID, e.LackedBy)...)
 		}
 	}
 
 	for ; limit > 0; limit -= pageSize {
-		page := statesPage{Limit: min(limit, pageSize), After: after}
-		err = withScan(ctx, db, f, func(r *roster, filter statesFilter) (err error) {
+		page := states.Page{Limit: min(limit, pageSize), After: after}
+		err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) (err error) {
 			// Pin the resolved aggregate, so that later pages cannot resolve the name differently.
 			f.AggregateType = filter.AggregateType
 			f.AggregateID = filter.AggregateID
 			f.aggregateName = ""
-			after, err = r.scanParts(ctx, filter, page, math.MaxInt64, collect)
+			after, err = r.ScanParts(ctx, filter, page, math.MaxInt64, collect)
 			if err != nil || after == nil || page.After != nil {
 				return err
 			}
 
 			// This is the first of several pages, so record where to stop.
-			ids, err := r.q.EventIDRange(ctx)
+			ids, err := r.Queries.EventIDRange(ctx)
 			lastID = ids.LastID
 			return err
 		})
@@ -84,12 +85,12 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 
 // partsOf returns the distinct parts that identify an event's deliveries. If deliveries is empty,
 // it returns one part without a subscriber, which stands for the whole event.
-func partsOf(id int64, deliveries []statesDelivery) (parts []Part) {
+func partsOf(id int64, deliveries []states.Delivery) (parts []Part) {
 	if len(deliveries) == 0 {
 		return []Part{{Event: id}}
 	}
 	for _, l := range deliveries {
-		if part := Part(l.part(id)); !slices.Contains(parts, part) {
+		if part := Part(l.Part(id)); !slices.Contains(parts, part) {
 			parts = append(parts, part)
 		}
 	}
@@ -134,17 +135,17 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 	defer wrapError(&err, "choose events")
 	stateErr := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]State)}
 	exists := make(map[int64]bool)
-	err = withRoster(ctx, db, func(r *roster) error {
-		if r.isOnlySubscriber(subscriber) {
+	err = states.WithRoster(ctx, db, func(r *states.Roster) error {
+		if r.IsOnlySubscriber(subscriber) {
 			stateErr.Subscriber = ""
 		}
-		return r.forEachState(ctx, ids, false, func(s *eventState) {
+		return r.ForEachState(ctx, ids, false, func(s *states.Derived) {
 			exists[s.ID] = true
-			if state == Published && stateErr.Subscriber != "" && slices.Contains(s.doneBy, subscriber) {
+			if state == Published && stateErr.Subscriber != "" && slices.Contains(s.DoneBy, subscriber) {
 				parts = append(parts, Part{s.ID, subscriber})
 				return
 			}
-			matching := slices.DeleteFunc(s.outstandingFor(subscriber), func(l statesDelivery) bool {
+			matching := slices.DeleteFunc(s.OutstandingFor(subscriber), func(l states.Delivery) bool {
 				return State(l.State) != state
 			})
 			if len(matching) == 0 && (State(s.State) != state || stateErr.Subscriber != "") {
@@ -158,7 +159,7 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 		return nil, err
 	}
 
-	for _, id := range sortedUnique(ids) {
+	for _, id := range states.SortedUnique(ids) {
 		if !exists[id] {
 			stateErr.Missing = append(stateErr.Missing, id)
 		}
@@ -202,7 +203,7 @@ func eventIDs(parts []Part) (ids []int64) {
 	for _, p := range parts {
 		ids = append(ids, p.Event)
 	}
-	return sortedUnique(ids)
+	return states.SortedUnique(ids)
 }
 
-func compareParts(a, b Part) int { return statesCompareParts(statesPart(a), statesPart(b)) }
+func compareParts(a, b Part) int { return states.CompareParts(states.Part(a), states.Part(b)) }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
@@ -43,8 +44,8 @@ type Around struct {
 // effects. before and after limit the number of earlier and later neighbours.
 func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Around, err error) {
 	defer wrapError(&err, "read related events")
-	err = withRoster(ctx, db, func(r *roster) error {
-		q := r.q
+	err = states.WithRoster(ctx, db, func(r *states.Roster) error {
+		q := r.Queries
 		ids, err := q.Neighbours(ctx, eventsdb.NeighboursParams{ID: d.ID, Before: int64(before), After: int64(after)})
 		if err != nil {
 			return err

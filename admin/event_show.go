@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -77,7 +78,7 @@ var ErrNotFound = errors.New("no such event")
 func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 	defer wrapError(&err, fmt.Sprintf("show event %d", id))
 	for _, withPayload := range []bool{true, false} {
-		err = withRoster(ctx, db, func(r *roster) (err error) {
+		err = states.WithRoster(ctx, db, func(r *states.Roster) (err error) {
 			d, err = show(ctx, r, id, withPayload)
 			return err
 		})
@@ -89,13 +90,13 @@ func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 }
 
 // show implements [Show] within the roster's transaction.
-func show(ctx context.Context, r *roster, id int64, withPayload bool) (*Detail, error) {
-	facts, err := r.q.SchemaFacts(ctx)
+func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*Detail, error) {
+	facts, err := r.Queries.SchemaFacts(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var s *eventState
-	if err := r.forEachState(ctx, []int64{id}, withPayload, func(found *eventState) { s = found }); err != nil {
+	var s *states.Derived
+	if err := r.ForEachState(ctx, []int64{id}, withPayload, func(found *states.Derived) { s = found }); err != nil {
 		return nil, err
 	}
 	if s == nil {
@@ -104,59 +105,59 @@ func show(ctx context.Context, r *roster, id int64, withPayload bool) (*Detail, 
 
 	// A payload that is not an envelope has no aggregate key, so the error can be ignored.
 	envelope, _ := event.ParseEnvelope(s.Payload)
-	d := &Detail{Event: eventOf(s.statesEvent), PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
+	d := &Detail{Event: eventOf(s.Event), PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
 	d.AggregateKey = event.OwnKey(s.AggregateType, s.AggregateID, envelope.Metadata.AggregateKey)
 	if err := countLater(ctx, r, d); err != nil {
 		return nil, err
 	}
-	failures, actions, err := d.readHistory(ctx, r.q)
+	failures, actions, err := d.readHistory(ctx, r.Queries)
 	if err != nil {
 		return nil, err
 	}
 
-	d.Has = slices.DeleteFunc(slices.Clone(s.doneBy), func(name string) bool { return d.GivenUp(name) })
-	for _, l := range s.outstanding {
+	d.Has = slices.DeleteFunc(slices.Clone(s.DoneBy), func(name string) bool { return d.GivenUp(name) })
+	for _, l := range s.Outstanding {
 		if l.Subscriber != "" {
 			d.Lacks = append(d.Lacks, l.Subscriber)
 		}
 	}
-	for _, l := range s.keptFor {
+	for _, l := range s.KeptFor {
 		d.KeptFor = append(d.KeptFor, l.Subscriber)
 	}
 
-	d.Stopped, err = stopReasons(ctx, r, s.outstanding)
+	d.Stopped, err = stopReasons(ctx, r, s.Outstanding)
 	if err != nil {
 		return nil, err
 	}
 	found, err := outcomes(ctx, r, &deliveryEvent{
-		eventState: s,
-		Failures:   failures,
-		Actions:    actions,
-		Stopped:    d.Stopped,
-		Unclaimed:  d.Unclaimed(),
-		GivenUp:    d.GivenUp(""),
+		Derived:   s,
+		Failures:  failures,
+		Actions:   actions,
+		Stopped:   d.Stopped,
+		Unclaimed: d.Unclaimed(),
+		GivenUp:   d.GivenUp(""),
 	})
 	if err != nil {
 		return nil, err
 	}
 	d.Outcomes = convertAll(found, d.outcomeOf)
-	return d, d.readDeliveries(ctx, r.q)
+	return d, d.readDeliveries(ctx, r.Queries)
 }
 
 // stopReasons returns the value of [Detail].Stopped. It skips dead letters, because they wait for
 // an operator rather than for their subscriber.
-func stopReasons(ctx context.Context, r *roster, deliveries []statesDelivery) (map[string]string, error) {
-	server, err := r.q.SchemaThere(ctx)
+func stopReasons(ctx context.Context, r *states.Roster, deliveries []states.Delivery) (map[string]string, error) {
+	server, err := r.Queries.SchemaThere(ctx)
 	if err != nil {
 		return nil, err
 	}
 	reasons := make(map[string]string)
 	for _, l := range deliveries {
-		if l.Subscriber == "" || l.State == statesDead {
+		if l.Subscriber == "" || l.State == states.Dead {
 			continue
 		}
-		switch m := r.member(l.Subscriber); {
-		case m.missing:
+		switch m := r.Member(l.Subscriber); {
+		case m.Missing:
 			reasons[m.Name] = "is missing"
 		case m.PausedAt.Valid:
 			reasons[m.Name] = "is paused"
@@ -169,8 +170,8 @@ func stopReasons(ctx context.Context, r *roster, deliveries []statesDelivery) (m
 
 // countLater fills in how many later events of the aggregate were published, and how many wait for
 // d.
-func countLater(ctx context.Context, r *roster, d *Detail) error {
-	around, err := r.q.Surroundings(ctx, eventsdb.SurroundingsParams{ID: d.ID, Bound: CountAtMost})
+func countLater(ctx context.Context, r *states.Roster, d *Detail) error {
+	around, err := r.Queries.Surroundings(ctx, eventsdb.SurroundingsParams{ID: d.ID, Bound: CountAtMost})
 	d.LaterWaiting = around.LaterWaiting
 	d.LaterPublished = around.LaterPublished
 	d.LaterAtLeast = around.LaterWaiting == CountAtMost
@@ -180,17 +181,17 @@ func countLater(ctx context.Context, r *roster, d *Detail) error {
 	}
 
 	// The event blocks individual subscribers, so count again for each of them.
-	later, err := r.q.Neighbours(ctx, eventsdb.NeighboursParams{ID: d.ID, After: CountAtMost})
+	later, err := r.Queries.Neighbours(ctx, eventsdb.NeighboursParams{ID: d.ID, After: CountAtMost})
 	if err != nil {
 		return err
 	}
 	d.LaterWaiting = 0
 	d.LaterAtLeast = len(later) > CountAtMost
-	return r.forEachState(ctx, later, false, func(s *eventState) {
+	return r.ForEachState(ctx, later, false, func(s *states.Derived) {
 		held := false
 		for i, blocker := range d.LackedBy {
-			waits := func(l statesDelivery) bool { return l.Subscriber == blocker.Subscriber && l.State != statesDead }
-			if s.ID != d.ID && hasNextAttempt(blocker) && slices.ContainsFunc(s.outstanding, waits) {
+			waits := func(l states.Delivery) bool { return l.Subscriber == blocker.Subscriber && l.State != states.Dead }
+			if s.ID != d.ID && hasNextAttempt(blocker) && slices.ContainsFunc(s.Outstanding, waits) {
 				d.LackedBy[i].LaterWaiting++
 				held = held || blocker.State == Retrying
 			}

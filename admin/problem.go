@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -61,7 +62,7 @@ func (f *statusFacts) diagnose() *problemReport {
 	case f.hasOwnPoller() && !f.Grouped:
 		f.reportOwnPollerOnly(r)
 	case f.NobodyDelivers:
-		f.reportNoWorkers(r, f.total.backlog())
+		f.reportNoWorkers(r, f.Total.Backlog())
 	case len(f.rowSecurity) > 0:
 		r.Verdict = problemWarn
 		r.Headline = "Events may be hidden"
@@ -95,7 +96,7 @@ func (f *statusFacts) diagnose() *problemReport {
 		r.Verdict = problemWell
 		r.Headline = "Healthy"
 		r.Summary = "Every event is delivered as it is committed."
-		if age := f.total.longestDue.age(f.At); age > noticeableDelay {
+		if age := f.Total.LongestDue.Age(f.At); age > noticeableDelay {
 			r.Summary = "The oldest event has waited " + words.Duration(age) + ". " +
 				"After a minute that counts as a problem."
 		}
@@ -113,7 +114,7 @@ func (f *statusFacts) diagnose() *problemReport {
 }
 
 // reportNoWorkers sets the verdict and its texts for an outbox that has no active worker.
-func (f *statusFacts) reportNoWorkers(r *problemReport, waiting statesNumber) {
+func (f *statusFacts) reportNoWorkers(r *problemReport, waiting states.Number) {
 	r.Verdict = problemBad
 	r.Headline = "Nobody delivers"
 	if b := f.BlockedBy; b != nil {
@@ -134,7 +135,7 @@ func (f *statusFacts) reportNoWorkers(r *problemReport, waiting statesNumber) {
 		r.Summary = "No worker has delivered since " + f.LastActiveAt.Format("15:04") + ". "
 	}
 	switch {
-	case waiting == statesNumber{N: 1}:
+	case waiting == states.Number{N: 1}:
 		r.Summary += "1 event is safe in the table, and goes out as soon as " + until
 	case waiting.N > 0:
 		r.Summary += waiting.String() + " events are safe in the table, and go out as soon as " + until

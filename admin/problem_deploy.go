@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -54,11 +55,11 @@ func (f *statusFacts) awaitedProblems(g *problemGroup) []problemProblem {
 	}
 	var problems []problemProblem
 	for _, awaited := range g.Awaited {
-		if awaited.Events == (statesNumber{}) {
+		if awaited.Events == (states.Number{}) {
 			continue
 		}
 		title := awaited.Events.Of("event") + " wait for a new release of " + awaited.Subscriber
-		if awaited.Events == (statesNumber{N: 1}) {
+		if awaited.Events == (states.Number{N: 1}) {
 			title = "1 event waits for a new release of " + awaited.Subscriber
 		}
 		cause := "At %s a standby subscribed it to %s, but no such replica has taken over. "

@@ -9,13 +9,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // lastAttemptWasFree reports whether the latest failure is known not to have counted towards the
 // retry limit.
-func (l statesDelivery) lastAttemptWasFree() bool {
-	return l.RetryCount == 0 || httpStatus.FindString(l.LastError) == "429"
+func (d failedDelivery) lastAttemptWasFree() bool {
+	return d.RetryCount == 0 || httpStatus.FindString(d.LastError) == "429"
 }
 
 // deadLetterForecast returns a sentence that predicts when the first retrying event will become a
@@ -59,19 +60,19 @@ func (f *statusFacts) unavailableProblems() (problems []problemProblem) {
 // failureClass groups the retrying deliveries of one subscriber that have the same [errorPattern].
 // A class is reported as one [problemProblem], so that one cause does not produce thousands of problems.
 type failureClass struct {
-	subscriber        string              // empty if the failures concern several subscribers, or none
-	errors            []problemErrorCount // the distinct error texts, most frequent first
-	parts             map[statesPart]bool // the failed deliveries
-	events            int64               // the number of failed deliveries
-	first             statesPart          // the delivery with the lowest event id
-	nextRetry         time.Time           // the earliest next attempt
-	held              int64               // the number of later events that the failures block
-	blockedAggregates int64               // the number of aggregates with such events
-	usedAttempt       bool                // at least one failure counted towards the retry limit
+	subscriber        string               // empty if the failures concern several subscribers, or none
+	errors            []problemErrorCount  // the distinct error texts, most frequent first
+	parts             map[states.Part]bool // the failed deliveries
+	events            int64                // the number of failed deliveries
+	first             states.Part          // the delivery with the lowest event id
+	nextRetry         time.Time            // the earliest next attempt
+	held              int64                // the number of later events that the failures block
+	blockedAggregates int64                // the number of aggregates with such events
+	usedAttempt       bool                 // at least one failure counted towards the retry limit
 }
 
 // add adds a failed delivery to the class. held is the number of events that it blocks.
-func (c *failureClass) add(part statesPart, failure failedDelivery, held int64) {
+func (c *failureClass) add(part states.Part, failure failedDelivery, held int64) {
 	c.parts[part] = true
 	c.events++
 	c.held += held
@@ -90,7 +91,7 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 	byPattern := make(map[subscriberError]*failureClass)
 	byText := make(map[subscriberError]*failureClass)
 	occurrences := make(map[subscriberError]int64)
-	for _, part := range slices.SortedFunc(maps.Keys(f.failures), statesCompareParts) {
+	for _, part := range slices.SortedFunc(maps.Keys(f.failures), states.CompareParts) {
 		failure := f.failures[part]
 		subscriber := failure.soleSubscriber()
 		text := subscriberError{subscriber, words.SingleSpaced(failure.LastError)}
@@ -98,7 +99,7 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 		if byText[text] == nil {
 			pattern := subscriberError{subscriber, errorPattern(text.message)}
 			if byPattern[pattern] == nil {
-				byPattern[pattern] = &failureClass{subscriber: subscriber, first: part, parts: make(map[statesPart]bool)}
+				byPattern[pattern] = &failureClass{subscriber: subscriber, first: part, parts: make(map[states.Part]bool)}
 				classes = append(classes, byPattern[pattern])
 			}
 			byText[text] = byPattern[pattern]
@@ -178,19 +179,19 @@ func (f *statusFacts) classProblem(class *failureClass) problemProblem {
 	p.Filter, p.Exact = f.filterFor(class)
 	s := f.statusOf(class.subscriber)
 	who := "A handler"
-	events := statesNumber{class.events, f.total.retryingCapped}
-	p.HoldsAtLeast = f.total.capped
+	events := states.Number{N: class.events, AtLeast: f.Total.RetryingCapped}
+	p.HoldsAtLeast = f.Total.Capped
 	if s != nil {
 		who = s.Name
 		p.Subscriber = s.Name
 		p.Group = s.Group
-		events.AtLeast = f.perSubscriber[s.Name].retryingCapped
+		events.AtLeast = f.PerSubscriber[s.Name].RetryingCapped
 		p.HoldsAtLeast = s.Lacks.AtLeast
 	}
 
 	e := f.failures[class.first]
 	if class.held > 0 || p.HoldsAtLeast {
-		aggregates := statesNumber{N: class.blockedAggregates, AtLeast: p.HoldsAtLeast && class.events > 1}
+		aggregates := states.Number{N: class.blockedAggregates, AtLeast: p.HoldsAtLeast && class.events > 1}
 		p.HoldsWhat = p.laterEventsNoun() + " of " + aggregates.Of("aggregate")
 		if class.events == 1 {
 			p.HoldsWhat = p.laterEventsNoun() + " of this aggregate"
@@ -231,14 +232,14 @@ func (f *statusFacts) classProblem(class *failureClass) problemProblem {
 
 // otherFailuresProblem combines several small classes into one problem.
 func (f *statusFacts) otherFailuresProblem(classes []*failureClass) problemProblem {
-	p := problemProblem{Kind: kindFailing, Filter: statesFilter{State: statesRetrying}, HoldsAtLeast: f.heldCapped()}
+	p := problemProblem{Kind: kindFailing, Filter: states.Filter{State: states.Retrying}, HoldsAtLeast: f.HeldCapped()}
 	for _, class := range classes {
 		p.Events += class.events
 		p.Holds += class.held
 		p.Errors = append(p.Errors, class.errors...)
 	}
 	p.Errors = mostFrequent(p.Errors)
-	p.Title = statesNumber{p.Events, f.total.retryingCapped}.String() + " events fail for other reasons"
+	p.Title = states.Number{N: p.Events, AtLeast: f.Total.RetryingCapped}.String() + " events fail for other reasons"
 	p.Text = "They are retried automatically." + inexactFilterHint
 	if p.Holds > 0 || p.HoldsAtLeast {
 		p.HoldsWhat = p.laterEventsNoun()
@@ -259,18 +260,18 @@ func (f *statusFacts) pausedProblems() (problems []problemProblem) {
 
 // deadLetterProblems returns one problem for all dead letters, or nil if there are none.
 func (f *statusFacts) deadLetterProblems() []problemProblem {
-	if f.total.dead == 0 {
+	if f.Total.Dead == 0 {
 		return nil
 	}
 	p := problemProblem{
 		Kind:   kindDead,
-		Events: f.total.dead,
-		Title:  statesNumber{f.total.dead, f.total.deadCapped}.String() + " dead letters",
-		Filter: statesFilter{State: statesDead},
+		Events: f.Total.Dead,
+		Title:  states.Number{N: f.Total.Dead, AtLeast: f.Total.DeadCapped}.String() + " dead letters",
+		Filter: states.Filter{State: states.Dead},
 		Text: "They are not tried again, and stay until an operator retries or discards them. " +
 			"Their subscribers continue without them.",
 	}
-	if f.total.dead == 1 {
+	if f.Total.Dead == 1 {
 		p.Title = "1 dead letter"
 		p.Text = "It is not tried again, and stays until an operator retries or discards it. " +
 			"Its subscriber continues without it."

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/worker/presence"
@@ -12,11 +13,11 @@ import (
 
 // statusFacts holds the raw data from which [statusFacts.diagnose] derives the problems.
 type statusFacts struct {
-	*backlogCounter
+	*states.Counter
 	// failures holds the retrying deliveries that were counted.
-	failures map[statesPart]failedDelivery
+	failures map[states.Part]failedDelivery
 	// heldBehind counts the events that each failure blocks.
-	heldBehind map[statesPart]int64
+	heldBehind map[states.Part]int64
 	// dead holds the newest dead letters, grouped by subscriber and error.
 	dead []eventsdb.DeadEventsRow
 	// ids holds the lowest and the highest event id.
@@ -48,9 +49,9 @@ type statusFacts struct {
 	LastActiveAt  time.Time       // the latest minute in which a worker was active, or zero
 	PublishedRate float64         // the events published in the last minute
 
-	Overdue        statesNumber // the scheduled events that are overdue
-	FirstDue       time.Time    // the earliest due time of a scheduled event
-	ScheduledError string       // why events.outbox has rejected one of them, or ""
+	Overdue        states.Number // the scheduled events that are overdue
+	FirstDue       time.Time     // the earliest due time of a scheduled event
+	ScheduledError string        // why events.outbox has rejected one of them, or ""
 
 	// TimeLeft returns the time from a delivery's next attempt to its last one.
 	TimeLeft func(subscriber string, retryCount int) (left time.Duration, known bool)
@@ -58,7 +59,7 @@ type statusFacts struct {
 
 // newFacts returns empty facts that are ready for [statusFacts.recordFailures].
 func newFacts() *statusFacts {
-	return &statusFacts{failures: make(map[statesPart]failedDelivery), heldBehind: make(map[statesPart]int64)}
+	return &statusFacts{failures: make(map[states.Part]failedDelivery), heldBehind: make(map[states.Part]int64)}
 }
 
 // problemGroup holds the facts about a group. Fields without a comment are as in admin.Group.
@@ -69,7 +70,7 @@ type problemGroup struct {
 	Partitions                     int
 	Subscribers                    []problemSubscriber
 	Awaited                        []problemAwaited
-	Lacks                          statesNumber
+	Lacks                          states.Number
 	Stamps, OwnPoller, BetweenRuns bool
 
 	Down             bool         // nobody delivers its events
@@ -96,7 +97,7 @@ type problemSubscriber struct {
 	Name, Group                     string
 	PausedAt, AwaySince, FailsSince *time.Time
 	Reason, RateLimitStatus         string
-	Lacks                           statesNumber
+	Lacks                           states.Number
 	Missing                         bool
 	Started                         *float64
 
@@ -111,13 +112,13 @@ type problemAwaited struct {
 	Subscriber string
 	Types      []string
 	Since      time.Time
-	Events     statesNumber
+	Events     states.Number
 	Dropped    bool
 }
 
 // lateEvent is the event that has been due the longest for an active subscriber.
 type lateEvent struct {
-	eventTime
+	states.EventTime
 	partition int32
 	worker    *problemWorker // the worker that holds the partition, or nil
 	stuck     bool           // no handler call has returned in the last minute

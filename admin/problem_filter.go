@@ -6,6 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -21,10 +22,10 @@ const (
 	shortPhraseLen = 40
 )
 
-// failedDelivery is a retrying delivery, with the data needed to test a [statesFilter] against it in
+// failedDelivery is a retrying delivery, with the data needed to test a [states.Filter] against it in
 // memory.
 type failedDelivery struct {
-	statesDelivery
+	states.Delivery
 	eventType, aggregateType string
 	// subscribers names the subscribers that wait for the retry. A failure stored in events.outbox
 	// can concern several subscribers, or none.
@@ -35,11 +36,11 @@ type failedDelivery struct {
 
 // recordFailures records the event's retrying deliveries, and counts the event once for each
 // failure that blocks it.
-func (f *statusFacts) recordFailures(s *eventState) {
-	var blockers []statesPart
-	for _, l := range s.outstanding {
-		switch blocker := l.part(l.Behind); {
-		case l.State == statesRetrying:
+func (f *statusFacts) recordFailures(s *states.Derived) {
+	var blockers []states.Part
+	for _, l := range s.Outstanding {
+		switch blocker := l.Part(l.Behind); {
+		case l.State == states.Retrying:
 			f.recordFailure(s, l)
 		case l.Held && !slices.Contains(blockers, blocker):
 			blockers = append(blockers, blocker)
@@ -49,17 +50,17 @@ func (f *statusFacts) recordFailures(s *eventState) {
 }
 
 // recordFailure adds the retrying delivery l of the event s to f.failures.
-func (f *statusFacts) recordFailure(s *eventState, l statesDelivery) {
-	part := l.part(s.ID)
+func (f *statusFacts) recordFailure(s *states.Derived, l states.Delivery) {
+	part := l.Part(s.ID)
 	failure, seen := f.failures[part]
 	if !seen {
 		searched := firstRunes(l.LastError, searchedErrorLen)
 		failure = failedDelivery{
-			statesDelivery: l,
-			eventType:      s.EventType,
-			aggregateType:  s.AggregateType,
-			lowerError:     strings.ToLower(searched),
-			truncated:      len(searched) < len(l.LastError),
+			Delivery:      l,
+			eventType:     s.EventType,
+			aggregateType: s.AggregateType,
+			lowerError:    strings.ToLower(searched),
+			truncated:     len(searched) < len(l.LastError),
 		}
 		failure.LastError = firstRunes(searched, shownErrorLen)
 	}
@@ -84,16 +85,16 @@ func (d failedDelivery) soleSubscriber() string {
 //
 // It tries the phrases that the errors have in common, first alone and then with the event type.
 // exact reports whether the result matches none of the other failures that were counted.
-func (f *statusFacts) filterFor(class *failureClass) (filter statesFilter, exact bool) {
-	base := statesFilter{State: statesRetrying}
-	if !f.isOnlySubscriber(class.subscriber) || f.hasFailureOfOthers(class.subscriber) {
+func (f *statusFacts) filterFor(class *failureClass) (filter states.Filter, exact bool) {
+	base := states.Filter{State: states.Retrying}
+	if !f.IsOnlySubscriber(class.subscriber) || f.hasFailureOfOthers(class.subscriber) {
 		base.Subscriber = class.subscriber
 	}
 
 	texts := f.sharedPhrases(class)
 	// A filter without an error text is safe only if all failures were counted. Uncounted failures
 	// could have any error.
-	if !f.countsOfClass(class).retryingCapped {
+	if !f.countsOfClass(class).RetryingCapped {
 		texts = append(texts, "")
 	}
 
@@ -116,11 +117,11 @@ func (f *statusFacts) filterFor(class *failureClass) (filter statesFilter, exact
 
 // countsOfClass returns the counts of the class's subscriber, or the totals if the class does not
 // belong to a single subscriber.
-func (f *statusFacts) countsOfClass(class *failureClass) *eventCounts {
+func (f *statusFacts) countsOfClass(class *failureClass) *states.Counts {
 	if class.subscriber == "" {
-		return &f.total
+		return &f.Total
 	}
-	return f.perSubscriber[class.subscriber]
+	return f.PerSubscriber[class.subscriber]
 }
 
 // hasFailureOfOthers reports whether any failure does not belong to subscriber alone.
@@ -135,7 +136,7 @@ func (f *statusFacts) hasFailureOfOthers(subscriber string) bool {
 
 // matchesOtherClass reports whether filter may match a failure outside class. A truncated error
 // counts as a match, because its missing part is unknown.
-func (f *statusFacts) matchesOtherClass(filter statesFilter, class *failureClass) bool {
+func (f *statusFacts) matchesOtherClass(filter states.Filter, class *failureClass) bool {
 	text := strings.ToLower(filter.ErrorContains)
 	for part, failure := range f.failures {
 		switch {
@@ -176,7 +177,7 @@ func (f *statusFacts) sharedPhrases(class *failureClass) []string {
 	})
 }
 
-// phrases returns candidates for [statesFilter].ErrorContains: the pieces of lastError between its ids,
+// phrases returns candidates for [states.Filter].ErrorContains: the pieces of lastError between its ids,
 // numbers and quoted strings, longest first. Each long piece is preceded by a shortened version.
 // Every phrase can pass through a terminal or a web form unchanged.
 func phrases(lastError string) (all []string) {

@@ -3,6 +3,7 @@ package admin
 import (
 	"slices"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 
@@ -20,10 +21,10 @@ func (f *statusFacts) incidentProblems() (problems []problemProblem) {
 	for _, found := range f.incidents {
 		p := incidentProblem(found)
 		switch {
-		case found.StopsAll && f.total.undelivered > 0:
-			p.setHolds(f.total.backlog())
+		case found.StopsAll && f.Total.Undelivered > 0:
+			p.setHolds(f.Total.Backlog())
 		case found.Kind == incident.InvalidIndex:
-			p.setHolds(statesNumber{})
+			p.setHolds(states.Number{})
 		}
 		problems = append(problems, p)
 	}

@@ -1,5 +1,7 @@
 package admin
 
+import "github.com/outbox/outbox/admin/internal/states"
+
 // problemProblem is one condition that needs attention. admin.Problem documents the fields.
 type problemProblem struct {
 	Kind              problemKind
@@ -10,7 +12,7 @@ type problemProblem struct {
 	HoldsAtLeast      bool
 	Events, Event     int64
 	Subscriber, Group string
-	Filter            statesFilter // uses only State, Subscriber, EventType and ErrorContains
+	Filter            states.Filter // uses only State, Subscriber, EventType and ErrorContains
 	Exact             bool
 	Uncounted         bool
 	Remedies          []problemRemedy
@@ -55,11 +57,11 @@ const (
 func (p problemProblem) isFault() bool { return !p.deliberate }
 
 // setHolds records that the problem blocks n events.
-func (p *problemProblem) setHolds(n statesNumber) {
+func (p *problemProblem) setHolds(n states.Number) {
 	p.Holds = n.N
 	p.HoldsAtLeast = n.AtLeast
 	p.HoldsWhat = "events"
-	if n == (statesNumber{N: 1}) {
+	if n == (states.Number{N: 1}) {
 		p.HoldsWhat = "event"
 	}
 }
@@ -81,13 +83,13 @@ func (f *statusFacts) subscriberProblem(s *problemSubscriber, kind problemKind, 
 		Title:      s.Name + " " + title,
 		Text:       text,
 		Remedies:   remedies,
-		Filter:     statesFilter{State: statesUnpublished},
+		Filter:     states.Filter{State: states.Unpublished},
 	}
-	if !f.isOnlySubscriber(s.Name) {
+	if !f.IsOnlySubscriber(s.Name) {
 		p.Filter.Subscriber = s.Name
 	}
 	if kind == kindSlow {
-		p.Events = f.perSubscriber[s.Name].pending
+		p.Events = f.PerSubscriber[s.Name].Pending
 	}
 	p.setHolds(s.Lacks)
 	return p

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -49,15 +50,15 @@ func (f *statusFacts) stallProblems() (problems []problemProblem) {
 	}
 
 	// Report a delayed published_at only if nothing else explains it.
-	age := f.unstamped.longestDue.age(f.At)
+	age := f.Unstamped.LongestDue.Age(f.At)
 	awaitsRun := slices.ContainsFunc(f.Groups, func(g problemGroup) bool { return g.BetweenRuns && g.Stamps })
 	explained := awaitsRun || slices.ContainsFunc(problems, problemProblem.isFault) || f.writesBlocked()
 	if age > slowAfter && !explained && len(f.Owners) > 0 {
 		problems = append(problems, problemProblem{
 			Kind:   kindSlow,
-			Events: f.unstamped.undelivered,
-			Title:  f.unstamped.backlog().Of("event") + " not marked as published",
-			Filter: statesFilter{State: statesPending},
+			Events: f.Unstamped.Undelivered,
+			Title:  f.Unstamped.Backlog().Of("event") + " not marked as published",
+			Filter: states.Filter{State: states.Pending},
 			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". " +
 				"No worker reports a cause: see their logs, and “Cannot mark” in the runbook.",
 		})
@@ -147,7 +148,7 @@ func (f *statusFacts) downProblem(g *problemGroup) problemProblem {
 		furthest := slices.MaxFunc(g.Subscribers, func(a, b problemSubscriber) int {
 			return cmp.Compare(a.Lacks.N, b.Lacks.N)
 		})
-		p.Filter = statesFilter{State: statesUnpublished, Subscriber: furthest.Name}
+		p.Filter = states.Filter{State: states.Unpublished, Subscriber: furthest.Name}
 	}
 	return p
 }
@@ -227,7 +228,7 @@ func (g *problemGroup) workerProblems(f *statusFacts) (problems []problemProblem
 func (f *statusFacts) missingProblem(s *problemSubscriber) problemProblem {
 	g := &f.Groups[slices.IndexFunc(f.Groups, func(g problemGroup) bool { return g.Name == s.Group })]
 	text := "No worker has this subscriber"
-	if since := pgvalue.FiniteOrNil(f.member(s.Name).MissingSince); since != nil {
+	if since := pgvalue.FiniteOrNil(f.Member(s.Name).MissingSince); since != nil {
 		text = "No worker has had this subscriber since " + words.Clock(*since, f.At)
 	}
 	if s.Group == "" {
@@ -247,7 +248,7 @@ func (f *statusFacts) missingProblem(s *problemSubscriber) problemProblem {
 // lagProblem reports a subscriber that is behind or stuck. s.late must not be nil.
 func (f *statusFacts) lagProblem(s *problemSubscriber) problemProblem {
 	late := s.late
-	text := fmt.Sprintf("Event %d has waited for %s. ", late.id, words.Duration(late.age(f.At)))
+	text := fmt.Sprintf("Event %d has waited for %s. ", late.ID, words.Duration(late.Age(f.At)))
 	if late.worker == nil {
 		text += fmt.Sprintf("No replica serves its partition, %d.", late.partition)
 		return f.subscriberProblem(s, kindSlow, "is behind", text)
@@ -271,11 +272,11 @@ func percent(fraction float64) string { return fmt.Sprintf("%d %%", int(100*frac
 // ownPollerProblems returns a problem if the service's own poller has left an event unpublished for
 // longer than slowAfter.
 func (f *statusFacts) ownPollerProblems(s *problemSubscriber) []problemProblem {
-	overdue := f.perSubscriber[s.Name].longestDue
-	if overdue.age(f.At) <= slowAfter {
+	overdue := f.PerSubscriber[s.Name].LongestDue
+	if overdue.Age(f.At) <= slowAfter {
 		return nil
 	}
-	text := "Event " + strconv.FormatInt(overdue.id, 10) + " has waited " + words.Duration(overdue.age(f.At)) +
+	text := "Event " + strconv.FormatInt(overdue.ID, 10) + " has waited " + words.Duration(overdue.Age(f.At)) +
 		" for your own poller. " +
 		"While that is registered, no named group sets published_at, and the archive cannot delete new events."
 	return []problemProblem{f.subscriberProblem(s, kindSlow, "is behind", text,

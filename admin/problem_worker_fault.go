@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/schema"
@@ -205,7 +206,7 @@ func (f *statusFacts) faultProblem(g *problemGroup, worker problemWorker, others
 
 	switch {
 	case !worker.isHalted():
-		p.setHolds(statesNumber{})
+		p.setHolds(states.Number{})
 	case len(g.Owners) == 1 && g.Owners[0].PID == worker.PID && g.Lacks.N > 0:
 		p.setHolds(g.Lacks)
 	}

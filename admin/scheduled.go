@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
@@ -159,9 +160,9 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 	number := func(n int64) Number { return Number{min(n, bound), n >= bound} }
 	s.Events = number(waiting.Events + refused.Events)
 	s.Overdue = number(waiting.Overdue + refused.Events)
-	first := eventTime{at: pgvalue.FiniteOrZero(waiting.FirstDueAt)}
-	first.keepEarlier(0, pgvalue.FiniteOrZero(refused.FirstDueAt))
-	s.FirstDue = first.at
+	first := states.EventTime{At: pgvalue.FiniteOrZero(waiting.FirstDueAt)}
+	first.KeepEarlier(0, pgvalue.FiniteOrZero(refused.FirstDueAt))
+	s.FirstDue = first.At
 	s.sampleError = refused.Error
 	return s, nil
 }

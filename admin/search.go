@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/states"
 )
 
 // Query holds the conditions that [Search] tests payloads against. An event must match every field
@@ -69,8 +70,8 @@ func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits 
 
 	f.State = cmp.Or(f.State, All)
 	result.Events = []Event{}
-	err = withScan(ctx, db, f, func(r *roster, filter statesFilter) error {
-		step := searchStep{roster: r, filter: filter, query: searchQuery(q), page: statesPage(p), limits: limits}
+	err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
+		step := searchStep{roster: r, filter: filter, query: searchQuery(q), page: states.Page(p), limits: limits}
 		err := step.run(ctx)
 		result.Events = append(result.Events, convertAll(step.result.Events, eventOf)...)
 		result.Next = step.result.Next

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -17,7 +18,7 @@ type stepLimits struct {
 	timeout time.Duration
 }
 
-// maxSearchBatch is the most events that an [idSource] reads between two checks of [stepLimits].
+// maxSearchBatch is the most events that an [states.Source] reads between two checks of [stepLimits].
 const maxSearchBatch = 4000
 
 // searchQuery holds the conditions on payloads. It converts from admin.Query.
@@ -28,7 +29,7 @@ type searchQuery struct {
 
 // searchResult is what one step has found. admin.SearchResult documents the fields.
 type searchResult struct {
-	Events   []statesEvent
+	Events   []states.Event
 	Next     *int64
 	Searched int64
 	Reached  *time.Time
@@ -36,10 +37,10 @@ type searchResult struct {
 
 // searchStep is the state of one call of [Search].
 type searchStep struct {
-	roster *roster
-	filter statesFilter
+	roster *states.Roster
+	filter states.Filter
 	query  searchQuery
-	page   statesPage
+	page   states.Page
 	limits stepLimits
 
 	result searchResult
@@ -53,15 +54,15 @@ func (s *searchStep) run(ctx context.Context) error {
 		return err
 	}
 
-	pageSpan := s.page.span()
-	m := newMerger(sources, pageSpan, math.MaxInt64)
+	pageSpan := s.page.Span()
+	m := states.NewMerger(sources, pageSpan, math.MaxInt64)
 	deadline := time.Now().Add(s.limits.timeout)
-	for size := int64(firstScanSize); !m.done(); size = min(2*size, maxSearchBatch) {
-		ids, err := m.next(ctx, min(size, s.limits.events-s.result.Searched))
+	for size := int64(states.FirstScanSize); !m.Done(); size = min(2*size, maxSearchBatch) {
+		ids, err := m.Next(ctx, min(size, s.limits.events-s.result.Searched))
 		if err != nil {
 			return err
 		}
-		ids = inScanOrder(pageSpan, sortedUnique(ids))
+		ids = states.InScanOrder(pageSpan, states.SortedUnique(ids))
 		// Give the batch at least a quarter of the timeout, even if finding the ids or a slow
 		// network has used up the step's time.
 		searched, err := s.searchBatch(ctx, ids, max(time.Until(deadline), s.limits.timeout/4))
@@ -81,7 +82,7 @@ func (s *searchStep) run(ctx context.Context) error {
 			break
 		}
 	}
-	s.result.Next = m.position()
+	s.result.Next = m.Position()
 	return s.readReached(ctx)
 }
 
@@ -90,19 +91,19 @@ func (s *searchStep) full() bool { return len(s.result.Events) == s.page.Limit }
 // candidates returns the index scans that find the ids of the events to search. They apply only the
 // filter conditions that an index supports. With the other conditions, a scan could read any number
 // of rows to find one match.
-func (s *searchStep) candidates(ctx context.Context) ([]idSource, error) {
+func (s *searchStep) candidates(ctx context.Context) ([]states.Source, error) {
 	r := s.roster
-	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f statesFilter) ([]idSource, error) {
+	return r.PerAggregateType(ctx, s.filter, func(ctx context.Context, f states.Filter) ([]states.Source, error) {
 		switch {
 		case f.AggregateID.Valid:
-			return []idSource{r.rowSource(statesFilter{
+			return []states.Source{r.RowSource(states.Filter{
 				AggregateType: f.AggregateType,
 				AggregateID:   f.AggregateID,
-			}, statesAll)}, nil
-		case f.State == statesPublished, f.State == statesAll && f.Subscriber == "":
-			return []idSource{r.rowSource(statesFilter{}, statesAll)}, nil
+			}, states.All)}, nil
+		case f.State == states.Published, f.State == states.All && f.Subscriber == "":
+			return []states.Source{r.RowSource(states.Filter{}, states.All)}, nil
 		}
-		return r.sources(ctx, statesFilter{State: f.State, Subscriber: f.Subscriber})
+		return r.Sources(ctx, states.Filter{State: f.State, Subscriber: f.Subscriber})
 	})
 }
 
@@ -114,12 +115,12 @@ func (s *searchStep) searchBatch(ctx context.Context, ids []int64, timeout time.
 		return 0, fmt.Errorf("read payloads: %w", err)
 	}
 	ids = ids[:tested.Tested]
-	matches, err := s.roster.matching(ctx, s.filter, tested.Ids)
+	matches, err := s.roster.Matching(ctx, s.filter, tested.Ids)
 	if err != nil {
 		return 0, err
 	}
 
-	for _, e := range inScanOrder(s.page.span(), matches) {
+	for _, e := range states.InScanOrder(s.page.Span(), matches) {
 		position := slices.Index(ids, e.ID)
 		if position < 0 {
 			// The server's clock jumped back, so it resumed testing payloads after the timeout had
@@ -140,10 +141,10 @@ func (s *searchStep) testPayloads(ctx context.Context, ids []int64, timeout time
 	if err != nil {
 		return eventsdb.SearchPayloadsRow{}, err
 	}
-	return s.roster.q.SearchPayloads(ctx, eventsdb.SearchPayloadsParams{
+	return s.roster.Queries.SearchPayloads(ctx, eventsdb.SearchPayloadsParams{
 		Ids:           ids,
 		TimeoutUs:     timeout.Microseconds(),
-		Published:     s.filter.State == statesPublished,
+		Published:     s.filter.State == states.Published,
 		EventType:     pgvalue.TextOrNil(s.filter.EventType),
 		AggregateType: pgvalue.TextOrNil(s.filter.AggregateType),
 		OlderThanUs:   pgvalue.MicrosecondsOrNil(s.filter.OlderThan),
@@ -159,7 +160,7 @@ func (s *searchStep) readReached(ctx context.Context) error {
 	if s.result.Searched == 0 {
 		return nil
 	}
-	rows, err := s.roster.q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: []int64{s.lastID}})
+	rows, err := s.roster.Queries.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: []int64{s.lastID}})
 	if len(rows) > 0 {
 		s.result.Reached = pgvalue.FiniteOrNil(rows[0].OccurredAt)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 )
 
@@ -91,17 +92,17 @@ func CountGroupBacklog(ctx context.Context, tx pgx.Tx, group string) (Backlog, e
 // countBacklog counts for one group, or for all groups if group is nil.
 func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err error) {
 	defer wrapError(&err, "count the backlog")
-	r, err := readRoster(ctx, transaction.Queries(tx))
+	r, err := states.ReadRoster(ctx, transaction.Queries(tx))
 	if err != nil {
 		return b, err
 	}
-	server, err := r.q.ServerState(ctx)
+	server, err := r.Queries.ServerState(ctx)
 	if err != nil {
 		return b, err
 	}
 	b.At = server.Now.Time.UTC()
 	b.NotifyQueue = server.NotifyQueue
-	b.Scheduled, err = countScheduled(ctx, r.q, b.At)
+	b.Scheduled, err = countScheduled(ctx, r.Queries, b.At)
 	if err != nil {
 		return b, err
 	}
@@ -120,39 +121,39 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 	}
 
 	if group != nil {
-		r = r.forGroup(*group)
+		r = r.ForGroup(*group)
 	}
-	for _, m := range r.membersWhere((*member).isFormer) {
+	for _, m := range r.MembersWhere((*states.Member).IsFormer) {
 		// A subscriber that has left the unnamed group delays neither published_at nor the archive.
 		// Treat it as unregistered, so that only its retries, dead letters and replays are counted.
 		m.Registered = false
 	}
-	counter, err := r.countEvents(ctx, b.At, CountAtMost, nil)
+	counter, err := r.CountEvents(ctx, b.At, CountAtMost, nil)
 	if err != nil {
 		return b, err
 	}
 
 	const bound = CountAtMost + 1
-	total := &counter.total
-	b.Pending = min(total.pending+total.held, bound)
-	b.Retrying = min(total.retrying, bound)
-	b.Due = min(total.due, bound)
-	b.Dead = total.dead
-	b.PendingWhole = !total.capped
-	b.OldestPending = total.firstPending.id
-	b.OldestPendingAge = total.firstPending.age(b.At)
+	total := &counter.Total
+	b.Pending = min(total.Pending+total.Held, bound)
+	b.Retrying = min(total.Retrying, bound)
+	b.Due = min(total.Due, bound)
+	b.Dead = total.Dead
+	b.PendingWhole = !total.Capped
+	b.OldestPending = total.FirstPending.ID
+	b.OldestPendingAge = total.FirstPending.Age(b.At)
 
-	for _, m := range r.members {
-		counts := counter.perSubscriber[m.Name]
-		if counts.undelivered+counts.dead > 0 || m.PausedAt.Valid || m.missing {
+	for _, m := range r.Members {
+		counts := counter.PerSubscriber[m.Name]
+		if counts.Undelivered+counts.Dead > 0 || m.PausedAt.Valid || m.Missing {
 			b.Subscribers = append(b.Subscribers, SubscriberBacklog{
 				Subscriber: m.Name,
 				PausedAt:   pgvalue.FiniteOrZero(m.PausedAt),
-				Missing:    m.missing,
-				Aggregates: min(int64(len(counts.aggregates)), bound),
-				Dead:       counts.dead,
-				Oldest:     counts.oldest.id,
-				OldestAge:  counts.oldest.age(b.At),
+				Missing:    m.Missing,
+				Aggregates: min(int64(len(counts.Aggregates)), bound),
+				Dead:       counts.Dead,
+				Oldest:     counts.Oldest.ID,
+				OldestAge:  counts.Oldest.Age(b.At),
 			})
 		}
 	}

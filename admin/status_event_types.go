@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/typepattern"
@@ -106,13 +107,13 @@ const catalogueLimit = 1000
 // reached its limit of 1,000 types, and so may be incomplete.
 func UnseenTypes(ctx context.Context, db DB) (unseen []UnseenType, err error) {
 	defer wrapError(&err, "look for unseen event types")
-	err = withRoster(ctx, db, func(r *roster) error {
-		seen, err := r.q.CatalogueTypes(ctx)
+	err = states.WithRoster(ctx, db, func(r *states.Roster) error {
+		seen, err := r.Queries.CatalogueTypes(ctx)
 		if err != nil || len(seen) >= catalogueLimit {
 			return err
 		}
-		for _, m := range r.membersWhere(func(m *member) bool { return m.Registered && !m.missing }) {
-			types, err := r.q.SubscribedTypes(ctx, m.Name)
+		for _, m := range r.MembersWhere(func(m *states.Member) bool { return m.Registered && !m.Missing }) {
+			types, err := r.Queries.SubscribedTypes(ctx, m.Name)
 			if err != nil {
 				return err
 			}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/worker/presence"
@@ -21,7 +22,7 @@ func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *st
 
 	// A worker with several subscribers skips a locked event without reporting an error, and sets
 	// its published_at later. So a delayed published_at also suggests a row lock.
-	workers := incident.Workers{LockedEvent: f.unstamped.longestDue.age(o.At) > noticeableDelay}
+	workers := incident.Workers{LockedEvent: f.Unstamped.LongestDue.Age(o.At) > noticeableDelay}
 	for _, w := range o.Workers.Owners {
 		if !slices.Contains(workers.Roles, w.User) {
 			workers.Roles = append(workers.Roles, w.User)
@@ -79,7 +80,7 @@ func (o *Overview) diagnose(f *statusFacts) {
 	f.HasStandby = len(o.Workers.StandingBy) > 0
 	f.LastActiveAt = o.Rates.LastAt
 	f.PublishedRate = o.Rates.Published.Now()
-	f.Overdue = statesNumber(o.Scheduled.Overdue)
+	f.Overdue = states.Number(o.Scheduled.Overdue)
 	f.FirstDue = o.Scheduled.FirstDue
 	f.ScheduledError = o.Scheduled.sampleError
 	f.TimeLeft = func(subscriber string, retryCount int) (time.Duration, bool) {
@@ -103,7 +104,7 @@ func groupFacts(g *Group) problemGroup {
 		Partitions:       g.Partitions(),
 		Subscribers:      convertAll(g.Subscribers, subscriberFacts),
 		Awaited:          convertAll(g.Awaited, awaitedFacts),
-		Lacks:            statesNumber(g.Lacks),
+		Lacks:            states.Number(g.Lacks),
 		Stamps:           g.Stamps,
 		OwnPoller:        g.OwnPoller,
 		BetweenRuns:      g.BetweenRuns,
@@ -130,7 +131,7 @@ func subscriberFacts(s SubscriberStatus) problemSubscriber {
 		FailsSince:      s.FailsSince,
 		Reason:          s.Reason,
 		RateLimitStatus: s.RateLimitStatus,
-		Lacks:           statesNumber(s.Lacks),
+		Lacks:           states.Number(s.Lacks),
 		Missing:         s.Missing,
 		Started:         s.Started,
 		Active:          s.isActive(),
@@ -141,7 +142,7 @@ func subscriberFacts(s SubscriberStatus) problemSubscriber {
 }
 
 func awaitedFacts(a Awaited) problemAwaited {
-	return problemAwaited{Subscriber: a.Subscriber, Types: a.Types, Since: a.Since, Events: statesNumber(a.Events), Dropped: a.Dropped}
+	return problemAwaited{Subscriber: a.Subscriber, Types: a.Types, Since: a.Since, Events: states.Number(a.Events), Dropped: a.Dropped}
 }
 
 func (s Session) facts() problemWorker {

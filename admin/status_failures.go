@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -43,8 +44,8 @@ func FailuresByError(
 	}
 
 	c := errorClassifier{byText: make(map[string]int), byPattern: make(map[string]int)}
-	err = withScan(ctx, db, f, func(r *roster, filter statesFilter) error {
-		next, err := r.scanPage(ctx, filter, statesPage{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
+	err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
+		next, err := r.ScanPage(ctx, filter, states.Page{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
 		complete = next == nil
 		return err
 	})
@@ -73,7 +74,7 @@ type errorClassifier struct {
 
 // add classifies the failure of e. e must come from a filter by subscriber, so that LackedBy has at
 // most one entry.
-func (c *errorClassifier) add(e statesEvent) {
+func (c *errorClassifier) add(e states.Event) {
 	text := e.LastError
 	if len(e.LackedBy) > 0 {
 		text = e.LackedBy[0].LastError

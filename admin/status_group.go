@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/worker/presence"
 )
@@ -53,12 +54,12 @@ func Groups(ctx context.Context, db DB) ([]Group, error) {
 }
 
 // readGroups returns the groups with their workers, but without event counts.
-func readGroups(ctx context.Context, r *roster, now time.Time) ([]Group, Workers, error) {
-	groups, all, err := findWorkers(ctx, r.q)
+func readGroups(ctx context.Context, r *states.Roster, now time.Time) ([]Group, Workers, error) {
+	groups, all, err := findWorkers(ctx, r.Queries)
 	if err != nil {
 		return nil, all, err
 	}
-	hasUnnamed := slices.ContainsFunc(r.members, func(m *member) bool { return m.Registered && m.GroupName == "" })
+	hasUnnamed := slices.ContainsFunc(r.Members, func(m *states.Member) bool { return m.Registered && m.GroupName == "" })
 	if !hasUnnamed && len(groups[0].Owners) == 0 {
 		groups = groups[1:]
 	}
@@ -68,7 +69,7 @@ func readGroups(ctx context.Context, r *roster, now time.Time) ([]Group, Workers
 	anyHook := slices.ContainsFunc(groups, func(g Group) bool { return g.hasHook })
 	for i := range groups {
 		g := &groups[i]
-		g.OwnPoller = g.Name == "" && len(g.Owners) == 0 && r.loneSubscriber() == OwnPoller && r.member(OwnPoller).OwnPoller
+		g.OwnPoller = g.Name == "" && len(g.Owners) == 0 && r.LoneSubscriber() == OwnPoller && r.Member(OwnPoller).OwnPoller
 		g.BetweenRuns = len(g.Owners) == 0 && g.BlockedBy == nil && now.Before(g.lastRun.NextBy)
 		g.gatesPublishedAt = g.Name == "" || !hasUnnamed
 		g.Stamps = g.Name == "" || !hasUnnamed && g.hasHook == anyHook

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/schema"
@@ -128,7 +129,7 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 // readOverview reads the overview's data and fills in f. It leaves the verdict and the problems to
 // [Overview.diagnose].
 func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Overview, error) {
-	r, err := readRoster(ctx, q)
+	r, err := states.ReadRoster(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +188,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 		return nil, err
 	}
 
-	f.backlogCounter, err = r.countEvents(ctx, o.At, ProblemsAtMost, f.recordFailures)
+	f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, f.recordFailures)
 	if err != nil {
 		return nil, fmt.Errorf("count events: %w", err)
 	}
@@ -203,31 +204,31 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 
 // setCounts copies the event counts from f to the overview and its groups.
 func (o *Overview) setCounts(f *statusFacts) {
-	t := &f.total
-	o.Pending = t.pending
-	o.Held = t.held
-	o.Retrying = t.retrying
-	o.Dead = t.dead
-	o.NextRetry = t.nextRetry.timeOrNil()
-	o.OldestAt = t.oldest.timeOrNil()
-	o.Due = t.due
-	o.OldestPending = t.firstPending.id
-	o.OldestPendingAge = t.firstPending.age(o.At)
+	t := &f.Total
+	o.Pending = t.Pending
+	o.Held = t.Held
+	o.Retrying = t.Retrying
+	o.Dead = t.Dead
+	o.NextRetry = t.NextRetry.TimeOrNil()
+	o.OldestAt = t.Oldest.TimeOrNil()
+	o.Due = t.Due
+	o.OldestPending = t.FirstPending.ID
+	o.OldestPendingAge = t.FirstPending.Age(o.At)
 
 	o.capped = map[State]bool{
-		Pending:  t.capped,
-		Held:     f.heldCapped(),
-		Retrying: t.retryingCapped,
-		Dead:     t.deadCapped,
+		Pending:  t.Capped,
+		Held:     f.HeldCapped(),
+		Retrying: t.RetryingCapped,
+		Dead:     t.DeadCapped,
 	}
 
 	for i := range o.Groups {
 		g := &o.Groups[i]
-		if t := f.perGroup[g.Name]; t != nil {
-			g.Lacks = Number(t.backlog())
-			g.OldestAt = t.oldest.timeOrNil()
-			g.Dead = Number{t.dead, t.deadCapped}
-			g.hasUnpublished = t.blocksPublishedAt
+		if t := f.PerGroup[g.Name]; t != nil {
+			g.Lacks = Number(t.Backlog())
+			g.OldestAt = t.Oldest.TimeOrNil()
+			g.Dead = Number{t.Dead, t.DeadCapped}
+			g.hasUnpublished = t.BlocksPublishedAt
 		}
 	}
 }
@@ -242,7 +243,7 @@ type Number struct {
 }
 
 // String formats the number for display, such as "1,284", or "10,000+" for a lower bound.
-func (n Number) String() string { return statesNumber(n).String() }
+func (n Number) String() string { return states.Number(n).String() }
 
 // Of formats the number with a noun, such as "1 event" or "10,000+ events". Pass the singular.
-func (n Number) Of(noun string) string { return statesNumber(n).Of(noun) }
+func (n Number) Of(noun string) string { return states.Number(n).Of(noun) }

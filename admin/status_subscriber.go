@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -66,17 +67,17 @@ type SubscriberStatus struct {
 
 // addSubscribers fills in the status of each subscriber, both in its group and in o.Subscribers.
 func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) error {
-	types, err := f.q.EventTypes(ctx)
+	types, err := f.Queries.EventTypes(ctx)
 	if err != nil {
 		return fmt.Errorf("read the event types: %w", err)
 	}
 	for i := range o.Groups {
 		g := &o.Groups[i]
-		for _, m := range f.membersWhere(func(m *member) bool { return m.Registered && m.GroupName == g.Name }) {
+		for _, m := range f.MembersWhere(func(m *states.Member) bool { return m.Registered && m.GroupName == g.Name }) {
 			s := o.subscriberStatus(m, g, f, types)
-			overdue := f.perSubscriber[m.Name].longestDue
-			if s.isActive() && overdue.age(o.At) > slowAfter {
-				s.late, err = locateLate(ctx, f.q, g, overdue, s.Calls.All.Now() == 0)
+			overdue := f.PerSubscriber[m.Name].LongestDue
+			if s.isActive() && overdue.Age(o.At) > slowAfter {
+				s.late, err = locateLate(ctx, f.Queries, g, overdue, s.Calls.All.Now() == 0)
 				if err != nil {
 					return err
 				}
@@ -90,28 +91,28 @@ func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) error {
 }
 
 // subscriberStatus builds the status of m from the event counts and the rates.
-func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts, types []eventsdb.OutboxType) SubscriberStatus {
-	t := f.perSubscriber[m.Name]
+func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *statusFacts, types []eventsdb.OutboxType) SubscriberStatus {
+	t := f.PerSubscriber[m.Name]
 	s := SubscriberStatus{
 		Name:        m.Name,
 		Group:       g.Name,
 		PausedAt:    pgvalue.FiniteOrNil(m.PausedAt),
-		Missing:     m.missing,
+		Missing:     m.Missing,
 		Took95:      o.Rates.Took95[m.Name],
-		Failing:     t.retrying,
-		Dead:        t.dead,
-		Waiting:     t.pending + t.held,
-		Lacks:       Number(t.backlog()),
-		BehindSince: t.oldest.timeOrNil(),
+		Failing:     t.Retrying,
+		Dead:        t.Dead,
+		Waiting:     t.Pending + t.Held,
+		Lacks:       Number(t.Backlog()),
+		BehindSince: t.Oldest.TimeOrNil(),
 		down:        len(g.Owners) == 0 && !o.Standby,
 		betweenRuns: g.BetweenRuns,
-		failing:     Number{t.retrying, t.retryingCapped},
-		dead:        Number{t.dead, t.deadCapped},
+		failing:     Number{t.Retrying, t.RetryingCapped},
+		dead:        Number{t.Dead, t.DeadCapped},
 	}
 	s.addLimits(g)
 	s.ownPoller = g.OwnPoller && m.OwnPoller
-	if f.isOnlySubscriber(m.Name) {
-		s.Waiting = t.undelivered
+	if f.IsOnlySubscriber(m.Name) {
+		s.Waiting = t.Undelivered
 	}
 	if m.Walked != nil && !s.down && !s.Missing {
 		// Walked is the id that the backfill has reached.
@@ -141,11 +142,11 @@ func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts, types [
 
 // locateLate finds the partition of a late event, and the worker that holds that partition.
 // idle is true if no call of the handler has returned in the last minute.
-func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event eventTime, idle bool) (late *lateEvent, err error) {
-	late = &lateEvent{eventTime: event, stuck: idle}
-	late.partition, err = q.PartitionOfEvent(ctx, event.id)
+func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event states.EventTime, idle bool) (late *lateEvent, err error) {
+	late = &lateEvent{EventTime: event, stuck: idle}
+	late.partition, err = q.PartitionOfEvent(ctx, event.ID)
 	if err != nil {
-		return nil, fmt.Errorf("find the partition of event %d: %w", event.id, err)
+		return nil, fmt.Errorf("find the partition of event %d: %w", event.ID, err)
 	}
 	holdsPartition := func(o Owner) bool { return o.partitionMask&(1<<late.partition) != 0 }
 	if i := slices.IndexFunc(g.Owners, holdsPartition); i >= 0 {

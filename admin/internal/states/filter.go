@@ -1,4 +1,4 @@
-package admin
+package states
 
 import (
 	"cmp"
@@ -13,9 +13,9 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// statesFilter is an admin.Filter whose aggregate name is resolved.
-type statesFilter struct {
-	State         statesState
+// Filter is an admin.Filter whose aggregate name is resolved.
+type Filter struct {
+	State         State
 	AggregateType string
 	AggregateID   uuid.NullUUID
 	EventType     string
@@ -25,17 +25,17 @@ type statesFilter struct {
 	NewerThan     time.Duration
 }
 
-// statesPage selects one page of a scan. It converts from admin.Page.
-type statesPage struct {
+// Page selects one page of a scan. It converts from admin.Page.
+type Page struct {
 	Limit  int
 	Newest bool
 	After  *int64
 }
 
 // scanParams converts f to the parameters of a query that examines up to limit events.
-func (f statesFilter) scanParams(limit int64) eventsdb.LookOldestParams {
+func (f Filter) scanParams(limit int64) eventsdb.LookOldestParams {
 	return eventsdb.LookOldestParams{
-		State:         string(cmp.Or(f.State, statesUnpublished)),
+		State:         string(cmp.Or(f.State, Unpublished)),
 		AggregateType: pgvalue.TextOrNil(f.AggregateType),
 		AggregateID:   f.AggregateID,
 		EventType:     pgvalue.TextOrNil(f.EventType),
@@ -46,43 +46,43 @@ func (f statesFilter) scanParams(limit int64) eventsdb.LookOldestParams {
 	}
 }
 
-// span returns the range of ids that this page and all later pages cover.
-func (p statesPage) span() span {
-	s := span{math.MinInt64, math.MaxInt64, p.Newest}
+// Span returns the range of ids that this page and all later pages cover.
+func (p Page) Span() Span {
+	s := Span{math.MinInt64, math.MaxInt64, p.Newest}
 	if p.After != nil {
 		return s.after(*p.After)
 	}
 	return s
 }
 
-func (f statesFilter) matchesError(text string) bool {
+func (f Filter) matchesError(text string) bool {
 	return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
 }
 
 // apply reports whether s matches the state, subscriber and error text of f. It returns the event
 // with only the matching deliveries. The sources have already checked type, aggregate and age.
-func (f statesFilter) apply(s *eventState) (e statesEvent, matches bool) {
-	if f.State == statesPublished {
-		return s.statesEvent, f.matchesError(s.LastError)
+func (f Filter) apply(s *Derived) (e Event, matches bool) {
+	if f.State == Published {
+		return s.Event, f.matchesError(s.LastError)
 	}
-	if f.State == statesAll && f.Subscriber == "" && f.matchesError(s.LastError) {
-		return s.statesEvent, true
+	if f.State == All && f.Subscriber == "" && f.matchesError(s.LastError) {
+		return s.Event, true
 	}
 
-	deliveries := s.outstandingFor(f.Subscriber)
+	deliveries := s.OutstandingFor(f.Subscriber)
 	state := f.State
 	switch worst := s.eventFor(deliveries).State; state {
-	case statesPending, statesWaiting, statesHeld:
+	case Pending, Waiting, Held:
 		// These states match only if they are the event's worst state. Pending includes Waiting.
-		if worst != state && (state != statesPending || worst != statesWaiting) {
+		if worst != state && (state != Pending || worst != Waiting) {
 			return e, false
 		}
-		if state == statesPending {
-			state = statesWaiting
+		if state == Pending {
+			state = Waiting
 		}
 	}
-	deliveries = slices.DeleteFunc(deliveries, func(l statesDelivery) bool {
-		stateMatches := state == statesAll || state == statesUnpublished || l.Standing() == state
+	deliveries = slices.DeleteFunc(deliveries, func(l Delivery) bool {
+		stateMatches := state == All || state == Unpublished || l.Standing() == state
 		return !stateMatches || !f.matchesError(l.LastError)
 	})
 	return s.eventFor(deliveries), len(deliveries) > 0

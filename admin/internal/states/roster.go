@@ -1,4 +1,4 @@
-package admin
+package states
 
 import (
 	"context"
@@ -12,12 +12,12 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// roster is the list of an outbox's subscribers, loaded at the start of a transaction. The state of
+// Roster is the list of an outbox's subscribers, loaded at the start of a transaction. The state of
 // an event depends on its subscribers, so the code that reads and counts events is written as
 // methods of roster. A roster is valid only within its transaction.
-type roster struct {
-	q       *eventsdb.Queries
-	members []*member // sorted by name
+type Roster struct {
+	Queries *eventsdb.Queries
+	Members []*Member // sorted by name
 	// hasRowInRetry is true if some event is retrying according to the retry columns of
 	// events.outbox. Only the unnamed group uses those columns.
 	hasRowInRetry bool
@@ -25,26 +25,26 @@ type roster struct {
 	namedGroupOnly bool
 }
 
-// member is a subscriber in the roster. It is either registered, or its name appears only in
+// Member is a subscriber in the roster. It is either registered, or its name appears only in
 // events.outbox_owed, the table of each subscriber's retries, dead letters and replays. That table
 // lists events without a subscriber under the empty name.
-type member struct {
+type Member struct {
 	// In this row, Served means that a running worker serves the subscriber. Owed means that it has
 	// rows in events.outbox_owed other than dead letters, and Onward that one of them also covers
 	// the later events of its aggregate.
 	eventsdb.KnownSubscribersRow
-	// missing is true if the subscriber is registered, but its group's current or most recent
+	// Missing is true if the subscriber is registered, but its group's current or most recent
 	// workers do not run it.
-	missing bool
+	Missing bool
 	// checkpoint lists the id ranges that can contain events which the subscriber has not
 	// processed, in ascending order. If it is nil, any id can.
-	checkpoint []span
+	checkpoint []Span
 }
 
-// withRoster loads the roster and passes it to fn, inside the transaction of [transaction.Read].
-func withRoster(ctx context.Context, db transaction.DB, fn func(*roster) error) error {
+// WithRoster loads the roster and passes it to fn, inside the transaction of [transaction.Read].
+func WithRoster(ctx context.Context, db transaction.DB, fn func(*Roster) error) error {
 	return transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
-		r, err := readRoster(ctx, q)
+		r, err := ReadRoster(ctx, q)
 		if err != nil {
 			return err
 		}
@@ -52,9 +52,9 @@ func withRoster(ctx context.Context, db transaction.DB, fn func(*roster) error) 
 	})
 }
 
-// readRoster loads the subscribers. It also tunes the planner for index lookups, for the rest of
+// ReadRoster loads the subscribers. It also tunes the planner for index lookups, for the rest of
 // q's transaction.
-func readRoster(ctx context.Context, q *eventsdb.Queries) (*roster, error) {
+func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 	if err := q.TuneLookups(ctx); err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func readRoster(ctx context.Context, q *eventsdb.Queries) (*roster, error) {
 		groupRunning[row.GroupName] = groupRunning[row.GroupName] || row.Served
 	}
 
-	r := &roster{q: q, hasRowInRetry: len(inRetry) > 0}
+	r := &Roster{Queries: q, hasRowInRetry: len(inRetry) > 0}
 	for _, row := range rows {
 		if row.Served && row.MissingSince.Valid && row.GroupName == "" {
 			// missing_since was not cleared, so the worker that now serves the subscriber is built
@@ -82,63 +82,63 @@ func readRoster(ctx context.Context, q *eventsdb.Queries) (*roster, error) {
 			// so only unpublished events count as outstanding.
 			row.Since.InfinityModifier = pgtype.Infinity
 		}
-		r.members = append(r.members, &member{
+		r.Members = append(r.Members, &Member{
 			KnownSubscribersRow: row,
-			missing:             row.Registered && !row.Served && (row.MissingSince.Valid || groupRunning[row.GroupName]),
+			Missing:             row.Registered && !row.Served && (row.MissingSince.Valid || groupRunning[row.GroupName]),
 		})
 	}
 	return r, nil
 }
 
-// member returns the subscriber with the given name. It panics if there is none.
-func (r *roster) member(name string) *member {
-	return r.members[slices.IndexFunc(r.members, func(m *member) bool { return m.Name == name })]
+// Member returns the subscriber with the given name. It panics if there is none.
+func (r *Roster) Member(name string) *Member {
+	return r.Members[slices.IndexFunc(r.Members, func(m *Member) bool { return m.Name == name })]
 }
 
-// membersWhere returns a new slice of the members for which keep returns true.
-func (r *roster) membersWhere(keep func(*member) bool) []*member {
-	return slices.DeleteFunc(slices.Clone(r.members), func(m *member) bool { return !keep(m) })
+// MembersWhere returns a new slice of the members for which keep returns true.
+func (r *Roster) MembersWhere(keep func(*Member) bool) []*Member {
+	return slices.DeleteFunc(slices.Clone(r.Members), func(m *Member) bool { return !keep(m) })
 }
 
-// forGroup returns the roster restricted to one group. It keeps the member with the empty name,
+// ForGroup returns the roster restricted to one group. It keeps the member with the empty name,
 // because events without a subscriber concern every group.
-func (r *roster) forGroup(group string) *roster {
-	return &roster{
-		q:              r.q,
-		members:        r.membersWhere(func(m *member) bool { return m.GroupName == group || m.Name == "" }),
+func (r *Roster) ForGroup(group string) *Roster {
+	return &Roster{
+		Queries:        r.Queries,
+		Members:        r.MembersWhere(func(m *Member) bool { return m.GroupName == group || m.Name == "" }),
 		hasRowInRetry:  r.hasRowInRetry && group == "",
 		namedGroupOnly: group != "",
 	}
 }
 
-// loneSubscriber returns the name of the unnamed group's only subscriber, whose failures are stored
+// LoneSubscriber returns the name of the unnamed group's only subscriber, whose failures are stored
 // directly in events.outbox. It returns "" if that group has no subscriber or several. Missing
 // subscribers do not count.
-func (r *roster) loneSubscriber() string {
-	if present := r.membersWhere((*member).usesEventRow); len(present) == 1 {
+func (r *Roster) LoneSubscriber() string {
+	if present := r.MembersWhere((*Member).usesEventRow); len(present) == 1 {
 		return present[0].Name
 	}
 	return ""
 }
 
-// isOnlySubscriber reports whether name is the only subscriber of the whole outbox: it is the
-// result of [roster.loneSubscriber], and there is no named group.
-func (r *roster) isOnlySubscriber(name string) bool {
-	inNamedGroup := func(m *member) bool { return m.GroupName != "" }
-	return name != "" && name == r.loneSubscriber() && !slices.ContainsFunc(r.members, inNamedGroup)
+// IsOnlySubscriber reports whether name is the only subscriber of the whole outbox: it is the
+// result of [Roster.LoneSubscriber], and there is no named group.
+func (r *Roster) IsOnlySubscriber(name string) bool {
+	inNamedGroup := func(m *Member) bool { return m.GroupName != "" }
+	return name != "" && name == r.LoneSubscriber() && !slices.ContainsFunc(r.Members, inNamedGroup)
 }
 
 // usesEventRow reports whether the retry columns of events.outbox apply to the subscriber.
-func (m *member) usesEventRow() bool { return m.Registered && m.GroupName == "" && !m.missing }
+func (m *Member) usesEventRow() bool { return m.Registered && m.GroupName == "" && !m.Missing }
 
-// isFormer reports whether the subscriber is missing from the unnamed group. Neither published_at
+// IsFormer reports whether the subscriber is missing from the unnamed group. Neither published_at
 // nor the archive waits for such a subscriber.
-func (m *member) isFormer() bool { return m.GroupName == "" && m.missing }
+func (m *Member) IsFormer() bool { return m.GroupName == "" && m.Missing }
 
 // needsMark reports whether an event stays outstanding until the subscriber sets its bit in
 // events.outbox_mark. That applies to unpublished events, and to those published at or after
 // m.Since.
-func (m *member) needsMark(publishedAt pgtype.Timestamptz) bool {
+func (m *Member) needsMark(publishedAt pgtype.Timestamptz) bool {
 	switch {
 	case !m.Registered:
 		return false

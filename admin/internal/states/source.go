@@ -1,4 +1,4 @@
-package admin
+package states
 
 import (
 	"cmp"
@@ -13,23 +13,23 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// span is an inclusive range of event ids, and the direction in which it is scanned.
-type span struct {
+// Span is an inclusive range of event ids, and the direction in which it is scanned.
+type Span struct {
 	first, last int64
 	descending  bool
 }
 
 var (
-	allIDs = span{first: math.MinInt64, last: math.MaxInt64}
-	noIDs  = span{first: 1}
+	allIDs = Span{first: math.MinInt64, last: math.MaxInt64}
+	noIDs  = Span{first: 1}
 )
 
-func (s span) empty() bool { return s.first > s.last }
+func (s Span) empty() bool { return s.first > s.last }
 
-func (s span) contains(id int64) bool { return s.first <= id && id <= s.last }
+func (s Span) contains(id int64) bool { return s.first <= id && id <= s.last }
 
 // after returns the part of s that follows id in scan order.
-func (s span) after(id int64) span {
+func (s Span) after(id int64) Span {
 	switch {
 	case s.descending && id > s.first:
 		s.last = min(s.last, id-1)
@@ -41,24 +41,24 @@ func (s span) after(id int64) span {
 	return s
 }
 
-// inScanOrder puts a slice that is sorted in ascending order into the scan order of s, by reversing
+// InScanOrder puts a slice that is sorted in ascending order into the scan order of s, by reversing
 // it in place if s is descending.
-func inScanOrder[T any](s span, ascending []T) []T {
+func InScanOrder[T any](s Span, ascending []T) []T {
 	if s.descending {
 		slices.Reverse(ascending)
 	}
 	return ascending
 }
 
-// idSource finds candidate events for a list or a count, through an index. It examines at most
+// Source finds candidate events for a list or a count, through an index. It examines at most
 // limit events in s, and returns the candidates' ids and the unscanned rest of s.
 //
-// A candidate need not be in the requested state. The caller checks that with [eventState].
-type idSource func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error)
+// A candidate need not be in the requested state. The caller checks that with [Derived].
+type Source func(ctx context.Context, s Span, limit int64) (ids []int64, rest Span, err error)
 
 // scanRows examines up to limit rows of events.outbox in spans, and returns the ids of those whose
 // columns match f. The spans must be in scan order.
-func (r *roster) scanRows(ctx context.Context, f statesFilter, spans []span, limit int64) (eventsdb.LookOldestRow, error) {
+func (r *Roster) scanRows(ctx context.Context, f Filter, spans []Span, limit int64) (eventsdb.LookOldestRow, error) {
 	if len(spans) == 0 {
 		return eventsdb.LookOldestRow{}, nil
 	}
@@ -68,18 +68,18 @@ func (r *roster) scanRows(ctx context.Context, f statesFilter, spans []span, lim
 		p.LastIds = append(p.LastIds, s.last)
 	}
 	if spans[0].descending {
-		found, err := r.q.LookNewest(ctx, eventsdb.LookNewestParams(p))
+		found, err := r.Queries.LookNewest(ctx, eventsdb.LookNewestParams(p))
 		return eventsdb.LookOldestRow(found), err
 	}
-	return r.q.LookOldest(ctx, p)
+	return r.Queries.LookOldest(ctx, p)
 }
 
-// rowSource finds the events whose row in events.outbox matches f and has the given state: [statesAll],
-// [statesPublished], [statesUnpublished] or [statesDead].
-func (r *roster) rowSource(f statesFilter, state statesState) idSource {
+// RowSource finds the events whose row in events.outbox matches f and has the given state: [All],
+// [Published], [Unpublished] or [Dead].
+func (r *Roster) RowSource(f Filter, state State) Source {
 	f.State = state
-	return func(ctx context.Context, s span, limit int64) ([]int64, span, error) {
-		found, err := r.scanRows(ctx, f, []span{s}, limit)
+	return func(ctx context.Context, s Span, limit int64) ([]int64, Span, error) {
+		found, err := r.scanRows(ctx, f, []Span{s}, limit)
 		if found.Looked < limit {
 			return found.Ids, noIDs, err
 		}
@@ -88,14 +88,14 @@ func (r *roster) rowSource(f statesFilter, state statesState) idSource {
 }
 
 // listSource finds the events among ids that match f, ignoring f.State.
-func (r *roster) listSource(f statesFilter, ids []int64) idSource {
-	f.State = statesAll
-	ids = sortedUnique(ids)
-	return func(ctx context.Context, s span, limit int64) ([]int64, span, error) {
+func (r *Roster) listSource(f Filter, ids []int64) Source {
+	f.State = All
+	ids = SortedUnique(ids)
+	return func(ctx context.Context, s Span, limit int64) ([]int64, Span, error) {
 		next, rest := s.take(ids, limit)
-		var spans []span
+		var spans []Span
 		for _, id := range next {
-			spans = append(spans, span{id, id, s.descending})
+			spans = append(spans, Span{id, id, s.descending})
 		}
 		found, err := r.scanRows(ctx, f, spans, limit)
 		return found.Ids, rest, err
@@ -104,8 +104,8 @@ func (r *roster) listSource(f statesFilter, ids []int64) idSource {
 
 // take returns the first limit ids that lie in s, in scan order, and the rest of s. ids must be
 // sorted in ascending order.
-func (s span) take(ids []int64, limit int64) ([]int64, span) {
-	ids = inScanOrder(s, slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return !s.contains(id) }))
+func (s Span) take(ids []int64, limit int64) ([]int64, Span) {
+	ids = InScanOrder(s, slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return !s.contains(id) }))
 	if int64(len(ids)) < limit {
 		return ids, noIDs
 	}
@@ -114,11 +114,11 @@ func (s span) take(ids []int64, limit int64) ([]int64, span) {
 
 // owedSource finds the events that have a matching row in events.outbox_owed, the table of each
 // subscriber's retries, dead letters and replays.
-func (r *roster) owedSource(f statesFilter) idSource {
-	if f.State == statesPending || f.State == statesHeld {
-		f.State = statesWaiting
+func (r *Roster) owedSource(f Filter) Source {
+	if f.State == Pending || f.State == Held {
+		f.State = Waiting
 	}
-	return func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error) {
+	return func(ctx context.Context, s Span, limit int64) (ids []int64, rest Span, err error) {
 		common := f.scanParams(limit)
 		p := eventsdb.MatchOwedOldestParams{
 			FirstID:       s.first,
@@ -134,18 +134,18 @@ func (r *roster) owedSource(f statesFilter) idSource {
 			Subscriber:    pgvalue.TextOrNil(f.Subscriber),
 		}
 		if s.descending {
-			ids, err = r.q.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams(p))
+			ids, err = r.Queries.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams(p))
 		} else {
-			ids, err = r.q.MatchOwedOldest(ctx, p)
+			ids, err = r.Queries.MatchOwedOldest(ctx, p)
 		}
-		ids, rest = s.take(sortedUnique(ids), limit)
+		ids, rest = s.take(SortedUnique(ids), limit)
 		return ids, rest, err
 	}
 }
 
 // startingAt returns a source that skips all ids below id.
-func (find idSource) startingAt(id int64) idSource {
-	return func(ctx context.Context, s span, limit int64) ([]int64, span, error) {
+func (find Source) startingAt(id int64) Source {
+	return func(ctx context.Context, s Span, limit int64) ([]int64, Span, error) {
 		s.first = max(s.first, id)
 		return find(ctx, s, limit)
 	}
@@ -158,20 +158,20 @@ func (find idSource) startingAt(id int64) idSource {
 // Subscribers share a scan so that such an id costs one lookup in total, instead of one each.
 type markScan struct {
 	subscribers []string
-	state       statesState // which rows to scan: Unpublished or All
-	firstID     int64       // the lowest id to scan
+	state       State // which rows to scan: Unpublished or All
+	firstID     int64 // the lowest id to scan
 }
 
 // planMarkScans returns scans that together find the unmarked events of members. A scan covers only
 // its subscribers' checkpoints: the id ranges that can still contain unprocessed events. Failures
 // stored in events.outbox can lie outside those ranges, so the scans can miss them.
-func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []markScan, err error) {
+func (r *Roster) planMarkScans(ctx context.Context, members []*Member) (scans []markScan, err error) {
 	if err := r.readCheckpoints(ctx); err != nil {
 		return nil, err
 	}
 
-	unpublished := markScan{state: statesUnpublished, firstID: math.MinInt64}
-	anyState := markScan{state: statesAll, firstID: math.MinInt64}
+	unpublished := markScan{state: Unpublished, firstID: math.MinInt64}
+	anyState := markScan{state: All, firstID: math.MinInt64}
 	for _, m := range members {
 		switch {
 		case !m.Registered:
@@ -184,7 +184,7 @@ func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []
 			if err != nil {
 				return nil, err
 			}
-			scans = append(scans, markScan{[]string{m.Name}, statesAll, first})
+			scans = append(scans, markScan{[]string{m.Name}, All, first})
 			fallthrough
 		default:
 			unpublished.subscribers = append(unpublished.subscribers, m.Name)
@@ -197,16 +197,16 @@ func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []
 // firstIDPublishedSince estimates the lowest id that was published at or after the given time, and
 // subtracts a safety margin. published_at has no index, so it runs a binary search over the ids. An
 // old event that was published late can lie below the result.
-func (r *roster) firstIDPublishedSince(ctx context.Context, at pgtype.Timestamptz) (int64, error) {
+func (r *Roster) firstIDPublishedSince(ctx context.Context, at pgtype.Timestamptz) (int64, error) {
 	const margin = 1000
-	ids, err := r.q.EventIDRange(ctx)
+	ids, err := r.Queries.EventIDRange(ctx)
 	low := ids.FirstID
 	high := ids.LastID
 	// Halving each id first avoids an overflow.
 	for err == nil && high/2-low/2 > margin/2 {
 		var before bool
 		middle := low/2 + high/2
-		before, err = r.q.PublishedBefore(ctx, eventsdb.PublishedBeforeParams{ID: middle, At: at})
+		before, err = r.Queries.PublishedBefore(ctx, eventsdb.PublishedBeforeParams{ID: middle, At: at})
 		if before {
 			low = middle
 		} else {
@@ -220,18 +220,18 @@ func (r *roster) firstIDPublishedSince(ctx context.Context, at pgtype.Timestampt
 const blocksPerQuery = 512
 
 // unmarkedSource finds the events that at least one of the scan's subscribers has not marked.
-func (r *roster) unmarkedSource(f statesFilter, scan markScan) idSource {
+func (r *Roster) unmarkedSource(f Filter, scan markScan) Source {
 	f.State = scan.state
-	return idSource(func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error) {
+	return Source(func(ctx context.Context, s Span, limit int64) (ids []int64, rest Span, err error) {
 		ranges := r.checkpointRanges(scan, s.descending)
 		for !s.empty() {
 			// Skip ahead to the next existing event, and load the marks from there on.
-			next, err := r.scanRows(ctx, statesFilter{State: scan.state}, s.intersect(ranges), 1)
+			next, err := r.scanRows(ctx, Filter{State: scan.state}, s.intersect(ranges), 1)
 			if err != nil || next.Looked == 0 {
 				return ids, noIDs, err
 			}
 			window, end := s.window(next.LastID)
-			marks, err := r.q.CommonMarks(ctx, eventsdb.CommonMarksParams{
+			marks, err := r.Queries.CommonMarks(ctx, eventsdb.CommonMarksParams{
 				Subscribers: scan.subscribers,
 				FirstBlock:  window.first >> blockBits,
 				LastBlock:   window.last >> blockBits,
@@ -245,7 +245,7 @@ func (r *roster) unmarkedSource(f statesFilter, scan markScan) idSource {
 			}
 
 			// Read only the rows whose mark is missing.
-			var unmarked []span
+			var unmarked []Span
 			for _, part := range window.intersect(ranges) {
 				unmarked = append(unmarked, part.unmarked(blocks)...)
 			}
@@ -263,7 +263,7 @@ func (r *roster) unmarkedSource(f statesFilter, scan markScan) idSource {
 
 // window returns the part of s that starts at id and whose marks one query can load. end is the
 // window's last id in scan order.
-func (s span) window(id int64) (window span, end int64) {
+func (s Span) window(id int64) (window Span, end int64) {
 	const width = blocksPerQuery << blockBits
 	if s.descending {
 		s.first = max(s.first, id&^(width-1))
@@ -276,10 +276,10 @@ func (s span) window(id int64) (window span, end int64) {
 }
 
 // unmarked returns the parts of s whose bits are not set in blocks, in scan order.
-func (s span) unmarked(blocks map[int64]bitmap) (parts []span) {
+func (s Span) unmarked(blocks map[int64]bitmap) (parts []Span) {
 	// add clips a range to s and appends it, merging it with an adjacent predecessor.
 	add := func(first, last int64) {
-		part := span{max(first, s.first), min(last, s.last), s.descending}
+		part := Span{max(first, s.first), min(last, s.last), s.descending}
 		n := len(parts)
 		switch {
 		case part.empty():
@@ -304,11 +304,11 @@ func (s span) unmarked(blocks map[int64]bitmap) (parts []span) {
 			}
 		}
 	}
-	return inScanOrder(s, parts)
+	return InScanOrder(s, parts)
 }
 
-// sortedUnique returns a sorted copy of ids without duplicates.
-func sortedUnique(ids []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
+// SortedUnique returns a sorted copy of ids without duplicates.
+func SortedUnique(ids []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
 
 // checkpointsVersion is the first schema version that has checkpoints.
 const checkpointsVersion = 21
@@ -318,21 +318,21 @@ const checkpointsVersion = 21
 //
 // Scans for such events skip all other ids. Without checkpoints they would cover the whole history,
 // and each id of a rolled-back transaction would cost an index lookup.
-func (r *roster) readCheckpoints(ctx context.Context) error {
-	version, err := r.q.SchemaVersion(ctx)
+func (r *Roster) readCheckpoints(ctx context.Context) error {
+	version, err := r.Queries.SchemaVersion(ctx)
 	if err != nil || version < checkpointsVersion {
 		return err
 	}
-	rows, err := r.q.CheckpointRanges(ctx)
+	rows, err := r.Queries.CheckpointRanges(ctx)
 	if err != nil {
 		return fmt.Errorf("read the checkpoints: %w", err)
 	}
 
-	ranges := make(map[string][]span)
+	ranges := make(map[string][]Span)
 	for _, row := range rows {
-		ranges[row.Name] = append(ranges[row.Name], span{first: row.FirstID, last: row.LastID})
+		ranges[row.Name] = append(ranges[row.Name], Span{first: row.FirstID, last: row.LastID})
 	}
-	for _, m := range r.members {
+	for _, m := range r.Members {
 		m.checkpoint = ranges[m.Name]
 	}
 	return nil
@@ -340,18 +340,18 @@ func (r *roster) readCheckpoints(ctx context.Context) error {
 
 // checkpointRanges returns the union of the checkpoints of the scan's subscribers, in scan order.
 // It returns all ids if one of the subscribers has no usable checkpoint.
-func (r *roster) checkpointRanges(scan markScan, descending bool) []span {
-	var all []span
+func (r *Roster) checkpointRanges(scan markScan, descending bool) []Span {
+	var all []Span
 	for _, name := range scan.subscribers {
-		m := r.member(name)
-		if m.checkpoint == nil || m.isFormer() {
-			return []span{allIDs}
+		m := r.Member(name)
+		if m.checkpoint == nil || m.IsFormer() {
+			return []Span{allIDs}
 		}
 		all = append(all, m.checkpoint...)
 	}
 
-	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.first, b.first) })
-	var merged []span
+	slices.SortFunc(all, func(a, b Span) int { return cmp.Compare(a.first, b.first) })
+	var merged []Span
 	for _, s := range all {
 		last := len(merged) - 1
 		if last >= 0 && s.first <= merged[last].last {
@@ -360,13 +360,13 @@ func (r *roster) checkpointRanges(scan markScan, descending bool) []span {
 		}
 		merged = append(merged, s)
 	}
-	return inScanOrder(span{descending: descending}, merged)
+	return InScanOrder(Span{descending: descending}, merged)
 }
 
 // intersect returns the parts of s that lie inside ranges.
-func (s span) intersect(ranges []span) (parts []span) {
+func (s Span) intersect(ranges []Span) (parts []Span) {
 	for _, r := range ranges {
-		part := span{max(s.first, r.first), min(s.last, r.last), s.descending}
+		part := Span{max(s.first, r.first), min(s.last, r.last), s.descending}
 		if !part.empty() {
 			parts = append(parts, part)
 		}

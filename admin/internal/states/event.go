@@ -1,4 +1,4 @@
-package admin
+package states
 
 import (
 	"context"
@@ -15,10 +15,10 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// statesEvent is the part of an admin.Event that this package reads or derives.
-type statesEvent struct {
+// Event is the part of an admin.Event that this package reads or derives.
+type Event struct {
 	ID            int64
-	State         statesState
+	State         State
 	AggregateType string
 	AggregateID   uuid.UUID
 	EventType     string
@@ -29,10 +29,10 @@ type statesEvent struct {
 	LastError     string
 	NextRetryAt   *time.Time
 	BlockedBy     int64
-	LackedBy      []statesDelivery
+	LackedBy      []Delivery
 }
 
-// eventState is an event together with its delivery state for each subscriber. No column stores
+// Derived is an event together with its delivery state for each subscriber. No column stores
 // that state, so it is derived here for all lists, counts and status reports.
 //
 // A delivery to a subscriber is outstanding in three cases (see db/schema/07_progress.sql):
@@ -42,19 +42,19 @@ type statesEvent struct {
 //   - The delivery has an owed row: a retry, dead letter or replay in events.outbox_owed.
 //   - An earlier event of the aggregate has an onward row: an owed row that also covers all later
 //     events of the aggregate.
-type eventState struct {
-	statesEvent
-	// outstanding holds the deliveries that have not succeeded yet, sorted by subscriber. An entry
-	// with fromEventRow and an empty Subscriber stands for the event as a whole.
-	outstanding []statesDelivery
-	// keptFor holds the deliveries to subscribers that have left the unnamed group, and that will
+type Derived struct {
+	Event
+	// Outstanding holds the deliveries that have not succeeded yet, sorted by subscriber. An entry
+	// with FromEventRow and an empty Subscriber stands for the event as a whole.
+	Outstanding []Delivery
+	// KeptFor holds the deliveries to subscribers that have left the unnamed group, and that will
 	// receive the event if they return. These deliveries do not affect the event's state.
-	keptFor []statesDelivery
-	// doneBy names the subscribers of the event's type that have no outstanding delivery.
-	doneBy []string
-	// unmarkedBy names the subscribers that have yet to mark the event, whether or not they want
+	KeptFor []Delivery
+	// DoneBy names the subscribers of the event's type that have no outstanding delivery.
+	DoneBy []string
+	// UnmarkedBy names the subscribers that have yet to mark the event, whether or not they want
 	// its type.
-	unmarkedBy []string
+	UnmarkedBy []string
 	// uniform is true if the row in events.outbox describes the state of all subscribers, so that
 	// Event.LackedBy can stay empty.
 	uniform bool
@@ -69,7 +69,7 @@ type bySubscriber[K comparable] struct {
 // stateInputs holds the database rows from which the states of a batch of events are derived.
 type stateInputs struct {
 	// owed holds the owed rows of the events.
-	owed map[statesPart]eventsdb.OwedOfRow
+	owed map[Part]eventsdb.OwedOfRow
 	// firstOwed holds each subscriber's earliest owed row in each aggregate, excluding dead
 	// letters.
 	firstOwed map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow
@@ -96,11 +96,11 @@ func (b bitmap) isSet(id int64) bool {
 // readBatchSize limits how many events are held in memory at a time.
 const readBatchSize = 2000
 
-// forEachState calls visit with the state of each given event, in ascending id order. It skips ids
+// ForEachState calls visit with the state of each given event, in ascending id order. It skips ids
 // that do not exist.
-func (r *roster) forEachState(ctx context.Context, ids []int64, withPayloads bool, visit func(*eventState)) error {
-	for batch := range slices.Chunk(sortedUnique(ids), readBatchSize) {
-		rows, err := r.q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: batch, Payloads: withPayloads})
+func (r *Roster) ForEachState(ctx context.Context, ids []int64, withPayloads bool, visit func(*Derived)) error {
+	for batch := range slices.Chunk(SortedUnique(ids), readBatchSize) {
+		rows, err := r.Queries.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: batch, Payloads: withPayloads})
 		if err != nil {
 			return err
 		}
@@ -115,10 +115,10 @@ func (r *roster) forEachState(ctx context.Context, ids []int64, withPayloads boo
 	return nil
 }
 
-// readStateInputs loads everything that [roster.deriveState] needs for a batch of events.
-func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
+// readStateInputs loads everything that [Roster.deriveState] needs for a batch of events.
+func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
 	inputs := &stateInputs{
-		owed:         make(map[statesPart]eventsdb.OwedOfRow),
+		owed:         make(map[Part]eventsdb.OwedOfRow),
 		firstOwed:    make(map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow),
 		firstInRetry: make(map[aggregate.Ref]int64),
 		marks:        make(map[bySubscriber[int64]]bitmap),
@@ -128,12 +128,12 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 		return nil, err
 	}
 
-	owed, err := r.q.OwedOf(ctx, ids)
+	owed, err := r.Queries.OwedOf(ctx, ids)
 	if err != nil {
 		return nil, err
 	}
 	for _, w := range owed {
-		inputs.owed[statesPart{w.OutboxID, w.Subscriber}] = w
+		inputs.owed[Part{w.OutboxID, w.Subscriber}] = w
 	}
 
 	types := make(map[string]bool)
@@ -146,7 +146,7 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 		blocks[id>>blockBits] = true
 	}
 
-	wanted, err := r.q.SubscribersOfTypes(ctx, slices.Collect(maps.Keys(types)))
+	wanted, err := r.Queries.SubscribersOfTypes(ctx, slices.Collect(maps.Keys(types)))
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 		inputs.wanted[bySubscriber[string]{w.Name, w.EventType}] = w
 	}
 
-	marks, err := r.q.MarksInBlocks(ctx, slices.Collect(maps.Keys(blocks)))
+	marks, err := r.Queries.MarksInBlocks(ctx, slices.Collect(maps.Keys(blocks)))
 	for _, m := range marks {
 		inputs.marks[bySubscriber[int64]{m.Name, m.Block}] = m.Bits.Bytes
 	}
@@ -163,7 +163,7 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 
 // readBlockers loads the earliest owed row and the earliest retrying event of each aggregate in
 // rows. An aggregate's events are delivered in order, so these block the later ones.
-func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow, inputs *stateInputs) error {
+func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow, inputs *stateInputs) error {
 	var params eventsdb.FirstInRetryParams
 	seen := make(map[aggregate.Ref]bool, len(rows))
 	for i := range rows {
@@ -175,8 +175,8 @@ func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 		}
 	}
 
-	for _, m := range r.membersWhere(func(m *member) bool { return m.Owed }) {
-		first, err := r.q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{
+	for _, m := range r.MembersWhere(func(m *Member) bool { return m.Owed }) {
+		first, err := r.Queries.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{
 			Subscriber:     m.Name,
 			Onward:         m.Onward,
 			AggregateTypes: params.AggregateTypes,
@@ -193,20 +193,20 @@ func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 	if !r.hasRowInRetry {
 		return nil
 	}
-	first, err := r.q.FirstInRetry(ctx, params)
+	first, err := r.Queries.FirstInRetry(ctx, params)
 	for _, f := range first {
 		inputs.firstInRetry[aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}] = f.ID
 	}
 	return err
 }
 
-func (in *stateInputs) isMarked(m *member, id int64) bool {
+func (in *stateInputs) isMarked(m *Member, id int64) bool {
 	return in.marks[bySubscriber[int64]{m.Name, id >> blockBits}].isSet(id)
 }
 
 // deriveState computes the state of the event in row.
-func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *eventState {
-	s := &eventState{statesEvent: statesEvent{
+func (r *Roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *Derived {
+	s := &Derived{Event: Event{
 		ID:            row.ID,
 		AggregateType: row.AggregateType,
 		AggregateID:   row.AggregateID,
@@ -221,7 +221,7 @@ func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 	}
 
 	fromRow := s.rowDelivery(row.NextRetryAt, inputs)
-	for _, m := range r.members {
+	for _, m := range r.Members {
 		s.addSubscriber(m, row.PublishedAt, fromRow, inputs)
 	}
 
@@ -230,31 +230,31 @@ func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 	// restricted to a named group, because named groups ignore the retry columns of events.outbox.
 	if !row.PublishedAt.Valid && !r.namedGroupOnly {
 		s.NextRetryAt = fromRow.NextRetryAt
-		rowListed := slices.ContainsFunc(s.outstanding, func(l statesDelivery) bool { return l.fromEventRow })
-		if len(s.outstanding) == 0 || fromRow.State != statesWaiting && !rowListed {
-			s.outstanding = slices.Insert(s.outstanding, 0, fromRow)
+		rowListed := slices.ContainsFunc(s.Outstanding, func(l Delivery) bool { return l.FromEventRow })
+		if len(s.Outstanding) == 0 || fromRow.State != Waiting && !rowListed {
+			s.Outstanding = slices.Insert(s.Outstanding, 0, fromRow)
 		}
 	}
 
-	differsFromRow := func(l statesDelivery) bool {
-		othersAreDone := l.Subscriber != "" && len(s.doneBy) > 0
+	differsFromRow := func(l Delivery) bool {
+		othersAreDone := l.Subscriber != "" && len(s.DoneBy) > 0
 		return l.fromOwedRow || l.State != fromRow.State || l.Behind != fromRow.Behind || othersAreDone
 	}
-	s.uniform = !row.PublishedAt.Valid && !slices.ContainsFunc(s.outstanding, differsFromRow)
-	s.statesEvent = s.eventFor(s.outstanding)
+	s.uniform = !row.PublishedAt.Valid && !slices.ContainsFunc(s.Outstanding, differsFromRow)
+	s.Event = s.eventFor(s.Outstanding)
 	return s
 }
 
 // rowDelivery returns the delivery state that the retry columns in events.outbox describe. The
 // result is meaningful only for an unpublished event.
-func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInputs) statesDelivery {
-	l := statesDelivery{State: statesWaiting, RetryCount: s.RetryCount, LastError: s.LastError, fromEventRow: true}
+func (s *Derived) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInputs) Delivery {
+	l := Delivery{State: Waiting, RetryCount: s.RetryCount, LastError: s.LastError, FromEventRow: true}
 	switch {
 	case nextRetryAt.InfinityModifier == pgtype.Infinity:
-		l.State = statesDead
+		l.State = Dead
 		return l
 	case nextRetryAt.Valid:
-		l.State = statesRetrying
+		l.State = Retrying
 		l.NextRetryAt = pgvalue.FiniteOrNil(nextRetryAt)
 	}
 	if first, ok := inputs.firstInRetry[aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}]; ok && first < s.ID {
@@ -265,8 +265,8 @@ func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateIn
 }
 
 // addSubscriber derives the event's state for m, and records it in s. fromRow is the result of
-// [eventState.rowDelivery].
-func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fromRow statesDelivery, inputs *stateInputs) {
+// [Derived.rowDelivery].
+func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromRow Delivery, inputs *stateInputs) {
 	subscribed, wants := inputs.wanted[bySubscriber[string]{m.Name, s.EventType}]
 	// Workers built for schema version 15 register no types, so their subscribers appear to want
 	// all of them. PassedOver means that such a worker delivered this type only to others.
@@ -275,21 +275,21 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 	}
 	unmarked := m.needsMark(publishedAt) && !inputs.isMarked(m, s.ID)
 	if unmarked {
-		s.unmarkedBy = append(s.unmarkedBy, m.Name)
+		s.UnmarkedBy = append(s.UnmarkedBy, m.Name)
 	}
 
-	owedRow, isOwed := inputs.owed[statesPart{s.ID, m.Name}]
+	owedRow, isOwed := inputs.owed[Part{s.ID, m.Name}]
 	key := bySubscriber[aggregate.Ref]{m.Name, aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}}
 	first, aggregateIsOwed := inputs.firstOwed[key]
-	l := statesDelivery{State: statesWaiting}
+	l := Delivery{State: Waiting}
 	switch {
 	case isOwed:
 		l = owedDelivery(owedRow)
-	case wants && unmarked && m.isFormer():
-		s.keptFor = append(s.keptFor, statesDelivery{Subscriber: m.Name, State: statesWaiting})
+	case wants && unmarked && m.IsFormer():
+		s.KeptFor = append(s.KeptFor, Delivery{Subscriber: m.Name, State: Waiting})
 		return
 	case wants && unmarked:
-		failedOrHeld := fromRow.State != statesWaiting || fromRow.Held && !inputs.isMarked(m, fromRow.Behind)
+		failedOrHeld := fromRow.State != Waiting || fromRow.Held && !inputs.isMarked(m, fromRow.Behind)
 		if m.usesEventRow() && !publishedAt.Valid && failedOrHeld {
 			l = fromRow
 		}
@@ -297,25 +297,25 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 		// The onward row of an earlier event covers this one.
 		l.fromOwedRow = true
 	default:
-		if wants && !m.isFormer() {
-			s.doneBy = append(s.doneBy, m.Name)
+		if wants && !m.IsFormer() {
+			s.DoneBy = append(s.DoneBy, m.Name)
 		}
 		return
 	}
 
-	if aggregateIsOwed && first.OutboxID < s.ID && l.State != statesDead && !l.Held {
+	if aggregateIsOwed && first.OutboxID < s.ID && l.State != Dead && !l.Held {
 		l.Behind = first.OutboxID
 		l.Held = first.Failed
 	}
 	l.Subscriber = m.Name
-	s.outstanding = append(s.outstanding, l)
+	s.Outstanding = append(s.Outstanding, l)
 }
 
 // eventFor returns the public view of the event, restricted to deliveries. Its State is the worst
-// of their states, or [statesPublished] if deliveries is empty.
-func (s *eventState) eventFor(deliveries []statesDelivery) statesEvent {
-	e := s.statesEvent
-	e.State = statesPublished
+// of their states, or [Published] if deliveries is empty.
+func (s *Derived) eventFor(deliveries []Delivery) Event {
+	e := s.Event
+	e.State = Published
 	e.BlockedBy = 0
 	e.LackedBy = nil
 	for _, l := range deliveries {
@@ -327,28 +327,28 @@ func (s *eventState) eventFor(deliveries []statesDelivery) statesEvent {
 			e.LackedBy = append(e.LackedBy, l)
 		}
 	}
-	if s.uniform && e.State == statesWaiting {
-		e.State = statesPending
+	if s.uniform && e.State == Waiting {
+		e.State = Pending
 	}
 	return e
 }
 
-// outstandingFor returns a copy of the outstanding deliveries to subscriber. For an empty
+// OutstandingFor returns a copy of the outstanding deliveries to subscriber. For an empty
 // subscriber, it returns all deliveries that count towards the event's state.
-func (s *eventState) outstandingFor(subscriber string) []statesDelivery {
+func (s *Derived) OutstandingFor(subscriber string) []Delivery {
 	if subscriber == "" {
-		return slices.Clone(s.outstanding)
+		return slices.Clone(s.Outstanding)
 	}
-	return slices.DeleteFunc(slices.Concat(s.outstanding, s.keptFor), func(l statesDelivery) bool {
+	return slices.DeleteFunc(slices.Concat(s.Outstanding, s.KeptFor), func(l Delivery) bool {
 		return l.Subscriber != subscriber
 	})
 }
 
 // dueAt returns the earliest time at which a worker could attempt the delivery l. It returns the
 // zero time if l is dead or waits behind an earlier event.
-func (s *eventState) dueAt(l statesDelivery) time.Time {
+func (s *Derived) dueAt(l Delivery) time.Time {
 	switch {
-	case l.State == statesDead, l.Behind != 0:
+	case l.State == Dead, l.Behind != 0:
 		return time.Time{}
 	case l.NextRetryAt != nil:
 		return *l.NextRetryAt
