@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"time"
+
+	"github.com/outbox/outbox/admin/internal/search"
 )
 
 // FindInPages is like [FindOldest], but lets tests choose the page size.
@@ -15,5 +17,5 @@ var Phrases = phrases
 func SearchWithin(
 	ctx context.Context, db DB, f Filter, q Query, p Page, events int64, timeout time.Duration,
 ) (SearchResult, error) {
-	return searchWithin(ctx, db, f, q, p, stepLimits{events, timeout})
+	return searchWithin(ctx, db, f, q, p, search.Limits{Events: events, Timeout: timeout})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/search"
 	"github.com/outbox/outbox/admin/internal/states"
 )
 
@@ -36,7 +37,7 @@ func (q Query) Validate() error {
 	if !pgvalue.IsText(q.CorrelationID) {
 		return errors.New("a correlation id must be UTF-8 text without NUL")
 	}
-	_, _, err := compileConditions(q.Data)
+	_, _, err := search.CompileConditions(q.Data)
 	return err
 }
 
@@ -58,11 +59,11 @@ type SearchResult struct {
 // 100,000 events, or after 300 ms plus the time to finish the current payload. To continue, pass
 // the result's Next as [Page].After.
 func Search(ctx context.Context, db DB, f Filter, q Query, p Page) (SearchResult, error) {
-	return searchWithin(ctx, db, f, q, p, stepLimits{events: 100_000, timeout: 300 * time.Millisecond})
+	return searchWithin(ctx, db, f, q, p, search.Limits{Events: 100_000, Timeout: 300 * time.Millisecond})
 }
 
 // searchWithin is [Search] with explicit limits, which tests lower.
-func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits stepLimits) (result SearchResult, err error) {
+func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits search.Limits) (result SearchResult, err error) {
 	defer wrapError(&err, "search events")
 	if err := errors.Join(f.Validate(), q.Validate(), p.validate()); err != nil {
 		return SearchResult{}, err
@@ -71,12 +72,12 @@ func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits 
 	f.State = cmp.Or(f.State, All)
 	result.Events = []Event{}
 	err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
-		step := searchStep{roster: r, filter: filter, query: searchQuery(q), page: states.Page(p), limits: limits}
-		err := step.run(ctx)
-		result.Events = append(result.Events, convertAll(step.result.Events, eventOf)...)
-		result.Next = step.result.Next
-		result.Searched = step.result.Searched
-		result.Reached = step.result.Reached
+		step := search.Step{Roster: r, Filter: filter, Query: search.Query(q), Page: states.Page(p), Limits: limits}
+		err := step.Run(ctx)
+		result.Events = append(result.Events, convertAll(step.Result.Events, eventOf)...)
+		result.Next = step.Result.Next
+		result.Searched = step.Result.Searched
+		result.Reached = step.Result.Reached
 		if err != nil {
 			return err
 		}

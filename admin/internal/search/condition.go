@@ -1,4 +1,4 @@
-package admin
+package search
 
 import (
 	"encoding/json"
@@ -118,10 +118,10 @@ func quoteJSON(text string) string {
 	return string(quoted)
 }
 
-// compileConditions returns an SQL/JSON path predicate that requires all conditions to hold, and
+// CompileConditions returns an SQL/JSON path predicate that requires all conditions to hold, and
 // the predicate's variables as a JSON object. The predicate is empty if there are no conditions. It
 // uses the default lax mode, in which an array matches if any of its elements does.
-func compileConditions(texts []string) (predicate, variables string, err error) {
+func CompileConditions(texts []string) (predicate, variables string, err error) {
 	if len(texts) > maxConditions {
 		return "", "", fmt.Errorf("a search takes at most %d values in the data", maxConditions)
 	}
