@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/delivery"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -122,7 +123,7 @@ func ReplayWithProgress(
 			progress(done, all)
 		}
 	}
-	return done, recordReplayEnd(ctx, q, action, o.Since)
+	return done, delivery.RecordReplayEnd(ctx, q, action, o.Since)
 }
 
 // checkLimit returns [ErrReplayTooLarge] if the replay would exceed o.Limit.

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/admin/internal/delivery"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
@@ -176,7 +177,7 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 	if o.DryRun {
 		return archived, nil
 	}
-	return archived, transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return pruneHistory(ctx, q) })
+	return archived, transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return delivery.PruneHistory(ctx, q) })
 }
 
 // archiveScan is the state of one [Archive] run. published_at has no index, but events are

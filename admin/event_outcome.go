@@ -1,6 +1,10 @@
 package admin
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/outbox/outbox/admin/internal/delivery"
+)
 
 // Answer says whether a subscriber has received an event.
 type Answer string
@@ -58,7 +62,7 @@ func (d *Detail) deliveredTo(subscribers []string) bool {
 }
 
 // outcomeOf converts the outcome for one of the event's subscribers.
-func (d *Detail) outcomeOf(found deliveryOutcome) Outcome {
+func (d *Detail) outcomeOf(found delivery.Outcome) Outcome {
 	o := Outcome{Subscriber: found.Subscriber, Answer: Answer(found.Answer), Reason: found.Reason, CanResend: found.CanResend}
 	if found.Outstanding == nil {
 		return o

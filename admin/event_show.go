@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/admin/internal/delivery"
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
@@ -129,7 +130,7 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 	if err != nil {
 		return nil, err
 	}
-	found, err := outcomes(ctx, r, &deliveryEvent{
+	found, err := delivery.Outcomes(ctx, r, &delivery.Event{
 		Derived:   s,
 		Failures:  failures,
 		Actions:   actions,

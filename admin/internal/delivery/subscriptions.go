@@ -1,4 +1,4 @@
-package admin
+package delivery
 
 import (
 	"context"
@@ -17,10 +17,10 @@ import (
 )
 
 // subscriptionHistory holds the past subscriptions and replays that affect one event. The database
-// does not record whether a subscriber handled an event or skipped it, so [deliveryVerdict] infers
+// does not record whether a subscriber handled an event or skipped it, so [verdict] infers
 // that from this history.
 type subscriptionHistory struct {
-	event         *deliveryEvent
+	event         *Event
 	unavailable   string         // why the history cannot be read, or ""
 	subscriptions []subscription // sorted by subscriber, then by time
 	replays       []eventsdb.ReplaysReachingRow
@@ -35,12 +35,12 @@ type subscription struct {
 	// matches is true if one of the subscribed types matches the event, or the types are unknown.
 	matches bool
 	// onRead is the verdict if the subscriber read the event during this subscription.
-	onRead deliveryVerdict
+	onRead verdict
 }
 
 // readSubscriptionHistory loads the history for d. A missing table or privilege is not an error: it
 // is reported in the field unavailable.
-func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *deliveryEvent) (*subscriptionHistory, error) {
+func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Event) (*subscriptionHistory, error) {
 	h := &subscriptionHistory{event: d}
 	access, err := q.SubscriptionsAccess(ctx)
 	switch {
@@ -97,13 +97,13 @@ func newSubscription(row eventsdb.SubscriptionsOfEventRow, eventType string, rec
 	case row.Types == nil:
 		s.onRead = unknownBecause("its program did not register its types")
 	case len(row.Types) == 0:
-		s.onRead = deliveryVerdict{deliveryNotSubscribed, "it began after this event"}
+		s.onRead = verdict{NotSubscribed, "it began after this event"}
 	case len(matching) == 0:
-		s.onRead = deliveryVerdict{answer: deliveryNotSubscribed}
+		s.onRead = verdict{answer: NotSubscribed}
 	case !received:
-		s.onRead = deliveryVerdict{answer: deliveryDelivered}
+		s.onRead = verdict{answer: Delivered}
 	case eventType == event.RefusedType && !slices.Contains(matching, eventType):
-		s.onRead = deliveryVerdict{deliveryNotSubscribed, "a pattern does not match refused messages"}
+		s.onRead = verdict{NotSubscribed, "a pattern does not match refused messages"}
 	case row.Received == nil:
 		s.onRead = unknownBecause("its release did not record whether it takes received events")
 	default:
@@ -119,7 +119,7 @@ func newSubscription(row eventsdb.SubscriptionsOfEventRow, eventType string, rec
 // receivedVerdict returns the verdict for an event from another service. acceptsReceived says for
 // each matching pattern whether it accepts such events. As in package dispatch, a subscription to
 // the exact type takes precedence over patterns.
-func receivedVerdict(eventType string, matching []string, acceptsReceived map[string]bool) deliveryVerdict {
+func receivedVerdict(eventType string, matching []string, acceptsReceived map[string]bool) verdict {
 	if slices.Contains(matching, eventType) {
 		matching = []string{eventType}
 	}
@@ -128,9 +128,9 @@ func receivedVerdict(eventType string, matching []string, acceptsReceived map[st
 	case slices.ContainsFunc(matching, func(pattern string) bool { return acceptsReceived[pattern] != first }):
 		return unknownBecause("its patterns differ in whether they take received events")
 	case first:
-		return deliveryVerdict{answer: deliveryDelivered}
+		return verdict{answer: Delivered}
 	}
-	return deliveryVerdict{deliveryNotSubscribed, "it skips events that were received from elsewhere"}
+	return verdict{NotSubscribed, "it skips events that were received from elsewhere"}
 }
 
 // subscriptionsOf returns the subscriptions of a registered subscriber, oldest first. It excludes
@@ -163,12 +163,12 @@ func (h *subscriptionHistory) wasCalled(subscriber, name string) bool {
 // skipsNow reports whether a subscriber would skip the event if it read it now.
 func (h *subscriptionHistory) skipsNow(subscriber string) bool {
 	subscriptions := h.subscriptionsOf(subscriber)
-	return len(subscriptions) > 0 && subscriptions[len(subscriptions)-1].onRead.answer == deliveryNotSubscribed
+	return len(subscriptions) > 0 && subscriptions[len(subscriptions)-1].onRead.answer == NotSubscribed
 }
 
-// recordReplayEnd records that a replay has queued all its events, so that they can later count as
+// RecordReplayEnd records that a replay has queued all its events, so that they can later count as
 // delivered.
-func recordReplayEnd(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, since time.Time) error {
+func RecordReplayEnd(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, since time.Time) error {
 	access, err := q.SubscriptionsAccess(ctx)
 	if err != nil || !access.Present {
 		return err
@@ -179,8 +179,8 @@ func recordReplayEnd(ctx context.Context, q *eventsdb.Queries, action uuid.UUID,
 	})
 }
 
-// pruneHistory deletes the subscriptions that are older than all events, if the role may do so.
-func pruneHistory(ctx context.Context, q *eventsdb.Queries) error {
+// PruneHistory deletes the subscriptions that are older than all events, if the role may do so.
+func PruneHistory(ctx context.Context, q *eventsdb.Queries) error {
 	access, err := q.SubscriptionsAccess(ctx)
 	if err != nil || !access.Readable || !access.Prunable {
 		return err

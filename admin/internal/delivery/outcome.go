@@ -1,4 +1,4 @@
-package admin
+package delivery
 
 import (
 	"cmp"
@@ -12,29 +12,29 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// deliveryAnswer says whether a subscriber has received an event.
-type deliveryAnswer string
+// Answer says whether a subscriber has received an event.
+type Answer string
 
 // The answers, which admin.Answer documents.
 const (
-	deliveryDelivered     deliveryAnswer = "delivered"
-	deliveryNotSubscribed deliveryAnswer = "not_subscribed"
-	deliveryOutstanding   deliveryAnswer = "outstanding"
-	deliveryDiscarded     deliveryAnswer = "discarded"
-	deliveryUnknown       deliveryAnswer = "unknown"
+	Delivered     Answer = "delivered"
+	NotSubscribed Answer = "not_subscribed"
+	Outstanding   Answer = "outstanding"
+	Discarded     Answer = "discarded"
+	Unknown       Answer = "unknown"
 )
 
-// deliveryOutcome is the answer for one subscriber. admin.Outcome documents the fields.
-type deliveryOutcome struct {
+// Outcome is the answer for one subscriber. admin.Outcome documents the fields.
+type Outcome struct {
 	Subscriber  string
-	Answer      deliveryAnswer
+	Answer      Answer
 	Reason      string
 	Outstanding *states.Delivery
 	CanResend   bool
 }
 
-// deliveryEvent is an event with its state and its history.
-type deliveryEvent struct {
+// Event is an event with its state and its history.
+type Event struct {
 	*states.Derived
 	Failures  []eventsdb.AttemptsOfRow
 	Actions   []eventsdb.ActionsOnRow
@@ -43,8 +43,8 @@ type deliveryEvent struct {
 	GivenUp   bool              // an operator has discarded the event as a whole
 }
 
-// outcomes returns the event's outcome for each subscriber, sorted by name.
-func outcomes(ctx context.Context, r *states.Roster, d *deliveryEvent) ([]deliveryOutcome, error) {
+// Outcomes returns the event's outcome for each subscriber, sorted by name.
+func Outcomes(ctx context.Context, r *states.Roster, d *Event) ([]Outcome, error) {
 	history, err := readSubscriptionHistory(ctx, r.Queries, d)
 	if err != nil {
 		return nil, err
@@ -59,21 +59,21 @@ func outcomes(ctx context.Context, r *states.Roster, d *deliveryEvent) ([]delive
 	}
 
 	deadInRow := slices.ContainsFunc(d.Outstanding, func(l states.Delivery) bool { return l.FromEventRow && l.State == states.Dead })
-	var all []deliveryOutcome
+	var all []Outcome
 	for _, m := range r.MembersWhere(func(m *states.Member) bool { return m.Name != "" }) {
 		current := registered[m.Name]
-		o := deliveryOutcome{Subscriber: m.Name}
+		o := Outcome{Subscriber: m.Name}
 		switch outstanding := d.OutstandingFor(m.Name); {
 		case len(outstanding) > 0:
 			o = d.outcomeOf(outstanding[0])
 		case current.Withheld && current.Wanted && deadInRow:
 			// The event is a dead letter from before Outbox adopted the service's table. The
 			// subscriber skipped it when it first started.
-			o.Answer = deliveryOutstanding
+			o.Answer = Outstanding
 			o.Outstanding = &states.Delivery{Subscriber: m.Name, State: states.Waiting}
 			o.Reason = "it gets this adopted dead letter when an operator retries it"
 		case m.Missing != m.MissingSince.Valid:
-			o.Answer = deliveryUnknown
+			o.Answer = Unknown
 			o.Reason = "the running worker has not registered its subscribers"
 		default:
 			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
@@ -81,7 +81,7 @@ func outcomes(ctx context.Context, r *states.Roster, d *deliveryEvent) ([]delive
 			o.Reason = v.reason
 			o.CanResend = slices.Contains(d.DoneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
 		}
-		if (o.Answer == deliveryOutstanding || o.Answer == deliveryDiscarded) && history.mayHaveRepeated(m.Name) {
+		if (o.Answer == Outstanding || o.Answer == Discarded) && history.mayHaveRepeated(m.Name) {
 			o.Reason = strings.TrimPrefix(o.Reason+"; it may have been delivered before a resend or replay", "; ")
 		}
 		all = append(all, o)
@@ -96,22 +96,22 @@ func outcomes(ctx context.Context, r *states.Roster, d *deliveryEvent) ([]delive
 
 // withRetired adds the outcomes of the subscribers that a move or a merge has removed, if they may
 // have received the event. A subscriber that has had the same name takes over such an outcome.
-func (h *subscriptionHistory) withRetired(all []deliveryOutcome) []deliveryOutcome {
+func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
 	for _, s := range h.subscriptions {
 		timeline := h.retired(s)
 		if timeline == nil || !timeline[0].RecordedAt.Time.Equal(s.RecordedAt.Time) {
 			continue
 		}
 		v := h.verdictFor(eventsdb.SubscribersOfEventRow{Name: s.Subscriber}, timeline)
-		i := slices.IndexFunc(all, func(o deliveryOutcome) bool { return o.Subscriber == s.Subscriber })
+		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == s.Subscriber })
 		if i < 0 {
-			i = slices.IndexFunc(all, func(o deliveryOutcome) bool { return h.wasCalled(o.Subscriber, s.Subscriber) })
+			i = slices.IndexFunc(all, func(o Outcome) bool { return h.wasCalled(o.Subscriber, s.Subscriber) })
 		}
 		switch {
-		case v.answer == deliveryNotSubscribed:
+		case v.answer == NotSubscribed:
 		case i < 0:
-			all = append(all, deliveryOutcome{Subscriber: s.Subscriber, Answer: v.answer, Reason: v.reason})
-		case all[i].Answer == deliveryNotSubscribed, all[i].Answer == deliveryUnknown && v.answer == deliveryDelivered:
+			all = append(all, Outcome{Subscriber: s.Subscriber, Answer: v.answer, Reason: v.reason})
+		case all[i].Answer == NotSubscribed, all[i].Answer == Unknown && v.answer == Delivered:
 			all[i].Answer = v.answer
 			all[i].Reason = v.reason
 		}
@@ -120,7 +120,7 @@ func (h *subscriptionHistory) withRetired(all []deliveryOutcome) []deliveryOutco
 }
 
 // standbysAwaiting returns the subscribers that will receive the event when a standby replica takes
-// over. Such a standby subscribes to types that the active workers skip: see [Awaited].
+// over. Such a standby subscribes to types that the active workers skip: see admin.Awaited.
 func standbysAwaiting(ctx context.Context, r *states.Roster, id int64) (subscribers []string, err error) {
 	groups := make(map[string]bool)
 	for _, m := range r.Members {
@@ -146,29 +146,29 @@ func standbysAwaiting(ctx context.Context, r *states.Roster, id int64) (subscrib
 
 // withStandbys changes "not subscribed" to "outstanding" for the subscribers in awaiting. It also
 // adds those subscribers that exist only in the standby's release.
-func withStandbys(all []deliveryOutcome, awaiting []string) []deliveryOutcome {
+func withStandbys(all []Outcome, awaiting []string) []Outcome {
 	for _, name := range awaiting {
-		waiting := deliveryOutcome{
+		waiting := Outcome{
 			Subscriber:  name,
-			Answer:      deliveryOutstanding,
+			Answer:      Outstanding,
 			Reason:      "a new release that subscribes to this type gets the event when it takes over",
 			Outstanding: &states.Delivery{Subscriber: name, State: states.Waiting},
 		}
-		i := slices.IndexFunc(all, func(o deliveryOutcome) bool { return o.Subscriber == name })
+		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == name })
 		switch {
 		case i < 0:
 			all = append(all, waiting)
-		case all[i].Answer == deliveryNotSubscribed:
+		case all[i].Answer == NotSubscribed:
 			all[i] = waiting
 		}
 	}
-	slices.SortFunc(all, func(a, b deliveryOutcome) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
+	slices.SortFunc(all, func(a, b Outcome) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
 	return all
 }
 
 // outcomeOf returns the outcome for a subscriber that has yet to receive the event.
-func (d *deliveryEvent) outcomeOf(l states.Delivery) deliveryOutcome {
-	o := deliveryOutcome{Subscriber: l.Subscriber, Answer: deliveryOutstanding, Outstanding: &l}
+func (d *Event) outcomeOf(l states.Delivery) Outcome {
+	o := Outcome{Subscriber: l.Subscriber, Answer: Outstanding, Outstanding: &l}
 	if why := d.Stopped[l.Subscriber]; why != "" {
 		o.Reason = l.Subscriber + " " + why
 	} else if slices.Contains(d.KeptFor, l) {

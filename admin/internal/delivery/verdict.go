@@ -1,4 +1,4 @@
-package admin
+package delivery
 
 import (
 	"slices"
@@ -8,7 +8,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 )
 
-// deliveryVerdict says whether a subscriber received an event whose delivery is no longer
+// verdict says whether a subscriber received an event whose delivery is no longer
 // outstanding. Successful deliveries are not recorded, so the verdict is inferred from the
 // subscriber's subscriptions: the time spans in which its name and event types did not change.
 // Four rules apply:
@@ -20,17 +20,17 @@ import (
 //     a new subscriber claims an event that had no subscriber, and when an operator acts.
 //  3. If two histories are possible and their answers differ, the answer is unknown.
 //  4. A move or merge records the events that it reassigns, which overrides rules 1 and 2.
-type deliveryVerdict struct {
-	answer deliveryAnswer
+type verdict struct {
+	answer Answer
 	reason string
 }
 
-func unknownBecause(reason string) deliveryVerdict { return deliveryVerdict{deliveryUnknown, reason} }
+func unknownBecause(reason string) verdict { return verdict{Unknown, reason} }
 
 // or combines two verdicts of which either could be true (rule 3). If they disagree, the result is
 // unknown, with doubt as its reason.
-func (v deliveryVerdict) or(other deliveryVerdict, doubt string) deliveryVerdict {
-	if v.answer == other.answer || v.answer == deliveryUnknown {
+func (v verdict) or(other verdict, doubt string) verdict {
+	if v.answer == other.answer || v.answer == Unknown {
 		return v
 	}
 	return unknownBecause(doubt)
@@ -38,11 +38,11 @@ func (v deliveryVerdict) or(other deliveryVerdict, doubt string) deliveryVerdict
 
 // then returns the verdict after the subscriber has read the event a second time. next is the
 // verdict for that second read alone.
-func (v deliveryVerdict) then(next deliveryVerdict) deliveryVerdict {
+func (v verdict) then(next verdict) verdict {
 	switch {
-	case next.answer == deliveryNotSubscribed && v.answer == deliveryDelivered:
+	case next.answer == NotSubscribed && v.answer == Delivered:
 		return unknownBecause("it stopped taking received events, perhaps before it had handled this one")
-	case next.answer == deliveryNotSubscribed:
+	case next.answer == NotSubscribed:
 		return v
 	}
 	return next
@@ -67,11 +67,11 @@ type verdictBuilder struct {
 	*subscriptionHistory
 	subscriber eventsdb.SubscribersOfEventRow
 	timeline   []subscription // the subscriber's subscriptions, oldest first
-	verdict    deliveryVerdict
+	verdict    verdict
 }
 
 // verdictFor infers whether subscriber, whose subscriptions are in timeline, received the event.
-func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventRow, timeline []subscription) deliveryVerdict {
+func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventRow, timeline []subscription) verdict {
 	switch {
 	case h.unavailable != "":
 		return unknownBecause(h.unavailable)
@@ -90,7 +90,7 @@ func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventR
 		b.applyDeletion(i)
 		b.applyActions(i)
 	}
-	if b.verdict.answer == deliveryNotSubscribed && b.verdict.reason != reasonCeded {
+	if b.verdict.answer == NotSubscribed && b.verdict.reason != reasonCeded {
 		b.checkSkip()
 	}
 	return b.verdict
@@ -112,14 +112,14 @@ func (b *verdictBuilder) predatesEvent(recorded time.Time) bool {
 
 // conclude sets the verdict to v, based on a record that names the event's id. A record that
 // predates the event may refer to another event, so it only makes v a possibility.
-func (b *verdictBuilder) conclude(v deliveryVerdict, recorded time.Time) {
+func (b *verdictBuilder) conclude(v verdict, recorded time.Time) {
 	if b.predatesEvent(recorded) {
 		v = b.verdict.or(v, reasonReusedID)
 	}
 	b.verdict = v
 }
 
-// applyRead applies rule 1 of [deliveryVerdict] to s.
+// applyRead applies rule 1 of [verdict] to s.
 func (b *verdictBuilder) applyRead(s subscription) {
 	switch {
 	case !s.Unpublished:
@@ -127,7 +127,7 @@ func (b *verdictBuilder) applyRead(s subscription) {
 	case s.Unread && b.subscriber.Withheld:
 		// The event was a dead letter when the unnamed group was given a name. That rename marked
 		// it as processed, whether or not the subscriber had read it.
-		skipped := deliveryVerdict{answer: deliveryNotSubscribed}
+		skipped := verdict{answer: NotSubscribed}
 		b.verdict = s.onRead.or(skipped, "the event was a dead letter when its group was named")
 	case s.Unread:
 		b.verdict = s.onRead
@@ -138,7 +138,7 @@ func (b *verdictBuilder) applyRead(s subscription) {
 	}
 }
 
-// applyOwed applies rule 2 of [deliveryVerdict] to the rows that events.outbox_owed had when s
+// applyOwed applies rule 2 of [verdict] to the rows that events.outbox_owed had when s
 // began.
 func (b *verdictBuilder) applyOwed(s subscription) {
 	readAgain := b.verdict.then(s.onRead)
@@ -156,7 +156,7 @@ func (b *verdictBuilder) applyOwed(s subscription) {
 
 const reasonCeded = "a deploy left this event to another subscriber"
 
-// applyMove applies rule 4 of [deliveryVerdict] to s.
+// applyMove applies rule 4 of [verdict] to s.
 func (b *verdictBuilder) applyMove(s subscription) {
 	switch {
 	case s.Inherited:
@@ -164,7 +164,7 @@ func (b *verdictBuilder) applyMove(s subscription) {
 	case s.Ceded && b.mayHaveRepeated(s.Subscriber):
 		b.verdict = unknownBecause(reasonCeded + ", perhaps only for a resend or replay")
 	case s.Ceded:
-		b.conclude(deliveryVerdict{deliveryNotSubscribed, reasonCeded}, s.RecordedAt.Time)
+		b.conclude(verdict{NotSubscribed, reasonCeded}, s.RecordedAt.Time)
 	}
 }
 
@@ -183,7 +183,7 @@ func (b *verdictBuilder) claimContested(s subscription) bool {
 func (b *verdictBuilder) applyDeletion(i int) {
 	d := b.event
 	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""
-	if !publishedHere || d.RetryCount < deadRetryCount || b.verdict.answer != deliveryDelivered {
+	if !publishedHere || d.RetryCount < deadRetryCount || b.verdict.answer != Delivered {
 		return
 	}
 	namedSince := slices.ContainsFunc(b.timeline[i:], func(s subscription) bool { return s.GroupName != "" })
@@ -207,7 +207,7 @@ func (b *verdictBuilder) applyDeletion(i int) {
 			continue
 		}
 		if a.Verb == verbDiscard && !a.DoneAt.Time.Before(*d.PublishedAt) {
-			b.verdict = deliveryVerdict{deliveryDiscarded, "by " + a.Operator}
+			b.verdict = verdict{Discarded, "by " + a.Operator}
 			return
 		}
 		retried = a.Verb == verbRetry && a.DoneAt.Time.After(lastFailure)
@@ -217,7 +217,7 @@ func (b *verdictBuilder) applyDeletion(i int) {
 	}
 }
 
-// applyActions applies rule 2 of [deliveryVerdict] to the operators' actions and replays during
+// applyActions applies rule 2 of [verdict] to the operators' actions and replays during
 // b.timeline[i].
 func (b *verdictBuilder) applyActions(i int) {
 	s := b.timeline[i]
@@ -225,12 +225,12 @@ func (b *verdictBuilder) applyActions(i int) {
 	for _, a := range b.event.Actions {
 		switch {
 		case !b.during(i, a.DoneAt.Time):
-		case a.Verb == verbDiscard && slices.Contains(a.Subscribers, "") && b.verdict.answer == deliveryDiscarded:
+		case a.Verb == verbDiscard && slices.Contains(a.Subscribers, "") && b.verdict.answer == Discarded:
 			discardedAt = a.DoneAt.Time
 		case !slices.Contains(a.Subscribers, s.Name):
 		case a.Verb == verbDiscard:
 			discardedAt = a.DoneAt.Time
-			b.conclude(deliveryVerdict{deliveryDiscarded, "by " + a.Operator}, a.DoneAt.Time)
+			b.conclude(verdict{Discarded, "by " + a.Operator}, a.DoneAt.Time)
 		case s.matches:
 			b.conclude(b.verdict.then(s.onRead), a.DoneAt.Time)
 		}
