@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
+	"github.com/outbox/outbox/admin/internal/erase"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
@@ -79,8 +80,8 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 	record := func(q *eventsdb.Queries, erased aggregate.Ref) error {
 		return Order{By: o.By, About: erased.String()}.record(ctx, q, action, VerbErase, nil)
 	}
-	done, err := eraseAggregate(ctx, db, name, o.DryRun, record)
-	e = Erasure{done.AggregateType, done.AggregateID, convertAll(done.Tables, func(t eraseTable) ErasedTable { return ErasedTable(t) })}
+	done, err := erase.Aggregate(ctx, db, name, o.DryRun, record)
+	e = Erasure{done.AggregateType, done.AggregateID, convertAll(done.Tables, func(t erase.Table) ErasedTable { return ErasedTable(t) })}
 	return e, cmp.Or(err, e.remainingDataError())
 }
 

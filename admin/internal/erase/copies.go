@@ -1,4 +1,4 @@
-package admin
+package erase
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// copyTable is a table in which [Erase] looks for copies of events: audit.events, or a table
-// written by [CopyTable]. Users choose the names of the latter, so the SQL is built at run time
+// copyTable is a table in which admin.Erase looks for copies of events: audit.events, or a table
+// written by admin.CopyTable. Users choose the names of the latter, so the SQL is built at run time
 // instead of by sqlc.
 type copyTable struct {
 	name pgx.Identifier
@@ -28,7 +28,7 @@ type copyTable struct {
 type copyLayout struct {
 	id, aggregateType, aggregateID, eventType, data string
 	// isCopy is a condition that every real copy meets. It protects the rows of an unrelated table
-	// that happens to have the columns that [CopyTable] writes.
+	// that happens to have the columns that admin.CopyTable writes.
 	isCopy string
 }
 
@@ -70,7 +70,7 @@ func asCopyTable(t eventsdb.ErasableTablesRow) (c copyTable, hasCopies bool) {
 
 // eraseCopies deletes the copies of the given events from all tables. It lists the tables again,
 // because an archive run may have just created one.
-func (t *eraseTarget) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *eraseResult) error {
+func (t *target) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *Result) error {
 	tables, err := transaction.Queries(tx).ErasableTables(ctx)
 	for _, table := range tables {
 		if c, hasCopies := asCopyTable(table); hasCopies {
@@ -92,13 +92,13 @@ func (c copyTable) fromClause(refusedCondition string) string {
 }
 
 // find scans the table once, and adds the copies of the target's events and refused messages to t.
-func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
+func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *target) error {
 	// The third column is NULL for the aggregate's own events. For a refused message it holds the
 	// data, which shows whether the message is about the aggregate.
 	sql := fmt.Sprintf("SELECT %s, COALESCE((%s)::text, ''), CASE WHEN %s THEN NULL ELSE COALESCE(%s, 'null') END",
 		c.id, c.aggregateID, c.ofAggregate(), c.data)
 	before := len(t.ids)
-	err := c.withSavepoint(ctx, tx, &t.eraseResult, func(db eventsdb.DBTX) error {
+	err := c.withSavepoint(ctx, tx, &t.Result, func(db eventsdb.DBTX) error {
 		rows, err := db.Query(ctx, sql+c.fromClause("true"), t.Type, t.ID.String())
 		if err != nil {
 			return err
@@ -124,7 +124,7 @@ func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
 
 // erase deletes the target's copies among ids. It counts them first, so that a table without any
 // needs no DELETE privilege.
-func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []int64, done *eraseResult) error {
+func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *target, ids []int64, done *Result) error {
 	from := c.fromClause("("+c.aggregateID+")::text = ANY ($3::text[])") + " AND " + c.id + " = ANY ($4::bigint[])"
 	args := []any{t.Type, t.ID.String(), t.refused.aggregateIDs, ids}
 	return c.withSavepoint(ctx, tx, done, func(db eventsdb.DBTX) error {
@@ -144,7 +144,7 @@ func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []i
 // withSavepoint runs fn in a savepoint. If the server rejects a statement, the error is recorded in
 // e as the table's problem. That way, one protected table does not prevent erasing the others. A
 // deadlock or a cancellation is returned as an error.
-func (c copyTable) withSavepoint(ctx context.Context, tx pgx.Tx, e *eraseResult, fn func(eventsdb.DBTX) error) error {
+func (c copyTable) withSavepoint(ctx context.Context, tx pgx.Tx, e *Result, fn func(eventsdb.DBTX) error) error {
 	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return fn(pgsession.Statements(tx)) })
 	pg, rejected := errors.AsType[*pgconn.PgError](err)
 	if rejected && pg.Code != errtext.DeadlockDetected && ctx.Err() == nil {

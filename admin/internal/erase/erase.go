@@ -1,4 +1,4 @@
-package admin
+package erase
 
 import (
 	"cmp"
@@ -18,45 +18,45 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// eraseResult is the result of an erasure. admin.Erasure documents the fields.
-type eraseResult struct {
+// Result is the result of an erasure. admin.Erasure documents the fields.
+type Result struct {
 	AggregateType string
 	AggregateID   uuid.UUID
-	Tables        []eraseTable
+	Tables        []Table
 }
 
-// eraseTable is the result for one table. It converts to admin.ErasedTable.
-type eraseTable struct {
+// Table is the result for one table. It converts to admin.ErasedTable.
+type Table struct {
 	Name    string
 	Rows    int64
 	Problem string
 }
 
-func (e eraseResult) hasRows() bool {
-	return slices.ContainsFunc(e.Tables, func(t eraseTable) bool { return t.Rows > 0 })
+func (e Result) hasRows() bool {
+	return slices.ContainsFunc(e.Tables, func(t Table) bool { return t.Rows > 0 })
 }
 
 // add adds rows to the entry for table, and creates the entry if needed. It keeps the first problem
 // that is not empty.
-func (e *eraseResult) add(table string, rows int64, problem string) {
+func (e *Result) add(table string, rows int64, problem string) {
 	for i, t := range e.Tables {
 		if t.Name == table {
-			e.Tables[i] = eraseTable{table, t.Rows + rows, cmp.Or(t.Problem, problem)}
+			e.Tables[i] = Table{table, t.Rows + rows, cmp.Or(t.Problem, problem)}
 			return
 		}
 	}
-	e.Tables = append(e.Tables, eraseTable{table, rows, problem})
+	e.Tables = append(e.Tables, Table{table, rows, problem})
 }
 
-// eraseRecordFunc writes the audit record, in each transaction that has erased something.
-type eraseRecordFunc func(q *eventsdb.Queries, erased aggregate.Ref) error
+// RecordFunc writes the audit record, in each transaction that has erased something.
+type RecordFunc func(q *eventsdb.Queries, erased aggregate.Ref) error
 
-// eraseAggregate erases the aggregate with the given name, which [aggregate.ParseName] must accept. A dry run
+// Aggregate erases the aggregate with the given name, which [aggregate.ParseName] must accept. A dry run
 // only counts the rows.
-func eraseAggregate(ctx context.Context, db transaction.DB, name string, dryRun bool, record eraseRecordFunc) (e eraseResult, err error) {
-	var found *eraseTarget
+func Aggregate(ctx context.Context, db transaction.DB, name string, dryRun bool, record RecordFunc) (e Result, err error) {
+	var found *target
 	err = transaction.Write(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
-		found, err = findEraseTarget(ctx, tx, eraseCandidates(name))
+		found, err = findTarget(ctx, tx, eraseCandidates(name))
 		return err
 	})
 	if err != nil {
@@ -66,7 +66,7 @@ func eraseAggregate(ctx context.Context, db transaction.DB, name string, dryRun 
 		return e, err
 	}
 
-	e = found.eraseResult
+	e = found.Result
 	if !dryRun && e.hasRows() {
 		e, err = found.eraseAll(ctx, db, record)
 	}
@@ -86,8 +86,8 @@ const maxErasePasses = 5
 // During the transaction, a publisher can commit a new event behind a failed one. Workers skip the
 // new event until the failed event's outcome is written, which never happens once that event is
 // deleted. So the next pass erases the new event too.
-func (t *eraseTarget) eraseAll(ctx context.Context, db transaction.DB, record eraseRecordFunc) (eraseResult, error) {
-	total := t.eraseResult
+func (t *target) eraseAll(ctx context.Context, db transaction.DB, record RecordFunc) (Result, error) {
+	total := t.Result
 	total.Tables = nil
 	for _, table := range t.Tables {
 		total.add(table.Name, 0, table.Problem)
@@ -95,7 +95,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db transaction.DB, record er
 
 	again := true
 	for pass := 0; again && pass < maxErasePasses; pass++ {
-		var done eraseResult
+		var done Result
 		err := transaction.ChangeDeliveries(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			// The error texts are deleted by ON DELETE CASCADE, which works only while triggers are
 			// enabled.
@@ -126,7 +126,7 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db transaction.DB, record er
 // error texts and copies. Each source is locked before its destination is cleared, so a concurrent
 // writer has either finished or finds no event. The events themselves are deleted last, because
 // that locks rows of events.outbox_mark which all workers need.
-func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done eraseResult, blocked bool, err error) {
+func (t *target) erasePass(ctx context.Context, tx pgx.Tx) (done Result, blocked bool, err error) {
 	q := transaction.Queries(tx)
 	if err := q.LockErasure(ctx, pgnames.EraseLock); err != nil {
 		return done, false, err
@@ -165,7 +165,7 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done eraseResul
 
 // lockEvents locks the target's events and their rows in events.outbox_owed. inRetry reports
 // whether any of the events is retrying.
-func (t *eraseTarget) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
+func (t *target) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
 	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{
 		AggregateType: t.Type,
 		AggregateID:   t.ID,
@@ -183,7 +183,7 @@ func (t *eraseTarget) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids 
 
 // clearTexts clears the texts in the operators' actions and the workers' statistics that may quote
 // an error of the given events.
-func (t *eraseTarget) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *eraseResult) error {
+func (t *target) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Result) error {
 	actions, err := q.ActionsQuoting(ctx, ids)
 	if err != nil {
 		return err
@@ -200,7 +200,7 @@ func (t *eraseTarget) clearTexts(ctx context.Context, q *eventsdb.Queries, ids [
 
 // deleteEvents deletes the given events. It tells the triggers of events.outbox, which normally
 // protect undelivered events, to allow that.
-func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *eraseResult) error {
+func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Result) error {
 	if err := q.SetErasing(ctx, "on"); err != nil {
 		return err
 	}

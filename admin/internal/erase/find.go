@@ -1,4 +1,4 @@
-package admin
+package erase
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// The names of the outbox's own tables, as they appear in a [eraseResult].
+// The names of the outbox's own tables, as they appear in a [Result].
 const (
 	eventTable     = "events.outbox"
 	scheduledTable = "events.outbox_scheduled"
@@ -29,12 +29,12 @@ const (
 
 const auditTable = "audit.events"
 
-// eraseTarget is an aggregate to erase, and the places where the database holds its data. Finding
-// those places is the slow phase of [Erase], so it happens first, without locking any rows.
-type eraseTarget struct {
+// target is an aggregate to erase, and the places where the database holds its data. Finding
+// those places is the slow phase of admin.Erase, so it happens first, without locking any rows.
+type target struct {
 	aggregate.Ref
-	// eraseResult holds the number of rows found in each table.
-	eraseResult
+	// Result holds the number of rows found in each table.
+	Result
 	// ids lists the events found, including those of which only copies remain.
 	ids     []int64
 	refused refusedMessages
@@ -42,7 +42,7 @@ type eraseTarget struct {
 
 // aggregateIDs returns the target's aggregate id, and the aggregate ids under which the inbox
 // stored the messages about the target that it refused.
-func (t *eraseTarget) aggregateIDs() []string {
+func (t *target) aggregateIDs() []string {
 	return append([]string{t.ID.String()}, t.refused.aggregateIDs...)
 }
 
@@ -62,15 +62,15 @@ func eraseCandidates(name string) []aggregate.Ref {
 	return all
 }
 
-// findEraseTarget returns the one candidate that has data in the database, or the first candidate
+// findTarget returns the one candidate that has data in the database, or the first candidate
 // if none has. It returns an error if several have data, because the name is then ambiguous.
-func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate.Ref) (found *eraseTarget, err error) {
+func findTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate.Ref) (found *target, err error) {
 	tables, err := transaction.Queries(tx).ErasableTables(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, a := range candidates {
-		t := &eraseTarget{Ref: a, eraseResult: eraseResult{AggregateType: a.Type, AggregateID: a.ID}}
+		t := &target{Ref: a, Result: Result{AggregateType: a.Type, AggregateID: a.ID}}
 		if err := t.find(ctx, tx, tables); err != nil {
 			return nil, err
 		}
@@ -86,7 +86,7 @@ func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate.Ref)
 
 // find locates and counts the target's data. It reads scheduled events, then events, then copies.
 // Data moves in that order, so an event that is moved meanwhile is not missed.
-func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
+func (t *target) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
 	q := transaction.Queries(tx)
 	params := eventsdb.EventsOfAggregateParams{AggregateType: t.Type, AggregateID: t.ID}
 	scheduled, err := q.CountScheduledOfAggregate(ctx, eventsdb.CountScheduledOfAggregateParams(params))
@@ -125,7 +125,7 @@ func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.Era
 
 // countFailures counts the events' rows in events.outbox_owed and events.outbox_attempt, and adds
 // both counts to e. It returns the count for events.outbox_owed.
-func (e *eraseResult) countFailures(ctx context.Context, q *eventsdb.Queries, ids []int64) (owed int64, err error) {
+func (e *Result) countFailures(ctx context.Context, q *eventsdb.Queries, ids []int64) (owed int64, err error) {
 	n, err := q.CountFailuresOf(ctx, ids)
 	e.add(owedTable, n.Owed, "")
 	e.add(attemptTable, n.Attempts, "")
@@ -133,8 +133,8 @@ func (e *eraseResult) countFailures(ctx context.Context, q *eventsdb.Queries, id
 }
 
 // countTexts counts the operators' actions and the rows of worker statistics that may quote an
-// error of the target's events. [eraseTarget.clearTexts] clears those texts.
-func (t *eraseTarget) countTexts(ctx context.Context, q *eventsdb.Queries) error {
+// error of the target's events. [target.clearTexts] clears those texts.
+func (t *target) countTexts(ctx context.Context, q *eventsdb.Queries) error {
 	if len(t.ids) == 0 {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (t *eraseTarget) countTexts(ctx context.Context, q *eventsdb.Queries) error
 }
 
 // refusedMessages identifies the incoming messages about an aggregate that the inbox refused. The
-// inbox stores each one as an event in a separate aggregate. So [Erase] has to inspect the event's
+// inbox stores each one as an event in a separate aggregate. So admin.Erase has to inspect the event's
 // data to learn what the message is about.
 type refusedMessages struct {
 	// eventIDs lists the messages that are still in events.outbox.
@@ -161,7 +161,7 @@ type refusedMessages struct {
 
 // findRefused adds the refused messages about the target to t.refused. It has to read all refused
 // messages in events.outbox, so it streams the rows instead of loading them at once.
-func (t *eraseTarget) findRefused(ctx context.Context, tx pgx.Tx) error {
+func (t *target) findRefused(ctx context.Context, tx pgx.Tx) error {
 	rows, err := pgsession.Statements(tx).Query(ctx, eventsdb.RefusedMessages, event.RefusedType)
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func (t *eraseTarget) findRefused(ctx context.Context, tx pgx.Tx) error {
 }
 
 // isSubjectOf reports whether data is a refused message about the aggregate.
-func (t *eraseTarget) isSubjectOf(data []byte) bool {
+func (t *target) isSubjectOf(data []byte) bool {
 	var r event.Refused
 	if err := json.Unmarshal(data, &r); err != nil {
 		// Another publisher has used the event type of refused messages for its own data.

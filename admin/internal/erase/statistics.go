@@ -1,4 +1,4 @@
-package admin
+package erase
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 //
 // It drops the statistics of the tables that the current role owns. For each other table, it
 // records a problem in e.
-func (e *eraseResult) dropStatistics(ctx context.Context, db transaction.DB, dryRun bool) error {
+func (e *Result) dropStatistics(ctx context.Context, db transaction.DB, dryRun bool) error {
 	tables, err := transaction.Queries(db).TablesWithStatistics(ctx, e.outboxTables())
 	if err != nil || len(tables) == 0 {
 		return err
@@ -45,7 +45,7 @@ func (e *eraseResult) dropStatistics(ctx context.Context, db transaction.DB, dry
 // dropOwnedStatistics drops the statistics of the tables that the role owns, and returns the tables
 // that still have statistics. It uses one transaction per table, because the table lock can block
 // publishers.
-func (e *eraseResult) dropOwnedStatistics(
+func (e *Result) dropOwnedStatistics(
 	ctx context.Context, db transaction.DB, tables []eventsdb.TablesWithStatisticsRow,
 ) ([]eventsdb.TablesWithStatisticsRow, error) {
 	for _, table := range tables {
@@ -65,8 +65,8 @@ func (e *eraseResult) dropOwnedStatistics(
 }
 
 // outboxTables returns the tables in e that are known to hold outbox data. It omits a table that
-// has the columns of [CopyTable] but no copy of the aggregate, because that table may be unrelated.
-func (e eraseResult) outboxTables() (names []string) {
+// has the columns of admin.CopyTable but no copy of the aggregate, because that table may be unrelated.
+func (e Result) outboxTables() (names []string) {
 	for _, t := range e.Tables {
 		if t.Rows > 0 || strings.HasPrefix(t.Name, eventTable) || t.Name == auditTable {
 			names = append(names, t.Name)

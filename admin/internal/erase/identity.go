@@ -1,4 +1,4 @@
-package admin
+package erase
 
 import (
 	"context"
@@ -16,7 +16,7 @@ const identityLockWaitMs = 2000
 // addReplicaIdentities prepares the tables of copies that earlier releases created. They have no
 // replica identity, so PostgreSQL refuses to delete from them if they are in a publication. For
 // each table that it cannot alter, it records a problem in e.
-func (e *eraseResult) addReplicaIdentities(ctx context.Context, db transaction.DB, dryRun bool) error {
+func (e *Result) addReplicaIdentities(ctx context.Context, db transaction.DB, dryRun bool) error {
 	var names []string
 	for _, table := range e.Tables {
 		if table.Rows > 0 {
