@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/search"
 )
 
@@ -11,7 +12,7 @@ import (
 var FindInPages = findInPages
 
 // Phrases returns the pieces of an error that a filter may quote.
-var Phrases = phrases
+var Phrases = problem.Phrases
 
 // SearchWithin is like [Search], but lets tests choose the limits of a step.
 func SearchWithin(

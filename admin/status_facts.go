@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -14,7 +15,7 @@ import (
 
 // findIncidents returns the conditions of the database that hinder the workers, such as locks,
 // read-only defaults and exhausted connection limits.
-func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *statusFacts) ([]*incident.Incident, error) {
+func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) ([]*incident.Incident, error) {
 	if o.Standby {
 		// Incidents must be diagnosed and fixed on the primary.
 		return nil, nil
@@ -22,7 +23,7 @@ func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *st
 
 	// A worker with several subscribers skips a locked event without reporting an error, and sets
 	// its published_at later. So a delayed published_at also suggests a row lock.
-	workers := incident.Workers{LockedEvent: f.Unstamped.LongestDue.Age(o.At) > noticeableDelay}
+	workers := incident.Workers{LockedEvent: f.Unstamped.LongestDue.Age(o.At) > problem.NoticeableDelay}
 	for _, w := range o.Workers.Owners {
 		if !slices.Contains(workers.Roles, w.User) {
 			workers.Roles = append(workers.Roles, w.User)
@@ -34,16 +35,16 @@ func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *st
 }
 
 // readFacts loads the facts that counting the backlog does not provide.
-func readFacts(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (err error) {
-	f.dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
+func readFacts(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (err error) {
+	f.Dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
 	if err != nil {
 		return fmt.Errorf("read the dead letters: %w", err)
 	}
-	f.ids, err = q.EventIDRange(ctx)
+	f.IDs, err = q.EventIDRange(ctx)
 	if err != nil {
 		return fmt.Errorf("read the range of event ids: %w", err)
 	}
-	f.rowSecurity, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})
+	f.RowSecurity, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})
 	if err != nil {
 		return fmt.Errorf("check row-level security: %w", err)
 	}
@@ -61,10 +62,10 @@ func readSuccessors(ctx context.Context, q *eventsdb.Queries) ([]eventsdb.Succes
 
 // diagnose completes f from the overview, and sets the problems, verdict, headline and summary that
 // follow from it.
-func (o *Overview) diagnose(f *statusFacts) {
+func (o *Overview) diagnose(f *problem.Facts) {
 	for i := range o.Groups {
 		g := &o.Groups[i]
-		g.writesBlocked = f.allStopped()
+		g.writesBlocked = f.AllStopped()
 		g.workersUnknown = o.Standby
 		f.Groups = append(f.Groups, groupFacts(g))
 	}
@@ -87,15 +88,15 @@ func (o *Overview) diagnose(f *statusFacts) {
 		return o.Rates.scheduleOf(subscriber).timeLeft(retryCount)
 	}
 
-	report := f.diagnose()
+	report := f.Diagnose()
 	o.Verdict = Verdict(report.Verdict)
 	o.Headline = report.Headline
 	o.Summary = report.Summary
 	o.Problems = convertAll(report.Problems, problemOf)
 }
 
-func groupFacts(g *Group) problemGroup {
-	facts := problemGroup{
+func groupFacts(g *Group) problem.Group {
+	facts := problem.Group{
 		Name:             g.Name,
 		Owners:           convertAll(g.Owners, Owner.facts),
 		StandingBy:       convertAll(g.StandingBy, Session.facts),
@@ -110,8 +111,8 @@ func groupFacts(g *Group) problemGroup {
 		BetweenRuns:      g.BetweenRuns,
 		Down:             g.isDown(),
 		PartlyServed:     g.hasUnservedPartitions(),
-		gatesPublishedAt: g.gatesPublishedAt,
-		lastRun:          g.lastRun,
+		GatesPublishedAt: g.gatesPublishedAt,
+		LastRun:          g.lastRun,
 	}
 	for i, o := range g.Owners {
 		facts.Owners[i].Subscribers = g.subscribersOf(o.Session)
@@ -122,8 +123,8 @@ func groupFacts(g *Group) problemGroup {
 	return facts
 }
 
-func subscriberFacts(s SubscriberStatus) problemSubscriber {
-	return problemSubscriber{
+func subscriberFacts(s SubscriberStatus) problem.Subscriber {
+	return problem.Subscriber{
 		Name:            s.Name,
 		Group:           s.Group,
 		PausedAt:        s.PausedAt,
@@ -136,20 +137,20 @@ func subscriberFacts(s SubscriberStatus) problemSubscriber {
 		Started:         s.Started,
 		Active:          s.isActive(),
 		Throttled:       s.isThrottled(),
-		ownPoller:       s.ownPoller,
-		late:            s.late,
+		OwnPoller:       s.ownPoller,
+		Late:            s.late,
 	}
 }
 
-func awaitedFacts(a Awaited) problemAwaited {
-	return problemAwaited{Subscriber: a.Subscriber, Types: a.Types, Since: a.Since, Events: states.Number(a.Events), Dropped: a.Dropped}
+func awaitedFacts(a Awaited) problem.Awaited {
+	return problem.Awaited{Subscriber: a.Subscriber, Types: a.Types, Since: a.Since, Events: states.Number(a.Events), Dropped: a.Dropped}
 }
 
-func (s Session) facts() problemWorker {
-	return problemWorker{PID: s.PID, User: s.User, Application: s.Application, report: s.report}
+func (s Session) facts() problem.Worker {
+	return problem.Worker{PID: s.PID, User: s.User, Application: s.Application, Report: s.report}
 }
 
-func (o Owner) facts() problemWorker {
+func (o Owner) facts() problem.Worker {
 	w := o.Session.facts()
 	w.Partitions = o.Partitions
 	w.Silent = o.Silent
@@ -157,7 +158,7 @@ func (o Owner) facts() problemWorker {
 	return w
 }
 
-func blockerFacts(s *Session) *problemWorker {
+func blockerFacts(s *Session) *problem.Worker {
 	if s == nil {
 		return nil
 	}

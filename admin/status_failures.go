@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -65,7 +66,7 @@ func (s *SubscriberStatus) Failures(state State) Number {
 // errorClassifier groups failed deliveries into classes.
 type errorClassifier struct {
 	classes []ErrorClass
-	// byPattern maps the result of errorPattern to an index in classes.
+	// byPattern maps the result of problem.ErrorPattern to an index in classes.
 	byPattern map[string]int
 	// byText caches the index for each error text, so that a repeated error skips the regular
 	// expressions.
@@ -92,7 +93,7 @@ func (c *errorClassifier) add(e states.Event) {
 
 // classOf returns the index of the class for an error text, and creates the class if needed.
 func (c *errorClassifier) classOf(text string) int {
-	pattern := errorPattern(text)
+	pattern := problem.ErrorPattern(text)
 	if _, seen := c.byPattern[pattern]; !seen {
 		sum := sha256.Sum256([]byte(pattern))
 		c.byPattern[pattern] = len(c.classes)

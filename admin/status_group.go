@@ -102,7 +102,7 @@ func (g *Group) State() (string, Verdict) {
 		return "blocked", Bad
 	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.Silent > SilentAfter }):
 		return "a worker is silent", Bad
-	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.facts().isHalted() }):
+	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.facts().IsHalted() }):
 		return "a worker fails", Bad
 	case slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.Started != nil }):
 		return "starting", Warn

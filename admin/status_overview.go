@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
@@ -106,9 +107,9 @@ const (
 // lock's holder. [ProblemOf] turns that error into a [Problem].
 func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	defer wrapError(&err, "read the outbox's status")
-	var f *statusFacts
+	var f *problem.Facts
 	err = transaction.ReadUnlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
-		f = newFacts()
+		f = problem.NewFacts()
 		o, err = readOverview(ctx, q, f)
 		return err
 	})
@@ -118,7 +119,7 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 
 	// Look for incidents, such as lock waits, only after the transaction above has ended. Otherwise
 	// a migration could be waiting for that transaction's own locks.
-	f.incidents, err = o.findIncidents(ctx, transaction.Queries(db), f)
+	f.Incidents, err = o.findIncidents(ctx, transaction.Queries(db), f)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +129,7 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 
 // readOverview reads the overview's data and fills in f. It leaves the verdict and the problems to
 // [Overview.diagnose].
-func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Overview, error) {
+func readOverview(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (*Overview, error) {
 	r, err := states.ReadRoster(ctx, q)
 	if err != nil {
 		return nil, err
@@ -161,14 +162,14 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 		if err != nil {
 			return nil, fmt.Errorf("read the server's settings: %w", err)
 		}
-		f.twoPhase = settings.MaxPreparedTransactions > 0
+		f.TwoPhase = settings.MaxPreparedTransactions > 0
 	}
 
 	o.Groups, o.Workers, err = readGroups(ctx, r, o.At)
 	if err != nil {
 		return nil, err
 	}
-	f.successors, err = readSuccessors(ctx, q)
+	f.Successors, err = readSuccessors(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +189,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 		return nil, err
 	}
 
-	f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, f.recordFailures)
+	f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, f.RecordFailures)
 	if err != nil {
 		return nil, fmt.Errorf("count events: %w", err)
 	}
@@ -203,7 +204,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 }
 
 // setCounts copies the event counts from f to the overview and its groups.
-func (o *Overview) setCounts(f *statusFacts) {
+func (o *Overview) setCounts(f *problem.Facts) {
 	t := &f.Total
 	o.Pending = t.Pending
 	o.Held = t.Held

@@ -3,6 +3,7 @@ package admin
 import (
 	"errors"
 
+	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 
@@ -104,15 +105,15 @@ func ProblemOf(err error) (p Problem, ok bool) {
 	if !ok {
 		return Problem{}, false
 	}
-	return problemOf(incidentProblem(cause)), true
+	return problemOf(problem.OfIncident(cause)), true
 }
 
-func problemOf(p problemProblem) Problem {
+func problemOf(p problem.Problem) Problem {
 	return Problem{
 		Kind:         ProblemKind(p.Kind),
 		Title:        p.Title,
 		Text:         p.Text,
-		Errors:       convertAll(p.Errors, func(e problemErrorCount) ErrorCount { return ErrorCount(e) }),
+		Errors:       convertAll(p.Errors, func(e problem.ErrorCount) ErrorCount { return ErrorCount(e) }),
 		Holds:        p.Holds,
 		HoldsWhat:    p.HoldsWhat,
 		HoldsAtLeast: p.HoldsAtLeast,
@@ -122,7 +123,7 @@ func problemOf(p problemProblem) Problem {
 		Group:        p.Group,
 		Exact:        p.Exact,
 		Uncounted:    p.Uncounted,
-		Remedies:     convertAll(p.Remedies, func(r problemRemedy) Remedy { return Remedy(r) }),
+		Remedies:     convertAll(p.Remedies, func(r problem.Remedy) Remedy { return Remedy(r) }),
 		Filter: Filter{
 			State:         State(p.Filter.State),
 			Subscriber:    p.Filter.Subscriber,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
+	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -58,15 +59,15 @@ type SubscriberStatus struct {
 	RateLimit       float64
 	RateLimitStatus string
 
-	ownPoller     bool       // a placeholder for the service's pre-Outbox poller; see [OwnPoller]
-	down          bool       // the subscriber's group has no worker
-	betweenRuns   bool       // see [Group].BetweenRuns
-	failing, dead Number     // Failing and Dead, with their lower-bound flags
-	late          *lateEvent // nil unless the subscriber lags by more than slowAfter
+	ownPoller     bool               // a placeholder for the service's pre-Outbox poller; see [OwnPoller]
+	down          bool               // the subscriber's group has no worker
+	betweenRuns   bool               // see [Group].BetweenRuns
+	failing, dead Number             // Failing and Dead, with their lower-bound flags
+	late          *problem.LateEvent // nil unless the subscriber lags by more than problem.SlowAfter
 }
 
 // addSubscribers fills in the status of each subscriber, both in its group and in o.Subscribers.
-func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) error {
+func (o *Overview) addSubscribers(ctx context.Context, f *problem.Facts) error {
 	types, err := f.Queries.EventTypes(ctx)
 	if err != nil {
 		return fmt.Errorf("read the event types: %w", err)
@@ -76,7 +77,7 @@ func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) error {
 		for _, m := range f.MembersWhere(func(m *states.Member) bool { return m.Registered && m.GroupName == g.Name }) {
 			s := o.subscriberStatus(m, g, f, types)
 			overdue := f.PerSubscriber[m.Name].LongestDue
-			if s.isActive() && overdue.Age(o.At) > slowAfter {
+			if s.isActive() && overdue.Age(o.At) > problem.SlowAfter {
 				s.late, err = locateLate(ctx, f.Queries, g, overdue, s.Calls.All.Now() == 0)
 				if err != nil {
 					return err
@@ -91,7 +92,7 @@ func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) error {
 }
 
 // subscriberStatus builds the status of m from the event counts and the rates.
-func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *statusFacts, types []eventsdb.OutboxType) SubscriberStatus {
+func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts, types []eventsdb.OutboxType) SubscriberStatus {
 	t := f.PerSubscriber[m.Name]
 	s := SubscriberStatus{
 		Name:        m.Name,
@@ -116,8 +117,8 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *statusFacts, 
 	}
 	if m.Walked != nil && !s.down && !s.Missing {
 		// Walked is the id that the backfill has reached.
-		first := float64(f.ids.FirstID)
-		last := float64(f.ids.LastID)
+		first := float64(f.IDs.FirstID)
+		last := float64(f.IDs.LastID)
 		progress := (float64(*m.Walked) - first + 1) / (last - first + 1)
 		s.Started = new(min(1, max(0, progress)))
 	}
@@ -142,17 +143,17 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *statusFacts, 
 
 // locateLate finds the partition of a late event, and the worker that holds that partition.
 // idle is true if no call of the handler has returned in the last minute.
-func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event states.EventTime, idle bool) (late *lateEvent, err error) {
-	late = &lateEvent{EventTime: event, stuck: idle}
-	late.partition, err = q.PartitionOfEvent(ctx, event.ID)
+func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event states.EventTime, idle bool) (late *problem.LateEvent, err error) {
+	late = &problem.LateEvent{EventTime: event, Stuck: idle}
+	late.Partition, err = q.PartitionOfEvent(ctx, event.ID)
 	if err != nil {
 		return nil, fmt.Errorf("find the partition of event %d: %w", event.ID, err)
 	}
-	holdsPartition := func(o Owner) bool { return o.partitionMask&(1<<late.partition) != 0 }
+	holdsPartition := func(o Owner) bool { return o.partitionMask&(1<<late.Partition) != 0 }
 	if i := slices.IndexFunc(g.Owners, holdsPartition); i >= 0 {
-		late.worker = new(g.Owners[i].facts())
-		justConnected := g.Owners[i].connectedWithin(slowAfter)
-		late.stuck = idle && !justConnected
+		late.Worker = new(g.Owners[i].facts())
+		justConnected := g.Owners[i].connectedWithin(problem.SlowAfter)
+		late.Stuck = idle && !justConnected
 	}
 	return late, nil
 }
@@ -178,13 +179,13 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	case s.down && !s.betweenRuns:
 		return "no worker", Bad
 	case s.Started != nil:
-		return "starting, " + percent(*s.Started), Warn
+		return "starting, " + problem.Percent(*s.Started), Warn
 	case s.AwaySince != nil:
 		return "unavailable since " + words.Clock(*s.AwaySince, now), Bad
-	case s.late != nil && s.late.stuck && !s.late.explained:
+	case s.late != nil && s.late.Stuck && !s.late.Explained:
 		return "stuck", Bad
 	case s.isThrottled():
-		return "throttled to " + formatRate(s.RateLimit) + "/s", Warn
+		return "throttled to " + problem.FormatRate(s.RateLimit) + "/s", Warn
 	case s.FailsSince != nil && s.Failing > 0:
 		return "fails since " + s.FailsSince.Format("15:04"), Bad
 	case s.Failing > 0:
@@ -208,7 +209,7 @@ func (s *SubscriberStatus) severity() int {
 // addLimits sums up the rate limits that the workers of g report for s.
 func (s *SubscriberStatus) addLimits(g *Group) {
 	for _, w := range g.Owners {
-		limit := w.facts().limitOf(s.Name)
+		limit := w.facts().LimitOf(s.Name)
 		s.RateLimit += limit.Rate
 		s.RateLimitStatus = cmp.Or(s.RateLimitStatus, limit.Status)
 	}

@@ -44,7 +44,7 @@ func (g *GroupWorkers) addSessionless(reports []presence.Report) {
 			continue
 		}
 		g.Standbys++
-		differs := func(o Owner) bool { return o.facts().hasReport() && o.report.Subscriptions != report.Subscriptions }
+		differs := func(o Owner) bool { return o.facts().HasReport() && o.report.Subscriptions != report.Subscriptions }
 		if slices.ContainsFunc(g.Owners, differs) {
 			g.Differing = append(g.Differing, s)
 		}
@@ -85,7 +85,7 @@ func (g *Group) Replicas() (replicas []Replica) {
 		case o.Silent > SilentAfter:
 			r.State = "silent for " + words.Duration(o.Silent)
 			r.Verdict = Bad
-		case o.facts().isStopping() && r.Verdict == Well:
+		case o.facts().IsStopping() && r.Verdict == Well:
 			r.State = "stopping"
 		case g.writesBlocked && r.Verdict != Bad:
 			r.State = "blocked"
@@ -105,11 +105,11 @@ func (g *Group) replica(s Session, state string) Replica {
 		Session:     s,
 		Group:       g.Name,
 		Subscribers: g.subscribersOf(s),
-		State:       cmp.Or(s.facts().advice().state, state),
+		State:       cmp.Or(s.facts().Advice().State, state),
 		Verdict:     Well,
 	}
 	switch {
-	case s.facts().isHalted():
+	case s.facts().IsHalted():
 		r.Verdict = Bad
 	case s.Fault != "":
 		r.Verdict = Warn

@@ -1,4 +1,4 @@
-package admin
+package problem
 
 import (
 	"cmp"
@@ -17,7 +17,7 @@ import (
 
 // stallProblems returns the problems that stop or delay delivery although no event has failed, such
 // as a group that is down, a hung worker or a missing subscriber.
-func (f *statusFacts) stallProblems() (problems []problemProblem) {
+func (f *Facts) stallProblems() (problems []Problem) {
 	if f.Standby {
 		return nil
 	}
@@ -35,27 +35,27 @@ func (f *statusFacts) stallProblems() (problems []problemProblem) {
 
 	for i := range f.Subscribers {
 		switch s := &f.Subscribers[i]; {
-		case s.ownPoller:
+		case s.OwnPoller:
 			problems = append(problems, f.ownPollerProblems(s)...)
 		case s.Missing:
 			problems = append(problems, f.askAboutRename(f.missingProblem(s)))
 		case s.Started != nil:
-			text := "Its worker has searched " + percent(*s.Started) + " of the table for its events. " +
+			text := "Its worker has searched " + Percent(*s.Started) + " of the table for its events. " +
 				"Delivery begins after that."
-			watch := problemRemedy{"To follow it", "outbox status --watch"}
-			problems = append(problems, f.subscriberProblem(s, kindStarting, "is starting", text, watch))
-		case s.late != nil && !s.late.explained:
+			watch := Remedy{"To follow it", "outbox status --watch"}
+			problems = append(problems, f.subscriberProblem(s, KindStarting, "is starting", text, watch))
+		case s.Late != nil && !s.Late.Explained:
 			problems = append(problems, f.lagProblem(s))
 		}
 	}
 
 	// Report a delayed published_at only if nothing else explains it.
 	age := f.Unstamped.LongestDue.Age(f.At)
-	awaitsRun := slices.ContainsFunc(f.Groups, func(g problemGroup) bool { return g.BetweenRuns && g.Stamps })
-	explained := awaitsRun || slices.ContainsFunc(problems, problemProblem.isFault) || f.writesBlocked()
-	if age > slowAfter && !explained && len(f.Owners) > 0 {
-		problems = append(problems, problemProblem{
-			Kind:   kindSlow,
+	awaitsRun := slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns && g.Stamps })
+	explained := awaitsRun || slices.ContainsFunc(problems, Problem.isFault) || f.writesBlocked()
+	if age > SlowAfter && !explained && len(f.Owners) > 0 {
+		problems = append(problems, Problem{
+			Kind:   KindSlow,
 			Events: f.Unstamped.Undelivered,
 			Title:  f.Unstamped.Backlog().Of("event") + " not marked as published",
 			Filter: states.Filter{State: states.Pending},
@@ -69,20 +69,20 @@ func (f *statusFacts) stallProblems() (problems []problemProblem) {
 // recordKnownCauses flags the late events whose delay is explained by the database, or
 // by a fault that their worker reports. The operator then gets advice on the cause only, and not on
 // its symptoms.
-func (f *statusFacts) recordKnownCauses() {
+func (f *Facts) recordKnownCauses() {
 	hidesAllRows := func(table eventsdb.RowSecurityRow) bool { return table.Closed }
-	byDatabase := f.Standby || slices.ContainsFunc(f.rowSecurity, hidesAllRows) || f.writesBlocked()
+	byDatabase := f.Standby || slices.ContainsFunc(f.RowSecurity, hidesAllRows) || f.writesBlocked()
 	for _, s := range f.Subscribers {
-		if late := s.late; late != nil {
-			throttled := late.worker != nil && late.worker.limitOf(s.Name).Rate > 0 && !late.stuck
-			late.explained = byDatabase || throttled || f.waitsForStop(&s) || late.worker != nil && late.worker.isHalted()
+		if late := s.Late; late != nil {
+			throttled := late.Worker != nil && late.Worker.LimitOf(s.Name).Rate > 0 && !late.Stuck
+			late.Explained = byDatabase || throttled || f.waitsForStop(&s) || late.Worker != nil && late.Worker.IsHalted()
 		}
 	}
 }
 
 // describe returns a worker's location and subscribers. The text is meant to follow the word
 // "worker".
-func (w problemWorker) describe() string {
+func (w Worker) describe() string {
 	names := strings.Join(w.Subscribers, ", ")
 	if addresses := pgnames.Destination(w.Application); addresses != "" && addresses != names {
 		names += " (" + addresses + ")" // Two workers may differ only in their sinks' addresses.
@@ -90,8 +90,8 @@ func (w problemWorker) describe() string {
 	return w.location() + " with " + names
 }
 
-func terminateRemedy(when string, pid int32) problemRemedy {
-	return problemRemedy{when, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
+func terminateRemedy(when string, pid int32) Remedy {
+	return Remedy{when, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
 }
 
 // restartRemedy is the remedy for a hung handler. Terminating the session is not enough, because
@@ -99,14 +99,14 @@ func terminateRemedy(when string, pid int32) problemRemedy {
 //
 // The advice points to the log first. A server that rejects all writes, as with a full disk, also
 // rejects the worker's fault report, so that the worker merely looks hung.
-func restartRemedy(worker problemWorker) problemRemedy {
+func restartRemedy(worker Worker) Remedy {
 	const advice = "If its log says settle_failing, correct that cause. Otherwise restart that worker"
-	if !worker.hasReport() {
+	if !worker.HasReport() {
 		return terminateRemedy(advice+", or let another take over", worker.PID)
 	}
-	return problemRemedy{
+	return Remedy{
 		When:    advice + ". On its host, this stops the process",
-		Command: fmt.Sprintf(`test "$(uname -n)" = %s && kill %d`, words.Shell(worker.report.Host), worker.report.ID),
+		Command: fmt.Sprintf(`test "$(uname -n)" = %s && kill %d`, words.Shell(worker.Report.Host), worker.Report.ID),
 	}
 }
 
@@ -114,13 +114,13 @@ const crashNote = " If it keeps crashing, see “The service crashes at each sta
 
 // downProblem reports a group that has no active worker. It deliberately suggests no command that
 // starts one, because the wrong program would consume the group's events.
-func (f *statusFacts) downProblem(g *problemGroup) problemProblem {
-	p := problemProblem{
-		Kind:  kindDown,
+func (f *Facts) downProblem(g *Group) Problem {
+	p := Problem{
+		Kind:  KindDown,
 		Group: g.Name,
 		Title: "Group " + g.Name + " is down",
 		Text:  "It has no worker. " + g.retentionNote(),
-		Remedies: []problemRemedy{
+		Remedies: []Remedy{
 			thenCheck("Start its program again"),
 			{"If it is permanently gone, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")},
 		},
@@ -136,16 +136,16 @@ func (f *statusFacts) downProblem(g *problemGroup) problemProblem {
 	}
 	if len(g.StandingBy) > 0 {
 		// The group's program is already running.
-		p.Remedies = []problemRemedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
+		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
 	}
 	if b := g.BlockedBy; b != nil {
 		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, but is not a worker.", b.PID, cmp.Or(b.Application, b.User))
-		p.Remedies = []problemRemedy{terminateRemedy("End that session", b.PID)}
+		p.Remedies = []Remedy{terminateRemedy("End that session", b.PID)}
 	}
 
 	p.setHolds(g.Lacks)
 	if g.Lacks.N > 0 {
-		furthest := slices.MaxFunc(g.Subscribers, func(a, b problemSubscriber) int {
+		furthest := slices.MaxFunc(g.Subscribers, func(a, b Subscriber) int {
 			return cmp.Compare(a.Lacks.N, b.Lacks.N)
 		})
 		p.Filter = states.Filter{State: states.Unpublished, Subscriber: furthest.Name}
@@ -155,20 +155,20 @@ func (f *statusFacts) downProblem(g *problemGroup) problemProblem {
 
 // nextRunNote returns a sentence, with a leading space, on the deadline that the group's last drain
 // has declared. It returns "" if there is none, or if a worker is active.
-func (f *statusFacts) nextRunNote(g *problemGroup) string {
-	if g.lastRun.NextBy.IsZero() || len(g.Owners) > 0 {
+func (f *Facts) nextRunNote(g *Group) string {
+	if g.LastRun.NextBy.IsZero() || len(g.Owners) > 0 {
 		return ""
 	}
 	verb := "is"
-	if g.lastRun.NextBy.Before(f.At) {
+	if g.LastRun.NextBy.Before(f.At) {
 		verb = "was"
 	}
-	return fmt.Sprintf(" The next run of %s %s due by %s.", g.displayName(), verb, words.Clock(g.lastRun.NextBy, f.At))
+	return fmt.Sprintf(" The next run of %s %s due by %s.", g.displayName(), verb, words.Clock(g.LastRun.NextBy, f.At))
 }
 
 // retentionNote explains what happens to the events that a named group is not receiving.
-func (g *problemGroup) retentionNote() string {
-	if g.gatesPublishedAt {
+func (g *Group) retentionNote() string {
+	if g.GatesPublishedAt {
 		return "Its events are kept. They get no published_at, and the archive cannot delete them."
 	}
 	return "Its events are kept, and the archive cannot delete them."
@@ -176,18 +176,18 @@ func (g *problemGroup) retentionNote() string {
 
 // workerProblems reports differently configured standbys, silent workers, and partitions without a
 // worker.
-func (g *problemGroup) workerProblems(f *statusFacts) (problems []problemProblem) {
-	stopping := slices.ContainsFunc(g.Owners, problemWorker.isStopping)
+func (g *Group) workerProblems(f *Facts) (problems []Problem) {
+	stopping := slices.ContainsFunc(g.Owners, Worker.IsStopping)
 	if len(g.Differing) > 0 && !stopping {
-		problems = append(problems, problemProblem{
-			Kind:  kindDiffering,
+		problems = append(problems, Problem{
+			Kind:  KindDiffering,
 			Group: g.Name,
 			Title: "Another program stands by in " + g.displayName(),
 			Text: fmt.Sprintf("The worker %s delivers. "+
 				"The worker %s stands by and gets no events, because the two are set up differently. "+
 				"During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
 				g.Owners[0].describe(), g.Differing[0].describe()),
-			Remedies: []problemRemedy{
+			Remedies: []Remedy{
 				thenCheck("Otherwise stop the worker that does not belong here, or give it a new group (--group, Config.Group)"),
 			},
 		})
@@ -195,29 +195,29 @@ func (g *problemGroup) workerProblems(f *statusFacts) (problems []problemProblem
 
 	for _, w := range g.Owners {
 		if w.Frozen {
-			problems = append(problems, problemProblem{
-				Kind:  kindStuck,
+			problems = append(problems, Problem{
+				Kind:  KindStuck,
 				Group: g.Name,
 				Title: "A worker of " + g.displayName() + " may hang",
 				Text: fmt.Sprintf("The worker %s has been silent for %s. It has %d of %d partitions.",
 					w.location(), words.Duration(w.Silent), w.Partitions, pgnames.Partitions),
-				Remedies: []problemRemedy{terminateRemedy("Restart that worker, or let another take over", w.PID)},
+				Remedies: []Remedy{terminateRemedy("Restart that worker, or let another take over", w.PID)},
 			})
 		}
 	}
 
 	// A worker hands over a partition only after recording all its deliveries. While writes fail,
 	// unserved partitions are therefore only a symptom.
-	if g.PartlyServed && !stopping && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, problemWorker.isHalted) {
+	if g.PartlyServed && !stopping && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Worker.IsHalted) {
 		unserved := words.Quantity(int64(pgnames.Partitions-g.Partitions), "partition")
-		least := slices.MinFunc(g.Owners, func(a, b problemWorker) int { return a.Partitions - b.Partitions })
-		problems = append(problems, problemProblem{
-			Kind:  kindStuck,
+		least := slices.MinFunc(g.Owners, func(a, b Worker) int { return a.Partitions - b.Partitions })
+		problems = append(problems, Problem{
+			Kind:  KindStuck,
 			Group: g.Name,
 			Title: "No replica serves " + unserved + " of " + g.displayName(),
 			Text: fmt.Sprintf("Their events wait. The worker %s has only %d of %d.",
 				least.location(), least.Partitions, pgnames.Partitions),
-			Remedies: []problemRemedy{terminateRemedy("If this lasts, restart that worker, or end its session", least.PID)},
+			Remedies: []Remedy{terminateRemedy("If this lasts, restart that worker, or end its session", least.PID)},
 		})
 	}
 	return problems
@@ -225,8 +225,8 @@ func (g *problemGroup) workerProblems(f *statusFacts) (problems []problemProblem
 
 // missingProblem reports a subscriber that is still registered, but that no worker of its group
 // runs any more.
-func (f *statusFacts) missingProblem(s *problemSubscriber) problemProblem {
-	g := &f.Groups[slices.IndexFunc(f.Groups, func(g problemGroup) bool { return g.Name == s.Group })]
+func (f *Facts) missingProblem(s *Subscriber) Problem {
+	g := &f.Groups[slices.IndexFunc(f.Groups, func(g Group) bool { return g.Name == s.Group })]
 	text := "No worker has this subscriber"
 	if since := pgvalue.FiniteOrNil(f.Member(s.Name).MissingSince); since != nil {
 		text = "No worker has had this subscriber since " + words.Clock(*since, f.At)
@@ -238,50 +238,50 @@ func (f *statusFacts) missingProblem(s *problemSubscriber) problemProblem {
 	}
 
 	if len(g.Differing) > 0 {
-		return f.subscriberProblem(s, kindMissing, "is missing", text+" The program that stands by may have it.")
+		return f.subscriberProblem(s, KindMissing, "is missing", text+" The program that stands by may have it.")
 	}
-	return f.subscriberProblem(s, kindMissing, "is missing", text,
+	return f.subscriberProblem(s, KindMissing, "is missing", text,
 		thenCheck("Start its program again, with this subscriber"),
-		problemRemedy{"If it is permanently gone", "outbox subscriber forget " + words.ShellArgument(s.Name)})
+		Remedy{"If it is permanently gone", "outbox subscriber forget " + words.ShellArgument(s.Name)})
 }
 
 // lagProblem reports a subscriber that is behind or stuck. s.late must not be nil.
-func (f *statusFacts) lagProblem(s *problemSubscriber) problemProblem {
-	late := s.late
+func (f *Facts) lagProblem(s *Subscriber) Problem {
+	late := s.Late
 	text := fmt.Sprintf("Event %d has waited for %s. ", late.ID, words.Duration(late.Age(f.At)))
-	if late.worker == nil {
-		text += fmt.Sprintf("No replica serves its partition, %d.", late.partition)
-		return f.subscriberProblem(s, kindSlow, "is behind", text)
+	if late.Worker == nil {
+		text += fmt.Sprintf("No replica serves its partition, %d.", late.Partition)
+		return f.subscriberProblem(s, KindSlow, "is behind", text)
 	}
 
-	text += fmt.Sprintf("The worker %s has its partition, %d. ", late.worker.location(), late.partition)
-	if !late.worker.hasReport() {
+	text += fmt.Sprintf("The worker %s has its partition, %d. ", late.Worker.location(), late.Partition)
+	if !late.Worker.HasReport() {
 		text += "That worker does not report its state, so failing marks or a full pool show only in its log and /readyz. "
 	}
-	if late.stuck {
+	if late.Stuck {
 		text += "No call of the handler has ended in the last minute."
-		return f.subscriberProblem(s, kindStuck, "is stuck", text, restartRemedy(*late.worker))
+		return f.subscriberProblem(s, KindStuck, "is stuck", text, restartRemedy(*late.Worker))
 	}
 	text += "The handler may be slow: see “Backlog grows” in the runbook."
-	return f.subscriberProblem(s, kindSlow, "is behind", text)
+	return f.subscriberProblem(s, KindSlow, "is behind", text)
 }
 
-// percent formats the progress of a backfill.
-func percent(fraction float64) string { return fmt.Sprintf("%d %%", int(100*fraction)) }
+// Percent formats the progress of a backfill.
+func Percent(fraction float64) string { return fmt.Sprintf("%d %%", int(100*fraction)) }
 
 // ownPollerProblems returns a problem if the service's own poller has left an event unpublished for
-// longer than slowAfter.
-func (f *statusFacts) ownPollerProblems(s *problemSubscriber) []problemProblem {
+// longer than SlowAfter.
+func (f *Facts) ownPollerProblems(s *Subscriber) []Problem {
 	overdue := f.PerSubscriber[s.Name].LongestDue
-	if overdue.Age(f.At) <= slowAfter {
+	if overdue.Age(f.At) <= SlowAfter {
 		return nil
 	}
 	text := "Event " + strconv.FormatInt(overdue.ID, 10) + " has waited " + words.Duration(overdue.Age(f.At)) +
 		" for your own poller. " +
 		"While that is registered, no named group sets published_at, and the archive cannot delete new events."
-	return []problemProblem{f.subscriberProblem(s, kindSlow, "is behind", text,
+	return []Problem{f.subscriberProblem(s, KindSlow, "is behind", text,
 		thenCheck("If the poller should run, start it"),
-		problemRemedy{
+		Remedy{
 			When:    "If it has stopped permanently, and the group that replaces it has started",
 			Command: "outbox subscriber forget " + groups.OwnPoller,
 		})}

@@ -1,4 +1,4 @@
-package admin
+package problem
 
 import (
 	"cmp"
@@ -11,49 +11,49 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// isStopping reports whether the worker is shutting down, and waits for its handlers. The report of
+// IsStopping reports whether the worker is shutting down, and waits for its handlers. The report of
 // a frozen worker is out of date.
-func (w problemWorker) isStopping() bool { return w.report.Stop.Calls > 0 && !w.Frozen }
+func (w Worker) IsStopping() bool { return w.Report.Stop.Calls > 0 && !w.Frozen }
 
 // stoppingProblems reports the workers of g that are shutting down. They have no remedy, because
 // ending such a worker's session would let another replica start the same events.
-func (f *statusFacts) stoppingProblems(g *problemGroup) (problems []problemProblem) {
+func (f *Facts) stoppingProblems(g *Group) (problems []Problem) {
 	for _, w := range g.Owners {
-		if !w.isStopping() {
+		if !w.IsStopping() {
 			continue
 		}
 		waiting := "The events of its partitions wait until then."
 		if len(g.Differing) > 0 {
 			waiting = "All events of the group wait until then, because the next release is set up differently."
 		}
-		problems = append(problems, problemProblem{
-			Kind:  kindStopping,
+		problems = append(problems, Problem{
+			Kind:  KindStopping,
 			Group: g.Name,
 			Title: "A worker of " + g.displayName() + " is stopping",
 			Text: fmt.Sprintf("The worker %s still runs %s, until %s at the latest. %s",
-				w.location(), words.Quantity(int64(w.report.Stop.Calls), "call"), words.Clock(w.report.Stop.By, f.At), waiting),
+				w.location(), words.Quantity(int64(w.Report.Stop.Calls), "call"), words.Clock(w.Report.Stop.By, f.At), waiting),
 		})
 	}
 	return problems
 }
 
 // waitsForStop reports whether a stopping worker explains the late event of s.
-func (f *statusFacts) waitsForStop(s *problemSubscriber) bool {
-	if s.late.worker != nil {
-		return s.late.worker.isStopping()
+func (f *Facts) waitsForStop(s *Subscriber) bool {
+	if s.Late.Worker != nil {
+		return s.Late.Worker.IsStopping()
 	}
-	return slices.ContainsFunc(f.Groups, func(g problemGroup) bool {
-		return g.Name == s.Group && slices.ContainsFunc(g.Owners, problemWorker.isStopping)
+	return slices.ContainsFunc(f.Groups, func(g Group) bool {
+		return g.Name == s.Group && slices.ContainsFunc(g.Owners, Worker.IsStopping)
 	})
 }
 
 // awaitedProblems reports the events that wait for a release which is not running. While a
-// standby is connected, [kindDiffering] covers them instead.
-func (f *statusFacts) awaitedProblems(g *problemGroup) []problemProblem {
+// standby is connected, [KindDiffering] covers them instead.
+func (f *Facts) awaitedProblems(g *Group) []Problem {
 	if len(g.Differing) > 0 {
 		return nil
 	}
-	var problems []problemProblem
+	var problems []Problem
 	for _, awaited := range g.Awaited {
 		if awaited.Events == (states.Number{}) {
 			continue
@@ -66,16 +66,16 @@ func (f *statusFacts) awaitedProblems(g *problemGroup) []problemProblem {
 		if awaited.Dropped {
 			cause = "At %s a release dropped its subscription to %s. "
 		}
-		problems = append(problems, problemProblem{
+		problems = append(problems, Problem{
 			deliberate: awaited.Dropped,
-			Kind:       kindAwaited,
+			Kind:       KindAwaited,
 			Group:      g.Name,
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
 			Title:      title,
 			Text: fmt.Sprintf(cause+"Events since then hold up neither published_at nor the archive.",
 				words.Clock(awaited.Since, f.At), strings.Join(awaited.Types, ", ")),
-			Remedies: []problemRemedy{
+			Remedies: []Remedy{
 				thenCheck("Deploy a release with that subscription, which then gets the events"),
 				{"If no such release will come, give the events up", awaited.forgetCommand(g.Name)},
 			},
@@ -85,7 +85,7 @@ func (f *statusFacts) awaitedProblems(g *problemGroup) []problemProblem {
 }
 
 // forgetCommand returns the command that ends this wait, and no other.
-func (a problemAwaited) forgetCommand(group string) string {
+func (a Awaited) forgetCommand(group string) string {
 	command := "outbox group forget-standby " + cmp.Or(group, "''") + " --subscriber " + words.Shell(a.Subscriber)
 	for _, eventType := range a.Types {
 		command += " --type " + words.Shell(eventType)
@@ -95,17 +95,17 @@ func (a problemAwaited) forgetCommand(group string) string {
 
 // askAboutRename extends the problem of a missing subscriber, if another one has appeared in its
 // place. The usual advice, to start the old program, would then repeat events.
-func (f *statusFacts) askAboutRename(p problemProblem) problemProblem {
-	i := slices.IndexFunc(f.successors, func(pair eventsdb.SuccessorsRow) bool { return pair.Name == p.Subscriber })
+func (f *Facts) askAboutRename(p Problem) Problem {
+	i := slices.IndexFunc(f.Successors, func(pair eventsdb.SuccessorsRow) bool { return pair.Name == p.Subscriber })
 	if i < 0 {
 		return p
 	}
-	successor := f.successors[i].NewName
+	successor := f.Successors[i].NewName
 	p.Text += " Was it renamed to " + successor + "? The old name would then repeat the events that the new one has handled."
 	if len(p.Remedies) > 1 { // Otherwise its own program is standing by.
 		command := "outbox subscriber rename " + words.ShellArgument(p.Subscriber, successor)
 		p.Remedies[0] = thenCheck("Only if it was not renamed, start its program again")
-		p.Remedies = slices.Insert(p.Remedies, 1, problemRemedy{"If it was renamed, stop the workers and merge the two", command})
+		p.Remedies = slices.Insert(p.Remedies, 1, Remedy{"If it was renamed, stop the workers and merge the two", command})
 	}
 	return p
 }

@@ -1,4 +1,4 @@
-package admin
+package problem
 
 import (
 	"cmp"
@@ -14,31 +14,31 @@ import (
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// problemReport is the diagnosis of an outbox. admin.Overview documents the fields.
-type problemReport struct {
-	Verdict           problemVerdict
+// Report is the diagnosis of an outbox. admin.Overview documents the fields.
+type Report struct {
+	Verdict           Verdict
 	Headline, Summary string
-	Problems          []problemProblem
+	Problems          []Problem
 }
 
-// problemVerdict rates the health of an outbox.
-type problemVerdict string
+// Verdict rates the health of an outbox.
+type Verdict string
 
 // The verdicts, which admin.Verdict documents.
 const (
-	problemWell problemVerdict = "well"
-	problemWarn problemVerdict = "warn"
-	problemBad  problemVerdict = "bad"
+	Well Verdict = "well"
+	Warn Verdict = "warn"
+	Bad  Verdict = "bad"
 )
 
-// noticeableDelay is how long an event may be due before the summary mentions the delay.
-const noticeableDelay = 5 * time.Second
+// NoticeableDelay is how long an event may be due before the summary mentions the delay.
+const NoticeableDelay = 5 * time.Second
 
-// diagnose derives the problems, verdict, headline and summary from f. It also sets Explained in
-// each [lateEvent].
-func (f *statusFacts) diagnose() *problemReport {
+// Diagnose derives the problems, verdict, headline and summary from f. It also sets Explained in
+// each [LateEvent].
+func (f *Facts) Diagnose() *Report {
 	f.recordKnownCauses()
-	r := &problemReport{}
+	r := &Report{}
 	r.Problems = slices.Concat(
 		f.incidentProblems(),
 		f.stallProblems(),
@@ -51,52 +51,52 @@ func (f *statusFacts) diagnose() *problemReport {
 
 	switch {
 	case f.Standby:
-		r.Verdict = problemWarn
+		r.Verdict = Warn
 		r.Headline = "This server is a standby"
 		r.Summary = "It does not see the workers. Ask the primary. " +
 			"To an address with several hosts, add target_session_attrs=read-write."
-	case f.allStopped():
-		r.Verdict = problemBad
+	case f.AllStopped():
+		r.Verdict = Bad
 		r.Headline = "The database blocks delivery"
 		r.Summary = "Nothing is lost. Running workers resume automatically once the cause is gone."
 	case f.hasOwnPoller() && !f.Grouped:
 		f.reportOwnPollerOnly(r)
 	case f.NobodyDelivers:
 		f.reportNoWorkers(r, f.Total.Backlog())
-	case len(f.rowSecurity) > 0:
-		r.Verdict = problemWarn
+	case len(f.RowSecurity) > 0:
+		r.Verdict = Warn
 		r.Headline = "Events may be hidden"
-	case slices.ContainsFunc(r.Problems, problemProblem.isFault):
-		r.Verdict = problemWarn
+	case slices.ContainsFunc(r.Problems, Problem.isFault):
+		r.Verdict = Warn
 		r.Headline = "Delivering, with " + words.Quantity(int64(len(r.Problems)), "problem")
 		r.Summary = "Nothing is lost."
-		mayMissEvents := func(p problemProblem) bool {
-			return p.Kind == kindDiffering || p.Kind == kindMissing && p.Group == ""
+		mayMissEvents := func(p Problem) bool {
+			return p.Kind == KindDiffering || p.Kind == KindMissing && p.Group == ""
 		}
 		if slices.ContainsFunc(r.Problems, mayMissEvents) {
 			r.Summary = "The subscribers of the workers that deliver lose nothing."
 		}
 		r.Summary += f.deadLetterForecast()
 	case len(r.Problems) > 0:
-		r.Verdict = problemWell
+		r.Verdict = Well
 		r.Headline = "Delivering, except for dropped types"
 		r.Summary = "Every event of a subscribed type is delivered as it is committed."
-	case slices.ContainsFunc(f.Groups, func(g problemGroup) bool { return g.BetweenRuns }):
-		r.Verdict = problemWell
+	case slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns }):
+		r.Verdict = Well
 		r.Headline = "Delivering on a schedule"
 		r.Summary = "No run is overdue."
 		for _, g := range f.Groups {
 			r.Summary += f.nextRunNote(&g)
 		}
-	case f.ids.FirstID == 0 && f.ids.LastID == 0 && f.PublishedRate == 0:
-		r.Verdict = problemWell
+	case f.IDs.FirstID == 0 && f.IDs.LastID == 0 && f.PublishedRate == 0:
+		r.Verdict = Well
 		r.Headline = "Ready for the first event"
 		r.Summary = "A worker is connected, and the outbox has no events."
 	default:
-		r.Verdict = problemWell
+		r.Verdict = Well
 		r.Headline = "Healthy"
 		r.Summary = "Every event is delivered as it is committed."
-		if age := f.Total.LongestDue.Age(f.At); age > noticeableDelay {
+		if age := f.Total.LongestDue.Age(f.At); age > NoticeableDelay {
 			r.Summary = "The oldest event has waited " + words.Duration(age) + ". " +
 				"After a minute that counts as a problem."
 		}
@@ -106,16 +106,16 @@ func (f *statusFacts) diagnose() *problemReport {
 	if f.hasOwnPoller() && f.Grouped {
 		r.Summary += " Your own poller sets published_at, until `outbox subscriber forget " + groups.OwnPoller + "` retires it."
 	}
-	if len(f.rowSecurity) > 0 {
+	if len(f.RowSecurity) > 0 {
 		r.Summary = strings.TrimSpace(fmt.Sprintf("%s Row-level security can keep rows of events.%s from role %s: `outbox doctor` says what to do.",
-			r.Summary, f.rowSecurity[0].Name, f.rowSecurity[0].Role))
+			r.Summary, f.RowSecurity[0].Name, f.RowSecurity[0].Role))
 	}
 	return r
 }
 
 // reportNoWorkers sets the verdict and its texts for an outbox that has no active worker.
-func (f *statusFacts) reportNoWorkers(r *problemReport, waiting states.Number) {
-	r.Verdict = problemBad
+func (f *Facts) reportNoWorkers(r *Report, waiting states.Number) {
+	r.Verdict = Bad
 	r.Headline = "Nobody delivers"
 	if b := f.BlockedBy; b != nil {
 		r.Summary = fmt.Sprintf("The lock of the workers is held by session %d (%s, user %s), which is not a worker. "+
@@ -148,16 +148,16 @@ func (f *statusFacts) reportNoWorkers(r *problemReport, waiting states.Number) {
 }
 
 // hasOwnPoller reports whether the poller of an adopted table is registered.
-func (f *statusFacts) hasOwnPoller() bool {
-	return slices.ContainsFunc(f.Groups, func(g problemGroup) bool { return g.OwnPoller })
+func (f *Facts) hasOwnPoller() bool {
+	return slices.ContainsFunc(f.Groups, func(g Group) bool { return g.OwnPoller })
 }
 
 // reportOwnPollerOnly sets the verdict and its texts for an adopted table on which no worker has
 // run yet.
-func (f *statusFacts) reportOwnPollerOnly(r *problemReport) {
-	r.Verdict = problemWell
+func (f *Facts) reportOwnPollerOnly(r *Report) {
+	r.Verdict = Well
 	if len(r.Problems) > 0 {
-		r.Verdict = problemWarn
+		r.Verdict = Warn
 	}
 	r.Headline = "Adopted: your own poller delivers"
 	r.Summary = "No worker has run yet. " +
@@ -167,11 +167,11 @@ func (f *statusFacts) reportOwnPollerOnly(r *problemReport) {
 // reportDegraded adds to the summary why the workers are degraded, if the database shows a cause.
 // It does not change the verdict, because every event is still delivered and the cause can be
 // deliberate.
-func (f *statusFacts) reportDegraded(r *problemReport) {
+func (f *Facts) reportDegraded(r *Report) {
 	cause := f.degradedReason()
 	switch {
 	case cause == "":
-	case r.Verdict == problemWell:
+	case r.Verdict == Well:
 		r.Headline = "Delivering, but degraded"
 		r.Summary = cause
 	default:
@@ -181,9 +181,9 @@ func (f *statusFacts) reportDegraded(r *problemReport) {
 
 // degradedReason describes the schema version or notification setting that degrades the active
 // workers. It returns "" if there is none.
-func (f *statusFacts) degradedReason() string {
+func (f *Facts) degradedReason() string {
 	// A worker behind a transaction pooler always polls, so it does not need notifications.
-	listens := slices.ContainsFunc(f.Owners, func(w problemWorker) bool { return !pgnames.Pooled(w.Application) })
+	listens := slices.ContainsFunc(f.Owners, func(w Worker) bool { return !pgnames.Pooled(w.Application) })
 	switch {
 	case len(f.Owners) == 0:
 		return ""

@@ -1,4 +1,4 @@
-package admin
+package problem
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ func (d failedDelivery) lastAttemptWasFree() bool {
 
 // deadLetterForecast returns a sentence that predicts when the first retrying event will become a
 // dead letter. It returns "" if there is no prediction.
-func (f *statusFacts) deadLetterForecast() string {
+func (f *Facts) deadLetterForecast() string {
 	var first time.Time
 	for _, l := range f.failures {
 		if s := f.statusOf(l.Subscriber); l.lastAttemptWasFree() || s != nil && !s.Active {
@@ -43,25 +43,25 @@ func (f *statusFacts) deadLetterForecast() string {
 }
 
 // unavailableProblems returns a problem for each subscriber whose circuit breaker is open.
-func (f *statusFacts) unavailableProblems() (problems []problemProblem) {
+func (f *Facts) unavailableProblems() (problems []Problem) {
 	for _, s := range f.Subscribers {
 		if s.AwaySince == nil || s.PausedAt != nil {
 			continue
 		}
-		p := f.subscriberProblem(&s, kindAway, "is unavailable",
+		p := f.subscriberProblem(&s, KindAway, "is unavailable",
 			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, f.At)+". "+
 				"Its events use up no attempts, and go out as soon as the receiver accepts one.")
-		p.Errors = []problemErrorCount{{Text: words.SingleSpaced(s.Reason)}}
+		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.Reason)}}
 		problems = append(problems, p)
 	}
 	return problems
 }
 
-// failureClass groups the retrying deliveries of one subscriber that have the same [errorPattern].
-// A class is reported as one [problemProblem], so that one cause does not produce thousands of problems.
+// failureClass groups the retrying deliveries of one subscriber that have the same [ErrorPattern].
+// A class is reported as one [Problem], so that one cause does not produce thousands of problems.
 type failureClass struct {
 	subscriber        string               // empty if the failures concern several subscribers, or none
-	errors            []problemErrorCount  // the distinct error texts, most frequent first
+	errors            []ErrorCount         // the distinct error texts, most frequent first
 	parts             map[states.Part]bool // the failed deliveries
 	events            int64                // the number of failed deliveries
 	first             states.Part          // the delivery with the lowest event id
@@ -87,7 +87,7 @@ func (c *failureClass) add(part states.Part, failure failedDelivery, held int64)
 type subscriberError struct{ subscriber, message string }
 
 // classifyFailures groups the retrying deliveries into classes, sorted by their first event.
-func (f *statusFacts) classifyFailures() (classes []*failureClass) {
+func (f *Facts) classifyFailures() (classes []*failureClass) {
 	byPattern := make(map[subscriberError]*failureClass)
 	byText := make(map[subscriberError]*failureClass)
 	occurrences := make(map[subscriberError]int64)
@@ -97,7 +97,7 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 		text := subscriberError{subscriber, words.SingleSpaced(failure.LastError)}
 		occurrences[text]++
 		if byText[text] == nil {
-			pattern := subscriberError{subscriber, errorPattern(text.message)}
+			pattern := subscriberError{subscriber, ErrorPattern(text.message)}
 			if byPattern[pattern] == nil {
 				byPattern[pattern] = &failureClass{subscriber: subscriber, first: part, parts: make(map[states.Part]bool)}
 				classes = append(classes, byPattern[pattern])
@@ -108,10 +108,10 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 	}
 
 	for text, class := range byText {
-		class.errors = append(class.errors, problemErrorCount{occurrences[text], text.message})
+		class.errors = append(class.errors, ErrorCount{occurrences[text], text.message})
 	}
 	for _, class := range classes {
-		slices.SortFunc(class.errors, func(a, b problemErrorCount) int {
+		slices.SortFunc(class.errors, func(a, b ErrorCount) int {
 			return cmp.Or(cmp.Compare(b.Events, a.Events), cmp.Compare(a.Text, b.Text))
 		})
 	}
@@ -121,26 +121,26 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 // inexactFilterHint is appended to a problem's text if no filter selects exactly its events.
 const inexactFilterHint = " No filter selects only these events, so list them and retry them by id."
 
-// maxFailureProblems limits the number of [kindFailing] problems. If there are more classes, the
+// maxFailureProblems limits the number of [KindFailing] problems. If there are more classes, the
 // last problem combines the smallest ones.
 const maxFailureProblems = 5
 
-// maxShownErrors limits the length of [problemProblem].Errors.
+// maxShownErrors limits the length of [Problem].Errors.
 const maxShownErrors = 3
 
 // mostFrequent sorts errors, and returns those that a problem shows.
-func mostFrequent(errors []problemErrorCount) []problemErrorCount {
-	slices.SortStableFunc(errors, func(a, b problemErrorCount) int { return cmp.Compare(b.Events, a.Events) })
+func mostFrequent(errors []ErrorCount) []ErrorCount {
+	slices.SortStableFunc(errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
 	return errors[:min(maxShownErrors, len(errors))]
 }
 
 // failureProblems returns a problem for each class of retrying deliveries, largest class first.
-func (f *statusFacts) failureProblems() (problems []problemProblem) {
+func (f *Facts) failureProblems() (problems []Problem) {
 	classes := slices.DeleteFunc(f.classifyFailures(), func(class *failureClass) bool {
 		s := f.statusOf(class.subscriber)
 		// This subscriber stands for a poller that the service ran before it adopted Outbox. That
 		// poller has its own retry schedule and alerts.
-		if s != nil && s.ownPoller {
+		if s != nil && s.OwnPoller {
 			return true
 		}
 		// These subscribers already have a problem that covers their failures.
@@ -168,9 +168,9 @@ func (f *statusFacts) failureProblems() (problems []problemProblem) {
 }
 
 // classProblem describes one class of failures.
-func (f *statusFacts) classProblem(class *failureClass) problemProblem {
-	p := problemProblem{
-		Kind:       kindFailing,
+func (f *Facts) classProblem(class *failureClass) Problem {
+	p := Problem{
+		Kind:       KindFailing,
 		Subscriber: class.subscriber,
 		Events:     class.events,
 		Errors:     class.errors[:min(maxShownErrors, len(class.errors))],
@@ -231,8 +231,8 @@ func (f *statusFacts) classProblem(class *failureClass) problemProblem {
 }
 
 // otherFailuresProblem combines several small classes into one problem.
-func (f *statusFacts) otherFailuresProblem(classes []*failureClass) problemProblem {
-	p := problemProblem{Kind: kindFailing, Filter: states.Filter{State: states.Retrying}, HoldsAtLeast: f.HeldCapped()}
+func (f *Facts) otherFailuresProblem(classes []*failureClass) Problem {
+	p := Problem{Kind: KindFailing, Filter: states.Filter{State: states.Retrying}, HoldsAtLeast: f.HeldCapped()}
 	for _, class := range classes {
 		p.Events += class.events
 		p.Holds += class.held
@@ -248,23 +248,23 @@ func (f *statusFacts) otherFailuresProblem(classes []*failureClass) problemProbl
 }
 
 // pausedProblems returns a problem for each subscriber that an operator has paused.
-func (f *statusFacts) pausedProblems() (problems []problemProblem) {
+func (f *Facts) pausedProblems() (problems []Problem) {
 	for _, s := range f.Subscribers {
 		if s.PausedAt != nil {
 			text := "Since " + words.Clock(*s.PausedAt, f.At) + ". Its events wait, and use up no attempts."
-			problems = append(problems, f.subscriberProblem(&s, kindPaused, "is paused", text))
+			problems = append(problems, f.subscriberProblem(&s, KindPaused, "is paused", text))
 		}
 	}
 	return problems
 }
 
 // deadLetterProblems returns one problem for all dead letters, or nil if there are none.
-func (f *statusFacts) deadLetterProblems() []problemProblem {
+func (f *Facts) deadLetterProblems() []Problem {
 	if f.Total.Dead == 0 {
 		return nil
 	}
-	p := problemProblem{
-		Kind:   kindDead,
+	p := Problem{
+		Kind:   KindDead,
 		Events: f.Total.Dead,
 		Title:  states.Number{N: f.Total.Dead, AtLeast: f.Total.DeadCapped}.String() + " dead letters",
 		Filter: states.Filter{State: states.Dead},
@@ -275,25 +275,25 @@ func (f *statusFacts) deadLetterProblems() []problemProblem {
 		p.Title = "1 dead letter"
 		p.Text = "It is not tried again, and stays until an operator retries or discards it. " +
 			"Its subscriber continues without it."
-		p.Event = f.dead[0].LastID
+		p.Event = f.Dead[0].LastID
 	}
 
-	for _, d := range f.dead {
+	for _, d := range f.Dead {
 		text := words.SingleSpaced(d.Error)
 		if d.Subscriber != "" {
 			text = d.Subscriber + ": " + text
 		}
-		same := slices.IndexFunc(p.Errors, func(e problemErrorCount) bool {
-			return errorPattern(e.Text) == errorPattern(text)
+		same := slices.IndexFunc(p.Errors, func(e ErrorCount) bool {
+			return ErrorPattern(e.Text) == ErrorPattern(text)
 		})
 		if same >= 0 {
 			p.Errors[same].Events += d.Events
 		} else {
-			p.Errors = append(p.Errors, problemErrorCount{d.Events, text})
+			p.Errors = append(p.Errors, ErrorCount{d.Events, text})
 		}
 	}
 	p.Errors = mostFrequent(p.Errors)
-	return []problemProblem{p}
+	return []Problem{p}
 }
 
 var (
@@ -303,9 +303,9 @@ var (
 	httpStatus    = regexp.MustCompile(`^[1-5][0-9]{2}\b`)
 )
 
-// errorPattern returns a key that is equal for similar errors: the start of text, with its variable
+// ErrorPattern returns a key that is equal for similar errors: the start of text, with its variable
 // parts masked. A leading HTTP status is kept, so that 500 and 503 stay distinct.
-func errorPattern(text string) string {
+func ErrorPattern(text string) string {
 	text = words.SingleSpaced(text)
 	status := httpStatus.FindString(text)
 	rest := strings.TrimPrefix(text, status)
@@ -316,7 +316,7 @@ func errorPattern(text string) string {
 }
 
 // commonHTTPStatus returns the HTTP status that all errors begin with, or "".
-func commonHTTPStatus(errors []problemErrorCount) string {
+func commonHTTPStatus(errors []ErrorCount) string {
 	status := httpStatus.FindString(errors[0].Text)
 	for _, e := range errors {
 		if httpStatus.FindString(e.Text) != status {
@@ -327,29 +327,29 @@ func commonHTTPStatus(errors []problemErrorCount) string {
 }
 
 // overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.
-func (f *statusFacts) overdueProblems() []problemProblem {
-	awaitsRun := len(f.Owners) == 0 && slices.ContainsFunc(f.Groups, func(g problemGroup) bool { return g.BetweenRuns })
+func (f *Facts) overdueProblems() []Problem {
+	awaitsRun := len(f.Owners) == 0 && slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns })
 	if f.Overdue.N == 0 || awaitsRun && f.ScheduledError == "" {
 		return nil
 	}
-	p := problemProblem{
-		Kind:     kindOverdue,
+	p := Problem{
+		Kind:     KindOverdue,
 		Events:   f.Overdue.N,
 		Title:    f.Overdue.Of("scheduled event") + " overdue",
 		Text:     fmt.Sprintf("The first was due %s ago. ", words.Duration(f.At.Sub(f.FirstDue))),
-		Remedies: []problemRemedy{{"To see them", "outbox scheduled list --overdue"}},
+		Remedies: []Remedy{{"To see them", "outbox scheduled list --overdue"}},
 	}
 	p.setHolds(f.Overdue)
 	switch {
 	case f.ScheduledError != "":
 		p.Text += "A constraint or a trigger of events.outbox refuses events. " +
 			"Workers try those again within five minutes."
-		p.Errors = []problemErrorCount{{Text: words.SingleSpaced(f.ScheduledError)}}
+		p.Errors = []ErrorCount{{Text: words.SingleSpaced(f.ScheduledError)}}
 	case len(f.Owners) == 0:
 		p.Text += "The next worker that runs publishes them."
 	default:
 		p.Text += "Workers from before schema 17 publish none. " +
 			"Newer ones log scheduled_stalled if they cannot, and skip events that an open transaction has cancelled."
 	}
-	return []problemProblem{p}
+	return []Problem{p}
 }

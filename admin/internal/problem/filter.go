@@ -1,4 +1,4 @@
-package admin
+package problem
 
 import (
 	"slices"
@@ -34,9 +34,9 @@ type failedDelivery struct {
 	truncated   bool   // the stored error is longer than lowerError
 }
 
-// recordFailures records the event's retrying deliveries, and counts the event once for each
+// RecordFailures records the event's retrying deliveries, and counts the event once for each
 // failure that blocks it.
-func (f *statusFacts) recordFailures(s *states.Derived) {
+func (f *Facts) RecordFailures(s *states.Derived) {
 	var blockers []states.Part
 	for _, l := range s.Outstanding {
 		switch blocker := l.Part(l.Behind); {
@@ -50,7 +50,7 @@ func (f *statusFacts) recordFailures(s *states.Derived) {
 }
 
 // recordFailure adds the retrying delivery l of the event s to f.failures.
-func (f *statusFacts) recordFailure(s *states.Derived, l states.Delivery) {
+func (f *Facts) recordFailure(s *states.Derived, l states.Delivery) {
 	part := l.Part(s.ID)
 	failure, seen := f.failures[part]
 	if !seen {
@@ -85,7 +85,7 @@ func (d failedDelivery) soleSubscriber() string {
 //
 // It tries the phrases that the errors have in common, first alone and then with the event type.
 // exact reports whether the result matches none of the other failures that were counted.
-func (f *statusFacts) filterFor(class *failureClass) (filter states.Filter, exact bool) {
+func (f *Facts) filterFor(class *failureClass) (filter states.Filter, exact bool) {
 	base := states.Filter{State: states.Retrying}
 	if !f.IsOnlySubscriber(class.subscriber) || f.hasFailureOfOthers(class.subscriber) {
 		base.Subscriber = class.subscriber
@@ -117,7 +117,7 @@ func (f *statusFacts) filterFor(class *failureClass) (filter states.Filter, exac
 
 // countsOfClass returns the counts of the class's subscriber, or the totals if the class does not
 // belong to a single subscriber.
-func (f *statusFacts) countsOfClass(class *failureClass) *states.Counts {
+func (f *Facts) countsOfClass(class *failureClass) *states.Counts {
 	if class.subscriber == "" {
 		return &f.Total
 	}
@@ -125,7 +125,7 @@ func (f *statusFacts) countsOfClass(class *failureClass) *states.Counts {
 }
 
 // hasFailureOfOthers reports whether any failure does not belong to subscriber alone.
-func (f *statusFacts) hasFailureOfOthers(subscriber string) bool {
+func (f *Facts) hasFailureOfOthers(subscriber string) bool {
 	for _, failure := range f.failures {
 		if failure.soleSubscriber() != subscriber {
 			return true
@@ -136,7 +136,7 @@ func (f *statusFacts) hasFailureOfOthers(subscriber string) bool {
 
 // matchesOtherClass reports whether filter may match a failure outside class. A truncated error
 // counts as a match, because its missing part is unknown.
-func (f *statusFacts) matchesOtherClass(filter states.Filter, class *failureClass) bool {
+func (f *Facts) matchesOtherClass(filter states.Filter, class *failureClass) bool {
 	text := strings.ToLower(filter.ErrorContains)
 	for part, failure := range f.failures {
 		switch {
@@ -152,7 +152,7 @@ func (f *statusFacts) matchesOtherClass(filter states.Filter, class *failureClas
 
 // sharedType returns the event type that all failures of class have. It returns "" if the types
 // differ, or if the type is not printable.
-func (f *statusFacts) sharedType(class *failureClass) string {
+func (f *Facts) sharedType(class *failureClass) string {
 	eventType := f.failures[class.first].eventType
 	if strings.ContainsFunc(eventType, unprintable) {
 		return ""
@@ -166,8 +166,8 @@ func (f *statusFacts) sharedType(class *failureClass) string {
 }
 
 // sharedPhrases returns the phrases that occur in every error of class, in order of preference.
-func (f *statusFacts) sharedPhrases(class *failureClass) []string {
-	return slices.DeleteFunc(phrases(f.failures[class.first].LastError), func(phrase string) bool {
+func (f *Facts) sharedPhrases(class *failureClass) []string {
+	return slices.DeleteFunc(Phrases(f.failures[class.first].LastError), func(phrase string) bool {
 		for part := range class.parts {
 			if !strings.Contains(f.failures[part].LastError, phrase) {
 				return true
@@ -177,10 +177,10 @@ func (f *statusFacts) sharedPhrases(class *failureClass) []string {
 	})
 }
 
-// phrases returns candidates for [states.Filter].ErrorContains: the pieces of lastError between its ids,
+// Phrases returns candidates for [states.Filter].ErrorContains: the pieces of lastError between its ids,
 // numbers and quoted strings, longest first. Each long piece is preceded by a shortened version.
 // Every phrase can pass through a terminal or a web form unchanged.
-func phrases(lastError string) (all []string) {
+func Phrases(lastError string) (all []string) {
 	const maxPieces = 8 // Each piece is tested against every failure.
 	text := errtext.WithoutBrokerAddress(lastError)
 	status := httpStatus.FindString(text)

@@ -1,4 +1,4 @@
-package admin
+package problem
 
 import (
 	"cmp"
@@ -14,153 +14,153 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// faultAdvice holds the texts that explain one kind of worker fault to operators. Workers report
-// their current fault to the database (see package presence), and [Look] turns it into a [problemProblem].
-type faultAdvice struct {
-	kind  problemKind
-	state string        // a short label for the table of workers
-	title string        // the problem's title, after the words "A worker"
-	text  string        // the explanation
-	fix   problemRemedy // the default remedy
+// FaultAdvice holds the texts that explain one kind of worker fault to operators. Workers report
+// their current fault to the database (see package presence), and admin.Look turns it into a [Problem].
+type FaultAdvice struct {
+	kind  Kind
+	State string // a short label for the table of workers
+	title string // the problem's title, after the words "A worker"
+	text  string // the explanation
+	fix   Remedy // the default remedy
 }
 
 const noRestart = "The worker keeps trying. Do not restart it: that repeats the events that it could not mark."
 
 // adviceByFault holds the advice for each known kind of fault. To "mark" an event means to record
 // in the database that it was delivered.
-var adviceByFault = map[presence.FaultKind]faultAdvice{
+var adviceByFault = map[presence.FaultKind]FaultAdvice{
 	presence.Marks: {
-		kind:  kindMarks,
-		state: "cannot mark",
+		kind:  KindMarks,
+		State: "cannot mark",
 		title: "cannot mark events",
 		text:  "The database refuses its marks. " + noRestart,
-		fix: problemRemedy{"Correct the cause. " +
+		fix: Remedy{"Correct the cause. " +
 			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
 	presence.Audit: {
-		kind:  kindMarks,
-		state: "cannot mark",
+		kind:  KindMarks,
+		State: "cannot mark",
 		title: "cannot mark events, because the audit fails",
 		text:  "An event is marked only together with its copy in audit.events. " + noRestart,
 		fix:   thenCheck("Make audit.events accept the copies"),
 	},
 	presence.Hook: {
-		kind:  kindMarks,
-		state: "cannot mark",
+		kind:  KindMarks,
+		State: "cannot mark",
 		title: "cannot mark events, because OnPublished fails",
 		text:  "An event is marked only if that hook of your service succeeds. " + noRestart,
 		fix:   thenCheck("Correct the cause that the log line settle_failing gives"),
 	},
 	presence.LockedEvent: {
-		kind:  kindMarks,
-		state: "cannot mark",
+		kind:  KindMarks,
+		State: "cannot mark",
 		title: "cannot mark a locked event",
 		text:  "PostgreSQL does not show which transaction holds this row lock. " + noRestart,
-		fix: problemRemedy{
+		fix: Remedy{
 			"Find the holder among the open transactions that have written, oldest first",
 			"SELECT pid, usename, application_name, xact_start FROM pg_stat_activity " +
 				"WHERE datname = current_database() AND backend_xid IS NOT NULL ORDER BY xact_start;",
 		},
 	},
 	presence.Fetches: {
-		kind:  kindWorker,
-		state: "cannot fetch",
+		kind:  KindWorker,
+		State: "cannot fetch",
 		title: "cannot fetch events",
 		text:  "Its events wait. The worker keeps trying, so a restart does not help.",
-		fix: problemRemedy{"Correct the cause. " +
+		fix: Remedy{"Correct the cause. " +
 			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
 	presence.Copy: {
-		kind:  kindWorker,
-		state: "waits in a copy",
+		kind:  KindWorker,
+		State: "waits in a copy",
 		title: "waits, because this is a copy of production",
 		text:  "It continues by itself afterwards.",
 		fix:   thenCheck("Find out which of the two applies: see “Branches” in docs/neon.md"),
 	},
 	presence.PoolFull: {
-		kind:  kindWorker,
-		state: "pool is full",
+		kind:  KindWorker,
+		State: "pool is full",
 		title: "waits, because its connection pool is full",
 		text: "The database answers, but handlers wait for a connection of that process. " +
 			"They use no attempts.",
 		fix: thenCheck("Free the connections that the service holds, or enlarge its pool"),
 	},
 	presence.NoSession: {
-		kind:  kindWorker,
-		state: "cannot connect",
+		kind:  KindWorker,
+		State: "cannot connect",
 		title: "cannot open its session",
 		text:  "It can neither deliver nor take over. The worker keeps trying, so a restart does not help.",
 		fix:   thenCheck("Make its direct address reachable"),
 	},
 	presence.Stalled: {
-		kind:  kindWorker,
-		state: "output stalled",
+		kind:  KindWorker,
+		State: "output stalled",
 		title: "waits for the reader of its output",
 		text:  "A restart of the worker does not help.",
 		fix:   thenCheck("Make that program read again"),
 	},
 	presence.Unannounced: {
-		kind:  kindDegraded,
-		state: "polls",
+		kind:  KindDegraded,
+		State: "polls",
 		title: "is degraded: publishers do not notify",
 		text:  "It finds events by polling, which adds latency.",
-		fix:   problemRemedy{"Check the trigger", "outbox doctor"},
+		fix:   Remedy{"Check the trigger", "outbox doctor"},
 	},
 	presence.Polling: {
-		kind:  kindDegraded,
-		state: "polls",
+		kind:  KindDegraded,
+		State: "polls",
 		title: "is degraded: notifications do not arrive",
 		text:  "It finds events by polling, which adds latency.",
-		fix:   problemRemedy{"Check its direct address. On its host and with its settings, run", "outbox doctor"},
+		fix:   Remedy{"Check its direct address. On its host and with its settings, run", "outbox doctor"},
 	},
 	presence.Clock: {
-		kind:  kindDegraded,
-		state: "wrong clock",
+		kind:  KindDegraded,
+		State: "wrong clock",
 		title: "has a wrong clock",
 		text:  "It still delivers.",
-		fix:   problemRemedy{"On its host, run", "timedatectl set-ntp true"},
+		fix:   Remedy{"On its host, run", "timedatectl set-ntp true"},
 	},
 }
 
 // unknownFault is the advice for a kind of fault that only a newer release knows.
-var unknownFault = faultAdvice{
-	kind:  kindWorker,
-	state: "has a fault",
+var unknownFault = FaultAdvice{
+	kind:  KindWorker,
+	State: "has a fault",
 	title: "reports a fault",
 	text:  "This build does not know that kind of fault.",
 	fix:   thenCheck("Read the worker's log"),
 }
 
-// advice returns the advice on the worker's fault. Its kind is empty if there is no fault.
-func (w problemWorker) advice() faultAdvice {
-	if w.report.Fault.Kind == "" {
-		return faultAdvice{}
+// Advice returns the advice on the worker's fault. Its kind is empty if there is no fault.
+func (w Worker) Advice() FaultAdvice {
+	if w.Report.Fault.Kind == "" {
+		return FaultAdvice{}
 	}
-	return cmp.Or(adviceByFault[w.report.Fault.Kind], unknownFault)
+	return cmp.Or(adviceByFault[w.Report.Fault.Kind], unknownFault)
 }
 
-// isHalted reports whether the worker has a fault that blocks delivery.
-func (w problemWorker) isHalted() bool {
-	kind := w.advice().kind
-	return kind == kindMarks || kind == kindWorker
+// IsHalted reports whether the worker has a fault that blocks delivery.
+func (w Worker) IsHalted() bool {
+	kind := w.Advice().kind
+	return kind == KindMarks || kind == KindWorker
 }
 
 // faultProblems returns one problem for each kind of fault that the workers of g report.
-func (f *statusFacts) faultProblems(g *problemGroup) (problems []problemProblem) {
-	var faulty []problemWorker
+func (f *Facts) faultProblems(g *Group) (problems []Problem) {
+	var faulty []Worker
 	for _, w := range g.Owners {
 		if !w.Frozen { // The report of a frozen worker is out of date.
 			faulty = append(faulty, w)
 		}
 	}
 	faulty = append(faulty, g.StandingBy...)
-	faulty = slices.DeleteFunc(faulty, func(s problemWorker) bool { return s.report.Fault.Reason == "" || f.explains(s.report.Fault) })
+	faulty = slices.DeleteFunc(faulty, func(s Worker) bool { return s.Report.Fault.Reason == "" || f.explains(s.Report.Fault) })
 
 	for len(faulty) > 0 {
 		first := faulty[0]
 		before := len(faulty)
-		faulty = slices.DeleteFunc(faulty, func(s problemWorker) bool {
-			return s.report.Fault.Kind == first.report.Fault.Kind
+		faulty = slices.DeleteFunc(faulty, func(s Worker) bool {
+			return s.Report.Fault.Kind == first.Report.Fault.Kind
 		})
 		others := before - len(faulty) - 1
 		problems = append(problems, f.faultProblem(g, first, others))
@@ -170,9 +170,9 @@ func (f *statusFacts) faultProblems(g *problemGroup) (problems []problemProblem)
 
 // explains reports whether fault needs no problem of its own: it is either deliberate, or the
 // symptom of a database incident that is already reported.
-func (f *statusFacts) explains(fault presence.Fault) bool {
+func (f *Facts) explains(fault presence.Fault) bool {
 	if fault.Kind == presence.Unannounced {
-		return f.twoPhase
+		return f.TwoPhase
 	}
 	if !f.writesBlocked() {
 		return false
@@ -186,52 +186,52 @@ func (f *statusFacts) explains(fault presence.Fault) bool {
 
 // faultProblem describes the fault of worker. others is the number of other replicas that report
 // the same kind of fault.
-func (f *statusFacts) faultProblem(g *problemGroup, worker problemWorker, others int) problemProblem {
-	advice := worker.advice()
+func (f *Facts) faultProblem(g *Group, worker Worker, others int) Problem {
+	advice := worker.Advice()
 	subject := "A worker "
 	if g.Name != "" {
 		subject = "A worker of " + g.displayName() + " "
 	}
-	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.location(), worker.report.Fault.Reason, advice.text)
+	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.location(), worker.Report.Fault.Reason, advice.text)
 	if others > 0 {
 		text += fmt.Sprintf(" %d of the other replicas report the same.", others)
 	}
-	p := problemProblem{
+	p := Problem{
 		Kind:     advice.kind,
 		Group:    g.Name,
 		Title:    subject + advice.title,
 		Text:     text,
-		Remedies: []problemRemedy{advice.fix},
+		Remedies: []Remedy{advice.fix},
 	}
 
 	switch {
-	case !worker.isHalted():
+	case !worker.IsHalted():
 		p.setHolds(states.Number{})
 	case len(g.Owners) == 1 && g.Owners[0].PID == worker.PID && g.Lacks.N > 0:
 		p.setHolds(g.Lacks)
 	}
 
-	switch kind := worker.report.Fault.Kind; {
-	case worker.report.Fault.SQLState == errtext.ReadOnlyTransaction:
-		p.Remedies = []problemRemedy{reconnectRemedy(worker)}
+	switch kind := worker.Report.Fault.Kind; {
+	case worker.Report.Fault.SQLState == errtext.ReadOnlyTransaction:
+		p.Remedies = []Remedy{reconnectRemedy(worker)}
 	case kind == presence.Audit:
 		p.Remedies = auditRemedies(worker, advice.fix)
 	case kind == presence.Unannounced && f.Notify == "off":
-		p.Remedies = []problemRemedy{{"Turn notifications on", "outbox migrate notify gated"}}
+		p.Remedies = []Remedy{{"Turn notifications on", "outbox migrate notify gated"}}
 	case kind == presence.Unannounced && f.Notify == schema.Missing:
-		p.Remedies = []problemRemedy{{"Restore the trigger", "outbox migrate up"}}
+		p.Remedies = []Remedy{{"Restore the trigger", "outbox migrate up"}}
 	}
 	return p
 }
 
 // reconnectRemedy is the remedy for sessions that are still read-only, because they began under a
 // read-only default that has since been removed.
-func reconnectRemedy(worker problemWorker) problemRemedy {
+func reconnectRemedy(worker Worker) Remedy {
 	const reconnect = "A pooler keeps sessions that began read-only. Let it reconnect (PgBouncer: RECONNECT)"
 	if worker.User == "" {
 		return thenCheck(reconnect)
 	}
-	return problemRemedy{
+	return Remedy{
 		When: reconnect + ", or end the idle sessions of the worker's role until this problem is gone",
 		Command: "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle'" +
 			" AND usename = " + words.SQLLiteral(worker.User) + " AND application_name !~ '^outbox/(owner|listener|gate)';",
@@ -240,21 +240,21 @@ func reconnectRemedy(worker problemWorker) problemRemedy {
 
 // auditRemedies returns a specific remedy for a failing insert into audit.events, or general if the
 // cause is not recognised.
-func auditRemedies(worker problemWorker, general problemRemedy) []problemRemedy {
-	fault := worker.report.Fault
+func auditRemedies(worker Worker, general Remedy) []Remedy {
+	fault := worker.Report.Fault
 	switch {
 	case fault.SQLState == errtext.UndefinedTable:
-		return []problemRemedy{{
+		return []Remedy{{
 			When:    "If the table was renamed, rename it back. Otherwise create it, as the schema's owner",
 			Command: "outbox audit create",
 		}}
 	case fault.SQLState == errtext.InsufficientPrivilege && worker.User != "":
 		role := pgx.Identifier{worker.User}.Sanitize()
 		grant := fmt.Sprintf("GRANT USAGE ON SCHEMA audit TO %s; GRANT INSERT ON audit.events TO %[1]s;", role)
-		return []problemRemedy{{"As the owner of the audit, run", grant}}
+		return []Remedy{{"As the owner of the audit, run", grant}}
 	case fault.Check != "":
 		drop := "ALTER TABLE audit.events DROP CONSTRAINT " + pgx.Identifier{fault.Check}.Sanitize() + ";"
-		return []problemRemedy{{"Correct that constraint. If it is a mistake, drop it", drop}}
+		return []Remedy{{"Correct that constraint. If it is a mistake, drop it", drop}}
 	}
-	return []problemRemedy{general}
+	return []Remedy{general}
 }

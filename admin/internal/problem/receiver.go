@@ -1,4 +1,4 @@
-package admin
+package problem
 
 import (
 	"fmt"
@@ -7,32 +7,32 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// limitOf returns the adaptive rate limit that the worker reports for subscriber, or the zero value.
-func (w problemWorker) limitOf(subscriber string) presence.Limit {
-	if w.report.Limits == nil || w.Frozen { // A frozen worker's report is out of date.
+// LimitOf returns the adaptive rate limit that the worker reports for subscriber, or the zero value.
+func (w Worker) LimitOf(subscriber string) presence.Limit {
+	if w.Report.Limits == nil || w.Frozen { // A frozen worker's report is out of date.
 		return presence.Limit{}
 	}
-	return (*w.report.Limits)[subscriber]
+	return (*w.Report.Limits)[subscriber]
 }
 
 // receiverProblems reports the receivers that slow down the workers of g, or that were unavailable
 // at the end of its last drain.
-func (f *statusFacts) receiverProblems(g *problemGroup) (problems []problemProblem) {
+func (f *Facts) receiverProblems(g *Group) (problems []Problem) {
 	for _, s := range g.Subscribers {
-		status, unavailable := g.lastRun.Unavailable[s.Name]
+		status, unavailable := g.LastRun.Unavailable[s.Name]
 		switch {
 		case s.Throttled:
 			text := "Its receiver " + describeResponse(s.RateLimitStatus) + ". Refused calls use no attempts."
 			for _, w := range g.Owners {
-				if rate := w.limitOf(s.Name).Rate; rate > 0 {
-					text += fmt.Sprintf(" The worker %s limits itself to %s calls a second.", w.location(), formatRate(rate))
+				if rate := w.LimitOf(s.Name).Rate; rate > 0 {
+					text += fmt.Sprintf(" The worker %s limits itself to %s calls a second.", w.location(), FormatRate(rate))
 				}
 			}
-			problems = append(problems, f.subscriberProblem(&s, kindThrottled, "is throttled", text))
+			problems = append(problems, f.subscriberProblem(&s, KindThrottled, "is throttled", text))
 		case unavailable && len(g.Owners) == 0 && s.Lacks.N > 0 && s.PausedAt == nil && s.AwaySince == nil:
 			text := fmt.Sprintf("The last run ended at %s, while its receiver %s. The next run tries again.",
-				words.Clock(g.lastRun.EndedAt, f.At), describeResponse(status))
-			problems = append(problems, f.subscriberProblem(&s, kindAway, "was unavailable", text))
+				words.Clock(g.LastRun.EndedAt, f.At), describeResponse(status))
+			problems = append(problems, f.subscriberProblem(&s, KindAway, "was unavailable", text))
 		}
 	}
 	return problems
@@ -45,8 +45,8 @@ func describeResponse(status string) string {
 	return "answered " + status
 }
 
-// formatRate formats a number of calls per second.
-func formatRate(rate float64) string {
+// FormatRate formats a number of calls per second.
+func FormatRate(rate float64) string {
 	if rate < 10 {
 		return fmt.Sprintf("%.2g", rate)
 	}
