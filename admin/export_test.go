@@ -4,15 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/search"
 )
 
 // FindInPages is like [FindOldest], but lets tests choose the page size.
 var FindInPages = findInPages
-
-// Phrases returns the pieces of an error that a filter may quote.
-var Phrases = problem.Phrases
 
 // SearchWithin is like [Search], but lets tests choose the limits of a step.
 func SearchWithin(

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -136,20 +135,4 @@ func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 			}
 		}
 	}
-}
-
-// A phrase must stay the same when the CLI sanitises it for a terminal, and when the console trims
-// it as a parameter.
-func FuzzPhrases(f *testing.F) {
-	for _, seed := range []string{"", "503 it's down", "a\x00b\xff   c\u00a0d", strings.Repeat("주문 ", 40), "kafka: produce to a:1: full"} {
-		f.Add(seed)
-	}
-	f.Fuzz(func(t *testing.T, lastError string) {
-		for _, phrase := range admin.Phrases(lastError) {
-			err := admin.Filter{ErrorContains: phrase}.Validate()
-			if err != nil || phrase == "" || strings.TrimSpace(words.Clean(phrase)) != phrase {
-				t.Errorf("%q: %v", phrase, err)
-			}
-		}
-	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/worker/history"
 )
 
@@ -218,3 +219,41 @@ func (r *Rates) MaxAttempts() int { return r.MaxAttemptsOf("") }
 
 // MaxAttemptsOf is like [Rates.MaxAttempts], but for one subscriber.
 func (r *Rates) MaxAttemptsOf(subscriber string) int { return r.scheduleOf(subscriber).Attempts }
+
+// retrySchedule is a subscriber's limit and delays. The zero value means that they are unknown.
+type retrySchedule dispatch.Schedule
+
+// readRetrySchedules returns the schedules that workers have recorded, by subscriber.
+func readRetrySchedules(ctx context.Context, q *eventsdb.Queries) (schedules map[string]retrySchedule, err error) {
+	text, err := q.RetrySchedules(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read the retry schedules: %w", err)
+	}
+	err = json.Unmarshal(text, &schedules)
+	return schedules, err
+}
+
+// attemptsLeft returns how many more attempts a delivery gets, or 0 if it is not retrying or that
+// is unknown. A scheduled retry takes place even if the limit has been lowered since.
+func (s retrySchedule) attemptsLeft(state State, retryCount int) int {
+	if state != Retrying || s.Attempts == 0 {
+		return 0
+	}
+	return max(s.Attempts-retryCount, 1)
+}
+
+// timeLeft returns the time from a delivery's next attempt to its last one, assuming that the last
+// known delay repeats. ok is false if that time is unknown, or more than a century.
+func (s retrySchedule) timeLeft(retryCount int) (left time.Duration, ok bool) {
+	const century = 100 * 365 * 24 * time.Hour
+	var sum, last float64 // A Duration could overflow.
+	for i, delay := range s.Delays {
+		last = float64(delay)
+		if i >= retryCount {
+			sum += last
+		}
+	}
+	repeats := s.Attempts - 1 - max(retryCount, len(s.Delays))
+	sum += last * float64(max(repeats, 0))
+	return time.Duration(sum), s.Attempts > 0 && sum < float64(century)
+}

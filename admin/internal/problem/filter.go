@@ -167,7 +167,7 @@ func (f *Facts) sharedType(class *failureClass) string {
 
 // sharedPhrases returns the phrases that occur in every error of class, in order of preference.
 func (f *Facts) sharedPhrases(class *failureClass) []string {
-	return slices.DeleteFunc(Phrases(f.failures[class.first].LastError), func(phrase string) bool {
+	return slices.DeleteFunc(phrases(f.failures[class.first].LastError), func(phrase string) bool {
 		for part := range class.parts {
 			if !strings.Contains(f.failures[part].LastError, phrase) {
 				return true
@@ -177,10 +177,10 @@ func (f *Facts) sharedPhrases(class *failureClass) []string {
 	})
 }
 
-// Phrases returns candidates for [states.Filter].ErrorContains: the pieces of lastError between its ids,
+// phrases returns candidates for [states.Filter].ErrorContains: the pieces of lastError between its ids,
 // numbers and quoted strings, longest first. Each long piece is preceded by a shortened version.
 // Every phrase can pass through a terminal or a web form unchanged.
-func Phrases(lastError string) (all []string) {
+func phrases(lastError string) (all []string) {
 	const maxPieces = 8 // Each piece is tested against every failure.
 	text := errtext.WithoutBrokerAddress(lastError)
 	status := httpStatus.FindString(text)
