@@ -88,21 +88,21 @@
 //
 //	event      the event types, filters, and the functions that read events
 //	search     the search in payloads
-//	state      deriving, matching and counting event states; no exported names
-//	delivery   inferring whether a subscriber received an event
 //	status     the data of an Overview: backlog, workers, subscribers and rates
-//	problem    turning that data into problems and remedies
 //	action     changing deliveries, subscribers and groups
 //	scheduled  events that are scheduled for later
 //	archive    deleting and copying old events
 //	erase      erasing one aggregate
 //
-// The state of an event is derived from three tables. Start reading at state_event.go.
+// The rules behind these files are in the packages under internal/:
 //
-//   - events.outbox holds the events. Its retry columns apply only to the unnamed group.
-//   - events.outbox_mark holds marks: one bit per subscriber and event. It is set once the
-//     subscriber has handled, skipped or failed the event. If the unnamed group has only one
-//     subscriber, that subscriber uses the columns of events.outbox instead.
-//   - events.outbox_owed holds owed rows: the retries, dead letters and replays of individual
-//     subscribers. An onward row is an owed row that also covers the aggregate's later events.
+//	states       deriving, matching and counting event states
+//	problem      turning the data of an Overview into problems and remedies
+//	delivery     inferring whether a subscriber received an event
+//	search       testing payloads in bounded steps
+//	erase        finding and deleting the data of one aggregate
+//	archivefile  appending copies to a file, safely against crashes
+//	transaction  snapshots, timeouts and commits
+//	aggregate    resolving the names of aggregates
+//	pgvalue      converting nullable SQL values
 package admin

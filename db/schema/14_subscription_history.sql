@@ -1,7 +1,7 @@
 -- THE HISTORY OF SUBSCRIPTIONS
 --
 -- A bit does not distinguish a delivered event from a skipped one. Outbox infers the difference
--- from the types that the subscriber had at the time. admin/delivery_verdict.go has the rules. A
+-- from the types that the subscriber had at the time. admin/internal/delivery has the rules. A
 -- move or merge also reads the history, to learn which events a subscriber has handled.
 
 -- One row for each time that a subscriber was registered, returned, or changed its types or name.

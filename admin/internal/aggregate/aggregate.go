@@ -1,3 +1,4 @@
+// Package aggregate identifies aggregates, and resolves names such as "order/17".
 package aggregate
 
 import (
@@ -18,6 +19,7 @@ type Ref struct {
 
 func (a Ref) String() string { return a.Type + "/" + a.ID.String() }
 
+// ErrInvalidName completes a sentence about a name for which [ParseName] finds no candidate.
 var ErrInvalidName = errors.New("is not TYPE/ID, such as customer/42")
 
 // maxAggregateCandidates bounds the database lookups for one ambiguous aggregate name.

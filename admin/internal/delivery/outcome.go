@@ -1,3 +1,5 @@
+// Package delivery infers whether each subscriber has received an event. Successful deliveries are
+// not recorded, so the answer follows from the history of subscriptions. verdict.go has the rules.
 package delivery
 
 import (

@@ -1,3 +1,5 @@
+// Package erase deletes all data of one aggregate. It first finds the data without locking any
+// rows, and then deletes it. Start reading at [Aggregate].
 package erase
 
 import (
@@ -51,8 +53,8 @@ func (e *Result) add(table string, rows int64, problem string) {
 // RecordFunc writes the audit record, in each transaction that has erased something.
 type RecordFunc func(q *eventsdb.Queries, erased aggregate.Ref) error
 
-// Aggregate erases the aggregate with the given name, which [aggregate.ParseName] must accept. A dry run
-// only counts the rows.
+// Aggregate erases the aggregate with the given name, which [aggregate.ParseName] must accept. A
+// dry run only counts the rows.
 func Aggregate(ctx context.Context, db transaction.DB, name string, dryRun bool, record RecordFunc) (e Result, err error) {
 	var found *target
 	err = transaction.Write(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {

@@ -149,8 +149,8 @@ func (t *target) countTexts(ctx context.Context, q *eventsdb.Queries) error {
 }
 
 // refusedMessages identifies the incoming messages about an aggregate that the inbox refused. The
-// inbox stores each one as an event in a separate aggregate. So admin.Erase has to inspect the event's
-// data to learn what the message is about.
+// inbox stores each one as an event in a separate aggregate. So admin.Erase has to inspect the
+// event's data to learn what the message is about.
 type refusedMessages struct {
 	// eventIDs lists the messages that are still in events.outbox.
 	eventIDs []int64

@@ -65,7 +65,8 @@ func (e *Result) dropOwnedStatistics(
 }
 
 // outboxTables returns the tables in e that are known to hold outbox data. It omits a table that
-// has the columns of admin.CopyTable but no copy of the aggregate, because that table may be unrelated.
+// has the columns of admin.CopyTable but no copy of the aggregate, because that table may be
+// unrelated.
 func (e Result) outboxTables() (names []string) {
 	for _, t := range e.Tables {
 		if t.Rows > 0 || strings.HasPrefix(t.Name, eventTable) || t.Name == auditTable {

@@ -1,3 +1,4 @@
+// Package pgvalue converts between Go values and SQL values that can be NULL or infinite.
 package pgvalue
 
 import (
@@ -24,6 +25,7 @@ func FiniteOrNil(t pgtype.Timestamptz) *time.Time {
 	return new(t.Time.UTC())
 }
 
+// TextOrNil returns nil, which is sent as NULL, for an empty string.
 func TextOrNil(s string) *string {
 	if s == "" {
 		return nil
@@ -31,6 +33,7 @@ func TextOrNil(s string) *string {
 	return &s
 }
 
+// MicrosecondsOrNil returns d in microseconds, or nil if it is zero.
 func MicrosecondsOrNil(d time.Duration) *int64 {
 	if d == 0 {
 		return nil

@@ -1,3 +1,6 @@
+// Package problem decides what `outbox status` and the console report: the problems, their remedies
+// and the verdict. admin.Look reads the [Facts], and [Facts.Diagnose] turns them into a [Report].
+// The package runs no query and reads no clock.
 package problem
 
 import (

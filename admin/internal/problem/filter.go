@@ -22,8 +22,8 @@ const (
 	shortPhraseLen = 40
 )
 
-// failedDelivery is a retrying delivery, with the data needed to test a [states.Filter] against it in
-// memory.
+// failedDelivery is a retrying delivery, with the data needed to test a [states.Filter] against it
+// in memory.
 type failedDelivery struct {
 	states.Delivery
 	eventType, aggregateType string
@@ -177,9 +177,9 @@ func (f *Facts) sharedPhrases(class *failureClass) []string {
 	})
 }
 
-// phrases returns candidates for [states.Filter].ErrorContains: the pieces of lastError between its ids,
-// numbers and quoted strings, longest first. Each long piece is preceded by a shortened version.
-// Every phrase can pass through a terminal or a web form unchanged.
+// phrases returns candidates for [states.Filter].ErrorContains: the pieces of lastError between its
+// ids, numbers and quoted strings, longest first. Each long piece is preceded by a shortened
+// version. Every phrase can pass through a terminal or a web form unchanged.
 func phrases(lastError string) (all []string) {
 	const maxPieces = 8 // Each piece is tested against every failure.
 	text := errtext.WithoutBrokerAddress(lastError)

@@ -7,7 +7,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// LimitOf returns the adaptive rate limit that the worker reports for subscriber, or the zero value.
+// LimitOf returns the adaptive rate limit that the worker reports for subscriber, or the zero
+// value.
 func (w Worker) LimitOf(subscriber string) presence.Limit {
 	if w.Report.Limits == nil || w.Frozen { // A frozen worker's report is out of date.
 		return presence.Limit{}

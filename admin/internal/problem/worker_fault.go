@@ -15,7 +15,8 @@ import (
 )
 
 // FaultAdvice holds the texts that explain one kind of worker fault to operators. Workers report
-// their current fault to the database (see package presence), and admin.Look turns it into a [Problem].
+// their current fault to the database (see package presence), and admin.Look turns it into a
+// [Problem].
 type FaultAdvice struct {
 	kind  Kind
 	State string // a short label for the table of workers

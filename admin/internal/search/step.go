@@ -1,3 +1,5 @@
+// Package search tests payloads against conditions. Payloads have no index, so each [Step] is
+// bounded in events and in time.
 package search
 
 import (
@@ -18,7 +20,7 @@ type Limits struct {
 	Timeout time.Duration
 }
 
-// maxSearchBatch is the most events that an [states.Source] reads between two checks of [Limits].
+// maxSearchBatch is the most events that a [states.Source] reads between two checks of [Limits].
 const maxSearchBatch = 4000
 
 // Query holds the conditions on payloads. It converts from admin.Query.

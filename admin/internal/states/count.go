@@ -38,8 +38,8 @@ type Counts struct {
 	Due int64
 	// Undelivered counts the events that have an outstanding delivery other than a dead letter.
 	Undelivered int64
-	// These flags are set if counting stopped at the limit, which makes undelivered, retrying or
-	// dead a lower bound.
+	// These flags are set if counting stopped at the limit, which makes Undelivered, Retrying or
+	// Dead a lower bound.
 	Capped, RetryingCapped, DeadCapped bool
 	// Aggregates is the set of aggregates with undelivered events. It is nil except in the counts
 	// of a single subscriber.
@@ -70,6 +70,7 @@ func (e *EventTime) KeepEarlier(id int64, at time.Time) {
 	}
 }
 
+// Age returns the time since e.At. It is 0 if that is in the future, or there is no event.
 func (e EventTime) Age(now time.Time) time.Duration {
 	if e.At.IsZero() {
 		return 0
@@ -77,6 +78,7 @@ func (e EventTime) Age(now time.Time) time.Duration {
 	return max(0, now.Sub(e.At))
 }
 
+// TimeOrNil returns e.At, or nil if there is no event.
 func (e EventTime) TimeOrNil() *time.Time {
 	if e.At.IsZero() {
 		return nil
@@ -131,6 +133,7 @@ func (c *Counts) add(s *Derived, deliveries []Delivery, now time.Time) {
 	}
 }
 
+// Backlog returns the number of undelivered events.
 func (c *Counts) Backlog() Number { return Number{c.Undelivered, c.Capped} }
 
 // CountEvents counts up to limit+1 events for each subscriber and kind of delivery. The extra event

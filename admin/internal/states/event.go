@@ -1,3 +1,13 @@
+// Package states derives the states of events, and finds and counts events by their state.
+//
+// The state of an event is derived from three tables. Start reading at [Derived].
+//
+//   - events.outbox holds the events. Its retry columns apply only to the unnamed group.
+//   - events.outbox_mark holds marks: one bit per subscriber and event. It is set once the
+//     subscriber has handled, skipped or failed the event. If the unnamed group has only one
+//     subscriber, that subscriber uses the columns of events.outbox instead.
+//   - events.outbox_owed holds owed rows: the retries, dead letters and replays of individual
+//     subscribers. An onward row is an owed row that also covers the aggregate's later events.
 package states
 
 import (
@@ -311,7 +321,7 @@ func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromR
 	s.Outstanding = append(s.Outstanding, l)
 }
 
-// eventFor returns the public view of the event, restricted to deliveries. Its State is the worst
+// eventFor returns the summary of the event, restricted to deliveries. Its State is the worst
 // of their states, or [Published] if deliveries is empty.
 func (s *Derived) eventFor(deliveries []Delivery) Event {
 	e := s.Event

@@ -268,8 +268,8 @@ func (r *Roster) idsFromOwed(
 	return ids, true, nil
 }
 
-// ScanParts is a faster [Roster.ScanPage] for admin.Count and admin.Find, which only need to know which
-// deliveries match. The events passed to visit may have only ID and LackedBy set.
+// ScanParts is a faster [Roster.ScanPage] for admin.Count and admin.Find, which only need to know
+// which deliveries match. The events passed to visit may have only ID and LackedBy set.
 func (r *Roster) ScanParts(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
 	if f.State == Dead || f.State == Retrying {
 		return r.scanPageWith(ctx, r.matchingFailures, f, p, scanLimit, visit)

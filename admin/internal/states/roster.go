@@ -14,7 +14,7 @@ import (
 
 // Roster is the list of an outbox's subscribers, loaded at the start of a transaction. The state of
 // an event depends on its subscribers, so the code that reads and counts events is written as
-// methods of roster. A roster is valid only within its transaction.
+// methods of Roster. A roster is valid only within its transaction.
 type Roster struct {
 	Queries *eventsdb.Queries
 	Members []*Member // sorted by name

@@ -1,4 +1,4 @@
--- Reads the facts from which admin/state_event.go works out which subscribers have not yet received
+-- Reads the facts from which admin/internal/states derives which subscribers have not yet received
 -- an event. Run TuneLookups first.
 --
 --   aggregate   The entity that an event is about. Its events are delivered in id order.
