@@ -130,7 +130,7 @@ test/deploys: bin/testreport ## play random histories of deploys against a model
 bench: ## measure, in lines for benchstat; about an hour (BENCH=Latency COUNT=10)
 	go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -count $(COUNT) -timeout 0 ./bench
 
-bench/compare: ## measure in turn with an older commit, and print medians and ratios (REF=main BENCH=Subscribers ROUNDS=3)
+bench/compare: ## measure in turn with an older commit, and print medians and ratios (REF=main BENCH=PublishBatch ROUNDS=3)
 	@go run ./bench/table -ref '$(REF)' -bench '$(value BENCH)' -rounds '$(ROUNDS)'
 
 bench/table bench/report: FOR = 0

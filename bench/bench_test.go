@@ -1,57 +1,36 @@
 package bench
 
 import (
-	"context"
 	"errors"
+	"os"
+	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/testrig/netcut"
-	"github.com/outbox/outbox/metrics"
 )
 
 func BenchmarkLatency(b *testing.B)      { run(b, "Latency") }
 func BenchmarkDrain(b *testing.B)        { run(b, "Drain") }
-func BenchmarkOptions(b *testing.B)      { run(b, "Options") }
 func BenchmarkPublish(b *testing.B)      { run(b, "Publish") }
 func BenchmarkPublishBatch(b *testing.B) { run(b, "PublishBatch") }
 func BenchmarkCosts(b *testing.B)        { run(b, "Costs") }
 func BenchmarkIdle(b *testing.B)         { run(b, "Idle") }
 func BenchmarkRest(b *testing.B)         { run(b, "Rest") }
 func BenchmarkMemory(b *testing.B)       { run(b, "Memory") }
-func BenchmarkDown(b *testing.B)         { runEach(b, measure.Down(eventsOr(b, 1_000_000))) }
-func BenchmarkAged(b *testing.B)         { runEach(b, measure.Aged(eventsOr(b, 10_000_000))) }
+func BenchmarkAged(b *testing.B)         { runOne(b, measure.Aged(eventsOr(b, 10_000_000))) }
 
 func BenchmarkSilent(b *testing.B) {
 	runOne(b, measure.Silent(func(network, target string) measure.Proxy { return netcut.New(b, network, target) }))
 }
 
-func BenchmarkSnapshot(b *testing.B) {
-	b.Run("group=unnamed", func(b *testing.B) { runOn(b, &vacuumed, measure.Snapshot("", 1000)) })
-	b.Run("group=named", func(b *testing.B) { runOn(b, &vacuumed, measure.Snapshot("named", 1000)) })
-}
-
-// plan is measure.Plan plus the workloads for worker options, which depend on other modules.
-var plan = append(
-	measure.Plan(),
-	measure.DrainWith("audit", func(ctx context.Context, c *outbox.Config) error {
-		c.Audit = true
-		_, err := audit.Create(ctx, c.Pool)
-		return err
-	}),
-	measure.DrainWith("metrics", func(_ context.Context, c *outbox.Config) error {
-		c.Observer = metrics.New().Observer()
-		return nil
-	}),
-)
+func BenchmarkSnapshot(b *testing.B) { runOn(b, &vacuumed, measure.Snapshot(1000)) }
 
 // run runs the workloads of a group, such as Latency.
 func run(b *testing.B, group string) {
 	b.Helper()
-	for _, w := range plan {
+	for _, w := range measure.Plan() {
 		switch prefix, name, found := strings.Cut(w.Name, "/"); {
 		case prefix != group:
 		case found:
@@ -102,4 +81,20 @@ func runOn(b *testing.B, on *server, w measure.Workload) {
 		b.ReportMetric(measure.Median(all), unit)
 	}
 	b.ReportMetric(0, "ns/op")
+}
+
+// eventsVariable replaces the number of events of Aged and Console.
+const eventsVariable = "OUTBOX_BENCH_EVENTS"
+
+func eventsOr(b *testing.B, usual int) int {
+	b.Helper()
+	text := os.Getenv(eventsVariable)
+	if text == "" {
+		return usual
+	}
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 {
+		b.Fatalf("%s: %q is no positive number", eventsVariable, text)
+	}
+	return n
 }

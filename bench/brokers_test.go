@@ -12,7 +12,6 @@ import (
 	"github.com/google/uuid"
 	natsclient "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-	amqp "github.com/rabbitmq/amqp091-go"
 	redisclient "github.com/redis/go-redis/v9"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -25,28 +24,19 @@ import (
 	"github.com/outbox/outbox/sink/kafka"
 	"github.com/outbox/outbox/sink/message"
 	"github.com/outbox/outbox/sink/nats"
-	"github.com/outbox/outbox/sink/rabbitmq"
 	"github.com/outbox/outbox/sink/redis"
 )
 
 // oneWayDelay is the simulated network delay to the broker, in each direction.
 const oneWayDelay = time.Millisecond
 
-// BenchmarkBrokers measures each sink with a round-trip time of 2 ms to its broker.
+// BenchmarkBrokers measures sinks with a round-trip time of 2 ms to their broker.
 func BenchmarkBrokers(b *testing.B) {
-	for _, name := range []string{"webhook", "kafka", "nats", "redis", "rabbitmq"} {
+	for _, name := range []string{"webhook", "kafka", "nats", "redis"} {
 		b.Run(name, func(b *testing.B) {
-			open := opener(b, name)
-			for _, aggregates := range []int{1000, 1} {
-				if name == "webhook" && aggregates == 1 {
-					continue // This would only measure one request per round trip.
-				}
-				w := measure.DrainTo(name, aggregates, 30_000, open)
-				b.Run(w.Name[strings.LastIndex(w.Name, "/")+1:], func(b *testing.B) { runOne(b, w) })
-			}
-			if name == "nats" {
-				b.Run("latency", func(b *testing.B) { runOne(b, measure.LatencyTo(name, open)) })
-			}
+			// The outer benchmark runs once, so all rounds of -count share its opener.
+			w := measure.DrainTo(name, opener(b, name))
+			b.Run("aggregates=1000", func(b *testing.B) { runOne(b, w) })
 		})
 	}
 }
@@ -79,7 +69,7 @@ func opener(b *testing.B, name string) measure.Opener {
 func route(b *testing.B, name string, broker *brokertest.Broker, far *netcut.Proxy) (*measure.Route, error) {
 	b.Helper()
 	far.Delay(oneWayDelay)
-	to, err := sink.Parse(broker.Address, sink.Options{Source: "/bench", Schemes: []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}})
+	to, err := sink.Parse(broker.Address, sink.Options{Source: "/bench", Schemes: []sink.Scheme{kafka.Scheme, nats.Scheme, redis.Scheme}})
 	if err != nil {
 		return nil, err
 	}
@@ -159,25 +149,6 @@ var clients = map[string]func(r *measure.Route, host string) (end func(), err er
 			}
 			return nil
 		}
-		r.RoundTrip = func(context.Context) error { _, err := conn.RTT(); return err }
-		r.Consume = func(ctx context.Context, arrived func(id int64)) error {
-			consumer, err := js.OrderedConsumer(ctx, "OUTBOX", jetstream.OrderedConsumerConfig{})
-			if err != nil {
-				return err
-			}
-			consuming, err := consumer.Consume(func(m jetstream.Msg) {
-				if id, err := strconv.ParseInt(m.Headers()["ce-outboxid"][0], 10, 64); err == nil {
-					arrived(id)
-				}
-			})
-			if err != nil {
-				return err
-			}
-			<-ctx.Done()
-			consuming.Stop()
-			<-consuming.Closed()
-			return nil
-		}
 		return conn.Close, nil
 	},
 	"redis": func(r *measure.Route, host string) (func(), error) {
@@ -212,41 +183,6 @@ var clients = map[string]func(r *measure.Route, host string) (end func(), err er
 			return collectErrors(failed, senders)
 		}
 		return func() { _ = client.Close() }, nil
-	},
-	"rabbitmq": func(r *measure.Route, host string) (func(), error) {
-		conn, err := amqp.Dial("amqp://guest:guest@" + host + "/")
-		if err != nil {
-			return nil, err
-		}
-		channel, err := conn.Channel()
-		if err == nil {
-			err = channel.Confirm(false)
-		}
-		if err == nil {
-			_, err = channel.QueueDeclare("direct", true, false, false, false, nil)
-		}
-		headers, data := sample("cloudEvents:")
-		table := amqp.Table{}
-		for _, h := range headers {
-			table[h.Name] = h.Value
-		}
-		r.Direct = func(ctx context.Context, messages int) error {
-			var answers []*amqp.DeferredConfirmation
-			for range messages {
-				answer, err := channel.PublishWithDeferredConfirmWithContext(ctx, "", "direct", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Headers: table, Body: data})
-				if err != nil {
-					return err
-				}
-				answers = append(answers, answer)
-			}
-			for _, answer := range answers {
-				if !answer.Wait() {
-					return errors.New("the broker has refused a message")
-				}
-			}
-			return nil
-		}
-		return func() { _ = conn.Close() }, err
 	},
 }
 

@@ -8,12 +8,12 @@
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
-// OUTBOX_BENCH_EVENTS changes the number of events of Subscribers, Down, Aged and Console.
+// OUTBOX_BENCH_EVENTS changes the number of events of Aged and Console.
 //
 // # Comparing commits
 //
 //	make bench/table REF=main ROWS='typed tx' ROUNDS=3 FOR=3s
-//	make bench/compare REF=main BENCH=Subscribers
+//	make bench/compare REF=main BENCH=PublishBatch
 //
 // Both run the commit REF and the working tree in turn, and print both medians and their ratio.
 // bench/table leaves out the other libraries, and ends each row with the figures of the page. It
@@ -45,11 +45,9 @@
 // measured events.
 //
 //	idle       one event at a time, measured from the acknowledgement of its commit
-//	woken      the same without NOTIFY: the publisher calls Worker.Wake
 //	steady=N   eight sessions publish N events a second, at irregular times
-//	polling    the same with 50 events a second and without NOTIFY
 //
-// In the last two, latency is measured from the time at which an event was due. It includes the
+// With steady=N, latency is measured from the time at which an event was due. It includes the
 // delay of publishers that fall behind on a slow server. commit-p50-us is measured from the commit.
 // unsent counts events that were skipped because the server was too slow. floor-missed counts
 // events that the floor never saw, because they committed after a higher id.
@@ -59,31 +57,6 @@
 // events/s is the rate at which a worker drains a backlog, until the last event is marked as
 // published. The handler does nothing. The floor reads pages of 1,000 rows, and two connections
 // mark them. It has no ordering, retries or memory limit.
-//
-// With published=1000000 the table also has a million published events, and another session keeps a
-// transaction open: PostgreSQL cannot clean up the indexes. free-events/s is the rate after that
-// transaction has ended, and ratio-free is the rate with it ÷ without it.
-//
-// # Options
-//
-// Drain, with a worker that copies events to the audit table or records metrics. The floor is a
-// worker without those options.
-//
-// # Subscribers
-//
-// One program delivers a backlog to n subscribers. cpu-us is the CPU time for each event: that of
-// the worker and of its sessions on the server, until the last event is marked as published. The
-// server must run on the same machine, under Linux.
-//
-// # Down
-//
-// One group is stopped while another one handles a million events. p50-us is the idle latency of
-// the running group after that. The floor is the only group of an outbox of the same size. rows
-// counts the rows that the stopped group has cost.
-//
-// Then the stopped group starts in a process of its own. events/s is its rate until it has handled
-// all events, and published/s the rate until all are marked as published. Compare the second with
-// Drain. peak-MiB is its largest resident size.
 //
 // # Aged
 //
@@ -124,18 +97,13 @@
 // # Brokers
 //
 // events/s is the rate at which a worker drains 30,000 events into a broker with a round-trip time
-// of 2 ms. The floor is the lower of two rates: worker-events/s, the same worker with a handler
-// that does nothing, and client-events/s, the broker's own client without a worker. All of them
-// share the same cores. both-events/s is the rate if those two ran one after the other.
-// cpu-events/s is the rate at which their CPU time would saturate all cores. It counts every
-// process on the machine.
+// of 2 ms. The floor adds two CPU times: that of the same worker with a handler that does nothing,
+// and that of the broker's own client without a worker. It is the rate at which their sum would
+// saturate all cores. It counts every process on the machine, and needs Linux.
 //
 // Kafka is one real broker, which is warmed up for 30 seconds and serves all rounds. It needs Java
 // and `tools/fetch-jars.sh kafka`. The webhook's receiver answers after 2 ms, to 64 requests at a
 // time.
-//
-// latency is the time from a commit to a consumer behind the broker. The floor is the time to a
-// handler, and one round trip.
 //
 // # Debezium
 //
@@ -163,8 +131,8 @@
 //
 // # Rest
 //
-// The server's view of a worker that delivered one event half a minute ago: transactions, bytes of
-// WAL and transaction ids. Nothing else may use the server.
+// The server's view of a worker that delivered one event half a minute ago: transactions and bytes of
+// WAL. Nothing else may use the server.
 //
 // # Silent
 //
@@ -178,7 +146,6 @@
 //
 // # Memory
 //
-// The resident set size of a worker in a separate process. blocked-MiB is the size while its
-// handlers block. peak-MiB is the maximum after it has then drained the backlog for some seconds.
-// The backlog of compressible is 150 events of 10 MB, which PostgreSQL compresses to about 1%.
+// peak-MiB is the largest resident set size of a worker in a separate process. Its handlers block
+// at first, and then drain 150 events of 10 MB, which PostgreSQL compresses to about 1%.
 package bench

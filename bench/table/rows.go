@@ -122,7 +122,7 @@ var allRows = []row{
 	{name: "memory", module: floors, benchmark: "Memory/compressible", length: 2 * time.Second, lines: []line{
 		newLine("peak with 150 compressible events of 10 MB, MiB", median("peak-MiB")),
 	}},
-	{name: "snapshot", module: floors, benchmark: "Snapshot/group=unnamed", length: 10 * time.Minute, once: true, autovacuum: true, lines: []line{
+	{name: "snapshot", module: floors, benchmark: "Snapshot", length: 10 * time.Minute, once: true, autovacuum: true, lines: []line{
 		byMinute("p50, ms", "p50-us"), byMinute("p99, ms", "p99-us"), byMinute("tables, MiB", "MiB"),
 		newLine("p99 of minute 10 ÷ minute 1", ratio("t10-p99-us", "t1-p99-us")),
 	}},
@@ -172,7 +172,7 @@ func drain(name string, aggregates, events int) row {
 }
 
 func sink(name string) row {
-	lines := []line{newLine("events/s", median("events/s"), ratio("events/s", "cpu-events/s"))}
+	lines := []line{newLine("events/s", median("events/s"), ratio("events/s", "floor-events/s"))}
 	return row{name: "sink-" + name, module: floors, benchmark: "Brokers/" + name + "/aggregates=1000", lines: lines}
 }
 

@@ -30,7 +30,7 @@ func (h history) run(ctx context.Context, t *trial) ([]Figure, error) {
 	var dbs [2]*Database
 	var err error
 	for i := range arms {
-		arms[i], dbs[i], err = latency{}.newArm(ctx, t, migrations.NotifyGated)
+		arms[i], dbs[i], err = newLatencyArm(ctx, t, migrations.NotifyGated)
 		if err != nil {
 			return nil, err
 		}
@@ -116,7 +116,7 @@ func timeStart(ctx context.Context, db *Database, group string) (time.Duration, 
 	}
 	arrived := newArrivals()
 	began := time.Now()
-	w, err := startProgram(ctx, db, inGroup(group), agedProgram(group, func(e *outbox.Event) { arrived.add(e.ID) }))
+	w, err := startProgram(ctx, db, outbox.Config{Group: group}, agedProgram(group, func(e *outbox.Event) { arrived.add(e.ID) }))
 	if err != nil {
 		return 0, err
 	}
@@ -133,7 +133,7 @@ func timeStart(ctx context.Context, db *Database, group string) (time.Duration, 
 // timeOnce returns how long `outbox run --once` takes for a group, with new connections.
 func timeOnce(ctx context.Context, db *Database, group string) (time.Duration, error) {
 	began := time.Now()
-	w, err := newProgram(ctx, db, inGroup(group), agedProgram(group, func(*outbox.Event) {}))
+	w, err := newProgram(ctx, db, outbox.Config{Group: group}, agedProgram(group, func(*outbox.Event) {}))
 	if err != nil {
 		return 0, err
 	}
@@ -156,7 +156,7 @@ type agedWorkers []*worker
 func startAgedWorkers(ctx context.Context, db *Database, handle func(group int, e *outbox.Event)) (agedWorkers, error) {
 	var all agedWorkers
 	for i, group := range aged.Groups {
-		w, err := startProgram(ctx, db, inGroup(group), agedProgram(group, func(e *outbox.Event) { handle(i, e) }))
+		w, err := startProgram(ctx, db, outbox.Config{Group: group}, agedProgram(group, func(e *outbox.Event) { handle(i, e) }))
 		if err != nil {
 			return nil, errors.Join(err, all.stop())
 		}

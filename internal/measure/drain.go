@@ -27,32 +27,24 @@ func (d drain) workload(budget time.Duration, share float64) Workload {
 	return Workload{Name: name, Budget: budget, Share: share, run: d.run}
 }
 
-// DrainWith returns a workload that compares a worker's drain rate with and without option.
-func DrainWith(name string, option Option) Workload {
-	d := drain{bytes: 20, aggregates: 100_000, events: 100_000}
-	return Workload{Name: "Options/" + name, Budget: 30 * time.Second, run: func(ctx context.Context, t *trial) ([]Figure, error) {
-		return d.compare(ctx, t, drainByWorker(option), drainByWorker(nil))
-	}}
-}
-
 // drainer drains a backlog and returns the elapsed time. It stops early after limit, unless limit
 // is 0.
 type drainer func(ctx context.Context, db *Database, events int, limit time.Duration) (took time.Duration, err error)
 
 func (d drain) run(ctx context.Context, t *trial) ([]Figure, error) {
-	return d.compare(ctx, t, drainByWorker(nil), drainBarely)
-}
-
-// compare measures worker and floor alternately, until another round would exceed the budget.
-func (d drain) compare(ctx context.Context, t *trial, worker, floor drainer) ([]Figure, error) {
 	db, err := t.database(ctx, migrations.NotifyGated)
 	if err != nil {
 		return nil, err
 	}
+	// A round has four steps: each of the two arms inserts a backlog and drains it.
+	return d.compare(ctx, t, db, drainByWorker, drainBarely, t.budget/4)
+}
+
+// compare measures worker and floor alternately, until another round would exceed the budget. limit
+// bounds each insertion and each drain of a backlog, unless it is 0.
+func (d drain) compare(ctx context.Context, t *trial, db *Database, worker, floor drainer, limit time.Duration) ([]Figure, error) {
 	var rates [2][]float64
 	backlog := d.events
-	// A round has four steps: each of the two arms inserts a backlog and drains it.
-	limit := t.budget / 4
 	began := time.Now()
 	for rounds := time.Duration(1); ; rounds++ {
 		for _, i := range t.server.nextOrder() {
@@ -116,33 +108,23 @@ func (t *tally) Handle(context.Context, *outbox.Event) error {
 	return nil
 }
 
-// drainByWorker returns a drainer that uses a real worker. It measures from the first delivery
-// until the last event is marked as published.
-func drainByWorker(option Option) drainer {
-	return func(ctx context.Context, db *Database, events int, limit time.Duration) (took time.Duration, err error) {
-		t := &tally{}
-		return t.drain(ctx, db, t, events, limit, option)
-	}
+// drainByWorker is a [drainer] that uses a real worker. It measures from the first delivery until
+// the last event is marked as published.
+func drainByWorker(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
+	t := &tally{}
+	return t.drain(ctx, db, t, events, limit)
 }
 
 // drain runs a worker that delivers a backlog to h. The handler must count its events in t.
-func (t *tally) drain(ctx context.Context, db *Database, h outbox.Handler, events int, limit time.Duration, option Option) (took time.Duration, err error) {
+func (t *tally) drain(ctx context.Context, db *Database, h outbox.Handler, events int, limit time.Duration) (took time.Duration, err error) {
 	var published atomic.Int64
-	w, err := startWorker(ctx, db, h, func(ctx context.Context, c *outbox.Config) (err error) {
-		if option != nil {
-			err = option(ctx, c)
+	var c outbox.Config
+	c.Observer.Settled = func(b outbox.SettledBatch) {
+		if b.Err == nil {
+			published.Add(int64(b.Published))
 		}
-		others := c.Observer.Settled
-		c.Observer.Settled = func(b outbox.SettledBatch) {
-			if others != nil {
-				others(b)
-			}
-			if b.Err == nil {
-				published.Add(int64(b.Published))
-			}
-		}
-		return err
-	})
+	}
+	w, err := startWorker(ctx, db, h, c)
 	if err != nil {
 		return 0, err
 	}
@@ -201,52 +183,4 @@ func (d *Database) vacuum(ctx context.Context) error {
 		return nil
 	}
 	return err
-}
-
-// hindered measures a drain of a table with many published events, while another session keeps a
-// transaction open. That transaction prevents PostgreSQL from removing their dead index entries.
-type hindered struct {
-	published int
-	hindrance []string // the statements of the other session
-}
-
-var (
-	heldSnapshot = []string{"BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT count(*) FROM pg_catalog.pg_class"}
-	openWriter   = []string{"CREATE TABLE unrelated (n int)", "BEGIN", "INSERT INTO unrelated VALUES (1)"}
-)
-
-// run measures the worker and the floor while the transaction is open, and then the worker again
-// after it has ended.
-func (h hindered) run(ctx context.Context, t *trial) ([]Figure, error) {
-	db, err := t.database(ctx, migrations.NotifyGated)
-	if err != nil {
-		return nil, err
-	}
-	d := drain{bytes: 20, aggregates: 100_000, events: h.published}
-	if _, err := db.preload(ctx, d, 0); err != nil {
-		return nil, err
-	}
-	other, err := t.holdTransaction(ctx, db, h.hindrance)
-	if err != nil {
-		return nil, err
-	}
-	if err := db.exec(ctx, "UPDATE events.outbox SET published_at = now() WHERE published_at IS NULL"); err != nil {
-		return nil, err
-	}
-	d.events = h.published / 10
-	var rates [3]float64
-	for i, arm := range []drainer{drainByWorker(nil), drainBarely, drainByWorker(nil)} {
-		if i == 2 {
-			closeConn(ctx, other)
-		}
-		rates[i], _, err = d.once(ctx, db, arm, 0)
-		if err != nil {
-			return nil, err
-		}
-	}
-	return []Figure{
-		compare("events/s", rates[0], rates[1]),
-		{Unit: "free-events/s", Value: rates[2]},
-		{Unit: "ratio-free", Value: ratio(rates[0], rates[2])},
-	}, nil
 }

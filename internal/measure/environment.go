@@ -65,9 +65,12 @@ func machine() string {
 	return text
 }
 
-// machineTime returns the busy time since boot in seconds, averaged over all cores. It returns 0 on
-// systems other than Linux.
-func machineTime() float64 { return cputime.Machine().Busy / 100 / float64(runtime.NumCPU()) }
+// machineTime returns the busy time since boot, averaged over all cores. It returns 0 on systems
+// other than Linux.
+func machineTime() time.Duration {
+	const tick = 10 * time.Millisecond
+	return time.Duration(cputime.Machine().Busy) * (tick / time.Duration(runtime.NumCPU()))
+}
 
 // field returns the value from the first line of text that has the form "name: value".
 func field(text, name string) string {

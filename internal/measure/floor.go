@@ -8,8 +8,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/poller"
 )
 
 const (
@@ -20,33 +18,9 @@ const (
 	floorMarkers = 2
 )
 
-// waiter returns a function that blocks until the floor should fetch again.
-func (w wakeMode) waiter(ctx context.Context, conn *pgx.Conn, commits <-chan struct{}) (wait func(context.Context) error, err error) {
-	var ticks <-chan time.Time
-	switch w {
-	case notified:
-		_, err := conn.Exec(ctx, "LISTEN "+pgnames.WakeChannel)
-		return func(ctx context.Context) error {
-			_, err := conn.WaitForNotification(ctx)
-			return err
-		}, err
-	case polling:
-		commits = nil
-		ticks = time.Tick(poller.DefaultDegradedPollInterval)
-	}
-	return func(ctx context.Context) error {
-		select {
-		case <-commits:
-		case <-ticks:
-		case <-ctx.Done():
-		}
-		return ctx.Err()
-	}, nil
-}
-
 // fetchNew is the floor of Latency: it reads new events by id. It misses an event that commits
-// after one with a higher id.
-func fetchNew(ctx context.Context, conn *pgx.Conn, wait func(context.Context) error, fetched *arrivals) error {
+// after one with a higher id. conn must listen for notifications.
+func fetchNew(ctx context.Context, conn *pgx.Conn, fetched *arrivals) error {
 	var last int64
 	for {
 		page, err := fetchPage(ctx, conn, last, floorFetch)
@@ -58,7 +32,8 @@ func fetchNew(ctx context.Context, conn *pgx.Conn, wait func(context.Context) er
 			fetched.add(id)
 		}
 		if len(page) < floorFetch {
-			if err := wait(ctx); err != nil {
+			_, err := conn.WaitForNotification(ctx)
+			if err != nil {
 				return err
 			}
 		}

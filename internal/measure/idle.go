@@ -17,7 +17,7 @@ func idle(ctx context.Context, t *trial) ([]Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := t.worker(ctx, db, outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
+	w, err := t.worker(ctx, db, ignore, outbox.Config{})
 	if err != nil {
 		return nil, err
 	}

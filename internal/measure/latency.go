@@ -9,18 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/measure/precise"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/migrations"
-)
-
-// wakeMode selects how a worker and its floor learn of new events.
-type wakeMode int
-
-const (
-	notified wakeMode = iota // by NOTIFY
-	woken                    // by a call of Worker.Wake after each commit, without NOTIFY
-	polling                  // by polling only
 )
 
 // warmUp is how many single events are published before the measurement.
@@ -28,7 +19,6 @@ const warmUp = 50
 
 // latency measures the time from a publisher to the handler.
 type latency struct {
-	wakes wakeMode
 	// rate is the number of events to publish per second. If it is 0, each event is published only
 	// after the previous one is settled.
 	rate float64
@@ -39,7 +29,6 @@ type latencyArm struct {
 	publishers []*pgx.Conn
 	arrivals   *arrivals
 	others     []*arrivals                 // the arrivals of any additional groups
-	wake       func()                      // called after each commit
 	settled    func(context.Context) error // waits until all delivered events are settled
 	worker     *worker                     // nil for the floor, which may miss events
 
@@ -58,14 +47,11 @@ func (a *latencyArm) reset() {
 }
 
 func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
-	worker, _, err := l.startWorker(ctx, t, nil)
+	worker, _, err := startWorkerArm(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	if l.wakes == woken {
-		worker.wake = worker.worker.Wake
-	}
-	floor, err := l.startFloor(ctx, t)
+	floor, err := startFloorArm(ctx, t)
 	if err != nil {
 		return nil, err
 	}
@@ -85,34 +71,29 @@ func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
 	), nil
 }
 
-func (l latency) startWorker(ctx context.Context, t *trial, option Option) (*latencyArm, *Database, error) {
-	a, db, err := l.newArm(ctx, t, migrations.NotifyGated)
+// startWorkerArm starts a worker with the default configuration, in a new database.
+func startWorkerArm(ctx context.Context, t *trial) (*latencyArm, *Database, error) {
+	a, db, err := newLatencyArm(ctx, t, migrations.NotifyGated)
 	if err != nil {
 		return nil, nil, err
 	}
-	return a, db, a.start(ctx, t, db, 0, option)
+	return a, db, a.start(ctx, t, db, outbox.Config{})
 }
 
-// start starts the arm's worker. Arrivals are only recorded for ids above backlog.
-func (a *latencyArm) start(ctx context.Context, t *trial, db *Database, backlog int64, option Option) error {
-	w, err := startWorker(ctx, db, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
-		if e.ID > backlog {
-			a.arrivals.add(e.ID)
-		}
+// start starts the arm's worker.
+func (a *latencyArm) start(ctx context.Context, t *trial, db *Database, c outbox.Config) error {
+	w, err := t.worker(ctx, db, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+		a.arrivals.add(e.ID)
 		return nil
-	}), option)
-	if err != nil {
-		return err
-	}
-	t.atEnd(w.stop)
+	}), c)
 	a.worker = w
 	a.settled = func(ctx context.Context) error { return w.waitUntil(ctx, w.settled) }
-	return w.waitReady(ctx)
+	return err
 }
 
-// startFloor starts a session that only reads new events. It is woken the same way as the worker.
-func (l latency) startFloor(ctx context.Context, t *trial) (*latencyArm, error) {
-	a, db, err := l.newArm(ctx, t, migrations.NotifyAlways)
+// startFloorArm starts a session that only reads new events. Like the worker, it waits for NOTIFY.
+func startFloorArm(ctx context.Context, t *trial) (*latencyArm, error) {
+	a, db, err := newLatencyArm(ctx, t, migrations.NotifyAlways)
 	if err != nil {
 		return nil, err
 	}
@@ -120,18 +101,14 @@ func (l latency) startFloor(ctx context.Context, t *trial) (*latencyArm, error) 
 	if err != nil {
 		return nil, err
 	}
-	commits := make(chan struct{}, 1)
-	a.wake = func() {
-		pause.Signal(commits)
-	}
-	wait, err := l.wakes.waiter(ctx, conns[0], commits)
+	_, err = conns[0].Exec(ctx, "LISTEN "+pgnames.WakeChannel)
 	if err != nil {
 		return nil, err
 	}
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan error, 1)
 	go func() {
-		err := fetchNew(running, conns[0], wait, a.arrivals)
+		err := fetchNew(running, conns[0], a.arrivals)
 		if running.Err() != nil {
 			err = nil
 		}
@@ -144,19 +121,14 @@ func (l latency) startFloor(ctx context.Context, t *trial) (*latencyArm, error) 
 	return a, nil
 }
 
-// newArm creates an arm's database and connects its publishers. mode only applies if the workload
-// measures NOTIFY. Otherwise notifications are off.
-func (l latency) newArm(ctx context.Context, t *trial, mode migrations.NotifyMode) (*latencyArm, *Database, error) {
-	if l.wakes != notified {
-		mode = migrations.NotifyOff
-	}
+// newLatencyArm creates an arm's database and connects its publishers.
+func newLatencyArm(ctx context.Context, t *trial, mode migrations.NotifyMode) (*latencyArm, *Database, error) {
 	db, err := t.database(ctx, mode)
 	if err != nil {
 		return nil, nil, err
 	}
 	a := &latencyArm{
 		arrivals: newArrivals(),
-		wake:     func() {},
 		settled:  func(context.Context) error { return nil },
 	}
 	a.reset()
@@ -203,7 +175,6 @@ func (a *latencyArm) publishAndWait(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.wake()
 	for _, group := range append([]*arrivals{a.arrivals}, a.others...) {
 		arrived, err := group.wait(ctx, event.id)
 		if err != nil {
@@ -295,7 +266,6 @@ func (a *latencyArm) publishAll(ctx context.Context, start time.Time, dues []tim
 			if err != nil {
 				return err
 			}
-			a.wake()
 		}
 	})
 }

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
@@ -121,9 +119,7 @@ func TestPlan(t *testing.T) {
 func TestLatency(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	for name, l := range map[string]latency{
-		"idle": {}, "woken": {wakes: woken}, "steady": {rate: 200}, "polling": {wakes: polling, rate: 200},
-	} {
+	for name, l := range map[string]latency{"idle": {}, "steady": {rate: 200}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			all := figures(t, 300*time.Millisecond, l.run)
@@ -163,36 +159,6 @@ func TestDrain(t *testing.T) {
 			t.Errorf("%+v", all["backlog"])
 		}
 	})
-	t.Run("gives the option to one of both workers", func(t *testing.T) {
-		t.Parallel()
-		var with atomic.Int64
-		option := func(_ context.Context, c *outbox.Config) error {
-			c.OnPublished = func(_ context.Context, _ pgx.Tx, ids []int64) error { with.Add(int64(len(ids))); return nil }
-			return nil
-		}
-		compared(t, figures(t, time.Second, DrainWith("count", option).run), "events/s")
-		if with.Load() == 0 {
-			t.Error("no worker had the option")
-		}
-	})
-	t.Run("fails if the option does", func(t *testing.T) {
-		t.Parallel()
-		s, _ := server(t)
-		wrong := func(context.Context, *outbox.Config) error { return errors.New("no") }
-		if _, err := DrainWith("wrong", wrong).Run(t.Context(), s, time.Second); err == nil || !strings.Contains(err.Error(), "Options/wrong: start the worker: no") {
-			t.Error(err)
-		}
-	})
-	for name, hindrance := range map[string][]string{"held snapshot": heldSnapshot, "open writer": openWriter} {
-		t.Run("goes on beside a "+name, func(t *testing.T) {
-			t.Parallel()
-			all := figures(t, time.Second, hindered{10_000, hindrance}.run)
-			compared(t, all, "events/s")
-			if all["free-events/s"].Value <= 0 {
-				t.Errorf("%+v", all)
-			}
-		})
-	}
 }
 
 // once returns a workload in which each side of the comparison drains a whole backlog once.
@@ -202,7 +168,7 @@ func once(d drain) workload {
 		if err != nil {
 			return nil, err
 		}
-		worker, _, err := d.once(ctx, db, drainByWorker(nil), 0)
+		worker, _, err := d.once(ctx, db, drainByWorker, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -230,25 +196,15 @@ func TestIdle(t *testing.T) {
 	}
 }
 
-func TestMemory(t *testing.T) {
-	t.Parallel()
-	all := figures(t, 200*time.Millisecond, memory{events: 1000, aggregates: 10}.run)
-	blocked := all["blocked-MiB"].Value
-	peak := all["peak-MiB"].Value
-	if blocked <= 0 || peak < blocked {
-		t.Errorf("%+v", all)
-	}
-}
-
 func TestMemoryOfLargeRows(t *testing.T) {
 	t.Parallel()
-	positive(t, figures(t, 0, memory{events: 3, aggregates: 3, repeated: 100_000}.run), "peak-MiB")
+	positive(t, figures(t, 0, memory{events: 3, repeated: 100_000}.run), "peak-MiB")
 }
 
 func TestRest(t *testing.T) {
 	t.Parallel()
 	all := figures(t, 100*time.Millisecond, rest)
-	for _, unit := range []string{"transactions/s", "WAL-B/min", "xids/min"} {
+	for _, unit := range []string{"transactions/s", "WAL-B/min"} {
 		if f, there := all[unit]; !there || f.Value < 0 {
 			t.Errorf("%s: %+v", unit, f)
 		}
@@ -263,27 +219,12 @@ func TestSilent(t *testing.T) {
 
 func TestSnapshot(t *testing.T) {
 	t.Parallel()
-	all := figures(t, 500*time.Millisecond, Snapshot("", 500).run)
+	all := figures(t, 500*time.Millisecond, Snapshot(500).run)
 	positive(t, all, "t1-p50-us", "t10-p99-us")
 	first := all["t1-MiB"].Value
 	last := all["t10-MiB"].Value
 	if last <= first {
 		t.Errorf("the tables went from %v MiB to %v", first, last)
-	}
-}
-
-func TestSubscribers(t *testing.T) {
-	t.Parallel()
-	all := figures(t, 0, fanOut{3, drain{events: 500, aggregates: 10, bytes: 20}}.run)
-	positive(t, all, "cpu-us", "worker-cpu-us", "server-cpu-us", "events/s")
-}
-
-func TestDown(t *testing.T) {
-	t.Parallel()
-	all := figures(t, time.Millisecond, Down(2000).run)
-	positive(t, all, "events/s", "published/s", "peak-MiB")
-	if rows, there := all["rows"]; !there || rows.Value != 0 {
-		t.Errorf("rows of the stopped group: %+v", rows)
 	}
 }
 

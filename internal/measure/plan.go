@@ -45,8 +45,6 @@ func Plan() []Workload {
 	const second = time.Second
 	plan := []Workload{
 		{Name: "Latency/idle", Budget: 8 * second, Share: 3, run: latency{}.run},
-		{Name: "Latency/woken", Budget: 8 * second, run: latency{wakes: woken}.run},
-		{Name: "Latency/polling", Budget: 30 * second, run: latency{wakes: polling, rate: 50}.run},
 		{Name: "Latency/steady=100", Budget: 20 * second, Share: 3, run: latency{rate: 100}.run},
 		{Name: "Latency/steady=1000", Budget: 20 * second, Share: 3, run: latency{rate: 1000}.run},
 		{Name: "Latency/steady=3000", Budget: 20 * second, Share: 3, run: latency{rate: 3000}.run},
@@ -57,28 +55,18 @@ func Plan() []Workload {
 		drain{bytes: 20, aggregates: 100, events: 100_000}.workload(30*second, 0),
 		drain{bytes: 20, aggregates: 1, events: 100_000}.workload(30*second, 0),
 		drain{bytes: 800, aggregates: 100_000, events: 10_000}.workload(10*second, 2),
-		drain{bytes: 800, aggregates: 100_000, events: 100_000}.workload(40*second, 0),
-		drain{bytes: 800, aggregates: 100, events: 100_000}.workload(40*second, 0),
-		drain{bytes: 8192, aggregates: 100_000, events: 20_000}.workload(40*second, 0),
-		{Name: "Drain/published=1000000/held-snapshot", Budget: 60 * second, run: hindered{1_000_000, heldSnapshot}.run},
-		{Name: "Drain/published=1000000/open-writer", Budget: 60 * second, run: hindered{1_000_000, openWriter}.run},
 
 		{Name: "Publish/sessions=1", Budget: 18 * second, Share: 3, run: publish{sessions: 1}.run},
 		{Name: "Publish/sessions=16", Budget: 18 * second, Share: 3, publishers: 16, run: publish{sessions: 16}.run},
 		{Name: "Publish/sessions=64", Budget: 18 * second, Share: 3, publishers: 64, run: publish{sessions: 64}.run},
 
-		{Name: "PublishBatch/events=1", Budget: 3 * second, run: publishBatch(1).run},
 		{Name: "PublishBatch/events=10", Budget: 3 * second, Share: 0.5, run: publishBatch(10).run},
 		{Name: "PublishBatch/events=100", Budget: 3 * second, Share: 0.5, run: publishBatch(100).run},
-		{Name: "PublishBatch/events=1000", Budget: 3 * second, run: publishBatch(1000).run},
 
 		{Name: "Idle", Budget: 20 * second, Share: 3, run: idle},
 		{Name: "Rest", Budget: 64 * second, run: rest},
 
-		{Name: "Memory/events=0/aggregates=1", Budget: 12 * second, run: memory{events: 0, aggregates: 1}.run},
-		{Name: "Memory/events=1000000/aggregates=1", Budget: 12 * second, run: memory{events: 1_000_000, aggregates: 1}.run},
-		{Name: "Memory/events=1000000/aggregates=1000000", Budget: 12 * second, run: memory{events: 1_000_000, aggregates: 1_000_000}.run},
-		{Name: "Memory/compressible", Budget: 4 * second, run: memory{events: 150, aggregates: 150, repeated: 10_000_000}.run},
+		{Name: "Memory/compressible", Budget: 4 * second, run: memory{events: 150, repeated: 10_000_000}.run},
 	}
 	return append(plan, costWorkloads()...)
 }

@@ -8,8 +8,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strconv"
-	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -23,11 +21,6 @@ const (
 	processAddress = "OUTBOX_BENCH_WORKER_ADDRESS"
 	// processDatabase holds the name of the database.
 	processDatabase = "OUTBOX_BENCH_WORKER_DATABASE"
-	// processGroup optionally holds the worker's group.
-	processGroup = "OUTBOX_BENCH_WORKER_GROUP"
-	// processEvents optionally holds a count. The worker prints a line once it has handled that
-	// many events.
-	processEvents = "OUTBOX_BENCH_WORKER_EVENTS"
 )
 
 // process is a worker in a child process. Its handlers block until release is called.
@@ -37,16 +30,14 @@ type process struct {
 	output *bufio.Scanner
 }
 
-// process starts the current executable as a worker, and waits until it is ready. variables are
-// additional environment entries, in the form NAME=value.
-func (t *trial) process(ctx context.Context, db *Database, variables ...string) (*process, error) {
+// process starts the current executable as a worker, and waits until it is ready.
+func (t *trial) process(ctx context.Context, db *Database) (*process, error) {
 	executable, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	p := &process{Cmd: exec.CommandContext(ctx, executable)}
 	p.Env = append(os.Environ(), processAddress+"="+t.server.config.ConnString(), processDatabase+"="+db.Name)
-	p.Env = append(p.Env, variables...)
 	p.Stderr = os.Stderr
 	p.input, err = p.StdinPipe()
 	if err != nil {
@@ -99,12 +90,10 @@ func serveProcess(ctx context.Context, address string) error {
 	}
 	defer pool.Close()
 	released := make(chan struct{})
-	var handled atomic.Int64
 	w, err := startWorker(ctx, &Database{pool: pool}, outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
 		<-released
-		handled.Add(1)
 		return nil
-	}), inGroup(os.Getenv(processGroup)))
+	}), outbox.Config{})
 	if err != nil {
 		return err
 	}
@@ -115,12 +104,6 @@ func serveProcess(ctx context.Context, address string) error {
 	input := bufio.NewReader(os.Stdin)
 	_, _ = input.ReadByte()
 	close(released)
-	if events, err := strconv.ParseInt(os.Getenv(processEvents), 10, 64); err == nil {
-		if err := w.waitUntil(ctx, func() bool { return handled.Load() >= events }); err != nil {
-			return err
-		}
-		fmt.Println("handled")
-	}
 	_, _ = input.ReadByte() // Block until the parent closes the pipe or dies.
 	return w.stop()
 }

@@ -178,7 +178,7 @@ func (a *publishArm) runSlice(ctx context.Context, t *trial, db *Database, conns
 	if err := db.setNotify(ctx, a.mode); err != nil {
 		return err
 	}
-	_, err = t.worker(ctx, db, outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
+	_, err = t.worker(ctx, db, ignore, outbox.Config{})
 	if err != nil {
 		return err
 	}

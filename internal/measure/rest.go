@@ -11,7 +11,7 @@ import (
 // rest measures the server load of a worker that has delivered one event and is then idle. WAL is
 // counted for the whole server, so nothing else may use the server.
 func rest(ctx context.Context, t *trial) ([]Figure, error) {
-	a, db, err := latency{}.startWorker(ctx, t, nil)
+	a, db, err := startWorkerArm(ctx, t)
 	if err != nil {
 		return nil, err
 	}
@@ -25,15 +25,15 @@ func rest(ctx context.Context, t *trial) ([]Figure, error) {
 	}
 	// Only the second half of the budget is measured. Sessions report their statistics up to 10 s
 	// late, and the background writer logs a record up to 15 s after the last write.
-	var transactions, wal, ids [2]float64
+	var transactions, wal [2]float64
 	var at [2]time.Time
 	for i := range at {
 		if err := pause.For(ctx, t.budget/2); err != nil {
 			return nil, err
 		}
 		err := observer.QueryRow(ctx, `
-			SELECT xact_commit + xact_rollback, pg_current_wal_insert_lsn() - '0/0', pg_snapshot_xmax(pg_current_snapshot())::text::bigint
-			FROM pg_catalog.pg_stat_database WHERE datname = $1`, db.Name).Scan(&transactions[i], &wal[i], &ids[i])
+			SELECT xact_commit + xact_rollback, pg_current_wal_insert_lsn() - '0/0'
+			FROM pg_catalog.pg_stat_database WHERE datname = $1`, db.Name).Scan(&transactions[i], &wal[i])
 		if err != nil {
 			return nil, fmt.Errorf("read the server's statistics: %w", err)
 		}
@@ -43,6 +43,5 @@ func rest(ctx context.Context, t *trial) ([]Figure, error) {
 	return []Figure{
 		{Unit: "transactions/s", Value: (transactions[1] - transactions[0]) / took.Seconds()},
 		{Unit: "WAL-B/min", Value: (wal[1] - wal[0]) / took.Minutes()},
-		{Unit: "xids/min", Value: (ids[1] - ids[0]) / took.Minutes()},
 	}, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/poller"
 )
 
@@ -27,12 +28,12 @@ func Silent(newProxy func(network, target string) Proxy) Workload {
 	return Workload{Name: "Silent", Budget: 4 * time.Second, run: func(ctx context.Context, t *trial) ([]Figure, error) {
 		server := t.server.config.ConnConfig
 		proxy := newProxy(pgconn.NetworkAddress(server.Host, server.Port))
-		a, _, err := latency{}.startWorker(ctx, t, func(_ context.Context, c *outbox.Config) error {
-			database := c.Pool.Config().ConnConfig.Database
-			address := url.URL{Scheme: "postgres", User: url.UserPassword(server.User, server.Password), Host: proxy.Addr(), Path: database}
-			c.ListenURL = address.String()
-			return nil
-		})
+		a, db, err := newLatencyArm(ctx, t, migrations.NotifyGated)
+		if err != nil {
+			return nil, err
+		}
+		address := url.URL{Scheme: "postgres", User: url.UserPassword(server.User, server.Password), Host: proxy.Addr(), Path: db.Name}
+		err = a.start(ctx, t, db, outbox.Config{ListenURL: address.String()})
 		if err != nil {
 			return nil, err
 		}

@@ -1,33 +1,35 @@
 package measure
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
 )
 
-// SnapshotSlices is the number of equal periods for which [Snapshot] reports figures.
-const SnapshotSlices = 10
+// snapshotSlices is the number of equal periods for which [Snapshot] reports figures.
+const snapshotSlices = 10
 
 // Snapshot returns a workload that measures a group under steady load while another session holds a
 // snapshot. PostgreSQL then cannot remove dead row versions. Each unit is prefixed with its period,
 // as in t1-p50-us.
-func Snapshot(group string, rate float64) Workload {
-	name := "Snapshot/group=" + cmp.Or(group, "unnamed")
-	return Workload{Name: name, Budget: 10 * time.Minute, run: func(ctx context.Context, t *trial) (figures []Figure, _ error) {
-		a, db, err := latency{}.startWorker(ctx, t, inGroup(group))
+func Snapshot(rate float64) Workload {
+	return Workload{Name: "Snapshot", Budget: 10 * time.Minute, run: func(ctx context.Context, t *trial) (figures []Figure, _ error) {
+		a, db, err := startWorkerArm(ctx, t)
 		if err != nil {
 			return nil, err
 		}
-		holder, err := t.holdTransaction(ctx, db, heldSnapshot)
+		holder, err := t.session(ctx, db.Config().ConnConfig)
+		if err != nil {
+			return nil, err
+		}
+		_, err = holder.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM pg_catalog.pg_class")
 		if err != nil {
 			return nil, err
 		}
 		unsent := 0
-		for slice := 1; slice <= SnapshotSlices; slice++ {
+		for slice := 1; slice <= snapshotSlices; slice++ {
 			a.reset()
-			if err := a.publishBySchedule(ctx, schedule(rate, t.budget/SnapshotSlices, uint64(slice))); err != nil {
+			if err := a.publishBySchedule(ctx, schedule(rate, t.budget/snapshotSlices, uint64(slice))); err != nil {
 				return nil, err
 			}
 			unsent += a.unsent

@@ -66,23 +66,9 @@ func (t *trial) session(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn,
 	return conn, nil
 }
 
-// holdTransaction opens a session, and runs statements that leave a transaction open.
-func (t *trial) holdTransaction(ctx context.Context, db *Database, statements []string) (*pgx.Conn, error) {
-	conn, err := t.session(ctx, db.Config().ConnConfig)
-	if err != nil {
-		return nil, err
-	}
-	for _, sql := range statements {
-		if _, err := conn.Exec(ctx, sql); err != nil {
-			return nil, fmt.Errorf("%s: %w", sql, err)
-		}
-	}
-	return conn, nil
-}
-
 // worker starts a worker and waits until it is ready.
-func (t *trial) worker(ctx context.Context, db *Database, handle outbox.Handler) (*worker, error) {
-	w, err := startWorker(ctx, db, handle, nil)
+func (t *trial) worker(ctx context.Context, db *Database, handle outbox.Handler, c outbox.Config) (*worker, error) {
+	w, err := startWorker(ctx, db, handle, c)
 	if err != nil {
 		return nil, err
 	}
