@@ -32,15 +32,13 @@ const (
 // marks them as published. It misses an event that commits after a higher id was read.
 type bareSystem struct{ address string }
 
-func openBare(schema string) opener {
-	return func(ctx context.Context, at setup) (system, error) {
-		conn, err := pgx.Connect(ctx, at.address)
-		if err != nil {
-			return nil, err
-		}
-		_, err = conn.Exec(ctx, schema)
-		return bareSystem{at.address}, errors.Join(err, conn.Close(ctx))
+func openBare(ctx context.Context, at setup) (system, error) {
+	conn, err := pgx.Connect(ctx, at.address)
+	if err != nil {
+		return nil, err
 	}
+	_, err = conn.Exec(ctx, bareTable+bareIndexes)
+	return bareSystem{at.address}, errors.Join(err, conn.Close(ctx))
 }
 
 func (bareSystem) close() {}

@@ -13,9 +13,8 @@ import (
 )
 
 var (
-	rounds    = flag.Int("rounds", 1, "how often every peer is measured, taking turns")
-	onlyTuned = flag.Bool("tuned", false, "measure each peer only with its tuned settings")
-	length    = flag.Duration("for", 10*time.Second, "how long one round measures, unless it drains a backlog")
+	rounds = flag.Int("rounds", 1, "how often every peer is measured, taking turns")
+	length = flag.Duration("for", 10*time.Second, "how long one round measures, unless it drains a backlog")
 )
 
 // handler is called by a consumer for event n, at the moment that its workload specifies.
@@ -39,9 +38,6 @@ type system interface {
 // candidate is a system with its settings.
 type candidate struct {
 	peer, settings string
-	// timer is the consumer's interval between two fetches. A consumer counts as idle after this
-	// much time without events.
-	timer time.Duration
 	// groups each get every event. See setup.groups.
 	groups []string
 	open   opener
@@ -75,34 +71,20 @@ type queuer interface {
 type opener func(ctx context.Context, at setup) (system, error)
 
 // candidates returns the candidates for every benchmark with a single consumer.
-func candidates() []candidate {
-	tuned := []candidate{loneSubscriber, tunedRiver, tunedWatermill}
-	if *onlyTuned {
-		return tuned
-	}
-	return append(tuned, []candidate{
-		defaultRiver,
-		{peer: "river", settings: "tuned-5ms", timer: riverTuned5ms.timer, groups: unnamed, open: riverTuned5ms.open},
-		defaultWatermill,
-		{peer: "watermill-sql", settings: "tuned-queue", timer: watermillTunedQueue.timer, groups: unnamed, open: watermillTunedQueue.open},
-	}...)
-}
+func candidates() []candidate { return []candidate{loneSubscriber, tunedRiver, tunedWatermill} }
 
 var (
 	loneSubscriber   = candidate{peer: "outbox", settings: "defaults", groups: unnamed, open: openOutbox}
-	defaultRiver     = candidate{peer: "river", settings: "defaults", timer: riverDefaults.timer, groups: unnamed, open: riverDefaults.open}
-	defaultWatermill = candidate{peer: "watermill-sql", settings: "defaults", timer: watermillDefaults.timer, groups: unnamed, open: watermillDefaults.open}
-	tunedRiver       = candidate{peer: "river", settings: "tuned", timer: riverTuned.timer, groups: unnamed, open: riverTuned.open}
-	tunedWatermill   = candidate{peer: "watermill-sql", settings: "tuned", timer: watermillTuned.timer, groups: unnamed, open: watermillTuned.open}
+	defaultRiver     = candidate{peer: "river", settings: "defaults", groups: unnamed, open: riverDefaults.open}
+	defaultWatermill = candidate{peer: "watermill-sql", settings: "defaults", groups: unnamed, open: watermillDefaults.open}
+	tunedRiver       = candidate{peer: "river", settings: "tuned", groups: unnamed, open: riverTuned.open}
+	tunedWatermill   = candidate{peer: "watermill-sql", settings: "tuned", groups: unnamed, open: watermillTuned.open}
 	namedGroup       = candidate{peer: "outbox", settings: "named-group", groups: groupNames(1), open: openOutbox}
 	threeGroups      = []candidate{
 		{peer: "outbox", settings: "three-groups", groups: groupNames(3), open: openOutbox},
-		{peer: "watermill-sql", settings: "three-groups", timer: watermillTuned.timer, groups: groupNames(3), open: watermillTuned.open},
+		{peer: "watermill-sql", settings: "three-groups", groups: groupNames(3), open: watermillTuned.open},
 	}
-	bareTables = []candidate{
-		{peer: "bare", settings: "indexes", timer: bareInterval, groups: unnamed, open: openBare(bareTable + bareIndexes)},
-		{peer: "bare", settings: "primary-key", timer: bareInterval, groups: unnamed, open: openBare(bareTable)},
-	}
+	plainTable = candidate{peer: "bare", settings: "indexes", groups: unnamed, open: openBare}
 )
 
 // farTrip is the round trip to a distant database.
@@ -119,13 +101,13 @@ var (
 	}
 	batched = []candidate{
 		loneSubscriber.in("batched", scene{batched: true}),
-		bareTables[0].in("batched", scene{batched: true}),
+		plainTable.in("batched", scene{batched: true}),
 	}
 )
 
 // everySystem returns one candidate for each combination of library and settings.
 func everySystem() []candidate {
-	return append(slices.Concat(candidates(), threeGroups, bareTables), namedGroup)
+	return append(slices.Concat(candidates(), threeGroups), plainTable, namedGroup, defaultRiver, defaultWatermill)
 }
 
 func everyScene() []candidate {

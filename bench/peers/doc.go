@@ -4,8 +4,8 @@
 //
 // Run it with
 //
-//	make bench/table ROWS='latency steady'         # medians of the tuned settings
-//	make bench/peers                               # every round of all settings, for benchstat
+//	make bench/table ROWS='latency steady'         # medians
+//	make bench/peers                               # every round, for benchstat
 //	make bench/peers BENCH=Drain/.*/river ROUNDS=1 # some of it
 //
 // By default a run starts a private PostgreSQL with fsync on. With OUTBOX_BENCH_DATABASE_URL (a
@@ -43,7 +43,6 @@
 //	GroupsDrain    Drain until each of three consumer groups has all events
 //	Publishers     commits of 16 sessions with one event each, beside a consumer
 //	Batched        Publishers whose event travels in one batch with the COMMIT
-//	Idle           transactions and bytes of WAL of a consumer that has nothing to do
 //
 // Under load each consumer has a process of its own, and these units are added:
 //
@@ -70,7 +69,7 @@
 //	make bench/peers BENCH=Fleet/round/outbox ROUNDS=1 ARGS='-groups=1 -replicas=3 -for=4s -test.v'
 //
 // Fleet has three phases. The first publishes 50 events a second. The units of the second begin
-// with idle-, and are measured after a pause (-rest). Those of the third begin with overload-: the
+// with idle-, and are measured after a pause of 18 s. Those of the third begin with overload-: the
 // publishers attempt 1,000 events a second (-offered), and overload-events/s counts the events that
 // the average group handles meanwhile. The server must allow about 250 connections.
 //

@@ -10,8 +10,15 @@ import (
 var (
 	fleetGroups   = flag.Int("groups", 10, "the number of groups in Fleet")
 	fleetReplicas = flag.Int("replicas", 3, "the number of processes in each group of Fleet")
-	fleetRest     = flag.Duration("rest", 18*time.Second, "how long Outbox rests in Fleet before it counts as idle")
 	fleetOffered  = flag.Int("offered", 1000, "the events a second that overload Fleet; 0 skips that phase")
+)
+
+const (
+	// idleAfter is the time allowed for a consumer to become idle. idleFor is the time measured.
+	idleAfter = 2 * time.Second
+	idleFor   = 5 * time.Second
+	// fleetRest is how long Outbox rests after a load, before it counts as idle.
+	fleetRest = 18 * time.Second
 )
 
 // fleets returns the candidates with many processes. All have their default settings: thirty
@@ -38,7 +45,7 @@ func measureFleet(b *testing.B, c candidate) {
 	time.Sleep(idleAfter) // The replicas share out their work.
 	f := l.publishSteadily(b, everydayRate, *length)
 	if c.peer == "outbox" {
-		time.Sleep(*fleetRest)
+		time.Sleep(fleetRest)
 	} else {
 		time.Sleep(idleAfter) // Their pools keep idle connections for half an hour anyway.
 	}

@@ -13,7 +13,8 @@ const (
 	// after latencyWarmUpFor, whichever comes first.
 	latencyWarmUp    = 50
 	latencyWarmUpFor = 3 * time.Second
-	// latencyPause is the shortest time between two events.
+	// latencyPause is the shortest time between two events. It exceeds every tuned peer's interval
+	// between two fetches.
 	latencyPause = 3 * time.Millisecond
 )
 
@@ -49,8 +50,7 @@ func measureLatency(b *testing.B, c candidate) {
 		for range c.groups {
 			l.add(b, await(b, arrivals, n).Sub(committed))
 		}
-		pause := max(c.timer, latencyPause)
-		precise.Sleep(pause + rand.N(pause))
+		precise.Sleep(latencyPause + rand.N(latencyPause))
 	}
 
 	discarded := newLatencies()
@@ -58,8 +58,8 @@ func measureLatency(b *testing.B, c candidate) {
 		next(discarded)
 	}
 	l := newLatencies()
-	// The 99th percentile needs a hundred samples. Untuned peers would take minutes for them.
-	for began := time.Now(); time.Since(began) < *length || *onlyTuned && l.h.TotalCount() < 100; {
+	// The 99th percentile needs a hundred samples.
+	for began := time.Now(); time.Since(began) < *length || l.h.TotalCount() < 100; {
 		next(l)
 	}
 	stop()

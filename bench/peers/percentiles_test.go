@@ -44,7 +44,7 @@ func (f figures) addPercentiles(prefix string, l latencies) {
 	for _, p := range []struct {
 		name    string
 		percent float64
-	}{{"p50", 50}, {"p95", 95}, {"p99", 99}, {"p99.9", 99.9}} {
+	}{{"p50", 50}, {"p99", 99}} {
 		if float64(l.h.TotalCount())*(100-p.percent) >= 100 {
 			f[prefix+p.name+"-us"] = float64(l.h.ValueAtPercentile(p.percent)) / float64(time.Microsecond)
 		}

@@ -1,7 +1,6 @@
 package peers
 
 import (
-	"slices"
 	"testing"
 	"time"
 )
@@ -16,11 +15,7 @@ const (
 // BenchmarkPublishers measures what publishing costs while a consumer is at work: see the package's
 // documentation.
 func BenchmarkPublishers(b *testing.B) {
-	floors := bareTables
-	if *onlyTuned {
-		floors = floors[:1] // The page has no figure of the other.
-	}
-	takeTurns(b, slices.Concat(floors, candidates()), measurePublishers)
+	takeTurns(b, append([]candidate{plainTable}, candidates()...), measurePublishers)
 }
 
 // BenchmarkBatched is BenchmarkPublishers with each event and its COMMIT in one round trip.
@@ -32,17 +27,12 @@ func publishFlatOut(tb testing.TB, c candidate, length time.Duration) figures {
 	tb.Helper()
 	l := newLoad(tb, c, publishers)
 	events, f := l.run(tb, length, func(time.Time, int, int) time.Time { return time.Now() })
-	commits := newLatencies()
 	fromCommit := newLatencies()
-	for _, e := range events {
-		commits.add(tb, e.committed.Sub(e.due))
-	}
 	arrived := l.await(tb, events, catchUp)
 	for _, e := range arrived {
 		fromCommit.add(tb, l.handled[delivery{c.groups[0], e.event}].Sub(e.committed))
 	}
 	f["handled-%"] = 100 * float64(len(arrived)) / float64(len(events))
-	f.addPercentiles("commit-", commits)
 	f.addPercentiles("deliver-", fromCommit)
 	return f
 }

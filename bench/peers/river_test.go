@@ -19,15 +19,14 @@ import (
 type riverSettings struct {
 	fetchCooldown, fetchPollInterval time.Duration // 0: the default
 	maxWorkers                       int
-	connections                      int32         // the pool size; 0: the default
-	timer                            time.Duration // see candidate.timer
+	connections                      int32 // the pool size; 0: the default
 }
 
 var (
 	// riverDefaults sets only the number of workers, which has no default. The value is from the
 	// first example at https://riverqueue.com/docs. The default cooldown is 100 ms, and the poll
 	// interval is 1 s: https://pkg.go.dev/github.com/riverqueue/river#Config.
-	riverDefaults = riverSettings{maxWorkers: 100, timer: river.FetchCooldownDefault}
+	riverDefaults = riverSettings{maxWorkers: 100}
 
 	// riverTuned are the settings with which River's authors measure it:
 	// https://riverqueue.com/docs/benchmarks says 2,000 workers, and the program behind that page,
@@ -39,17 +38,6 @@ var (
 		fetchPollInterval: 20 * time.Millisecond,
 		maxWorkers:        2000,
 		connections:       8,
-		timer:             2 * time.Millisecond,
-	}
-
-	// riverTuned5ms fetches less often than riverTuned, and can be faster under steady load. The
-	// cooldown also limits how many transactions notify, and a commit with NOTIFY blocks others.
-	riverTuned5ms = riverSettings{
-		fetchCooldown:     5 * time.Millisecond,
-		fetchPollInterval: 20 * time.Millisecond,
-		maxWorkers:        2000,
-		connections:       8,
-		timer:             5 * time.Millisecond,
 	}
 )
 

@@ -24,8 +24,6 @@ type watermillSettings struct {
 	pollInterval time.Duration  // 0: the default
 	ackDeadline  *time.Duration // nil: the default
 	batchSize    int            // 0: the default
-	queue        bool           // whether to use the queue schema instead of offsets
-	timer        time.Duration  // see candidate.timer
 }
 
 var (
@@ -33,7 +31,7 @@ var (
 	// each message:
 	// https://pkg.go.dev/github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql#SubscriberConfig and
 	// #DefaultPostgreSQLSchema.
-	watermillDefaults = watermillSettings{timer: time.Second}
+	watermillDefaults = watermillSettings{}
 
 	// watermillTuned follows the advice on the same pages. PollInterval determines the latency, and
 	// the library's own tests use 1 ms (pkg/sql/pubsub_test.go). A small SubscribeBatchSize "may
@@ -44,19 +42,6 @@ var (
 		pollInterval: time.Millisecond,
 		ackDeadline:  new(time.Duration),
 		batchSize:    5000,
-		timer:        time.Millisecond,
-	}
-
-	// watermillTunedQueue is watermillTuned with the queue schema, which acknowledges each row. It
-	// deletes acknowledged rows, because every poll would otherwise scan them:
-	// https://pkg.go.dev/github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql#PostgreSQLQueueSchema
-	// and #PostgreSQLQueueOffsetsAdapter.
-	watermillTunedQueue = watermillSettings{
-		pollInterval: time.Millisecond,
-		ackDeadline:  new(time.Duration),
-		batchSize:    5000,
-		queue:        true,
-		timer:        time.Millisecond,
 	}
 )
 
@@ -74,8 +59,7 @@ func (s watermillSettings) open(ctx context.Context, at setup) (system, error) {
 	if err != nil {
 		return nil, err
 	}
-	schema, _ := s.adapters()
-	system := &watermillSystem{setup: at, settings: s, pool: pool, schema: schema}
+	system := &watermillSystem{setup: at, settings: s, pool: pool, schema: s.schema()}
 	if at.migrated {
 		return system, nil
 	}
@@ -93,21 +77,17 @@ func (s watermillSettings) open(ctx context.Context, at setup) (system, error) {
 }
 
 func (s watermillSettings) newSubscriber(db sql.Beginner, group string) (*sql.Subscriber, error) {
-	schema, offsets := s.adapters()
 	return sql.NewSubscriber(db, sql.SubscriberConfig{
 		ConsumerGroup:  group,
 		PollInterval:   s.pollInterval,
 		AckDeadline:    s.ackDeadline,
-		SchemaAdapter:  schema,
-		OffsetsAdapter: offsets,
+		SchemaAdapter:  s.schema(),
+		OffsetsAdapter: sql.DefaultPostgreSQLOffsetsAdapter{},
 	}, watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))))
 }
 
-func (s watermillSettings) adapters() (sql.SchemaAdapter, sql.OffsetsAdapter) {
-	if s.queue {
-		return sql.PostgreSQLQueueSchema{SubscribeBatchSize: s.batchSize}, sql.PostgreSQLQueueOffsetsAdapter{DeleteOnAck: true}
-	}
-	return sql.DefaultPostgreSQLSchema{SubscribeBatchSize: s.batchSize}, sql.DefaultPostgreSQLOffsetsAdapter{}
+func (s watermillSettings) schema() sql.SchemaAdapter {
+	return sql.DefaultPostgreSQLSchema{SubscribeBatchSize: s.batchSize}
 }
 
 func (s *watermillSystem) close() { s.pool.Close() }
@@ -213,9 +193,6 @@ func (tx *effectTx) Commit() error {
 }
 
 func (s *watermillSystem) anyPending() string {
-	if s.settings.queue {
-		return `SELECT EXISTS (SELECT FROM watermill_events)`
-	}
 	return `SELECT EXISTS (SELECT FROM watermill_offsets_events,
 		(SELECT transaction_id, "offset" FROM watermill_events ORDER BY 1 DESC, 2 DESC LIMIT 1) newest
 		WHERE (transaction_id, "offset") > (last_processed_transaction_id, offset_acked))`

@@ -121,7 +121,7 @@ func (r *runner) flags(row row, rounds int) []string {
 	if r.ref != "" { // only Outbox, and the floors that the page divides by
 		bench += "/round/peer=(outbox|bare)"
 	}
-	return []string{bench, length, "-tuned", fmt.Sprint("-rounds=", rounds)}
+	return []string{bench, length, fmt.Sprint("-rounds=", rounds)}
 }
 
 // measure runs a row's benchmark, and returns its output.
