@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/measure/stats"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 )
 
@@ -78,7 +79,7 @@ func runOn(b *testing.B, on *server, w measure.Workload) {
 		}
 	}
 	for unit, all := range values {
-		b.ReportMetric(measure.Median(all), unit)
+		b.ReportMetric(stats.Median(all), unit)
 	}
 	b.ReportMetric(0, "ns/op")
 }

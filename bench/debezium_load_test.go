@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/outbox/outbox/internal/measure/precise"
+	"github.com/outbox/outbox/internal/measure/stats"
 )
 
 const (
@@ -114,13 +115,12 @@ func (l *load) receive(ctx context.Context, consumer *kgo.Client) error {
 }
 
 // latency returns a percentile of the time from before the commit to the consumer, in milliseconds.
-func (l *load) latency(percentile int) float64 {
-	delays := make([]time.Duration, len(l.sent))
+func (l *load) latency(percentile float64) float64 {
+	var delays stats.Durations
 	for n, sent := range l.sent {
-		delays[n] = l.arrived[n].Sub(sent)
+		delays.Add(l.arrived[n].Sub(sent))
 	}
-	slices.Sort(delays)
-	return delays[(len(delays)-1)*percentile/100].Seconds() * 1000
+	return delays.At(percentile) / 1000
 }
 
 // perSecond returns the rate of events, from the first of their times to the last.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/measure/report"
+	"github.com/outbox/outbox/internal/measure/stats"
 )
 
 // column is one of the compared relays, with its figures.
@@ -112,4 +112,4 @@ func relayTable(columns []*column) string {
 	return strings.Join(lines, "\n") + "\n"
 }
 
-func (c *column) median(unit string) float64 { return measure.Median(c.figures[unit]) }
+func (c *column) median(unit string) float64 { return stats.Median(c.figures[unit]) }

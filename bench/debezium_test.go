@@ -74,8 +74,7 @@ func startRelayBed(b *testing.B) *relayBed {
 
 	b.Setenv(benchserver.Variable, "") // Only a private server's CPU time and WAL can be attributed.
 	settings := debezium.PostgresSettings(b)
-	settings["autovacuum"] = "off"
-	postgres := &server{Server: benchserver.Server{Name: "bench", StartTimeout: startTimeout, Settings: settings}}
+	postgres := &server{Server: benchserver.Server{NoVacuum: true, Settings: settings}}
 	b.Cleanup(func() { must(b, postgres.Close()) })
 	facts, err := postgres.open(b).Environment(b.Context(), "")
 	must(b, err)

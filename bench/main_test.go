@@ -18,12 +18,11 @@ import (
 // startTimeout is the time that a server may take to start.
 const startTimeout = 5 * time.Minute
 
-// shared is the default server. Autovacuum is off, because it would slow down only one side of a
-// comparison.
-var shared = server{Server: benchserver.Server{Name: "bench", StartTimeout: startTimeout, Settings: map[string]string{"autovacuum": "off"}}}
+// shared is the default server.
+var shared = server{Server: benchserver.Server{NoVacuum: true}}
 
 // vacuumed is the server for long runs, which have no baseline. Autovacuum is on.
-var vacuumed = server{Server: benchserver.Server{Name: "bench", StartTimeout: startTimeout}}
+var vacuumed server
 
 var budget = flag.Duration("for", -1, "how long to measure each workload; 0: each side drains one whole backlog; negative: the workload's own time")
 
@@ -36,14 +35,8 @@ type server struct {
 func (s *server) open(b *testing.B) *measure.Server {
 	b.Helper()
 	if s.opened == nil {
-		address, err := s.Address()
-		if err != nil {
-			b.Fatal(err)
-		}
-		err = s.Warm(b.Context())
-		if err != nil {
-			b.Fatal(err)
-		}
+		address, err := s.Warm(b.Context())
+		must(b, err)
 		config, err := pgxpool.ParseConfig(address)
 		if err != nil {
 			b.Fatal(fmt.Errorf("%s: %w", benchserver.Variable, err))

@@ -35,7 +35,7 @@ func (l *load) readCPU(tb testing.TB) cpuReading {
 	tb.Helper()
 	r := cpuReading{used: map[int]time.Duration{}, unit: map[int]string{os.Getpid(): publisherCPU}}
 	for _, p := range l.consumers {
-		r.unit[p.pid] = workerCPU
+		r.unit[p.PID()] = workerCPU
 	}
 	rows, _ := l.pool.Query(tb.Context(), `SELECT pid FROM pg_stat_activity
 		WHERE datname = current_database() AND backend_type = 'client backend' AND application_name <> $1`, ownSessions)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/measure/precise"
+	"github.com/outbox/outbox/internal/measure/stats"
 )
 
 const (
@@ -41,29 +42,29 @@ func measureLatency(b *testing.B, c candidate) {
 	n := 0
 	// next publishes an event and waits for it to arrive. It then sleeps until the consumer is
 	// idle, plus jitter, so that the next event falls at a random point in the fetch interval.
-	next := func(l latencies) {
+	next := func(l *stats.Durations) {
 		n++
 		if err := bed.commit(b.Context(), publisher, n); err != nil {
 			b.Fatal(err)
 		}
 		committed := time.Now()
 		for range c.groups {
-			l.add(b, await(b, arrivals, n).Sub(committed))
+			l.Add(await(b, arrivals, n).Sub(committed))
 		}
 		precise.Sleep(latencyPause + rand.N(latencyPause))
 	}
 
-	discarded := newLatencies()
+	discarded := &stats.Durations{}
 	for began := time.Now(); n < latencyWarmUp && time.Since(began) < latencyWarmUpFor; {
 		next(discarded)
 	}
-	l := newLatencies()
+	l := &stats.Durations{}
 	// The 99th percentile needs a hundred samples.
-	for began := time.Now(); time.Since(began) < *length || l.h.TotalCount() < 100; {
+	for began := time.Now(); time.Since(began) < *length || l.Len() < 100; {
 		next(l)
 	}
 	stop()
-	f := figures{"events": float64(l.h.TotalCount())}
+	f := figures{"events": float64(l.Len())}
 	f.addPercentiles("", l)
 	f.report(b)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/measure/precise"
+	"github.com/outbox/outbox/internal/measure/stats"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
@@ -91,7 +92,7 @@ func (l *load) run(tb testing.TB, length time.Duration, next schedule) ([]sent, 
 	return events, f
 }
 
-func (l *load) publishFor(tb testing.TB, length time.Duration, next schedule) (events []sent, pings latencies) {
+func (l *load) publishFor(tb testing.TB, length time.Duration, next schedule) (events []sent, pings *stats.Durations) {
 	tb.Helper()
 	began := time.Now()
 	until := began.Add(length)
@@ -142,16 +143,16 @@ func (l *load) meter(tb testing.TB) (costs func(events int) figures) {
 }
 
 // ping measures the round trip of distant consumers, which is longer than the proxy's delay.
-func (l *load) ping(tb testing.TB, until time.Time) latencies {
+func (l *load) ping(tb testing.TB, until time.Time) *stats.Durations {
 	tb.Helper()
-	pings := newLatencies()
+	pings := &stats.Durations{}
 	for l.pinger != nil && time.Now().Before(until) {
 		began := time.Now()
 		err := l.pinger.Ping(tb.Context())
 		if err != nil {
 			tb.Fatal(err)
 		}
-		pings.add(tb, time.Since(began))
+		pings.Add(time.Since(began))
 		precise.Sleep(20 * time.Millisecond)
 	}
 	return pings

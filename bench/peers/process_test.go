@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"os"
-	"os/exec"
 	"runtime/pprof"
 	"slices"
 	"sync"
@@ -18,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/measure/child"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 )
 
@@ -40,38 +39,29 @@ type call struct {
 
 // consumerProcess is a consumer in a child process, so that its CPU time is measured separately.
 type consumerProcess struct {
-	pid     int
+	*child.Process
 	group   string
-	input   io.Writer
 	answers *json.Decoder
 }
 
 // startConsumer runs a consumer until the test ends. It returns when the consumer is ready.
 func startConsumer(tb testing.TB, c candidate, group, address, profile string) *consumerProcess {
 	tb.Helper()
-	executable, err := os.Executable()
-	if err != nil {
-		tb.Fatal(err)
-	}
-	cmd := exec.Command(executable)
-	cmd.Env = append(os.Environ(), consumerVariable+"="+c.String(), addressVariable+"="+address, groupVariable+"="+group)
+	variables := []string{consumerVariable + "=" + c.String(), addressVariable + "=" + address, groupVariable + "=" + group}
 	if profile != "" && c.peer == "outbox" {
-		cmd.Env = append(cmd.Env, profileVariable+"="+profile+"."+c.settings+".prof")
+		variables = append(variables, profileVariable+"="+profile+"."+c.settings+".prof")
 	}
-	cmd.Stderr = os.Stderr
-	input, inputErr := cmd.StdinPipe()
-	output, outputErr := cmd.StdoutPipe()
-	err = errors.Join(inputErr, outputErr, cmd.Start())
+	process, err := child.Start(variables...)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() {
-		err := errors.Join(input.Close(), cmd.Wait())
+		err := process.Stop()
 		if err != nil {
 			tb.Errorf("the consumer: %v", err)
 		}
 	})
-	p := &consumerProcess{pid: cmd.Process.Pid, group: group, input: input, answers: json.NewDecoder(output)}
+	p := &consumerProcess{Process: process, group: group, answers: json.NewDecoder(process.Output)}
 	p.newCalls(tb)
 	return p
 }
@@ -101,7 +91,7 @@ func (d *database) addressAt(tb testing.TB, roundTrip time.Duration) string {
 // newCalls returns the handler calls that it has not returned before.
 func (p *consumerProcess) newCalls(tb testing.TB) (calls []call) {
 	tb.Helper()
-	_, err := fmt.Fprintln(p.input)
+	_, err := fmt.Fprintln(p.Input)
 	if err == nil {
 		err = p.answers.Decode(&calls)
 	}

@@ -3,6 +3,8 @@ package peers
 import (
 	"testing"
 	"time"
+
+	"github.com/outbox/outbox/internal/measure/stats"
 )
 
 const (
@@ -27,10 +29,10 @@ func publishFlatOut(tb testing.TB, c candidate, length time.Duration) figures {
 	tb.Helper()
 	l := newLoad(tb, c, publishers)
 	events, f := l.run(tb, length, func(time.Time, int, int) time.Time { return time.Now() })
-	fromCommit := newLatencies()
+	fromCommit := &stats.Durations{}
 	arrived := l.await(tb, events, catchUp)
 	for _, e := range arrived {
-		fromCommit.add(tb, l.handled[delivery{c.groups[0], e.event}].Sub(e.committed))
+		fromCommit.Add(l.handled[delivery{c.groups[0], e.event}].Sub(e.committed))
 	}
 	f["handled-%"] = 100 * float64(len(arrived)) / float64(len(events))
 	f.addPercentiles("deliver-", fromCommit)

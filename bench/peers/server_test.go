@@ -22,12 +22,12 @@ const waitTimeout = 2 * time.Minute
 
 // shared is the server for all databases. Autovacuum stays on, because consumers that delete or
 // update rows may rely on it.
-var shared = benchserver.Server{Name: "peers", StartTimeout: waitTimeout}
+var shared benchserver.Server
 
 // warmServer prepares the server for measurements, once.
 func warmServer(b *testing.B) {
 	b.Helper()
-	err := shared.Warm(b.Context())
+	_, err := shared.Warm(b.Context())
 	if err != nil {
 		b.Fatal(err)
 	}

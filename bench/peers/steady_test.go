@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/outbox/outbox/internal/measure/stats"
 )
 
 // steadyPublishers is how many connections take turns in publishing.
@@ -67,13 +69,13 @@ func (l *load) publishSteadily(tb testing.TB, rate int, length time.Duration) fi
 	if len(arrived) < len(events) {
 		tb.Fatalf("%d of %d events have arrived", len(arrived), len(events))
 	}
-	whole := newLatencies()
-	fromCommit := newLatencies()
+	whole := &stats.Durations{}
+	fromCommit := &stats.Durations{}
 	for _, e := range events {
 		for _, group := range l.groups {
 			handled := l.handled[delivery{group, e.event}]
-			whole.add(tb, handled.Sub(e.due))
-			fromCommit.add(tb, handled.Sub(e.committed))
+			whole.Add(handled.Sub(e.due))
+			fromCommit.Add(handled.Sub(e.committed))
 		}
 	}
 	f.addPercentiles("", whole)

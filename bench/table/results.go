@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/measure/stats"
 )
 
 // results holds a benchmark's values, one per round. A key is a unit, such as "p50-us". For
@@ -49,7 +49,7 @@ func (r results) median(key string) float64 {
 	if len(r[key]) == 0 {
 		return math.NaN()
 	}
-	return measure.Median(r[key])
+	return stats.Median(r[key])
 }
 
 // span returns the range of all rounds.

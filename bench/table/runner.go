@@ -26,13 +26,8 @@ type runner struct {
 }
 
 func newRunner(o options) (*runner, error) {
-	const startTimeout = 5 * time.Minute
 	folder, err := os.MkdirTemp("", "outbox-table-")
-	return &runner{
-		options: o, folder: folder,
-		vacuumed: benchserver.Server{Name: "table", StartTimeout: startTimeout},
-		noVacuum: benchserver.Server{Name: "table", StartTimeout: startTimeout, Settings: map[string]string{"autovacuum": "off"}},
-	}, err
+	return &runner{options: o, folder: folder, noVacuum: benchserver.Server{NoVacuum: true}}, err
 }
 
 func (r *runner) close() error {
@@ -87,15 +82,10 @@ func (r *runner) compile(ctx context.Context, rows []row, s side, tree string) e
 
 // address returns the connection URL of a server with the settings that the row's benchmark needs.
 func (r *runner) address(ctx context.Context, row row) (string, error) {
-	server := &r.noVacuum
 	if row.module == peers || row.autovacuum {
-		server = &r.vacuumed
+		return r.vacuumed.Warm(ctx)
 	}
-	err := server.Warm(ctx)
-	if err != nil {
-		return "", err
-	}
-	return server.Address()
+	return r.noVacuum.Warm(ctx)
 }
 
 func (r *runner) roundsOf(row row) int {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/measure/stats"
 	"github.com/outbox/outbox/internal/tempdb/aged"
 	"github.com/outbox/outbox/migrations"
 )
@@ -57,15 +58,15 @@ func (h history) run(ctx context.Context, t *trial) ([]Figure, error) {
 	} {
 		var slowest float64
 		for _, group := range step.groups {
-			var took durations
+			var took stats.Durations
 			for range step.rounds {
 				d, err := step.measure(ctx, old, group)
 				if err != nil {
 					return nil, fmt.Errorf("%s: %w", step.unit, err)
 				}
-				took.add(d)
+				took.Add(d)
 			}
-			slowest = max(slowest, took.at(50))
+			slowest = max(slowest, took.At(50))
 		}
 		figures = append(figures, Figure{Unit: step.unit, Value: slowest})
 	}
@@ -196,7 +197,7 @@ func compareIdle(ctx context.Context, t *trial, arms [2]*latencyArm, dbs [2]*Dat
 		a.settled = workers.awaitSettled
 	}
 	err = oneByOne(ctx, t.budget, arms[:]...)
-	return compare("p50-us", arms[0].fromCommit.at(50), arms[1].fromCommit.at(50)), err
+	return compare("p50-us", arms[0].fromCommit.At(50), arms[1].fromCommit.At(50)), err
 }
 
 // compareDrains compares the rates at which all groups drain a backlog in two outboxes.
@@ -212,7 +213,7 @@ func (h history) compareDrains(ctx context.Context, t *trial, dbs [2]*Database) 
 			rates[i] = append(rates[i], ratio(float64(events), took.Seconds()))
 		}
 	}
-	return compare("events/s", Median(rates[0]), Median(rates[1])), nil
+	return compare("events/s", stats.Median(rates[0]), stats.Median(rates[1])), nil
 }
 
 // timeDrain inserts a backlog. It returns the time from the first delivery until all groups have

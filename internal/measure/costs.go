@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/measure/stats"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/migrations"
 )
@@ -75,10 +76,10 @@ func (c costs) run(ctx context.Context, t *trial) ([]Figure, error) {
 		}
 	}
 	return []Figure{
-		compare("insert-log-B", Median(outbox.insert.log), Median(floor.insert.log)),
-		compare("insert-cpu-us", Median(outbox.insert.cpu), Median(floor.insert.cpu)),
-		compare("mark-log-B", Median(outbox.mark.log), Median(floor.mark.log)),
-		compare("mark-cpu-us", Median(outbox.mark.cpu), Median(floor.mark.cpu)),
+		compare("insert-log-B", stats.Median(outbox.insert.log), stats.Median(floor.insert.log)),
+		compare("insert-cpu-us", stats.Median(outbox.insert.cpu), stats.Median(floor.insert.cpu)),
+		compare("mark-log-B", stats.Median(outbox.mark.log), stats.Median(floor.mark.log)),
+		compare("mark-cpu-us", stats.Median(outbox.mark.cpu), stats.Median(floor.mark.cpu)),
 	}, nil
 }
 

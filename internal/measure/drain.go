@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/measure/stats"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/migrations"
 )
@@ -64,7 +65,7 @@ func (d drain) compare(ctx context.Context, t *trial, db *Database, worker, floo
 		}
 	}
 	return []Figure{
-		compare("events/s", Median(rates[0]), Median(rates[1])),
+		compare("events/s", stats.Median(rates[0]), stats.Median(rates[1])),
 		{Unit: "backlog", Value: float64(backlog)},
 	}, nil
 }

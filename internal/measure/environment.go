@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/measure/cputime"
+	"github.com/outbox/outbox/internal/measure/stats"
 )
 
 // Fact is a property of the environment that affects the results, such as the PostgreSQL version.
@@ -44,7 +45,7 @@ func (s *Server) Environment(ctx context.Context, version string) (facts []Fact,
 		{"date", time.Now().UTC().Format("2 January 2006, 15:04 MST")},
 		{"machine", machine()},
 		{"PostgreSQL", postgres},
-		{"round trip", fmt.Sprintf("%.0f µs", Median(roundTrips)*1e6)},
+		{"round trip", fmt.Sprintf("%.0f µs", stats.Median(roundTrips)*1e6)},
 		{"settings", settings},
 		{"Go", runtime.Version()},
 		{"outbox", version},

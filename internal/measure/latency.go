@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/measure/precise"
+	"github.com/outbox/outbox/internal/measure/stats"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/migrations"
 )
@@ -32,16 +33,16 @@ type latencyArm struct {
 	settled    func(context.Context) error // waits until all delivered events are settled
 	worker     *worker                     // nil for the floor, which may miss events
 
-	fromDue    *durations // latencies from the time at which each event was due
-	fromCommit *durations // latencies from the acknowledgement of each commit
-	unsent     int        // events skipped because the publishers fell too far behind
-	missed     int        // committed events that never arrived
+	fromDue    *stats.Durations // latencies from the time at which each event was due
+	fromCommit *stats.Durations // latencies from the acknowledgement of each commit
+	unsent     int              // events skipped because the publishers fell too far behind
+	missed     int              // committed events that never arrived
 }
 
 // reset discards the samples collected so far.
 func (a *latencyArm) reset() {
-	a.fromDue = &durations{}
-	a.fromCommit = &durations{}
+	a.fromDue = &stats.Durations{}
+	a.fromCommit = &stats.Durations{}
 	a.unsent = 0
 	a.missed = 0
 }
@@ -66,8 +67,8 @@ func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
 		percentiles(worker.fromDue, floor.fromDue),
 		Figure{Unit: "unsent", Value: float64(worker.unsent), Floor: float64(floor.unsent)},
 		Figure{Unit: "missed", Floor: float64(floor.missed), Detail: true},
-		Figure{Unit: "commit-p50-us", Value: worker.fromCommit.at(50), Detail: true},
-		Figure{Unit: "commit-p99-us", Value: worker.fromCommit.at(99), Detail: true},
+		Figure{Unit: "commit-p50-us", Value: worker.fromCommit.At(50), Detail: true},
+		Figure{Unit: "commit-p99-us", Value: worker.fromCommit.At(99), Detail: true},
 	), nil
 }
 
@@ -180,7 +181,7 @@ func (a *latencyArm) publishAndWait(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		a.fromCommit.add(arrived.Sub(event.acked))
+		a.fromCommit.Add(arrived.Sub(event.acked))
 	}
 	return a.settled(ctx)
 }
@@ -238,12 +239,12 @@ func (a *latencyArm) publishBySchedule(ctx context.Context, dues []time.Duration
 		switch {
 		case event.id == 0:
 			a.unsent++
-			a.fromDue.add(ended.Sub(due))
+			a.fromDue.Add(ended.Sub(due))
 		case !arrived:
 			a.missed++
 		default:
-			a.fromDue.add(at.Sub(due))
-			a.fromCommit.add(at.Sub(event.acked))
+			a.fromDue.Add(at.Sub(due))
+			a.fromCommit.Add(at.Sub(event.acked))
 		}
 	}
 	return nil

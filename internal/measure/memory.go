@@ -39,14 +39,15 @@ func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err := m.preload(ctx, db); err != nil {
 		return nil, err
 	}
-	p, err := t.process(ctx, db)
+	p, err := t.process(db)
 	if err != nil {
 		return nil, err
 	}
 	if err := pause.For(ctx, t.budget/2); err != nil {
 		return nil, err
 	}
-	if err := p.release(); err != nil {
+	_, err = fmt.Fprintln(p.Input) // releases the handlers
+	if err != nil {
 		return nil, err
 	}
 	if err := pause.For(ctx, t.budget/2); err != nil {
@@ -55,7 +56,7 @@ func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err := db.waitPublished(ctx); err != nil {
 		return nil, err
 	}
-	peak, err := peakMebibytes(p.Process.Pid)
+	peak, err := peakMebibytes(p.PID())
 	return []Figure{{Unit: "peak-MiB", Value: peak}}, err
 }
 

@@ -3,15 +3,13 @@ package measure
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/measure/child"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -23,44 +21,19 @@ const (
 	processDatabase = "OUTBOX_BENCH_WORKER_DATABASE"
 )
 
-// process is a worker in a child process. Its handlers block until release is called.
-type process struct {
-	*exec.Cmd
-	input  io.WriteCloser
-	output *bufio.Scanner
-}
-
-// process starts the current executable as a worker, and waits until it is ready.
-func (t *trial) process(ctx context.Context, db *Database) (*process, error) {
-	executable, err := os.Executable()
+// process starts a worker in a child process, and waits until it is ready. Its handlers block until
+// it reads a line.
+func (t *trial) process(db *Database) (*child.Process, error) {
+	p, err := child.Start(processAddress+"="+t.server.config.ConnString(), processDatabase+"="+db.Name)
 	if err != nil {
 		return nil, err
 	}
-	p := &process{Cmd: exec.CommandContext(ctx, executable)}
-	p.Env = append(os.Environ(), processAddress+"="+t.server.config.ConnString(), processDatabase+"="+db.Name)
-	p.Stderr = os.Stderr
-	p.input, err = p.StdinPipe()
+	t.atEnd(p.Stop)
+	_, err = fmt.Fscanf(p.Output, "ready\n")
 	if err != nil {
-		return nil, err
-	}
-	output, err := p.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := p.Start(); err != nil {
-		return nil, err
-	}
-	t.atEnd(func() error { return errors.Join(p.input.Close(), p.Wait()) })
-	p.output = bufio.NewScanner(output)
-	if !p.output.Scan() {
-		return nil, errors.New("the worker is not ready")
+		return nil, fmt.Errorf("the worker is not ready: %w", err)
 	}
 	return p, nil
-}
-
-func (p *process) release() error {
-	_, err := fmt.Fprintln(p.input)
-	return err
 }
 
 // ServeProcess returns immediately, unless a workload started this process as a worker. In that

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/measure/stats"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -86,10 +87,10 @@ type publishArm struct {
 	events  int // events per transaction
 
 	rates   []float64 // events per second, one sample per slice
-	commits durations
+	commits stats.Durations
 }
 
-func (a *publishArm) rate() float64 { return Median(a.rates) }
+func (a *publishArm) rate() float64 { return stats.Median(a.rates) }
 
 // publish measures the outbox's overhead for sessions that publish one event per transaction.
 type publish struct{ sessions int }
@@ -112,8 +113,8 @@ func (p publish) run(ctx context.Context, t *trial) ([]Figure, error) {
 	figures = append(figures, percentiles(&gated.commits, &off.commits)...)
 	return append(
 		figures,
-		Figure{Unit: "always-p50-us", Value: always.commits.at(50), Detail: true},
-		Figure{Unit: "always-p99-us", Value: always.commits.at(99), Detail: true},
+		Figure{Unit: "always-p50-us", Value: always.commits.At(50), Detail: true},
+		Figure{Unit: "always-p99-us", Value: always.commits.At(99), Detail: true},
 	), nil
 }
 
@@ -193,7 +194,7 @@ func (a *publishArm) runSlice(ctx context.Context, t *trial, db *Database, conns
 			if err != nil {
 				return err
 			}
-			a.commits.add(acked.Sub(sent))
+			a.commits.Add(acked.Sub(sent))
 			events.Add(int64(a.events))
 		}
 		return nil

@@ -47,6 +47,6 @@ func Silent(newProxy func(network, target string) Proxy) Workload {
 		if err := a.publishBySchedule(ctx, schedule(rate, t.budget, 1)); err != nil {
 			return nil, err
 		}
-		return []Figure{{Unit: "max-us", Value: a.fromCommit.at(100)}}, nil
+		return []Figure{{Unit: "max-us", Value: a.fromCommit.At(100)}}, nil
 	}}
 }

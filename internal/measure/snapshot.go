@@ -42,8 +42,8 @@ func Snapshot(rate float64) Workload {
 				return nil, fmt.Errorf("ask for the size of the tables: %w", err)
 			}
 			figures = append(figures,
-				Figure{Unit: fmt.Sprintf("t%d-p50-us", slice), Value: a.fromDue.at(50)},
-				Figure{Unit: fmt.Sprintf("t%d-p99-us", slice), Value: a.fromDue.at(99)},
+				Figure{Unit: fmt.Sprintf("t%d-p50-us", slice), Value: a.fromDue.At(50)},
+				Figure{Unit: fmt.Sprintf("t%d-p99-us", slice), Value: a.fromDue.At(99)},
 				Figure{Unit: fmt.Sprintf("t%d-MiB", slice), Value: size})
 		}
 		return append(figures, Figure{Unit: "unsent", Value: float64(unsent)}), nil

@@ -20,6 +20,9 @@ import (
 // empty, a private server is started.
 const Variable = "OUTBOX_BENCH_DATABASE_URL"
 
+// startTimeout bounds the start of a private server, which may need a download first.
+const startTimeout = 5 * time.Minute
+
 // settings configures a private server to avoid checkpoints, which would slow down only one side of
 // a comparison.
 var settings = map[string]string{
@@ -36,12 +39,11 @@ var settings = map[string]string{
 
 // Server is a PostgreSQL server that starts on the first call of Address.
 type Server struct {
-	// Name is the prefix of the progress messages during startup.
-	Name string
+	// NoVacuum turns autovacuum off on a private server. It would slow down only one side of a
+	// comparison.
+	NoVacuum bool
 	// Settings holds additional PostgreSQL parameters for a private server.
 	Settings map[string]string
-	// StartTimeout is the timeout for starting a private server.
-	StartTimeout time.Duration
 
 	mu      sync.Mutex
 	address string
@@ -67,9 +69,12 @@ func (s *Server) start() error {
 	}
 	all := maps.Clone(settings)
 	maps.Copy(all, s.Settings)
-	ctx, cancel := context.WithTimeout(context.Background(), s.StartTimeout)
+	if s.NoVacuum {
+		all["autovacuum"] = "off"
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	progress := func(line string) { fmt.Fprintf(os.Stderr, "%s: %s\n", s.Name, line) }
+	progress := func(line string) { fmt.Fprintln(os.Stderr, "bench:", line) }
 	options := temppg.Options{Durable: true, Settings: all, Progress: progress, Instead: Variable}
 	private, err := temppg.Start(ctx, options)
 	if err != nil && strings.Contains(err.Error(), "pg_stat_statements") { // not installed
@@ -89,29 +94,30 @@ const warmSegments = 32
 
 // Warm makes a private server create WAL segments, which a checkpoint then keeps for reuse. A new
 // server stalls all commits whenever it creates a segment, so the first side of a comparison would
-// be the slowest. Warm does nothing on the user's server, or when it is called again.
-func (s *Server) Warm(ctx context.Context) error {
-	address, err := s.Address()
+// be the slowest. Warm does nothing on the user's server, or when it is called again. It returns
+// the result of [Server.Address].
+func (s *Server) Warm(ctx context.Context) (address string, err error) {
+	address, err = s.Address()
 	if err != nil {
-		return err
+		return "", err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stop == nil || s.warm {
-		return nil
+		return address, nil
 	}
 	s.warm = true
 	conn, err := pgx.Connect(ctx, address)
 	if err != nil {
-		return fmt.Errorf("warm the server: %w", err)
+		return "", fmt.Errorf("warm the server: %w", err)
 	}
 	defer conn.Close(ctx)
 	nextSegment := "SELECT pg_logical_emit_message(false, 'warm', ''), pg_switch_wal();"
 	_, err = conn.Exec(ctx, strings.Repeat(nextSegment, warmSegments)+"CHECKPOINT")
 	if err != nil {
-		return fmt.Errorf("warm the server: %w", err)
+		return "", fmt.Errorf("warm the server: %w", err)
 	}
-	return nil
+	return address, nil
 }
 
 // Close stops a private server.
