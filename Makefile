@@ -127,7 +127,10 @@ test/deploys: bin/testreport ## play random histories of deploys against a model
 
 ## Benchmarks
 
-bench: ## measure, in lines for benchstat; about an hour (BENCH=Latency COUNT=10)
+bench/short: ## measure the README's figures within three minutes: go test -short -bench . ./bench
+	go test -short -bench . ./bench
+
+bench: ## measure everything, in lines for benchstat; up to an hour (BENCH=Latency COUNT=10)
 	go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -count $(COUNT) -timeout 0 ./bench
 
 bench/compare: ## measure in turn with an older commit, and print medians and ratios (REF=main BENCH=PublishBatch ROUNDS=3)

@@ -47,18 +47,25 @@ func runOne(b *testing.B, w measure.Workload) {
 	runOn(b, &shared, w)
 }
 
-// runOn runs a workload on the given server and reports the median of each figure. The duration of
-// the run itself is meaningless.
+// runOn runs a workload on the given server.
 func runOn(b *testing.B, on *server, w measure.Workload) {
 	b.Helper()
+	skipIfShort(b)
 	server := on.open(b)
 	if *budget >= 0 {
 		w.Budget = *budget
 	}
+	reportMedians(b, func() (measure.Result, error) { return w.Run(b.Context(), server, w.Budget) })
+}
+
+// reportMedians repeats a measurement as -benchtime asks, and reports the median of each figure.
+// The duration of the run itself is meaningless.
+func reportMedians(b *testing.B, once func() (measure.Result, error)) {
+	b.Helper()
 	values := make(map[string][]float64)
 	add := func(unit string, value float64) { values[unit] = append(values[unit], value) }
 	for b.Loop() {
-		result, err := w.Run(b.Context(), server, w.Budget)
+		result, err := once()
 		if errors.Is(err, errors.ErrUnsupported) {
 			b.Skip(err)
 		}

@@ -32,6 +32,7 @@ const oneWayDelay = time.Millisecond
 
 // BenchmarkBrokers measures sinks with a round-trip time of 2 ms to their broker.
 func BenchmarkBrokers(b *testing.B) {
+	skipIfShort(b)
 	for _, name := range []string{"webhook", "kafka", "nats", "redis"} {
 		b.Run(name, func(b *testing.B) {
 			// The outer benchmark runs once, so all rounds of -count share its opener.

@@ -87,6 +87,7 @@ func consoleRequests(b *testing.B, pool *pgxpool.Pool) []consoleRequest {
 }
 
 func BenchmarkConsole(b *testing.B) {
+	skipIfShort(b)
 	pool := agedInTrouble(b, eventsOr(b, 10_000_000))
 	for _, r := range consoleRequests(b, pool) {
 		b.Run(r.name, func(b *testing.B) { timePage(b, pool, r) })

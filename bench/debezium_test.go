@@ -25,6 +25,7 @@ var (
 
 // BenchmarkDebezium compares `outbox run` with Debezium's outbox event router.
 func BenchmarkDebezium(b *testing.B) {
+	skipIfShort(b)
 	if runtime.GOOS != "linux" {
 		b.Skip("CPU time and memory are read from Linux's /proc")
 	}

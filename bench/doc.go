@@ -1,5 +1,6 @@
 // Package bench compares the outbox's performance with the limits of PostgreSQL itself.
 //
+//	go test -short -bench . ./bench                 # only Headline, within three minutes
 //	make bench/table ROWS='idle drain'              # medians, for rows of the pages of figures
 //	make bench/report ROWS='idle drain'             # the same, written into those pages
 //	make bench BENCH=Latency COUNT=10               # any benchmark, in lines for benchstat
@@ -37,6 +38,11 @@
 // a baseline, called the floor: a minimal program with the same effect. The two alternate in the
 // same run. The floor's units begin with floor-, and ratio is the outbox ÷ the floor. Only ratios
 // carry over to other machines.
+//
+// # Headline
+//
+// Outbox's figures from the repository's README, in one short round each. It is the only benchmark
+// that -short runs. README.md in this folder describes its rows, units and floor.
 //
 // # Latency
 //

@@ -33,12 +33,7 @@ const (
 type bareSystem struct{ address string }
 
 func openBare(ctx context.Context, at setup) (system, error) {
-	conn, err := pgx.Connect(ctx, at.address)
-	if err != nil {
-		return nil, err
-	}
-	_, err = conn.Exec(ctx, bareTable+bareIndexes)
-	return bareSystem{at.address}, errors.Join(err, conn.Close(ctx))
+	return bareSystem{at.address}, execOnce(ctx, at.address, bareTable+bareIndexes)
 }
 
 func (bareSystem) close() {}

@@ -111,7 +111,8 @@ func everySystem() []candidate {
 }
 
 func everyScene() []candidate {
-	return append(slices.Concat(farAway, batched, typedNear, typedFar, txNear, txFar, fleets(2, 2)), besideDeadLetters, threeReplicas)
+	return append(slices.Concat(farAway, batched, typedNear, typedFar, txNear, txFar, fleets(2, 2)),
+		besideDeadLetters, threeReplicas, floorOf(typedNear[0], floorBatch))
 }
 
 // startGroups starts a consumer for each group.

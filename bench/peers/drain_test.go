@@ -73,8 +73,8 @@ func drain(tb testing.TB, c candidate, events int) figures {
 		done = handled.Load() / int64(len(c.groups))
 	}
 	ours, isOurs := bed.system.(outboxSystem)
-	if isOurs {
-		// Outbox writes outcomes without waiting for fsync. This commit flushes them.
+	if isOurs || c.peer == "floor" {
+		// Both write outcomes without waiting for fsync. This commit flushes them.
 		if _, err := bed.pool.Exec(tb.Context(), "SELECT pg_logical_emit_message(true, 'flush', '')"); err != nil {
 			tb.Fatal(err)
 		}

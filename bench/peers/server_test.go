@@ -104,14 +104,19 @@ func execAt(tb testing.TB, address, sql string) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	conn, err := pgx.Connect(ctx, address)
+	err := execOnce(ctx, address, sql)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	_, err = conn.Exec(ctx, sql)
-	if err := errors.Join(err, conn.Close(ctx)); err != nil {
-		tb.Fatal(err)
+}
+
+func execOnce(ctx context.Context, address, sql string) error {
+	conn, err := pgx.Connect(ctx, address)
+	if err != nil {
+		return err
 	}
+	_, err = conn.Exec(ctx, sql)
+	return errors.Join(err, conn.Close(ctx))
 }
 
 // connect opens a new connection, which is closed when the test ends.

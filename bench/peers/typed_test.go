@@ -10,6 +10,13 @@ import (
 // everydayRate is the events a second of a busy service. A worker falls asleep between them.
 const everydayRate = 50
 
+// The sizes of the backlogs, in events.
+const (
+	typedBacklog = 20_000
+	txBacklog    = 3000
+	txFarBacklog = 1000
+)
+
 // The candidates with the events and handlers of a real service.
 var (
 	typedNear = tunedIn("typed", scene{work: typed})
@@ -38,11 +45,11 @@ func BenchmarkTyped(b *testing.B) {
 
 func BenchmarkTypedFar(b *testing.B) { takeTurnsAt(b, 1000, typedFar) }
 
-func BenchmarkTypedDrain(b *testing.B) { takeTurnsDraining(b, 20_000, typedNear) }
+func BenchmarkTypedDrain(b *testing.B) { takeTurnsDraining(b, typedBacklog, typedNear) }
 
-func BenchmarkTx(b *testing.B) { takeTurnsWriting(b, 3000, txNear) }
+func BenchmarkTx(b *testing.B) { takeTurnsWriting(b, txBacklog, txNear) }
 
-func BenchmarkTxFar(b *testing.B) { takeTurnsWriting(b, 1000, txFar) }
+func BenchmarkTxFar(b *testing.B) { takeTurnsWriting(b, txFarBacklog, txFar) }
 
 // takeTurnsWriting measures the rate and then the latency of handlers that write.
 func takeTurnsWriting(b *testing.B, backlog int, all []candidate) {

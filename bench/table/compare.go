@@ -22,6 +22,7 @@ func (r *runner) buildRef(ctx context.Context, rows []row, current []string) err
 	if err != nil {
 		return err
 	}
+	r.trees[older] = tree
 	const extract = `git archive -o "$2.tar" --end-of-options "$1" && tar -xf "$2.tar" -C "$2"`
 	output, err := exec.CommandContext(ctx, "sh", "-c", extract, "sh", r.ref, tree).CombinedOutput()
 	if err != nil {
@@ -34,7 +35,7 @@ func (r *runner) buildRef(ctx context.Context, rows []row, current []string) err
 			return err
 		}
 	}
-	return r.compile(ctx, rows, older, tree)
+	return r.compile(ctx, rows, older)
 }
 
 // compare measures a row with the older commit and the working tree in turn.

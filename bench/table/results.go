@@ -6,7 +6,6 @@ import (
 	"math"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/outbox/outbox/internal/measure/stats"
@@ -25,20 +24,15 @@ var candidate = regexp.MustCompile(`/peer=([^/]+)/settings=(.+?)(-\d+)?$`)
 func parseResults(output string, byName bool) results {
 	r := results{}
 	for line := range strings.Lines(output) {
-		if !strings.HasPrefix(line, "Benchmark") {
-			continue
-		}
-		fields := strings.Fields(line)
+		name, figures := stats.ParseLine(line)
 		suffix := ""
-		if m := candidate.FindStringSubmatch(fields[0]); m != nil {
+		if m := candidate.FindStringSubmatch(name); m != nil {
 			suffix = " " + m[1] + "/" + m[2]
 		} else if byName {
-			suffix = " " + strings.TrimPrefix(fields[0], "Benchmark")
+			suffix = " " + name
 		}
-		for i := 3; i < len(fields); i += 2 {
-			if value, err := strconv.ParseFloat(fields[i-1], 64); err == nil && fields[i] != "ns/op" {
-				r[fields[i]+suffix] = append(r[fields[i]+suffix], value)
-			}
+		for unit, value := range figures {
+			r[unit+suffix] = append(r[unit+suffix], value)
 		}
 	}
 	return r

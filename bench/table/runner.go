@@ -20,14 +20,15 @@ import (
 // runner runs the benchmarks. It builds them once, and reuses the servers for all rows.
 type runner struct {
 	options
-	folder             string // the temporary directory for the test binaries
-	commit             string // the commit that the binaries are built from
+	folder             string          // the temporary directory for the test binaries
+	commit             string          // the commit that the binaries are built from
+	trees              map[side]string // the root of each source tree
 	vacuumed, noVacuum benchserver.Server
 }
 
 func newRunner(o options) (*runner, error) {
 	folder, err := os.MkdirTemp("", "outbox-table-")
-	return &runner{options: o, folder: folder, noVacuum: benchserver.Server{NoVacuum: true}}, err
+	return &runner{options: o, folder: folder, trees: map[side]string{working: "."}, noVacuum: benchserver.Server{NoVacuum: true}}, err
 }
 
 func (r *runner) close() error {
@@ -54,7 +55,7 @@ func (r *runner) build(ctx context.Context, rows []row) error {
 			r.commit += "-dirty"
 		}
 	}
-	err := r.compile(ctx, rows, working, ".")
+	err := r.compile(ctx, rows, working)
 	if err != nil || r.ref == "" {
 		return err
 	}
@@ -64,12 +65,12 @@ func (r *runner) build(ctx context.Context, rows []row) error {
 	return r.buildRef(ctx, rows, harness)
 }
 
-func (r *runner) compile(ctx context.Context, rows []row, s side, tree string) error {
+func (r *runner) compile(ctx context.Context, rows []row, s side) error {
 	for _, m := range []module{floors, peers} {
 		if !slices.ContainsFunc(rows, func(row row) bool { return row.module == m }) {
 			continue
 		}
-		cmd := exec.CommandContext(ctx, "go", "-C", filepath.Join(tree, string(m)), "test", "-trimpath", "-vet=off", "-c", "-o", r.program(s, m))
+		cmd := exec.CommandContext(ctx, "go", "-C", filepath.Join(r.trees[s], string(m)), "test", "-trimpath", "-vet=off", "-c", "-o", r.program(s, m))
 		if m == peers {
 			cmd.Env = append(os.Environ(), "GOWORK=off")
 		}
@@ -124,6 +125,8 @@ func (r *runner) measure(ctx context.Context, row row, s side, rounds int) (stri
 			return "", err
 		}
 		cmd.Env = append(os.Environ(), benchserver.Variable+"="+address)
+	} else {
+		cmd.Dir = filepath.Join(r.trees[s], string(row.module)) // Some build programs of their tree.
 	}
 	cmd.Stderr = os.Stderr
 	output, err := cmd.Output()

@@ -197,7 +197,7 @@ func compareIdle(ctx context.Context, t *trial, arms [2]*latencyArm, dbs [2]*Dat
 		a.settled = workers.awaitSettled
 	}
 	err = oneByOne(ctx, t.budget, arms[:]...)
-	return compare("p50-us", arms[0].fromCommit.At(50), arms[1].fromCommit.At(50)), err
+	return Compare("p50-us", arms[0].fromCommit.At(50), arms[1].fromCommit.At(50)), err
 }
 
 // compareDrains compares the rates at which all groups drain a backlog in two outboxes.
@@ -213,7 +213,7 @@ func (h history) compareDrains(ctx context.Context, t *trial, dbs [2]*Database) 
 			rates[i] = append(rates[i], ratio(float64(events), took.Seconds()))
 		}
 	}
-	return compare("events/s", stats.Median(rates[0]), stats.Median(rates[1])), nil
+	return Compare("events/s", stats.Median(rates[0]), stats.Median(rates[1])), nil
 }
 
 // timeDrain inserts a backlog. It returns the time from the first delivery until all groups have

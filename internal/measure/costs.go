@@ -76,10 +76,10 @@ func (c costs) run(ctx context.Context, t *trial) ([]Figure, error) {
 		}
 	}
 	return []Figure{
-		compare("insert-log-B", stats.Median(outbox.insert.log), stats.Median(floor.insert.log)),
-		compare("insert-cpu-us", stats.Median(outbox.insert.cpu), stats.Median(floor.insert.cpu)),
-		compare("mark-log-B", stats.Median(outbox.mark.log), stats.Median(floor.mark.log)),
-		compare("mark-cpu-us", stats.Median(outbox.mark.cpu), stats.Median(floor.mark.cpu)),
+		Compare("insert-log-B", stats.Median(outbox.insert.log), stats.Median(floor.insert.log)),
+		Compare("insert-cpu-us", stats.Median(outbox.insert.cpu), stats.Median(floor.insert.cpu)),
+		Compare("mark-log-B", stats.Median(outbox.mark.log), stats.Median(floor.mark.log)),
+		Compare("mark-cpu-us", stats.Median(outbox.mark.cpu), stats.Median(floor.mark.cpu)),
 	}, nil
 }
 

@@ -65,7 +65,7 @@ func (d drain) compare(ctx context.Context, t *trial, db *Database, worker, floo
 		}
 	}
 	return []Figure{
-		compare("events/s", stats.Median(rates[0]), stats.Median(rates[1])),
+		Compare("events/s", stats.Median(rates[0]), stats.Median(rates[1])),
 		{Unit: "backlog", Value: float64(backlog)},
 	}, nil
 }

@@ -32,8 +32,8 @@ func (f Figure) RatioUnit() string {
 	return "ratio"
 }
 
-// compare returns a figure with its floor and their ratio.
-func compare(unit string, value, floor float64) Figure {
+// Compare returns a figure with its floor and their ratio.
+func Compare(unit string, value, floor float64) Figure {
 	return Figure{Unit: unit, Value: value, Floor: floor, Ratio: ratio(value, floor)}
 }
 
@@ -48,7 +48,7 @@ func ratio(a, b float64) float64 {
 // percentiles returns figures that compare the distribution d with its floor.
 func percentiles(d, floor *stats.Durations) (figures []Figure) {
 	for _, p := range []float64{50, 95, 99, 99.9} {
-		f := compare(fmt.Sprintf("p%v-us", p), d.At(p), floor.At(p))
+		f := Compare(fmt.Sprintf("p%v-us", p), d.At(p), floor.At(p))
 		f.Detail = p == 95 || p == 99.9
 		figures = append(figures, f)
 	}

@@ -173,7 +173,7 @@ func once(d drain) workload {
 			return nil, err
 		}
 		floor, _, err := d.once(ctx, db, drainBarely, 0)
-		return []Figure{compare("events/s", worker, floor)}, err
+		return []Figure{Compare("events/s", worker, floor)}, err
 	}
 }
 

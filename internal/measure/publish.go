@@ -106,7 +106,7 @@ func (p publish) run(ctx context.Context, t *trial) ([]Figure, error) {
 		return nil, err
 	}
 	figures := []Figure{
-		compare("commits/s", gated.rate(), off.rate()),
+		Compare("commits/s", gated.rate(), off.rate()),
 		{Unit: "always-commits/s", Value: always.rate()},
 		{Unit: "ratio-always", Value: ratio(gated.rate(), always.rate())},
 	}
@@ -128,7 +128,7 @@ func (size publishBatch) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err := takeTurns(ctx, t, publish{sessions: 1}, floor, batch); err != nil {
 		return nil, err
 	}
-	return []Figure{compare("events/s", batch.rate(), floor.rate())}, nil
+	return []Figure{Compare("events/s", batch.rate(), floor.rate())}, nil
 }
 
 func (size publishBatch) publish(ctx context.Context, tx pgx.Tx) error {

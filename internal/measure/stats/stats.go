@@ -1,4 +1,4 @@
-// Package stats computes the medians and percentiles of all benchmarks.
+// Package stats computes the medians and percentiles of all benchmarks, and reads their output.
 package stats
 
 import (
