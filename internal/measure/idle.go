@@ -7,6 +7,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/measure/cputime"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -27,14 +28,14 @@ func idle(ctx context.Context, t *trial) ([]Figure, error) {
 	}
 	began := time.Now()
 	statements := w.statements.n.Load()
-	cpu := processTime()
+	cpu := cputime.Self()
 	if err := pause.For(ctx, t.budget*3/4); err != nil {
 		return nil, err
 	}
 	took := time.Since(began).Seconds()
 	figures := []Figure{{Unit: "queries/s", Value: float64(w.statements.n.Load()-statements) / took}}
 	if cpu >= 0 {
-		figures = append(figures, Figure{Unit: "cpu-%", Value: 100 * (processTime() - cpu).Seconds() / took})
+		figures = append(figures, Figure{Unit: "cpu-%", Value: 100 * (cputime.Self() - cpu).Seconds() / took})
 	}
 	return figures, nil
 }

@@ -1,5 +1,5 @@
 // Package cputime reads the CPU time of processes and of the machine from Linux's /proc. On other
-// systems every figure is 0.
+// systems every figure is 0, except that of [Self].
 package cputime
 
 import (

@@ -1,14 +1,14 @@
 //go:build unix
 
-package measure
+package cputime
 
 import (
 	"syscall"
 	"time"
 )
 
-// processTime returns the CPU time of this process. It is negative if the system does not know.
-func processTime() time.Duration {
+// Self returns the CPU time of this process. It is negative if the system does not know.
+func Self() time.Duration {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
 		return -1

@@ -1,7 +1,0 @@
-//go:build !unix
-
-package measure
-
-import "time"
-
-func processTime() time.Duration { return -1 }
