@@ -18,7 +18,6 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
-	"github.com/outbox/outbox/migrations"
 )
 
 // RunBanks demonstrates that events survive crashes. Two services with separate databases send each
@@ -98,9 +97,6 @@ func (b *banks) open(ctx context.Context, database *pgxpool.Config) error {
 			drop: made.Drop,
 		}
 		b.branches[i] = br
-		if err := migrations.Up(ctx, config.ConnConfig, nil); err != nil {
-			return err
-		}
 		br.db, err = pgxpool.NewWithConfig(ctx, config)
 		if err != nil {
 			return err
