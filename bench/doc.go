@@ -137,8 +137,8 @@
 //
 // # Rest
 //
-// The server's view of a worker that delivered one event half a minute ago: transactions and bytes of
-// WAL. Nothing else may use the server.
+// The server's view of a worker that delivered one event half a minute ago: transactions and bytes
+// of WAL. Nothing else may use the server.
 //
 // # Silent
 //
