@@ -28,8 +28,8 @@ RACE      = -race -exec 'env CGO_ENABLED=0 GORACE=atexit_sleep_ms=0'
 
 # `make test` has the CORE packages, none of which links a broker's client or gRPC. The gate runs
 # the race detector on those whose goroutines share memory.
-CORE       = . ./dispatch ./event ./listener ./migrations ./poller/... ./sink ./internal/publish ./internal/schema ./internal/worker/...
-CONCURRENT = . ./dispatch ./listener ./poller/... ./sink ./inbox ./metrics ./internal/pg/... ./internal/publish/... ./internal/worker/...
+CORE       = . ./dispatch/... ./event ./listener ./migrations ./poller/... ./sink ./internal/publish ./internal/schema ./internal/group/... ./internal/worker/...
+CONCURRENT = . ./dispatch/... ./listener ./poller/... ./sink ./inbox ./metrics ./internal/pg/... ./internal/publish/... ./internal/group/... ./internal/worker/...
 
 .DEFAULT_GOAL := help
 .PHONY: $(shell sed -n 's/^\([a-z/]*\):.*/\1/p' $(MAKEFILE_LIST))
@@ -55,7 +55,7 @@ test: bin/testreport ## test the library, the engine, the schema and webhooks, o
 	@$(REPORT) -in '$(CORE)' $(GO_TEST)
 	@echo "These are the core tests. 'make test/all' adds the commands, the console, brokers and slow tests."
 
-test/quick: PACKAGES = . ./dispatch ./event ./listener ./poller/... ./sink ./internal/publish
+test/quick: PACKAGES = . ./dispatch/... ./event ./listener ./poller/... ./sink ./internal/publish
 test/quick: bin/testreport ## test publishing and delivery with fewer random cases, for the edit loop
 	RAPID_CHECKS=10 $(REPORT) -in '$(PACKAGES)' $(GO_TEST) -short
 

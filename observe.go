@@ -5,8 +5,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/worker/history"
 	"github.com/outbox/outbox/poller"
 )
 

@@ -22,7 +22,7 @@ SCHEMA   = ./db/... ./migrations
 COMMANDS = ./cmd/... ./admin/... ./console/...
 SINKS    = ./sink/... ./inbox
 # These packages start no goroutines of the product, or are test tools.
-SEQUENTIAL = $(SCHEMA) ./admin ./audit ./catalogue ./console/browsertest ./examples/adopting \
+SEQUENTIAL = $(SCHEMA) ./admin ./admin/internal/problem ./audit ./catalogue ./console/browsertest ./examples/adopting \
 	./internal/measure ./internal/tempdb/... ./internal/testrig/... ./tools/...
 
 full/engine:

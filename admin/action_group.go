@@ -12,11 +12,11 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	registration "github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/group/scans"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	registration "github.com/outbox/outbox/internal/worker/roster"
-	"github.com/outbox/outbox/internal/worker/scans"
 )
 
 // Errors of [RenameGroup] and [ForgetGroup].

@@ -13,10 +13,10 @@ import (
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	registration "github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/schema"
-	registration "github.com/outbox/outbox/internal/worker/roster"
 )
 
 // UnknownSubscriberError is returned for a subscriber name that is not registered.

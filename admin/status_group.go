@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // Group is the status of a group: one worker program with its replicas and subscribers. Each group

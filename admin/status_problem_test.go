@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/worker/history"
 )
 
 // addEvents inserts n events, spread over 40 aggregates. publishedAt is an SQL expression.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/worker/history"
+	"github.com/outbox/outbox/internal/group/history"
 )
 
 // RateMinutes is the number of minutes that [Rates] covers.

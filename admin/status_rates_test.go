@@ -9,7 +9,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/worker/history"
+	"github.com/outbox/outbox/internal/group/history"
 )
 
 func TestRetryTimeLeft(t *testing.T) {

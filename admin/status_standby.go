@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // Awaited is a subscription that the group's active workers do not serve. Either a standby replica

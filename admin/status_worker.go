@@ -12,10 +12,10 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // Session describes a PostgreSQL session, usually that of a worker. Fields that the current role

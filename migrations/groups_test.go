@@ -8,9 +8,9 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/worker/preflight"
 	"github.com/outbox/outbox/migrations"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/worker/roster"
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/outbox/outbox/internal/worker/checkpoint"
+	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"

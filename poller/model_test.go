@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/roster"
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"

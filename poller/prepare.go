@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/outbox/outbox/internal/worker/checkpoint"
+	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 

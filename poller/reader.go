@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/worker/checkpoint"
+	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"

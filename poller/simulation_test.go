@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/worker/checkpoint"
-	"github.com/outbox/outbox/internal/worker/roster"
+	"github.com/outbox/outbox/internal/group/checkpoint"
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"

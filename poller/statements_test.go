@@ -17,8 +17,8 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"

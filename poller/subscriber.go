@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/outbox/outbox/internal/worker/roster"
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
 )

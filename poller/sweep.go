@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/worker/checkpoint"
+	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/settle"

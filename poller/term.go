@@ -8,11 +8,11 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
-	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/gate"
 	"github.com/outbox/outbox/poller/internal/partitionlock"

@@ -40,7 +40,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/spans"
+	"github.com/outbox/outbox/internal/spans"
 )
 
 // Option configures [Middleware].

@@ -23,10 +23,10 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // drill rehearses an incident of the runbook on a real server:

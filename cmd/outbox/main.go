@@ -21,7 +21,7 @@ import (
 	"github.com/mattn/go-colorable"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/internal/worker/presence"
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/sink/redis"
 )
 

@@ -47,7 +47,7 @@ type EndPollersAttemptsRow struct {
 // Handles the failures in an adopted table: an outbox that a service used to read with a poller of
 // its own. That poller is registered as the subscriber 'own-poller' until an operator retires it.
 // That poller's dead letters, the "adopted" ones, must not be delivered until an operator retries
-// them. The callers are admin and internal/worker/roster. See also db/schema/16_adoption.sql.
+// them. The callers are admin and internal/group/roster. See also db/schema/16_adoption.sql.
 //
 //	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
 //	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.

@@ -173,7 +173,7 @@ type ExpandOnwardRow struct {
 }
 
 // Maintains the deliveries that are owed to individual subscribers. poller/internal/fetch and
-// internal/worker/roster run these queries.
+// internal/group/roster run these queries.
 //
 //	aggregate   The entity that an event is about. Its events are delivered in id order.
 //	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.

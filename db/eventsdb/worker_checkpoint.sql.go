@@ -297,7 +297,7 @@ type PublishersRow struct {
 }
 
 // Maintains the checkpoints that save a starting worker from scanning the whole table. The main
-// callers are internal/worker/checkpoint and poller/internal/fetch. db/schema/08_checkpoints.sql
+// callers are internal/group/checkpoint and poller/internal/fetch. db/schema/08_checkpoints.sql
 // defines the SQL functions.
 //
 //	checkpoint  The ids at which a subscriber may still have unprocessed events. The multirange

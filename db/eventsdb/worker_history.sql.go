@@ -94,7 +94,7 @@ type RecordAttemptsParams struct {
 }
 
 // Records history for operators, and deletes it when it expires: failed attempts, statistics by
-// minute, and the event types seen. internal/worker/history runs these queries, and
+// minute, and the event types seen. internal/group/history runs these queries, and
 // admin_history.sql reads the results. db/schema/13_operators.sql defines the tables.
 //
 // Error texts can quote an event's data. So the queries lock the event, to avoid storing such a

@@ -142,7 +142,7 @@ SELECT (
 )::boolean
 `
 
-// Moves undelivered events from one subscriber to another. internal/worker/roster runs these
+// Moves undelivered events from one subscriber to another. internal/group/roster runs these
 // queries under the lock of HoldRoster. worker_roster.sql explains the terms.
 // Reports whether a worker's role has the privileges that only moves and renames need.
 func (q *Queries) MayMove(ctx context.Context) (bool, error) {

@@ -53,7 +53,7 @@ type ObstaclesRow struct {
 }
 
 // Finds settings and policies that can stop a worker even though the schema is complete. The main
-// callers are internal/pg/preflight and `outbox doctor`. No query reads a table of the outbox.
+// callers are internal/worker/preflight and `outbox doctor`. No query reads a table of the outbox.
 // Returns the session's role, and the settings that matter to a worker.
 //
 //	tracked       Whether track_activities is on, or the role may turn it on, as workers do.

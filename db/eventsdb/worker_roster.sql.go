@@ -309,7 +309,7 @@ const HoldRoster = `-- name: HoldRoster :exec
 SELECT pg_advisory_xact_lock($1::int, 0)
 `
 
-// Maintains the roster: the registered groups and subscribers. internal/worker/roster runs most of
+// Maintains the roster: the registered groups and subscribers. internal/group/roster runs most of
 // these queries when a worker starts or takes over.
 //
 //	group        The subscribers of one worker program. In the unnamed group, group_name is ''.

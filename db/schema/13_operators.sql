@@ -14,7 +14,7 @@ CREATE TABLE events.outbox_attempt (
     PRIMARY KEY (outbox_id, subscriber, ended_at)
 );
 
--- A worker's counters for each minute in which something happened. See internal/worker/history.
+-- A worker's counters for each minute in which something happened. See internal/group/history.
 CREATE TABLE events.outbox_minute (
     minute  TIMESTAMPTZ NOT NULL,
     worker  UUID NOT NULL,
@@ -58,7 +58,7 @@ CREATE TABLE events.outbox_discarded (
 );
 ALTER TABLE events.outbox_discarded REPLICA IDENTITY FULL; -- for a DELETE under a publication
 
--- Each worker's host, process, version and current fault. See internal/worker/presence. The rows
+-- Each worker's host, process, version and current fault. See internal/group/presence. The rows
 -- only inform, because advisory locks alone decide who delivers. A row is valid while its session
 -- exists. A pooled worker renews expires_at instead.
 CREATE TABLE events.outbox_replica (

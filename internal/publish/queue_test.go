@@ -17,8 +17,8 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/spans"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )

@@ -17,7 +17,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/spans"
+	"github.com/outbox/outbox/internal/spans"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/group/periods"
 )
 
 // Answer says whether a subscriber has received an event.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/pg/incident"
-	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // Facts holds the raw data from which [Facts.Diagnose] derives the problems.

@@ -3,8 +3,8 @@ package problem
 import (
 	"fmt"
 
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // LimitOf returns the adaptive rate limit that the worker reports for subscriber, or the zero

@@ -8,10 +8,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/schema"
-	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // FaultAdvice holds the texts that explain one kind of worker fault to operators. Workers report

@@ -1,5 +1,5 @@
 -- Inspects the installed schema and the role's privileges, and controls notifications. Workers run
--- these checks before they start (internal/pg/preflight). `outbox migrate` and `outbox doctor` use
+-- these checks before they start (internal/worker/preflight). `outbox migrate` and `outbox doctor` use
 -- them too.
 
 -- name: SchemaThere :one

@@ -1,4 +1,4 @@
--- Moves undelivered events from one subscriber to another. internal/worker/roster runs these
+-- Moves undelivered events from one subscriber to another. internal/group/roster runs these
 -- queries under the lock of HoldRoster. worker_roster.sql explains the terms.
 
 -- name: MayMove :one

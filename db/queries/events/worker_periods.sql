@@ -10,7 +10,7 @@
 --   unread          The ids that the subscriber had not processed when the period began.
 --   published_from  Events published before this time do not belong to the period.
 --
--- The callers are internal/worker/roster, internal/worker/periods and admin. Run HoldRoster before
+-- The callers are internal/group/roster, internal/group/periods and admin. Run HoldRoster before
 -- any query that writes. db/schema/09_deploys.sql defines the table.
 
 -- name: PeriodsOfGroup :many

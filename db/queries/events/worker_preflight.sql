@@ -1,5 +1,5 @@
 -- Finds settings and policies that can stop a worker even though the schema is complete. The main
--- callers are internal/pg/preflight and `outbox doctor`. No query reads a table of the outbox.
+-- callers are internal/worker/preflight and `outbox doctor`. No query reads a table of the outbox.
 
 -- name: Obstacles :one
 -- Returns the session's role, and the settings that matter to a worker.

@@ -1,5 +1,5 @@
 -- The status reports that workers write about themselves for operators: host, version and current
--- fault. internal/worker/presence runs these queries, and db/schema/13_operators.sql defines the
+-- fault. internal/group/presence runs these queries, and db/schema/13_operators.sql defines the
 -- table. It has about one row for each running worker, so full scans are cheap.
 --
 -- A report is valid until expires_at. If that is NULL, it is valid while the worker's database

@@ -18,7 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/pg/preflight"
+	"github.com/outbox/outbox/internal/worker/preflight"
 )
 
 // Config has the fields of outbox.Config that concern connections.

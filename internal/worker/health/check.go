@@ -14,8 +14,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/worker/preflight"
 )
 
 // Check returns the reason why the worker is not ready, or nil.

@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // watchIncidents finds the cause of failing or hanging statements. An incident is a condition in

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/outbox/outbox/internal/group/history"
+	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/worker/history"
-	"github.com/outbox/outbox/internal/worker/presence"
 	"github.com/outbox/outbox/poller"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/roster"
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/session"

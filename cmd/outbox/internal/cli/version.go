@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/outbox/outbox/internal/worker/presence"
+	"github.com/outbox/outbox/internal/group/presence"
 )
 
 // Version returns the version of a release build. For any other build it returns the tag or commit

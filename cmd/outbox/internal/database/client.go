@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
-	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/worker/preflight"
 )
 
 // WithOutbox calls [Client.Do] on a connection that it closes afterwards.

@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/worker/preflight"
 )
 
 // explainedError replaces the text of an error with advice.

@@ -25,8 +25,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/worker/preflight"
 	"github.com/outbox/outbox/migrations"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
-	"github.com/outbox/outbox/internal/pg/preflight"
+	"github.com/outbox/outbox/internal/worker/preflight"
 )
 
 // Examination is one run of `outbox doctor`: the state that its checks share, and their findings.

@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/worker/history"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // conflict returns an error if the program contradicts itself or another group.

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // state is the roster as one group sees it.

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // noteWarning reports whether the warning with the given key is due, which it is only once.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/periods"
-	"github.com/outbox/outbox/internal/worker/scans"
+	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/group/scans"
 )
 
 // Editor changes the stored progress of subscribers, for a worker or for an operator.

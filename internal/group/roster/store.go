@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/group/periods"
 )
 
 // readState reads the roster, and the periods of the given group.

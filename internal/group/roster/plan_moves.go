@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // crossing is a set of types that giver drops and taker gains in the same release. Unless they

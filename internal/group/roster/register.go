@@ -12,11 +12,11 @@ import (
 
 	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/worker/checkpoint"
 )
 
 const (

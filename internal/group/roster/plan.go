@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // plan returns the state after the program has taken over from s, and the work that leads there. It

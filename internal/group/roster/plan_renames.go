@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/group/periods"
 )
 
 // rename says that a subscriber of the program continues the one that is stored as from.

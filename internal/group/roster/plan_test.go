@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/group/periods"
 )
 
 var update = flag.Bool("update", false, "rewrite the results in testdata")

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // Program is the configuration that all replicas of a group share.

@@ -5,8 +5,8 @@ package roster
 
 import (
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // linksOfSchema26 returns links for the moves that such a worker has made to r, whose row is own.

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/periods"
-	"github.com/outbox/outbox/internal/worker/scans"
+	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/group/scans"
 )
 
 // takeover is the state of one call of Register. It is deliberately not persisted: after a failure,

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/checkpoint"
-	"github.com/outbox/outbox/internal/worker/periods"
-	"github.com/outbox/outbox/internal/worker/scans"
+	"github.com/outbox/outbox/internal/group/checkpoint"
+	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/group/scans"
 )
 
 // addSubscribers registers the new subscribers as missing, with their starting positions.

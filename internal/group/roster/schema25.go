@@ -5,7 +5,7 @@ package roster
 import (
 	"slices"
 
-	"github.com/outbox/outbox/internal/worker/periods"
+	"github.com/outbox/outbox/internal/group/periods"
 )
 
 // unfinishedDrops returns the types that such a worker has dropped, and whose backlog its backfill

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/worker/periods"
-	"github.com/outbox/outbox/internal/worker/scans"
+	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/group/scans"
 )
 
 // move reassigns the existing events of the moved types. Events that wait for a giver or taker must
