@@ -170,8 +170,8 @@ func (m *mess) queueLock() {
 }
 
 // adviceSources lists the files that write advice.
-var adviceSources = regexp.MustCompile(`^\.\./\.\./(admin/(problem|status|scheduled\.go|action_adoption)|` +
-	`cmd/outbox/internal/(status|doctor)/|internal/pg/(incident/|preflight/obstacles)|console/overview)`)
+var adviceSources = regexp.MustCompile(`^\.\./\.\./(admin/(internal/problem/|status|scheduled\.go|action_adoption)|` +
+	`cmd/outbox/internal/(status|doctor)/|internal/pg/incident/|internal/worker/preflight/obstacles|console/overview)`)
 
 // otherCommands matches the SQL, shell commands and console links that can change something.
 var otherCommands = regexp.MustCompile(`pg_[a-z_]+_(backend|slot)|INDEX CONCURRENTLY|\b(ALTER|CREATE|DROP|ROLLBACK) [A-Z]+|` +

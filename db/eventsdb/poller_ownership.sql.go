@@ -638,7 +638,7 @@ type TryOwnRow struct {
 }
 
 // The advisory locks that decide which workers deliver events, and the checks and settings of the
-// session that holds them. The callers are poller/internal/member, poller/internal/session and
+// session that holds them. The callers are the poller's partitionlock and session, and
 // internal/pg/pgsession.
 //
 // An owner is a worker that holds the ownership lock of its group (its worker program). The other

@@ -509,8 +509,8 @@ type SchemaThereRow struct {
 }
 
 // Inspects the installed schema and the role's privileges, and controls notifications. Workers run
-// these checks before they start (internal/worker/preflight). `outbox migrate` and `outbox doctor` use
-// them too.
+// these checks before they start (internal/worker/preflight). `outbox migrate` and `outbox doctor`
+// use them too.
 // Reports whether the schema's version function and the table events.outbox exist. It works on an
 // empty database.
 func (q *Queries) SchemaThere(ctx context.Context) (SchemaThereRow, error) {

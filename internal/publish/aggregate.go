@@ -55,8 +55,8 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 	return id, event.OwnKey(m.AggregateType, id, key), nil
 }
 
-// Identify returns the id of the aggregate that a UUID, a string or an integer names. With any other
-// type, the key makes its message invalid.
+// Identify returns the id of the aggregate that a UUID, a string or an integer names. With any
+// other type, the key makes its message invalid.
 func Identify(aggregateType string, aggregate any) (id uuid.UUID, key DefinedKey) {
 	if id, ok := aggregate.(uuid.UUID); ok { // The usual type needs no reflection.
 		return id, key

@@ -1,6 +1,6 @@
 -- Inspects the installed schema and the role's privileges, and controls notifications. Workers run
--- these checks before they start (internal/worker/preflight). `outbox migrate` and `outbox doctor` use
--- them too.
+-- these checks before they start (internal/worker/preflight). `outbox migrate` and `outbox doctor`
+-- use them too.
 
 -- name: SchemaThere :one
 -- Reports whether the schema's version function and the table events.outbox exist. It works on an

@@ -1,5 +1,5 @@
 -- Converts the state that workers of schema version 10 have left behind.
--- internal/group/roster/deliveries.go runs these queries.
+-- internal/group/roster runs these queries.
 --
 -- When an event failed for only some subscribers, those workers kept it unpublished. They listed
 -- the subscribers that had received it, or had failed permanently, in events.outbox_delivery.

@@ -45,15 +45,15 @@ type Monitor struct {
 	// poolUnresponsive is set when a statement on the pool times out. It is cleared when a
 	// diagnosis finishes in time and finds no incident.
 	poolUnresponsive atomic.Bool
-	// diagnosisRequests carries requests to [Monitor.watchIncidents]. Each request is a channel that
-	// is closed when the diagnosis is done.
+	// diagnosisRequests carries requests to [Monitor.watchIncidents]. Each request is a channel
+	// that is closed when the diagnosis is done.
 	diagnosisRequests chan chan struct{}
 	// watcherDone is closed when [Monitor.watchIncidents] has returned.
 	watcherDone chan struct{}
 }
 
-// NewMonitor returns the monitor for a run on db. Until [Monitor.Attach] is called, it can only check
-// the pool.
+// NewMonitor returns the monitor for a run on db. Until [Monitor.Attach] is called, it can only
+// check the pool.
 func (w *Worker) NewMonitor(db *connect.Database, pools handlertx.Monitors) *Monitor {
 	return &Monitor{
 		Worker:            w,

@@ -1,5 +1,6 @@
 // Package received finds out whether another group handles an event that came from another service,
-// through package inbox. The dispatcher uses the answer to decide whether it may skip such an event.
+// through package inbox. The dispatcher uses the answer to decide whether it may skip such an
+// event.
 package received
 
 import (
