@@ -47,6 +47,8 @@ type Problem struct {
 	// for a retry. It is set only for [ProblemFailing], and is based on the first [ProblemsAtMost]
 	// failures.
 	Exact bool
+
+	_ struct{} // forbids unkeyed literals, which a new field would break
 }
 
 // Remedy is one way to fix a [Problem].

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -247,4 +248,15 @@ func TestStuckSubscriber(t *testing.T) {
 	if p := o.Problems; len(p) != 1 || p[0].Title != "bill/invoice is stuck" || p[0].Remedies[0].Command != want {
 		t.Errorf("unexpected problem: %+v", p)
 	}
+}
+
+// Only an unexported field stops other packages from writing a literal without field names.
+func TestProblemCanGainFields(t *testing.T) {
+	t.Parallel()
+	for field := range reflect.TypeFor[admin.Problem]().Fields() {
+		if !field.IsExported() {
+			return
+		}
+	}
+	t.Error("Problem has no unexported field, so a new field would break unkeyed literals")
 }
