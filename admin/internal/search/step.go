@@ -157,7 +157,7 @@ func (s *Step) testPayloads(ctx context.Context, ids []int64, timeout time.Durat
 	})
 }
 
-// readReached fills in s.result.Reached.
+// readReached fills in s.Result.Reached.
 func (s *Step) readReached(ctx context.Context) error {
 	if s.Result.Searched == 0 {
 		return nil
