@@ -3,6 +3,7 @@ package outbox
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,4 +75,27 @@ func TestWorkerArchives(t *testing.T) {
 	}
 	a.RunOnce(t.Context())
 	waitRows(t, db, 9, "true")
+}
+
+// Replicas share the work only if their destinations are equal. So the text must not depend on how
+// often a release has asked for it.
+func TestDestinationIsStable(t *testing.T) {
+	t.Parallel()
+	for subscribers, want := range map[string]string{"": "", "b a": "a, b", "a a": "a", "b a b a b": "a, b"} {
+		w, err := NewWorker(Config{DatabaseURL: "postgres://h/d"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, name := range strings.Fields(subscribers) {
+			err := w.Subscribe(fmt.Sprint("Type", i), name, HandlerFunc(func(context.Context, *Event) error { return nil }))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for call := range 3 {
+			if got := w.destination(); got != want {
+				t.Errorf("subscribers %q, call %d: got %q, want %q", subscribers, call, got, want)
+			}
+		}
+	}
 }
