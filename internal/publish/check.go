@@ -1,6 +1,6 @@
-// Package publish writes events in a caller's transaction. A message goes one way: [Check]
-// validates it and encodes it as a [Row], and then a [Writer] or [Queue] sends that row. Nothing is
-// sent for an invalid message, so its transaction stays usable.
+// Package publish writes events in a caller's transaction. [Check] validates a message and encodes
+// it as a [Row], and then a [Writer] or [Queue] sends that row. Nothing is sent for an invalid
+// message, so its transaction stays usable.
 package publish
 
 import (

@@ -15,7 +15,7 @@ import (
 type Row struct {
 	aggregateType, aggregateID, eventType string
 	envelope                              event.Envelope
-	hasOwnTrace                           bool    // whether Message.TraceParent was set
+	hasOwnTrace                           bool    // whether the message has set a traceparent
 	hasOwnKey                             bool    // whether Message.AggregateKey was set
 	occurredAt                            *string // nil for the database's now()
 	lockAggregate                         bool

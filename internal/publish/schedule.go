@@ -43,7 +43,7 @@ func CheckScheduled(ctx context.Context, key string, at time.Time, m Message) (R
 	if !m.OccurredAt.IsZero() {
 		problems.add("occurred_at", errors.New("is set, but a scheduled event occurs when it is due"))
 	}
-	r.occurredAt = dueAt
+	r.occurredAt = dueAt // A scheduled event occurs when it is due.
 	return r, problems
 }
 

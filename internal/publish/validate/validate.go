@@ -16,7 +16,7 @@ import (
 // B-tree index row holds at most 2,704 bytes (PostgreSQL manual, "B-Tree Indexes").
 const maxTypeBytes = 2048
 
-// Type returns an error if s is not a valid aggregate type or event type.
+// Type returns an error if s is not a valid aggregate type, event type or key of a scheduled event.
 func Type(s string) error {
 	if s == "" {
 		return errors.New("is empty")

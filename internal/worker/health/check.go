@@ -52,10 +52,10 @@ func (m *Monitor) Check(ctx context.Context) error {
 // CheckPool returns an error unless the main pool provides a connection to the primary before ctx
 // is done. If all connections are in use, it reports a full pool, not an unreachable database.
 func (m *Monitor) CheckPool(ctx context.Context) error {
-	monitor := m.pools.Main()
-	fullErr := monitor.Err()
+	pool := m.pools.Main()
+	fullErr := pool.Err()
 	if fullErr == nil {
-		fullErr = monitor.Update(ctx)
+		fullErr = pool.Update(ctx)
 	}
 	err := pgsession.FollowPrimary(ctx, m.db.Main())
 	switch {

@@ -19,8 +19,8 @@ import (
 // watchIncidents finds the cause of failing or hanging statements. An incident is a condition in
 // the database that hinders the worker, such as a table lock or a read-only setting.
 //
-// It runs a diagnosis periodically while there is a symptom or a known incident, and on request for
-// each readiness probe. Otherwise it runs no queries.
+// It runs a diagnosis periodically while there is a symptom or a known incident, and when a
+// readiness probe requests one. Otherwise it runs no queries.
 func (m *Monitor) watchIncidents(ctx context.Context) {
 	defer close(m.watcherDone)
 	for {

@@ -52,8 +52,8 @@ type Monitor struct {
 	watcherDone chan struct{}
 }
 
-// NewMonitor returns the monitor for a run on db. Until [Monitor.Attach] is called, it can only
-// check the pool.
+// NewMonitor returns the monitor for a run on db. Only the start-up checks may use it before
+// [Monitor.Attach].
 func (w *Worker) NewMonitor(db *connect.Database, pools handlertx.Monitors) *Monitor {
 	return &Monitor{
 		Worker:            w,

@@ -9,7 +9,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// readyTimeout limits the query of [ReadyHandler].
+// readyTimeout limits the check of [ReadyHandler], and each periodic query for obstacles.
 const readyTimeout = 2 * time.Second
 
 // LiveHandler answers a liveness probe.

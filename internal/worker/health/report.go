@@ -19,7 +19,7 @@ import (
 // `outbox status` reads the worker's host, version and current fault from that row.
 //
 // The first write happens when started is closed, or after a second at the latest, so a short drain
-// writes nothing. reported is called after each update.
+// writes nothing. started is nil for a drain. reported is called after each update.
 func (m *Monitor) Report(ctx context.Context, started <-chan struct{}, reported func()) {
 	select {
 	case <-started:

@@ -23,7 +23,8 @@ type sampler struct {
 	sampled  func(admin.Backlog, error)
 }
 
-// Run passes the backlog of group to sampled once per interval, until ctx is done.
+// Run passes the backlog of group to sampled once per interval while isLeader returns true, until
+// ctx is done.
 func Run(ctx context.Context, pool pgsession.Pool, group string, interval time.Duration, isLeader func() bool, sampled func(admin.Backlog, error)) {
 	count := func(ctx context.Context) (b admin.Backlog, err error) {
 		err = pgsession.Within(ctx, pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
