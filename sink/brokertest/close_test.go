@@ -131,7 +131,7 @@ func abandonDelivery(t *testing.T, s sink.Sink) {
 	t.Helper()
 	worker, stop := context.WithCancel(t.Context())
 	stop()
-	if err := s.Handle(stopping.With(worker), newEvent("customer")); err == nil {
+	if err := s.Handle(stopping.When(worker, worker), newEvent("customer")); err == nil {
 		t.Fatal("a silent broker has confirmed an event")
 	}
 }

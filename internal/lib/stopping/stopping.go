@@ -6,11 +6,8 @@ import "context"
 
 type key struct{}
 
-// With returns a copy of run in which the end of run marks the start of the shutdown. Derived
-// contexts can observe the shutdown with [From], even if they are detached from run's cancellation.
-func With(run context.Context) context.Context { return When(run, run) }
-
-// When returns a copy of ctx in which the end of signal marks the start of the shutdown.
+// When returns a copy of ctx in which the end of signal marks the start of the shutdown. Derived
+// contexts can observe it with [From], even if they are detached from signal's cancellation.
 func When(ctx, signal context.Context) context.Context {
 	return context.WithValue(ctx, key{}, signal)
 }
