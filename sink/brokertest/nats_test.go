@@ -224,6 +224,28 @@ func TestNATSForbiddenAnswers(t *testing.T) {
 	sendUntilTaken(t, s, e)
 }
 
+// The connection can be back by the time that the sink explains why a publish has failed.
+func TestNATSExplainsAShortReconnect(t *testing.T) {
+	t.Parallel()
+	connected := make(chan *natsclient.Conn, 1)
+	scheme := nats.SchemeWith(natsclient.ConnectHandler(func(c *natsclient.Conn) { connected <- c }))
+	s, _ := openWith(t, startNATS(t).Address, scheme)
+	conn := <-connected
+	must(t, s.(sink.Checker).Check(t.Context()))
+	e := newEvent("order")
+	for range 100 {
+		must(t, conn.ForceReconnect())
+		briefly, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		for !conn.IsConnected() && briefly.Err() == nil {
+			err := s.Handle(briefly, e)
+			if errors.Is(err, natsclient.ErrReconnectBufExceeded) || errors.Is(err, natsclient.ErrDisconnected) {
+				t.Errorf("the error does not say why the connection was lost: %v", err)
+			}
+		}
+		cancel()
+	}
+}
+
 // NATS 2.12 does not know the field allow_batched. Here the field gets a name that no server knows.
 func TestNATSCreatesItsStreamWithoutOptionalSettings(t *testing.T) {
 	t.Parallel()

@@ -32,7 +32,8 @@ func (s *Sink) classify(m *client.Msg, err error) error {
 		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, more than its stream allows (max_msg_size)", s.errPrefix, m.Size()))
 	case errors.Is(err, broker.ErrClosed):
 		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.errPrefix, broker.ErrClosed))
-	case !s.conn.IsConnected():
+	case !s.conn.IsConnected(), errors.Is(err, client.ErrReconnectBufExceeded), errors.Is(err, client.ErrDisconnected):
+		// These two errors show a lost connection even if the client has reconnected since.
 		return dispatch.Unavailable(fmt.Errorf("%s: not connected: %w", s.errPrefix, s.connectionError()))
 	}
 
