@@ -140,15 +140,29 @@ func readKafka(t testing.TB, server, prefix string) (list []Message) {
 	return list
 }
 
+// countRecords asks only for the topics that begin with prefix, because parallel tests delete
+// others.
 func countRecords(ctx context.Context, t testing.TB, client *kgo.Client, prefix string) (n int) {
 	t.Helper()
-	ends, err := kadm.NewClient(client).ListEndOffsets(ctx)
+	all, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)
 	must(t, err)
-	ends.Each(func(end kadm.ListedOffset) {
-		if strings.HasPrefix(end.Topic, prefix) {
-			must(t, end.Err)
-			n += int(end.Offset)
+	request := kmsg.NewPtrListOffsetsRequest()
+	for _, topic := range all.Topics {
+		asked := kmsg.ListOffsetsRequestTopic{Topic: *topic.Topic}
+		for _, p := range topic.Partitions {
+			asked.Partitions = append(asked.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: -1})
 		}
-	})
+		if strings.HasPrefix(asked.Topic, prefix) {
+			request.Topics = append(request.Topics, asked)
+		}
+	}
+	ends, err := request.RequestWith(ctx, client)
+	must(t, err)
+	for _, topic := range ends.Topics {
+		for _, p := range topic.Partitions {
+			must(t, kerr.ErrorForCode(p.ErrorCode))
+			n += int(p.Offset)
+		}
+	}
 	return n
 }
