@@ -86,19 +86,39 @@ func TestDocumentedIndex(t *testing.T) {
 	}
 }
 
-// releasedLinks lists the pages under docs, with their anchors, that the messages, alerts and godoc
-// of past releases name. Users still run those releases, so never remove an entry.
+// releasedLinks lists the paths, with their anchors, that past releases name in their messages,
+// help, godoc, SQL and deployment files. Users still run those releases, so never remove an entry.
 var releasedLinks = map[string][]string{
-	"adopting.md":      nil,
-	"brokers.md":       nil,
-	"catalogue.md":     nil,
-	"configuration.md": nil,
-	"consumers.md":     nil,
-	"failures.md":      nil,
-	"groups.md":        {"naming-a-running-program"},
-	"guarantees.md":    nil,
-	"logs.md":          nil,
-	"operations.md": {
+	"ARCHITECTURE.md":                       {"the-fetch-loop"},
+	"README.md":                             {"use-it-in-go"},
+	"bench/README.md":                       nil,
+	"db/queries/events/poller_fetch.sql":    nil,
+	"db/schema/05_notifications.sql":        nil,
+	"db/schema/06_subscribers.sql":          nil,
+	"db/schema/07_progress.sql":             nil,
+	"db/schema/08_checkpoints.sql":          nil,
+	"db/schema/09_deploys.sql":              nil,
+	"db/schema/11_scheduled.sql":            nil,
+	"db/schema/13_operators.sql":            nil,
+	"db/schema/14_subscription_history.sql": nil,
+	"db/schema/16_adoption.sql":             nil,
+	"db/schema/17_privileges.sql":           nil,
+	"deploy/Dockerfile":                     nil,
+	"deploy/README.md":                      nil,
+	"docs/adopting.md":                      nil,
+	"docs/brokers.md":                       nil,
+	"docs/catalogue.md":                     nil,
+	"docs/configuration.md":                 nil,
+	"docs/connections.md":                   nil,
+	"docs/consumers.md":                     nil,
+	"docs/exactly-once.md":                  nil,
+	"docs/failures.md":                      nil,
+	"docs/glossary.md":                      nil,
+	"docs/groups.md":                        {"naming-a-running-program"},
+	"docs/guarantees.md":                    nil,
+	"docs/limits.md":                        {"memory"},
+	"docs/logs.md":                          nil,
+	"docs/operations.md": {
 		"a-group-is-down",
 		"a-receiver-refuses-everything",
 		"a-subscriber-is-behind",
@@ -116,19 +136,29 @@ var releasedLinks = map[string][]string{
 		"putting-an-event-back",
 		"rescued-events",
 		"scheduled-events-are-overdue",
+		"the-service-crashes-at-each-start",
 	},
-	"performance.md": nil,
-	"roles.md":       {"erasing"},
-	"schema.md":      nil,
+	"docs/performance.md":         nil,
+	"docs/recipes/http-server.md": nil,
+	"docs/recipes/orms.md":        nil,
+	"docs/recipes/tenants.md":     nil,
+	"docs/recovery.md":            {"an-unfinished-restore", "locked-table"},
+	"docs/retention.md":           nil,
+	"docs/roles.md":               {"erasing"},
+	"docs/schema.md":              {"another-migration-tool"},
+	"docs/unnamed-group.md":       {"naming-a-running-program"},
+	"examples/README.md":          nil,
+	"examples/shop":               nil,
+	"migrations/00009_gate.sql":   nil,
+	"migrations/00016_groups.sql": nil,
 }
 
 func TestDocumentedLinksOfReleases(t *testing.T) {
 	t.Parallel()
-	for name, anchors := range releasedLinks {
-		page := path.Join("docs", name)
-		followLink(t, "a past release", page, "")
+	for target, anchors := range releasedLinks {
+		followLink(t, "a past release", target, "")
 		for _, anchor := range anchors {
-			followLink(t, "a past release", page, anchor)
+			followLink(t, "a past release", target, anchor)
 		}
 	}
 }
