@@ -4,6 +4,16 @@
 // It drops byte order marks, converts UTF-16, accepts LF, CRLF and CR line endings, and limits the
 // size. It never replaces invalid UTF-8; use [CheckUTF8] to detect that. Files can hold secrets, so
 // errors quote no content, except that JSON errors quote one character.
+//
+// Outbox therefore accepts UTF-8 and UTF-16, with or without a byte order mark. It ignores blank
+// lines, and spaces around a line. It refuses JSON in any other encoding, and reports the position
+// of the first invalid byte. There are three exceptions:
+//
+//   - The certificates and the service file for a PostgreSQL connection must be plain UTF-8, with
+//     LF or CRLF line endings.
+//   - An archive file must remain UTF-8 with LF or CRLF, because Outbox appends to it.
+//   - The limit of 4 MiB for certificates is not checked for SSL_CERT_FILE, or when a PostgreSQL
+//     certificate or service file is a pipe instead of a regular file.
 package input
 
 import (
