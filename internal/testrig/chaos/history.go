@@ -1,11 +1,3 @@
-// Package chaos injects faults into a running outbox and checks the recorded history against
-// docs/guarantees.md. The checker has no I/O and no clock. The package's tests produce the
-// histories: `make chaos` runs worker processes on a temporary PostgreSQL server, following a
-// schedule that is derived from a seed.
-//
-// A receiver is the simulated service behind a subscriber's handler, and a call is one delivery
-// attempt as the receiver saw it. An event is marked once the database has recorded its delivery to
-// the subscriber.
 package chaos
 
 import (
