@@ -1,5 +1,3 @@
-// Package nats provides a sink and a source for NATS JetStream. Pass [Scheme] to [sink.Parse] or
-// [sink.ParseSource].
 package nats
 
 import (

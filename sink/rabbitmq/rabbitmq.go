@@ -1,5 +1,3 @@
-// Package rabbitmq provides a sink and a source for RabbitMQ. Pass [Scheme] to [sink.Parse] or
-// [sink.ParseSource].
 package rabbitmq
 
 import (

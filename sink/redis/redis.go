@@ -1,5 +1,3 @@
-// Package redis provides a sink and a source for Redis Streams. Pass [Scheme] to [sink.Parse] or
-// [sink.ParseSource].
 package redis
 
 import (
