@@ -23,7 +23,8 @@ type keepingSource interface {
 }
 
 // Consume stores the messages of a broker until ctx is canceled, and then returns nil. A message
-// that is not a valid CloudEvent is kept as a dead letter, as described at [Inbox.Store].
+// that is not a valid CloudEvent is kept as a dead letter, as described at [Inbox.Store]. Prefer
+// Consume to the lower-level source.Run(ctx, in.Store), which skips messages that it cannot parse.
 //
 // Consume first waits until the database accepts events. A broker can count each start of a
 // consumer as a delivery, and drop a message after too many deliveries.

@@ -44,22 +44,108 @@
 // # Duplicates
 //
 // Senders deliver at least once. The table events.outbox_received records the source and id of each
-// event for 30 days. A duplicate within that time is acknowledged, but not stored again. The same
-// applies to a signed request that is replayed with different CloudEvents headers.
+// event for 30 days. A duplicate within that time is acknowledged, but not stored again.
+//
+// For a signed request, the inbox also records a hash of the secret, the webhook-id and the body. A
+// captured request is therefore not stored again, even if somebody changes its unsigned ce-
+// headers.
 //
 // # How failures are classified
 //
-// An event is refused if no retry could ever store it, for example because it has no id or its data
-// is invalid JSON. A refused event does not block others. [Inbox.ServeHTTP] responds with 422,
-// which the sender's webhook turns into a dead letter. [Inbox.Consume] cannot notify the sender, so
-// it keeps the whole message as a dead letter of the type "outbox.refused".
+// An event is refused if no retry could ever store it:
 //
-// Every other failure to store an event is temporary, including an unavailable database, a missing
-// privilege, and an error from your own constraints or triggers. ServeHTTP responds with 503, and
+//   - The message is not a CloudEvent, or is compressed.
+//   - id, source or type is missing, or time is invalid.
+//   - The data is declared as JSON or base64, but cannot be decoded.
+//   - The data is in a field with the wrong name, such as Data or payload.
+//   - An attribute has two values, a JSON object has a duplicate field, or both data and
+//     data_base64 are present.
+//   - An attribute or the JSON data contains a NUL, invalid UTF-8, or half of a surrogate pair.
+//   - The database's encoding cannot represent a character, such as € in LATIN1.
+//   - The event exceeds a limit (see docs/limits.md), or contains a number that is too large for
+//     jsonb.
+//
+// A refused event does not block others. [Inbox.ServeHTTP] responds with 422, which the sender's
+// webhook turns into a dead letter. [Inbox.Consume] cannot notify the sender, so it keeps the whole
+// message as a dead letter of the type "outbox.refused".
+//
+// Every other failure to store an event is temporary. Examples are an unavailable or read-only
+// database, a missing privilege, an id sequence that is behind the table, a full NOTIFY queue,
+// row-level security, and your own constraints or triggers. ServeHTTP responds with 503, and
 // Consume retries the same messages. [Config].Log records the cause as inbox_failing.
+//
+// # How an event is stored
+//
+// The CloudEvents attributes are stored as follows:
+//
+//	source                         metadata.source
+//	id                             metadata.causation_id
+//	type                           event_type
+//	aggregatetype, or else source  aggregate_type
+//	subject, or else id            aggregate_id
+//	aggregatekey                   metadata.aggregate_key, if the subject is the key's hash
+//	time                           occurred_at, to the microsecond
+//	eventversion                   version; 1 unless the attribute is a positive integer
+//	correlation id, trace context  unchanged, in metadata
+//
+// How the data is stored depends on its content type:
+//
+//   - JSON is stored as jsonb. Numbers keep their exact value, but white space and the order of
+//     fields are lost.
+//   - UTF-8 text, such as text/plain or XML, is stored as a JSON string.
+//   - Binary data, including data_base64, is stored as a base64 string, and metadata.data_base64 is
+//     true. In a handler, e.Metadata.Binary is true, and [outbox.Typed] decodes the data into a
+//     []byte. Text is treated as binary if it contains a NUL, or if it is in another charset and is
+//     not plain ASCII.
+//
+// metadata.cloudevent preserves the original subject, time, datacontenttype, dataschema and
+// extensions. A handler reads them with, for example, e.Metadata.Attributes.Get("subject"). Three
+// redundant values are omitted: the content type application/json, a subject that equals the
+// aggregate_id, and a time in UTC with six decimals.
+//
+// If your database's encoding is not UTF8, a non-ASCII aggregatekey is kept only in
+// metadata.cloudevent, percent-encoded. Handlers and sinks still get the key, but commands show the
+// aggregate's UUID.
+//
+// # Refused messages
+//
+// To handle refused messages in code, subscribe to outbox.refused by name. A subscription to all
+// types (*) does not include them. The event's data has these fields:
+//
+//	reason               why the inbox refused the message
+//	place                where the message was in the broker
+//	body                 the message's body
+//	headers, properties  lists of names and values; Kafka's message key is a property
+//
+// A name, value or body that is not readable ASCII is stored in name_base64, value_base64 or
+// body_base64 instead.
+//
+// If the broker redelivers a refused message, the inbox stores it only once. On RabbitMQ, identical
+// messages are treated as one message. If the stored copy would exceed the size limit, the message
+// stays in the broker, and the inbox waits.
 //
 // # Forwarding received events
 //
 // A sink that is subscribed to [outbox.AnyType] does not get received events, because two services
 // could otherwise send an event back and forth forever. See [outbox.WithReceived] to forward them.
+//
+// If a sink skips a received event and no other subscriber handles it, the event becomes a dead
+// letter. A subscriber in another group prevents this dead letter if it subscribes to the type by
+// name, or with a pattern such as Order*. A subscription to * in another group does not prevent it.
+// If the other group subscribes to *, limit your sink with --sink-types to the types that it should
+// send, so that the received event no longer matches the sink.
+//
+// A forwarded event keeps its aggregate key, its dataschema and its extensions. Three original
+// attributes are forwarded under new names:
+//
+//	subject                                          receivedsubject
+//	datacontenttype                                  receivedcontenttype
+//	an aggregatekey that does not match the subject  receivedaggregatekey
+//
+// The binary format limits the number and size of forwarded attributes (see docs/limits.md). The
+// structured format does not.
+//
+// Text is forwarded as a JSON string. Binary data is forwarded as the message's body, with its
+// original content type. If the sink uses the structured format, binary data goes in the field
+// data_base64 instead.
 package inbox
