@@ -32,6 +32,9 @@ type T interface {
 // The test fails if the file is missing or out of date. With OUTBOX_UPDATE=1 in the environment,
 // Test writes the file instead. It preserves the "info" object, so you can add a description or a
 // contact there.
+//
+// The file has an AsyncAPI message with a JSON Schema for each version of each event type. List
+// only the newest definition of an event type, because its lifts already cover the older versions.
 func Test(t T, file string, definitions ...Definition) {
 	t.Helper()
 	if err := checkOrUpdate(t.Name(), file, os.Getenv("OUTBOX_UPDATE") != "", definitions); err != nil {

@@ -16,6 +16,7 @@ func TestDocumentedHTTPServer(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
 	page := recipeBlocks(t, "recipes/http-server.md")
+	readme := exampleBlocks(t, "HTTP server")
 	program := buildExample(t, "http-server", page["go"]...)
 	db := pgtest.Database(t)
 	db.Exec(t, documented.Read(t, "../examples/http-server/schema.sql"))
@@ -40,7 +41,7 @@ func TestDocumentedHTTPServer(t *testing.T) {
 		}
 		return err
 	}
-	pgtest.Eventually(t, func() error { return request(http.MethodGet, "/readyz", http.StatusOK, page["text"][0]) })
+	pgtest.Eventually(t, func() error { return request(http.MethodGet, "/readyz", http.StatusOK, readme["json"][0]) })
 	if err := request(http.MethodPost, "/orders/42", http.StatusCreated, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +79,7 @@ func TestDocumentedHTTPServer(t *testing.T) {
 	shop.prints("… waiting for the worker to stop")
 	releaseHandler()
 	shop.exitsWith(0)
-	shop.prints(page["text"][1])
+	shop.prints(readme["text"][0])
 	waitForResult(t, db, "SELECT count(*) FROM receipts WHERE order_id = '44'", "1")
 }
 

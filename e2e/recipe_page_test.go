@@ -26,6 +26,18 @@ func recipeBlocks(t *testing.T, page string) map[string][]string {
 	return blocks
 }
 
+// exampleBlocks returns the code blocks of one section of examples/README.md, by language.
+func exampleBlocks(t *testing.T, heading string) map[string][]string {
+	t.Helper()
+	blocks := map[string][]string{}
+	for _, block := range documented.Blocks(t, "../examples/README.md") {
+		if block.Heading == heading {
+			blocks[block.Language] = append(blocks[block.Language], block.Text)
+		}
+	}
+	return blocks
+}
+
 // buildExample builds a program of examples/, and checks that it contains a page's excerpts.
 func buildExample(t *testing.T, name string, excerpts ...string) *exec.Cmd {
 	t.Helper()

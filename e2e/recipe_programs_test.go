@@ -45,15 +45,16 @@ func TestDocumentedEventVersions(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
 	page := recipeBlocks(t, "catalogue.md")
+	readme := exampleBlocks(t, "Event versions")
 	db := pgtest.Database(t)
 	shop := startRecipe(t, buildExample(t, "event-versions", page["go"][0]), "DATABASE_URL="+db.URL)
 	shop.exitsWith(0)
-	shop.printsInAnyOrder(page["text"][0])
-	waitForResult(t, db, page["sql"][0], page["text"][1])
+	shop.printsInAnyOrder(readme["text"][0])
+	waitForResult(t, db, readme["sql"][0], readme["text"][1])
 
 	rolledBack := outbox.Define[struct{ Euros int }]("OrderPlaced", "order")
 	_, err := rolledBack.Decode(&outbox.Event{Type: "OrderPlaced", Version: 2})
-	if err == nil || !documented.Shows(page["text"][2], err.Error()) {
+	if err == nil || !documented.Shows(page["text"][0], err.Error()) {
 		t.Errorf("error after a rollback: %v", err)
 	}
 }
@@ -72,23 +73,23 @@ func TestDocumentedTenantsInOneDatabase(t *testing.T) {
 	db.Exec(t, "INSERT INTO ledger VALUES ('initech', 1000)")
 	billing := startRecipe(t, buildExample(t, "tenants", page["go"]...), "DATABASE_URL="+asRole.URL)
 	billing.exitsWith(0)
-	billing.printsInAnyOrder(page["text"][0])
+	billing.printsInAnyOrder(exampleBlocks(t, "Tenants")["text"][0])
 	waitForResult(t, db, "SELECT count(*) FROM ledger", "3")
 }
 
 func TestDocumentedDatabasePerTenant(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	page := recipeBlocks(t, "recipes/tenants.md")
+	readme := exampleBlocks(t, "Shards")
 	acme := pgtest.Database(t)
 	globex := pgtest.Database(t)
 	program := buildExample(t, "shards")
 	program.Args = append(program.Args, "acme="+acme.URL, "globex="+globex.URL, "gone="+acme.URL+"&dbname=no_such_tenant")
 	billing := startRecipe(t, program)
 	billing.prints("… worker failed tenant=gone …")
-	acme.Exec(t, page["sql"][1])
-	globex.Exec(t, page["sql"][1])
-	billing.printsInAnyOrder(page["text"][1])
+	acme.Exec(t, readme["sql"][0])
+	globex.Exec(t, readme["sql"][0])
+	billing.printsInAnyOrder(readme["text"][0])
 	billing.terminate()
 	billing.exitsWith(0)
 }

@@ -93,13 +93,21 @@ type WebhookConfig struct {
 	Concurrency int
 
 	// MaxConnectionAge is how long a connection is used for new requests. Each new connection
-	// resolves the receiver's name again, so the webhook follows DNS changes. While requests fail,
-	// connections are replaced sooner. Defaults to a minute.
+	// resolves the receiver's name again, so the webhook follows DNS changes. Defaults to a minute.
+	//
+	// While requests fail, connections are replaced sooner, and each probe of an open circuit
+	// breaker uses a new one. So even if an old load balancer stays up and responds with 503 or
+	// 404, the webhook switches to the new address as soon as DNS has it.
 	MaxConnectionAge time.Duration
 
-	// Transport sends the requests, for example with a client certificate. The default obeys
-	// HTTP_PROXY, HTTPS_PROXY and NO_PROXY. To renew the connections of your own transport, the
-	// webhook calls its method CloseIdleConnections, which leaves busy connections open.
+	// Transport sends the requests, for example with a client certificate. To renew the connections
+	// of your own transport, the webhook calls its method CloseIdleConnections, which leaves busy
+	// connections open.
+	//
+	// The default reads the system's trusted certificates and SSL_CERT_FILE only once. It obeys
+	// HTTP_PROXY, HTTPS_PROXY and NO_PROXY. With an http:// URL, the webhook cannot tell the
+	// proxy's responses from the receiver's. For example, tinyproxy responds with 500 if it cannot
+	// connect, and that failure uses an attempt.
 	Transport http.RoundTripper
 
 	// Version is sent as "User-Agent: outbox/<version>". Optional.

@@ -45,5 +45,5 @@ func TestDocumentedCatalogueCheck(t *testing.T) {
 	version1 := test[strings.Index(test, "type Order"):strings.Index(test, "func Test")]
 	r.write("catalogue_test.go", strings.Replace(test, version1, blockWith("go", "LiftFrom"), 1))
 	r.enter(update + check)
-	r.expect(blockWith("text", "deploy its subscribers"))
+	r.expect("note    OrderPlaced has version 2: deploy its subscribers before its publishers. …\n")
 }

@@ -1,5 +1,5 @@
 // This program runs a worker alongside an HTTP server, and stops both without interrupting a
-// request or a handler. docs/recipes/http-server.md explains how to run it.
+// request or a handler. examples/README.md explains how to run it.
 package main
 
 import (

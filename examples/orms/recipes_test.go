@@ -32,16 +32,16 @@ func TestDocumentedRecipes(t *testing.T) {
 	tier.In(t, tier.Frameworks)
 	t.Parallel()
 	for _, recipe := range []struct {
-		page, heading string
-		commands      int
-		file, pkg     string // where the worker is created
+		heading   string
+		commands  int
+		file, pkg string // where the worker is created
 	}{
-		{ormsPage, "Run the programs", 5, "internal/shop/shop.go", "shop"},
-		{"../README.md", "Run an example", 1, transactional, "main"},
+		{"ORMs", 5, "internal/shop/shop.go", "shop"},
+		{"Run an example", 1, transactional, "main"},
 	} {
-		section := documented.Code(t, recipe.page)[recipe.heading]
+		section := documented.Code(t, "../README.md")[recipe.heading]
 		if got := strings.Count(section[""], "go run "); got != recipe.commands {
-			t.Fatalf("%s runs %d programs, want %d", recipe.page, got, recipe.commands)
+			t.Fatalf("%q runs %d programs, want %d", recipe.heading, got, recipe.commands)
 		}
 		for command := range strings.SplitSeq(strings.TrimSpace(section[""]), "\n") {
 			t.Run(filepath.Base(command), func(t *testing.T) {

@@ -1,5 +1,5 @@
 // Shards runs a worker for each of several databases, which it takes as arguments NAME=URL.
-// docs/recipes/tenants.md explains how to run it.
+// examples/README.md explains how to run it.
 package main
 
 import (

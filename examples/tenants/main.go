@@ -1,5 +1,5 @@
 // Tenants handles the events of two tenants in one database, under row-level security.
-// docs/recipes/tenants.md explains how to run it.
+// examples/README.md explains how to run it.
 package main
 
 import (

@@ -73,6 +73,7 @@ func TestConsumers(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Kafka)
 	t.Parallel()
 	code := documented.Code(t, "../../docs/consumers.md")
+	createRedisGroup := documented.Code(t, "../../examples/README.md")["Consumers"][""] // the last command
 	program := buildConsumers(t)
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
@@ -102,7 +103,7 @@ func TestConsumers(t *testing.T) {
 
 					service := fmt.Sprint("service", i)
 					if name == "redis" {
-						makeGroup(t, address, strings.ReplaceAll(code["Redis Streams"][""], "billing", service))
+						makeGroup(t, address, strings.ReplaceAll(createRedisGroup, "billing", service))
 					}
 					var cmd *exec.Cmd
 					if language == "go" {

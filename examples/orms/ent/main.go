@@ -67,6 +67,10 @@ func (s service) createInvoice(ctx context.Context, _ *outbox.Event, order shop.
 }
 
 // withTx runs fn in a transaction, and commits unless fn fails.
+//
+// It commits through tx, not sqlTx. Otherwise ent's OnCommit hooks would not run. If you use
+// OnRollback hooks, change withTx to roll back only after a failure: ent runs these hooks at every
+// call of Rollback, even after a commit.
 func withTx(ctx context.Context, client *ent.Client, fn func(*ent.Tx, *sql.Tx) error) error {
 	tx, err := client.Tx(ctx)
 	if err != nil {

@@ -12,6 +12,15 @@ import (
 )
 
 // SQLTx returns the database/sql transaction that tx wraps.
+//
+// It reads unexported fields of the generated code. If a later version of ent renames them, this
+// file no longer compiles and you have to adapt it.
+//
+// A driver wrapper may need its own case. SQLTx handles client.Debug(). If another wrapper has its
+// own transaction type, the error names that type.
+//
+// The feature flag sql/execquery is not a substitute for SQLTx. It adds ExecContext and
+// QueryContext to ent.Tx, but Outbox needs QueryRowContext.
 func (tx *Tx) SQLTx() (*sql.Tx, error) {
 	var inner driver.Tx = tx.driver.(*txDriver)
 	for {
