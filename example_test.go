@@ -409,6 +409,57 @@ func ExampleWorker_Use() {
 	// end   PaymentSucceeded error <nil>
 }
 
+// This middleware sends handlers' errors to a tracker such as Sentry. It reports every call that
+// returns an error, including each retry during an outage.
+//
+// It does not see panics, batches or the worker's own faults. For those, give Config.Log a
+// slog.Handler that forwards warnings and errors to the tracker, wrapped in SlogLogger. To report
+// only panics and dead letters, forward handler_panicked and event_dead.
+func ExampleWorker_Use_errorTracker() {
+	databaseURL, drop := exampleDatabase()
+	defer drop()
+	publishPayment(databaseURL)
+
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: databaseURL, Group: "billing"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	worker.Use(func(next outbox.Handler) outbox.Handler {
+		subscriber := outbox.SubscriberOf(next)
+		return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+			err := next.Handle(ctx, e)
+			if err != nil {
+				fmt.Println(subscriber, "failed event", e.ID, "with:", err) // Call your tracker here.
+			}
+			return err // nil would report the event as delivered
+		})
+	})
+	_ = worker.Subscribe("PaymentSucceeded", "receipts", outbox.HandlerFunc(
+		func(context.Context, *outbox.Event) error { return errors.New("no such template") }))
+	if _, err := worker.Drain(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// receipts failed event 1 with: no such template
+}
+
+// This HTTP middleware takes the correlation id from a header that your proxy sets.
+func ExampleWithCorrelationID() {
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /payments", func(_ http.ResponseWriter, r *http.Request) {
+		fmt.Println(outbox.CorrelationID(r.Context())) // Pass r.Context() to Publish.
+	})
+	correlated := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx := outbox.WithCorrelationID(r.Context(), r.Header.Get("X-Request-Id"))
+		mux.ServeHTTP(w, r.WithContext(ctx))
+	})
+
+	request := httptest.NewRequest(http.MethodPost, "/payments", nil)
+	request.Header.Set("X-Request-Id", "request-7")
+	correlated.ServeHTTP(httptest.NewRecorder(), request)
+	// Output: request-7
+}
+
 // An event that a handler publishes records the handled event as its cause, and inherits its
 // correlation id.
 func ExampleWorker_Subscribe_causation() {

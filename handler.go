@@ -10,11 +10,22 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Event is the event that a handler receives. See [event.Event] for its fields. A handler must not
-// modify the event, because other calls may share the event or its data.
+// Event is the event that a handler receives. [event.Event] documents all its fields and methods.
+// Most handlers need only these:
+//
+//	e.PublicID        uuid.UUID  the idempotency key, which is the same in every delivery
+//	e.AggregateID     uuid.UUID  the entity that the event is about
+//	e.AggregateKey()  string     the publisher's own key for that entity, such as "42"
+//	e.Type            string     the event type, such as "PaymentSucceeded"
+//	e.OccurredAt      time.Time  when the event happened
+//	e.Attempt         int        1 for the first delivery
+//	e.Metadata        Metadata   attributes, correlation id and trace context
+//
+// A handler must not modify the event, because other calls may share the event or its data.
 type Event = event.Event
 
-// Metadata links an [Event] to its cause, its workflow and its trace.
+// Metadata links an [Event] to its cause, its workflow and its trace. See [event.Metadata] for its
+// fields.
 type Metadata = event.Metadata
 
 // Handler handles one event at a time. It has a single method:
@@ -28,6 +39,13 @@ type Metadata = event.Metadata
 // An event can arrive more than once, so deduplicate by its PublicID. ctx is cancelled at the
 // handler's timeout, and when [Config.ShutdownGrace] runs out. A call that a shutdown interrupts
 // does not count as an attempt.
+//
+// A slow handler does not block vacuum or other transactions, because the worker itself holds no
+// snapshot and no row lock during the call.
+//
+// `outbox events show` and the console show the first 8 kB of the stack trace of each subscriber's
+// last panic. The log line handler_panicked has the whole trace. A worker stores at most 2 MB of
+// stack traces a second. Beyond that limit, it stores only the error of a panic.
 type Handler = dispatch.Handler
 
 // HandlerFunc adapts a function to the [Handler] interface.
@@ -67,10 +85,13 @@ type Middleware = dispatch.Middleware
 type SubscribeOption = dispatch.SubscribeOption
 
 // AnyType subscribes to every event type except [event.RefusedType]. A "*" also works as a wildcard
-// within a type, as in "Order*".
+// within a type, as in "Order*". Such patterns of one subscriber may overlap only if they have the
+// same handler. The handler is called once for an event that matches several of them.
 const AnyType = dispatch.AnyType
 
 // ErrDecode is wrapped by the error that a [Typed] handler returns if it cannot decode an event.
+// That error is logged and stored. It includes the reason of encoding/json, which can quote the
+// rejected value.
 var ErrDecode = dispatch.ErrDecode
 
 // WithTimeout overrides [Config.HandlerTimeout] for one subscription. It does not affect other
@@ -82,8 +103,8 @@ func WithTimeout(d time.Duration) SubscribeOption { return dispatch.WithTimeout(
 func WithConcurrency(n int) SubscribeOption { return dispatch.WithConcurrency(n) }
 
 // WithRate sets a subscriber's rate limit, in each replica. WithRate(20, time.Second) allows 20
-// events a second. The wait does not count against the handler's timeout. See [dispatch.WithRate]
-// for details.
+// events a second. The wait does not count against the handler's timeout, and does not delay a
+// shutdown. See [dispatch.WithRate] for details.
 func WithRate(events int, per time.Duration) SubscribeOption { return dispatch.WithRate(events, per) }
 
 // WithReceived sets whether a subscription handles events that package inbox received from another
@@ -109,9 +130,12 @@ func WithFormerName(name string) SubscribeOption { return dispatch.WithFormerNam
 // The option acts only in the release in which the named subscriber drops the type, or is removed,
 // and this one gains it. It can be removed once that release has taken over in every environment.
 //
-// Given for several subscribers, it moves the events that none of them has handled. Any other event
-// waits for those that lack it. If several subscribers take a type from the same one, each of them
-// continues where that one has stopped.
+// To merge several subscribers, give the option once for each. This subscriber then gets only the
+// events that none of them has handled. If only some of them have handled an event, it stays
+// pending for the others, which get it if they subscribe to the type again.
+//
+// If several subscribers take a type from the same one, each of them continues where that one has
+// stopped.
 func WithFormerSubscriber(name string) SubscribeOption { return dispatch.WithFormerSubscriber(name) }
 
 // WithUnrelatedSubscriber declares that the subscription's type does not move from the named
@@ -126,7 +150,9 @@ func WithUnrelatedSubscriber(name string) SubscribeOption {
 
 // Permanent wraps an error that no retry can fix. The event becomes a dead letter at once. If a
 // handler rejects several events in a row, the handler itself may be broken, so only the first
-// becomes a dead letter and the others are retried.
+// becomes a dead letter and the others are retried, until the handler has succeeded again. A bad
+// deployment therefore does not turn the whole backlog into dead letters within seconds. The
+// retried events hold the later events of their aggregates, which [Undeliverable] avoids.
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Permanent].
 func Permanent(err error) error { return dispatch.Permanent(err) }
@@ -195,7 +221,13 @@ type RetryPolicy = dispatch.RetryPolicy
 func WithRetry(policy RetryPolicy) SubscribeOption { return dispatch.WithRetry(policy) }
 
 // WithMaxAttempts overrides [Config.MaxAttempts] for one subscriber, as [WithRetry] does for the
-// delays. A changed limit applies from each event's next failure, and revives no dead letter.
+// delays.
+//
+// A changed limit or policy applies from each event's next failure, and revives no dead letter. A
+// retry that is already scheduled keeps its time, so an event that has reached a lowered limit gets
+// one more attempt. Replicas with different settings share the work, and each applies its own.
+// Commands and the console use the settings of the replica that last took over or handled an event,
+// also after it has stopped.
 func WithMaxAttempts(n int) SubscribeOption { return dispatch.WithMaxAttempts(n) }
 
 // Ladder waits steps[0] after the first failure, steps[1] after the second, and so on, plus up to

@@ -37,6 +37,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -60,9 +61,24 @@ var (
 	PaymentOverdue = outbox.Define[Payment]("PaymentOverdue", "invoice")
 )
 
+var PaymentSucceeded = outbox.Define[Payment]("PaymentSucceeded", "subscription")
+
+// Queries and AddLedgerEntryParams stand in for the output of sqlc.
+type Queries interface {
+	WithTx(pgx.Tx) Queries
+	AddLedgerEntry(context.Context, AddLedgerEntryParams) error
+}
+
+type AddLedgerEntryParams struct {
+	SubscriptionID pgtype.UUID
+	Amount         int64
+}
+
+var queries Queries
+
 func sendReceipt(ctx context.Context, id uuid.UUID, p Payment) error { return nil }
 
-func reportError(ctx context.Context, err error, subscriber string, eventID int64) {}
+func mailReceipt(ctx context.Context, e *outbox.Event, p Payment) error { return nil }
 
 func requireOperator(next http.Handler) http.Handler { return next }
 

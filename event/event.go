@@ -11,7 +11,8 @@ import (
 
 // Event is one row of events.outbox as a handler sees it.
 type Event struct {
-	// ID is events.outbox.id. It is unique only within one database, so deduplicate by PublicID.
+	// ID is events.outbox.id, which commands and logs show. It is unique only within one database,
+	// so deduplicate by PublicID.
 	ID int64
 	// PublicID identifies the event globally and permanently. See the function [PublicID].
 	PublicID uuid.UUID
@@ -32,8 +33,7 @@ type Event struct {
 	// Metadata links the event to its cause, its workflow and its trace.
 	Metadata Metadata
 	// Attempt is 1 for the first delivery, and increases with each failed attempt that counts
-	// towards the limit (retry_count + 1). A retry after outbox.RetryAfter, for example, repeats
-	// the number.
+	// towards the limit. A retry after outbox.RetryAfter, for example, repeats the number.
 	Attempt int
 }
 

@@ -32,6 +32,13 @@ func shareOf[P any](pool *P) *poolShare {
 //     others can still take their quotas at once.
 //
 // If the pool is too small for all quotas, calls get their slots in order of arrival.
+//
+//	pool  subscribers  quota  most for one  left if all stay busy  left at worst
+//	4     1            2      2             2                      2
+//	4     2            1      2             2                      1
+//	4     3            1      1             1                      1
+//	20    2            5      10            10                     5
+//	20    10           1      10            10                     1
 type poolShare struct {
 	mu      sync.Mutex
 	size    int
