@@ -141,6 +141,10 @@ func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 // integer key (see [AggregateID]), or by a UUID: a uuid.UUID, a uuid.NullUUID, a pgtype.UUID, a
 // type that is defined as one of those, or a struct that only embeds one. Any other type, or a
 // NULL, fails when the message is published.
+//
+// A non-ASCII key is stored only if the database's encoding is known to be UTF8, which can be
+// checked only through a pgx.Tx or a *pgx.Conn. With [Queue] or any database/sql driver, only the
+// UUID is stored. A key that you set in [Message.AggregateKey] is always stored.
 func (d *Definition[T]) Message(aggregate any, data T) Message {
 	id, key := publish.Identify(d.aggregateType, aggregate)
 	return Message{
@@ -155,7 +159,7 @@ func (d *Definition[T]) Message(aggregate any, data T) Message {
 }
 
 // Subscribe registers fn as the subscriber's handler for this event type. See [Worker.Subscribe]
-// and [Typed].
+// and [Typed]. An event whose version the definition does not know fails with [ErrDecode].
 func (d *Definition[T]) Subscribe(w *Worker, subscriber string, fn func(ctx context.Context, e *Event, data T) error, opts ...SubscribeOption) error {
 	return d.subscribe(w, subscriber, Typed(fn), opts)
 }

@@ -23,6 +23,10 @@ type Message struct {
 	AggregateID   uuid.UUID
 	// AggregateKey is your own key for the aggregate, such as "17" or "cus_9s6XK". The id is
 	// derived from it with [AggregateID]. Handlers and operators see the key.
+	//
+	// Sinks deliver the event without its key if the key contains a control character or a Unicode
+	// noncharacter, or is longer than 1,024 bytes when percent-encoded. Lists of events show the
+	// UUID instead if the key is longer than 2,048 characters, or the payload is larger than 1 MiB.
 	AggregateKey string
 	// EventType says what happened, such as "PaymentSucceeded". Handlers subscribe to it. Required,
 	// at most 2,048 bytes.
@@ -58,9 +62,23 @@ type Message struct {
 	// LockAggregate makes the publish wait for other transactions that have locked the aggregate in
 	// this way, so that its events are delivered in commit order. It takes an advisory lock until
 	// the transaction ends, and needs no round trip of its own. [Schedule] takes no lock.
+	// Defaults to false.
 	//
-	// Each locked aggregate occupies a slot in PostgreSQL's lock table, and transactions that take
-	// locks in different orders can fail with a deadlock. Defaults to false.
+	// Each aggregate takes a slot in PostgreSQL's lock table. All sessions share about
+	// max_locks_per_transaction × max_connections slots, by default 6,400 up to PostgreSQL 18. When
+	// the table is full, statements of any session fail with "out of shared memory". Commit a bulk
+	// import in smaller transactions, or leave the lock off for it.
+	//
+	// Transactions that lock in different orders can deadlock. PostgreSQL then aborts one of them
+	// with SQLSTATE 40P01, and you must retry that transaction. Separate calls lock in the order in
+	// which you make them, whereas [PublishBatch] uses a fixed order. Row locks count too: update
+	// the row before the publish in all writers, or after the publish in all writers.
+	//
+	// The wait for the lock counts towards an event's latency. `outbox status` does not report that
+	// wait, so limit it with lock_timeout, and find the holder with pg_blocking_pids. In pg_locks,
+	// these locks have the classid 1634166642, which no worker uses. Their second key is
+	// hashtext(aggregate_type || '/' || aggregate_id). That hash has 32 bits, so in rare cases two
+	// aggregates share a lock.
 	LockAggregate bool `json:",omitempty"`
 
 	// definedKey is set by [Definition.Message].
@@ -76,10 +94,13 @@ type Attributes = event.Attributes
 // as a CloudEvents extension. It replaces the context's attribute of that name, and an empty value
 // removes that attribute.
 //
-// A name has up to 20 lower-case ASCII letters and digits, and begins with a letter. The names that
-// Outbox sends itself, such as id and type, are reserved. A value has no control characters or
-// noncharacters, and no space at either end. A message can have 16 attributes, with 1,024 bytes of
-// names and values together. Publishing returns an [InvalidMessageError] otherwise.
+// These rules let every sink send attributes unchanged. A name has up to 20 lower-case ASCII
+// letters and digits, and begins with a letter. A value has no control characters or noncharacters,
+// and no space at either end. A message can have 16 attributes, with 1,024 bytes of names and
+// values together. Publishing returns an [InvalidMessageError] otherwise.
+//
+// The names that Outbox sends itself, such as id, type and source, are reserved. So are data,
+// datacontenttype, dataschema, receivedsubject, receivedcontenttype and receivedaggregatekey.
 func (m Message) WithAttribute(name, value string) Message {
 	m.Attributes = m.Attributes.With(name, value)
 	return m
@@ -92,7 +113,8 @@ type Key interface {
 
 // AggregateID derives an aggregate's UUID from a key such as 42 or "cus_9s6XK". The result is the
 // same in every service, and in SQL: events.aggregate_id('customer', 42). If key is a UUID in text
-// form, AggregateID returns that UUID.
+// form, AggregateID returns that UUID. A UUID in braces or without dashes is treated as a key, and
+// is hashed. The exception is `outbox publish`, which reads it as a UUID and prints a warning.
 //
 // The id is a hash. To let handlers and operators see the key, publish with [Message.AggregateKey].
 func AggregateID[K Key](aggregateType string, key K) uuid.UUID {

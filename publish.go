@@ -105,9 +105,12 @@ func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message)
 //
 // A batch sent with tx.SendBatch joins that transaction. A batch sent on a pool or an idle
 // connection runs as one implicit transaction: either all its statements commit, or none. If the
-// batch contains a COMMIT, queue the event before it. Always check the error from closing the batch
-// results. An error from a callback or from Scan, such as pgx.ErrNoRows, does not roll back an
-// implicit transaction.
+// batch contains a COMMIT, queue the event before it, and send ROLLBACK after an error. Always
+// check the error from closing the batch results.
+//
+// The event is inserted even if your UPDATE finds no row. An error from a callback or from Scan,
+// such as pgx.ErrNoRows, does not roll back an implicit transaction either. If the event depends on
+// a statement's result, send the batch in a transaction, and check the result before you commit.
 //
 // The events of one aggregate are delivered in the order of the Queue calls. If two transactions
 // can write one aggregate at the same time, queue the statement that locks its row first, or set
@@ -126,7 +129,8 @@ func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message)
 //
 // Correlation, causation and trace context come from ctx, as for Publish. If OpenTelemetry has a
 // tracer provider, Queue records a span named "create <event type>", and the event's deliveries
-// link to it. A message that sets its own TraceParent gets no span.
+// link to it. The span ends before you send the batch, so it has no event id, and shows no database
+// error. A message that sets its own TraceParent gets no span.
 //
 // The database role needs the same privileges as for Publish.
 func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {

@@ -32,8 +32,8 @@ of each event.
 
 Standard input has one JSON object per line, with the fields aggregate_type, aggregate_id, type and
 data. The fields version, correlation_id, causation_id, attributes and lock_aggregate are optional.
-Each transaction publishes up to 500 lines. If a line is invalid, the error names it, and the line
-to resume from.
+Each transaction publishes up to 500 lines, so a file is not published atomically. If a line is
+invalid, the error names it, and the line to resume from.
 
 If TRACEPARENT is set, the events belong to that trace.`,
 		Example: `  outbox publish --aggregate-type invoice --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 \
