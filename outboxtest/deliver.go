@@ -33,8 +33,10 @@ type DeadLetter struct {
 //
 // Each subscriber handles one event at a time, in id order. A failed event is retried immediately,
 // even if the handler or [outbox.WithRetry] asks for a delay. It gets ten attempts, or those of
-// [outbox.WithMaxAttempts]. Only a delay that the HandleBatch method of an [outbox.BatchHandler]
-// asks for is honoured. Every failure is written to the test log.
+// [outbox.WithMaxAttempts]. Every error uses an attempt, even [outbox.RetryAfter] or
+// [outbox.Unavailable], and [outbox.Permanent] always creates a dead letter immediately. Only the
+// errors of the HandleBatch method of an [outbox.BatchHandler] keep their usual meaning, including
+// any delay that they ask for. Every failure is written to the test log.
 //
 // The waiting events of an [outbox.TypedTxBatch] handler share transactions, as a backlog does in
 // production, and are ordered only per aggregate. The test fails if an event fails there but

@@ -38,4 +38,21 @@
 // To use your own server, set OUTBOX_TEST_DATABASE_URL to a postgres:// URL whose role may create
 // databases. It must not lead through a transaction pooler. Each test binary leaves its template
 // databases there, and the next one drops them.
+//
+// # Cleaning a shared database
+//
+// A suite that shares one database, instead of calling [New], should truncate the three tables that
+// docs/testing.md names. Other ways to clean have drawbacks:
+//
+//   - DELETE FROM events.outbox can keep a failed event, which then blocks its aggregate in later
+//     tests.
+//   - Emptying all tables can deadlock with a running worker. The worker registers again.
+//   - After you load a schema dump, such as structure.sql, a running worker can take a few seconds
+//     to continue. The same holds after you drop the database or the schema, and migrate again.
+//   - If each test rolls its transaction back, no worker sees the events. Check them with
+//     [Published] on that transaction.
+//
+// Emptying all tables or loading a schema dump also loses the namespace of the public ids. The next
+// migration or worker creates one, and warns that ids can change. A worker with a restricted role
+// needs `outbox migrate up` for that.
 package outboxtest

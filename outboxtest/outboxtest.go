@@ -25,7 +25,8 @@ type DB struct {
 //
 // migrate first runs on a database that already has the outbox. If it fails there, it runs again on
 // an empty database, so it may create the events schema or the outbox itself. If both runs fail,
-// the test reports both errors.
+// the test reports both errors. If migrate creates an older outbox schema than the library needs,
+// the test shows the `outbox migrate sql --from` command that prints the missing steps.
 func New(t testing.TB, migrate func(ctx context.Context, databaseURL string) error) *DB {
 	t.Helper()
 	server, err := testdb.Shared()

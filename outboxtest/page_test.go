@@ -7,14 +7,14 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/migrations"
 )
 
 // tests is the file header for the page's code blocks that have no package clause.
 const tests = `package shop
 
 import (
-	"context"
-	"errors"
 	"testing"
 
 	"github.com/outbox/outbox"
@@ -23,7 +23,7 @@ import (
 
 `
 
-// TestPage runs the tests of docs/testing.md.
+// TestPage runs the tests of docs/testing.md with the service in testdata/shop.
 func TestPage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/testing.md")
@@ -42,15 +42,26 @@ func TestPage(t *testing.T) {
 			files["page"+strconv.Itoa(i)+".go"] = piece
 		}
 	}
+	script, err := migrations.Script(migrations.FormatGoose, 0, migrations.Latest)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files["db/migrations/00002_outbox.sql"] = script
+
 	folder := t.TempDir()
-	args := []string{"test", "-count=1", "-v"}
+	if err := os.CopyFS(folder, os.DirFS("testdata/shop")); err != nil {
+		t.Fatal(err)
+	}
 	for name, text := range files {
-		path := filepath.Join(folder, name)
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		args = append(args, path)
 	}
+	sources, err := filepath.Glob(filepath.Join(folder, "*.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	args := append([]string{"test", "-count=1", "-v"}, sources...)
 	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 	if n := strings.Count(string(out), "--- PASS"); err != nil || n != 4 {
 		t.Errorf("%d tests passed, %v:\n%s", n, err, out)

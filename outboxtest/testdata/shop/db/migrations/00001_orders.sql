@@ -1,0 +1,2 @@
+-- +goose Up
+CREATE TABLE orders (id BIGSERIAL PRIMARY KEY, total BIGINT NOT NULL);
