@@ -27,9 +27,11 @@ type File struct {
 // migration tool's folder. It creates the folder if necessary. The files build indexes
 // concurrently, so they can adopt or upgrade a large table while publishers keep running.
 //
-// [FormatGoose] writes one file per step. The other formats write the .up.sql and .down.sql pairs
-// that golang-migrate reads. Each of those files can be sent as one query. In a folder with
-// Flyway's migrations, they get names such as V42__outbox_v26_deploys.sql, and no down files.
+// [FormatGoose] writes one file per step, and [FormatGooseNew] is an error. The other formats write
+// the .up.sql and .down.sql pairs that golang-migrate reads. Each of those files can be sent as one
+// query. Some steps need several pairs, because a concurrent index build must be the only statement
+// in its file. In a folder with Flyway's migrations, the files get names such as
+// V42__outbox_v26_deploys.sql, and there are no down files.
 //
 // The file names continue the folder's numbering, whether it is sequential or by timestamp.
 // WriteFiles never overwrites a file, and leaves no file behind if it fails. It returns an error if
@@ -37,6 +39,9 @@ type File struct {
 func WriteFiles(dir string, format Format, from, to int) ([]File, error) {
 	if err := format.validate(); err != nil {
 		return nil, err
+	}
+	if format == FormatGooseNew {
+		return nil, errNoSteps
 	}
 	steps, err := readSources(from, to)
 	if err != nil {

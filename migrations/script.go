@@ -14,17 +14,30 @@ const (
 	// FormatPlain is for tools that send a file as one query, such as golang-migrate, Rails and
 	// Django. psql runs it too. To upgrade an existing schema with such a tool, use [WriteFiles]: a
 	// [Script] from a version above 0 is the same as in FormatPSQL.
+	//
+	// With psql -f, add -1, so that a failure leaves nothing half done. To finish an installation
+	// that was interrupted outside a transaction, run the script again without -1 and
+	// ON_ERROR_STOP, and then run `outbox doctor`.
 	FormatPlain Format = "plain"
 	// FormatPSQL is for tools that send one statement at a time, such as psql. The script builds
-	// indexes concurrently, so it can adopt a large table while publishers keep running.
+	// indexes concurrently, so it can adopt a large table while publishers keep running. It must run
+	// outside a transaction. Its notices about indexes that do not exist are expected.
 	FormatPSQL Format = "psql"
-	// FormatGoose is for goose. It builds indexes concurrently too.
+	// FormatGooseNew is a goose migration for a database without events.outbox. It creates the
+	// current schema in one transaction, so it is only valid for a [Script] from 0 to [Latest].
+	// Its Down section deletes all events. It keeps the schema events and your other objects, and
+	// fails if one of your views or foreign keys depends on the outbox.
+	FormatGooseNew Format = "goose-new"
+	// FormatGoose is a goose migration that runs the steps one by one, to adopt a table or to
+	// upgrade the schema. It builds indexes concurrently, and has a Down section. If it fails, run
+	// goose again: a [Script] skips the steps that have finished. For the same reason, it succeeds
+	// on a schema that already has its final version.
 	FormatGoose Format = "goose"
 )
 
 func (f Format) validate() error {
-	if f != FormatPlain && f != FormatPSQL && f != FormatGoose {
-		return fmt.Errorf("unknown format %q: use plain, psql or goose", string(f))
+	if f != FormatPlain && f != FormatPSQL && f != FormatGoose && f != FormatGooseNew {
+		return fmt.Errorf("unknown format %q: use plain, psql, goose or goose-new", string(f))
 	}
 	return nil
 }
@@ -34,12 +47,13 @@ func (f Format) validate() error {
 func SQL(from, to int) (string, error) { return Script(FormatPlain, from, to) }
 
 // Script returns the migrations after version from, up to and including version to, as one file for
-// another migration tool. If the file cannot run in a transaction, its first lines say so.
+// another migration tool. If the file cannot run in a transaction, its first lines say so. It
+// leaves your session's lock_timeout as it was.
 //
 // A [FormatPlain] script from version 0 runs as one query or in one transaction, so it cannot build
 // indexes concurrently. On an existing table, the builds block publishers for about a second per
 // 256 MB. If the table is larger than that, the script fails without changing anything. In that
-// case use another format, or [WriteFiles].
+// case use [FormatPSQL], [FormatGoose] or [WriteFiles].
 func Script(format Format, from, to int) (string, error) {
 	if err := format.validate(); err != nil {
 		return "", err
@@ -49,6 +63,8 @@ func Script(format Format, from, to int) (string, error) {
 		return "", err
 	}
 	switch {
+	case format == FormatGooseNew:
+		return gooseNewScript(steps)
 	case format == FormatGoose:
 		return gooseScript(steps), nil
 	case format == FormatPlain && from == 0:
@@ -104,7 +120,8 @@ BEGIN
         RAISE EXCEPTION 'the outbox schema exists already, and has version %%. '
             'If you are resetting this database, first run DROP SCHEMA events CASCADE, '
             'which deletes all events. '
-            'To upgrade it, use outbox migrate sql --from with that version',
+            'To upgrade it, use outbox migrate sql --from with that version '
+            '(for goose, add --format goose)',
             events.outbox_schema_version();
     END IF;
 END

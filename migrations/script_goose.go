@@ -106,8 +106,8 @@ $outbox_step$;
 
 var createFunction = regexp.MustCompile(`^CREATE (?:OR REPLACE )?FUNCTION events\.`)
 
-// declarations repeats the definitions of the table and functions that a service's own queries use,
-// because sqlc does not read DO blocks. They run in a transaction that is rolled back.
+// declarations repeats the definitions that a service's own queries use, because sqlc does not read
+// DO blocks. They run in a transaction that is rolled back.
 func declarations(steps []source) string {
 	var list []string
 	for _, step := range steps {
@@ -116,9 +116,11 @@ func declarations(steps []source) string {
 			keywords := createFunction.FindString(text)
 			name := strings.TrimPrefix(text, keywords)
 			switch {
-			case strings.HasPrefix(text, "CREATE TABLE IF NOT EXISTS events.outbox ("):
+			case strings.HasPrefix(text, "CREATE TABLE IF NOT EXISTS events.outbox ("),
+				strings.HasPrefix(text, "CREATE OR REPLACE VIEW "):
 				list = append(list, text)
-			case keywords != "" && !strings.HasPrefix(name, "outbox_"):
+			case keywords != "" && !strings.HasPrefix(name, "outbox_"),
+				strings.HasPrefix(name, "outbox_failed("): // It has the view's columns.
 				list = append(list, "CREATE OR REPLACE FUNCTION events."+name)
 			}
 		}

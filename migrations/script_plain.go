@@ -3,6 +3,7 @@ package migrations
 import (
 	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/outbox/outbox/db/schema"
@@ -20,10 +21,11 @@ func oneQueryScript(steps []source) (string, error) {
 	if len(steps) < Latest {
 		return start + plainSQL(earlierSchema(steps)), nil
 	}
-	body, err := latestSchema()
+	topics, err := schemaTopics()
 	if err != nil {
 		return "", err
 	}
+	body := shortLockTimeout + "\n" + aboutTopics + "\n" + strings.Join(topics, "\n")
 	return start + plainSQL(body), nil
 }
 
@@ -32,24 +34,26 @@ const shortLockTimeout = "SET LOCAL lock_timeout = '1s';\n"
 
 var unindentedComment = regexp.MustCompile(`(?m)^--.*\n+`)
 
-// latestSchema concatenates the files of db/schema.
-func latestSchema() (string, error) {
+const aboutTopics = "-- Each heading names the file of Outbox's source that explains the statements.\n"
+
+// schemaTopics returns the statements of each file in db/schema, under a heading with its name.
+func schemaTopics(except ...string) ([]string, error) {
 	names, err := fs.Glob(schema.Files, "*.sql")
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	var body strings.Builder
-	body.WriteString(shortLockTimeout)
-	body.WriteString("\n-- Each heading names the file of Outbox's source that explains the statements.\n")
+	var topics []string
 	for _, name := range names {
+		if slices.Contains(except, name) {
+			continue
+		}
 		text, err := readSQL(schema.Files, name)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
-		body.WriteString("\n-- db/schema/" + name + "\n")
-		body.WriteString(unindentedComment.ReplaceAllString(text, ""))
+		topics = append(topics, "-- db/schema/"+name+"\n"+unindentedComment.ReplaceAllString(text, ""))
 	}
-	return body.String(), nil
+	return topics, nil
 }
 
 // earlierSchema concatenates the steps.

@@ -89,6 +89,37 @@ func TestGoose(t *testing.T) {
 	}
 }
 
+// The newest step stands in for that of a later release, so the test first takes it back.
+func TestGooseUpgradesANewSchema(t *testing.T) {
+	tier.In(t, tier.Migrators)
+	t.Parallel()
+	const previous = migrations.Latest - 1
+	for name, write := range map[string]func(t *testing.T, dir string){
+		"one file": func(t *testing.T, dir string) {
+			writeScript(t, dir, "00002_outbox.sql", migrations.FormatGoose, previous, migrations.Latest)
+		},
+		"a file per step": func(t *testing.T, dir string) {
+			writeSteps(t, dir, migrations.FormatGoose, previous, migrations.Latest)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.EmptyDatabase(t)
+			dir := t.TempDir()
+			writeScript(t, dir, "00001_outbox.sql", migrations.FormatGooseNew, 0, migrations.Latest)
+			gooseUp(t, db, dir)
+			write(t, dir)
+			db.Exec(t, "INSERT INTO goose_db_version (version_id, is_applied) VALUES (2, true)")
+			gooseDownTo(t, db, dir, 1)
+			if version := query[int](t, db, "SELECT events.outbox_schema_version()"); version != previous {
+				t.Fatalf("version %d, want %d", version, previous)
+			}
+			gooseUp(t, db, dir)
+			requireCurrent(t, db)
+		})
+	}
+}
+
 func TestGooseRunsOneFileAgainAfterAFailure(t *testing.T) {
 	tier.In(t, tier.Migrators)
 	t.Parallel()

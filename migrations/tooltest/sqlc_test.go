@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
@@ -17,6 +18,9 @@ SELECT events.publish($1, $2::text, $3, $4);
 
 -- name: Unpublished :many
 SELECT id, payload FROM events.outbox WHERE published_at IS NULL;
+
+-- name: DeadLetters :many
+SELECT * FROM events.outbox_failures WHERE dead AND subscriber = $1;
 `
 
 // TestSQLC generates a service's queries from each form of the schema. One call of sqlc does all of
@@ -42,6 +46,17 @@ func TestSQLC(t *testing.T) {
 	adopted := folder("adopted")
 	writeFile(t, adopted, "00001_table.sql", "-- +goose Up\n"+specification(t))
 	writeScript(t, adopted, "00002_outbox.sql", migrations.FormatGoose, 0, migrations.Latest)
+	writeScript(t, folder("goosenew"), "00001_outbox.sql", migrations.FormatGooseNew, 0, migrations.Latest)
+	byScript := folder("upgradedbyscript")
+	writeScript(t, byScript, "00001_outbox.sql", migrations.FormatGoose, 0, 25)
+	writeScript(t, byScript, "00002_outbox.sql", migrations.FormatGoose, 25, migrations.Latest)
+	bySteps := folder("upgradedbysteps")
+	writeScript(t, bySteps, "00001_outbox.sql", migrations.FormatGoose, 0, 25)
+	writeSteps(t, bySteps, migrations.FormatGoose, 25, migrations.Latest)
+	// The newest step stands in for that of a later release.
+	newBySteps := folder("newupgradedbysteps")
+	writeScript(t, newBySteps, "00001_outbox.sql", migrations.FormatGooseNew, 0, migrations.Latest)
+	writeSteps(t, newBySteps, migrations.FormatGoose, migrations.Latest-1, migrations.Latest)
 	writeFile(t, root, "sqlc.json", sqlcConfig(t, packages))
 
 	sqlc := exec.CommandContext(t.Context(), "go", "tool", "-modfile=tools/go.mod", "sqlc", "generate", "-f", filepath.Join(root, "sqlc.json"))
@@ -57,6 +72,17 @@ func TestSQLC(t *testing.T) {
 		}
 		if strings.Contains(string(code), "interface{}") {
 			t.Errorf("%s: sqlc does not know the types:\n%s", name, code)
+		}
+		files, _ := filepath.Glob(filepath.Join(root, "generated", name, "*.go"))
+		build := exec.CommandContext(t.Context(), "go", append([]string{"build"}, files...)...)
+		if output, err := build.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", name, err, output)
+		}
+	}
+	for _, name := range []string{"goosenew", "goosescript"} {
+		models := documented.Read(t, filepath.Join(root, "generated", name, "models.go"))
+		if strings.Count(models, " struct {") != 2 || strings.Contains(models, "interface{}") {
+			t.Errorf("%s: want typed models of only the table and the view:\n%s", name, models)
 		}
 	}
 }

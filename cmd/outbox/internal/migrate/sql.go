@@ -25,9 +25,10 @@ func newSQLCommand(app *cli.App) *cobra.Command {
 an upgrade, --from prints only the new part. ` + "`outbox migrate status`" + ` shows the version
 that a database has.
 
-  plain   runs as one query, for Alembic, Django, Flyway, Liquibase and others; rejects an existing table of more than 256 MB
-  psql    runs one statement at a time, and adopts a table of any size while publishers keep running
-  goose   a goose migration, which adopts a table of any size too
+  plain       runs as one query, for Alembic, Django, Flyway, Liquibase and others; rejects an existing table of more than 256 MB
+  psql        runs one statement at a time, and adopts a table of any size while publishers keep running
+  goose-new   a goose migration with the current schema, for a database without events.outbox
+  goose       a goose migration that runs each step, for an upgrade or to adopt a table of any size
 
 --dir writes a file per step instead, for a table of any size. The names continue the numbering of
 the folder, and no file is overwritten. Without --format goose, they are the .up.sql and .down.sql
@@ -36,7 +37,7 @@ find these files by themselves: see docs/schema.md.
 
 The first lines of each file say if it cannot run in a transaction.`,
 		Example: `  outbox migrate sql > db/migrations/000042_outbox.up.sql
-  outbox migrate sql --format goose > db/migrations/00042_outbox.sql
+  outbox migrate sql --format goose-new > db/migrations/00042_outbox.sql
   outbox migrate sql --from 15 --dir db/migrations                      after an upgrade of outbox
   outbox migrate sql --format psql | psql -v ON_ERROR_STOP=1 billing`,
 		Args: cli.NoArguments,
@@ -57,10 +58,11 @@ The first lines of each file say if it cannot run in a transaction.`,
 
 	cmd.Flags().Var(&from, "from",
 		"the `VERSION` that the database has; without it, the script creates the whole schema")
-	cmd.Flags().Var(&to, "to", "the `VERSION` to end at")
+	cmd.Flags().Var(&to, "to", "the `VERSION` to end at, for workers of an earlier release")
 	format = flagtype.AddChoice(cmd, "format", "", string(migrations.FormatPlain),
 		"the form that your tool runs; plain is for all but goose",
-		string(migrations.FormatPlain), string(migrations.FormatPSQL), string(migrations.FormatGoose))
+		string(migrations.FormatPlain), string(migrations.FormatPSQL),
+		string(migrations.FormatGoose), string(migrations.FormatGooseNew))
 
 	cmd.Flags().StringVar(&dir, "dir", "",
 		"write a file per step into this `FOLDER` of migrations, and print the names")

@@ -1,0 +1,82 @@
+package migrations
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+
+	"github.com/outbox/outbox/internal/schema"
+)
+
+var errNoSteps = errors.New("--format goose-new prints the current schema as one file: " +
+	"with --from, --to or --dir, use --format goose")
+
+const refuseTable = `DO $$
+BEGIN
+    IF pg_catalog.to_regclass('events.outbox') IS NOT NULL THEN
+        RAISE EXCEPTION 'events.outbox exists already: replace this migration with the output of '
+            'outbox migrate sql --format goose, which adopts the table';
+    END IF;
+END
+$$;
+`
+
+// refuseAdopted protects a team that has replaced an applied migration with this one.
+const refuseAdopted = `DO $$
+BEGIN
+    IF (SELECT adopted FROM events.outbox_meta) THEN
+        RAISE EXCEPTION 'events.outbox was adopted: roll back with the migration that adopted it';
+    END IF;
+END
+$$;
+`
+
+// internalTable matches a statement about an internal table, up to its semicolon outside a comment.
+var internalTable = regexp.MustCompile(`(?m)^(?:CREATE|ALTER) TABLE events\.outbox_(?:--.*\n|[^;])*;.*\n`)
+
+// gooseNewScript returns the files of db/schema as one goose migration, without those for adoption.
+func gooseNewScript(steps []source) (string, error) {
+	if len(steps) != Latest {
+		return "", errNoSteps
+	}
+	topics, err := schemaTopics("02_existing_table.sql", "16_adoption.sql")
+	if err != nil {
+		return "", err
+	}
+	drop, err := dropSchemaObjects()
+	if err != nil {
+		return "", err
+	}
+
+	var script strings.Builder
+	script.WriteString(heading(steps) + aboutTopics)
+	script.WriteString("-- Internal tables are in DO blocks, so that sqlc generates no models for them.\n\n")
+	script.WriteString(gooseUp + enclose(refuseExisting(0)) + enclose(refuseTable))
+	for _, topic := range topics {
+		topic = internalTable.ReplaceAllStringFunc(topic, func(sql string) string {
+			return "DO $$ BEGIN\n" + sql + "END $$;\n"
+		})
+		script.WriteString("\n" + enclose(topic))
+	}
+	script.WriteString("\n" + gooseDown + "-- This deletes all events.\n")
+	script.WriteString(enclose(requireVersionBetween(Latest, Latest)) + enclose(refuseAdopted) + drop)
+	return script.String(), nil
+}
+
+// dropSchemaObjects returns statements that drop Outbox's objects by name. They have no CASCADE, so
+// they fail rather than drop a view or a foreign key of the user's.
+func dropSchemaObjects() (string, error) {
+	expected, err := schema.Expected()
+	if err != nil {
+		return "", err
+	}
+	var drop strings.Builder
+	drop.WriteString(shortLockTimeout + "DROP VIEW IF EXISTS events.outbox_failures;\n")
+	drop.WriteString("DROP TABLE IF EXISTS\n    events." + strings.Join(expected.Tables(), ",\n    events.") + ";\n")
+	for _, object := range expected.Objects {
+		if object.Kind == schema.KindFunction {
+			drop.WriteString("DROP FUNCTION IF EXISTS events." + object.Name + ";\n")
+		}
+	}
+	return drop.String(), nil
+}
