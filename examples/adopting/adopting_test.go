@@ -227,7 +227,7 @@ func (m *move) returnToPoller() {
 
 	m.worker.stop()
 	m.mail.stopRefusing()
-	for _, script := range sqlOfGuide(m.t, "Go back to the poller") {
+	for _, script := range wayBackSQL(m.t) {
 		m.runPooled(script)
 	}
 	m.operate("outbox group forget billing --yes")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	_ "embed"
 	"os"
 	"regexp"
 	"strings"
@@ -8,6 +9,9 @@ import (
 )
 
 const guide = "../../docs/adopting.md"
+
+//go:embed README.md
+var readme string
 
 var sqlBlock = regexp.MustCompile("(?s)```sql\n(.*?)```")
 
@@ -20,16 +24,26 @@ func readGuide(t *testing.T) string {
 	return string(page)
 }
 
-// requireInGuide fails the test unless the guide shows command, on its own line or inline.
+// requireInGuide fails the test unless the guide or the README shows command, on its own line or
+// inline.
 func requireInGuide(t *testing.T, command string) {
 	t.Helper()
-	page := readGuide(t)
+	page := readGuide(t) + readme
 	for _, shown := range []string{command + "\n", command + "  ", "`" + command + "`"} {
 		if strings.Contains(page, shown) {
 			return
 		}
 	}
 	t.Fatalf("%s does not show: %s", guide, command)
+}
+
+//go:embed db/hand_back.sql
+var handBack string
+
+// wayBackSQL returns the scripts for going back to the poller: the guide's own, and the linked one.
+func wayBackSQL(t *testing.T) []string {
+	t.Helper()
+	return append(sqlOfGuide(t, "Go back to the poller"), handBack)
 }
 
 // sqlOfGuide returns the blocks of SQL under a heading of the guide.

@@ -46,7 +46,7 @@ func TestWayBack(t *testing.T) {
 		"ledger": {"ReplayedFirst": nil, "ReplayedSecond": nil},
 	})
 	// The poller's row keeps the first group from marking events before the second has started.
-	wayBack := sqlOfGuide(t, "Go back to the poller")
+	wayBack := wayBackSQL(t)
 	registerPoller := wayBack[0]
 	db.Exec(t, registerPoller)
 	drain(t, billing)

@@ -47,6 +47,7 @@ func TestManual(t *testing.T) {
 		"Alembic with psycopg2":        func(p *project) { p.alembic("psycopg2", "generic", false) },
 		"Alembic with asyncpg":         func(p *project) { p.alembic("asyncpg", "async", false) },
 		"Alembic offline":              func(p *project) { p.alembic("psycopg2", "generic", true) },
+		"goose":                        (*project).goose,
 		"Django":                       (*project).django,
 		"Flyway":                       (*project).flyway,
 		"Liquibase":                    (*project).liquibase,
@@ -140,6 +141,14 @@ func (p *project) installAndUpgrade(migrate func(path string)) {
 			p.t.Fatalf("after %s, the functions differ from those that psql creates", export)
 		}
 	}
+}
+
+func (p *project) goose() {
+	// Only the stepwise format can print an earlier version.
+	commands := strings.Replace(strings.Join(p.commands(), ""), "25 --format goose-new", "25 --format goose", 1)
+	p.shell("mkdir -p db/migrations\n" + commands)
+	gooseUp(p.t, p.db, filepath.Join(p.dir, "db/migrations"))
+	p.shell("outbox migrate status; outbox migrate up")
 }
 
 func (p *project) usePython() { p.path = filepath.Dir(installed.Python(p.t)) + ":" + p.path }
