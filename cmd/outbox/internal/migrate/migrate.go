@@ -42,7 +42,24 @@ specified columns. If not, the command lists the differences and changes nothing
 it says what it found and what comes next.
 
 A schema that another migration tool made is repaired, but only that tool updates it. A schema that
-is newer than this program stays as it is, with a warning.`,
+is newer than this program stays as it is, with a warning.
+
+A repair does not restore your grants. It deletes planner statistics of payloads, and covers
+these cases:
+
+  - After a schema-only dump, or if all tables were emptied, it restores the list of applied
+    migrations, and creates a new namespace for public ids. It warns if events get new ids.
+  - After a dump without privileges, it revokes EXECUTE from PUBLIC on the functions that run as
+    the owner.
+  - If only events.outbox was restored, or emptied with its triggers disabled, the recorded progress
+    can refer to ids that new events will reuse. A worker that detects this refuses to start. The
+    command deletes that progress, and subscribers receive all events without published_at again.
+  - If a table swap omitted undelivered events, it copies them back from the old table. If that
+    table is gone, it lists the subscribers that had retries, dead letters or replays. They still
+    receive the remaining events.
+
+The command changes nothing during an unfinished restore. If a table is in a publication but has no
+replica identity, it fails and prints the ALTER TABLE to run.`,
 		Example: `  outbox migrate up
   outbox migrate up --database-url postgres://owner:secret@db.example.com/billing`,
 	}, nil, func(ctx context.Context, target *database.Target) error {
