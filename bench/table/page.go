@@ -16,7 +16,7 @@ const (
 	chartFile = "docs/performance.svg"
 	// detailsFile has the lines that the page does not have.
 	detailsFile = "bench/README.md"
-	// readmeFile repeats a few lines of the page.
+	// readmeFile repeats a few lines of the page, under readmeLabels.
 	readmeFile = "README.md"
 	// machineHead is the prefix of a line that describes the hardware for the tables below it.
 	machineHead = "Last run: "
@@ -47,7 +47,7 @@ func writePages(lines []string, machine, commit string) error {
 		os.WriteFile(pageFile, []byte(page), 0o644),
 		os.WriteFile(detailsFile, []byte(details), 0o644),
 		os.WriteFile(chartFile, []byte(chart(page)), 0o644),
-		os.WriteFile(readmeFile, []byte(refreshQuotes(string(readme), lines)), 0o644),
+		os.WriteFile(readmeFile, []byte(refreshQuotes(string(readme), readmeLines(lines))), 0o644),
 	)
 }
 

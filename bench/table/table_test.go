@@ -64,25 +64,25 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 func TestRunWritesEachLineToItsPage(t *testing.T) {
 	t.Chdir(t.TempDir())
 	err := os.CopyFS(".", fstest.MapFS{
-		pageFile:    {Data: []byte("Last run: there\n|`a` ms|1|\n")},
+		pageFile:    {Data: []byte("Last run: there\n|`tx` events/s|1|\n")},
 		detailsFile: {Data: []byte("Last run: there\n|`a` CPU|2|\n")},
-		readmeFile:  {Data: []byte("|`a` ms|1|\n")},
+		readmeFile:  {Data: []byte("|Exactly-once inserts (events/s)|1|\n")},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = writePages([]string{"|`a` ms|3|", "|`a` CPU|4|"}, "here", "abc")
+	err = writePages([]string{"|`tx` events/s|3|", "|`a` CPU|4|"}, "here", "abc")
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = writePages([]string{"|`a` ms|5|", "|`b` ms|6|"}, "elsewhere", "def")
+	err = writePages([]string{"|`tx` events/s|5|", "|`b` ms|6|"}, "elsewhere", "def")
 	if err == nil {
 		t.Error("a line that neither page has is accepted")
 	}
 	for file, want := range map[string]string{
-		pageFile:    "Last run: here.\n|`a` ms|3|\n",
+		pageFile:    "Last run: here.\n|`tx` events/s|3|\n",
 		detailsFile: "Last run: here; commit abc.\n|`a` CPU|4|\n",
-		readmeFile:  "|`a` ms|3|\n",
+		readmeFile:  "|Exactly-once inserts (events/s)|3|\n",
 	} {
 		got, err := os.ReadFile(file)
 		if err != nil || string(got) != want {
@@ -92,16 +92,14 @@ func TestRunWritesEachLineToItsPage(t *testing.T) {
 }
 
 func TestReadmeQuotesThePage(t *testing.T) {
-	page := read(t, pageFile)
-	_, table, found := strings.Cut(read(t, readmeFile), peersHead)
-	if !found {
-		t.Fatalf("%s has no table of figures", readmeFile)
+	lines := readmeLines(strings.Split(read(t, pageFile), "\n"))
+	if len(lines) != len(readmeLabels) {
+		t.Errorf("%s has %d of the %d quoted lines", pageFile, len(lines), len(readmeLabels))
 	}
-	table, _, _ = strings.Cut(table, "\n\n")
-	for line := range strings.Lines(table) {
-		if !strings.Contains(page, line) {
-			t.Errorf("%s does not have the line %q", pageFile, line)
-		}
+	head := strings.Replace(peersHead, "row", "", 1)
+	want := head + "\n|---|--:|--:|--:|\n" + strings.Join(lines, "\n") + "\n\n"
+	if !strings.Contains(read(t, readmeFile), want) {
+		t.Errorf("%s does not have the table\n%s", readmeFile, want)
 	}
 }
 
