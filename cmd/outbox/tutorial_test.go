@@ -35,7 +35,9 @@ func TestDocumentedTutorial(t *testing.T) {
 		}
 		switch language, text, _ := strings.Cut(part, "\n"); language {
 		case "go":
-			r.save(text)
+			r.write(r.fileName(), text)
+		case "diff":
+			r.edit(r.fileName(), text)
 		case "":
 			r.enter(text)
 		case "text":
@@ -46,6 +48,9 @@ func TestDocumentedTutorial(t *testing.T) {
 	}
 	for terminal := range r.programs {
 		t.Errorf("the page leaves a program running in terminal %s", terminal)
+	}
+	if !r.sawConsole {
+		t.Error("the page does not mention `outbox console`")
 	}
 
 	// Sample output cannot show that a line is absent, such as a repeated or rolled-back event.
@@ -79,15 +84,12 @@ func TestDocumentedReadmeProgram(t *testing.T) {
 	}
 }
 
-// The phrases of the tutorial's prose that the test acts on. Bold text quotes the console.
+// The phrases of the tutorial's prose that the test acts on.
 var (
 	tutorialTerminal = regexp.MustCompile(`[Tt]erminal (\d)`)
 	tutorialCtrlC    = regexp.MustCompile(`Press Ctrl-C in terminals? (\d(?:(?:,| and) \d)*)`)
-	tutorialFile     = regexp.MustCompile("Save .* as `(.*?)`")
-	tutorialQuote    = regexp.MustCompile(`(Click )?\*\*(.*?)\*\*`)
+	tutorialFile     = regexp.MustCompile("(?:Save .* as|Make these changes in) `(.*?)`")
 )
-
-const tutorialConsole = "http://127.0.0.1:9099/"
 
 // tutorialSkips lists the commands that the test does not run. The checkout replaces the downloads,
 // and the test has its own server, as the page allows.
@@ -110,8 +112,7 @@ type tutorialReader struct {
 	programs map[string]*tutorialProgram // by terminal
 	history  string                      // the output of all stopped programs
 
-	console string // the console's real URL
-	link    string // the page that the browser shows, relative to console
+	sawConsole bool
 }
 
 func newTutorialReader(t *testing.T) *tutorialReader {
@@ -147,25 +148,39 @@ func (r *tutorialReader) read(paragraph string) {
 			}
 		}
 	}
-	if strings.Contains(paragraph, "Open <"+tutorialConsole+">") {
-		r.link = ""
+	if strings.Contains(paragraph, "`outbox console`") {
+		r.checkConsole()
 	}
-	for _, quote := range tutorialQuote.FindAllStringSubmatch(paragraph, -1) {
-		text := regexp.QuoteMeta(quote[2])
-		if quote[1] == "" {
-			r.findInConsole(`>\s*(` + text + `)\s*<`)
-		} else {
-			r.link = r.findInConsole(`href="([^"]*)">` + text + `<`)
+}
+
+// checkConsole checks that the console shows the blocked customer, as `outbox status` does.
+func (r *tutorialReader) checkConsole() {
+	r.t.Helper()
+	r.sawConsole = true
+	program := r.start("outbox console --console-actions --addr 127.0.0.1:0")
+	address := regexp.MustCompile(`http://127\.0\.0\.1:\d+/`)
+	overview := address.FindString(program.screen.waitFor(r.t, address.MatchString))
+	failedEvent := overview + r.findInConsole(overview, `href="([^"]*)">Show it<`)
+	pages := map[string][]string{
+		overview: {"Delivering, with 1 problem", "One “customer” aggregate is blocked for billing/invoices"},
+		failedEvent: {
+			"What happened", "Payload", "This customer’s events, in order",
+			"Published", "Retrying", "Held up", "Retry now",
+		},
+	}
+	for url, texts := range pages {
+		for _, text := range texts {
+			r.findInConsole(url, `>\s*(`+regexp.QuoteMeta(text)+`)\s*<`)
 		}
 	}
 }
 
-// findInConsole reloads the open page until it matches pattern, and returns the first submatch.
-func (r *tutorialReader) findInConsole(pattern string) (found string) {
+// findInConsole reloads url until its page matches pattern, and returns the first submatch.
+func (r *tutorialReader) findInConsole(url, pattern string) (found string) {
 	r.t.Helper()
 	wanted := regexp.MustCompile(pattern)
 	pgtest.Eventually(r.t, func() error {
-		response, err := http.Get(r.console + r.link)
+		response, err := http.Get(url)
 		if err != nil {
 			return err
 		}
@@ -176,7 +191,7 @@ func (r *tutorialReader) findInConsole(pattern string) (found string) {
 		}
 		match := wanted.FindStringSubmatch(html.UnescapeString(string(page)))
 		if match == nil {
-			return fmt.Errorf("the console's page /%s does not match %s:\n%s", r.link, pattern, page)
+			return fmt.Errorf("the console's page %s does not match %s:\n%s", url, pattern, page)
 		}
 		found = match[1]
 		return nil
@@ -184,13 +199,32 @@ func (r *tutorialReader) findInConsole(pattern string) (found string) {
 	return found
 }
 
-func (r *tutorialReader) save(source string) {
+// fileName returns the file that the last paragraph names.
+func (r *tutorialReader) fileName() string {
 	r.t.Helper()
 	name := tutorialFile.FindStringSubmatch(r.paragraph)
 	if name == nil {
-		r.t.Fatalf("no file name before a program: %s", r.paragraph)
+		r.t.Fatalf("no file name before the code: %s", r.paragraph)
 	}
-	r.write(name[1], source)
+	return name[1]
+}
+
+// edit applies a diff to a file. Each paragraph of the diff replaces one line.
+func (r *tutorialReader) edit(name, diff string) {
+	r.t.Helper()
+	content, err := os.ReadFile(filepath.Join(r.folder, name))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	source := string(content)
+	for change := range strings.SplitSeq(strings.TrimSpace(diff), "\n\n") {
+		lines := strings.Split(strings.TrimPrefix(change, "-"), "\n+")
+		if strings.Count(source, lines[0]) != 1 {
+			r.t.Fatalf("%s does not have exactly one line %q", name, lines[0])
+		}
+		source = strings.Replace(source, lines[0], strings.Join(lines[1:], "\n"), 1)
+	}
+	r.write(name, source)
 }
 
 func (r *tutorialReader) write(name, text string) {
@@ -213,11 +247,6 @@ func (r *tutorialReader) enter(block string) {
 		}
 	case r.programs[r.terminal] != nil || strings.Contains(block, "\n"):
 		r.t.Fatalf("terminal %s can run only one program at a time: %s", r.terminal, block)
-	case strings.HasPrefix(block, "outbox console"):
-		program := r.start(block + " --addr 127.0.0.1:0")
-		r.programs[r.terminal] = program
-		address := regexp.MustCompile(`http://127\.0\.0\.1:\d+/`)
-		r.console = address.FindString(program.screen.waitFor(r.t, address.MatchString))
 	default:
 		program := r.start(block)
 		r.programs[r.terminal] = program
@@ -263,7 +292,6 @@ func (r *tutorialReader) useCheckout() {
 // expect waits until the current terminal shows sample.
 func (r *tutorialReader) expect(sample string) {
 	r.t.Helper()
-	sample = strings.ReplaceAll(sample, tutorialConsole, r.console)
 	parts := []string{sample}
 	if strings.Contains(r.paragraph, "in any order") {
 		parts = strings.Split(sample, "\n")
