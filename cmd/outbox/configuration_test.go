@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/help"
 	"github.com/outbox/outbox/cmd/outbox/internal/run"
 )
 
@@ -41,7 +43,9 @@ func TestConfigurationPage(t *testing.T) {
 func configurationTable(t *testing.T) string {
 	t.Helper()
 	var table strings.Builder
-	table.WriteString("| flag, field of `outbox.Config` | meaning |\n|---|---|\n")
+	heading := func(title string) {
+		fmt.Fprintf(&table, "\n### %s\n\n| flag, field | meaning |\n|---|---|\n", title)
+	}
 	escape := strings.NewReplacer("|", `\|`, "<", `\<`)
 	row := func(flag, field, meaning string) {
 		fmt.Fprintf(&table, "| %s | %s |\n", strings.Trim(code(flag)+", "+code(field), ", "), escape.Replace(meaning))
@@ -52,7 +56,7 @@ func configurationTable(t *testing.T) string {
 		name := config.Field(i).Name
 		fields[strings.ToLower(name)] = name
 	}
-	run.NewCommand(&cli.App{}).Flags().VisitAll(func(f *pflag.Flag) {
+	flagRow := func(f *pflag.Flag) {
 		name := strings.ReplaceAll(f.Name, "-", "")
 		_, meaning := pflag.UnquoteUsage(f)
 		if choice, ok := f.Value.(*flagtype.Choice); ok {
@@ -66,12 +70,15 @@ func configurationTable(t *testing.T) string {
 		}
 		row("--"+f.Name, fields[name], meaning)
 		delete(fields, name)
-	})
-	for i := range config.NumField() {
-		name := config.Field(i).Name
-		if _, left := fields[strings.ToLower(name)]; !left {
-			continue
+	}
+	for _, topic := range help.Topics(run.NewCommand(&cli.App{})) {
+		heading(topic.Title)
+		for _, f := range topic.Flags {
+			flagRow(f)
 		}
+	}
+	heading("Only in Go")
+	for _, name := range slices.Sorted(maps.Values(fields)) {
 		if fieldsWithoutFlag[name] == "" {
 			t.Errorf("outbox.Config.%s has neither a flag nor a line in fieldsWithoutFlag", name)
 		}

@@ -215,8 +215,9 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%s has no example, or no description", cmd.CommandPath())
 			}
 			o := execute(t, "", nil, append(strings.Fields(cmd.CommandPath())[1:], "--help")...).succeeds(t)
-			if !strings.HasPrefix(o.stdout, help.FormatExamples(cmd.Example, help.MaxWidth)) {
-				t.Errorf("the help of %s does not begin with its examples", cmd.CommandPath())
+			_, afterSummary, _ := strings.Cut(o.stdout, "\n\n")
+			if !strings.HasPrefix(afterSummary, help.FormatExamples(cmd.Example, help.MaxWidth)) {
+				t.Errorf("the examples of %s do not follow its first paragraph", cmd.CommandPath())
 			}
 		})
 	})
@@ -229,7 +230,8 @@ func TestHelp(t *testing.T) {
 		everyCommand(t, func(cmd *cobra.Command) {
 			text := help.Text(cmd, width)
 			joined := func(s string) string { return words.SingleSpaced(strings.ReplaceAll(s, "\\\n", "")) }
-			if !strings.HasPrefix(joined(text), joined(cmd.Example)) {
+			_, afterSummary, _ := strings.Cut(text, "\n\n")
+			if !strings.HasPrefix(joined(afterSummary), joined(cmd.Example)) {
 				t.Errorf("the words of the examples have changed: %s", text)
 			}
 			if n := strings.Count(text, "\n"); n > height && cmd.Name() != "run" {

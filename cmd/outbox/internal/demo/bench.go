@@ -45,9 +45,11 @@ func NewBenchCommand(app *cli.App) *cobra.Command {
 		Use:   "bench",
 		Short: "Benchmark the outbox against plain PostgreSQL on your server",
 		Long: `Measure the outbox on your own server: the time from commit to handler, how fast a
-backlog is drained, the overhead for publishers, and the cost of an idle worker. Each figure but the
-last is compared with a baseline (the floor): a minimal program with the same effect, measured in
-the same run. Absolute figures depend on the machine. The ratio shows the outbox's overhead.
+backlog is drained, the overhead for publishers, and the cost of an idle worker.
+
+Each figure but the last is compared with a baseline (the floor): a minimal program with the same
+effect, measured in the same run. Absolute figures depend on the machine. The ratio shows the
+outbox's overhead.
 
 It takes about a minute, most of it for setting up. It works in temporary databases
 (outbox_bench_...), and drops them afterwards, even after Ctrl-C. So the role needs CREATEDB. Other

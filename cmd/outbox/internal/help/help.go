@@ -26,7 +26,8 @@ func Install(app *cli.App, root *cobra.Command) {
 	})
 }
 
-// Text returns the help of a command. Examples come first, because most people copy one.
+// Text returns the help of a command. The first paragraph of cmd.Long says what the command does.
+// The examples follow, ahead of the other paragraphs, because most people copy one.
 func Text(cmd *cobra.Command, width int) string {
 	var b strings.Builder
 	section := func(title, text string) {
@@ -36,10 +37,10 @@ func Text(cmd *cobra.Command, width int) string {
 		}
 	}
 
-	if cmd.HasExample() {
-		b.WriteString(FormatExamples(cmd.Example, width))
-	}
-	section("", reflow(cmp.Or(cmd.Long, cmd.Short), width))
+	summary, details, _ := strings.Cut(cmp.Or(cmd.Long, cmd.Short+"."), "\n\n")
+	section("", reflow(summary, width))
+	section("", FormatExamples(cmd.Example, width))
+	section("", reflow(details, width))
 	if cmd.HasAvailableSubCommands() {
 		for _, g := range append([]*cobra.Group{{Title: "Commands:"}}, cmd.Groups()...) {
 			section(g.Title+"\n", commandList(cmd, g.ID, width))
@@ -49,19 +50,10 @@ func Text(cmd *cobra.Command, width int) string {
 		section("Usage: ", cmd.UseLine())
 	}
 
-	var commandFlags, databaseFlags []*pflag.Flag
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		switch f.Name {
-		case "help":
-		case "database-url", "connect-timeout":
-			databaseFlags = append(databaseFlags, f)
-		default:
-			commandFlags = append(commandFlags, f)
-		}
-	})
-	section("Flags:\n", flagList(commandFlags, width))
-	section("Database:\n", flagList(databaseFlags, width))
-	if !cmd.HasParent() || len(databaseFlags) > 0 {
+	for _, topic := range Topics(cmd) {
+		section(topic.Title+":\n", flagList(topic.Flags, width))
+	}
+	if !cmd.HasParent() || cmd.Flag("database-url") != nil {
 		section("", "Variables set flags too: OUTBOX_CONNECT_TIMEOUT sets --connect-timeout.")
 	}
 	return strings.TrimLeft(b.String(), "\n")

@@ -34,7 +34,7 @@ type runFlags struct {
 	logFormat *flagtype.Choice
 }
 
-// addRunFlags adds the flags in the order in which the help lists them.
+// addRunFlags adds the flags. The help lists them in the order of [flagTopics].
 func addRunFlags(cmd *cobra.Command) *runFlags {
 	f := &runFlags{config: outbox.Config{
 		BatchSize:            poller.DefaultBatchSize,
@@ -52,7 +52,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	c := &f.config
 	flags := cmd.Flags()
 
-	f.sinks.AddSinkFlags(cmd)
+	f.sinks.Add(cmd)
 	flags.BoolVar(&f.dryRun, "dry-run", false,
 		"run the startup checks, print the sinks and anything that could not be checked, and exit")
 	cli.MarkFlagOnly(flags, "dry-run")
@@ -66,7 +66,6 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 		"a direct database `URL`, if --database-url points to a transaction pooler")
 	flags.BoolVar(&c.Pooled, "pooled", false,
 		"use only a transaction pooler: poll for events, and let one replica work while the others stand by")
-	f.sinks.AddMessageFlags(cmd)
 
 	flags.Var((*flagtype.PositiveInt)(&c.BatchSize), "batch-size", "rows per fetch without a backlog")
 	flags.Var((*flagtype.PositiveInt)(&c.MaxBatchSize), "max-batch-size", "maximum rows per fetch")
@@ -120,7 +119,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	f.console.Add(cmd)
 
 	addLaneCapFlag(cmd, c)
-	flags.StringVar(&f.config.Group, "group", "", "the group of this worker; each group receives all events")
+	flags.StringVar(&f.config.Group, "group", "", "the `name` of this worker's group; each group receives all events")
 	flags.Var(&f.since, "since",
 		"at a subscriber's first start in a --group, also deliver past events with a published_at since then (30d, 2026-12-01)")
 	flags.BoolVar(&f.config.BeginNow, "begin-now", false,

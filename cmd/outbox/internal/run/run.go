@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/help"
 	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
 	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
 	"github.com/outbox/outbox/cmd/outbox/internal/telemetry"
@@ -22,8 +23,9 @@ func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run --sink [NAME=]stdout|discard|URL …",
 		Short: "Deliver events as they are committed",
-		Long: `Deliver events as they are committed: at least once, and in order per aggregate. A
-sink is the destination:
+		Long: `Deliver events as they are committed: at least once, and in order per aggregate.
+
+A sink is the destination:
 
   stdout     print each event as a line of JSON (CloudEvents 1.0), and wait if the reader pauses
   URL        post each event to an http or https URL. 2xx means delivered. 410, 413 and 422 are
@@ -48,7 +50,8 @@ OTEL_EXPORTER_OTLP_ENDPOINT and the other OpenTelemetry variables enable tracing
   outbox run --group relay --sink nats://broker --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
   outbox run --group nightly --once --sink https://example.com/events
   OUTBOX_GROUP=relay OUTBOX_SINK=https://example.com/events outbox run`,
-		Args: cli.NoArguments,
+		Args:        cli.NoArguments,
+		Annotations: map[string]string{help.TopicsAnnotation: flagTopics},
 	}
 	f := addRunFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return runWorker(app, cmd, f) }

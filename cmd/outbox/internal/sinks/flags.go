@@ -23,8 +23,8 @@ type Flags struct {
 	secretFiles []string
 }
 
-// AddSinkFlags adds --sink and the per-sink flags, such as --sink-types.
-func (f *Flags) AddSinkFlags(cmd *cobra.Command) {
+// Add adds --sink, --source, the per-sink flags, and the flags common to all webhooks.
+func (f *Flags) Add(cmd *cobra.Command) {
 	f.overrides = make(overridesBySink)
 	flags := cmd.Flags()
 	flags.Func("sink", "where events go: stdout, discard, or the `URL` of a receiver or broker; required. "+
@@ -33,11 +33,6 @@ func (f *Flags) AddSinkFlags(cmd *cobra.Command) {
 		return nil
 	})
 	f.overrides.add(cmd)
-}
-
-// AddMessageFlags adds --source and the flags common to all webhooks.
-func (f *Flags) AddMessageFlags(cmd *cobra.Command) {
-	flags := cmd.Flags()
 	flags.StringVar(&f.source, "source", "",
 		"the CloudEvents source of every event, a `URI` or path (default /outbox/<database>)")
 	flags.Func("webhook-header",

@@ -38,12 +38,16 @@ func newGroupRenameCommand(app *cli.App) *cobra.Command {
 		Use:   "rename GROUP NEW-NAME",
 		Short: "Rename a group, or name the unnamed group",
 		Long: `Rename a group. Its subscribers keep their progress, retries, dead letters and
-pauses. Stop the group's workers first, and start them with the new --group afterwards. The unnamed
-group is written ''.
+pauses. Stop the group's workers first, and start them with the new --group afterwards. Publishers
+can keep running. The unnamed group is written ''.
 
-If the service has run with the new name already, the two groups merge: an event that a subscriber
-has handled in either group stays handled. The command then says how many events only one of them
-has handled, and asks first on a terminal.`,
+If the service has run with the new name already, do not start the old release, which would handle
+the new group's events again. Stop the workers and run this command. The two groups then merge, if
+they have a subscriber of the same name: an event that it has handled in either group stays handled.
+The command says how many events only one of them has handled, and asks first on a terminal.
+
+If an event was a dead letter when you gave the unnamed group a name, the console may be unable to
+tell later whether a subscriber has received that event.`,
 		Example: `  outbox group rename '' billing
   outbox group rename billing invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
@@ -105,11 +109,17 @@ func newForgetStandbyCommand(app *cli.App) *cobra.Command {
 		Use:   "forget-standby GROUP",
 		Short: "Stop keeping events for a dropped type or an abandoned release",
 		Long: `Stop keeping events for a dropped type or an abandoned release. Events wait if a release
-has dropped their type, or if only a standby has subscribed to it. After this command, a later
-release with those subscriptions does not get the earlier events. They stay in the table, for
-` + "`outbox events resend`" + `. The group's workers can keep running. The unnamed group is written ''.
+has dropped their type, or if only a standby has subscribed to it.
 
-Without flags, the command ends all waits of the group. ` + "`outbox status`" + ` prints the flags for each wait.`,
+Without flags, the command ends all waits of the group. ` + "`outbox status`" + ` prints the flags
+for each wait. The group's workers can keep running. The unnamed group is written ''.
+
+Later events of the type are then skipped, and a later release with those subscriptions does not get
+the earlier events. They stay in the table, for ` + "`outbox events resend`" + `.
+
+If you have ended a wait by mistake, use ` + "`outbox subscriber replay`" + ` after the type has
+returned. A replay repeats all of the subscriber's events since the given time, even for a TypedTx
+handler.`,
 		Example: `  outbox group forget-standby billing --subscriber billing/mail --type UserSignedUp
   outbox group forget-standby billing`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {

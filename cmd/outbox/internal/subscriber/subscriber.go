@@ -78,12 +78,11 @@ func newReplayCommand(app *cli.App) *cobra.Command {
 		Use:   "replay SUBSCRIBER --since TIME",
 		Short: "Send past events to a subscriber once more",
 		Long: `Send past events to a subscriber once more, in order per aggregate. Use it to
-backfill a new subscriber. Other subscribers are not affected. Dead letters stay as they are.
-Archived events cannot be replayed. Handlers run again, even those that use
-` + "`outbox.TypedTx`" + `, so their effects repeat. On a terminal, the command asks first.
+backfill a new subscriber.
 
-Events that are published during the replay can arrive before the replayed ones, and are then
-delivered again.`,
+Other subscribers are not affected. Dead letters stay as they are. Archived events cannot be
+replayed. Handlers run again, even those that use ` + "`outbox.TypedTx`" + `, so their effects
+repeat. On a terminal, the command asks first.`,
 		Example: `  outbox subscriber replay billing/analytics --since 7d --dry-run
   outbox subscriber replay billing/analytics --since 7d
   outbox subscriber replay billing/analytics --since 2026-12-01`,
@@ -153,12 +152,19 @@ func newRenameCommand(app *cli.App) *cobra.Command {
 		Use:   "rename SUBSCRIBER NEW-NAME",
 		Short: "Rename a subscriber",
 		Long: `Rename a subscriber. It keeps its progress and its dead letters. Stop the workers of
-its group first, and start them with the new name afterwards. If they have run with the new name
-already, the two names merge: an event that either has handled stays handled. The command then says
-how many events only one of them has handled, and asks first on a terminal.
+its group first, and start them with the new name afterwards.
 
 To rename without a stop, declare the old name in the new release instead: use --sink-former-name,
-or outbox.WithFormerName in Go.`,
+or outbox.WithFormerName in Go.
+
+If the workers have run with the new name already, the two names merge: an event that either has
+handled stays handled, and the old name's retries continue. The command then says how many events
+only one of them has handled, and asks first on a terminal. Declaring the old name in the next
+release merges them too.
+
+If the undeclared rename has also moved a type to a new subscriber, first merge the two names with
+this command. Then rename that subscriber to NEW-NAME as well, and start the release with the move
+declared.`,
 		Example: `  outbox subscriber rename billing/analytics billing/reports
   outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {

@@ -1,0 +1,52 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/help"
+	"github.com/outbox/outbox/cmd/outbox/internal/run"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+func TestHelpIsComplete(t *testing.T) {
+	t.Parallel()
+	everyCommand(t, func(cmd *cobra.Command) {
+		text := words.SingleSpaced(help.Text(cmd, help.MaxWidth))
+		for paragraph := range strings.SplitSeq(cmd.Long, "\n\n") {
+			if !strings.Contains(text, words.SingleSpaced(paragraph)) {
+				t.Errorf("%s leaves out %q", cmd.CommandPath(), paragraph)
+			}
+		}
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			value, usage := pflag.UnquoteUsage(f)
+			n := strings.Count(text, words.SingleSpaced("--"+f.Name+" "+value+" "+usage))
+			if n != 1 {
+				t.Errorf("%s lists --%s %d times", cmd.CommandPath(), f.Name, n)
+			}
+		})
+	})
+}
+
+func TestHelpOfRunHasTopics(t *testing.T) {
+	t.Parallel()
+	topics := help.Topics(run.NewCommand(&cli.App{}))
+	for i, topic := range topics {
+		for _, f := range topic.Flags {
+			if topic.Title == help.NoTopic {
+				t.Errorf("--%s has no topic: add it to internal/run/topics.go", f.Name)
+			}
+			if slices.Contains([]string{"group", "sink", "database-url"}, f.Name) && i > 0 {
+				t.Errorf("every worker needs --%s, but it is not in the first topic", f.Name)
+			}
+			if strings.HasPrefix(f.Usage, "deprecated") != (i == len(topics)-1) {
+				t.Errorf("--%s: the last topic must have exactly the deprecated flags", f.Name)
+			}
+		}
+	}
+}
