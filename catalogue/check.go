@@ -23,6 +23,14 @@ type Changes struct {
 // Check compares two revisions of a service's catalogue for backward compatibility. It assumes that
 // subscribers, in any language, still use the old definitions, and that they ignore new fields and
 // new event types.
+//
+// In files that other tools wrote, Check follows allOf, and $ref within the same file. If a schema
+// has "additionalProperties": false, adding a field is a breaking change. Operations and servers
+// are not compared. The result is unknown for:
+//
+//   - a $ref to another file;
+//   - a change under a keyword that Check does not interpret, such as enum, oneOf or headers;
+//   - a new field in an object that has rules such as patternProperties.
 func Check(before, after *Document) Changes {
 	var c Changes
 	for _, part := range before.skipped {

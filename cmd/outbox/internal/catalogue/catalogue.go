@@ -42,20 +42,11 @@ suggests a similar name, unless workers have seen 1,000 types or more.
 --check compares a file before and after a change, and does not use a database. Adding an event type
 or a field is compatible. The exit code is 1 for the results "breaks" and "unknown":
 
-  note     An optional field or a lift was removed.
-           A version was added, with a lift from the old version.
-  breaks   A version was added without a lift.
-           A required field was removed, or can now be missing.
-           A field has a different type, or can now be null.
-           An event type was removed, or has a different aggregate type.
-           A field was added to a schema with "additionalProperties": false.
-  unknown  A $ref points to another file.
-           A keyword that the check does not interpret has changed, such as enum, oneOf or headers.
-           A field was added to an object that has rules such as patternProperties.
-
-Files from other tools must be AsyncAPI 3 in JSON. The check follows allOf, and $ref within the same
-file. Operations and servers are not compared. The output of -o asyncapi omits the keywords that the
-check does not interpret.`,
+  note     An optional field or a lift was removed, or a version was added with a lift.
+  breaks   A version was added without a lift. A required field was removed, or can now be missing.
+           A field has a different type, or can now be null. An event type was removed, or has a
+           different aggregate type.
+  unknown  The check cannot judge a change in a file that another tool wrote.`,
 		Example: `  outbox catalogue events.json > EVENTS.md
   outbox catalogue                                     what the database has seen
   outbox catalogue shop/events.json billing/events.json -o asyncapi
