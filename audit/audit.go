@@ -4,7 +4,7 @@
 //
 // To turn it on:
 //
-//  1. Create the table with [Create] or `outbox audit create`.
+//  1. Create the table with [Create] or `outbox audit create`, or add [SQL] to your migrations.
 //  2. Run the worker with outbox.Config.Audit or `outbox run --audit`.
 //  3. Copy the events that were published earlier with [Backfill].
 //
@@ -119,7 +119,7 @@ func Check(ctx context.Context, db DB, write, read bool) error {
 	case err != nil:
 		return fmt.Errorf("inspect audit.events: %w", err)
 	case !facts.There:
-		return fmt.Errorf("%w: run `outbox audit create`", ErrNoTable)
+		return fmt.Errorf("%w: run `outbox audit create`, or add the output of `outbox audit sql` to your migrations", ErrNoTable)
 	case !facts.Ours:
 		return errForeign
 	case !facts.MayUse:

@@ -21,7 +21,8 @@ func TestAudit(t *testing.T) {
 	}
 
 	for _, command := range []string{"audit backfill", "audit backfill --dry-run", "archive --require-audit", "run --sink discard --audit"} {
-		outboxOn(t, db, strings.Fields(command)...).fails(t, cli.ExitFailure, "there is no table audit.events: run `outbox audit create`")
+		outboxOn(t, db, strings.Fields(command)...).fails(t, cli.ExitFailure,
+			"there is no table audit.events: run `outbox audit create`, or add the output of `outbox audit sql`")
 	}
 	says("created audit.events\n", "audit", "create")
 	says("audit.events exists already\n", "audit", "create")
