@@ -41,6 +41,9 @@ func NewTask(opts ...asynq.Option) *asynq.Task {
 
 // Handler runs [admin.Archive] for each task. The task's result is the number of deleted events. If
 // another archive is running, the task succeeds without doing anything.
+//
+// db is usually the service's pool. The zero options keep events for 30 days. log receives the
+// result of each run: to use log/slog, pass the result of outbox.SlogLogger.
 func Handler(db admin.DB, options admin.ArchiveOptions, log zerolog.Logger) asynq.Handler {
 	return asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
 		began := time.Now()

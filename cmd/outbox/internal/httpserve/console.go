@@ -54,7 +54,8 @@ failures. It needs no worker. ` + "`outbox run --admin-addr`" + ` serves the sam
 worker.
 
 The console is read-only unless you add --console-actions. Without a password file, only this
-machine can reach it.`,
+machine can reach it. Each password needs at least eight characters. The file is read at startup, so
+restart the process after you change it.`,
 		Example: `  outbox console
   outbox console --console-actions --console-label production
   outbox console --addr 0.0.0.0:9099 --console-password-file /run/secrets/operators`,

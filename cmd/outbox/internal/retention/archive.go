@@ -31,12 +31,17 @@ dead events. It does delete old events that wait for a dropped type or for a sta
 It deletes 1,000 events at a time and pauses in between, to limit the load on the database. You can
 stop it at any time. Only one archive runs at a time; a second one does nothing and succeeds.
 
-It begins with the lowest id, and stops after about 10,000 events in a row that are too recent.
+It begins with the lowest id, and stops after about 10,000 events in a row that are too recent. An
+old event beyond that point is left for a later run, and so is a locked row.
+
+With --to, each transaction stays open until its copy has been written. If the command is suspended
+for 8 seconds, for example by Ctrl-Z, it can lose its connection and fail. The events of that batch
+then stay in the table, and the next run copies them again.
 
 With --require-audit, it keeps events that have no copy in audit.events, and fails if there are any.
 
 It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OUTBOX_AUDIT sets
---require-audit. A flag wins.`,
+--require-audit. A flag wins. It warns if OUTBOX_RETENTION is shorter than 30 days.`,
 		Example: `  outbox archive --dry-run
   outbox archive --older-than 90d
   outbox archive --to /var/backups/outbox.ndjson.gz    copy the events there first

@@ -35,11 +35,25 @@ func NewEraseCommand(app *cli.App) *cobra.Command {
 		Use:   "erase --aggregate TYPE/ID",
 		Short: "Delete all data of one aggregate, such as a customer",
 		Long: `Delete all data of one aggregate: its events, delivered or not, its scheduled events,
-the rejected incoming messages that name it, their error texts, and their copies in the audit and in
-archive tables. The command shows the rows of each table and asks first. It keeps no copy. It
-records who has erased which aggregate id. Running workers drop the events that they have queued.
+the rejected incoming messages that name it or have its type and key in their attributes, and their
+error texts and stack traces. It also deletes their copies in the audit, in events.outbox_discarded,
+and in every table that was used with --to.
 
-` + eraseLimitations,
+The command shows the rows of each table and asks first. It keeps no copy. It records who has erased
+which aggregate id. Running workers drop the events that they have queued.
+
+` + eraseLimitations + `
+
+It scans all tables of copies, and deletes in one transaction, so that no worker can copy a
+half-erased event. For a large aggregate, that takes seconds. If a table of copies rejects the
+deletion, the command erases the rest, names that table, and exits with 1.
+
+It deletes the planner statistics of payloads in the tables that its role owns, and exits with 1 if
+any others remain. It cannot detect them if row-level security applies to its role.
+
+A table of copies that is in a publication needs a replica identity. If it has none, the command
+sets REPLICA IDENTITY FULL, or prints that statement for the table's owner. The publication then
+carries each deleted row in full.`,
 		Example: `  outbox erase --aggregate customer/42 --dry-run
   outbox erase --aggregate customer/42`,
 	}
@@ -69,6 +83,11 @@ func (e *eraser) setAggregate(name string) error {
 	var f admin.Filter
 	if err := f.SetAggregate(name); err != nil || !f.AggregateID.Valid {
 		return fmt.Errorf("%s is not TYPE/ID, such as customer/42", cli.Quote(name))
+	}
+	// One UUID can have several types, and events.outbox does not show those of archived events.
+	if f.AggregateType == "" {
+		return fmt.Errorf("erase needs TYPE/ID: to see the type, run `outbox events list --state all -o wide --aggregate %s`",
+			f.AggregateID.UUID)
 	}
 	return nil
 }
