@@ -4,10 +4,14 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/pressly/goose/v3"
 
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -18,35 +22,47 @@ func TestDocumentedDeadLetters(t *testing.T) {
 	const page = "docs/dead-letters.md"
 	walkThrough(t, printedSteps(t, page), map[string]func(*testing.T, *walkthrough){
 		"Find and retry a dead letter": func(t *testing.T, w *walkthrough) {
-			samples := printedSamples(t, page, "Find and retry a dead letter")
 			analytics, _ := w.failing(422, "--group", "billing")
 			w.asOperator()
-			w.eventuallyShows(w.take("list"), samples[0])
-			w.eventuallyShows(w.take("show"), samples[1])
+			w.eventuallyShows(w.take("list"), sampleDeadList)
+			w.eventuallyShows(w.take("show"), sampleDeadLetter)
 			analytics.status.Store(200)
-			w.doAndCompare("retry", samples[2])
+			w.doAndCompare("retry", "retrying 1 event\n1 of 1 delivered")
 			analytics.gets(t, "1")
 		},
 		"Discard a dead letter": func(t *testing.T, w *walkthrough) {
 			w.failing(422, "--group", "billing")
 			w.asOperator()
-			w.doAndCompare("discard", printedSamples(t, page, "Discard a dead letter")[0])
+			w.doAndCompare("discard", "discarded 1 dead letter; the copy is in discarded.ndjson")
 			w.settled(0)
 		},
-		"Filters and scripts": func(t *testing.T, w *walkthrough) {
-			analytics, worker := w.failing(422, "--group", "billing")
+		"Query failures in SQL": func(t *testing.T, w *walkthrough) {
+			analytics, _ := w.failing(422, "--group", "billing")
+			analytics.status.Store(500)
+			w.publish(2) // a retry, which the query leaves out
+			w.settled(2)
 			w.asOperator()
-			w.doAndCompare("--dry-run", printedSamples(t, page, "Filters and scripts")[0])
-			script := w.take("--yes") + " </dev/null"
-			w.shell(strings.Replace(script, " --yes", "", 1)+"; test $? = 2", "nothing was changed")
-			w.shell(script + "; test $? = 1")
-			w.stop(worker)
-			w.shell(script + " --timeout 1s; test $? = 3")
-			analytics.status.Store(200)
-			w.twoSinks(analytics, "--group", "billing")
-			analytics.gets(t, "1")
+			w.psql(w.take("outbox_failures"), "4711", "billing/analytics", " 10 | 422 "+sampleMessage, "(1 row)")
+			w.psql("SELECT id FROM events.outbox WHERE retry_count > 0", "(0 rows)")
 		},
 	})
+}
+
+// TestDocumentedRetryInScript checks the exit codes that the help of `outbox dead retry` lists.
+func TestDocumentedRetryInScript(t *testing.T) {
+	t.Parallel()
+	w := newWalkthrough(t, pgtest.Database(t))
+	analytics, worker := w.failing(422, "--group", "billing")
+	w.asOperator()
+	w.shell("outbox dead retry --type InvoicePaid --error-contains invoice --dry-run", "would retry 1 dead letter")
+	const script = "outbox dead retry 4711 --wait </dev/null"
+	w.shell(script+"; test $? = 2", "nothing was changed")
+	w.shell(script + " --yes; test $? = 1")
+	w.stop(worker)
+	w.shell(script + " --yes --timeout 1s; test $? = 3")
+	analytics.status.Store(200)
+	w.twoSinks(analytics, "--group", "billing")
+	analytics.gets(t, "1")
 }
 
 func TestDocumentedSupport(t *testing.T) {
@@ -62,7 +78,7 @@ func TestDocumentedSupport(t *testing.T) {
 			w.settled(1)
 			w.asOperator()
 			w.do("list", "4711")
-			w.eventuallyShows(w.take("show"), printedSamples(t, page, "Answer a customer")[0])
+			w.eventuallyShows(w.take("show"), sampleRetryingEvent)
 			mail.status.Store(200)
 			w.do("retry")
 			w.settled(0)
@@ -78,7 +94,7 @@ func TestDocumentedRetention(t *testing.T) {
 		"Delete old events": func(t *testing.T, w *walkthrough) {
 			w.publish(1)
 			w.db.Exec(t, backdate)
-			w.doAndCompare("archive", printedSamples(t, page, "Delete old events")[0])
+			w.doAndCompare("archive", "deleted 1 event")
 		},
 		"Deleting rows": func(t *testing.T, w *walkthrough) {
 			analytics, _ := w.failing(422, "--group", "billing")
@@ -94,7 +110,10 @@ func TestDocumentedRetention(t *testing.T) {
 			w.publish(1)
 			w.db.Exec(t, backdate)
 			w.publish(2)
-			w.do("create")
+			w.shell("mkdir -p db/migrations")
+			w.do("audit sql")
+			w.gooseUp("db/migrations")
+			w.shell("outbox audit create", "exists already")
 			w.leaveRunning("run")
 			eventually(t, w.db, 1, "SELECT count(*) FROM audit.events")
 			w.do("backfill", "copied 1 event")
@@ -102,26 +121,26 @@ func TestDocumentedRetention(t *testing.T) {
 		},
 		"Erase a customer": func(t *testing.T, w *walkthrough) {
 			w.db.Exec(t, "SELECT events.publish('customer', 42, 'CustomerMoved', '{}') FROM generate_series(1, 2)")
-			w.doAndCompare("erase", printedSamples(t, page, "Erase a customer")[0])
+			w.doAndCompare("erase", sampleErasure)
 			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox")
 			w.psql(w.take("outbox_drop_statistics"))
 		},
 	})
 }
 
-// printedSamples returns the sample outputs in one section of a page.
-func printedSamples(t *testing.T, page, heading string) []string {
-	t.Helper()
-	var samples []string
-	for _, block := range documented.Blocks(t, filepath.Join("../..", page)) {
-		if block.Heading == heading && block.Language == "text" {
-			samples = append(samples, block.Text)
-		}
+// gooseUp applies the migrations in dir, as a service's own goose does.
+func (w *walkthrough) gooseUp(dir string) {
+	w.t.Helper()
+	db := stdlib.OpenDBFromPool(w.db.Pool)
+	defer db.Close()
+	provider, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS(filepath.Join(w.folder, dir)))
+	if err != nil {
+		w.t.Fatal(err)
 	}
-	if len(samples) == 0 {
-		t.Fatalf("%s has no sample output under %q", page, heading)
+	_, err = provider.Up(w.t.Context())
+	if err != nil {
+		w.t.Fatal(err)
 	}
-	return samples
 }
 
 // timeDependent matches the lines of `outbox status` that end in rates or times of day. Its group
@@ -152,7 +171,7 @@ func (w *walkthrough) compareOutput(line, sample string) error {
 	// The terminal's echo of the answer would end a prompt's line, but the echo is not captured.
 	out := strings.ReplaceAll(w.shell(line), "[y/N] ", "[y/N] y\n")
 	if !documented.Shows(sample, out) {
-		return fmt.Errorf("%s prints:\n%s\nbut the manual shows:\n%s", line, out, sample)
+		return fmt.Errorf("%s prints:\n%s\nwant:\n%s", line, out, sample)
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ func TestDocumentedRecovery(t *testing.T) {
 			w.publish(1)
 			w.db.Exec(t, "UPDATE events.outbox SET published_at = now() - interval '31 days'")
 			w.asOperator()
-			w.do("--dry-run", "1 event")
-			w.do("--to")
+			w.shell("outbox archive --dry-run", "1 event")
+			w.shell("outbox archive --to outbox.ndjson.gz")
 			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox")
 			w.url = w.db.URL
 			w.psql(w.take("REINDEX"), "kB", "REINDEX")

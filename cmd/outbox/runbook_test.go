@@ -40,15 +40,14 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.do("curl", `"ready"`)
 		},
 		"Reading the status": func(t *testing.T, w *walkthrough) {
-			samples := printedSamples(t, "docs/operations.md", "Reading the status")
-			status := w.take("status")
+			const status = "outbox status"
 			analytics, _ := w.failing(500, "--group", "billing")
 			w.publish(2)
-			w.eventuallyShows(status, withoutRates(samples[1]))
+			w.eventuallyShows(status, withoutRates(sampleBlockedStatus))
 			analytics.status.Store(200)
 			w.shell("outbox events retry 4711")
 			w.settled(0)
-			w.eventuallyShows(status, withoutRates(samples[0]))
+			w.eventuallyShows(status, withoutRates(sampleHealthyStatus))
 		},
 		"Backlog grows": func(t *testing.T, w *walkthrough) {
 			w.publish(1)
