@@ -34,13 +34,14 @@ func NewEraseCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "erase --aggregate TYPE/ID",
 		Short: "Delete all data of one aggregate, such as a customer",
-		Long: `Delete all data of one aggregate: its events, delivered or not, its scheduled events,
-the rejected incoming messages that name it or have its type and key in their attributes, and their
-error texts and stack traces. It also deletes their copies in the audit, in events.outbox_discarded,
-and in every table that was used with --to.
+		Long: `Delete all data of one aggregate, such as a customer. The command shows the rows of
+each table and asks first. It keeps no copy.
 
-The command shows the rows of each table and asks first. It keeps no copy. It records who has erased
-which aggregate id. Running workers drop the events that they have queued.
+It deletes the aggregate's events, delivered or not, its scheduled events, the rejected incoming
+messages that name it or have its type and key in their attributes, and their error texts and stack
+traces. It also deletes their copies in the audit, in events.outbox_discarded, and in every table
+that was used with --to. It records who has erased which aggregate id. Running workers drop the
+events that they have queued.
 
 ` + eraseLimitations + `
 

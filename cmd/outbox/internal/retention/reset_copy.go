@@ -32,9 +32,10 @@ func NewResetCopyCommand(app *cli.App) *cobra.Command {
 		Use:   "reset-copy --database-url URL --confirm DATABASE",
 		Short: "Make a copy of production safe for tests, by deleting its events",
 		Long: `Make a copy of production safe for tests. The command deletes all events, groups and
-subscribers of the copy, so that no worker, replay or retry can send an event of production. New
-events get public ids of their own. Scheduled events are deleted too. The audit and the copies of
-discarded events stay. Run it as the owner of schema events.
+subscribers of the copy, so that no worker, replay or retry can send an event of production.
+
+New events get public ids of their own. Scheduled events are deleted too. The audit and the copies
+of discarded events stay. Run it as the owner of schema events.
 
 On production it would lose events. It therefore accepts no connection URL from a variable, and
 needs the database's name as confirmation. It fails while a worker or a publisher is connected.
