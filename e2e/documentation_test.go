@@ -176,7 +176,7 @@ func exampleSources(t *testing.T) string {
 func exported(t *testing.T) func(path string) (io.ReadCloser, error) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "go", "-C", "..", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}",
-		".", "./admin", "./catalogue", "./console", "./inbox", "./metrics", "./migrations", "./sink", "./sink/nats", "./tracing", "os/signal", "testing").Output()
+		".", "./admin", "./asynqarchive", "./catalogue", "./console", "./inbox", "./metrics", "./migrations", "./sink", "./sink/nats", "./tracing", "os/signal", "testing").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}
