@@ -187,7 +187,7 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	case s.isThrottled():
 		return "throttled to " + problem.FormatRate(s.RateLimit) + "/s", Warn
 	case s.FailsSince != nil && s.Failing > 0:
-		return "fails since " + s.FailsSince.Format("15:04"), Bad
+		return "fails since " + words.Minute(*s.FailsSince), Bad
 	case s.Failing > 0:
 		return "fails " + s.failing.Of("event"), Warn
 	case s.late != nil:

@@ -73,7 +73,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		p.describeOthers(o, verb, chosen.parts)
 	}
 	if chosen.byFilter {
-		p.Effects = append(p.Effects, "Events that have started to match since "+p.Now.Format("15:04:05")+" are not affected.")
+		p.Effects = append(p.Effects, "Events that have started to match since "+words.Clock(p.Now, p.Now)+" are not affected.")
 	}
 	return nil
 }
@@ -190,7 +190,7 @@ func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
 		calls := s.Calls.All.Now()
 		allFail := s.FailsSince != nil && calls > 0 && s.Calls.Failed.Now() >= calls
 		if allFail && (subscriber == "" || subscriber == s.Name) {
-			p.Warnings = append(p.Warnings, s.Name+" has failed every attempt since "+s.FailsSince.Format("15:04")+
+			p.Warnings = append(p.Warnings, s.Name+" has failed every attempt since "+words.Minute(*s.FailsSince)+
 				". If it still does, each event uses up an attempt for nothing.")
 			return
 		}

@@ -110,7 +110,7 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 		Verdict:    o.Verdict,
 		Headline:   o.Headline,
 		Summary:    o.Summary,
-		ChartStart: o.Rates.Since.Format("15:04"),
+		ChartStart: words.Minute(o.Rates.Since),
 	}
 	switch {
 	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil && len(o.Groups) == 0:
@@ -371,7 +371,7 @@ func factsOf(o *admin.Overview) []fact {
 
 	last := fact{Name: "Last event handled", Value: "–"}
 	if at := o.Rates.LastAt; !at.IsZero() {
-		last.Value = at.Format("15:04")
+		last.Value = words.Minute(at)
 	}
 	return []fact{delivering, standbys, notify, last}
 }

@@ -119,7 +119,7 @@ func (p *eventsPage) describeStep(found admin.SearchResult, continued bool, star
 	}
 	p.Shown = "Searched " + words.Quantity(found.Searched, noun)
 	if found.Reached != nil {
-		p.Shown += ", back to " + found.Reached.Format("2 Jan 2006, 15:04:05")
+		p.Shown += ", back to " + found.Reached.Format(dateAndTime)
 	}
 	if found.Next == nil {
 		p.Shown += ". The search is complete."

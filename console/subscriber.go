@@ -50,7 +50,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 		Backlog:    subscriberBacklog(s, o.At),
 		Vitals:     subscriberVitals(summary),
 		Replicas:   replicasServing(group, s.Name),
-		ChartStart: o.Rates.Since.Format("15:04"),
+		ChartStart: words.Minute(o.Rates.Since),
 	}
 	if replayed, err := strconv.ParseInt(v.Get("replayed"), 10, 64); err == nil {
 		p.Notice = "Queued " + words.Quantity(replayed, "event") + " for the replay. The lag shows what is left."

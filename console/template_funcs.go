@@ -44,8 +44,8 @@ func shortID(id fmt.Stringer) string {
 	return text[:8] + "…" + text[len(text)-4:]
 }
 
-// clockTime renders a time in the short form of [words.Clock].
-func clockTime(at, now time.Time) template.HTML { return timeElement(at, words.Clock(at, now)) }
+// clockTime renders a time in the short form of [words.BareClock].
+func clockTime(at, now time.Time) template.HTML { return timeElement(at, words.BareClock(at, now)) }
 
 // dateAndTime is the format for a UTC time that may be far from now.
 const dateAndTime = "2 Jan 2006, 15:04:05 UTC"
@@ -57,7 +57,7 @@ func date(at time.Time) template.HTML { return timeElement(at, at.UTC().Format(d
 func exactTime(at, now time.Time) template.HTML {
 	text := at.UTC().Format("15:04:05.000")
 	if now.Sub(at) > 24*time.Hour {
-		text = words.Clock(at, now)
+		text = words.BareClock(at, now)
 	}
 	return timeElement(at, text)
 }

@@ -397,11 +397,11 @@ func TestShowHistory(t *testing.T) {
 		SELECT 1, 'ledger', timestamptz '2001-02-03 04:05:07Z' + i * interval '1 min', 11000, CASE WHEN i < 2 THEN 'closed' ELSE 'boom' END FROM generate_series(0, 2) i`)
 	execSQL(t, db, `INSERT INTO events.outbox_action (verb, operator, done_at, about, outbox_ids, subscribers) VALUES ('retry', 'ana', '2001-02-03 04:06:30Z', 'all', '{1}', '{""}')`)
 	const want = `
-3 Feb 2001, 04:05  committed
-3 Feb 2001, 04:05  attempt 1 failed, after 11ms: closed
-3 Feb 2001, 04:06  attempt 2 failed, after 11ms: the same error
-3 Feb 2001, 04:06  retry by ana
-3 Feb 2001, 04:07  attempt 3 failed, after 11ms: boom
+3 Feb 2001, 04:05 UTC  committed
+3 Feb 2001, 04:05 UTC  attempt 1 failed, after 11ms: closed
+3 Feb 2001, 04:06 UTC  attempt 2 failed, after 11ms: the same error
+3 Feb 2001, 04:06 UTC  retry by ana
+3 Feb 2001, 04:07 UTC  attempt 3 failed, after 11ms: boom
 `
 	if text := outboxOn(t, db, "events", "show", "1").succeeds(t).stdout; !strings.Contains(text, want) || !strings.Contains(text, "dead, 3 attempts failed\n") {
 		t.Errorf("%s", text)

@@ -135,7 +135,7 @@ func (f *Facts) reportNoWorkers(r *Report, waiting states.Number) {
 	case f.LastActiveAt.IsZero():
 		r.Summary = "No worker is connected. "
 	default:
-		r.Summary = "No worker has delivered since " + f.LastActiveAt.Format("15:04") + ". "
+		r.Summary = "No worker has delivered since " + words.Minute(f.LastActiveAt) + ". "
 	}
 	switch {
 	case waiting == states.Number{N: 1}:

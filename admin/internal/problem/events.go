@@ -224,7 +224,7 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 	}
 	p.Text = events.String() + " events have failed, and are retried automatically. " + next
 	if s != nil && s.FailsSince != nil {
-		p.Text = "All its attempts have failed since " + s.FailsSince.Format("15:04") + ". " + events.String() +
+		p.Text = "All its attempts have failed since " + words.Minute(*s.FailsSince) + ". " + events.String() +
 			" events are retried automatically."
 	}
 	return p

@@ -93,8 +93,14 @@ func formatDecimal(value float64, unit string) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + unit
 }
 
-// Clock formats a past time in UTC, to match the logs. It includes the date unless that is today.
-func Clock(at, now time.Time) string {
+// Minute formats a recent time, as in "23:01 UTC".
+func Minute(at time.Time) string { return at.UTC().Format("15:04 UTC") }
+
+// Clock formats a past time, as in "23:01:05 UTC". It includes the date unless that is today.
+func Clock(at, now time.Time) string { return BareClock(at, now) + " UTC" }
+
+// BareClock is like [Clock], for a column on a page that names the zone once.
+func BareClock(at, now time.Time) string {
 	at = at.UTC()
 	now = now.UTC()
 	switch {
@@ -106,17 +112,17 @@ func Clock(at, now time.Time) string {
 	return at.Format("15:04:05")
 }
 
-// Moment formats a time in UTC for use in a sentence, as in "at 00:56", "on Sunday at 00:56" or "on
-// 24 December". A date in another year includes the year.
+// Moment formats a time for use in a sentence, as in "at 00:56 UTC", "on Sunday at 00:56 UTC" or
+// "on 24 December". A date in another year includes the year.
 func Moment(at, now time.Time) string {
 	at = at.UTC()
 	now = now.UTC()
 	day := func(t time.Time) time.Time { return t.Truncate(24 * time.Hour) }
 	switch days := int(day(at).Sub(day(now)).Hours() / 24); {
 	case days == 0:
-		return "at " + at.Format("15:04")
+		return "at " + Minute(at)
 	case -7 < days && days < 7:
-		return "on " + at.Format("Monday at 15:04")
+		return "on " + at.Format("Monday at 15:04 UTC")
 	case at.Year() != now.Year():
 		return "on " + at.Format("2 January 2006")
 	}

@@ -45,14 +45,14 @@ func TestDuration(t *testing.T) {
 
 func TestTimes(t *testing.T) {
 	t.Parallel()
-	now := time.Date(2026, 12, 17, 3, 14, 52, 0, time.UTC)
-	for ago, want := range map[time.Duration]string{0: "03:14:52", 4 * time.Hour: "16 Dec, 23:14", 400 * 24 * time.Hour: "12 Nov 2025, 03:14"} {
+	now := time.Date(2026, 12, 17, 3, 14, 52, 0, time.UTC).In(time.FixedZone("KST", 9*60*60))
+	for ago, want := range map[time.Duration]string{0: "03:14:52 UTC", 4 * time.Hour: "16 Dec, 23:14 UTC", 400 * 24 * time.Hour: "12 Nov 2025, 03:14 UTC"} {
 		if got := words.Clock(now.Add(-ago), now); got != want {
 			t.Errorf("%s ago: %q, want %q", ago, got, want)
 		}
 	}
 	for in, want := range map[time.Duration]string{
-		time.Hour: "at 04:14", 70 * time.Hour: "on Sunday at 01:14", 8 * 24 * time.Hour: "on 25 December", -5 * time.Hour: "on Wednesday at 22:14",
+		time.Hour: "at 04:14 UTC", 70 * time.Hour: "on Sunday at 01:14 UTC", 8 * 24 * time.Hour: "on 25 December", -5 * time.Hour: "on Wednesday at 22:14 UTC",
 		20 * 24 * time.Hour: "on 6 January 2027", 365 * 24 * time.Hour: "on 17 December 2027",
 	} {
 		if got := words.Moment(now.Add(in), now); got != want {

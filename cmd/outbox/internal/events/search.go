@@ -65,7 +65,7 @@ func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q admin.Query, after 
 func (s *searchProgress) note(next *int64) string {
 	text := "searched " + screen.Count(s.Searched, "event")
 	if s.BackTo != nil {
-		text += ", back to " + s.BackTo.Format(time.DateTime) + " UTC"
+		text += ", back to " + screen.DateTime(s.BackTo)
 	}
 	switch {
 	case next == nil:

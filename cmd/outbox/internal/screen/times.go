@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// DateTime formats t in UTC. It returns "" if t is nil or zero.
+// DateTime formats t in UTC, and names that zone. It returns "" if t is nil or zero.
 func DateTime(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
-	return t.UTC().Format("2006-01-02 15:04:05")
+	return t.UTC().Format("2006-01-02 15:04:05 UTC")
 }
 
 // RFC3339 formats t in UTC without spaces, so that awk sees one field. It returns "" if t is nil or

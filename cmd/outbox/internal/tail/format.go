@@ -54,7 +54,7 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	took := ""
 	clock := screen.RFC3339(&at)
 	if display.Width > 0 {
-		clock = at.UTC().Format("15:04:05")
+		clock = at.UTC().Format("15:04:05 UTC")
 	}
 
 	switch {
