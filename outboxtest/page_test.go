@@ -42,7 +42,7 @@ func TestPage(t *testing.T) {
 			files["page"+strconv.Itoa(i)+".go"] = piece
 		}
 	}
-	script, err := migrations.Script(migrations.FormatGoose, 0, migrations.Latest)
+	script, err := migrations.Script(migrations.FormatGooseNew, 0, migrations.Latest)
 	if err != nil {
 		t.Fatal(err)
 	}
