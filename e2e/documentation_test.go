@@ -96,7 +96,8 @@ func _(
 
 // TestDocumentedCode type-checks every Go snippet in README.md and docs/. Unused declarations are
 // allowed. A snippet may instead be an excerpt of a program in examples/, which is compiled there.
-// TestPage in outboxtest runs the snippets of docs/testing.md.
+// TestPage in outboxtest runs the snippets of docs/testing.md, and TestDocumentedTutorial builds
+// and runs those of docs/tutorial.md, which import each other.
 func TestDocumentedCode(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../docs/*.md")
@@ -108,7 +109,7 @@ func TestDocumentedCode(t *testing.T) {
 	examples := exampleSources(t)
 	pieces := 0
 	for _, page := range append(pages, "../README.md") {
-		if page == "../docs/testing.md" {
+		if page == "../docs/testing.md" || page == "../docs/tutorial.md" {
 			continue
 		}
 		text, err := os.ReadFile(page)
