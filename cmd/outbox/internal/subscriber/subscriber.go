@@ -82,7 +82,10 @@ backfill a new subscriber.
 
 Other subscribers are not affected. Dead letters stay as they are. Archived events cannot be
 replayed. Handlers run again, even those that use ` + "`outbox.TypedTx`" + `, so their effects
-repeat. On a terminal, the command asks first.`,
+repeat. On a terminal, the command asks first.
+
+Events that are published during the replay can arrive before the replayed ones, and are then
+delivered again.`,
 		Example: `  outbox subscriber replay billing/analytics --since 7d --dry-run
   outbox subscriber replay billing/analytics --since 7d
   outbox subscriber replay billing/analytics --since 2026-12-01`,
