@@ -28,7 +28,7 @@ func NewLogger(w io.Writer, level, format string) zerolog.Logger {
 	parsed, _ := zerolog.ParseLevel(level) // The flag has validated level.
 	terminal := screen.IsTerminal(w)
 	if format == "console" || format == "auto" && terminal {
-		w = zerolog.ConsoleWriter{Out: w, NoColor: !terminal, TimeFormat: "15:04:05.000"}
+		w = zerolog.ConsoleWriter{Out: w, NoColor: !terminal, TimeFormat: "15:04:05.000 MST"}
 	}
 	return zerolog.New(w).Level(parsed).With().Timestamp().Logger()
 }
