@@ -158,7 +158,7 @@ func Unmigrated(state eventsdb.SchemaThereRow) error {
 	if state.TableThere {
 		return fmt.Errorf("database %q has a table events.outbox that can be adopted with its rows: run `outbox migrate up` to adopt it, and see docs/adopting.md", state.Database)
 	}
-	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`, or add `outbox migrate sql` to your own migrations", state.Database)
+	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`, or add `outbox migrate sql` to your own migrations (for goose, with --format goose-new)", state.Database)
 }
 
 // CheckVersion returns an error if the schema is too old for a worker of this build.

@@ -53,5 +53,5 @@ func (c *wantedElsewhere) lookup(ctx context.Context, q *eventsdb.Queries, subsc
 
 // noSubscriber returns the error text for a dead letter whose type has no subscriber.
 func noSubscriber(eventType string) string {
-	return dispatch.CleanError(fmt.Sprintf("no subscriber for event type %.200q in this worker", eventType))
+	return dispatch.CleanError(fmt.Sprintf("no subscriber for event type %.200q in any group", eventType))
 }
