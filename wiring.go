@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -240,7 +241,8 @@ func (w *Worker) moveScheduled(ctx context.Context, db *database, p *poller.Poll
 }
 
 // signalReady closes w.ready once the worker listens, knows whether it is an owner or a standby,
-// and has made its first attempt to write its status row (see [health.Monitor.Report]).
+// and has made its first attempt to write its status row (see [health.Monitor.Report]). It logs
+// "ready" first, so that the line precedes whatever the service does next.
 func (w *Worker) signalReady(ctx context.Context, p *poller.Poller, reported <-chan struct{}) {
 	for _, condition := range []<-chan struct{}{w.listening, p.Started(), reported} {
 		select {
@@ -249,5 +251,10 @@ func (w *Worker) signalReady(ctx context.Context, p *poller.Poller, reported <-c
 			return
 		}
 	}
+	var subscribers []string
+	for _, name := range w.dispatcher.Subscribers() {
+		subscribers = append(subscribers, groups.Stored(w.cfg.Group, name))
+	}
+	w.cfg.Log.Info().Str("group", w.cfg.Group).Strs("subscribers", subscribers).Msg("ready")
 	close(w.ready)
 }

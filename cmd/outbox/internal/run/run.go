@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox"
@@ -82,6 +83,18 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 		config.Observer = workerMetrics.Observer()
 	}
 
+	// The worker logs "ready" itself. Add the fields that only the command knows.
+	var tracing bool
+	config.Log = config.Log.Hook(zerolog.HookFunc(func(line *zerolog.Event, _ zerolog.Level, message string) {
+		if message == "ready" {
+			line.Str("version", cli.Version()).
+				Str("sink", sinks.Describe(opened)).
+				Bool("signed", sinks.AllSigned(opened)).
+				Str("server", target.Server()).
+				Str("database", target.Database()).
+				Bool("traces", tracing)
+		}
+	}))
 	worker, err := outbox.NewWorker(config)
 	if err != nil {
 		return cli.UsageError(err)
@@ -105,6 +118,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 		line.Msg(change)
 	})
 
+	tracing = traces != nil
 	worker.Use(traces.Middleware())
 	var endpoints http.Handler
 	if f.adminAddr != "" {
@@ -120,7 +134,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	// A dry run shares all steps above. Each step below needs its counterpart in dryRun.
 	if f.dryRun {
 		defer traces.Close()
-		return dryRun(cmd.Context(), app, f, target, worker, opened, traces != nil)
+		return dryRun(cmd.Context(), app, f, target, worker, opened, tracing)
 	}
 
 	sinks.LogNotReady(cmd.Context(), config.Group, opened, config.Log)
@@ -136,17 +150,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	if f.once {
 		deliver = func(ctx context.Context) error { return drainOnce(ctx, worker, config.Group, config.Log) }
 	}
-	err = supervise(cmd.Context(), worker, deliver, stdout, func() {
-		config.Log.Info().
-			Str("version", cli.Version()).
-			Str("sink", sinks.Describe(opened)).
-			Bool("signed", sinks.AllSigned(opened)).
-			Str("server", target.Server()).
-			Str("database", target.Database()).
-			Bool("traces", traces != nil).
-			Msg("ready")
-	})
-
+	err = supervise(cmd.Context(), worker, deliver, stdout)
 	traces.Close()
 	if err != nil {
 		return f.explain(err, target)

@@ -20,14 +20,13 @@ const (
 	settlePollInterval = 10 * time.Millisecond
 )
 
-// supervise runs deliver until it returns or standard output breaks. It calls ready once the worker
-// is ready. stdout is nil if no sink prints.
+// supervise runs deliver until it returns or standard output breaks. stdout is nil if no sink
+// prints.
 func supervise(
 	ctx context.Context,
 	worker *outbox.Worker,
 	deliver func(context.Context) error,
 	stdout *sink.Stdout,
-	ready func(),
 ) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -38,24 +37,18 @@ func supervise(
 	if stdout != nil {
 		broken = stdout.Closed()
 	}
-	becameReady := worker.Ready()
-	for {
-		select {
-		case err := <-ended:
-			// Standard output may have broken during a graceful stop.
-			if stdout != nil && stdout.Err() != nil {
-				return errors.Join(stdout.Err(), err)
-			}
-			return err
-		case <-becameReady:
-			ready()
-			becameReady = nil
-		case <-broken:
-			stop()
-			waitUntilSettled(ended, func() int { return worker.Health().Unsettled })
-			return fmt.Errorf("standard output is gone; events that were not printed stay for the next run: %w",
-				stdout.Err())
+	select {
+	case err := <-ended:
+		// Standard output may have broken during a graceful stop.
+		if stdout != nil && stdout.Err() != nil {
+			return errors.Join(stdout.Err(), err)
 		}
+		return err
+	case <-broken:
+		stop()
+		waitUntilSettled(ended, func() int { return worker.Health().Unsettled })
+		return fmt.Errorf("standard output is gone; events that were not printed stay for the next run: %w",
+			stdout.Err())
 	}
 }
 
