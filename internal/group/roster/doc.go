@@ -22,4 +22,24 @@
 //     subscriber of the unnamed group writes those, and they name no subscriber.
 //   - A registration is the fencing token of a group's subscriptions. Outcomes and receipts count
 //     only under the registration under which their events were fetched.
+//
+// # Rare cases
+//
+// docs/groups.md has the common ones. At a first start, and when a type is dropped:
+//
+//   - An event that became another subscriber's dead letter before the first start counts as
+//     handled: the new subscriber gets it only if --since reaches back that far. The dead letters
+//     of an adopted table are left out even then.
+//   - At the time of the drop, the subscriber can have retries, replays or events that an earlier
+//     deploy has queued. Those of the dropped type become its dead letters, so that they no longer
+//     block their aggregates. They are delivered automatically if the type returns.
+//
+// When a type moves from the subscriber "books" to the subscriber "refunds":
+//
+//   - A pause stays with its subscriber. If "books" is paused, "refunds" still delivers, and after
+//     a rollback a pause of "refunds" no longer holds the refunds.
+//   - Attempts from before the move count towards MaxAttempts, but `outbox events show` and
+//     `outbox dead list` count the attempts of each subscriber separately.
+//   - If "refunds" has other types too, a rollback leaves it missing. With a wildcard, such as
+//     Refund*, its lag also counts the events that have moved back.
 package roster
