@@ -94,6 +94,12 @@ once, and in order per aggregate.`,
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
 		cli.ParentCommand(completion) // Cobra's own command accepts unknown shells.
+		completion.Long = `Print the completion script for a shell. The Tab key then completes commands and
+flags, and also values from your database: event types, subscribers and the ids of failed events.
+
+In bash, the package bash-completion must be loaded.`
+		completion.Example = `  source <(outbox completion bash)    turn it on in the current session
+  outbox completion bash --help       how to install it permanently`
 	}
 	flagtype.AcceptBoolWords(root)
 	return root

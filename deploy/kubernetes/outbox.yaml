@@ -57,7 +57,7 @@ spec:
   replicas: 2 # each takes a share of the 64 partitions, and takes over if another fails
   strategy:
     type: RollingUpdate # old and new may run at once, as long as they have the same sink
-    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0} # a new replica starts before an old one stops
   selector:
     matchLabels: {app.kubernetes.io/name: outbox}
   template:
@@ -119,8 +119,8 @@ spec:
           resources:
             requests: {cpu: 100m, memory: 64Mi}
             # Events of the largest size, 256 MiB of JSON, take about 800 MiB with this GOMEMLIMIT
-            # and one sink. If large events are common, raise the request too.
-            # See "Memory" in docs/limits.md.
+            # and one sink. If large events are common, raise the request too. If your events are
+            # smaller, lower the limit together with GOMEMLIMIT. See "Memory" in docs/limits.md.
             limits: {memory: 1536Mi}
 ---
 apiVersion: policy/v1

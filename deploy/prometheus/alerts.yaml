@@ -1,5 +1,6 @@
-# Alerts for any number of outboxes in one Prometheus. One job is one group of one outbox: its replicas have the same labels job and, on Kubernetes, namespace. Where a job mixes
-# outboxes, one's owner hides that another has none. Gauges of the database are at one worker only, and move with it; so they are asked as the maximum of a job.
+# Alerts for any number of outboxes in one Prometheus. Give each group its own job, because the
+# rules aggregate by the labels job and namespace. Only a group's leader exports the backlog, and
+# the leader can change, so the rules take the maximum of a job.
 # runbook_url is a path in the repository: put the address of your copy in front.
 groups:
   - name: outbox-workers

@@ -70,7 +70,8 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	flags.Var((*flagtype.PositiveInt)(&c.BatchSize), "batch-size", "rows per fetch without a backlog")
 	flags.Var((*flagtype.PositiveInt)(&c.MaxBatchSize), "max-batch-size", "maximum rows per fetch")
 	flags.Var((*flagtype.ByteSize)(&c.MaxBatchBytes), "max-batch-bytes",
-		"bytes of payloads per fetch; memory can hold four times as much")
+		"bytes of payloads per fetch, as the table stores them, which may be compressed; "+
+			"memory can hold four times as much. An event that exceeds the limit by itself is still fetched")
 	flags.Var((*flagtype.PositiveInt)(&c.Concurrency), "concurrency",
 		"how many aggregates are delivered concurrently, per sink and replica")
 	flags.BoolVar(&c.DurableMarks, "durable-marks", false, "wait for fsync when recording deliveries. "+

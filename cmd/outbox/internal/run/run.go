@@ -28,7 +28,8 @@ func NewCommand(app *cli.App) *cobra.Command {
 
 A sink is the destination:
 
-  stdout     print each event as a line of JSON (CloudEvents 1.0), and wait if the reader pauses
+  stdout     print each event as a line of JSON (CloudEvents 1.0), and wait if the reader pauses.
+             A printed event counts as delivered, so unread lines are lost if the reader crashes
   URL        post each event to an http or https URL. 2xx means delivered. 410, 413 and 422 are
              permanent failures, which make the event a dead letter. 429 and 503 throttle the
              sink. Any other response is retried
@@ -40,6 +41,11 @@ Each sink makes its own progress, so an unavailable sink does not delay the othe
 You can run several replicas: they share the work, and each runs --concurrency handlers. All need
 the same sinks. A program with other sinks needs a --group of its own. To watch events without
 consuming them, use ` + "`outbox tail`" + `.
+
+--dry-run checks flags, files, subscriptions, the database's schema and privileges, brokers and
+--admin-addr. If the worker would fail to start, it fails with the same message. It also fails if a
+broker is not ready, whereas a worker would wait. A "not checked" line names something that only a
+real start can show, and does not affect the exit code.
 
 SIGINT, SIGTERM or SIGHUP stops the worker after the deliveries in progress. A second signal stops
 it at once.
