@@ -35,7 +35,8 @@ type File struct {
 //
 // The file names continue the folder's numbering, whether it is sequential or by timestamp.
 // WriteFiles never overwrites a file, and leaves no file behind if it fails. It returns an error if
-// the folder already contains one of the steps, or files of another format.
+// the folder already contains one of the steps, or files of another format. The error names the
+// version to continue from, or the format to use.
 func WriteFiles(dir string, format Format, from, to int) ([]File, error) {
 	if err := format.validate(); err != nil {
 		return nil, err

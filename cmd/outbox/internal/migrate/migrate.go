@@ -44,19 +44,18 @@ it says what it found and what comes next.
 A schema that another migration tool made is repaired, but only that tool updates it. A schema that
 is newer than this program stays as it is, with a warning.
 
-A repair does not restore your grants. It deletes planner statistics of payloads, and covers
-these cases:
+A repair does not restore your grants. It deletes planner statistics of payloads. After a dump
+without privileges, it revokes EXECUTE from PUBLIC on the functions that run as the owner. After a
+schema-only dump, or if all tables were emptied, it restores the list of applied migrations, and
+creates a new namespace for public ids. It warns if events get new ids.
 
-  - After a schema-only dump, or if all tables were emptied, it restores the list of applied
-    migrations, and creates a new namespace for public ids. It warns if events get new ids.
-  - After a dump without privileges, it revokes EXECUTE from PUBLIC on the functions that run as
-    the owner.
-  - If only events.outbox was restored, or emptied with its triggers disabled, the recorded progress
-    can refer to ids that new events will reuse. A worker that detects this refuses to start. The
-    command deletes that progress, and subscribers receive all events without published_at again.
-  - If a table swap omitted undelivered events, it copies them back from the old table. If that
-    table is gone, it lists the subscribers that had retries, dead letters or replays. They still
-    receive the remaining events.
+If only events.outbox was restored, or emptied with its triggers disabled, the recorded progress can
+refer to ids that new events will reuse. A worker that detects this refuses to start. The repair
+deletes that progress, and subscribers receive all events without published_at again.
+
+If a table swap omitted undelivered events, the repair copies them back from the old table. If that
+table is gone, it lists the subscribers that had retries, dead letters or replays. They still
+receive the remaining events.
 
 The command changes nothing during an unfinished restore. If a table is in a publication but has no
 replica identity, it fails and prints the ALTER TABLE to run.`,

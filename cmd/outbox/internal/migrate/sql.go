@@ -25,6 +25,8 @@ func newSQLCommand(app *cli.App) *cobra.Command {
 an upgrade, --from prints only the new part. ` + "`outbox migrate status`" + ` shows the version
 that a database has.
 
+Choose the --format for your tool:
+
   plain       runs as one query, for Alembic, Django, Flyway, Liquibase and others; rejects an existing table of more than 256 MB
   psql        runs one statement at a time, and adopts a table of any size while publishers keep running
   goose-new   a goose migration with the current schema, for a database without events.outbox
