@@ -48,7 +48,7 @@ func partTitle(step source) string { return fmt.Sprintf("outbox_v%02d_%s", step.
 func goosePart(step source) part {
 	text := strings.Replace(step.text, gooseUp, gooseUp+enclose(precondition(step))+"\n", 1)
 	// sqlc does not know the internal tables if an earlier script has created them in DO blocks.
-	text = strings.ReplaceAll(text, "\nALTER TABLE events.outbox_", "\nALTER TABLE IF EXISTS events.outbox_")
+	text = strings.ReplaceAll(text, "\nALTER TABLE events.outbox_", "\nALTER TABLE IF EXISTS\n    events.outbox_")
 	return part{
 		version:       step.version,
 		title:         partTitle(step),
