@@ -269,7 +269,7 @@ func TestSkippedDeleteWarnsOnce(t *testing.T) {
 	warnings := 0
 	config := db.Pool.Config().ConnConfig
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
-		if n.SeverityUnlocalized == "WARNING" && strings.Contains(n.Hint, "outbox erase") {
+		if n.SeverityUnlocalized == "WARNING" && strings.Contains(n.Hint, "outbox dead discard") {
 			warnings++
 		}
 	}

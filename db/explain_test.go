@@ -152,6 +152,7 @@ type node struct {
 	Relation string  `json:"Relation Name"`
 	Index    string  `json:"Index Name"`
 	Rows     float64 `json:"Actual Rows"` // the mean per loop, fractional since PostgreSQL 18
+	Removed  float64 `json:"Rows Removed by Filter"`
 	Loops    int     `json:"Actual Loops"`
 	Hit      int     `json:"Shared Hit Blocks"`
 	Read     int     `json:"Shared Read Blocks"`

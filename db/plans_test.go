@@ -480,6 +480,7 @@ func TestPlans(t *testing.T) {
 				s.check(t, operator, "operator, tuned", lookupCases...)
 				operator.tune = func(ctx context.Context, q *eventsdb.Queries) error { return ignored(q.TuneTransaction(ctx)) }
 				s.check(t, operator, "status", statusCases...)
+				checkFailuresView(t, conn)
 			}
 			publish(t, conn, 1, 10_000)
 			fill(t, conn, 0)

@@ -1,9 +1,143 @@
 -- An operator can declare which Neon endpoint is production, and a wait for the gate that times out
 -- no longer leaves it closed. The times of migrations get a time zone, and events.schedule with
--- attributes writes its row once. Receipts are written, fenced and deleted as sets.
+-- attributes writes its row once. Receipts are written, fenced and deleted as sets. A view lists
+-- the failed deliveries, and the hint for a skipped DELETE names `outbox dead discard`.
 
 -- +goose Up
 SET LOCAL lock_timeout = '1s';
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_failed() RETURNS TABLE (
+    id BIGINT, aggregate_type TEXT, aggregate_id UUID, event_type TEXT, payload JSONB,
+    occurred_at TIMESTAMPTZ, retry_count INTEGER, last_error TEXT, next_retry_at TIMESTAMPTZ,
+    subscriber TEXT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT w.outbox_id, w.aggregate_type, w.aggregate_id, e.event_type, e.payload, e.occurred_at,
+           w.retry_count, w.last_error, w.next_retry_at, w.subscriber
+    FROM events.outbox_owed w,
+         LATERAL (SELECT o.event_type, o.payload, o.occurred_at FROM events.outbox o
+                  WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
+    WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR w.next_retry_at = 'infinity'
+    UNION ALL
+    -- A failure in the event's own row belongs to the unnamed group.
+    SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,
+           e.retry_count, e.last_error, e.next_retry_at,
+           (SELECT min(s.name) FROM events.outbox_subscriber s
+            WHERE s.group_name = '' AND s.missing_since IS NULL
+              AND e.event_type LIKE ANY (s.patterns)
+              AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
+            HAVING count(*) = 1)
+    FROM (SELECT * FROM events.outbox o
+          WHERE o.published_at IS NULL AND o.next_retry_at
+              BETWEEN (SELECT '-infinity'::timestamptz) AND (SELECT 'infinity'::timestamptz)
+          ORDER BY o.next_retry_at OFFSET 0) e
+$$;
+-- +goose StatementEnd
+
+CREATE OR REPLACE VIEW events.outbox_failures WITH (security_invoker = true) AS
+SELECT id::bigint, aggregate_type::text, aggregate_id::uuid, event_type::text, payload::jsonb,
+       occurred_at::timestamptz,
+       NULL::timestamptz AS published_at,
+       GREATEST(retry_count, CASE WHEN next_retry_at = 'infinity' THEN 10 END)::int AS retry_count,
+       COALESCE(last_error, '')::text AS last_error,
+       next_retry_at::timestamptz,
+       COALESCE(subscriber, '')::text AS subscriber,
+       (next_retry_at = 'infinity')::boolean AS dead
+FROM events.outbox_failed();
+
+-- A role that reads subscribers may use the view, which still needs its privileges on the tables.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    statement TEXT;
+BEGIN
+    FOR statement IN
+        SELECT format('GRANT %s TO %s%s', privilege,
+                      CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
+                      CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
+        FROM pg_catalog.pg_class c, aclexplode(COALESCE(c.relacl, acldefault('r', c.relowner))) a,
+             unnest(ARRAY['SELECT ON events.outbox_failures',
+                          'EXECUTE ON FUNCTION events.outbox_failed']) AS privilege
+        WHERE c.oid = 'events.outbox_subscriber'::regclass AND a.privilege_type = 'SELECT'
+          AND pg_get_userbyid(a.grantee) <> current_user
+    LOOP
+        EXECUTE statement;
+    END LOOP;
+    IF EXISTS (SELECT FROM pg_catalog.pg_auth_members WHERE roleid = 'pg_read_all_data'::regrole)
+    THEN
+        GRANT EXECUTE ON FUNCTION events.outbox_failed TO pg_read_all_data;
+    END IF;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN
+        IF NOT EXISTS (SELECT FROM pg_catalog.pg_constraint k
+                       WHERE k.conrelid = to_regclass('events.outbox_owed')
+                         AND k.confrelid = TG_RELID)
+        THEN
+            RETURN OLD;
+        END IF;
+    END IF;
+    IF current_setting('outbox.erasing', true) = 'on' THEN
+        RETURN OLD;
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '')
+       AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
+    THEN
+        RETURN OLD;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
+       OR EXISTS (SELECT FROM events.outbox_subscriber s
+           WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns)
+             AND COALESCE(OLD.published_at, 'infinity') >= s.since
+             AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
+                           WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
+       OR EXISTS (SELECT
+           FROM ((SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+                 UNION ALL
+                 (SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
+                    AND o.aggregate_id = OLD.aggregate_id
+                    AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+                  ORDER BY o.aggregate_type OFFSET 0)) w
+           WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
+              OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s
+                                           WHERE s.group_name <> '')))
+    THEN
+        IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity'
+           AND TG_RELID = to_regclass('events.outbox')
+        THEN
+            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL
+            WHERE e.ctid = OLD.ctid;
+        END IF;
+        IF current_setting('outbox.warned_at', true)
+            IS DISTINCT FROM extract(epoch FROM statement_timestamp())::text
+        THEN
+            PERFORM set_config('outbox.warned_at',
+                               extract(epoch FROM statement_timestamp())::text, true);
+            RAISE WARNING 'DELETE skips events that a subscriber has yet to get, such as event %',
+                OLD.id
+                USING HINT = 'To delete a dead letter, first run `outbox dead discard ID`. '
+                    || '`outbox events show ID` lists the subscribers that still need an event. '
+                    || 'For personal data, see docs/retention.md#erase-a-customer.';
+        END IF;
+        RETURN NULL;
+    END IF;
+    RETURN OLD;
+END
+$$;
+-- +goose StatementEnd
 
 ALTER TABLE events.outbox_meta ADD COLUMN IF NOT EXISTS production_endpoint TEXT;
 
@@ -275,6 +409,75 @@ AS 'SELECT 27';
 
 -- +goose Down
 SET LOCAL lock_timeout = '300ms';
+
+DROP VIEW events.outbox_failures;
+DROP FUNCTION events.outbox_failed;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN
+        IF NOT EXISTS (SELECT FROM pg_catalog.pg_constraint k
+                       WHERE k.conrelid = to_regclass('events.outbox_owed')
+                         AND k.confrelid = TG_RELID)
+        THEN
+            RETURN OLD;
+        END IF;
+    END IF;
+    IF current_setting('outbox.erasing', true) = 'on' THEN
+        RETURN OLD;
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '')
+       AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
+    THEN
+        RETURN OLD;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
+       OR EXISTS (SELECT FROM events.outbox_subscriber s
+           WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns)
+             AND COALESCE(OLD.published_at, 'infinity') >= s.since
+             AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
+                           WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
+       OR EXISTS (SELECT
+           FROM ((SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+                 UNION ALL
+                 (SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
+                    AND o.aggregate_id = OLD.aggregate_id
+                    AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+                  ORDER BY o.aggregate_type OFFSET 0)) w
+           WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
+              OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s
+                                           WHERE s.group_name <> '')))
+    THEN
+        IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity'
+           AND TG_RELID = to_regclass('events.outbox')
+        THEN
+            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL
+            WHERE e.ctid = OLD.ctid;
+        END IF;
+        IF current_setting('outbox.warned_at', true)
+            IS DISTINCT FROM extract(epoch FROM statement_timestamp())::text
+        THEN
+            PERFORM set_config('outbox.warned_at',
+                               extract(epoch FROM statement_timestamp())::text, true);
+            RAISE WARNING 'DELETE skips events that a subscriber has yet to get, such as event %',
+                OLD.id
+                USING HINT = '`outbox erase --aggregate TYPE/ID` deletes all data of an aggregate. '
+                    || '`outbox events show ID` lists the subscribers that still need an event.';
+        END IF;
+        RETURN NULL;
+    END IF;
+    RETURN OLD;
+END
+$$;
+-- +goose StatementEnd
 
 ALTER TABLE events.outbox_meta DROP production_endpoint;
 

@@ -188,6 +188,8 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindExecute:
 		// Restoring a dump without its privileges lets PUBLIC execute every function.
 		return r.restrictAfter(ctx, "", want.Name)
+	case schema.KindView:
+		return r.run(ctx, "CREATE VIEW events."+name+" WITH (security_invoker = true) AS "+want.Definition)
 	case schema.KindTrigger:
 		// Recreating a trigger also enables it.
 		if strings.Contains(want.Definition, "outbox_clear_marks()") {

@@ -96,6 +96,7 @@ func TestRepair(t *testing.T) {
 			change: table + "DROP CONSTRAINT outbox_retry_nonneg, ADD CONSTRAINT outbox_retry_nonneg CHECK (retry_count >= 0) NOT VALID", want: "check outbox_retry_nonneg",
 		},
 		"deliveries without a table": {change: "DROP TABLE events.outbox_delivery", want: "table events.outbox_delivery, which was missing"},
+		"a view that is gone":        {change: "DROP FUNCTION events.outbox_failed CASCADE", want: "view events.outbox_failures, which was missing"},
 		"settings that are gone":     {change: table + "RESET (autovacuum_vacuum_threshold), ALTER published_at SET STATISTICS -1", want: "statistics target of column published_at of events.outbox, which was missing"},
 		"settings of somebody's own": {change: table + "SET (autovacuum_vacuum_threshold = 5000), ALTER published_at SET STATISTICS 100", other: true},
 	}

@@ -66,8 +66,9 @@ BEGIN
                                extract(epoch FROM statement_timestamp())::text, true);
             RAISE WARNING 'DELETE skips events that a subscriber has yet to get, such as event %',
                 OLD.id
-                USING HINT = '`outbox erase --aggregate TYPE/ID` deletes all data of an aggregate. '
-                    || '`outbox events show ID` lists the subscribers that still need an event.';
+                USING HINT = 'To delete a dead letter, first run `outbox dead discard ID`. '
+                    || '`outbox events show ID` lists the subscribers that still need an event. '
+                    || 'For personal data, see docs/retention.md#erase-a-customer.';
         END IF;
         RETURN NULL;
     END IF;

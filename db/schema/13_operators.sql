@@ -68,3 +68,53 @@ CREATE TABLE events.outbox_replica (
     expires_at   TIMESTAMPTZ,
     report       JSONB NOT NULL
 );
+
+-- The rows of the view below. PostgreSQL inlines the function, and applies the reader's privileges
+-- and row-level security. A view that named the tables itself would follow the former table after a
+-- swap, and would keep outbox_drop_statistics from altering their columns.
+--
+-- Of events.outbox, it reads only the failed events, by outbox_pkey and outbox_retry_due_idx. The
+-- planner cannot see the bounds of BETWEEN, and so prefers that index whatever the statistics say.
+-- The function scans outbox_owed, whose only other rows are those of unfinished replays.
+CREATE FUNCTION events.outbox_failed() RETURNS TABLE (
+    id BIGINT, aggregate_type TEXT, aggregate_id UUID, event_type TEXT, payload JSONB,
+    occurred_at TIMESTAMPTZ, retry_count INTEGER, last_error TEXT, next_retry_at TIMESTAMPTZ,
+    subscriber TEXT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT w.outbox_id, w.aggregate_type, w.aggregate_id, e.event_type, e.payload, e.occurred_at,
+           w.retry_count, w.last_error, w.next_retry_at, w.subscriber
+    FROM events.outbox_owed w,
+         LATERAL (SELECT o.event_type, o.payload, o.occurred_at FROM events.outbox o
+                  WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
+    WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR w.next_retry_at = 'infinity'
+    UNION ALL
+    -- A failure in the event's own row belongs to the unnamed group.
+    SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,
+           e.retry_count, e.last_error, e.next_retry_at,
+           (SELECT min(s.name) FROM events.outbox_subscriber s
+            WHERE s.group_name = '' AND s.missing_since IS NULL
+              AND e.event_type LIKE ANY (s.patterns)
+              AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
+            HAVING count(*) = 1)
+    FROM (SELECT * FROM events.outbox o
+          WHERE o.published_at IS NULL AND o.next_retry_at
+              BETWEEN (SELECT '-infinity'::timestamptz) AND (SELECT 'infinity'::timestamptz)
+          ORDER BY o.next_retry_at OFFSET 0) e
+$$;
+
+-- One row for each delivery that is in retry or is a dead letter, in any group. The columns of
+-- events.outbox describe that delivery, so that a query for failures in the table works here too:
+-- published_at is NULL, and retry_count is at least 10 for a dead letter. `subscriber` is empty if
+-- the event has none, or if the failure in its own row applies to several. The casts tell sqlc the
+-- columns' types.
+CREATE VIEW events.outbox_failures WITH (security_invoker = true) AS
+SELECT id::bigint, aggregate_type::text, aggregate_id::uuid, event_type::text, payload::jsonb,
+       occurred_at::timestamptz,
+       NULL::timestamptz AS published_at,
+       GREATEST(retry_count, CASE WHEN next_retry_at = 'infinity' THEN 10 END)::int AS retry_count,
+       COALESCE(last_error, '')::text AS last_error,
+       next_retry_at::timestamptz,
+       COALESCE(subscriber, '')::text AS subscriber,
+       (next_retry_at = 'infinity')::boolean AS dead
+FROM events.outbox_failed();

@@ -1,12 +1,13 @@
 -- PRIVILEGES
 --
--- docs/roles.md lists the grants for each job. A role can also have privileges already, on an
+-- db/roles.sql lists the grants for each job. A role can also have privileges already, on an
 -- adopted table or through ALTER DEFAULT PRIVILEGES. This block grants such a role the related
 -- privileges, once, at installation.
 DO $$
 DECLARE
     readers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION events.outbox_ranges, '
-        || 'events.outbox_bit, events.outbox_checkpoint, events.outbox_backlog';
+        || 'events.outbox_bit, events.outbox_checkpoint, events.outbox_backlog, '
+        || 'events.outbox_failed';
     workers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION events.outbox_blockers, '
         || 'events.outbox_scan, events.outbox_advance, events.outbox_fence';
     schedulers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION
@@ -33,6 +34,7 @@ BEGIN
             -- A role that reads subscribers may read their progress.
             ('events.outbox_subscriber', '{SELECT}', ARRAY[
                 readers_functions,
+                'SELECT ON events.outbox_failures',
                 'EXECUTE ON FUNCTION events.outbox_unmarked']),
             -- A role that registers subscribers is a worker.
             ('events.outbox_subscriber', '{INSERT}', ARRAY[

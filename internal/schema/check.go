@@ -74,7 +74,7 @@ func compareObject(want Object, modes, actual []Object) *Difference {
 		switch want.Kind {
 		case KindIndex, KindPrimaryKey, KindCheck, KindForeignKey: // Any name is accepted.
 			equal = a.Definition == want.Definition
-		case KindAutovacuum, KindStatistics: // Any value is accepted.
+		case KindAutovacuum, KindStatistics, KindView: // Any definition is accepted.
 			equal = sameName
 		case KindFunction:
 			equal = sameName && (sameDefinition(a, want) || slices.ContainsFunc(modes, func(m Object) bool { return sameDefinition(a, m) }))

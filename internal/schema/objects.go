@@ -77,6 +77,7 @@ const (
 	KindDefault     = "default of column"
 	KindFunction    = "function"
 	KindExecute     = "EXECUTE on function"
+	KindView        = "view"
 	KindTrigger     = "trigger"
 	KindAutovacuum  = "autovacuum setting"
 	KindStatistics  = "statistics target of column"
@@ -96,7 +97,7 @@ const (
 // repairOrder is the order in which objects are repaired: dependencies first, slow repairs last.
 var repairOrder = []string{
 	KindTable, KindLogging, KindIdentity, KindColumn, KindNamespace, KindSequence, KindNotNull, KindDefault, KindFunction, KindExecute,
-	KindTrigger, KindAutovacuum, KindStatistics, KindPrimaryKey, KindCheck, KindForeignKey, KindIndex,
+	KindView, KindTrigger, KindAutovacuum, KindStatistics, KindPrimaryKey, KindCheck, KindForeignKey, KindIndex,
 }
 
 // The common values of [Difference.State].
@@ -124,7 +125,7 @@ func (d Difference) Name() string {
 	switch d.Want.Kind {
 	case KindSequence:
 		return d.Want.Kind + " " + d.Want.Name
-	case KindTable, KindLogging, KindIdentity, KindFunction, KindExecute:
+	case KindTable, KindLogging, KindIdentity, KindFunction, KindExecute, KindView:
 		return d.Want.Kind + " events." + d.Want.Name
 	case KindAutovacuum, KindNamespace, KindReceipt, KindSubscribers, KindGroups, KindMark, KindRecord:
 		return d.Want.Kind + " in events." + d.Want.Relation
@@ -144,7 +145,8 @@ func (d Difference) StopsWorkers() bool {
 	case KindIdentity:
 		return d.Want.Name == "outbox" // PostgreSQL rejects the updates that mark events.
 	case KindFunction:
-		return !strings.Contains(d.Want.Definition, "RETURNS trigger")
+		servesView := d.Want.Name == "outbox_failed()"
+		return !servesView && !strings.Contains(d.Want.Definition, "RETURNS trigger")
 	}
 	return false
 }

@@ -223,6 +223,12 @@ FROM (
     WHERE p.pronamespace = to_regnamespace('events')
         AND p.prosecdef
     UNION ALL
+    -- Only PostgreSQL 15 qualifies the view's columns.
+    SELECT 'view', '', c.relname, true, replace(pg_get_viewdef(c.oid), 'outbox_failed.', '')
+    FROM pg_catalog.pg_class c
+    WHERE c.relnamespace = to_regnamespace('events')
+        AND c.relname = 'outbox_failures'
+    UNION ALL
     SELECT
         'trigger',
         r.name, t.tgname,

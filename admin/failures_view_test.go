@@ -1,0 +1,33 @@
+package admin_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// The view agrees with the model, and so with the lists and the status.
+func TestFailuresView(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	m := seedModel(t, db)
+	for condition, filter := range map[string]admin.Filter{
+		"dead": {State: admin.Dead},
+		"retry_count >= 10 AND published_at IS NULL": {State: admin.Dead},
+		"not dead": {State: admin.Retrying},
+		"retry_count > 0 AND isfinite(next_retry_at)": {State: admin.Retrying},
+		"last_error LIKE '%no route%'":                {ErrorContains: "no route"},
+		"dead AND event_type = 'Paid'":                {State: admin.Dead, EventType: "Paid"},
+	} {
+		rows, _ := db.Pool.Query(t.Context(), "SELECT id, subscriber FROM events.outbox_failures WHERE "+condition+" ORDER BY 1, 2")
+		got, err := pgx.CollectRows(rows, pgx.RowToStructByPos[admin.Part])
+		_, want := m.matching(filter)
+		if err != nil || len(want) == 0 || !slices.Equal(got, want) {
+			t.Errorf("%s: %v\ngot  %v\nwant %v", condition, err, got, want)
+		}
+	}
+}
