@@ -2,6 +2,7 @@ package db_test
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -29,6 +30,9 @@ import (
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
+
+//go:embed roles.sql
+var grants string
 
 // documentedSQL returns the SQL blocks of docs/roles.md, keyed by their heading. The second block
 // under a heading has the key "HEADING, 2".
@@ -77,12 +81,12 @@ func createRoles(t *testing.T, server *temppg.Server, database string) *pgx.Conn
 	provider := connectAs(t, server, database, "postgres", "")
 	exec(t, provider, "CREATE ROLE administrator LOGIN CREATEROLE", "GRANT CREATE ON DATABASE "+database+" TO administrator")
 	administrator := connectAs(t, server, database, "administrator", "")
-	exec(t, administrator, documented["Roles"], documented["Operator, 2"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
+	exec(t, administrator, documented["Roles"], documented["Operator"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
 	if value[int](t, provider, "SELECT current_setting('server_version_num')::int") >= 160000 {
-		denied(t, administrator, documented["Operator, 3"])
+		denied(t, administrator, documented["Operator, 2"])
 		exec(t, provider, "GRANT pg_monitor, pg_signal_backend TO administrator WITH ADMIN OPTION")
 	}
-	exec(t, administrator, documented["Operator, 3"])
+	exec(t, administrator, documented["Operator, 2"])
 	return administrator
 }
 
@@ -114,7 +118,7 @@ func TestRoles(t *testing.T) {
 	}
 	// Hardened databases revoke this default privilege.
 	exec(t, owner, "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA events FROM PUBLIC")
-	exec(t, owner, documented["Publisher"], documented["Publisher, 2"], documented["Inbox"], documented["Worker"], documented["Operator"], documented["Viewer"], documented["Audit"])
+	exec(t, owner, grants, documented["Publisher"], documented["Inbox"], documented["Audit"])
 	publisher := connectAs(t, server, database, "outbox_publisher", "")
 	worker := connectAs(t, server, database, "outbox_worker", pgnames.OwnerApplication)
 	operator := connectAs(t, server, database, "outbox_operator", "")
@@ -148,6 +152,7 @@ func TestRoles(t *testing.T) {
 			"TRUNCATE events.outbox",
 			"SELECT setval('events.outbox_id_seq', 1)",
 			"SELECT * FROM events.outbox_owed",
+			"SELECT * FROM events.outbox_failures",
 			"UPDATE events.outbox_meta SET namespace = gen_random_uuid()",
 			"ALTER TABLE events.outbox DISABLE TRIGGER outbox_notify",
 			"SELECT events.outbox_set_notify('off')",
@@ -301,6 +306,7 @@ func TestRoles(t *testing.T) {
 			_, err3 := admin.List(ctx, conn, admin.Filter{}, admin.Page{Limit: 10})
 			d, err4 := admin.Show(ctx, conn, id)
 			_, err5 := admin.UnseenTypes(ctx, conn)
+			exec(t, conn, "SELECT * FROM events.outbox_failures")
 			if err := errors.Join(err, err2, err3, err4, err5); err != nil {
 				t.Errorf("%s: %v", role, err)
 				continue
@@ -525,9 +531,7 @@ func TestRoleLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	must(audit.Create(t.Context(), owner))(t)
-	for _, heading := range []string{"Publisher", "Publisher, 2", "Inbox", "Worker", "Operator", "Viewer", "Audit", "Erasing"} {
-		exec(t, owner, documented[heading])
-	}
+	exec(t, owner, grants, documented["Publisher"], documented["Inbox"], documented["Audit"], documented["Erasing"])
 
 	const ours = "relnamespace IN ('events'::regnamespace, 'audit'::regnamespace)"
 	names := func(query, role string) []string {
@@ -566,6 +570,20 @@ func TestRoleLimits(t *testing.T) {
 	)
 	equal(t, "payloads that the publisher may read", names(`SELECT relname || '.' || attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
 		WHERE `+ours+` AND atttypid = 'jsonb'::regtype AND has_column_privilege($1, c.oid, attnum, 'SELECT')`, "outbox_publisher"), []string{})
+}
+
+// A security review relies on the list in docs/roles.md.
+func TestDocumentedSecurityDefiners(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	must(audit.Create(t.Context(), db.Pool))(t)
+	page := string(must(os.ReadFile("../docs/roles.md"))(t))
+	_, table, _ := strings.Cut(page, "| function in `events` |")
+	table, _, _ = strings.Cut(table, "\n\n")
+	listed := regexp.MustCompile(`outbox_\w+`).FindAllString(table, -1)
+	slices.Sort(listed)
+	equal(t, "the page's SECURITY DEFINER functions", listed,
+		value[[]string](t, db.Pool, "SELECT array_agg(proname::text ORDER BY proname) FROM pg_proc WHERE prosecdef"))
 }
 
 // queriesOfWorkers returns the generated queries that the worker's packages refer to. It omits

@@ -3,10 +3,7 @@ package e2e_test
 import (
 	"context"
 	"errors"
-	"os"
-	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
@@ -60,16 +58,11 @@ func holdsNow(t *testing.T, db *pgtest.DB, query string) {
 	}
 }
 
-// asDocumentedWorker returns the database for a role with the worker's grants of docs/roles.md.
+// asDocumentedWorker returns the database for a role with the worker's grants of db/roles.sql.
 func asDocumentedWorker(t *testing.T, db *pgtest.DB) *pgtest.DB {
 	t.Helper()
-	page, err := os.ReadFile("../docs/roles.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	role, as := db.AsRole(t)
-	grants := regexp.MustCompile("(?s)\n## Worker\n.*?```sql\n(.*?)```").FindSubmatch(page)[1]
-	db.Exec(t, strings.ReplaceAll(string(grants), "outbox_worker", role))
+	db.Exec(t, documented.Grants(t, "..", "worker", role))
 	return as
 }
 

@@ -141,7 +141,7 @@ func TestDoctor(t *testing.T) {
 		_, worker := db.AsWorker(t)
 		grant := findingOf(t, outboxOn(t, worker, "doctor", "-o", "json"), "transactions").Do
 		role, _, _ := strings.Cut(grant, " TO ")
-		if documented := printedSteps(t, "docs/roles.md")["Operator"][2]; !strings.HasPrefix(documented, role+",") {
+		if documented := printedSteps(t, "docs/roles.md")["Operator"][1]; !strings.HasPrefix(documented, role+",") {
 			t.Errorf("doctor advises %q, and the page %q", grant, documented)
 		}
 		db.Exec(t, grant)
@@ -249,7 +249,7 @@ func TestDoctorNotesOldEvents(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	role, viewer := db.AsRole(t)
-	db.Exec(t, strings.ReplaceAll(printedSteps(t, "docs/roles.md")["Viewer"][0], "outbox_viewer", role))
+	db.Exec(t, grantsOf(t, "viewer", role))
 	insert(t, db, 3)
 	// Event 1 is pending, and event 2 is a dead letter. Both outlive any retention.
 	db.Exec(t, `UPDATE events.outbox SET occurred_at = '2001-01-01';

@@ -116,7 +116,7 @@ func TestLockIsNamedEverywhere(t *testing.T) {
 	d := newDrill(t, pgtest.Database(t))
 	d.publish(1)
 	role, viewer := d.db.AsRole(t)
-	d.db.Exec(t, strings.ReplaceAll(printedSteps(t, "docs/roles.md")["Viewer"][0], "outbox_viewer", role))
+	d.db.Exec(t, grantsOf(t, "viewer", role))
 	d.url = viewer.URL
 	holder := d.session("deploy", "BEGIN; LOCK events.outbox")
 	cause := fmt.Sprintf("The holder is session %d (deploy, user ", holder.PgConn().PID())

@@ -138,11 +138,16 @@ func installCommands(t *testing.T, db *pgtest.DB, folder string) (path string) {
 	return folder + ":" + postgres + ":" + os.Getenv("PATH")
 }
 
-// asOperator continues with a role that has only the operator's grants of docs/roles.md.
+func grantsOf(t *testing.T, job, role string) string {
+	t.Helper()
+	return documented.Grants(t, "../..", job, role)
+}
+
+// asOperator continues with a role that has only the operator's grants of db/roles.sql.
 func (w *walkthrough) asOperator() {
 	w.t.Helper()
 	role, as := w.db.AsRole(w.t)
-	w.db.Exec(w.t, strings.ReplaceAll(printedSteps(w.t, "docs/roles.md")["Operator"][0], "outbox_operator", role))
+	w.db.Exec(w.t, grantsOf(w.t, "operator", role))
 	w.db.Exec(w.t, "GRANT pg_monitor, pg_signal_backend TO "+role)
 	w.url = as.URL
 }
