@@ -1,8 +1,9 @@
 -- CHECKPOINTS
 --
 -- A checkpoint, outbox_subscriber.unread, has the ids at which a subscriber can still have unmarked
--- events. A starting worker reads only those ids. A group's leader advances the checkpoints every
--- five seconds while there are events, and each worker does so when it stops.
+-- events. A starting worker, `outbox run --once` and `outbox status` read only those ids. A group's
+-- leader advances the checkpoints every five seconds while there are events, and each worker does
+-- so when it stops.
 --
 -- A checkpoint is only a hint, because a restore can reuse ids. A worker reads the whole table if:
 --   - The anchor, which is the newest event at the time, was deleted, or its id now belongs to a

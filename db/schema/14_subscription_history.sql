@@ -1,8 +1,34 @@
 -- THE HISTORY OF SUBSCRIPTIONS
 --
 -- A bit does not distinguish a delivered event from a skipped one. Outbox infers the difference
--- from the types that the subscriber had at the time. admin/internal/delivery has the rules. A
--- move or merge also reads the history, to learn which events a subscriber has handled.
+-- from the types that the subscriber had at the time, and from the operators' actions in
+-- outbox_action. admin/internal/delivery has the rules. A move or merge also reads the history, to
+-- learn which events a subscriber has handled.
+--
+-- The result is `unknown`, with a reason, if the history is not enough to decide:
+--   - The subscriber finished with the event before the history began. The history begins when its
+--     table is created, and begins again if `outbox migrate up` repairs its triggers or tables.
+--   - The subscriber skipped the event, but a later replay may have included it. This doubt arises
+--     if the replay was interrupted, if the replay also covers an earlier event of the aggregate,
+--     or if the aggregate has more than 1,000 earlier events.
+--   - The subscriber added or removed the event's type while its backlog was too complex to record.
+--     That happens at 10,000 rows in `outbox_owed`, 10,000 events without a subscriber, or 10,000
+--     gaps between the ids of the backlog.
+--   - The event came from the inbox, and `WithReceived` changed, or differed between the
+--     subscriber's replicas or type patterns.
+--   - The event was a dead letter when you gave the unnamed group a name.
+--   - A forgotten subscriber of the same name may have received the event, or the event's id may
+--     have been reused.
+--   - The event's own row shows ten failures, and `published_at` was then set without a recorded
+--     retry or discard.
+--
+-- The result can be wrong after a change that the history does not record:
+--   - You changed `published_at`, `outbox_mark`, `outbox_owed` or `outbox_action` by hand, or put
+--     an event back with its old id.
+--   - Your own poller handled events after a worker had registered its types. A rollback of an
+--     upgrade can have the same effect.
+--   - A worker crashed or lost its session while it handled the event, and the next worker added or
+--     removed the event's type.
 
 -- One row for each time that a subscriber was registered, returned, or changed its types or name.
 -- The row records which events were undelivered at that moment. An event was read under the last
