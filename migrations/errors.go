@@ -21,7 +21,7 @@ func foreignToolError(version int) error {
 	if version >= Latest {
 		return fmt.Errorf("schema version %d: %w", version, ErrForeignTool)
 	}
-	return fmt.Errorf("schema version %d, this build needs %d: `outbox migrate sql --from %[1]d` prints the step: %[3]w",
+	return fmt.Errorf("schema version %d, this build needs %d: `outbox migrate sql --from %[1]d` prints the step (for goose, add --format goose): %[3]w",
 		version, Latest, ErrForeignTool)
 }
 

@@ -45,7 +45,7 @@ func TestDocumentedFlags(t *testing.T) {
 	pages := documented.Pages(t, "../..")
 	root := newRootCommand(&cli.App{Stdout: io.Discard})
 	found := 0
-	for _, page := range append(pages, "README.md", "CONTRIBUTING.md") {
+	for _, page := range append(pages, "README.md", "CONTRIBUTING.md", "CHANGELOG.md", "examples/README.md") {
 		for _, line := range printedCommand.FindAllStringSubmatch(manualPage(t, page), -1) {
 			found++
 			cmd, rest, err := root.Find(strings.Fields(line[1]))

@@ -33,7 +33,7 @@ func (i Installed) UpgradeCommand() string {
 func (i Installed) UpgradeAdvice() string {
 	advice := "run `" + i.UpgradeCommand() + "`"
 	if i.ForeignTool {
-		advice += ", and apply its output with your migration tool"
+		advice += ", and apply its output with your migration tool (for goose, add --format goose)"
 	}
 	return advice
 }
