@@ -119,8 +119,7 @@ func declarations(steps []source) string {
 			case strings.HasPrefix(text, "CREATE TABLE IF NOT EXISTS events.outbox ("),
 				strings.HasPrefix(text, "CREATE OR REPLACE VIEW "):
 				list = append(list, text)
-			case keywords != "" && !strings.HasPrefix(name, "outbox_"),
-				strings.HasPrefix(name, "outbox_failed("): // It has the view's columns.
+			case keywords != "" && !strings.HasPrefix(name, "outbox_"):
 				list = append(list, "CREATE OR REPLACE FUNCTION events."+name)
 			}
 		}

@@ -5057,33 +5057,6 @@ AS $$
         correlation_id, causation_id, traceparent, attributes)
 $$;
 
-CREATE OR REPLACE FUNCTION events.outbox_failed() RETURNS TABLE (
-    id BIGINT, aggregate_type TEXT, aggregate_id UUID, event_type TEXT, payload JSONB,
-    occurred_at TIMESTAMPTZ, retry_count INTEGER, last_error TEXT, next_retry_at TIMESTAMPTZ,
-    subscriber TEXT)
-LANGUAGE sql STABLE
-AS $$
-    SELECT w.outbox_id, w.aggregate_type, w.aggregate_id, e.event_type, e.payload, e.occurred_at,
-           w.retry_count, w.last_error, w.next_retry_at, w.subscriber
-    FROM events.outbox_owed w,
-         LATERAL (SELECT o.event_type, o.payload, o.occurred_at FROM events.outbox o
-                  WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
-    WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR w.next_retry_at = 'infinity'
-    UNION ALL
-    -- A failure in the event's own row belongs to the unnamed group.
-    SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,
-           e.retry_count, e.last_error, e.next_retry_at,
-           (SELECT min(s.name) FROM events.outbox_subscriber s
-            WHERE s.group_name = '' AND s.missing_since IS NULL
-              AND e.event_type LIKE ANY (s.patterns)
-              AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
-            HAVING count(*) = 1)
-    FROM (SELECT * FROM events.outbox o
-          WHERE o.published_at IS NULL AND o.next_retry_at
-              BETWEEN (SELECT '-infinity'::timestamptz) AND (SELECT 'infinity'::timestamptz)
-          ORDER BY o.next_retry_at OFFSET 0) e
-$$;
-
 CREATE OR REPLACE VIEW events.outbox_failures WITH (security_invoker = true) AS
 SELECT id::bigint, aggregate_type::text, aggregate_id::uuid, event_type::text, payload::jsonb,
        occurred_at::timestamptz,
