@@ -40,7 +40,7 @@ type Filter struct {
 	NewerThan time.Duration
 
 	// aggregateName is the text passed to SetAggregate. It is empty if AggregateType and
-	// AggregateID reproduce that text.
+	// AggregateID reproduce that text, and it has no other reading.
 	aggregateName string
 }
 
@@ -74,10 +74,19 @@ func (f Filter) Validate() error {
 
 // SetAggregate sets AggregateType and AggregateID from text. TYPE/ID selects one aggregate, where
 // ID is a UUID or the publisher's key, as in "order/17". TYPE alone selects all aggregates of that
-// type.
+// type. A UUID alone selects the aggregates with that id, of any type. If the outbox has an
+// aggregate type with exactly that name, the text selects that type instead.
 func (f *Filter) SetAggregate(text string) error {
+	if f.hasBareUUID() {
+		f.AggregateID = uuid.NullUUID{}
+	}
 	f.AggregateType = text
 	if !strings.Contains(text, "/") {
+		if id, err := uuid.Parse(text); err == nil {
+			f.AggregateType = ""
+			f.AggregateID = uuid.NullUUID{UUID: id, Valid: true}
+			f.aggregateName = text
+		}
 		return nil
 	}
 	candidates := aggregate.ParseName(text)
@@ -104,8 +113,24 @@ func (f Filter) aggregateCandidates() []aggregate.Ref {
 	return candidates
 }
 
+// hasBareUUID reports whether the text passed to SetAggregate is a UUID, and the caller has not
+// changed AggregateType or AggregateID since then.
+func (f Filter) hasBareUUID() bool {
+	id, err := uuid.Parse(f.aggregateName)
+	return err == nil && f.AggregateType == "" && f.AggregateID == uuid.NullUUID{UUID: id, Valid: true}
+}
+
 // resolveAggregate narrows an ambiguous aggregate name to the first candidate that has events.
 func (f Filter) resolveAggregate(ctx context.Context, q *eventsdb.Queries) (Filter, error) {
+	if f.hasBareUUID() {
+		// The type comes first, because it has no other spelling. The aggregate has TYPE/ID.
+		isType, err := q.HasAggregateType(ctx, f.aggregateName)
+		if isType {
+			f.AggregateType = f.aggregateName
+			f.AggregateID = uuid.NullUUID{}
+		}
+		return f, err
+	}
 	candidates := f.aggregateCandidates()
 	if len(candidates) < 2 {
 		return f, nil
@@ -122,7 +147,7 @@ func (f Filter) resolveAggregate(ctx context.Context, q *eventsdb.Queries) (Filt
 // or ID. It returns "" if f does not filter by aggregate.
 func (f Filter) Aggregate() string {
 	switch {
-	case f.aggregateCandidates() != nil:
+	case f.aggregateCandidates() != nil, f.hasBareUUID():
 		return f.aggregateName
 	case !f.AggregateID.Valid:
 		return f.AggregateType
@@ -134,6 +159,9 @@ func (f Filter) Aggregate() string {
 
 // MatchesAggregate reports whether the given aggregate meets the aggregate conditions of f.
 func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
+	if aggregateType == f.aggregateName && f.hasBareUUID() {
+		return true
+	}
 	typeMatches := f.AggregateType == "" || f.AggregateType == aggregateType
 	idMatches := !f.AggregateID.Valid || f.AggregateID.UUID == id
 	return typeMatches && idMatches || slices.Contains(f.aggregateCandidates(), aggregate.Ref{Type: aggregateType, ID: id})

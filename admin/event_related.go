@@ -160,8 +160,8 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 	return p, err
 }
 
-// candidatesFor returns the aggregates that text can refer to. An id or key without a type is tried
-// with every aggregate type that workers have seen.
+// candidatesFor returns the aggregates that text can refer to. A key without a type is tried with
+// every aggregate type that workers have seen, and an id also with those in the table.
 func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]aggregate.Ref, error) {
 	all := aggregate.ParseName(text)
 	var types []string
@@ -175,6 +175,13 @@ func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]agg
 		}
 		for _, t := range known {
 			types = append(types, t.AggregateTypes...)
+		}
+		if id, err := uuid.Parse(text); err == nil {
+			stored, err := q.TypesOfAggregateID(ctx, id)
+			if err != nil {
+				return nil, err
+			}
+			types = append(types, stored...)
 		}
 		slices.Sort(types)
 	}

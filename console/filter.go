@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -72,9 +70,7 @@ func parseListFilter(v url.Values) (f admin.Filter, err error) {
 		ErrorContains: strings.TrimSpace(v.Get("error-contains")),
 	}
 	if text := strings.TrimSpace(v.Get("aggregate")); text != "" {
-		if id, err := uuid.Parse(text); err == nil {
-			f.AggregateID = uuid.NullUUID{UUID: id, Valid: true}
-		} else if err := f.SetAggregate(text); err != nil {
+		if err := f.SetAggregate(text); err != nil {
 			return f, fmt.Errorf("%q %w", text, err)
 		}
 	}

@@ -255,6 +255,9 @@ var lookupCases = []planCase{
 	{"TypesOfAggregateID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.TypesOfAggregateID(ctx, uuid.Max))
 	}, []string{"outbox_aggregate_idx"}, 100},
+	{"HasAggregateType", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.HasAggregateType(ctx, uuid.Max.String()))
+	}, []string{"outbox_aggregate_idx"}, 20},
 	{"FirstInRetry", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FirstInRetry(ctx, eventsdb.FirstInRetryParams{AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
 	}, []string{"outbox_retry_aggregate_idx"}, 400},

@@ -42,6 +42,24 @@ func (q *Queries) FailedRowsAmong(ctx context.Context, ids []int64) ([]int64, er
 	return items, nil
 }
 
+const HasAggregateType = `-- name: HasAggregateType :one
+SELECT EXISTS (
+    SELECT FROM events.outbox o
+    WHERE o.aggregate_type = ANY (ARRAY[$1::text])
+    ORDER BY o.aggregate_type, o.aggregate_id, o.id
+    OFFSET 0
+)::boolean AS there
+`
+
+// Reports whether any event has this aggregate type. Run TuneLookups first.
+// Index: outbox_aggregate_idx.
+func (q *Queries) HasAggregateType(ctx context.Context, aggregateType string) (bool, error) {
+	row := q.db.QueryRow(ctx, HasAggregateType, aggregateType)
+	var there bool
+	err := row.Scan(&there)
+	return there, err
+}
+
 const SearchPayloads = `-- name: SearchPayloads :one
 
 SELECT

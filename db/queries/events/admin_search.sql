@@ -136,3 +136,13 @@ WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND o.published_at IS NULL
     AND o.next_retry_at IS NOT NULL
 ORDER BY o.id;
+
+-- name: HasAggregateType :one
+-- Reports whether any event has this aggregate type. Run TuneLookups first.
+-- Index: outbox_aggregate_idx.
+SELECT EXISTS (
+    SELECT FROM events.outbox o
+    WHERE o.aggregate_type = ANY (ARRAY[sqlc.arg(aggregate_type)::text])
+    ORDER BY o.aggregate_type, o.aggregate_id, o.id
+    OFFSET 0
+)::boolean AS there;

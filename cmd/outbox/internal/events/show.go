@@ -64,8 +64,8 @@ func newShowCommand(app *cli.App) *cobra.Command {
 				case err != nil:
 					return nil, err
 				case location.Event == 0:
-					return nil, fmt.Errorf("that is an aggregate: `outbox events list --aggregate %s/%s`",
-						words.Shell(location.AggregateType), location.AggregateID)
+					return nil, fmt.Errorf("that is an aggregate: `outbox events list --state all --aggregate %s`",
+						location.AggregateID)
 				}
 				id = location.Event
 			}
