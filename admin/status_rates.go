@@ -50,8 +50,8 @@ type Rates struct {
 
 	// openBreakers holds the subscribers whose circuit breaker was open in the last two minutes.
 	openBreakers map[string]history.Away
-	// failsSince holds the result of [Calls.failsSince] for each subscriber.
-	failsSince map[string]time.Time
+	// streaks holds the result of [Calls.streak] for each subscriber.
+	streaks map[string]failureStreak
 	// schedules holds each subscriber's retry schedule. The name "" is for failures that are stored
 	// in events.outbox.
 	schedules map[string]retrySchedule
@@ -71,7 +71,7 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		Subscribers:  make(map[string]*Calls),
 		Types:        make(map[string]*Calls),
 		Took95:       make(map[string]time.Duration),
-		failsSince:   make(map[string]time.Time),
+		streaks:      make(map[string]failureStreak),
 		openBreakers: make(map[string]history.Away),
 		schedules:    make(map[string]retrySchedule),
 	}
@@ -97,7 +97,7 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		r.addMinute(i, &minutes[i])
 	}
 	for subscriber, c := range r.Subscribers {
-		r.failsSince[subscriber] = c.failsSince(since)
+		r.streaks[subscriber] = c.streak(since)
 	}
 	r.fillCurrentMinute(now)
 	r.addRecent(minutes[:])
@@ -198,19 +198,34 @@ func (r *Rates) scheduleOf(subscriber string) retrySchedule {
 	return r.schedules[""]
 }
 
-// failsSince returns the minute since which every call has failed, or the zero time if the latest
-// active minute had a success. start is the time of the first minute of the series.
-func (c *Calls) failsSince(start time.Time) (since time.Time) {
-	for i := RateMinutes - 1; i >= 0; i-- {
+// failureStreak holds the calls since the latest minute that had a success.
+type failureStreak struct {
+	since        time.Time // the minute of the first call
+	calls        int
+	afterSuccess bool // false if the streak may have begun before the last hour
+}
+
+// streak returns the current streak. start is the time of the first minute of the series.
+func (c *Calls) streak(start time.Time) (s failureStreak) {
+	for i := RateMinutes - 1; i >= 0 && !s.afterSuccess; i-- {
 		switch {
 		case c.All[i] == 0:
 		case c.Failed[i] < c.All[i]:
-			return since
+			s.afterSuccess = true
 		default:
-			since = start.Add(time.Duration(i) * time.Minute)
+			s.since = start.Add(time.Duration(i) * time.Minute)
+			s.calls += int(c.Failed[i])
 		}
 	}
-	return since
+	return s
+}
+
+// isOutage reports whether the streak is too long to be chance. attempts is how many the
+// subscriber's retrying events have used. They reveal a long outage of a quiet subscriber, whose
+// retries can be hours apart.
+func (s failureStreak) isOutage(attempts int) bool {
+	const enough = 3
+	return s.calls >= enough || s.calls > 0 && !s.afterSuccess && attempts >= enough
 }
 
 // MaxAttempts returns how many attempts an event gets before it becomes a dead letter, according to

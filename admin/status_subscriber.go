@@ -25,7 +25,8 @@ type SubscriberStatus struct {
 	AwaySince *time.Time
 	// Reason is the error that opened the circuit breaker.
 	Reason string
-	// FailsSince is the time since which every attempt has failed, or nil if some succeed.
+	// FailsSince is the time since which every attempt has failed. It is nil if some succeed, or if
+	// fewer than three have failed.
 	FailsSince *time.Time
 	// Failing counts the events that have failed and will be retried.
 	Failing int64
@@ -126,8 +127,8 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts
 	if c := o.Rates.Subscribers[m.Name]; c != nil {
 		s.Calls = *c
 	}
-	if since := o.Rates.failsSince[m.Name]; !since.IsZero() {
-		s.FailsSince = &since
+	if streak := o.Rates.streaks[m.Name]; streak.isOutage(f.UsedAttempts[m.Name]) {
+		s.FailsSince = &streak.since
 	}
 	if breaker, open := o.Rates.openBreakers[m.Name]; open && !s.Missing {
 		s.AwaySince = new(breaker.Since.UTC())

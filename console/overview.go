@@ -91,8 +91,8 @@ type subscriberRow struct {
 	Icon, Note string
 	Chart      template.HTML
 	Rate       string // attempts per minute
-	Failed     string // the percentage of attempts that failed
-	Bad        bool   // whether any recent attempt failed
+	Failed     string // the percentage of attempts that failed, or their number if they are few
+	Tone       string // see [failureTone]
 	Took       string // the 95th percentile of the handler's duration
 }
 
@@ -238,11 +238,25 @@ func perMinute(v float64) string {
 func vitalsOf(o *admin.Overview) []vital {
 	published := rateVital("Published", "Events published", &o.Rates.Published)
 	failed := rateVital("Failed attempts", "Failed attempts", &o.Rates.Failed)
-	if o.Rates.Failed.Now() > 0 {
-		failed.Tone = "bad"
-	}
+	failed.Tone = failureTone(o.Rates.Failed.Now(), slices.ContainsFunc(o.Subscribers, hasOutage))
 	return []vital{lagVital(o), published, latencyVital(o), failed}
 }
+
+// fewFailures is the most failed calls in a minute that are shown as a count, without an alarm.
+const fewFailures = 2
+
+// failureTone returns the CSS class for the failed calls of the last minute.
+func failureTone(failed float64, outage bool) string {
+	switch {
+	case failed == 0:
+		return ""
+	case failed > fewFailures || outage:
+		return "bad"
+	}
+	return "warn"
+}
+
+func hasOutage(s admin.SubscriberStatus) bool { return s.FailsSince != nil || s.AwaySince != nil }
 
 // rateVital shows a rate per minute. subject begins the chart's label for screen readers.
 func rateVital(name, subject string, series *admin.Series) vital {
@@ -324,9 +338,12 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
 	}
 	all := s.Calls.All.Now()
 	failed := s.Calls.Failed.Now()
-	if failed > 0 {
+	v.Tone = failureTone(failed, hasOutage(s))
+	switch v.Tone {
+	case "bad":
 		v.Failed = fmt.Sprintf("%.0f %%", max(1, 100*failed/all))
-		v.Bad = true
+	case "warn":
+		v.Failed = words.Quantity(int64(math.Ceil(failed)), "call")
 	}
 
 	state, verdict := s.State(o.At)

@@ -125,8 +125,8 @@ func subscriberVitals(s subscriberRow) []vital {
 		delivered.Detail = "handler p95 " + s.Took
 	}
 	failed := rateVital("Failed attempts", "Failed attempts", &s.Calls.Failed)
-	if s.Bad {
-		failed.Tone = "bad"
+	failed.Tone = s.Tone
+	if s.Tone == "bad" {
 		failed.Detail = s.Failed + " of all"
 	}
 	return []vital{delivered, failed}

@@ -18,6 +18,8 @@ type Facts struct {
 	failures map[states.Part]failedDelivery
 	// heldBehind counts the events that each failure blocks.
 	heldBehind map[states.Part]int64
+	// UsedAttempts sums up the attempts of the retrying deliveries, by subscriber.
+	UsedAttempts map[string]int
 	// Dead holds the newest dead letters, grouped by subscriber and error.
 	Dead []eventsdb.DeadEventsRow
 	// IDs holds the lowest and the highest event id.
@@ -59,7 +61,11 @@ type Facts struct {
 
 // NewFacts returns empty facts that are ready for [Facts.RecordFailures].
 func NewFacts() *Facts {
-	return &Facts{failures: make(map[states.Part]failedDelivery), heldBehind: make(map[states.Part]int64)}
+	return &Facts{
+		failures:     make(map[states.Part]failedDelivery),
+		heldBehind:   make(map[states.Part]int64),
+		UsedAttempts: make(map[string]int),
+	}
 }
 
 // Group holds the facts about a group. Fields without a comment are as in admin.Group.

@@ -66,6 +66,7 @@ func (f *Facts) recordFailure(s *states.Derived, l states.Delivery) {
 	}
 	if l.Subscriber != "" {
 		failure.subscribers = append(failure.subscribers, l.Subscriber)
+		f.UsedAttempts[l.Subscriber] += l.RetryCount
 	}
 	f.failures[part] = failure
 }
