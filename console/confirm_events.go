@@ -72,6 +72,9 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	if subscriber != "" {
 		p.describeOthers(o, verb, chosen.parts)
 	}
+	if chosen.limitedTo != "" && chosen.command != "" {
+		p.Effects = append(p.Effects, "The command for a terminal has no limit, and applies to all matches.")
+	}
 	if chosen.byFilter {
 		p.Effects = append(p.Effects, "Events that have started to match since "+words.Clock(p.Now, p.Now)+" are not affected.")
 	}

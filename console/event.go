@@ -327,8 +327,9 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	asked := r.URL.Query().Get("payload") == "show"
 	p.CanRequestPayload = c.cfg.Payloads == PayloadsAsked
 	if c.cfg.Payloads == PayloadsShown || p.CanRequestPayload && asked {
-		p.Content = formatJSON(data)
-		p.Attributes = formatAttributes(envelope)
+		command := fmt.Sprintf("outbox events show %d -o json", p.ID)
+		p.Content = formatJSON(data, command)
+		p.Attributes = formatAttributes(envelope, command)
 	}
 	if p.CanRequestPayload && asked {
 		p.RefreshSeconds = 0 // Each refresh would log another access.
@@ -354,12 +355,12 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	}
 }
 
-// formatAttributes returns "" for an event without attributes.
-func formatAttributes(envelope event.Envelope) template.HTML {
+// formatAttributes returns "" for an event without attributes. See [formatJSON] for command.
+func formatAttributes(envelope event.Envelope, command string) template.HTML {
 	if envelope.Metadata.Attributes == "" {
 		return ""
 	}
-	return formatJSON([]byte(envelope.Metadata.Attributes))
+	return formatJSON([]byte(envelope.Metadata.Attributes), command)
 }
 
 func formatSize(bytes int) string {

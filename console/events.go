@@ -116,7 +116,6 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 		MixedStates:      f.State == admin.All || f.State == admin.Unpublished,
 		Filtered:         f != admin.Filter{State: f.State} || !search.IsZero(),
 		OldestFirst:      v.Get("order") == "oldest",
-		CLICommand:       searchCommand(f, search),
 	}
 	p.fillMenus(o)
 	if n, err := strconv.ParseInt(v.Get("discarded"), 10, 64); err == nil {
@@ -138,6 +137,7 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 		status, err = p.search(r, c, o, v)
 	}
 	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown {
+		p.CLICommand = ""
 		p.FilterError = err.Error()
 		return c.render(w, "events", http.StatusOK, p)
 	}
@@ -193,9 +193,12 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 	if err != nil {
 		return err
 	}
+	forwards := page
 	if backwards {
 		slices.Reverse(list.Events)
+		forwards = reversed(page, list)
 	}
+	p.CLICommand = listCommand(p.Filter, p.Query, forwards)
 	for _, e := range list.Events {
 		p.Rows = append(p.Rows, viewRow(e, o, p.Now))
 	}
@@ -233,6 +236,17 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 		p.explainEmpty(list.Next != nil)
 	}
 	return nil
+}
+
+// reversed returns the page that begins where list has ended, and runs in the other direction.
+func reversed(page admin.Page, list admin.Listing) admin.Page {
+	switch {
+	case list.Next == nil:
+		return admin.Page{Newest: !page.Newest}
+	case page.Newest:
+		return admin.Page{After: new(*list.Next - 1)}
+	}
+	return admin.Page{Newest: true, After: new(*list.Next + 1)}
 }
 
 // count fills in the number of matching events. It skips the "All" and "Published" tabs, where

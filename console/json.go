@@ -21,12 +21,13 @@ const (
 
 // formatJSON renders a payload as indented, highlighted HTML. The text content of the HTML is the
 // JSON itself, so it can be copied: numbers keep every digit, and collapsed parts stay in the page.
-func formatJSON(raw json.RawMessage) template.HTML {
+// A truncated payload ends with command, which prints all of it and may be empty.
+func formatJSON(raw json.RawMessage, command string) template.HTML {
 	if len(raw) > maxTreeBytes || input.CheckDepth(raw, maxTreeDepth) != nil {
 		text := raw[:min(len(raw), maxShownBytes)]
 		more := ""
 		if len(raw) > len(text) {
-			more = fmt.Sprintf("\n… %d more bytes: outbox events show ID -o json", len(raw)-len(text))
+			more = strings.TrimSuffix(fmt.Sprintf("\n… %d more bytes: %s", len(raw)-len(text), command), ": ")
 		}
 		return template.HTML(template.HTMLEscapeString(strings.ToValidUTF8(string(text), "") + more))
 	}

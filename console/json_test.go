@@ -15,7 +15,7 @@ var tags = regexp.MustCompile(`<[^>]*>`)
 
 // textOf returns the text that a user would copy from the formatted payload.
 func textOf(raw []byte) string {
-	return html.UnescapeString(tags.ReplaceAllString(string(formatJSON(raw)), ""))
+	return html.UnescapeString(tags.ReplaceAllString(string(formatJSON(raw, "")), ""))
 }
 
 // TestPretty checks that formatting does not change a payload's content.

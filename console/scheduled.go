@@ -78,6 +78,7 @@ func (c *Console) showScheduled(w http.ResponseWriter, r *http.Request) error {
 		p.CLICommand += words.Flag("key-prefix", f.KeyPrefix)
 	}
 	if v.Has("after") {
+		p.CLICommand = "" // The command has no pages.
 		p.First = "scheduled?" + link.Encode()
 	}
 	if list.Next != "" {
@@ -104,9 +105,9 @@ func (c *Console) showScheduledEvent(w http.ResponseWriter, r *http.Request, key
 	if withPayload {
 		if envelope, err := event.ParseEnvelope(payload); err == nil {
 			payload = envelope.Data
-			p.Attributes = formatAttributes(envelope)
+			p.Attributes = formatAttributes(envelope, "")
 		}
-		p.Content = formatJSON(payload)
+		p.Content = formatJSON(payload, "")
 	}
 	if asked {
 		// The event has no id yet. Its key is not logged either, because it may identify a person.

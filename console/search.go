@@ -41,13 +41,20 @@ func searchLink(f admin.Filter, q admin.Query, consented bool) string {
 	return "events?" + v.Encode()
 }
 
-// searchCommand returns the CLI command for the same search.
-func searchCommand(f admin.Filter, q admin.Query) string {
-	line := []string{"outbox events list", filterFlags(f)}
+// listCommand returns the CLI command that lists or searches from the start of page.
+func listCommand(f admin.Filter, q admin.Query, page admin.Page) string {
+	line := "outbox events list" + filterFlags(f)
 	for _, condition := range q.Data {
-		line = append(line, words.Flag("data", condition))
+		line += words.Flag("data", condition)
 	}
-	return strings.Join(line, "") + words.Flag("correlation-id", q.CorrelationID)
+	line += words.Flag("correlation-id", q.CorrelationID)
+	if page.Newest && q.IsZero() { // A search has no other order.
+		line += " --newest"
+	}
+	if page.After != nil {
+		line += words.Flag("after", fmt.Sprint(*page.After))
+	}
+	return line
 }
 
 // search runs one step of a search, and returns the page's HTTP status. A step scans a limited
@@ -57,6 +64,12 @@ func searchCommand(f admin.Filter, q admin.Query) string {
 // A match reveals part of a payload, so a search in the data obeys [Config.Payloads]. A search for
 // a correlation id does not, because an event's page shows that id to every user.
 func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v url.Values) (int, error) {
+	page := admin.Page{Limit: pageSize, Newest: true}
+	if id, err := strconv.ParseInt(v.Get("after"), 10, 64); err == nil {
+		page.After = &id
+	}
+	p.CLICommand = listCommand(p.Filter, p.Query, page)
+
 	restricted := len(p.Query.Data) > 0 && c.cfg.Payloads != PayloadsShown
 	switch {
 	case restricted && c.cfg.Payloads == PayloadsHidden:
@@ -72,10 +85,6 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v ur
 		return http.StatusOK, nil
 	}
 
-	page := admin.Page{Limit: pageSize, Newest: true}
-	if id, err := strconv.ParseInt(v.Get("after"), 10, 64); err == nil {
-		page.After = &id
-	}
 	found, err := admin.Search(r.Context(), c.cfg.DB, p.Filter, p.Query, page)
 	if err != nil {
 		return 0, err

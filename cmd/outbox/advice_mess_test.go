@@ -269,13 +269,20 @@ func (m *mess) console(method, path string, form url.Values) *httptest.ResponseR
 	return response
 }
 
-var hiddenField = regexp.MustCompile(`type="hidden" name="([^"]*)" value="([^"]*)"`)
+var (
+	countToType = regexp.MustCompile(`Type <strong>(\d+)`)
+	hiddenField = regexp.MustCompile(`type="hidden" name="([^"]*)" value="([^"]*)"`)
+)
 
 // press follows a button of the console, and confirms.
 func (m *mess) press(link string) {
 	m.t.Helper()
 	form := url.Values{}
-	for _, field := range hiddenField.FindAllStringSubmatch(m.console(http.MethodGet, "/"+link, nil).Body.String(), -1) {
+	page := m.console(http.MethodGet, "/"+link, nil).Body.String()
+	if count := countToType.FindStringSubmatch(page); count != nil {
+		form.Set("typed", count[1])
+	}
+	for _, field := range hiddenField.FindAllStringSubmatch(page, -1) {
 		form.Add(field[1], html.UnescapeString(field[2]))
 	}
 	response := m.console(http.MethodPost, "/act", form)
