@@ -246,7 +246,7 @@ func TestDeadRetry(t *testing.T) {
 		execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, next_retry_at = now() + interval '1 hour' WHERE id = $1", ids[0])
 		makeDeadLetters(t, db, "boom", ids[1])
 		o := outboxOn(t, db, "dead", "retry", "--all", "--yes").succeeds(t)
-		want := fmt.Sprintf("retrying 1 event\nevent %d waits for event %[2]d of its aggregate, which is retrying: `outbox events retry %[2]d`\n"+
+		want := fmt.Sprintf("retrying 1 event\nevent %d waits for event %[2]d of its aggregate, which is retrying: `outbox events retry %[2]d --state retrying`\n"+
 			"no worker is connected: they wait for one\n", ids[1], ids[0])
 		if o.stdout != want {
 			t.Errorf("%q, want %q", o.stdout, want)

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // newRetryCommand returns a command that retries the events in state. If state is empty, it covers
@@ -69,7 +70,7 @@ func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (cha
 	}
 	text := fmt.Sprintf("retrying %s%s\n",
 		screen.Count(done.Parts, "event"), s.skippedNote(done.Parts+done.Unclaimed, err))
-	text += retryNotes(done)
+	text += retryNotes(done, s.filter.Subscriber)
 	workers, workersErr := admin.FindWorkers(ctx, conn)
 	if workersErr == nil && len(workers.Owners) == 0 && done.Parts > 0 {
 		text += "no worker is connected: they wait for one\n"
@@ -79,8 +80,8 @@ func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (cha
 }
 
 // retryNotes lists the retried events that will arrive out of order, are blocked, or have no
-// subscriber.
-func retryNotes(done admin.Retried) string {
+// subscriber. The parameter subscriber is the value of --subscriber.
+func retryNotes(done admin.Retried, subscriber string) string {
 	var b strings.Builder
 	listFirst := func(events map[int64]int64, line func(id, n int64)) {
 		const limit = 10
@@ -101,8 +102,8 @@ func retryNotes(done admin.Retried) string {
 		fmt.Fprintf(&b, "event %d comes after %s%s of its aggregate\n", id, screen.Count(n, "later event"), more)
 	})
 	listFirst(done.Waiting, func(id, earlier int64) {
-		fmt.Fprintf(&b, "event %d waits for event %d of its aggregate, which is retrying: `outbox events retry %[2]d`\n",
-			id, earlier)
+		fmt.Fprintf(&b, "event %d waits for event %d of its aggregate, which is retrying: `outbox events retry %[2]d --state retrying%s`\n",
+			id, earlier, words.Flag("subscriber", subscriber))
 	})
 	if done.Unclaimed > 0 {
 		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next worker that does will deliver them\n",

@@ -64,7 +64,7 @@ func (d eventDetail) failureFacts(l admin.Lack) (facts []screen.Fact) {
 func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 	command := func(name string, verb admin.Verb) screen.Fact {
 		text := fmt.Sprintf("outbox events %s %d", verb, d.ID) + words.Flag("subscriber", l.Subscriber)
-		return screen.Fact{Name: name, Text: text, Tone: screen.Bold}
+		return screen.Fact{Name: name, Text: text, Tone: screen.Bold, Command: true}
 	}
 
 	switch {

@@ -10,6 +10,8 @@ import (
 type Fact struct {
 	Name, Text string
 	Tone       Tone
+	// Command keeps Text on one line. A pasted line break would cut off its last flags.
+	Command bool
 }
 
 // Facts formats facts in two columns. On a terminal, long values wrap within their column.
@@ -25,7 +27,11 @@ func (s Screen) Facts(facts []Fact) string {
 	var b strings.Builder
 	for _, f := range facts {
 		name := f.Name + strings.Repeat(" ", column-Width(f.Name))
-		for _, line := range Wrap(words.Clean(f.Text), available) {
+		lines := []string{words.Clean(f.Text)}
+		if !f.Command {
+			lines = Wrap(lines[0], available)
+		}
+		for _, line := range lines {
 			b.WriteString(strings.TrimRight(s.Paint(Faint, name)+s.Paint(f.Tone, line), " ") + "\n")
 			name = strings.Repeat(" ", column)
 		}
