@@ -252,7 +252,9 @@ func (p *eventPage) addUpcomingSteps() {
 		case l.State == admin.Dead && l.Subscriber != "":
 			dead = append(dead, timelineStep{Kind: "last", Text: "Given up for " + l.Subscriber})
 		case l.State == admin.Dead && p.Unclaimed():
-			dead = append(dead, timelineStep{Kind: "last", Text: "Nobody subscribes to this type. A worker that subscribes to it receives the event when it starts"})
+			text := "Nobody subscribes to this type, in any group. A worker that subscribes to it receives the event when it starts. " +
+				"To ignore the type, " + words.HowToIgnoreAType
+			dead = append(dead, timelineStep{Kind: "last", Text: text})
 		case l.State == admin.Dead:
 			dead = append(dead, timelineStep{Kind: "last", Text: "Given up. It is not retried automatically"})
 		case l.Behind != 0 && l.Subscriber == "":

@@ -22,6 +22,7 @@ type overviewPage struct {
 	Headline    string
 	Summary     string
 	Command     string // a CLI command that gets a new user started
+	CommandNote string
 	Problems    []problemView
 	Backlog     []tile
 	Scheduled   admin.Scheduled
@@ -113,11 +114,13 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 		ChartStart: words.Minute(o.Rates.Since),
 	}
 	switch {
-	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil && len(o.Groups) == 0:
+	case o.Headline == "Nobody delivers" && o.Workers.BlockedBy == nil && len(o.Groups) == 0:
 		// No worker has ever run.
 		p.Command = "outbox run --group relay --sink https://example.com/events"
+		p.CommandNote = "Use the URL of your receiver, or start your service, if it has the worker."
 	case o.Headline == "Ready for the first event":
 		p.Command = `outbox publish --type OrderPlaced --aggregate-type order --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 --data '{"total": 4200}'`
+		p.CommandNote = "Use a type that has a subscriber. Any other event becomes a dead letter."
 	}
 	for _, q := range o.Problems {
 		p.Problems = append(p.Problems, viewProblem(q))

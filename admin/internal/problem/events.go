@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -258,6 +259,16 @@ func (f *Facts) pausedProblems() (problems []Problem) {
 	return problems
 }
 
+const unclaimedText = "An event becomes a dead letter if its type has no subscriber in any group. " +
+	"It stays until a worker subscribes to the type, or an operator discards it. " +
+	"To ignore a type, " + words.HowToIgnoreAType + "."
+
+// isUnclaimed reports whether the type of the dead letters had no subscriber. Failures that are
+// stored in events.outbox name no subscriber either, but have their handler's error.
+func isUnclaimed(d eventsdb.DeadEventsRow) bool {
+	return d.Subscriber == "" && strings.HasPrefix(d.Error, "no subscriber for event type ")
+}
+
 // deadLetterProblems returns one problem for all dead letters, or nil if there are none.
 func (f *Facts) deadLetterProblems() []Problem {
 	if f.Total.Dead == 0 {
@@ -276,6 +287,12 @@ func (f *Facts) deadLetterProblems() []Problem {
 		p.Text = "It is not tried again, and stays until an operator retries or discards it. " +
 			"Its subscriber continues without it."
 		p.Event = f.Dead[0].LastID
+	}
+	switch failed := slices.DeleteFunc(slices.Clone(f.Dead), isUnclaimed); {
+	case len(failed) == 0:
+		p.Text = unclaimedText
+	case len(failed) < len(f.Dead):
+		p.Text += " " + unclaimedText
 	}
 
 	for _, d := range f.Dead {

@@ -104,7 +104,7 @@ func (d eventDetail) history() (facts []screen.Fact) {
 	attempts := make(map[string]int)
 	for _, f := range d.Failures {
 		if f.Subscriber == "" {
-			entries = append(entries, entry{f.At, "no subscriber for this type", screen.Bad})
+			entries = append(entries, entry{f.At, "no subscriber for this type in any group", screen.Bad})
 			continue
 		}
 		ofSubscriber := ""

@@ -74,7 +74,8 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 		return nil
 	case l.Subscriber == "" && d.Unclaimed():
 		return []screen.Fact{
-			{Name: "to deliver it", Text: "start a worker that subscribes to its type"},
+			{Name: "to deliver it", Text: "start a worker that subscribes to its type, in any group"},
+			{Name: "ignore its type", Text: words.HowToIgnoreAType},
 			command("or delete it", admin.VerbDiscard),
 		}
 	case l.State == admin.Dead:

@@ -108,6 +108,7 @@ func (s *statusReport) verdictText(display screen.Screen) string {
 	// Suggest a command only if no worker has ever run.
 	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" {
 		b.WriteString("    " + display.Paint(screen.Bold, "outbox run --group NAME --sink URL") + "\n")
+		paragraph(4, "or start your service, if it has the worker.")
 	}
 
 	for _, p := range s.Problems {
