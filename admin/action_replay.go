@@ -47,8 +47,8 @@ type Replayed struct {
 // The subscriber's dead letters stay dead. An event that is published during the call can arrive
 // before the replayed ones, and is then delivered again after them.
 //
-// Replay commits in batches. Even after an error, the result counts the batches that were
-// committed.
+// The search for the events is one transaction, which grows with their number. Replay then commits
+// in batches. Even after an error, the result counts the batches that were committed.
 func Replay(ctx context.Context, db DB, subscriber string, o ReplayOptions) (done Replayed, err error) {
 	return ReplayWithProgress(ctx, db, subscriber, o, nil)
 }

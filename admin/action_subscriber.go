@@ -105,6 +105,8 @@ var ErrSubscriberInUse = errors.New("a running worker has this subscriber: stop 
 //
 // Forgetting [OwnPoller] records that the service has retired the poller that it ran before
 // adopting Outbox. That poller's dead letters are kept.
+//
+// All retries and dead letters change in one transaction, which grows with their number.
 func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 	defer wrapError(&err, "forget")
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
@@ -142,6 +144,9 @@ var ErrNameTaken = errors.New("a subscriber with the new name has undelivered ev
 // If the new name is registered too, the two merge. An event that either name has handled stays
 // handled, and any other event that either name lacks is delivered once. A release that still has
 // the old name, and not the new one, renames the subscriber back.
+//
+// All retries and dead letters change in one transaction, which grows with their number. A merge
+// also moves all undelivered events in that transaction.
 func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) {
 	defer wrapError(&err, "rename")
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {

@@ -42,8 +42,10 @@ const maxSleepPerTx = time.Second
 // ArchiveOptions configures which events [Archive] deletes, and how fast. The zero value uses the
 // defaults.
 type ArchiveOptions struct {
-	// Retention is how long events are kept after they were published. A number without its unit,
-	// such as 30, is an error. Defaults to 30 days.
+	// Retention is how long events are kept after they were published. Defaults to 30 days.
+	//
+	// A number without a unit means nanoseconds. Archive rejects likely mistakes such as 30, but
+	// accepts 1, and short times for tests such as time.Millisecond.
 	Retention time.Duration
 	// BatchSize is the number of rows per transaction. Defaults to 1,000.
 	BatchSize int

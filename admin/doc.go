@@ -72,9 +72,11 @@
 // events. [Groups] and [SubscribedTypes] show what is registered, and [UnseenTypes] finds
 // subscriptions that may be misspelt.
 //
-// The database remembers subscribers and groups by name. When you rename or remove one in your
-// code, also call [Rename], [RenameGroup], [Forget] or [ForgetGroup]. After rolling back a release
-// that never took over, call [ForgetAwaited].
+// The database remembers subscribers and groups by name. To rename a subscriber, declare its old
+// name with outbox.WithFormerName, which needs no call here. [Rename] repairs a rename that was
+// deployed without that option. To rename a group, stop its workers and call [RenameGroup]. After
+// you have removed a subscriber or a group from your code, call [Forget] or [ForgetGroup]. After
+// rolling back a release that never took over, call [ForgetAwaited].
 //
 // # Retention
 //

@@ -36,8 +36,8 @@ type ScheduledPage struct {
 var ErrInvalidCursor = errors.New("invalid cursor")
 
 // PageScheduled returns one page of scheduled events, in the order in which workers will publish
-// them. Pass an empty cursor for the first page. Unlike [ListScheduled], it reads a bounded number
-// of events.
+// them. Pass an empty cursor for the first page. Unlike [ListScheduled], it reads at most 50,000
+// events.
 //
 // An event whose key equals f.KeyPrefix is found however far ahead it is scheduled. It comes first
 // on the first page, and does not count towards f.Limit.

@@ -16,7 +16,7 @@ import (
 // FailuresAtMost is the maximum number of failed deliveries that [FailuresByError] reads.
 const FailuresAtMost = 5000
 
-// ErrorClass groups the failed deliveries whose errors start with the same text, ignoring ids,
+// ErrorClass groups the failed deliveries whose errors have the same first 100 bytes, ignoring ids,
 // numbers and quoted strings. Errors that start with different HTTP statuses are in different
 // classes.
 type ErrorClass struct {

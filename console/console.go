@@ -50,6 +50,9 @@ const (
 type Config struct {
 	// DB is the pool of the outbox's database. Rendering a page uses one connection for a few
 	// milliseconds. A read-only role can view pages but not run actions: see docs/roles.md.
+	//
+	// If a page waits for more than a second, a second connection checks for a locked table. If the
+	// pool is full, that connection is opened outside it.
 	DB *pgxpool.Pool
 	// Actions lets users retry, resend and discard events, pause subscribers, replay events to
 	// them, and cancel scheduled events. Defaults to false: the console is read-only.

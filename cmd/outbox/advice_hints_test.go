@@ -41,7 +41,7 @@ func TestAdviceAnswers(t *testing.T) {
 		"erase --aggregate " + invoice:                 {"cart/", "user/"},
 		"events show 4714":                             {"timeout"},
 		"scheduled cancel":                             {"reminder"},
-		"group forget-standby '' --yes":                {"-mail"},
+		"group forget-standby ''":                      {"-mail"},
 		"pause -- -mail":                               {"-mail"},
 		"run":                                          {"kafka"},
 		"run --once --sink discard --archive-at 04:00": {"deleted 0 events"},

@@ -258,7 +258,7 @@ func (e *Examination) checkSchema(ctx context.Context) (string, error) {
 	case version < migrations.Latest:
 		text := fmt.Sprintf("the schema has version %d, and this program needs %d", version, migrations.Latest)
 		if installed.ForeignTool {
-			text += ": apply the missing steps with your migration tool"
+			text += ": apply the missing steps with your migration tool (for goose, add --format goose)"
 		}
 		e.add("schema", ResultProblem, installed.UpgradeCommand(), "%s", text)
 		return "", nil

@@ -25,7 +25,10 @@ func NewCommand(app *cli.App) *cobra.Command {
 		Long: `Check the database and the workers. Each problem comes with the command or the SQL
 that fixes it. The exit code is 1 if there is a problem.
 
-It changes nothing. It sends one notification, on a channel of its own.`,
+It changes nothing. It sends one notification, on a channel of its own.
+
+It prints a note, which does not change the exit code, if one of the first 1,000 events is more than
+a week past --retention.`,
 		Example: `  outbox doctor
   outbox doctor --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
   outbox doctor -o json | jq -r '.findings[] | select(.result == "problem").do'`,

@@ -11,6 +11,6 @@ import (
 func NewDeprecatedListCommand(app *cli.App) *cobra.Command {
 	cmd := newListCommand(app, "")
 	cmd.Hidden = true
-	cmd.Long = "Deprecated: use `outbox events list`, which does the same."
+	cmd.Long = cmd.Short + ". Deprecated: use `outbox events list`, which does the same."
 	return cmd
 }

@@ -20,6 +20,7 @@ func newDiscardCommand(app *cli.App) *cobra.Command {
 		Short: "Delete dead letters, and keep a copy",
 		Long: `Copy dead letters to the table events.outbox_discarded, and delete them. If the event
 has other subscribers, it stays in the table, and is discarded only for the subscriber that failed.
+
 --to sets another destination for the copies:
 
   FILE.ndjson      a file: one line of JSON per event, appended

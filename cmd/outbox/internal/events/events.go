@@ -36,8 +36,9 @@ func NewDeadCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "dead",
 		Short: "List, retry and discard dead letters",
-		Long: `A dead letter is an event that failed ten times, or that its receiver rejected
-permanently. It is not retried automatically, and it does not block later events.
+		Long: `List, retry and discard dead letters. A dead letter is an event that has used up its
+attempts, that its receiver rejected permanently, or whose type has no subscriber in any group. It
+is not retried automatically, and it does not block later events.
 
 Dead letters are per subscriber: other subscribers still receive the event. --subscriber selects the
 dead letters of one subscriber.`,

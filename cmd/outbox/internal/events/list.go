@@ -46,14 +46,15 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 			"only events in this state; a search defaults to all", admin.States...)
 	}
 
-	cmd.Long = `The oldest event comes first. If an event's state differs between subscribers, it has
-a line for each subscriber that has not received it.
+	cmd.Long = cmd.Short + `. The oldest event comes first. If an event's state differs between
+subscribers, it has a line for each subscriber that has not received it.
 
---data and --correlation-id search the payloads, from the newest event back. Each call searches for
-a fraction of a second, says how far it went, and prints the command that continues.
+--data and --correlation-id search the payloads, from the newest event back. Each call scans about
+100,000 events at most, including those that a filter excludes, and prints the command that
+continues. A filter by type or age makes it cheaper. With -o json, "search" reports the progress:
+pass next_after as --after until it is null. docs/console.md has the syntax of --data.
 
-On a terminal, lines are truncated to fit. In a pipe, and with -o wide, they are complete. Times are
-in UTC.`
+On a terminal, lines are truncated to fit. In a pipe, and with -o wide, they are complete.`
 
 	var filter admin.Filter
 	page := admin.Page{Limit: 50}

@@ -21,7 +21,8 @@ of their aggregates.
 
 Filters select only retrying events. An id can name any undelivered event, such as one that
 crashes the service; add --subscriber if several subscribers wait for it. A handler call
-that has begun still blocks its aggregate: restart the worker if it hangs.
+that has begun still blocks its aggregate: restart the worker if it hangs. A running worker learns
+of a passed event within about a second, and can still start it until then.
 
 ` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order
 matters to the receiver, fix the cause instead.`,

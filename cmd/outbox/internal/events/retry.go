@@ -53,6 +53,11 @@ If one of the given ids has not failed, nothing is changed.`
 		}
 	}
 
+	cmd.Long += `
+
+Without a terminal, the command needs --yes, or it changes nothing and exits with 2. With --wait,
+it exits with 1 if an event fails again, and with 3 if events are still waiting after --timeout.`
+
 	return changeCommand(app, cmd, s, change{
 		verb:         "retry",
 		supportsWait: true,

@@ -30,7 +30,8 @@ func newShowCommand(app *cli.App) *cobra.Command {
 		Short: "Show an event's state, history and payload",
 		Example: `  outbox events show 4711
   outbox events show 6df6b489-3483-567c-94d3-86e8c2cc6166   the id that receivers see
-  outbox events show 4711 -o json | jq .payload.data`,
+  outbox events show 4711 -o json | jq .payload.data
+  outbox events show 4711 -o json | jq '.outcomes[] | {subscriber, answer}'`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: complete.Arguments(app, complete.EventIDs(admin.Retrying, admin.Dead)),
 	}, view.Options{

@@ -29,17 +29,30 @@ func NewCommand(app *cli.App) *cobra.Command {
 blocks and a command that helps. They are followed by the undelivered events, the groups, the
 subscribers, and the workers.
 
-  pending   waits for delivery
-  held      waits for an earlier event of its aggregate, which failed
-  retrying  failed, and will be tried again
-  dead      failed permanently, and stays until an operator acts
+  PENDING         events that are waiting for delivery, or being delivered
+  HELD            events that wait behind a failed event of the same aggregate
+  RETRYING, NEXT  deliveries that have failed, and when the next retry is due
+  DEAD            deliveries that have failed permanently, and stay until an operator acts
+  OLDEST          the age of the oldest undelivered event, not counting dead letters
+  PUBLISHED/MIN   how many events get their published_at set per minute
+  LAG             the pending, held and retrying events of a group or subscriber
+  WORKERS         the group's active replicas, not counting standbys
+  HOLDS BACK      the steps that wait for the group, also when it is only briefly behind
+  CALLS/MIN, P95  the subscriber's handler calls, and the 95th percentile of their duration
+  PID, SESSION    the worker's process, and its PostgreSQL backend (in JSON, process_id and pid)
+  PARTITIONS      how many of its group's 64 partitions the worker serves
 
-LAG counts the events that a subscriber or group has not received. A count with a + is a lower
-bound. PID is the worker's process on its HOST, and SESSION is its PostgreSQL backend. If a table is
+An event that has failed for two subscribers counts twice. A count with a + is a lower bound,
+because the command reads only about 10,000 events per subscriber. Workers report their rates
+periodically, and a fault after a second or two. A killed standby with --pooled stays listed for up
+to 30 seconds.
+
+The exit code is 0 even when events are failing, so a script should read -o json. If a table is
 locked against reads, the command names the holder and exits with 1.`,
 		Example: `  outbox status
   outbox status --watch
-  outbox status -o json | jq .pending`,
+  outbox status -o json | jq .pending
+  outbox status -o json | jq '.workers | .owners, .standing_by'`,
 	}
 
 	return view.Command(app, cmd, view.Options{

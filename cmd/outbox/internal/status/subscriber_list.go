@@ -21,7 +21,11 @@ func NewSubscriberListCommand(app *cli.App) *cobra.Command {
 		Short: "List the subscribers with their types and lag",
 		Long: `List the subscribers. LAG counts the events that a subscriber has not received. WAITS
 FOR lists the types whose events wait for a release that subscribes to them. A count with a + is a
-lower bound.`,
+lower bound.
+
+LAG excludes dead letters, the types under WAITS FOR, and events from before the subscriber's first
+start. In JSON, LAG is lacks, and WAITS FOR is awaited_types. The state "awaited" means that only a
+standby has had the subscriber. Other commands accept its name once that release takes over.`,
 		Example: `  outbox subscriber list
   outbox subscriber list -o json | jq -r '.subscribers[].name'`,
 	}, view.Options{Wide: true, Watch: true, ReportsLocks: true, Read: readSubscribers})
