@@ -3,12 +3,14 @@
 package main
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
 )
 
 var quotedCommand = regexp.MustCompile("`(outbox [^`]*)`")
@@ -41,7 +43,7 @@ func TestAdviceAnswers(t *testing.T) {
 		"erase --aggregate " + invoice:                 {"cart/", "user/"},
 		"events show 4714":                             {"timeout"},
 		"scheduled cancel":                             {"reminder"},
-		"group forget-standby ''":                      {"-mail"},
+		"group forget-standby '' --type Paid":          {"-mail"},
 		"pause -- -mail":                               {"-mail"},
 		"run":                                          {"kafka"},
 		"run --once --sink discard --archive-at 04:00": {"deleted 0 events"},
@@ -170,4 +172,105 @@ func TestAdviceOnTheFirstDay(t *testing.T) {
 	page := d.pageHas("/", "becomes a dead letter", "!start your service")
 	d.follow(regexp.MustCompile(`outbox publish [^}]*}'`).FindString(page))
 	eventually(t, d.db, 1, "SELECT count(published_at) FROM events.outbox")
+}
+
+func TestAdviceUpgrades(t *testing.T) {
+	t.Parallel()
+	own := newDrill(t, pgtest.Database(t))
+	own.follow("outbox migrate down")
+	const run = "run --once --sink discard"
+	own.follow(own.hintOf(run))
+	own.follow("outbox " + run)
+
+	for _, line := range []string{run, "migrate up"} {
+		foreign := &drill{walkthrough: &walkthrough{t: t, db: pgtest.EmptyDatabase(t)}}
+		apply := func(command string) {
+			foreign.db.Exec(t, advises(t, foreign.db, strings.TrimPrefix(command, "outbox ")).stdout)
+		}
+		apply(fmt.Sprint("migrate sql --to ", migrations.Latest-1))
+		apply(foreign.hintOf(line))
+		advises(t, foreign.db, run+" --log-level error").succeeds(t)
+	}
+}
+
+// A complaint about the names of groups and subscribers ends once its hint is followed.
+func TestAdviceOnNames(t *testing.T) {
+	t.Parallel()
+	const (
+		mail = "run --once --sink mail=discard --group="
+		post = "run --once --sink post=discard --group="
+	)
+	for name, tt := range map[string]struct {
+		before           []string
+		line, hint, args string
+	}{
+		"renamed subscriber":             {[]string{mail + "shop"}, post + "shop", "subscriber rename", "shop/mail shop/post"},
+		"removed subscriber":             {[]string{mail + "shop"}, post + "shop", "subscriber forget", "shop/mail"},
+		"renamed group":                  {[]string{mail + "shop"}, mail + "store", "group rename", "shop store"},
+		"merged groups":                  {[]string{mail + "shop", post + "store"}, "group rename shop store", "subscriber rename", "shop/mail shop/post"},
+		"audit beside the unnamed group": {[]string{mail, "audit create"}, post + "store --audit", "group rename", "'' shop && outbox " + mail + "shop"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := newDrill(t, pgtest.Database(t))
+			for _, line := range tt.before {
+				d.follow("outbox " + line)
+				d.workersGone()
+			}
+			advises(t, d.db, tt.line, "`outbox "+tt.hint)
+			d.workersGone()
+			d.follow("outbox " + tt.hint + " " + tt.args)
+			d.workersGone()
+			if o := advises(t, d.db, tt.line, "!`outbox "+tt.hint); o.code != cli.ExitOK {
+				t.Errorf("%+v", o)
+			}
+		})
+	}
+}
+
+// workersGone waits until the server has ended the sessions of workers that have exited.
+func (d *drill) workersGone() {
+	d.t.Helper()
+	eventually(d.t, d.db, 0, `SELECT count(*) FROM pg_stat_activity
+		WHERE datname = current_database() AND application_name LIKE 'outbox/%'`)
+}
+
+func TestAdviceOfAnAdoption(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	db.Exec(t, "CREATE SCHEMA events;"+manualPage(t, "migrations/testdata/specification.sql"))
+	d := newDrill(t, db)
+	insert(t, db, 3)
+	db.Exec(t, `UPDATE events.outbox SET published_at = now() WHERE id = 4711;
+		UPDATE events.outbox SET retry_count = 10, last_error = 'given up' WHERE id = 4712`)
+	var output strings.Builder
+	for _, hint := range quotedCommand.FindAllStringSubmatch(d.shell("outbox migrate up"), -1) {
+		output.WriteString(d.shell(strings.Replace(hint[1], "NAME", "pilot --once --sink stdout", 1)))
+	}
+	err := hasTexts("the hints", output.String(), []string{"given up", `"outboxid":"4713"`}, "")
+	if err != nil {
+		t.Error(err, &output)
+	}
+	advises(t, db, "subscriber list", "pilot/stdout", "!own-poller")
+}
+
+func TestAdviceOfAlertsAndDashboards(t *testing.T) {
+	t.Parallel()
+	d := newDrill(t, pgtest.Database(t))
+	d.follow("outbox run --once --group billing --sink discard")
+	d.db.Exec(t, blockedForThree+"; SELECT events.schedule('late', now() - interval '1 day', 'order', 1, 'Paid', '0')")
+	d.db.Exec(t, "UPDATE events.outbox_scheduled SET scheduled_at = due_at")
+	labels := strings.NewReplacer("{{ $labels.subscriber }}", "mail", "NAME", "mail", "{{ $labels.event_type }}", "Paid", "ID", "4711")
+	text := manualPage(t, "deploy/prometheus/alerts.yaml") + manualPage(t, "deploy/grafana/outbox.json")
+	hints := regexp.MustCompile(`: (outbox \w+ (?:list|show).*?)\.?"`).FindAllStringSubmatch(text, -1)
+	if len(hints) == 0 {
+		t.Fatal("found no command")
+	}
+	for _, hint := range hints {
+		want := "Paid"
+		if strings.Contains(hint[1], "group") {
+			want = "billing"
+		}
+		d.follow(labels.Replace(hint[1]), want)
+	}
 }

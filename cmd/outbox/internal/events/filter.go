@@ -16,7 +16,7 @@ import (
 func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.EventType, "type", "only events of this `TYPE`")
-	flags.Func("aggregate", "only this aggregate, `TYPE/ID` or a UUID of any type, or all of a TYPE", func(s string) error {
+	flags.Func("aggregate", "only this aggregate: `TYPE/ID`, UUID or a whole TYPE", func(s string) error {
 		if err := f.SetAggregate(s); err != nil {
 			return fmt.Errorf("%s %w", cli.Quote(s), err)
 		}

@@ -40,7 +40,6 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
   outbox events list --state published --newest --limit 10
   outbox events list --subscriber billing/analytics        undelivered to analytics
   outbox events list --data order_id=17                    also published events
-  outbox events list --correlation-id req-8f3a
   outbox events list --state dead -o json | jq -r '.events[].id'`
 		chosen = AddStateFlag(cmd, admin.Unpublished,
 			"only events in this state; a search defaults to all", admin.States...)
@@ -50,9 +49,8 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 subscribers, it has a line for each subscriber that has not received it.
 
 --data and --correlation-id search the payloads, from the newest event back. Each call scans about
-100,000 events at most, including those that a filter excludes, and prints the command that
-continues. A filter by type or age makes it cheaper. With -o json, "search" reports the progress:
-pass next_after as --after until it is null. docs/console.md has the syntax of --data.
+100,000 events at most, says how far it went, and prints the command that continues. See
+docs/console.md for the syntax of --data.
 
 On a terminal, lines are truncated to fit. In a pipe, and with -o wide, they are complete.`
 
