@@ -14,6 +14,20 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
+func TestHelpBeginsWithASummary(t *testing.T) {
+	t.Parallel()
+	everyCommand(t, func(cmd *cobra.Command) {
+		summary, _, _ := strings.Cut(help.Text(cmd, 80), "\n\n")
+		verb, _, _ := strings.Cut(summary, " ")
+		if slices.Contains([]string{"", "A", "An", "The", "If", "Deprecated:"}, verb) {
+			t.Errorf("%s does not begin with what it does:\n%s", cmd.CommandPath(), summary)
+		}
+		if !strings.HasSuffix(summary, ".") || strings.Count(summary, "\n") >= 4 {
+			t.Errorf("%s: want whole sentences on at most four lines:\n%s", cmd.CommandPath(), summary)
+		}
+	})
+}
+
 func TestHelpIsComplete(t *testing.T) {
 	t.Parallel()
 	everyCommand(t, func(cmd *cobra.Command) {
