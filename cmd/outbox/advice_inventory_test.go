@@ -40,7 +40,7 @@ var hintRows = []hintRow{
 	{"console/scheduled_cancel.go", "scheduled cancel", TestAdviceDoesWhatTheConsoleDoes},
 	{"console/search.go", "events list", TestAdviceListsWhatTheConsoleLists},
 	{"console/selection.go", "events …", TestAdviceDoesWhatTheConsoleDoes},
-	{"db/schema/10_deleting.sql", "dead discard", TestDeadDiscard},
+	{"db/schema/10_deleting.sql", "dead discard", TestDeadLettersInSQL},
 	{"db/schema/10_deleting.sql", "events show", TestShowAnswersForEachSubscriber},
 	{"demo/", "bench", TestBench},
 	{"deploy/", "dead list, events list, events show, group list, scheduled list", TestAdviceOfAlertsAndDashboards},
