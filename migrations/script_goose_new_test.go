@@ -57,6 +57,8 @@ func TestGooseNewUpDownUp(t *testing.T) {
 	t.Parallel()
 	migrated := pgtest.EmptyDatabase(t)
 	role, _ := migrated.AsRole(t)
+	// The schema's grants depend on whether these roles have a member, which other tests change.
+	exec(t, migrated, "GRANT pg_read_all_data, pg_write_all_data TO "+role)
 	setup := []string{ownObjects, "ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT ON TABLES TO " + role}
 	exec(t, migrated, setup...)
 	before := contents(t, migrated)
