@@ -128,12 +128,20 @@ func TestDocumentedRetention(t *testing.T) {
 	})
 }
 
-// gooseUp applies the migrations in dir, as a service's own goose does.
+// gooseUp applies the migrations in dir, as a service's own goose does, and redoes the last one.
 func (w *walkthrough) gooseUp(dir string) {
 	w.t.Helper()
 	db := stdlib.OpenDBFromPool(w.db.Pool)
 	defer db.Close()
 	provider, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS(filepath.Join(w.folder, dir)))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	_, err = provider.Up(w.t.Context())
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	_, err = provider.Down(w.t.Context())
 	if err != nil {
 		w.t.Fatal(err)
 	}

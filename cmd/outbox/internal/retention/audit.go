@@ -23,12 +23,12 @@ func NewAuditCommand(app *cli.App) *cobra.Command {
 	}
 
 	sql := &cobra.Command{
-		Use:   "sql",
-		Short: "Print the SQL of audit.events, for another migration tool",
-		Example: `  outbox audit sql > db/migrations/0043_audit.sql
-  (echo '-- +goose Up'; outbox audit sql) > db/migrations/00043_audit.sql`,
-		Args: cli.NoArguments,
-		RunE: func(*cobra.Command, []string) error { return app.Printf("%s", audit.SQL()) },
+		Use:     "sql",
+		Short:   "Print the SQL of audit.events, for another migration tool",
+		Long:    "Print the SQL of audit.events, for another migration tool. For goose, see docs/retention.md.",
+		Example: "  outbox audit sql > db/migrations/0043_audit.sql",
+		Args:    cli.NoArguments,
+		RunE:    func(*cobra.Command, []string) error { return app.Printf("%s", audit.SQL()) },
 	}
 
 	return cli.ParentCommand(&cobra.Command{
