@@ -135,6 +135,9 @@ ID  STATE     TYPE         WHEN     NEXT    ERROR
 	if text := onTerminal(t, db, 80, "events", "list", "--limit", "1"); !strings.HasSuffix(text, "\nthere are more: --after 1\n") {
 		t.Errorf("%s", text)
 	}
+	if text := onTerminal(t, db, 80, "events", "list", "--type", "none"); text != "no events match; --state all includes delivered events\n" {
+		t.Errorf("%s", text)
+	}
 	if text := onTerminal(t, db, 80, "dead", "list", "--type", "none"); text != "no events match\n" {
 		t.Errorf("%s", text)
 	}

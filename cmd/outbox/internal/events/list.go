@@ -145,6 +145,8 @@ func (p *Page) Text(display screen.Screen) string {
 		return "no events match in this step\n"
 	case p.Next != nil:
 		return ""
+	case p.filtered && p.state == admin.Unpublished:
+		return "no events match; --state all includes delivered events\n"
 	case p.filtered:
 		return "no events match\n"
 	case p.state == admin.Unpublished:
