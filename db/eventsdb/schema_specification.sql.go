@@ -36,7 +36,7 @@ LIMIT $1::bigint
 `
 
 // The queries of the "specification": the basic outbox design with which events.outbox stays
-// compatible (see docs/schema.md). They have the same names as in that design. The worker itself
+// compatible (docs/adopting.md). They have the same names as in that design. The worker itself
 // uses the queries in poller_*.sql.
 // Returns the oldest events that are pending or due for a retry. The specification's default batch
 // size is 50.

@@ -209,7 +209,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }}: the backlog cannot be counted"
-          description: "Alerts about the backlog are blind meanwhile. The worker's log says why. Run: outbox status"
+          description: "Alerts about the backlog are blind meanwhile. Run: outbox status"
           runbook_url: docs/operations.md#backlog-grows
 
       # A worker leaves out what it counted more than a minute ago (four intervals, where an embedder has set a longer one): a stale sample is a missing one.

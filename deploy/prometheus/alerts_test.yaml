@@ -305,7 +305,7 @@ tests:
           - exp_labels: {severity: warning, job: billing}
             exp_annotations:
               summary: 'billing: the backlog cannot be counted'
-              description: 'Alerts about the backlog are blind meanwhile. The worker''s log says why. Run: outbox status'
+              description: 'Alerts about the backlog are blind meanwhile. Run: outbox status'
               runbook_url: docs/operations.md#backlog-grows
 
   - name: new dead letters, and old ones that nobody has looked at

@@ -1,5 +1,5 @@
 -- The queries of the "specification": the basic outbox design with which events.outbox stays
--- compatible (see docs/schema.md). They have the same names as in that design. The worker itself
+-- compatible (docs/adopting.md). They have the same names as in that design. The worker itself
 -- uses the queries in poller_*.sql.
 
 -- name: FetchUnpublishedBatch :many
