@@ -28,6 +28,10 @@ func newShowCommand(app *cli.App) *cobra.Command {
 	return view.Command(app, &cobra.Command{
 		Use:   "show ID",
 		Short: "Show an event's state, history and payload",
+		Long: `Show an event's state, history and payload.
+
+In JSON, the answer of each outcome is delivered, not_subscribed, unknown, discarded or outstanding.
+The last one covers waiting, held, retrying and dead.`,
 		Example: `  outbox events show 4711
   outbox events show 6df6b489-3483-567c-94d3-86e8c2cc6166   the id that receivers see
   outbox events show 4711 -o json | jq .payload.data

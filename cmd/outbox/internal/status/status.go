@@ -37,15 +37,15 @@ subscribers, and the workers.
   PUBLISHED/MIN   how many events get their published_at set per minute
   LAG             the pending, held and retrying events of a group or subscriber
   WORKERS         the group's active replicas, not counting standbys
-  HOLDS BACK      the steps that wait for the group, also when it is only briefly behind
+  HOLDS BACK      whether published_at or the archive waits for the group; not a fault in itself
   CALLS/MIN, P95  the subscriber's handler calls, and the 95th percentile of their duration
   PID, SESSION    the worker's process, and its PostgreSQL backend (in JSON, process_id and pid)
   PARTITIONS      how many of its group's 64 partitions the worker serves
 
 An event that has failed for two subscribers counts twice. A count with a + is a lower bound,
 because the command reads only about 10,000 events per subscriber. Workers report their rates
-periodically, and a fault after a second or two. A killed standby with --pooled stays listed for up
-to 30 seconds.
+periodically, so the rates can lag behind the counts. A worker's fault appears after a second or
+two. A killed standby with --pooled stays listed for up to 30 seconds.
 
 The exit code is 0 even when events are failing, so a script should read -o json. If a table is
 locked against reads, the command names the holder and exits with 1.`,

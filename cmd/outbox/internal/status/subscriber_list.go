@@ -25,7 +25,8 @@ lower bound.
 
 LAG excludes dead letters, the types under WAITS FOR, and events from before the subscriber's first
 start. In JSON, LAG is lacks, and WAITS FOR is awaited_types. The state "awaited" means that only a
-standby has had the subscriber. Other commands accept its name once that release takes over.`,
+standby has had the subscriber. Other commands accept its name once that release takes over.
+The JSON fields lacks_at_least and dead_at_least are true for a lower bound.`,
 		Example: `  outbox subscriber list
   outbox subscriber list -o json | jq -r '.subscribers[].name'`,
 	}, view.Options{Wide: true, Watch: true, ReportsLocks: true, Read: readSubscribers})
