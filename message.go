@@ -77,8 +77,8 @@ type Message struct {
 	// The wait for the lock counts towards an event's latency. `outbox status` does not report that
 	// wait, so limit it with lock_timeout, and find the holder with pg_blocking_pids. In pg_locks,
 	// these locks have the classid 1634166642, which no worker uses. Their second key is
-	// hashtext(aggregate_type || '/' || aggregate_id). That hash has 32 bits, so in rare cases two
-	// aggregates share a lock.
+	// hashtext(aggregate_type || '/' || aggregate_id), with the aggregate's UUID. That hash has 32
+	// bits, so in rare cases two aggregates share a lock.
 	LockAggregate bool `json:",omitempty"`
 
 	// definedKey is set by [Definition.Message].

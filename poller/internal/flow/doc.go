@@ -65,9 +65,9 @@
 // takes at least 24 refusals, and about 100 with a backlog. The limit starts at ten calls a second,
 // rises with each accepted call, and falls with each refusal.
 //
-// The worker tries full speed again after at most eight seconds without a refusal. If no limit
-// would begin within five seconds, the limit ends with the next accepted call. A receiver that
-// accepts nothing for 10 seconds is reported as unavailable.
+// The worker tries full speed again after at most eight seconds without a refusal. If neither of
+// those two conditions recurs within five seconds, the limit ends with the next accepted call. A
+// receiver that accepts nothing for 10 seconds is reported as unavailable.
 //
 // # Limits per tenant
 //
