@@ -10,8 +10,9 @@
 // the URL. It waits for all in-sync replicas (acks=all). A running sink notices new partitions
 // within 5 s, and each key moves at most once.
 //
-// The sink logs old_timestamp when an event is older than half the topic's retention. Kafka 4
-// refuses a timestamp that is more than an hour ahead.
+// Without ?timestamp=sent, a record's timestamp is the time when the event occurred. The sink then
+// logs old_timestamp when an event is older than half the topic's retention, and Kafka 4 refuses an
+// event whose time is more than an hour ahead.
 //
 // # Failures
 //
