@@ -75,7 +75,8 @@ CREATE TABLE events.outbox_replica (
 --
 -- Of events.outbox, it reads only the failed events, by outbox_pkey and outbox_retry_due_idx. The
 -- planner cannot see the bounds of BETWEEN, and so prefers that index whatever the statistics say.
--- The function scans outbox_owed, whose only other rows are those of unfinished replays.
+-- The function scans outbox_owed, whose only other rows are those of unfinished replays. last_error
+-- has no statistics, so IS NOT NULL would seem to match all of them, and cause JIT compilation.
 CREATE FUNCTION events.outbox_failed() RETURNS TABLE (
     id BIGINT, aggregate_type TEXT, aggregate_id UUID, event_type TEXT, payload JSONB,
     occurred_at TIMESTAMPTZ, retry_count INTEGER, last_error TEXT, next_retry_at TIMESTAMPTZ,
@@ -87,7 +88,7 @@ AS $$
     FROM events.outbox_owed w,
          LATERAL (SELECT o.event_type, o.payload, o.occurred_at FROM events.outbox o
                   WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
-    WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR w.next_retry_at = 'infinity'
+    WHERE w.retry_count > 0 OR num_nonnulls(w.last_error) = 1 OR w.next_retry_at = 'infinity'
     UNION ALL
     -- A failure in the event's own row belongs to the unnamed group.
     SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,

@@ -4348,7 +4348,7 @@ AS $$
     FROM events.outbox_owed w,
          LATERAL (SELECT o.event_type, o.payload, o.occurred_at FROM events.outbox o
                   WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
-    WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR w.next_retry_at = 'infinity'
+    WHERE w.retry_count > 0 OR num_nonnulls(w.last_error) = 1 OR w.next_retry_at = 'infinity'
     UNION ALL
     -- A failure in the event's own row belongs to the unnamed group.
     SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,
