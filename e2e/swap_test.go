@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -140,9 +141,15 @@ func TestSwappedTableWithoutItsSequence(t *testing.T) {
 	}
 	receiveNew()
 	swap(t, db)
-	if _, err := db.Pool.Exec(t.Context(), "DROP TABLE events.outbox_old CASCADE"); err != nil {
-		t.Fatal(err)
-	}
+	// The DROP locks the sequence before the new table, whose default it removes. A worker locks them
+	// in the other order, so PostgreSQL can abort the DROP to end a deadlock.
+	pgtest.Eventually(t, func() error {
+		_, err := db.Pool.Exec(t.Context(), "DROP TABLE events.outbox_old CASCADE")
+		if err != nil && errtext.SQLState(err) != errtext.DeadlockDetected {
+			t.Fatal(err)
+		}
+		return err
+	})
 	// Without the sequence, an INSERT has to supply its own id.
 	if _, err := db.Pool.Exec(t.Context(), "INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES (1000, 'order', gen_random_uuid(), 'Placed', '{}')"); err != nil {
 		t.Fatal(err)
