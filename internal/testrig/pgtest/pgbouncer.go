@@ -18,15 +18,72 @@ import (
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-// PgBouncer is a running PgBouncer.
+// PgBouncer is a running PgBouncer, of one process or several.
 type PgBouncer struct {
-	URL     string // the URL of the test's database through PgBouncer
-	console string
+	URL       string // the URL of the test's database through PgBouncer
+	processes []*bouncerProcess
 }
 
-// PgBouncer starts a PgBouncer in front of the database. Each setting is a line for the [pgbouncer]
-// section of its configuration.
+// PgBouncer starts a PgBouncer in front of the database, on a Unix socket. Each setting is a line
+// for the [pgbouncer] section of its configuration.
 func (d *DB) PgBouncer(t testing.TB, settings ...string) *PgBouncer {
+	t.Helper()
+	p := d.startBouncer(t, "", 6432, settings)
+	return &PgBouncer{URL: p.socketURL(p.server.Database), processes: []*bouncerProcess{p}}
+}
+
+// PgBouncers starts n transaction poolers that share one TCP port. The kernel chooses a process for
+// each connection, so two connections need not share a pool, and a cancel request is often lost.
+func (d *DB) PgBouncers(t testing.TB, n int, settings ...string) *PgBouncer {
+	t.Helper()
+	settings = append([]string{"pool_mode = transaction", "so_reuseport = 1"}, settings...)
+	port := reservePort(t)
+	var b PgBouncer
+	for range n {
+		b.processes = append(b.processes, d.startBouncer(t, "127.0.0.1", port, settings))
+	}
+	server := b.processes[0].server
+	b.URL = fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s?sslmode=disable", server.User, port, server.Database)
+	return &b
+}
+
+// Tell runs a command on the admin console of each process.
+func (b *PgBouncer) Tell(t testing.TB, command string) {
+	t.Helper()
+	for _, p := range b.processes {
+		conn, err := pgconn.Connect(t.Context(), p.socketURL("pgbouncer"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = conn.Exec(t.Context(), command).Close()
+		_ = conn.Close(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Restart kills all processes, and then starts them again.
+func (b *PgBouncer) Restart(t testing.TB) {
+	t.Helper()
+	for _, p := range b.processes {
+		p.kill()
+	}
+	for _, p := range b.processes {
+		p.start(t)
+	}
+}
+
+// bouncerProcess is one process of PgBouncer. Only its Unix socket is sure to lead to it.
+type bouncerProcess struct {
+	server  *pgconn.Config
+	dir     string
+	port    int
+	args    []string
+	command *exec.Cmd
+}
+
+func (d *DB) startBouncer(t testing.TB, host string, port int, settings []string) *bouncerProcess {
 	t.Helper()
 	program := installed.Program(t, "pgbouncer", "/usr/sbin/pgbouncer")
 	// PgBouncer may run as another user, who could not access t.TempDir.
@@ -47,55 +104,76 @@ func (d *DB) PgBouncer(t testing.TB, settings ...string) *PgBouncer {
 	err = os.WriteFile(config, fmt.Appendf(nil, `[databases]
 * = host=%s port=%d user=%s%s
 [pgbouncer]
-listen_addr =
+listen_addr = %s
 unix_socket_dir = %s
-listen_port = 6432
+listen_port = %d
 auth_type = any
 admin_users = %[3]s
 log_connections = 0
 log_disconnections = 0
-%[6]s
-`, server.Host, server.Port, server.User, password, dir, strings.Join(settings, "\n")), 0o600)
+%[8]s
+`, server.Host, server.Port, server.User, password, host, dir, port, strings.Join(settings, "\n")), 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := []string{config}
+	p := &bouncerProcess{server: server, dir: dir, port: port, args: []string{program, config}}
 	if os.Geteuid() == 0 { // PgBouncer does not run as root
-		args = append(args, "-u", chownToUnprivileged(t, dir, config))
+		p.args = append(p.args, "-u", chownToUnprivileged(t, dir, config))
 	}
-	command := exec.Command(program, args...)
+	t.Cleanup(p.kill)
+	p.start(t)
+	return p
+}
+
+func (p *bouncerProcess) start(t testing.TB) {
+	t.Helper()
+	command := exec.Command(p.args[0], p.args[1:]...)
 	command.Stderr = t.Output()
-	if err := command.Start(); err != nil {
+	err := command.Start()
+	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		_ = command.Process.Kill()
-		_ = command.Wait()
-	})
-	Eventually(t, func() error {
-		conn, err := net.Dial("unix", filepath.Join(dir, ".s.PGSQL.6432"))
+	p.command = command
+	Eventually(t, func() error { // PgBouncer opens its TCP port before this socket.
+		conn, err := net.Dial("unix", filepath.Join(p.dir, fmt.Sprint(".s.PGSQL.", p.port)))
 		if err != nil {
 			return fmt.Errorf("pgbouncer does not answer: %w", err)
 		}
 		return conn.Close()
 	})
-	address := func(database string) string {
-		return fmt.Sprintf("postgres://%s@/%s?host=%s&port=6432", server.User, database, url.QueryEscape(dir))
-	}
-	return &PgBouncer{URL: address(server.Database), console: address("pgbouncer")}
 }
 
-// Tell runs a command on PgBouncer's admin console.
-func (b *PgBouncer) Tell(t testing.TB, command string) {
+func (p *bouncerProcess) kill() {
+	if p.command != nil {
+		_ = p.command.Process.Kill()
+		_ = p.command.Wait()
+	}
+}
+
+func (p *bouncerProcess) socketURL(database string) string {
+	return fmt.Sprintf("postgres://%s@/%s?host=%s&port=%d", p.server.User, database, url.QueryEscape(p.dir), p.port)
+}
+
+// reservePort returns a TCP port on which a server with SO_REUSEADDR can listen. Until the test
+// ends, an open connection keeps the kernel from choosing that port for anybody else.
+func reservePort(t testing.TB) int {
 	t.Helper()
-	conn, err := pgconn.Connect(t.Context(), b.console)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close(t.Context())
-	if err := conn.Exec(t.Context(), command).Close(); err != nil {
+	defer listener.Close()
+	client, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = client.Close() })
+	server, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Close() })
+	return listener.Addr().(*net.TCPAddr).Port
 }
 
 // chownToUnprivileged makes an unprivileged user the owner of files, and returns the user's name.
