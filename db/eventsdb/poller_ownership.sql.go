@@ -440,6 +440,31 @@ func (q *Queries) RequireSession(ctx context.Context, pid int32) error {
 	return err
 }
 
+const SessionByPID = `-- name: SessionByPID :many
+SELECT a.pid FROM pg_catalog.pg_stat_activity a WHERE a.pid = $1::int
+`
+
+// Returns a row while the server process pid exists.
+func (q *Queries) SessionByPID(ctx context.Context, pid int32) ([]*int32, error) {
+	rows, err := q.db.Query(ctx, SessionByPID, pid)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []*int32{}
+	for rows.Next() {
+		var pid *int32
+		if err := rows.Scan(&pid); err != nil {
+			return nil, err
+		}
+		items = append(items, pid)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const SessionHere = `-- name: SessionHere :one
 SELECT EXISTS (
     SELECT FROM pg_catalog.pg_stat_activity a

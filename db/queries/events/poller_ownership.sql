@@ -339,6 +339,10 @@ SELECT EXISTS (
 -- it connects is not reliable, because a pooler makes up its own.
 SELECT pg_catalog.pg_backend_pid();
 
+-- name: SessionByPID :many
+-- Returns a row while the server process pid exists.
+SELECT a.pid FROM pg_catalog.pg_stat_activity a WHERE a.pid = sqlc.arg(pid)::int;
+
 -- name: RequireSession :exec
 -- Fails with a division by zero unless it runs in the server process pid. The error aborts the rest
 -- of the transaction.

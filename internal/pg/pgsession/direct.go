@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -91,13 +90,10 @@ func ServerPID(conn *pgx.Conn) int32 { return sessionOf(conn.PgConn()).pid }
 // and [ErrPooled] if it passes through a transaction pooler.
 func Affinity(conn *pgx.Conn) error { return sessionOf(conn.PgConn()).affinityErr }
 
-// connector opens another connection with the same connection URL.
-type connector func(context.Context) (*pgx.Conn, error)
-
 // examineSession determines whether conn keeps its server session. That is certain if the backend's
 // process id equals the one announced at startup. Neon and all poolers announce their own, to route
 // cancel requests, so they need a further test with a second connection.
-func examineSession(ctx context.Context, conn *pgconn.PgConn, connect connector) (s session, err error) {
+func examineSession(ctx context.Context, conn *pgconn.PgConn, second *pgconn.Config) (s session, err error) {
 	s.pid, err = firstPID(ctx, conn)
 	if err != nil {
 		return s, err
@@ -105,56 +101,12 @@ func examineSession(ctx context.Context, conn *pgconn.PgConn, connect connector)
 	s.proxied = uint32(s.pid) != conn.PID()
 	switch {
 	case !s.proxied:
-	case connect == nil:
+	case second == nil:
 		s.affinityErr = errNotExamined
 	default:
-		s.affinityErr = checkAffinity(ctx, conn, s.pid, connect)
+		s.affinityErr = checkAffinity(ctx, client{conn, s.pid}, second)
 	}
 	return s, nil
-}
-
-const (
-	// affinityRounds is the number of rounds in checkAffinity. A pooler that picks one of two
-	// sessions at random passes with probability 2^-18, and [Pinned] soon detects that case.
-	affinityRounds = 6
-	// secondSessionTimeout is how long the second connection may wait for a server session.
-	secondSessionTimeout = 5 * time.Second
-)
-
-// checkAffinity detects a transaction pooler by alternating statements between conn and a second
-// connection. It returns [ErrPooled] unless each connection keeps its own server session
-// throughout. A pooler that reuses the most recent session gives both the same one, even without
-// other load. A pooler that rotates its sessions changes them between statements.
-func checkAffinity(ctx context.Context, conn *pgconn.PgConn, pid int32, connect connector) error {
-	timeout.Progress(ctx)
-	waitCtx, cancel := timeout.PerWait(ctx, secondSessionTimeout)
-	defer cancel()
-	second, err := connect(waitCtx)
-	if err != nil {
-		return fmt.Errorf("open a second connection, which shows whether a pooler keeps sessions: %w", err)
-	}
-	defer second.Close(ctx)
-	secondPID, err := firstPID(waitCtx, second.PgConn())
-	if err != nil {
-		return err
-	}
-	if secondPID == pid {
-		return ErrPooled
-	}
-
-	initialPIDs := map[*pgconn.PgConn]int32{conn: pid, second.PgConn(): secondPID}
-	for range affinityRounds {
-		for _, c := range []*pgconn.PgConn{conn, conn, second.PgConn()} {
-			currentPID, err := backendPID(ctx, c)
-			if err != nil {
-				return err
-			}
-			if currentPID != initialPIDs[c] {
-				return ErrPooled
-			}
-		}
-	}
-	return nil
 }
 
 // firstPID is [backendPID] for a new connection, whose hook may have asked already.
@@ -169,12 +121,16 @@ func firstPID(ctx context.Context, conn *pgconn.PgConn) (int32, error) {
 func backendPID(ctx context.Context, conn *pgconn.PgConn) (int32, error) {
 	timeout.Progress(ctx)
 	result := conn.ExecParams(ctx, eventsdb.BackendPID, nil, nil, nil, nil).Read()
-	if result.Err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return 0, ErrNoSession
-	}
 	if result.Err != nil {
-		return 0, fmt.Errorf("query the backend process id: %w", result.Err)
+		return 0, explainNoPID(ctx, result.Err)
 	}
 	pid, err := strconv.ParseInt(string(result.Rows[0][0]), 10, 32)
 	return int32(pid), err
+}
+
+func explainNoPID(ctx context.Context, err error) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return ErrNoSession
+	}
+	return fmt.Errorf("query the backend process id: %w", err)
 }

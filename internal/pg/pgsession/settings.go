@@ -55,7 +55,7 @@ var (
 // still work, but do not get the settings.
 func Dedicated(base *pgx.ConnConfig) *pgx.ConnConfig {
 	cfg := base.Copy()
-	installSettings(cfg, func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, base) })
+	installSettings(cfg, &base.Config)
 	return cfg
 }
 
@@ -63,9 +63,9 @@ func Dedicated(base *pgx.ConnConfig) *pgx.ConnConfig {
 // its server session. Otherwise a transaction pooler's next client would inherit them.
 //
 // Behind a proxy, finding out whether a connection keeps its session needs a second connection,
-// which connect opens. If connect is nil, a proxied connection gets only the startup parameters
+// which second configures. If that is nil, a proxied connection gets only the startup parameters
 // that poolers track for each client.
-func installSettings(cfg *pgx.ConnConfig, connect connector) {
+func installSettings(cfg *pgx.ConnConfig, second *pgconn.Config) {
 	if cfg.RuntimeParams == nil {
 		cfg.RuntimeParams = make(map[string]string)
 	}
@@ -92,7 +92,7 @@ func installSettings(cfg *pgx.ConnConfig, connect connector) {
 		if sessionOf(conn).affinityErr == nil {
 			return nil // An earlier instance of this hook has already applied the settings.
 		}
-		s, err := examineSession(ctx, conn, connect)
+		s, err := examineSession(ctx, conn, second)
 		if err == nil && s.affinityErr == nil {
 			err = conn.Exec(ctx, settings).Close()
 		}
