@@ -74,6 +74,10 @@ type BatchError = dispatch.BatchError
 //			return next(ctx, events)
 //		}
 //	}
+//
+// Keep the middleware's next handler in a field, as timed{next} does, and pass each middleware to
+// [Worker.Use] separately. Otherwise WrapBatch could skip a middleware that is chained behind it,
+// so the events of a [TypedTxBatch] handler run alone.
 type BatchWrapper = dispatch.BatchWrapper
 
 // Middleware is a func(next Handler) Handler that wraps every handler. See [Worker.Use].

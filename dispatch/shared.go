@@ -43,7 +43,6 @@ var (
 	errSharedTimeout = fmt.Errorf("a shared transaction took %s: its handlers are slow, or wait for locks", sharedTimeout)
 	errKeepsFailing  = fmt.Errorf("%d shared transactions in a row have failed: see batch_split", maxFailuresInARow)
 	errNotShared     = errors.New("the shared transaction did not run to its end")
-	errMiddleware    = errors.New("a middleware does not return a BatchWrapper")
 )
 
 // SharedTx returns the [SharedTx] for a subscriber's events of one type, or nil if each of them
@@ -117,18 +116,5 @@ func (s *SharedTx) logOff(reason error) {
 	if !logged {
 		s.d.cfg.Log.Warn().Str("subscriber", s.d.logName(s.first.name)).Str("reason", CleanError(reason.Error())).
 			Msg("sharing_off: each event gets its own transaction")
-	}
-}
-
-// wrapShared applies the handler that a middleware has returned to the shared transactions of s.
-// They never bypass a middleware, because it may select a tenant or check a permission.
-func (s *subscription) wrapShared(wrapped Handler) {
-	switch w := wrapped.(type) {
-	case namedHandler: // The middleware does not apply to this subscriber.
-	case BatchWrapper:
-		s.callShared = w.WrapBatch(s.callShared)
-	default:
-		s.shared.logOff(errMiddleware)
-		s.shared = nil
 	}
 }

@@ -293,7 +293,7 @@ func (s *service) selectTenant(next outbox.Handler) outbox.Handler {
 		s.before()
 		return call(ctx, e, func(ctx context.Context) error { return next.Handle(ctx, e) })
 	})
-	return batchMiddleware{alone, func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error {
+	return batchMiddleware{alone, next, func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error {
 		s.sharedCalls.Add(1)
 		if s.hasSchemas && slices.ContainsFunc(events, func(e *outbox.Event) bool { return e.AggregateType != events[0].AggregateType }) {
 			return errors.New("two tenants cannot share a connection")

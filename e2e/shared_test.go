@@ -284,6 +284,7 @@ func TestSharedTransactionIsFenced(t *testing.T) {
 // batchMiddleware is an [outbox.BatchWrapper].
 type batchMiddleware struct {
 	outbox.Handler
+	next   outbox.Handler
 	around func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error
 }
 
@@ -296,7 +297,7 @@ func TestWhatTurnsSharingOff(t *testing.T) {
 	wrap := func(next outbox.Handler) outbox.Handler { return outbox.HandlerFunc(next.Handle) }
 	around := func(f func(context.Context, []*outbox.Event, dispatch.BatchFunc) error) func(*sharedLedger) *running {
 		return func(l *sharedLedger) *running {
-			return l.start(l.handler("pool"), func(next outbox.Handler) outbox.Handler { return batchMiddleware{next, f} })
+			return l.start(l.handler("pool"), func(next outbox.Handler) outbox.Handler { return batchMiddleware{next, next, f} })
 		}
 	}
 	for reason, start := range map[string]func(l *sharedLedger) *running{

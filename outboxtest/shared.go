@@ -20,13 +20,13 @@ type sharingCheck struct {
 
 // around makes m return an [outbox.BatchWrapper], without which events share no transactions.
 func (c *sharingCheck) around(m outbox.Middleware) outbox.Middleware {
-	return func(next outbox.Handler) outbox.Handler { return sharingHandler{m(next), c, outbox.SubscriberOf(next)} }
+	return func(next outbox.Handler) outbox.Handler { return sharingHandler{m(next), next, c} }
 }
 
 type sharingHandler struct {
 	outbox.Handler
-	check      *sharingCheck
-	subscriber string
+	next  outbox.Handler
+	check *sharingCheck
 }
 
 func (h sharingHandler) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
@@ -34,7 +34,7 @@ func (h sharingHandler) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
 		err := next(ctx, events)
 		var culprit interface{ FailedEventID() int64 }
 		if errors.As(err, &culprit) && ctx.Err() == nil {
-			h.check.failed.Store(failureKey{culprit.FailedEventID(), h.subscriber}, err)
+			h.check.failed.Store(failureKey{culprit.FailedEventID(), outbox.SubscriberOf(h.next)}, err)
 		}
 		return err
 	}

@@ -93,7 +93,7 @@ func (r *replica) aroundCall(next outbox.Handler) outbox.Handler {
 		r.trap.Load().pass(e, afterCall)
 		return err
 	})
-	return batchGuard{alone, r}
+	return batchGuard{alone, next, r}
 }
 
 // sharedBookings counts the events that all histories have booked in shared transactions.
@@ -102,6 +102,7 @@ var sharedBookings atomic.Int64
 // batchGuard makes a trapped event run alone, because a shared transaction would time out.
 type batchGuard struct {
 	outbox.Handler
+	next    outbox.Handler // see [outbox.BatchWrapper]
 	replica *replica
 }
 
