@@ -108,7 +108,7 @@ func (w *Worker) startTasks(
 	w.database.Store(db)
 	w.poller.Store(p)
 
-	pollerCtx, quit := context.WithCancelCause(w.transactional.NewContext(ctx))
+	pollerCtx, quit := context.WithCancelCause(w.health.Overdue.NewContext(w.transactional.NewContext(ctx)))
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var tasks sync.WaitGroup
 	tasks.Go(func() { quit(db.WatchPools(ctx)) })

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/overdue"
 	"github.com/outbox/outbox/internal/lib/timeout"
 )
 
@@ -50,14 +51,28 @@ func (c *sharedCall) run(parent context.Context, stalled func(*event.Event)) (co
 		}
 	case <-ctx.Done():
 		defer func() {
-			stalled(c.events[c.running.Load()])
-			<-ended
+			running := c.events[c.running.Load()]
+			stalled(running)
+			c.awaitLate(ctx, running, ended)
 		}()
 	}
 	if admitted.Err() == nil {
 		c.recordFailure(len(c.events), cmp.Or(context.Cause(ctx), err))
 	}
 	return false
+}
+
+// awaitLate waits for a call whose transaction has timed out. It can hang outside any handler, in a
+// middleware or a hook of the pool, so it is reported as overdue by itself.
+func (c *sharedCall) awaitLate(ctx context.Context, running *event.Event, ended <-chan error) {
+	select {
+	case <-ended:
+	case <-time.After(c.subscriptionOf(running).timeout + overdueGrace):
+		late := overdue.Call{Subscriber: c.d.logName(c.first.name), EventID: running.ID, Ended: new(atomic.Bool)}
+		overdue.Add(ctx, late)
+		<-ended
+		late.Ended.Store(true)
+	}
 }
 
 // callMiddleware sends nil on ended only if the transaction has committed, whatever the middleware

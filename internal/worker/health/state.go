@@ -40,6 +40,12 @@ func (m *Monitor) State() State {
 		s.degrade(warning)
 		s.fault = presence.Fault{Kind: presence.Clock, Reason: warning}
 	}
+	// This sets no fault, because `outbox status` finds a stuck subscriber by itself.
+	call, hangs := m.Overdue.Oldest()
+	if hangs && s.Poller.SettleCause == nil && s.Poller.FetchCause == nil {
+		s.degrade(fmt.Sprintf("a call of %s for event %d has outlived its timeout: it keeps its aggregate and its handler slot until it returns",
+			call.Subscriber, call.EventID))
+	}
 
 	// Each check below overrides the reason set above it, because it may have found the root cause.
 	if reason := m.obstacle.Load(); reason != nil {
