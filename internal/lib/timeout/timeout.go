@@ -27,6 +27,7 @@ type clock struct {
 	mu       sync.Mutex
 	timer    *time.Timer
 	deadline time.Time
+	began    time.Time // moves forward by the length of each suspension
 }
 
 type (
@@ -38,7 +39,8 @@ func newClock(parent context.Context, limit time.Duration, cause error, onMove f
 	inner, cancel := context.WithCancelCause(parent)
 	signal, cancelSignal := context.WithCancel(inner)
 	c := &clock{Context: inner, signal: signal, limit: limit, cause: cause, onMove: onMove}
-	c.deadline = time.Now().Add(limit)
+	c.began = time.Now()
+	c.deadline = c.began.Add(limit)
 	c.timer = time.AfterFunc(limit, func() { cancel(cause) })
 	return c, func() {
 		c.mu.Lock()
@@ -87,7 +89,13 @@ func Suspend(ctx context.Context) (resume func()) {
 	if left > c.limit { // Another goroutine has suspended it, and will resume it.
 		return func() {}
 	}
-	return func() { c.move(left) }
+	suspendedAt := time.Now()
+	return func() {
+		c.move(left)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.began = c.began.Add(time.Since(suspendedAt))
+	}
 }
 
 // Restart gives the [Movable] timeout in ctx, if there is one, its full time again.
@@ -111,12 +119,13 @@ func (c *clock) move(left time.Duration) (previous time.Duration) {
 	return previous
 }
 
-// Elapsed returns how much of the [Movable] timeout in ctx is used up. ctx must have one.
+// Elapsed returns how long the [Movable] timeout in ctx has run, across restarts and without its
+// past suspensions. ctx must have one.
 func Elapsed(ctx context.Context) time.Duration {
 	c := ctx.Value(movableKey{}).(*clock)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return max(0, c.limit-time.Until(c.deadline))
+	return max(0, time.Since(c.began))
 }
 
 // Deadline implements [context.Context].

@@ -57,8 +57,8 @@ func TestMovable(t *testing.T) {
 		resume()
 		resumeAgain()
 		timeout.Progress(ctx) // A handler's statements do not extend its call.
-		if reported != 2*time.Second || timeout.Elapsed(ctx) != time.Second {
-			t.Errorf("%s are left, and %s have elapsed", reported, timeout.Elapsed(ctx))
+		if reported != 2*time.Second || timeout.Elapsed(ctx) != 3*time.Second {
+			t.Errorf("%s are left, and %s have elapsed, want 2s and 3s: a restart does not undo the time before it", reported, timeout.Elapsed(ctx))
 		}
 		expectEnd(t, ctx, 2*time.Second, cause)
 	})

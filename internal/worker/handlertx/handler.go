@@ -130,7 +130,11 @@ func (c *call[Tx]) run(ctx context.Context) error {
 	c.slot = slot
 	defer c.releaseConnection()
 
-	for tries := 1; ; tries++ {
+	var tries int
+	var aborted error // why the last try was needed
+	defer func() { logRepeats(ctx, tries, aborted) }()
+	for {
+		tries++
 		err = c.acquireConnection(ctx)
 		if err != nil {
 			return c.judge(ctx, completion, try{err: err, lost: errtext.NoConnection(err)})
@@ -150,6 +154,7 @@ func (c *call[Tx]) run(ctx context.Context) error {
 		if pause.For(ctx, rand.N(time.Duration(tries)*tryBackoff)) != nil {
 			return t.err
 		}
+		aborted = t.err
 	}
 }
 
