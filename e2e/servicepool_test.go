@@ -19,9 +19,10 @@ import (
 // disturbance is something that happens to a service while it books payments. play starts the
 // replicas, and returns once nothing keeps the payments from being booked.
 type disturbance struct {
-	name string
-	play func(s *service)
-	slow bool // it outlasts the 30 seconds after which a silent replica is replaced
+	name         string
+	play         func(s *service)
+	slow         bool // it outlasts the 30 seconds after which a silent replica is replaced
+	everyHandler bool // behind a pooler, the handlers do not rotate
 }
 
 var disturbances = []disturbance{
@@ -33,6 +34,7 @@ var disturbances = []disturbance{
 	{name: "connection limit", play: refuseLogins},
 	{name: "stop during a long call", play: stopDuringLongCall, slow: true},
 	{name: "freeze", play: freezeReplica, slow: true},
+	{name: "bystander", play: transferBeside, everyHandler: true},
 }
 
 func TestServicePool(t *testing.T) {
@@ -61,7 +63,13 @@ func crossPairs(t *testing.T, slow bool) {
 				if (disturbance.slow || pool.slow) != slow {
 					continue
 				}
-				for _, handler := range serviceHandlers[(d+p)%len(serviceHandlers)].variants() {
+				var handlers []serviceHandler
+				for h, handler := range serviceHandlers {
+					if h == (d+p)%len(serviceHandlers) || disturbance.everyHandler && pool.name == "PgBouncer" {
+						handlers = append(handlers, handler.variants()...)
+					}
+				}
+				for _, handler := range handlers {
 					cases.Go(func() {
 						t.Run(pool.name+"/"+handler.name, func(t *testing.T) {
 							server := server
@@ -111,13 +119,12 @@ func deadlockTwoCalls(s *service) {
 	both := newBlocker()
 	defer both.release()
 	s.during = func(ctx context.Context, exec execFunc, e *outbox.Event, _ int) error {
-		const lock = "SELECT FROM public.account WHERE id = $1 FOR UPDATE"
-		err := exec(ctx, lock, e.ID%2)
+		err := exec(ctx, lockAccount, e.ID%2)
 		if err != nil {
 			return err
 		}
 		_ = both.block()
-		return exec(ctx, lock, 1-e.ID%2)
+		return exec(ctx, lockAccount, 1-e.ID%2)
 	}
 	s.start()
 	s.pay(2)

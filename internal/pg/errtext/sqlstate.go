@@ -46,11 +46,16 @@ const (
 	CannotConnectNow             = "57P03"
 )
 
-// SQLState returns the SQLSTATE of a server error from pgx or lib/pq, or "" for any other error.
+// SQLState returns the SQLSTATE of a server error from pgx, lib/pq or Bun's driver, or "" for any
+// other error.
 func SQLState(err error) string {
 	var state interface{ SQLState() string }
 	if errors.As(err, &state) {
 		return state.SQLState()
+	}
+	var fields interface{ Field(code byte) string }
+	if errors.As(err, &fields) {
+		return fields.Field('C')
 	}
 	return ""
 }

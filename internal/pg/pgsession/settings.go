@@ -10,8 +10,8 @@ import (
 
 // requiredSettings is the format of a statement that applies the settings on which all queries of
 // Outbox rely. It returns a row for each setting that it changed, and skips those that the server
-// does not know. The %t verb is the is_local argument of set_config. This is not a sqlc query,
-// because it is sent together with BEGIN and without parameters.
+// does not know. The verbs are the is_local argument of set_config, and further rows. This is not a
+// sqlc query, because it is sent together with BEGIN and without parameters.
 //
 //   - Encoding: a SQL_ASCII database stores arbitrary bytes. If the server validated them as UTF-8,
 //     whole pages of events would fail.
@@ -40,14 +40,22 @@ const requiredSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VA
 	('quote_all_identifiers', 'off'),
 	('enable_indexscan', 'on'),
 	('enable_nestloop', 'on'),
-	('jit', CASE WHEN 'off' IN (pg_catalog.current_setting('enable_seqscan'), pg_catalog.current_setting('enable_sort')) THEN 'off' END)
+	('jit', CASE WHEN 'off' IN (pg_catalog.current_setting('enable_seqscan'), pg_catalog.current_setting('enable_sort')) THEN 'off' END)%s
 ) AS ours (name, value) WHERE pg_catalog.current_setting(name, true) <> value`
 
+// ClientCheck is the name and the value, in SQL, of the setting with which a running statement
+// notices that its connection was closed. pgx relies on a cancel request instead, which a pooler of
+// several processes can lose. The value is NULL on the platforms that would reject it.
+//
+// The server does not shorten an interval that has begun. So all transactions use the one that a
+// shared transaction needs, and a server's own interval (a minute on Neon) delays the first check.
+const ClientCheck = `'client_connection_check_interval', CASE WHEN pg_catalog.version() ~ 'linux|darwin|bsd' THEN '50ms' END`
+
 var (
-	sessionSettings     = fmt.Sprintf(requiredSettings, false)
-	transactionSettings = fmt.Sprintf(requiredSettings, true)
+	sessionSettings     = fmt.Sprintf(requiredSettings, false, "")
+	transactionSettings = fmt.Sprintf(requiredSettings, true, ", ("+ClientCheck+")")
 	// statementSettings leaves out the idle timeouts, which cannot affect a single statement.
-	statementSettings = transactionSettings + " AND name NOT LIKE 'idle%'"
+	statementSettings = fmt.Sprintf(requiredSettings, true, "") + " AND name NOT LIKE 'idle%'"
 )
 
 // Dedicated returns a copy of base whose connections have the required settings for their entire

@@ -1,6 +1,8 @@
 package pgsession_test
 
 import (
+	"context"
+	"fmt"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -41,4 +43,37 @@ func TestTransactionsCannotIdleForLong(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// The proxy behind the pooler loses all cancel requests.
+func TestAbandonedTransactionEnds(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	db.Exec(t, "CREATE TABLE locked ()")
+	_, err := db.Connect(t).Exec(t.Context(), "BEGIN; LOCK locked")
+	if err != nil {
+		t.Fatal(err)
+	}
+	awaitWaiting := func(want int) {
+		pgtest.Eventually(t, func() error {
+			var got int
+			const count = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'"
+			err := db.Pool.QueryRow(t.Context(), count).Scan(&got)
+			if err == nil && got != want {
+				return fmt.Errorf("%d sessions wait for the lock, want %d", got, want)
+			}
+			return err
+		})
+	}
+	conn := connect(t, parse(t, db.At(db.LikeNeon(t)).PgBouncers(t, 2).URL))
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	ended := make(chan error, 1)
+	go func() {
+		ended <- pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) error { return tx.QueryRow(ctx, "TABLE locked").Scan() })
+	}()
+	awaitWaiting(1)
+	giveUp()
+	<-ended
+	awaitWaiting(0)
 }

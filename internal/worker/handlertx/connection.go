@@ -6,11 +6,13 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -22,6 +24,8 @@ type connection[Tx any] interface {
 	// inspect calls f, unless the driver is not pgx.
 	inspect(f func(*pgconn.PgConn) error) error
 	commit(ctx context.Context) error
+	// confirm fails if commit has reported a success, although the transaction was rolled back.
+	confirm(ctx context.Context, txID int64) error
 	// rollback ends the transaction if it is still open. Call it after each begin.
 	rollback(ctx context.Context) error
 	// discard keeps a pool from reusing the connection.
@@ -61,6 +65,15 @@ func inspectSession(holder any, f func(*pgconn.PgConn) error) error {
 		return nil
 	}
 	return f(h.Conn().PgConn())
+}
+
+// isPGX reports whether conn can be inspected.
+func isPGX[Tx any](conn connection[Tx]) (inspected bool) {
+	_ = conn.inspect(func(*pgconn.PgConn) error { // If this fails, so does the next statement.
+		inspected = true
+		return nil
+	})
+	return inspected
 }
 
 type pgxConnection struct {
@@ -122,6 +135,9 @@ func (c *pgxConnection) commit(ctx context.Context) error {
 	return c.tx.Commit(ctx)
 }
 
+// confirm has nothing to do, because pgx reads the server's response to COMMIT.
+func (*pgxConnection) confirm(context.Context, int64) error { return nil }
+
 func (c *pgxConnection) rollback(ctx context.Context) error {
 	if c.tx == nil {
 		return nil
@@ -146,8 +162,9 @@ func (c pooledConnection) discard() { _ = c.inspect(closeSession) }
 func (c pooledConnection) release() { c.conn.Release() }
 
 type sqlConnection struct {
-	conn *sql.Conn
-	tx   *sql.Tx
+	conn         *sql.Conn
+	tx           *sql.Tx
+	checksCommit bool // the driver is known to fail a COMMIT that commits nothing
 }
 
 func (d sqlDatabase) connect(ctx context.Context) (connection[*sql.Tx], error) {
@@ -155,7 +172,9 @@ func (d sqlDatabase) connect(ctx context.Context) (connection[*sql.Tx], error) {
 	if err != nil {
 		return nil, err
 	}
-	return &sqlConnection{conn: conn}, nil
+	c := &sqlConnection{conn: conn}
+	c.checksCommit = isPGX(c) || fmt.Sprintf("%T", d.db.Driver()) == "*pq.Driver"
+	return c, nil
 }
 
 func (c *sqlConnection) begin(ctx context.Context, args []any, read func(pgx.Row) error) (_ *sql.Tx, err error) {
@@ -181,6 +200,27 @@ func (c *sqlConnection) commit(context.Context) error {
 		return err
 	}
 	return c.tx.Commit()
+}
+
+// confirm asks the server, because it answers the COMMIT of an aborted transaction with ROLLBACK,
+// which Bun's driver takes for a success. A statement before the commit would fail on rows that
+// the handler has left open. The query has no parameter, so that a driver need not prepare it.
+func (c *sqlConnection) confirm(ctx context.Context, txID int64) error {
+	if c.checksCommit {
+		return nil
+	}
+	var rows int64
+	result, err := c.conn.ExecContext(ctx, fmt.Sprintf("SELECT 1 WHERE pg_catalog.txid_status(%d) = 'committed'", txID))
+	if err == nil {
+		rows, err = result.RowsAffected()
+	}
+	switch {
+	case err != nil: // The next try finds the receipt, if there is one.
+		return dispatch.RetryAfter(freeRetryDelay, fmt.Errorf("check that the transaction has committed: %w", err))
+	case rows == 0:
+		return errRolledBack
+	}
+	return nil
 }
 
 func (c *sqlConnection) rollback(context.Context) error {

@@ -3,5 +3,6 @@
 // A call waits for a slot in its pool (admission.go, share.go), acquires a connection with its own
 // context (connection.go), and writes a receipt before the service's function runs (receipt.go). If
 // the transaction aborts through no fault of the event, the call repeats it (handler.go). Events
-// that are ready can first try one transaction together (shared.go).
+// that are ready can first try one transaction together (shared.go). The server ends a transaction
+// that its call has given up (timeouts.go).
 package handlertx

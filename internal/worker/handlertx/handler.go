@@ -21,6 +21,7 @@ import (
 // These errors name a handler's mistakes that would otherwise lose its writes.
 var (
 	errTxEnded        = errors.New("a TypedTx or TypedSQLTx handler must not commit or roll back its transaction; return nil to commit, or an error to roll back")
+	errRolledBack     = errors.New("the commit was a rollback: the handler has ignored the error of a statement, or has sent ROLLBACK")
 	errFalseDuplicate = errors.New("the handler returned ErrAlreadyDelivered, but no earlier transaction has handled the event; return nil to commit")
 	errSecondHandler  = errors.New("another transaction of this call has recorded the delivery, so this handler cannot run; give each TypedTx or TypedSQLTx handler a subscriber of its own")
 )
@@ -72,7 +73,7 @@ func newHandler[T, Tx any](
 		return c.share(ctx, events, work)
 	}
 	h.Handler = dispatch.Typed(func(ctx context.Context, e *event.Event, data T) error {
-		if shared, ok := ctx.Value(sharedTxKey{}).(sharedTx[Tx]); ok {
+		if shared, ok := ctx.Value(sharedTxKey{}).(*sharedTx[Tx]); ok {
 			return shared.join(ctx, func(ctx context.Context, tx Tx) error { return fn(ctx, tx, e, data) })
 		}
 		c := call[Tx]{handler: h, connect: connect}
@@ -191,8 +192,8 @@ func (c *call[Tx]) transact(ctx context.Context) (t try) {
 	}()
 
 	e, _ := event.FromContext(ctx)
-	tx, err := c.conn.begin(ctx, completeArgs(ctx, e), func(row pgx.Row) error {
-		var r receipt
+	var r receipt
+	tx, err := c.conn.begin(ctx, completeArgs(ctx, statementLimit(ctx), e), func(row pgx.Row) error {
 		r, t.receiptErr = readReceipt(ctx, row)
 		warnOfIsolation(ctx, r.defaultIsolation)
 		return t.receiptErr
@@ -207,7 +208,11 @@ func (c *call[Tx]) transact(ctx context.Context) (t try) {
 	if workErr != nil {
 		return try{err: workErr, worked: true}
 	}
-	return try{err: c.conn.commit(ctx), worked: true}
+	err = c.conn.commit(ctx)
+	if err == nil {
+		err = c.conn.confirm(ctx, r.txID)
+	}
+	return try{err: err, worked: true}
 }
 
 // judge returns the result of a call whose last try is t. It decides whether the attempt counts.

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 	"time"
 
@@ -44,8 +43,9 @@ var errIDReused = dispatch.RetryAfter(time.Second, errors.New("complete: the ser
 // The CASE runs before the function. Its txid_current makes a standby server fail with a read-only
 // error, even if it has not replicated the event yet. db/schema explains the first three settings.
 // The fourth lowers the idle timeout to $5 milliseconds, where 0 means none. Without it, a frozen
-// process would keep the receipt locked, and block the replica that takes over.
-const completeSQL = `
+// process would keep the receipt locked, and block the replica that takes over. The others end a
+// statement that the call has given up: see timeouts.go.
+var completeSQL = `
 SELECT c.namespace::text, c.first, (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, txid_current(),
     current_setting('default_transaction_isolation')
 FROM events.outbox_complete(
@@ -53,18 +53,15 @@ FROM events.outbox_complete(
           AND set_config('outbox.registration', $3::text, true) IS NOT NULL
           AND set_config('outbox.event_ids', $1::text, true) IS NOT NULL
           AND set_config('outbox.occurred_at', $4::text, true) IS NOT NULL
-          AND set_config('idle_in_transaction_session_timeout', COALESCE(LEAST(
-                  NULLIF($5::text::bigint, 0),
-                  NULLIF(date_part('epoch', current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0)::bigint
-              ), 0)::text, true) IS NOT NULL
+          AND ` + lowerSQL("idle_in_transaction_session_timeout", "$5::text::bigint") + `
+          AND ` + limitStatementsSQL("$7::text::bigint") + `
+          AND set_config(` + pgsession.ClientCheck + `, true) IS NOT NULL
          THEN NULLIF($6::text, '')::bigint END,
     convert_from(decode($2::text, 'hex'), 'UTF8')) c`
 
-// idleMargin lets a handler's own timeout expire before the server ends its transaction.
-const idleMargin = time.Second
-
 // completeArgs returns the arguments of [completeSQL] for a context that [openCompletion] accepts.
-func completeArgs(ctx context.Context, events ...*event.Event) []any {
+// limit is the timeout of the transaction's statements, or 0 to keep that of the service.
+func completeArgs(ctx context.Context, limit time.Duration, events ...*event.Event) []any {
 	var ids, times []string
 	for _, e := range events {
 		ids = append(ids, fmt.Sprint(e.ID))
@@ -75,12 +72,12 @@ func completeArgs(ctx context.Context, events ...*event.Event) []any {
 		onlyID = ids[0]
 	}
 	completion := dispatch.CompletionOf(ctx)
-	var idleMS int64
+	var idle time.Duration
 	if completion.Timeout > 0 {
-		idleMS = min(completion.Timeout.Milliseconds()+idleMargin.Milliseconds(), math.MaxInt32)
+		idle = min(completion.Timeout, maxTimeout) + idleMargin
 	}
 	subscriber := hex.EncodeToString([]byte(subscriberOf(ctx)))
-	return []any{strings.Join(ids, ","), subscriber, groups.Registration(ctx), strings.Join(times, ","), fmt.Sprint(idleMS), onlyID}
+	return []any{strings.Join(ids, ","), subscriber, groups.Registration(ctx), strings.Join(times, ","), milliseconds(idle), onlyID, milliseconds(limit)}
 }
 
 // subscriberOf returns the stored name of the subscriber, for a context that [openCompletion]
@@ -112,7 +109,8 @@ func Complete(ctx context.Context, query publish.Query) error {
 		return err
 	}
 	e, _ := event.FromContext(ctx)
-	r, err := readReceipt(ctx, query(ctx, completeSQL, completeArgs(ctx, e)...))
+	// Only the handler gives its own transaction up, and its late commit is a success.
+	r, err := readReceipt(ctx, query(ctx, completeSQL, completeArgs(ctx, 0, e)...))
 	switch {
 	case err == nil:
 		completion.Unconfirmed = r.txID

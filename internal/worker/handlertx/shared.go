@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -22,6 +23,16 @@ const (
 	allowCommitSQL  = `CLOSE outbox_shared`
 )
 
+const (
+	// giveWayAfter is how long after its first handler has begun the server may keep a shared
+	// transaction. It is below PostgreSQL's default deadlock_timeout, after which a transaction of
+	// the service that waits for the first handler's locks would be aborted.
+	giveWayAfter = 925 * time.Millisecond
+	// cancelGrace lets the cancel request of pgx reach a nearby pooler before the socket closes.
+	// The pooler then forgets which session the request is for.
+	cancelGrace = 50 * time.Millisecond
+)
+
 var errHookNeedsEvent = fmt.Errorf("%w: a hook of the pool reads the event from its context", errors.ErrUnsupported)
 
 // Shared lets the events of a handler from [OnPGX] or [OnSQL] share transactions.
@@ -34,12 +45,24 @@ func Shared(h dispatch.Handler) dispatch.Handler {
 type sharedTx[Tx any] struct {
 	tx   Tx
 	conn connection[Tx]
+
+	ctx       context.Context // of the whole transaction
+	limit     time.Duration   // the server's current timeout for a statement
+	giveWayAt time.Time       // see [giveWayAfter]
 }
 
 type sharedTxKey struct{}
 
 // join runs the service's function for one event.
-func (s sharedTx[Tx]) join(ctx context.Context, work func(context.Context, Tx) error) error {
+func (s *sharedTx[Tx]) join(ctx context.Context, work func(context.Context, Tx) error) error {
+	// The server's timeout starts anew with each statement, so it has to shrink as time passes.
+	if s.limit > time.Until(s.giveWayAt) {
+		err := s.conn.exec(ctx, s.lowerLimit())
+		if err != nil {
+			return err
+		}
+	}
+
 	// Hide the transaction from nested handlers, which must fail as they do under TypedTx.
 	err := work(context.WithValue(ctx, sharedTxKey{}, nil), s.tx)
 	if err != nil {
@@ -47,15 +70,16 @@ func (s sharedTx[Tx]) join(ctx context.Context, work func(context.Context, Tx) e
 	}
 
 	// If the function has ended the transaction, the next event's statements would commit at once.
-	inspected := false
-	err = s.conn.inspect(func(session *pgconn.PgConn) error {
-		inspected = true
-		return checkInTransaction(session)
-	})
-	if inspected || err != nil {
-		return err
+	if isPGX(s.conn) {
+		return s.conn.inspect(checkInTransaction)
 	}
 	return s.conn.exec(ctx, checkOpenSQL)
+}
+
+// lowerLimit sets limit to the time that is left, and returns the statement that tells the server.
+func (s *sharedTx[Tx]) lowerLimit() string {
+	s.limit = statementLimit(s.ctx)
+	return "SELECT " + limitStatementsSQL(milliseconds(s.limit))
 }
 
 // ShareTx implements [dispatch.TxSharer].
@@ -73,11 +97,14 @@ func (c *call[Tx]) share(ctx context.Context, events []*event.Event, work func(c
 		return err
 	}
 	defer c.releaseConnection()
+	// A middleware may have hidden the deadline, from which the server's timeouts are derived.
+	ctx, cancel := context.WithTimeout(ctx, dispatch.CompletionOf(ctx).Timeout+statementMargin)
+	defer cancel()
 	stop := c.disconnectAfter(ctx)
 	defer stop()
 	defer func() { _ = c.conn.rollback(ctx) }() // A failed rollback closes the connection.
 
-	tx, err := c.beginShared(ctx, hooksCtx, events)
+	shared, err := c.beginShared(ctx, hooksCtx, events)
 	if hooksCtx.read.Load() { // The connection may now belong to the first event's tenant.
 		return errHookNeedsEvent
 	}
@@ -85,11 +112,11 @@ func (c *call[Tx]) share(ctx context.Context, events []*event.Event, work func(c
 		return err
 	}
 	managed := context.WithValue(ctx, managedKey{}, dispatch.CompletionOf(ctx))
-	err = work(context.WithValue(managed, sharedTxKey{}, sharedTx[Tx]{tx, c.conn}))
+	err = work(context.WithValue(managed, sharedTxKey{}, shared))
 	if err != nil {
 		return err
 	}
-	err = c.conn.exec(ctx, allowCommitSQL)
+	err = c.conn.exec(ctx, allowCommitSQL) // This also proves that the transaction can commit.
 	if err != nil {
 		return err
 	}
@@ -97,30 +124,39 @@ func (c *call[Tx]) share(ctx context.Context, events []*event.Event, work func(c
 }
 
 // beginShared writes the receipts of events in a new transaction that cannot commit yet.
-func (c *call[Tx]) beginShared(ctx, hooksCtx context.Context, events []*event.Event) (Tx, error) {
+func (c *call[Tx]) beginShared(ctx, hooksCtx context.Context, events []*event.Event) (s *sharedTx[Tx], err error) {
 	beginCtx := ctx
 	if _, isSQL := c.handler.db.(sqlDatabase); isSQL { // A driver can select a tenant in BeginTx.
 		beginCtx = hooksCtx
 	}
-	tx, err := c.conn.begin(beginCtx, completeArgs(ctx, events...), func(row pgx.Row) error {
+	s = &sharedTx[Tx]{conn: c.conn, ctx: ctx, limit: statementLimit(ctx)}
+	s.tx, err = c.conn.begin(beginCtx, completeArgs(ctx, s.limit, events...), func(row pgx.Row) error {
 		r, err := readReceipt(event.NewContext(ctx, events[0]), row)
 		warnOfIsolation(ctx, r.defaultIsolation)
 		return err
 	})
 	if err != nil {
-		return tx, err
+		return nil, err
 	}
-	return tx, c.conn.exec(ctx, forbidCommitSQL)
+	statements := forbidCommitSQL
+	if isPGX(c.conn) { // It takes several statements at once, which saves a round trip later.
+		statements += "; " + s.lowerLimit()
+	}
+	err = c.conn.exec(ctx, statements)
+	s.giveWayAt = time.Now().Add(giveWayAfter)
+	return s, err
 }
 
-// disconnectAfter closes the connection's socket when ctx ends. The server then releases the locks
-// of the other events, even if the running handler ignores ctx. With other drivers than pgx,
-// database/sql rolls the transaction back. Call stop before releasing the connection.
+// disconnectAfter closes the connection's socket when ctx has ended, so that a handler that ignores
+// ctx cannot keep the transaction going. With other drivers than pgx, database/sql rolls the
+// transaction back. Call stop before releasing the connection.
 func (c *call[Tx]) disconnectAfter(ctx context.Context) (stop func()) {
 	stop = func() {}
 	_ = c.conn.inspect(func(session *pgconn.PgConn) error { // If this fails, so does BEGIN.
 		socket := session.Conn()
-		unregister := context.AfterFunc(ctx, func() { _ = socket.Close() })
+		unregister := context.AfterFunc(ctx, func() {
+			time.AfterFunc(cancelGrace, func() { _ = socket.Close() })
+		})
 		stop = func() {
 			intact := unregister()
 			if !intact {
