@@ -85,6 +85,9 @@
 //   - A receiver may have an overall limit and also reject every call for one tenant. If that
 //     tenant has a sizeable share of the aggregates, such as a tenth, the subscriber slows down far
 //     more than necessary.
+//   - If a tenant with more than two thirds of the calls gets 503, the others slow down too, at
+//     least until a refused event is retried. Retry-After postpones that. Such 503s count towards
+//     the limit because a receiver that sheds load sends the same ones (retryafter_test.go).
 //
 // # Properties
 //

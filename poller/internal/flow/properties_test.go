@@ -32,6 +32,12 @@ var workloads = map[string]func(*simulation){
 		w.runUntil(time.Duration(scramble(uint64(w.lastID)))%tick, never)
 		w.publish(1, "A")
 	},
+	"steady": func(w *simulation) {
+		for range 3 {
+			w.runUntil(time.Duration(scramble(uint64(w.lastID)))%(tick/3), never)
+			w.publish(1, "A")
+		}
+	},
 	"backlog": func(w *simulation) { w.publish(500-len(w.fresh), "A") },
 }
 
