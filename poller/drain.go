@@ -138,14 +138,14 @@ func (d *drain) postpones(r *reader, id int64) bool {
 // awaitsRetry reports whether the drain must wait for a retry. An operator may have removed the
 // event, so the drain waits at most probeWindow past the due time.
 func (d *drain) awaitsRetry(loop *fetchLoop, now time.Time) bool {
-	halted := make([]bool, len(loop.readers))
+	givenUp := make([]bool, len(loop.readers))
 	for i, r := range loop.readers {
-		halted[i] = r.halted()
+		givenUp[i] = r.givenUp()
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for key, retry := range d.retries {
-		if retry.willRetry && !halted[key.subscriber] && now.Before(retry.due.Add(probeWindow)) {
+		if retry.willRetry && !givenUp[key.subscriber] && now.Before(retry.due.Add(probeWindow)) {
 			return true
 		}
 	}
@@ -202,6 +202,13 @@ func (d *drain) tryComplete(loop *fetchLoop, now time.Time) bool {
 // halted reports whether the subscriber is paused or its receiver is unavailable.
 func (r *reader) halted() bool { return r.paused || !r.lanes.Receiver().UnavailableSince.IsZero() }
 
+// givenUp reports whether a drain leaves the subscriber's events to the next run. It does so for a
+// halted subscriber, unless the receiver's 503s may come from a rate limiter.
+func (r *reader) givenUp() bool {
+	receiver := r.lanes.Receiver()
+	return r.paused || (!receiver.UnavailableSince.IsZero() && !receiver.MayBeThrottling)
+}
+
 // probeWindow is how long a drain keeps probing an unavailable receiver, which may be rejecting
 // only one event type.
 const probeWindow = time.Second
@@ -213,7 +220,7 @@ func (r *reader) busy() bool {
 	next := r.lanes.StartAt()
 	startable := r.lanes.Startable()
 	inFlight, running := r.lanes.Counts()
-	if r.halted() {
+	if r.givenUp() {
 		probing := !next.IsZero() && next.Sub(r.lanes.Receiver().UnavailableSince) < probeWindow
 		return startable+running > 0 || probing
 	}

@@ -72,6 +72,12 @@ func (b *breaker) down() bool { return b.open || len(b.aggregates) == downAggreg
 // outage reports whether the breaker is open, and the failures have lasted too long to be chance.
 func (b *breaker) outage(now time.Time) bool { return b.open && now.Sub(b.streakAt) >= minOutage }
 
+// brieflyOverloaded reports whether the latest failure of an open breaker is a 503 that came within
+// unavailableAfter of the opening, and requests a shorter pause than that.
+func (b *breaker) brieflyOverloaded() bool {
+	return b.last.Overloaded && max(b.failedAt.Sub(b.openedAt), b.last.Pause) < unavailableAfter
+}
+
 // rejecting reports whether the latest failure rejected an individual event.
 func (b *breaker) rejecting() bool { return b.last.Scope == dispatch.ScopeDestination }
 

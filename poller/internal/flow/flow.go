@@ -233,7 +233,9 @@ func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
 	if !c.MayBePartialOutage() || !kindIsFailing || awaitsFirstTry {
 		return nil
 	}
-	return freeRetry(&dispatch.Outcome{Error: parkedError}, maxProbeDelay, now)
+	// A drain waits for the event as it does for those that got the 503: see [RetrySoon].
+	parked := dispatch.Outcome{Error: parkedError, Overloaded: c.breaker.last.Overloaded}
+	return freeRetry(&parked, maxProbeDelay, now)
 }
 
 // Resume resets the adaptive rate limit and ends any pause that the receiver has requested. It is
@@ -250,6 +252,9 @@ type Status struct {
 	UnavailableSince time.Time
 	// Until is the end of the pause that an unavailable receiver has requested.
 	Until time.Time
+	// MayBeThrottling is true if an unavailable receiver may only have used up a quota. It has
+	// accepted an event before, and neither its 503s nor their pause have reached unavailableAfter.
+	MayBeThrottling bool
 	// Rate is the adaptive rate limit in calls per second, or 0 if none is in effect.
 	Rate float64
 	// Reason is the latest error of a receiver that is unavailable or throttling.
@@ -270,6 +275,7 @@ func (c *Control) Status(now time.Time) Status {
 		s.UnavailableSince = c.breaker.openedAt
 		s.Until = c.breaker.failedAt.Add(c.breaker.last.Pause)
 		s.Reason = c.breaker.last.Error
+		s.MayBeThrottling = c.history.lastSuccess > 0 && c.breaker.brieflyOverloaded()
 	case t.refusedFor() >= unavailableAfter:
 		s.UnavailableSince = t.refusedSince
 		s.Until = t.pausedUntil

@@ -136,10 +136,10 @@ func Requeued(o *dispatch.Outcome) *dispatch.Outcome { return freeRetry(o, 0, o.
 // retry. It waits for the first steps of a backoff. While it makes progress, it also waits for any
 // short, free retry after a refusal or an ambiguous failure.
 func RetrySoon(o *dispatch.Outcome, progress bool) bool {
-	throttled := o.Scope == dispatch.ScopeRate
-	if (throttled || o.Overloaded) && o.Pause == 0 && o.Delay < time.Second {
+	refused := o.Scope == dispatch.ScopeRate || o.Overloaded
+	if refused && o.Pause == 0 && o.Delay < time.Second {
 		return true
 	}
 	ambiguous := o.Unavailable && !o.Surely && o.Pause == 0
-	return progress && o.Free && o.Delay < unavailableAfter && (throttled || ambiguous)
+	return progress && o.Free && o.Delay < unavailableAfter && (refused || ambiguous)
 }
