@@ -544,6 +544,10 @@ func (s *simulation) finishHandler(r *queue.Row, kind dispatch.Kind) {
 			case n == 2 && !result.Unavailable:
 				result.Scope = dispatch.ScopeRate
 				result.Free = true
+			case n == 2:
+				result.Overloaded = true
+				result.Free = true
+				result.Surely = false
 			case n == 1:
 				result.OfBatch = true
 			}
