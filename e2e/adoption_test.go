@@ -121,7 +121,7 @@ func TestPilotLeavesEventsToThePoller(t *testing.T) {
 
 // newDrainerOf returns a worker whose subscriber "tickets" takes one type.
 func newDrainerOf(t *testing.T, cfg outbox.Config, eventType string) *outbox.Worker {
-	w, err := outbox.NewWorker(cfg)
+	w, err := outbox.NewWorker(configure(t, cfg))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func TestUnnamedWorkerRetiresThePoller(t *testing.T) {
 	p := adopted(t)
 	p.publishType("Paid", 2)
 	p.giveUp("id = 4")
-	w := p.start(outbox.Config{}, "billing=Paid")
+	w := p.start(outbox.Config{Group: unnamed}, "billing=Paid")
 	p.rows(1, "id = 5 AND published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_subscriber WHERE name = 'own-poller')")
 	p.stop(w)
 	p.exactly("billing", 1)

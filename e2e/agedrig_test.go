@@ -96,7 +96,7 @@ func (o *oldOutbox) subscribe(group string, subscribers []aged.Subscriber) func(
 }
 
 func (o *oldOutbox) start(group string, subscribers []aged.Subscriber) *running {
-	w := startWorker(o.t, outbox.Config{Pool: o.connect(), Group: group, PollInterval: 5 * time.Second}, o.subscribe(group, subscribers))
+	w := startWorker(o.t, outbox.Config{Pool: o.connect(), Group: orUnnamed(group), PollInterval: 5 * time.Second}, o.subscribe(group, subscribers))
 	o.workers = append(o.workers, w)
 	return w
 }
@@ -112,7 +112,7 @@ func (o *oldOutbox) drainAll() {
 	ctx, cancel := context.WithTimeout(o.t.Context(), waitTimeout)
 	defer cancel()
 	for _, group := range aged.Groups {
-		w := newDrainer(o.t, outbox.Config{Pool: o.connect(), Group: group}, nil)
+		w := newDrainer(o.t, outbox.Config{Pool: o.connect(), Group: orUnnamed(group)}, nil)
 		o.subscribe(group, aged.Subscribers)(w)
 		_, err := w.Drain(ctx)
 		o.must(err)

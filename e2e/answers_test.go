@@ -41,7 +41,7 @@ func (p *programs) emit(types ...string) {
 // subscription turn its events into dead letters. The suffix "~" makes it skip received events.
 func (p *programs) runOnce(group string, subscriptions ...string) {
 	p.t.Helper()
-	w, err := outbox.NewWorker(outbox.Config{Pool: p.db.Pool, Group: group})
+	w, err := outbox.NewWorker(configure(p.t, outbox.Config{Pool: p.db.Pool, Group: orUnnamed(group)}))
 	p.must(err)
 	for _, s := range subscriptions {
 		name, eventType, _ := strings.Cut(strings.TrimRight(s, "!~"), "=")
@@ -195,7 +195,7 @@ func TestAnswersAfterARollingDeploy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := newPrograms(t)
 			p.start(outbox.Config{Group: "relay"}, "relay")
-			cfg := outbox.Config{Group: d.group}
+			cfg := outbox.Config{Group: orUnnamed(d.group)}
 			old := p.start(cfg, d.old...)
 			p.emit("Paid")
 			p.allPublished()

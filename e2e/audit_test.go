@@ -18,7 +18,9 @@ import (
 
 // TestWorkerAudits checks continuously that no event is published without an audit copy, or copied
 // without being published.
-func TestWorkerAudits(t *testing.T) {
+func TestWorkerAudits(t *testing.T) { inBothGroups(t, testWorkerAudits) }
+
+func testWorkerAudits(t *testing.T, group string) {
 	t.Parallel()
 
 	t.Run("the copy and the mark are there or neither is", func(t *testing.T) {
@@ -28,7 +30,7 @@ func TestWorkerAudits(t *testing.T) {
 			t.Fatal(err)
 		}
 		var joined atomic.Int64
-		cfg := outbox.Config{DatabaseURL: db.URL, Audit: true, OnPublished: func(_ context.Context, _ pgx.Tx, ids []int64) error {
+		cfg := outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group), Audit: true, OnPublished: func(_ context.Context, _ pgx.Tx, ids []int64) error {
 			if joined.Add(1)%3 == 0 {
 				return errors.New("not now") // This rolls back the audit copy.
 			}
@@ -43,20 +45,24 @@ func TestWorkerAudits(t *testing.T) {
 			}))
 		})
 		const events = 200
+		wantPublished := events
+		if group == "" { // A lone subscriber's dead letters stay unpublished.
+			wantPublished -= events / 10
+		}
 		for range events {
 			publish1(t, db.Pool, newMessage("Placed"))
 		}
 		pgtest.Eventually(t, func() error {
 			var published, dead, copied, apart int
-			err := db.Pool.QueryRow(t.Context(), `SELECT count(o.published_at), count(*) FILTER (WHERE o.next_retry_at = 'infinity'), count(a.outbox_id),
+			err := db.Pool.QueryRow(t.Context(), `SELECT count(o.published_at), (SELECT count(*) FROM events.outbox_failures WHERE dead), count(a.outbox_id),
 					count(*) FILTER (WHERE (o.published_at IS NULL) <> (a.outbox_id IS NULL))
 				FROM events.outbox o FULL JOIN audit.events a ON a.outbox_id = o.id AND a.occurred_at = o.occurred_at AND a.published_at = o.published_at`).
 				Scan(&published, &dead, &copied, &apart)
 			if err != nil || apart > 0 {
 				t.Fatalf("%d are published without a copy, or the other way round (%v)", apart, err)
 			}
-			if published != events*9/10 || dead != events/10 {
-				return fmt.Errorf("%d published, %d dead", published, dead)
+			if published != wantPublished || dead != events/10 {
+				return fmt.Errorf("%d published, %d dead; want %d and %d", published, dead, wantPublished, events/10)
 			}
 			return nil
 		})
@@ -69,29 +75,35 @@ func TestWorkerAudits(t *testing.T) {
 			t.Fatal(err)
 		}
 		events, handler := collect()
-		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Audit: true}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Audit: true, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
 		if _, err := db.Pool.Exec(t.Context(), "ALTER TABLE audit.events RENAME TO elsewhere"); err != nil {
 			t.Fatal(err)
 		}
 		publish1(t, db.Pool, newMessage("Placed"))
 		receive(t, events)
+		unsettled := 0
+		if group == "" { // Only published_at can record a lone subscriber's delivery.
+			unsettled = 1
+		}
 		pgtest.Eventually(t, func() error {
-			if h := w.Health(); !h.Degraded || h.Unsettled != 1 || !strings.Contains(h.Reason, "audit.events") {
+			if h := w.Health(); !h.Degraded || h.Unsettled != unsettled || !strings.Contains(h.Reason, "audit.events") {
 				return fmt.Errorf("%+v", h)
 			}
 			return nil
 		})
-		eventually(t, db.Pool, 1, "published_at IS NULL AND retry_count = 0")
+		eventually(t, db.Pool, 1, "published_at IS NULL")
+		checkFailures(t, db, 0, "true")
 		if _, err := db.Pool.Exec(t.Context(), "ALTER TABLE audit.elsewhere RENAME TO events"); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, db.Pool, 1, "published_at IS NOT NULL AND retry_count = 0 AND EXISTS (SELECT FROM audit.events a WHERE a.outbox_id = outbox.id)")
+		eventually(t, db.Pool, 1, isDelivered+" AND EXISTS (SELECT FROM audit.events a WHERE a.outbox_id = outbox.id)")
 		pgtest.Eventually(t, func() error {
 			if h := w.Health(); h.Degraded {
 				return fmt.Errorf("%+v", h)
 			}
 			return nil
 		})
+		w.checkNoAttemptUsed(db)
 		if len(events) > 0 {
 			t.Error("it was delivered again")
 		}
@@ -100,7 +112,7 @@ func TestWorkerAudits(t *testing.T) {
 	t.Run("it does not start without the table", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Audit: true})
+		w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Audit: true, Group: orUnnamed(group)}))
 		if err != nil {
 			t.Fatal(err)
 		}

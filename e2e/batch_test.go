@@ -37,16 +37,16 @@ func TestBatches(t *testing.T) {
 		poison = 700
 	)
 	for _, aggregates := range []int{1, 300} {
-		for _, others := range []int{0, 1} {
+		for name, l := range layouts {
 			for _, named := range []bool{true, false} {
-				t.Run(fmt.Sprintf("%d aggregates, %d others, the failure is named: %t", aggregates, others, named), func(t *testing.T) {
+				t.Run(fmt.Sprintf("%d aggregates, %s, the failure is named: %t", aggregates, name, named), func(t *testing.T) {
 					t.Parallel()
 					db := pgtest.Database(t)
 					var g got
 					var mu sync.Mutex
 					largest := 0
 					var spoilt atomic.Int64 // batches that mixed the rejected event with others
-					startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond), MaxAttempts: 3}, func(w *outbox.Worker) {
+					startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond), MaxAttempts: 3, Group: orUnnamed(l.group)}, func(w *outbox.Worker) {
 						w.Subscribe("Happened", "broker", batches(func(_ context.Context, list []*outbox.Event) error {
 							// The wait for the broker's acknowledgement.
 							time.Sleep(time.Millisecond)
@@ -72,7 +72,7 @@ func TestBatches(t *testing.T) {
 							}
 							return some.Err()
 						}))
-						for range others {
+						for range l.others {
 							w.Subscribe("Happened", "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 						}
 					})
@@ -80,9 +80,8 @@ func TestBatches(t *testing.T) {
 						t.Fatal(err)
 					}
 					g.wait(t, "broker", events-1)
-					const dead = "next_retry_at = 'infinity' OR EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = outbox.id AND w.next_retry_at = 'infinity')"
-					eventually(t, db.Pool, 1, dead)
-					eventually(t, db.Pool, 0, "(published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = outbox.id)) AND NOT ("+dead+")")
+					awaitFailures(t, db, 1, fmt.Sprint("dead AND id = ", poison))
+					eventually(t, db.Pool, events-1, isDelivered)
 					if g.again > 0 {
 						t.Errorf("%d events came again", g.again)
 					}
@@ -110,7 +109,7 @@ func TestNamedTypesShareBatches(t *testing.T) {
 		w.Subscribe("Placed", "broker", broker)
 		w.Subscribe("Pa*", "broker", broker)
 	})
-	eventually(t, db.Pool, 2000, "published_at IS NOT NULL")
+	eventually(t, db.Pool, 2000, isDelivered)
 	t.Logf("%d calls", calls.Load())
 	if calls.Load() > 200 {
 		t.Fail()

@@ -18,7 +18,7 @@ func (p *programs) once(group, subscriber string) {
 		p.take(subscriber, e)
 		return nil
 	}
-	cfg := outbox.Config{DatabaseURL: p.db.URL, Group: group}
+	cfg := outbox.Config{DatabaseURL: p.db.URL, Group: orUnnamed(group)}
 	drain(p.t, newDrainer(p.t, cfg, map[string]outbox.HandlerFunc{subscriber: take}))
 }
 
@@ -155,7 +155,7 @@ func TestPooledWorkerNoticesRetry(t *testing.T) {
 		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, last_error, next_retry_at)
 		VALUES ('thing', gen_random_uuid(), 'Happened', '{}', 10, '422', 'infinity')`)
 	p.publish(1)
-	p.start(outbox.Config{Pooled: true}, "lone")
+	p.start(outbox.Config{Pooled: true, Group: unnamed}, "lone")
 	p.rows(1, "published_at IS NOT NULL")
 	_, err := admin.Retry(t.Context(), p.db.Pool, []admin.Part{{Event: 1_000_000_001}}, admin.Order{})
 	if err != nil {

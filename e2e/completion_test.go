@@ -92,11 +92,11 @@ type attempt struct {
 }
 
 // check lets h handle one event.
-func (want attempt) check(t *testing.T, db *pgtest.DB, h outbox.Handler, middleware ...outbox.Middleware) {
+func (want attempt) check(t *testing.T, db *pgtest.DB, group string, h outbox.Handler, middleware ...outbox.Middleware) {
 	t.Helper()
 	db.Exec(t, "CREATE TABLE effect (event BIGINT UNIQUE DEFERRABLE INITIALLY DEFERRED)")
 	backlog(t, db, "Paid", 1)
-	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)})
+	w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,8 +107,8 @@ func (want attempt) check(t *testing.T, db *pgtest.DB, h outbox.Handler, middlew
 		t.Fatal(err)
 	}
 
-	const result = `SELECT (SELECT count(*) FROM effect), COALESCE(last_error, ''), published_at IS NOT NULL
-		FROM events.outbox`
+	const result = `SELECT (SELECT count(*) FROM effect),
+		COALESCE((SELECT last_error FROM events.outbox_failures), ''), ` + isDelivered + ` FROM events.outbox`
 	var got attempt
 	var delivered bool
 	err = db.Pool.QueryRow(t.Context(), result).Scan(&got.effects, &got.failure, &delivered)
@@ -128,6 +128,10 @@ func openSQL(t *testing.T, db *pgtest.DB) *sql.DB {
 
 func TestTypedTxDeliversOnlyWhatItCommits(t *testing.T) {
 	tier.In(t, tier.Slow)
+	inBothGroups(t, testTypedTxDeliversOnlyWhatItCommits)
+}
+
+func testTypedTxDeliversOnlyWhatItCommits(t *testing.T, group string) {
 	t.Parallel()
 	const ended = "must not commit or roll back"
 	const nested = "remove the call of Complete"
@@ -151,14 +155,14 @@ func TestTypedTxDeliversOnlyWhatItCommits(t *testing.T) {
 		t.Run(name+" with pgx", func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			c.want.check(t, db, outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
+			c.want.check(t, db, group, outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
 				return scriptedPGX(ctx, tx).run(ctx, db, c.steps)
 			}))
 		})
 		t.Run(name+" with sql", func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			c.want.check(t, db, outbox.TypedSQLTx(openSQL(t, db), func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, _ any) error {
+			c.want.check(t, db, group, outbox.TypedSQLTx(openSQL(t, db), func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, _ any) error {
 				return scriptedSQL(ctx, tx).run(ctx, db, c.steps)
 			}))
 		})
@@ -168,6 +172,10 @@ func TestTypedTxDeliversOnlyWhatItCommits(t *testing.T) {
 const notCommitted = "was not committed"
 
 func TestCompleteCountsOnlyIfCommitted(t *testing.T) {
+	inBothGroups(t, testCompleteCountsOnlyIfCommitted)
+}
+
+func testCompleteCountsOnlyIfCommitted(t *testing.T, group string) {
 	t.Parallel()
 	commits := script{stepComplete, stepBook, stepCommit}
 	rollsBack := script{stepComplete, stepBook, stepRollback}
@@ -193,7 +201,7 @@ func TestCompleteCountsOnlyIfCommitted(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			c.want.check(t, db, outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
+			c.want.check(t, db, group, outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
 				for _, steps := range c.transactions {
 					tx, err := db.Pool.Begin(ctx)
 					if err != nil {
@@ -219,7 +227,7 @@ func TestMiddlewareMayOwnTheTransaction(t *testing.T) {
 			db := pgtest.Database(t)
 			var tx pgx.Tx
 			handler := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error { return bookOnce(ctx, tx, e) })
-			want.check(t, db, handler, func(next outbox.Handler) outbox.Handler {
+			want.check(t, db, defaultGroup, handler, func(next outbox.Handler) outbox.Handler {
 				return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) (err error) {
 					tx, err = db.Pool.Begin(ctx)
 					if err != nil {
@@ -244,9 +252,9 @@ func TestOnlyMiddlewareMayDropTheErrorOfTypedTx(t *testing.T) {
 		})
 	}
 	db := pgtest.Database(t)
-	attempt{failure: notCommitted}.check(t, db, dropError(outbox.TypedTx(db.Pool, fail)))
+	attempt{failure: notCommitted}.check(t, db, defaultGroup, dropError(outbox.TypedTx(db.Pool, fail)))
 	db = pgtest.Database(t)
-	attempt{}.check(t, db, outbox.TypedTx(db.Pool, fail), dropError)
+	attempt{}.check(t, db, defaultGroup, outbox.TypedTx(db.Pool, fail), dropError)
 }
 
 // The receipt of the first handler makes the second one skip the event.
@@ -282,7 +290,7 @@ func TestSecondTypedTxIsNotSkippedSilently(t *testing.T) {
 					return scriptedSQL(ctx, tx).exec(stepBook)
 				}),
 			}
-			want.check(t, db, outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+			want.check(t, db, defaultGroup, outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 				for name := range strings.FieldsSeq(calls) {
 					if err := handlers[name].Handle(ctx, e); err != nil {
 						return err

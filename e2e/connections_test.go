@@ -63,7 +63,7 @@ func TestPoolOfAService(t *testing.T) {
 			})
 			for i, eventType := range []string{"Plain", "Placed"} {
 				publish1(t, pool, newMessage(eventType))
-				eventually(t, db.Pool, i+1, "published_at IS NOT NULL")
+				eventually(t, db.Pool, i+1, isDelivered)
 			}
 			if err := errors.Join(w.Check(t.Context()), w.stop()); err != nil || strings.Contains(w.log.String(), "_failing") {
 				t.Errorf("error %v", err)
@@ -75,15 +75,17 @@ func TestPoolOfAService(t *testing.T) {
 	}
 }
 
-func TestWorkerWhoseSessionChanges(t *testing.T) {
+func TestWorkerWhoseSessionChanges(t *testing.T) { inBothGroups(t, testWorkerWhoseSessionChanges) }
+
+func testWorkerWhoseSessionChanges(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	pooler := db.PgBouncer(t, "pool_mode = session")
 	events, handler := collect()
-	w := startWorker(t, outbox.Config{DatabaseURL: pooler.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
+	w := startWorker(t, outbox.Config{DatabaseURL: pooler.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 	publish1(t, db.Pool, newMessage("Before"))
 	receive(t, events)
-	eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+	eventually(t, db.Pool, 1, isDelivered)
 
 	pooler.Tell(t, "SET pool_mode = 'transaction'")
 	pooler.Tell(t, "RECONNECT")
@@ -135,7 +137,7 @@ func TestPasswordThatChanges(t *testing.T) {
 		change()
 		w.waitForLog("owner_lost")
 		publish1(t, db.Pool, newMessage("Placed"))
-		eventually(t, db.Pool, i+1, "published_at IS NOT NULL")
+		eventually(t, db.Pool, i+1, isDelivered)
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}

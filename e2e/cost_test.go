@@ -157,15 +157,17 @@ func TestStatementBudget(t *testing.T) {
 
 // A replica that is not the leader keeps only its spare connection while it is idle. It still moves
 // scheduled events when the leader freezes, and takes over when the leader is killed.
-func TestIdleReplica(t *testing.T) {
+func TestIdleReplica(t *testing.T) { inBothGroups(t, testIdleReplica) }
+
+func testIdleReplica(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	proxy := db.Proxy(t)
 	_, handler := collect()
 	subscribe := func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "mail", handler) }
-	leader := startWorker(t, outbox.Config{DatabaseURL: db.Through(t, proxy)}, subscribe)
+	leader := startWorker(t, outbox.Config{DatabaseURL: db.Through(t, proxy), Group: orUnnamed(group)}, subscribe)
 	const options = "&application_name=replica&pool_max_conn_idle_time=1100ms&pool_health_check_period=100ms"
-	replica := startWorker(t, outbox.Config{DatabaseURL: db.URL + options}, subscribe)
+	replica := startWorker(t, outbox.Config{DatabaseURL: db.URL + options, Group: orUnnamed(group)}, subscribe)
 	waitPartitions(t, []*running{leader, replica}, "[32 32]")
 	pgtest.Eventually(t, func() error {
 		var open int
@@ -188,7 +190,7 @@ func TestIdleReplica(t *testing.T) {
 
 	proxy.Cut()
 	waitPartitions(t, []*running{replica}, "[64]")
-	eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+	eventually(t, db.Pool, 1, isDelivered)
 }
 
 // TestIdleStatementsArePrepared watches the connection on which each statement runs.

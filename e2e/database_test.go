@@ -35,7 +35,7 @@ func pgbouncer(t *testing.T, db *pgtest.DB) string {
 func testPooler(t *testing.T, through func(*testing.T, *pgtest.DB) string) {
 	refused := func(t *testing.T, cfg outbox.Config) {
 		t.Helper()
-		w, err := outbox.NewWorker(cfg)
+		w, err := outbox.NewWorker(configure(t, cfg))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,7 +70,7 @@ func testPooler(t *testing.T, through func(*testing.T, *pgtest.DB) string) {
 		if e := receive(t, events); e.ID != id {
 			t.Errorf("delivered %d, want %d", e.ID, id)
 		}
-		eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+		eventually(t, db.Pool, 1, isDelivered)
 	})
 }
 
@@ -114,7 +114,7 @@ func TestDirectAddressOfAnotherDatabase(t *testing.T) {
 			t.Parallel()
 			main := pgtest.Database(t)
 			direct := elsewhere(t)
-			w, err := outbox.NewWorker(outbox.Config{DatabaseURL: main.URL, ListenURL: direct.URL})
+			w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: main.URL, ListenURL: direct.URL}))
 			if err != nil {
 				t.Fatal(err)
 			}

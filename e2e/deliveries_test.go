@@ -72,7 +72,7 @@ func TestDeliveriesOfSchema10(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			failInPart(t, db, c.events, c.state, c.deliveries)
-			startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: true}, subscribeByName(strings.Fields(c.subscribers)...))
+			startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: true, Group: unnamed}, subscribeByName(strings.Fields(c.subscribers)...))
 			assertUndelivered(t, db, c.want)
 		})
 	}
@@ -94,7 +94,7 @@ func TestWorkerOfSchema10StillRuns(t *testing.T) {
 			return done
 		}
 		lock("pg_try_advisory_lock")
-		if startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single}, subscribeByName("a", "b")).Health().Owner {
+		if startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single, Group: unnamed}, subscribeByName("a", "b")).Health().Owner {
 			t.Fatal("two workers own the outbox")
 		}
 		if workers, err := admin.FindWorkers(t.Context(), db.Pool); err != nil || len(workers.Owners) != 1 {
@@ -130,7 +130,7 @@ func TestDeliveriesThatTheRoleMayNotRead(t *testing.T) {
 	address.User = url.UserPassword(role, "worker")
 	for events := range 2 {
 		failInPart(t, db, events, givenUp, "('a', false)")
-		w := startWorker(t, outbox.Config{DatabaseURL: address.String(), Single: true}, subscribeByName("a", "b"))
+		w := startWorker(t, outbox.Config{DatabaseURL: address.String(), Single: true, Group: unnamed}, subscribeByName("a", "b"))
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}

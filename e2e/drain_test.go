@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
@@ -18,7 +19,7 @@ import (
 
 func newDrainer(t *testing.T, cfg outbox.Config, handlers map[string]outbox.HandlerFunc) *outbox.Worker {
 	t.Helper()
-	w, err := outbox.NewWorker(cfg)
+	w, err := outbox.NewWorker(configure(t, cfg))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +72,9 @@ func takeEvent(context.Context, *outbox.Event) error { return nil }
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	for name, config := range map[string]func(*testing.T, *pgtest.DB) outbox.Config{
-		"alone":      func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{DatabaseURL: db.URL} },
+		"unnamed": func(_ *testing.T, db *pgtest.DB) outbox.Config {
+			return outbox.Config{DatabaseURL: db.URL, Group: unnamed}
+		},
 		"in a group": func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{Pool: db.Pool, Group: "billing"} },
 		"pooled, in the documented role": func(t *testing.T, db *pgtest.DB) outbox.Config {
 			return outbox.Config{DatabaseURL: pgbouncer(t, asDocumentedWorker(t, db)), Pooled: true, Group: "billing"}
@@ -121,10 +124,12 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-func TestDrainWaitsForNoSubscriber(t *testing.T) {
+func TestDrainWaitsForNoSubscriber(t *testing.T) { inBothGroups(t, testDrainWaitsForNoSubscriber) }
+
+func testDrainWaitsForNoSubscriber(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{
+	w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{
 		"fine": takeEvent, "paused": takeEvent,
 		"away": func(context.Context, *outbox.Event) error { return outbox.Unavailable(errors.New("down")) },
 		"hasty": func(context.Context, *outbox.Event) error {
@@ -132,23 +137,25 @@ func TestDrainWaitsForNoSubscriber(t *testing.T) {
 		},
 	})
 	drains(t, w, 0, 0)
-	db.Exec(t, `UPDATE events.outbox_subscriber SET paused_at = now() WHERE name = 'paused';
+	db.Exec(t, `UPDATE events.outbox_subscriber SET paused_at = now() WHERE name LIKE '%paused';
 		SELECT events.publish('order', i, 'Placed') FROM generate_series(1, 30) i;
 		INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES (-1, 'order', gen_random_uuid(), 'Placed', '{}')`)
 	got, err := w.Drain(t.Context())
 	slices.Sort(got.Waiting)
-	if err != nil || got.Delivered != 31 || got.NextDue.IsZero() || !slices.Equal(got.Waiting, []string{"away", "paused"}) {
+	if err != nil || got.Delivered != 31 || got.NextDue.IsZero() || !slices.Equal(got.Waiting, []string{groups.Stored(group, "away"), groups.Stored(group, "paused")}) {
 		t.Errorf("%+v, %v", got, err)
 	}
-	holdsNow(t, db, "SELECT max(retry_count) <= 1 FROM events.outbox_owed")
+	holdsNow(t, db, "SELECT max(retry_count) <= 1 FROM events.outbox_failures")
 }
 
-func TestDrainSaysWhyItStopsEarly(t *testing.T) {
+func TestDrainSaysWhyItStopsEarly(t *testing.T) { inBothGroups(t, testDrainSaysWhyItStopsEarly) }
+
+func testDrainSaysWhyItStopsEarly(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
+	w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
 		cancel()
 		if e.Type == "Cuts" {
 			_, err = db.Pool.Exec(ctx, `SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
@@ -168,10 +175,14 @@ func TestDrainSaysWhyItStopsEarly(t *testing.T) {
 
 // One type that fails like an outage must not keep the others waiting from run to run.
 func TestDrainProbesAReceiverThatSeemsAway(t *testing.T) {
+	inBothGroups(t, testDrainProbesAReceiverThatSeemsAway)
+}
+
+func testDrainProbesAReceiverThatSeemsAway(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	db.Exec(t, "SELECT events.publish('order', i, CASE WHEN i <= 40 THEN 'Fails' ELSE 'Placed' END) FROM generate_series(1, 43) i")
-	w := newDrainer(t, outbox.Config{Pool: db.Pool, Concurrency: 1}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: db.Pool, Concurrency: 1, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if e.Type == "Fails" {
 			return dispatch.PerhapsUnavailable(errors.New("bad gateway"))
 		}
@@ -180,11 +191,13 @@ func TestDrainProbesAReceiverThatSeemsAway(t *testing.T) {
 	drains(t, w, 3, 40)
 }
 
-func TestDrainSitsOutShortPauses(t *testing.T) {
+func TestDrainSitsOutShortPauses(t *testing.T) { inBothGroups(t, testDrainSitsOutShortPauses) }
+
+func testDrainSitsOutShortPauses(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var refused sync.Map
-	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if _, before := refused.LoadOrStore(e.ID, true); e.Type == "Never" || e.Type == "Later" && !before {
 			return outbox.Throttled(time.Second, errors.New("slow down"))
 		}
@@ -194,12 +207,17 @@ func TestDrainSitsOutShortPauses(t *testing.T) {
 	if got := drains(t, w, 3, 1); got.NextDue.IsZero() {
 		t.Errorf("%+v, want the retry's time", got)
 	}
-	holdsNow(t, db, "SELECT max(retry_count) = 0 FROM events.outbox")
+	checkFailures(t, db, 0, "retry_count > 0")
+	holdsNow(t, db, "SELECT bool_and(free IS TRUE) IS NOT FALSE FROM events.outbox_attempt")
 }
 
 // Under cron, each run has to detect the outage again.
 func TestDrainsUseNoAttemptsInAnOutage(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race)
+	inBothGroups(t, testDrainsUseNoAttemptsInAnOutage)
+}
+
+func testDrainsUseNoAttemptsInAnOutage(t *testing.T, group string) {
 	t.Parallel()
 	failure := errors.New("bad gateway")
 	for name, tt := range map[string]struct {
@@ -217,13 +235,13 @@ func TestDrainsUseNoAttemptsInAnOutage(t *testing.T) {
 			publishApart(t, db, tt.events, "Paid")
 			var answer atomic.Pointer[error]
 			answer.Store(&tt.err)
-			cfg := outbox.Config{Pool: db.Pool, Retry: outbox.Ladder(200 * time.Millisecond)}
+			cfg := outbox.Config{Pool: db.Pool, Retry: outbox.Ladder(200 * time.Millisecond), Group: orUnnamed(group)}
 			w := newDrainer(t, cfg, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return *answer.Load() }})
 			for range 2 {
 				drain(t, w)
-				db.Exec(t, "UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at IS NOT NULL")
+				db.Exec(t, makeRetriesDue)
 			}
-			holdsNow(t, db, "SELECT max(retry_count) = 0 FROM events.outbox")
+			checkFailures(t, db, 0, "retry_count > 0")
 			answer.Store(new(error))
 			drains(t, w, tt.events, 0)
 		})
@@ -231,20 +249,28 @@ func TestDrainsUseNoAttemptsInAnOutage(t *testing.T) {
 }
 
 func TestDrainCountsTheAttemptsOfBadEvents(t *testing.T) {
+	inBothGroups(t, testDrainCountsTheAttemptsOfBadEvents)
+}
+
+func testDrainCountsTheAttemptsOfBadEvents(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	publishApart(t, db, 20, "Paid")
-	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if e.ID <= 5 {
 			return dispatch.PerhapsUnavailable(errors.New("bad gateway"))
 		}
 		return nil
 	}})
 	drains(t, w, 15, 5)
-	holdsNow(t, db, "SELECT sum(retry_count) = 5 FROM events.outbox")
+	holdsNow(t, db, "SELECT sum(retry_count) = 5 FROM events.outbox_failures")
 }
 
 func TestDrainReportsTheReceiversPause(t *testing.T) {
+	inBothGroups(t, testDrainReportsTheReceiversPause)
+}
+
+func testDrainReportsTheReceiversPause(t *testing.T, group string) {
 	t.Parallel()
 	failure := errors.New("come back in an hour")
 	for name, err := range map[string]error{
@@ -255,7 +281,7 @@ func TestDrainReportsTheReceiversPause(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			publishApart(t, db, 300, "Paid")
-			w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return err }})
+			w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return err }})
 			began := time.Now()
 			got := drain(t, w)
 			if got.NextDue.Before(began.Add(time.Hour)) || len(got.Waiting) != 1 {

@@ -19,7 +19,11 @@ import (
 // Ann's events are queued behind a running handler, and Bob's wait behind a retry.
 func TestEraseUnderRunningWorkers(t *testing.T) {
 	t.Parallel()
-	for name, groups := range map[string][]string{"alone": {""}, "replicas and a group": {"", "", "crm"}} {
+	for name, groups := range map[string][]string{
+		"named replicas":               {defaultGroup, defaultGroup},
+		"lone":                         {""},
+		"unnamed replicas and a group": {"", "", "crm"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			eraseUnder(t, groups)
@@ -63,7 +67,7 @@ func eraseUnder(t *testing.T, groups []string) {
 	}
 	var workers []*running
 	for _, group := range groups {
-		cfg := outbox.Config{DatabaseURL: db.URL, Group: group, Audit: group == "", Retry: outbox.Ladder(never)}
+		cfg := outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group), Audit: group == groups[0], Retry: outbox.Ladder(never)}
 		workers = append(workers, startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "mail", handler) }))
 	}
 	waitEqualParts(t, workers[:min(2, len(workers))])
@@ -71,7 +75,7 @@ func eraseUnder(t *testing.T, groups []string) {
 		FROM unnest('{ann, ann, ann, bob, bob}'::text[], '{Registered, Slow, Queued, Failing, Blocked}'::text[]) u (k, t)`)
 	expect("customer/ann Registered", "customer/ann Slow", "customer/bob Failing")
 	eventually(t, db.Pool, 1, "id IN (SELECT outbox_id FROM audit.events) AND event_type = 'Registered'")
-	eventually(t, db.Pool, 1, fmt.Sprint("retry_count + (SELECT count(*) FROM events.outbox_owed WHERE outbox_id = id) = ", subscribers))
+	awaitFailures(t, db, subscribers, "event_type = 'Failing' AND retry_count = 1")
 
 	for _, name := range []string{"customer/ann", "customer/bob"} {
 		if _, err := admin.Erase(t.Context(), db.Pool, name, admin.EraseOptions{}); err != nil {

@@ -31,6 +31,7 @@ var failovers = flag.Int("failovers", len(failoverKinds), "how many failovers Te
 // reissue is a scenario in which the database loses events while a worker is handling them. New
 // events then reuse the same ids, times, aggregates and types.
 type reissue struct {
+	group       string // as Config.Group
 	subscribers []string
 	tx          bool  // the handlers are TypedTx
 	lostWith    error // the handlers' result for lost events
@@ -46,10 +47,15 @@ type reissue struct {
 func reissues() map[string]*reissue {
 	one := []string{"a"}
 	two := []string{"a", "b"}
-	return map[string]*reissue{
-		"one": {subscribers: one}, "two": {subscribers: two}, "typed_tx": {subscribers: one, tx: true},
-		"one_retries": {subscribers: one, lostWith: errors.New("no")}, "two_give_up": {subscribers: two, lostWith: dispatch.Undeliverable(errors.New("no"))},
+	cases := make(map[string]*reissue)
+	for prefix, group := range map[string]string{"named_": defaultGroup, "unnamed_": unnamed} {
+		cases[prefix+"one"] = &reissue{group: group, subscribers: one}
+		cases[prefix+"two"] = &reissue{group: group, subscribers: two}
+		cases[prefix+"typed_tx"] = &reissue{group: group, subscribers: one, tx: true}
+		cases[prefix+"one_retries"] = &reissue{group: group, subscribers: one, lostWith: errors.New("no")}
+		cases[prefix+"two_give_up"] = &reissue{group: group, subscribers: two, lostWith: dispatch.Undeliverable(errors.New("no"))}
 	}
+	return cases
 }
 
 const (
@@ -80,7 +86,7 @@ func (r *reissue) start(t *testing.T, address string) {
 	r.release = make(chan struct{})
 	r.got = make(map[string][]int)
 	pool := poolOf(t, address, 2*reissueAggregates) // Handlers get half of it, and all run at once.
-	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second}, func(w *outbox.Worker) {
+	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second, Group: r.group}, func(w *outbox.Worker) {
 		w.Use(func(next outbox.Handler) outbox.Handler {
 			return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 				if bytes.Contains(e.Data, []byte("true")) {
@@ -97,6 +103,9 @@ func (r *reissue) start(t *testing.T, address string) {
 			handle := func(_ context.Context, e *outbox.Event, data numbered) error {
 				if data.Lost {
 					return r.lostWith
+				}
+				if e.Attempt != 1 {
+					t.Errorf("the new event %d came at attempt %d, want 1", e.ID, e.Attempt)
 				}
 				r.mu.Lock()
 				defer r.mu.Unlock()

@@ -63,7 +63,7 @@ func TestWorkerRegistersAgainAfterTheFence(t *testing.T) {
 	for _, group := range []string{"shop", ""} {
 		t.Run("group "+group, func(t *testing.T) {
 			p := newPrograms(t)
-			w := p.start(outbox.Config{Group: group}, "mail")
+			w := p.start(outbox.Config{Group: orUnnamed(group)}, "mail")
 			p.db.Exec(t, "UPDATE events.outbox_subscriber SET registration = NULL")
 			p.publish(3)
 			p.allPublished()

@@ -122,7 +122,7 @@ func (p *programs) startFailing(cfg outbox.Config, failure error) *running {
 func TestGroupThatIsDown(t *testing.T) {
 	p := newPrograms(t)
 	p.stop(p.start(outbox.Config{Group: "relay"}, "relay"))
-	p.start(outbox.Config{}, "billing")
+	p.start(outbox.Config{Group: unnamed}, "billing")
 	p.publish(3000)
 	p.rows(3000, "published_at IS NOT NULL")
 	p.db.Exec(t, "DELETE FROM events.outbox")
@@ -207,15 +207,15 @@ func TestGroupsThatCannotWorkTogether(t *testing.T) {
 	hook := func(context.Context, pgx.Tx, []int64) error { return nil }
 	for says, c := range map[string]struct{ first, second outbox.Config }{
 		"only one group can":       {outbox.Config{Group: "x", OnPublished: hook}, outbox.Config{Group: "y", OnPublished: hook}},
-		"give this one a group":    {outbox.Config{Group: "x", OnPublished: hook}, outbox.Config{}},
-		"outbox group rename":      {outbox.Config{}, outbox.Config{Group: "y", OnPublished: hook}},
-		"outbox subscriber rename": {outbox.Config{}, outbox.Config{Group: "a"}},
+		"give this one a group":    {outbox.Config{Group: "x", OnPublished: hook}, outbox.Config{Group: unnamed}},
+		"outbox group rename":      {outbox.Config{Group: unnamed}, outbox.Config{Group: "y", OnPublished: hook}},
+		"outbox subscriber rename": {outbox.Config{Group: unnamed}, outbox.Config{Group: "a"}},
 	} {
 		t.Run(says, func(t *testing.T) {
 			p := newPrograms(t)
 			p.start(c.first, "a/b")
 			c.second.Pool = p.db.Pool
-			w, err := outbox.NewWorker(c.second)
+			w, err := outbox.NewWorker(configure(t, c.second))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -231,20 +231,24 @@ func TestGroupsThatCannotWorkTogether(t *testing.T) {
 }
 
 func TestLockedEventDelaysOnlyItsStamp(t *testing.T) {
+	inBothGroups(t, testLockedEventDelaysOnlyItsStamp)
+}
+
+func testLockedEventDelaysOnlyItsStamp(t *testing.T, group string) {
 	p := newPrograms(t)
 	p.publish(20)
 	lock := p.db.Connect(t)
 	if _, err := lock.Exec(t.Context(), "BEGIN; SELECT FROM events.outbox WHERE id = 3 FOR UPDATE"); err != nil {
 		t.Fatal(err)
 	}
-	first := p.start(outbox.Config{}, "a", "b")
+	first := p.start(outbox.Config{Group: orUnnamed(group)}, "a", "b")
 	p.rows(19, "published_at IS NOT NULL")
 	p.stop(first)
 	if _, err := lock.Exec(t.Context(), "ROLLBACK"); err != nil {
 		t.Fatal(err)
 	}
 	// The subscriber's mark is set, so it must not receive the event again.
-	lone := p.start(outbox.Config{}, "a")
+	lone := p.start(outbox.Config{Group: orUnnamed(group)}, "a")
 	p.rows(20, "published_at IS NOT NULL")
 	p.stop(lone)
 	p.exactly("a", 20)
@@ -255,7 +259,7 @@ func TestLateOutcomeTakesNothingFromTheNextProgram(t *testing.T) {
 	p := newPrograms(t)
 	entered := make(chan *outbox.Event, 1)
 	leave := make(chan struct{})
-	stray := startWorker(t, outbox.Config{DatabaseURL: p.db.URL}, func(w *outbox.Worker) {
+	stray := startWorker(t, outbox.Config{DatabaseURL: p.db.URL, Group: unnamed}, func(w *outbox.Worker) {
 		w.Subscribe(outbox.AnyType, "stray", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { entered <- e; <-leave; return nil }))
 	})
 	p.publish(1)
@@ -263,7 +267,7 @@ func TestLateOutcomeTakesNothingFromTheNextProgram(t *testing.T) {
 	p.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('real', '{*}')")
 	close(leave)
 	p.stop(stray)
-	p.start(outbox.Config{}, "real")
+	p.start(outbox.Config{Group: unnamed}, "real")
 	p.wait(t, "real", 1)
 }
 
@@ -281,11 +285,11 @@ func TestGroupWarnsOfItsFormerSelf(t *testing.T) {
 	warns := func() bool {
 		return strings.Contains(p.start(outbox.Config{Group: "billing"}, "ledger").log.String(), "unnamed_group_remains")
 	}
-	unnamed := p.start(outbox.Config{}, "ledger")
+	former := p.start(outbox.Config{Group: unnamed}, "ledger")
 	if warns() {
 		t.Error("it warns beside an unnamed group that runs")
 	}
-	p.stop(unnamed)
+	p.stop(former)
 	if !warns() {
 		t.Error("it does not warn of the stopped one")
 	}

@@ -108,7 +108,7 @@ func (s stall) begin(t *testing.T, db *pgtest.DB, group string) (resume func()) 
 		return book.Handle(ctx, e)
 	}
 	proxy := db.Proxy(t)
-	config := outbox.Config{DatabaseURL: db.Through(t, proxy), Group: group, Retry: dispatch.Ladder(1)}
+	config := outbox.Config{DatabaseURL: db.Through(t, proxy), Group: orUnnamed(group), Retry: dispatch.Ladder(1)}
 	startWorker(t, config, func(w *outbox.Worker) {
 		w.Subscribe("Placed", "ledger", outbox.HandlerFunc(handle), outbox.Transactional())
 	})

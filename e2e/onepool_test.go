@@ -151,7 +151,7 @@ func TestBacklogLeavesHalfOfThePool(t *testing.T) {
 			// The worker marks the events of another subscriber, and is ready.
 			publish1(t, db.Pool, newMessage("Placed"))
 			receive(t, mails)
-			eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+			eventually(t, db.Pool, 1, isDelivered)
 			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			if err := w.Check(ctx); err != nil {
@@ -162,7 +162,7 @@ func TestBacklogLeavesHalfOfThePool(t *testing.T) {
 			}
 
 			b.release()
-			eventually(t, db.Pool, 0, "published_at IS NULL")
+			eventually(t, db.Pool, 0, isUndelivered)
 			if strings.Contains(w.log.String(), "event_failed") {
 				t.Error("an event has failed")
 			}
@@ -192,7 +192,7 @@ func TestTooManySubscribersLeaveOneConnection(t *testing.T) {
 		t.Errorf("the service gets no connection: %v", err)
 	}
 	b.release()
-	eventually(t, db.Pool, 0, "published_at IS NULL")
+	eventually(t, db.Pool, 0, isUndelivered)
 }
 
 func TestSlowTransactionsStarveNoOtherSubscriber(t *testing.T) {
@@ -213,7 +213,7 @@ func TestSlowTransactionsStarveNoOtherSubscriber(t *testing.T) {
 			backlog(t, db, "Paid", 100)
 			slow.await(t, c.held)
 			backlog(t, db, "Placed", 50)
-			eventually(t, db.Pool, 50, "published_at IS NOT NULL")
+			eventually(t, db.Pool, 50, isDelivered)
 		})
 	}
 }
@@ -242,7 +242,7 @@ func TestSmallPools(t *testing.T) {
 				w.Subscribe("Paid", "b", handler)
 			})
 			backlog(t, db, "Paid", 50)
-			eventually(t, db.Pool, 0, "published_at IS NULL")
+			eventually(t, db.Pool, 0, isUndelivered)
 			if strings.Contains(w.log.String(), "event_failed") {
 				t.Error("an event has failed")
 			}
@@ -266,7 +266,7 @@ func TestConnectionThatBreaksDuringMiddleware(t *testing.T) {
 		w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, succeed))
 	})
 	backlog(t, db, "Paid", 1)
-	eventually(t, db.Pool, 1, "published_at IS NOT NULL AND retry_count = 0")
+	eventually(t, db.Pool, 1, isDelivered) // A failed attempt would never be retried.
 }
 
 func TestHandlersTakeTurnsOnOneConnection(t *testing.T) {
@@ -277,11 +277,15 @@ func TestHandlersTakeTurnsOnOneConnection(t *testing.T) {
 		w.Subscribe("Paid", "ledger", outbox.TypedTx(conn, succeed))
 	})
 	backlog(t, db, "Paid", 50)
-	eventually(t, db.Pool, 0, "published_at IS NULL")
+	eventually(t, db.Pool, 0, isUndelivered)
 }
 
 func TestFullPool(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race)
+	inBothGroups(t, testFullPool)
+}
+
+func testFullPool(t *testing.T, group string) {
 	t.Parallel()
 	const full = "the connection pool is full: all its connections (2) are in use"
 
@@ -290,7 +294,7 @@ func TestFullPool(t *testing.T) {
 		db := pgtest.Database(t)
 		pool := poolOf(t, db.URL, 2)
 		deadlines := make(chan time.Time, 1)
-		w := startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never}, func(w *outbox.Worker) {
+		w := startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never, Group: orUnnamed(group)}, func(w *outbox.Worker) {
 			w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, func(ctx context.Context, _ pgx.Tx, _ *outbox.Event, _ any) error {
 				deadline, _ := ctx.Deadline()
 				deadlines <- deadline
@@ -318,7 +322,7 @@ func TestFullPool(t *testing.T) {
 
 		released := time.Now()
 		release()
-		eventually(t, db.Pool, 1, "published_at IS NOT NULL AND retry_count = 0 AND last_error IS NULL")
+		eventually(t, db.Pool, 1, isDelivered)
 		if started := (<-deadlines).Add(-never); started.Before(released) {
 			t.Error("the handler's timeout started before it had a connection")
 		}
@@ -326,6 +330,8 @@ func TestFullPool(t *testing.T) {
 		if n := strings.Count(w.log.String(), `"pool_full"`); n != 1 {
 			t.Errorf("pool_full was logged %d times", n)
 		}
+		w.checkNoAttemptUsed(db)
+		holdsNow(t, db, "SELECT count(*) = 0 FROM events.outbox_attempt")
 	})
 
 	t.Run("of database/sql is reported, and does not hold up a stop", func(t *testing.T) {
@@ -343,14 +349,15 @@ func TestFullPool(t *testing.T) {
 		}
 		b := newBlocker()
 		defer b.release()
-		cfg := outbox.Config{DatabaseURL: db.URL, HandlerTimeout: never, ShutdownGrace: never}
+		cfg := outbox.Config{DatabaseURL: db.URL, HandlerTimeout: never, ShutdownGrace: never, Group: orUnnamed(group)}
 		w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe("Paid", "ledger", outbox.TypedSQLTx(sqlDB, b.onSQL)) })
 		backlog(t, db, "Paid", 10)
 		awaitReason(t, w, full+"; raise SetMaxOpenConns")
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, db.Pool, 10, "published_at IS NULL AND retry_count = 0 AND last_error IS NULL")
+		eventually(t, db.Pool, 10, "published_at IS NULL")
+		checkFailures(t, db, 0, "true")
 	})
 
 	t.Run("costs a wrapped handler no attempt", func(t *testing.T) {
@@ -358,20 +365,20 @@ func TestFullPool(t *testing.T) {
 		db := pgtest.Database(t)
 		pool := poolOf(t, db.URL, 2)
 		occupy(t, pool)
-		startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 100 * time.Millisecond}, func(w *outbox.Worker) {
+		startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 100 * time.Millisecond, Group: orUnnamed(group)}, func(w *outbox.Worker) {
 			w.Subscribe("Paid", "ledger", outbox.HandlerFunc(outbox.TypedTx(pool, succeed).Handle), outbox.Transactional())
 			w.Subscribe("Placed", "ledger", outbox.TypedTx(tenantPool{pool}, succeed))
 		})
 		backlog(t, db, "Paid", 1)
 		backlog(t, db, "Placed", 1)
-		eventually(t, db.Pool, 2, "retry_count = 0 AND last_error LIKE '%pool%'")
+		awaitFailures(t, db, 2, "retry_count = 0 AND last_error LIKE '%pool%'")
 	})
 
 	t.Run("is named at the start", func(t *testing.T) {
 		t.Parallel()
 		pool := poolOf(t, pgtest.Database(t).URL, 2)
 		occupy(t, pool)
-		w, err := outbox.NewWorker(outbox.Config{Pool: pool, ConnectTimeout: 5 * time.Second})
+		w, err := outbox.NewWorker(configure(t, outbox.Config{Pool: pool, ConnectTimeout: 5 * time.Second, Group: orUnnamed(group)}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -385,7 +392,7 @@ func TestFullPool(t *testing.T) {
 		db := pgtest.Database(t)
 		network := db.Proxy(t)
 		pool := poolOf(t, db.Through(t, network), 2)
-		w := startWorker(t, outbox.Config{Pool: pool}, func(*outbox.Worker) {})
+		w := startWorker(t, outbox.Config{Pool: pool, Group: orUnnamed(group)}, func(*outbox.Worker) {})
 		network.Blackhole()
 		defer network.Heal()
 		for range 2 {

@@ -37,7 +37,7 @@ func TestStackOfAPanic(t *testing.T) {
 		w.Subscribe("Paid", "batch", explodingBatches{})
 		w.Subscribe("Paid", "tx", outbox.TypedTx(p.db.Pool, func(context.Context, pgx.Tx, *outbox.Event, struct{}) error { return explode폭발(0) }))
 	})
-	p.rows(1, "(SELECT count(*) FROM events.outbox_owed) = 3")
+	awaitFailures(t, p.db, 3, "retry_count = 1")
 	p.stop(w)
 	d, err := admin.Show(t.Context(), p.db.Pool, 1)
 	p.must(err)
@@ -61,11 +61,13 @@ func TestStackOfAPanic(t *testing.T) {
 	}
 }
 
-func TestFreeFailureIsNoAttempt(t *testing.T) {
+func TestFreeFailureIsNoAttempt(t *testing.T) { inBothGroups(t, testFreeFailureIsNoAttempt) }
+
+func testFreeFailureIsNoAttempt(t *testing.T, group string) {
 	p := newPrograms(t)
-	w := p.startFailing(outbox.Config{}, dispatch.PerhapsUnavailable(errors.New("502")))
+	w := p.startFailing(outbox.Config{Group: orUnnamed(group)}, dispatch.PerhapsUnavailable(errors.New("502")))
 	p.emit("Bad")
-	p.rows(1, "retry_count = 1")
+	awaitFailures(t, p.db, 1, "retry_count = 1")
 	p.stop(w)
 	d, err := admin.Show(t.Context(), p.db.Pool, 1)
 	p.must(err)

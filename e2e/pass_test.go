@@ -231,7 +231,7 @@ func (s *passScene) start() {
 	if strings.Contains(s.program, "batch") {
 		handler = passBatches{s}
 	}
-	cfg := outbox.Config{DatabaseURL: s.db.URL, Group: s.group, Retry: outbox.Ladder(never)}
+	cfg := outbox.Config{DatabaseURL: s.db.URL, Group: orUnnamed(s.group), Retry: outbox.Ladder(never)}
 	if strings.Contains(s.program, "pooled") {
 		cfg.Pooled = true
 		cfg.PollInterval = 20 * time.Millisecond

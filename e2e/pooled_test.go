@@ -34,7 +34,7 @@ func TestPooledGroups(t *testing.T) {
 		if a.ID != id || b.ID != id {
 			t.Fatalf("got %d and %d, want %d in both groups", a.ID, b.ID, id)
 		}
-		eventually(t, db.Pool, n+1, "published_at IS NOT NULL")
+		eventually(t, db.Pool, n+1, isDelivered)
 	}
 	h := mail.Health()
 	if err := mail.Check(t.Context()); err != nil || !h.Owner || h.Degraded || h.Listening || h.Partitions != 64 {
@@ -67,10 +67,14 @@ func TestPooledGroups(t *testing.T) {
 }
 
 func TestPooledOwnerWithoutItsLockDeliversNothing(t *testing.T) {
+	inBothGroups(t, testPooledOwnerWithoutItsLockDeliversNothing)
+}
+
+func testPooledOwnerWithoutItsLockDeliversNothing(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	events, handler := collect()
-	w := startWorker(t, outbox.Config{DatabaseURL: pgbouncer(t, db), Pooled: true, PollInterval: time.Second}, func(w *outbox.Worker) {
+	w := startWorker(t, outbox.Config{DatabaseURL: pgbouncer(t, db), Pooled: true, PollInterval: time.Second, Group: orUnnamed(group)}, func(w *outbox.Worker) {
 		w.Subscribe(outbox.AnyType, "test", handler)
 	})
 	// While a fetch waits, the lock passes to another session, which publishes.
@@ -87,7 +91,7 @@ func TestPooledOwnerWithoutItsLockDeliversNothing(t *testing.T) {
 			WHERE datname = current_database() AND application_name = 'outbox/pooled' AND wait_event_type = 'Lock'`).Scan()
 	})
 	run(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '%+pooled';
-		SELECT pg_advisory_lock(x'6f757462'::int, 0), events.publish('order', 1, 'Placed'); COMMIT`)
+		SELECT pg_advisory_lock(` + ownerLock + `, 0), events.publish('order', 1, 'Placed'); COMMIT`)
 	waitHealth(t, w, "the loss", func(h outbox.Health) bool { return !h.Owner })
 	if len(events) > 0 {
 		t.Fatal("a former owner has delivered an event")

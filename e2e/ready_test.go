@@ -19,17 +19,17 @@ var readyLine = regexp.MustCompile(`.*"message":"ready".*`)
 func TestReadyIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	const (
-		named   = `{"level":"info","group":"billing","subscribers":["billing/ledger","billing/mail"],"message":"ready"}`
-		unnamed = `{"level":"info","group":"","subscribers":["ledger","mail"],"message":"ready"}`
+		withName    = `{"level":"info","group":"billing","subscribers":["billing/ledger","billing/mail"],"message":"ready"}`
+		withoutName = `{"level":"info","group":"","subscribers":["ledger","mail"],"message":"ready"}`
 	)
 	for name, tt := range map[string]struct {
 		config outbox.Config
 		want   string
 	}{
-		"replicas":      {outbox.Config{Group: "billing"}, named},
-		"standby":       {outbox.Config{Group: "billing", Single: true}, named},
-		"pooled":        {outbox.Config{Group: "billing", Pooled: true}, named},
-		"unnamed group": {outbox.Config{}, unnamed},
+		"replicas":      {outbox.Config{Group: "billing"}, withName},
+		"standby":       {outbox.Config{Group: "billing", Single: true}, withName},
+		"pooled":        {outbox.Config{Group: "billing", Pooled: true}, withName},
+		"unnamed group": {outbox.Config{Group: unnamed}, withoutName},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -84,7 +84,7 @@ func TestReadyIsNotLoggedWithoutAStart(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	log := &logBuffer{}
-	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: "billing", Log: zerolog.New(log)})
+	w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Group: "billing", Log: zerolog.New(log)}))
 	if err != nil {
 		t.Fatal(err)
 	}

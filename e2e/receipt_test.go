@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
@@ -163,7 +164,7 @@ func TestReceiptOfADeadLetter(t *testing.T) {
 // drainLedger runs a subscriber that books each event, and returns result after its commit.
 func drainLedger(t *testing.T, db *pgtest.DB, group string, result error) {
 	t.Helper()
-	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: group})
+	w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,15 +192,19 @@ func bookOnce(ctx context.Context, tx pgx.Tx, e *outbox.Event) error {
 
 // A call that times out behind another transaction's receipt has not run the service's function.
 func TestWaitForAnOpenReceiptCostsNoAttempt(t *testing.T) {
+	inBothGroups(t, testWaitForAnOpenReceiptCostsNoAttempt)
+}
+
+func testWaitForAnOpenReceiptCostsNoAttempt(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	backlog(t, db, "Paid", 1)
 	other := db.Connect(t)
-	if _, err := other.Exec(t.Context(), "BEGIN; SELECT events.outbox_complete(1, 'ledger')"); err != nil {
+	if _, err := other.Exec(t.Context(), "BEGIN; SELECT events.outbox_complete(1, '"+groups.Stored(group, "ledger")+"')"); err != nil {
 		t.Fatal(err)
 	}
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 200 * time.Millisecond}, func(w *outbox.Worker) {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 200 * time.Millisecond, Group: orUnnamed(group)}, func(w *outbox.Worker) {
 		w.Subscribe("Paid", "ledger", outbox.TypedTx(db.Pool, succeed))
 	})
-	eventually(t, db.Pool, 1, "last_error LIKE '%for a lock%' AND retry_count = 0")
+	awaitFailures(t, db, 1, "last_error LIKE '%for a lock%' AND retry_count = 0")
 }

@@ -99,7 +99,9 @@ func newReceiver(t *testing.T) (*receiver, *sink.Webhook) {
 
 // A misconfigured receiver or route delays events but loses none. They all arrive in order once the
 // configuration is fixed.
-func TestReceiverSetUpWrong(t *testing.T) {
+func TestReceiverSetUpWrong(t *testing.T) { inBothGroups(t, testReceiverSetUpWrong) }
+
+func testReceiverSetUpWrong(t *testing.T, group string) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		fault     func(r *receiver)
@@ -138,7 +140,7 @@ func TestReceiverSetUpWrong(t *testing.T) {
 			}
 			publishEach(before)
 			// MaxAttempts is high enough never to be reached, however slow the test is.
-			cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000}
+			cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000, Group: orUnnamed(group)}
 			startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
 			pgtest.Eventually(t, func() error {
 				r.mu.Lock()
@@ -151,14 +153,14 @@ func TestReceiverSetUpWrong(t *testing.T) {
 				return nil
 			})
 			publishEach(during)
-			eventually(t, db.Pool, aggregates, "next_retry_at IS NOT NULL AND last_error LIKE '%"+tt.lastError+"%'")
+			awaitFailures(t, db, aggregates, "last_error LIKE '%"+tt.lastError+"%'")
 
 			r.set(func(r *receiver) {
 				r.secret = ourSecret
 				r.clock = 0
 				r.instead = nil
 			})
-			eventually(t, db.Pool, aggregates*(before+during), "published_at IS NOT NULL")
+			eventually(t, db.Pool, aggregates*(before+during), isDelivered)
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			for id, ids := range published {
@@ -175,18 +177,20 @@ func TestReceiverSetUpWrong(t *testing.T) {
 
 // TestRetryEverythingNow does what the runbook says for a receiver that works again:
 // `outbox events retry --all`.
-func TestRetryEverythingNow(t *testing.T) {
+func TestRetryEverythingNow(t *testing.T) { inBothGroups(t, testRetryEverythingNow) }
+
+func testRetryEverythingNow(t *testing.T, group string) {
 	t.Parallel()
 	r, webhook := newReceiver(t)
 	r.set(func(r *receiver) { r.secret = otherSecret })
 	db := pgtest.Database(t)
-	cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}
+	cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}
 	startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
 	const events = 2 // too few failures to open the circuit breaker
 	for range events {
 		publish1(t, db.Pool, newMessage("Placed"))
 	}
-	eventually(t, db.Pool, events, "retry_count = 1")
+	awaitFailures(t, db, events, "retry_count = 1")
 	r.set(func(r *receiver) { r.secret = ourSecret })
 	failed, err := admin.Find(t.Context(), db.Pool, admin.Filter{State: admin.Retrying})
 	if err != nil {
@@ -195,5 +199,5 @@ func TestRetryEverythingNow(t *testing.T) {
 	if done, err := admin.Retry(t.Context(), db.Pool, failed, admin.Order{}); err != nil || done.Parts != events {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	eventually(t, db.Pool, events, "published_at IS NOT NULL")
+	eventually(t, db.Pool, events, isDelivered)
 }

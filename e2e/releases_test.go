@@ -123,7 +123,7 @@ func (r release) receiveAgain() {
 }
 
 func (r release) startWorker() {
-	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: r.db.URL, Audit: true})
+	worker, err := outbox.NewWorker(configure(r.T, outbox.Config{DatabaseURL: r.db.URL, Audit: true, Group: unnamed}))
 	r.must(err)
 	r.must(worker.Subscribe(outbox.AnyType, "mail", r.handler("mail"), outbox.WithReceived(true)))
 	r.must(worker.Subscribe("Paid", "ledger", r.handler("ledger")))
@@ -138,7 +138,7 @@ func (r release) startGroups() {
 	_, err := pgx.ForEachRow(rows, []any{&name, &eventType}, func() error {
 		group, subscriber, _ := strings.Cut(name, "/")
 		if workers[group] == nil {
-			worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: r.db.URL, Group: group})
+			worker, err := outbox.NewWorker(configure(r.T, outbox.Config{DatabaseURL: r.db.URL, Group: group}))
 			r.must(err)
 			workers[group] = worker
 		}

@@ -15,6 +15,9 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
+// ownerLock is SQL for the first key of the ownership lock, in a database with one group.
+var ownerLock = fmt.Sprintf("(SELECT %d + COALESCE(max(number), 0) FROM events.outbox_group)", pgnames.OwnerLock)
+
 // busyReplicas are a pooled owner and its standby behind a pool of two sessions. The owner's
 // handler is busy with the first of three events of one aggregate.
 type busyReplicas struct {
@@ -28,7 +31,7 @@ type busyReplicas struct {
 	handled   []int64
 }
 
-func startBusyReplicas(t *testing.T) *busyReplicas {
+func startBusyReplicas(t *testing.T, group string) *busyReplicas {
 	t.Helper()
 	r := &busyReplicas{db: pgtest.Database(t)}
 	r.pooler = r.db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 2")
@@ -45,7 +48,7 @@ func startBusyReplicas(t *testing.T) *busyReplicas {
 			return nil
 		}))
 	}
-	cfg := outbox.Config{DatabaseURL: r.pooler.URL, Pooled: true, PollInterval: time.Second, HandlerTimeout: waitTimeout}
+	cfg := outbox.Config{DatabaseURL: r.pooler.URL, Pooled: true, PollInterval: time.Second, HandlerTimeout: waitTimeout, Group: orUnnamed(group)}
 	r.owner = startWorker(t, cfg, subscribe)
 	r.standby = startWorker(t, cfg, subscribe)
 	t.Cleanup(r.finish)
@@ -60,7 +63,7 @@ func startBusyReplicas(t *testing.T) *busyReplicas {
 // checkDelivery fails unless the owner has handled each event once, and in order.
 func (r *busyReplicas) checkDelivery(t *testing.T) {
 	t.Helper()
-	eventually(t, r.db.Pool, len(r.published), "published_at IS NOT NULL")
+	eventually(t, r.db.Pool, len(r.published), isDelivered)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !slices.Equal(r.handled, r.published) {
@@ -97,13 +100,17 @@ func nextHold(t *testing.T, db *pgtest.DB, last hold) (next hold) {
 
 // pg_repack and index builds wait for the end of a transaction.
 func TestPooledOwnerRenewsItsTransaction(t *testing.T) {
+	inBothGroups(t, testPooledOwnerRenewsItsTransaction)
+}
+
+func testPooledOwnerRenewsItsTransaction(t *testing.T, group string) {
 	t.Parallel()
-	r := startBusyReplicas(t)
+	r := startBusyReplicas(t, group)
 	// A session that waits for the lock would acquire it if the owner released it even briefly.
 	rival := r.db.Connect(t)
 	rivalEnded := make(chan error, 1)
 	go func() {
-		_, err := rival.Exec(t.Context(), "SELECT pg_advisory_lock($1, 0)", pgnames.OwnerLock)
+		_, err := rival.Exec(t.Context(), "SELECT pg_advisory_lock("+ownerLock+", 0)")
 		rivalEnded <- err
 	}()
 	eventually(t, r.db.Pool, len(r.published), `EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory')`)
@@ -132,8 +139,12 @@ func TestPooledOwnerRenewsItsTransaction(t *testing.T) {
 
 // The handler may itself be waiting for the pooler, so the pause must not wait for it.
 func TestPooledOwnerLetsThePoolerPause(t *testing.T) {
+	inBothGroups(t, testPooledOwnerLetsThePoolerPause)
+}
+
+func testPooledOwnerLetsThePoolerPause(t *testing.T, group string) {
 	t.Parallel()
-	r := startBusyReplicas(t)
+	r := startBusyReplicas(t, group)
 	r.pooler.Tell(t, "PAUSE")
 	r.owner.waitForLog("is the pooler paused")
 	r.finish() // the outcome cannot be written yet
@@ -142,13 +153,15 @@ func TestPooledOwnerLetsThePoolerPause(t *testing.T) {
 }
 
 // The pooler's next client gets the session, which must not keep the locks that bridge a renewal.
-func TestFailedRenewalLeavesNoLock(t *testing.T) {
+func TestFailedRenewalLeavesNoLock(t *testing.T) { inBothGroups(t, testFailedRenewalLeavesNoLock) }
+
+func testFailedRenewalLeavesNoLock(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	_, asWorker := db.AsWorker(t)
 	db.Exec(t, "REVOKE EXECUTE ON FUNCTION pg_advisory_unlock(int, int) FROM PUBLIC")
 	_, handler := collect()
-	w := startWorker(t, outbox.Config{DatabaseURL: pgbouncer(t, asWorker), Pooled: true, PollInterval: time.Second}, func(w *outbox.Worker) {
+	w := startWorker(t, outbox.Config{DatabaseURL: pgbouncer(t, asWorker), Pooled: true, PollInterval: time.Second, Group: orUnnamed(group)}, func(w *outbox.Worker) {
 		w.Subscribe(outbox.AnyType, "test", handler)
 	})
 	w.waitForLog("permission denied for function pg_advisory_unlock")

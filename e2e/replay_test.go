@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/replays"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -18,9 +19,17 @@ import (
 func TestReplay(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
+		group    string
 		others   bool
 		replicas int
-	}{"alone": {false, 1}, "one of several": {true, 1}, "alone, in two workers": {false, 2}, "one of several, in two workers": {true, 2}} {
+	}{
+		"named":                                 {defaultGroup, false, 1},
+		"named, one of several, in two workers": {defaultGroup, true, 2},
+		"lone":                                  {"", false, 1},
+		"lone, in two workers":                  {"", false, 2},
+		"unnamed, one of several":               {"", true, 1},
+		"unnamed, one of several, in two workers": {"", true, 2},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
@@ -31,10 +40,11 @@ func TestReplay(t *testing.T) {
 			if _, err := db.Pool.Exec(t.Context(), "UPDATE events.outbox SET published_at = now(), occurred_at = now() - id * interval '1 minute'"); err != nil {
 				t.Fatal(err)
 			}
+			late := groups.Stored(tt.group, "late")
 			var g got
 			var workers []*running
 			start := func() {
-				workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+				workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(tt.group)}, func(w *outbox.Worker) {
 					w.Subscribe("Happened", "late", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("late", e); return nil }))
 					if tt.others {
 						w.Subscribe("Happened", "other", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("other", e); return nil }))
@@ -46,10 +56,10 @@ func TestReplay(t *testing.T) {
 			}
 			publish1(t, db.Pool, newMessage("Happened"))
 			g.wait(t, "late", 1)
-			eventually(t, db.Pool, 0, "published_at IS NULL")
+			eventually(t, db.Pool, 0, isUndelivered)
 
 			// The newest event has the lowest id here, so every aggregate begins with its first.
-			done, err := admin.Replay(t.Context(), db.Pool, "late", admin.ReplayOptions{Since: time.Now().Add(-100*time.Minute - 30*time.Second)})
+			done, err := admin.Replay(t.Context(), db.Pool, late, admin.ReplayOptions{Since: time.Now().Add(-100*time.Minute - 30*time.Second)})
 			if err != nil || done != (admin.Replayed{Events: 101, Aggregates: 4}) {
 				t.Fatalf("%+v, %v", done, err)
 			}
@@ -64,7 +74,7 @@ func TestReplay(t *testing.T) {
 				t.Errorf("%d events came twice", g.again)
 			}
 			for name, err := range map[string]error{
-				"forget": admin.Forget(t.Context(), db.Pool, "late"), "rename": admin.Rename(t.Context(), db.Pool, "late", "later"),
+				"forget": admin.Forget(t.Context(), db.Pool, late), "rename": admin.Rename(t.Context(), db.Pool, late, groups.Stored(tt.group, "later")),
 			} {
 				if !errors.Is(err, admin.ErrSubscriberInUse) {
 					t.Errorf("%s while a worker has it: %v", name, err)
@@ -109,9 +119,9 @@ func TestReplayTokens(t *testing.T) {
 	id := publish1(t, db.Pool, newMessage("Happened"))
 	arrives(nil)
 	for range 2 {
-		_, err := admin.Replay(t.Context(), db.Pool, "sink", admin.ReplayOptions{})
+		_, err := admin.Replay(t.Context(), db.Pool, defaultGroup+"/sink", admin.ReplayOptions{})
 		arrives(err)
-		_, err = admin.Resend(t.Context(), db.Pool, []int64{id}, "sink", admin.Order{})
+		_, err = admin.Resend(t.Context(), db.Pool, []int64{id}, defaultGroup+"/sink", admin.Order{})
 		arrives(err)
 	}
 	publish1(t, db.Pool, newMessage("Happened"))

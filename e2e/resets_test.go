@@ -224,7 +224,7 @@ func (r *resetRig) halfRestored() {
 			return nil
 		})
 	case startsMeanwhile:
-		w, err := outbox.NewWorker(outbox.Config{DatabaseURL: r.db.URL, Log: zerolog.Nop()})
+		w, err := outbox.NewWorker(configure(r.T, outbox.Config{DatabaseURL: r.db.URL, Log: zerolog.Nop()}))
 		r.must(err)
 		ctx, cancel := context.WithTimeout(r.Context(), waitTimeout)
 		defer cancel()

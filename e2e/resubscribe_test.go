@@ -37,7 +37,7 @@ func TestDeliberateDropPagesNobody(t *testing.T) {
 	for _, group := range []string{"shop", ""} {
 		t.Run("group "+group, func(t *testing.T) {
 			p := newPrograms(t)
-			cfg := outbox.Config{Group: group}
+			cfg := outbox.Config{Group: orUnnamed(group)}
 			p.stop(p.start(cfg, "mail=Placed", "mail=Paid"))
 			p.publishType("Paid", 3) // a backlog
 			w := p.start(cfg, "mail=Placed")
@@ -144,18 +144,20 @@ func TestStrayProgramHoldsUpNothing(t *testing.T) {
 
 // TestReplicasClaimTogether has two replicas take over at once, while more events wait for their
 // type than one transaction claims.
-func TestReplicasClaimTogether(t *testing.T) {
+func TestReplicasClaimTogether(t *testing.T) { inBothGroups(t, testReplicasClaimTogether) }
+
+func testReplicasClaimTogether(t *testing.T, group string) {
 	p := newPrograms(t)
 	const events = 4000
-	old := p.start(outbox.Config{}, "mail=Placed")
+	old := p.start(outbox.Config{Group: orUnnamed(group)}, "mail=Placed")
 	p.db.Exec(t, insertTyped, "Paid", events, events)
 	p.allPublished()
 	// A slow claim lets the second replica arrive during the first page.
 	p.db.Exec(t, `CREATE FUNCTION public.slow() RETURNS trigger LANGUAGE plpgsql AS
 		$$ BEGIN PERFORM pg_sleep(0.4) WHERE EXISTS (SELECT FROM gone WHERE subscriber = ''); RETURN NULL; END $$`)
 	p.db.Exec(t, "CREATE TRIGGER slow AFTER DELETE ON events.outbox_owed REFERENCING OLD TABLE AS gone EXECUTE FUNCTION public.slow()")
-	first := p.start(outbox.Config{}, "mail=Placed", "mail=Paid")
-	second := p.start(outbox.Config{}, "mail=Placed", "mail=Paid")
+	first := p.start(outbox.Config{Group: orUnnamed(group)}, "mail=Placed", "mail=Paid")
+	second := p.start(outbox.Config{Group: orUnnamed(group)}, "mail=Placed", "mail=Paid")
 	p.stop(old)
 	p.db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT aggregate_type, aggregate_id, event_type, payload FROM events.outbox ORDER BY id DESC LIMIT 100`)
@@ -175,12 +177,12 @@ func TestNewSubscriberInheritsNoDeadLetter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPrograms(t)
-			lone := p.startFailing(outbox.Config{}, outbox.Undeliverable(errors.New("broken")))
+			lone := p.startFailing(outbox.Config{Group: unnamed}, outbox.Undeliverable(errors.New("broken")))
 			p.publishType("Bad", 1)
 			p.publishType("Good", 1)
 			p.rows(2, "next_retry_at = 'infinity' OR published_at IS NOT NULL")
 			p.stop(lone)
-			w := p.start(outbox.Config{Group: program.group}, program.new...)
+			w := p.start(outbox.Config{Group: orUnnamed(program.group)}, program.new...)
 			// This event has the same aggregate, so a redelivered dead letter would arrive before
 			// it.
 			p.publishType("Other", 1)
@@ -255,13 +257,13 @@ func TestGroupRenameAfterTheDeploy(t *testing.T) {
 	for _, names := range [][2]string{{"shop", "store"}, {"", "store"}, {"shop", ""}} {
 		t.Run(fmt.Sprintf("%q", names), func(t *testing.T) {
 			p := newPrograms(t)
-			old := p.startFailing(outbox.Config{Group: names[0]}, outbox.Undeliverable(errors.New("broken")))
+			old := p.startFailing(outbox.Config{Group: orUnnamed(names[0])}, outbox.Undeliverable(errors.New("broken")))
 			p.publishType("Good", 3)
 			p.publishType("Bad", 1)
 			p.rows(4, "next_retry_at = 'infinity' OR published_at IS NOT NULL")
 			p.stop(old)
 
-			cfg := outbox.Config{Group: names[1]}
+			cfg := outbox.Config{Group: orUnnamed(names[1])}
 			subscribers := []string{"mail=Bad", "mail=Good", "added=Good"}
 			renamed := p.start(cfg, subscribers...)
 			renamed.logged("group_may_be_renamed")
@@ -293,7 +295,7 @@ func TestArchivePrunesTheHistory(t *testing.T) {
 		t.Run("group "+group, func(t *testing.T) {
 			p := newPrograms(t)
 			for i := range 4 {
-				w := p.start(outbox.Config{Group: group}, "mail=Paid", fmt.Sprint("mail=Type", i))
+				w := p.start(outbox.Config{Group: orUnnamed(group)}, "mail=Paid", fmt.Sprint("mail=Type", i))
 				p.publishType("Paid", 1)
 				p.gotInOrder(w, "mail", i+1)
 			}
@@ -342,7 +344,7 @@ func TestHandledEventIsNotClaimedAgain(t *testing.T) {
 	p.emit("Paid", "Paid")
 	p.db.Exec(t, "INSERT INTO events.outbox_mark VALUES ('ledger', 0, B'01'::bit(1024))")
 	p.runOnce("", "mail=Placed")
-	p.gotInOrder(p.start(outbox.Config{}, "mail=Placed", "ledger=Paid"), "ledger", 1)
+	p.gotInOrder(p.start(outbox.Config{Group: unnamed}, "mail=Placed", "ledger=Paid"), "ledger", 1)
 }
 
 // A release joins two subscribers without a declaration. The first merge must remember which

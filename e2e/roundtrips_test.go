@@ -105,7 +105,7 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 				config.ConnConfig.DefaultQueryExecMode = c.mode
 			})
 
-			w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Concurrency: 1, Retry: dispatch.Ladder(never)})
+			w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Concurrency: 1, Retry: dispatch.Ladder(never)}))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -123,7 +123,7 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 			if got := requests.Load(); got != c.want {
 				t.Errorf("the last event took %d round trips, want %d", got, c.want)
 			}
-			eventually(t, db.Pool, events, fmt.Sprint("published_at IS NOT NULL AND (SELECT count(*) FROM effect) = ", events))
+			eventually(t, db.Pool, events, fmt.Sprint(isDelivered, " AND (SELECT count(*) FROM effect) = ", events))
 		})
 	}
 }
@@ -137,7 +137,7 @@ func TestRoundTripsOfAStart(t *testing.T) {
 	db.SetDefaults(t, "idle_in_transaction_session_timeout = '5min'")
 	var requests atomic.Int64
 	pool := poolOf(t, db.LikeNeon(t), 4, countRequests(&requests))
-	w, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "billing"})
+	w, err := outbox.NewWorker(configure(t, outbox.Config{Pool: pool, Group: "billing"}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,16 +26,31 @@ const (
 // running is a started worker with its log.
 type running struct {
 	*outbox.Worker
-	t    *testing.T
-	log  *logBuffer
-	stop func() error
+	t     *testing.T
+	group string // its real name
+	log   *logBuffer
+	stop  func() error
+}
+
+// configure completes a test's configuration. Each worker that reaches a database goes through it.
+// The worker belongs to [defaultGroup], unless the test names another group or [unnamed].
+func configure(t *testing.T, cfg outbox.Config) outbox.Config {
+	t.Helper()
+	switch cfg.Group {
+	case "":
+		cfg.Group = defaultGroup
+	case unnamed:
+		cfg.Group = ""
+	}
+	return cfg
 }
 
 // startWorker runs a worker with the subscriptions that register adds, and waits until it is ready.
 // Unless cfg sets PollInterval, the fallback poll never fires, so it cannot hide a missed wake-up.
 func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker)) *running {
 	t.Helper()
-	r := &running{t: t, log: &logBuffer{}}
+	cfg = configure(t, cfg)
+	r := &running{t: t, group: cfg.Group, log: &logBuffer{}}
 	cfg.Log = zerolog.New(r.log)
 	if cfg.PollInterval == 0 {
 		cfg.PollInterval = never
@@ -98,16 +113,26 @@ func receive(t *testing.T, events <-chan *outbox.Event) *outbox.Event {
 // eventually waits until exactly n rows of events.outbox match the condition in where.
 func eventually(t *testing.T, pool *pgxpool.Pool, n int, where string) {
 	t.Helper()
-	pgtest.Eventually(t, func() error {
-		var got int
-		if err := pool.QueryRow(context.Background(), "SELECT count(*) FROM events.outbox WHERE "+where).Scan(&got); err != nil {
-			t.Fatal(err)
-		}
-		if got != n {
-			return fmt.Errorf("%d rows with %s, want %d", got, where, n)
-		}
-		return nil
-	})
+	awaitRows(t, pool, "events.outbox", n, where)
+}
+
+func awaitRows(t *testing.T, pool *pgxpool.Pool, relation string, n int, where string) {
+	t.Helper()
+	pgtest.Eventually(t, func() error { return compareRows(t, pool, relation, n, where) })
+}
+
+// compareRows returns an error unless exactly n rows of a table or view match a condition.
+func compareRows(t *testing.T, pool *pgxpool.Pool, relation string, n int, where string) error {
+	t.Helper()
+	var got int
+	err := pool.QueryRow(context.Background(), "SELECT count(*) FROM "+relation+" WHERE "+where).Scan(&got)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got != n {
+		return fmt.Errorf("got %d rows of %s with %s, want %d", got, relation, where, n)
+	}
+	return nil
 }
 
 func newMessage(eventType string) outbox.Message {

@@ -61,16 +61,16 @@ func (r *running) untilAway(t *testing.T) {
 	})
 }
 
-// aloneAndBeside runs a test for both places where failures are stored: the event's own row, and
-// events.outbox_owed. start runs a worker whose retry backoff never expires during the test.
-func aloneAndBeside(t *testing.T, test func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running)) {
-	for others, name := range []string{"alone", "beside another"} {
+// inEachLayout runs a test in each of the [layouts]. start runs a worker whose retry backoff never
+// expires during the test.
+func inEachLayout(t *testing.T, test func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running)) {
+	for name, l := range layouts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			test(t, db, func(h outbox.Handler, options ...outbox.SubscribeOption) *running {
-				return startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: outbox.Ladder(never), MaxBatchSize: 100, Concurrency: 8}, func(w *outbox.Worker) {
-					for range others {
+				return startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: outbox.Ladder(never), MaxBatchSize: 100, Concurrency: 8, Group: orUnnamed(l.group)}, func(w *outbox.Worker) {
+					for range l.others {
 						w.Subscribe(outbox.AnyType, "other", sink.Discard{})
 					}
 					w.Subscribe(outbox.AnyType, "hook", h, options...)
@@ -80,14 +80,12 @@ func aloneAndBeside(t *testing.T, test func(t *testing.T, db *pgtest.DB, start f
 	}
 }
 
-const usedAttempts = "(retry_count > 0 OR EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = outbox.id AND w.retry_count > 0))"
-
 func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
 	t.Parallel()
 	for _, status := range []int{http.StatusNotFound, http.StatusServiceUnavailable} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
 			t.Parallel()
-			aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+			inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 				const refused = 500 // more than twice the in-memory capacity
 				publishApart(t, db, refused, "Removed")
 				publishApart(t, db, 10, "Paid")
@@ -101,10 +99,10 @@ func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
 				}))
 				reaches(t, &good, 10)
 				if status == http.StatusServiceUnavailable {
-					holdsNow(t, db, "SELECT count(*) = 0 FROM events.outbox WHERE "+usedAttempts)
+					checkFailures(t, db, 0, "retry_count > 0")
 					return
 				}
-				eventually(t, db.Pool, refused, usedAttempts)
+				awaitFailures(t, db, refused, "retry_count > 0")
 			})
 		})
 	}
@@ -112,7 +110,7 @@ func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
 
 func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		var down atomic.Bool
 		var good, bad atomic.Int64
 		r := start(answering(t, func(eventType string, _ http.Header) int {
@@ -127,11 +125,11 @@ func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 			return http.StatusOK
 		}))
 		publishApart(t, db, 1, "Bad")
-		eventually(t, db.Pool, 1, usedAttempts)
+		awaitFailures(t, db, 1, "retry_count > 0")
 		down.Store(true)
 		// This event's second failure uses an attempt, because the outage is not yet detectable.
 		publishApart(t, db, 1, "Paid")
-		eventually(t, db.Pool, 2, usedAttempts)
+		awaitFailures(t, db, 2, "retry_count > 0")
 		publishApart(t, db, 29, "Paid")
 		r.untilAway(t)
 		down.Store(false)
@@ -144,23 +142,24 @@ func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 
 func TestThrottlingUsesNoAttempts(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		publishApart(t, db, 10, "Paid")
 		var requests atomic.Int64
-		start(answering(t, func(string, http.Header) int {
+		r := start(answering(t, func(string, http.Header) int {
 			if requests.Add(1) <= 4 {
 				return http.StatusTooManyRequests
 			}
 			return http.StatusOK
 		}))
 		reaches(t, &requests, 14)
-		eventually(t, db.Pool, 10, "published_at IS NOT NULL AND NOT "+usedAttempts)
+		eventually(t, db.Pool, 10, isDelivered)
+		r.checkNoAttemptUsed(db)
 	})
 }
 
 func TestRetryAfterPausesTheSubscriber(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		publishApart(t, db, 50, "Paid")
 		var requests atomic.Int64
 		r := start(answering(t, func(_ string, answer http.Header) int {
@@ -178,7 +177,7 @@ func TestRetryAfterPausesTheSubscriber(t *testing.T) {
 
 func TestRateCountsTheEventsOfBatches(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		var events atomic.Int64
 		var began atomic.Pointer[time.Time]
 		start(batches(func(_ context.Context, list []*outbox.Event) error {
@@ -200,7 +199,7 @@ func TestRateCountsTheEventsOfBatches(t *testing.T) {
 
 func TestConcurrencyAboveTheWorkers(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		publishApart(t, db, 400, "Paid")
 		var calls atomic.Int64
 		start(outbox.HandlerFunc(func(context.Context, *outbox.Event) error {

@@ -83,14 +83,16 @@ func waitEqualParts(t *testing.T, workers []*running) {
 	})
 }
 
-func TestReplicasShare(t *testing.T) {
+func TestReplicasShare(t *testing.T) { inBothGroups(t, testReplicasShare) }
+
+func testReplicasShare(t *testing.T, group string) {
 	t.Parallel()
 	t.Run("while they come and go, each event is handled once and each aggregate in order", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		j := newJournal()
 		start := func() *running {
-			return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
 		}
 		workers := []*running{start(), start(), start()}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -122,7 +124,7 @@ func TestReplicasShare(t *testing.T) {
 		}
 		cancel()
 		publishers.Wait()
-		eventually(t, db.Pool, 0, "published_at IS NULL")
+		eventually(t, db.Pool, 0, isUndelivered)
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		total := 0
@@ -149,7 +151,7 @@ func TestReplicasShare(t *testing.T) {
 		db := pgtest.Database(t)
 		j := newJournal()
 		start := func() *running {
-			return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
 		}
 		workers := []*running{start(), start(), start()}
 		for round := range 40 {
@@ -169,7 +171,7 @@ func TestReplicasShare(t *testing.T) {
 				workers = append(workers, start())
 			}
 			burst.Wait()
-			eventually(t, db.Pool, 0, "published_at IS NULL")
+			eventually(t, db.Pool, 0, isUndelivered)
 		}
 		for i, w := range workers {
 			if n := w.Health().Rescues; n > 0 {
@@ -184,7 +186,7 @@ func TestReplicasShare(t *testing.T) {
 		j := newJournal()
 		var workers []*running
 		for range 3 {
-			workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) }))
+			workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) }))
 		}
 		waitEqualParts(t, workers)
 		for range 3 {
@@ -195,7 +197,7 @@ func TestReplicasShare(t *testing.T) {
 			for range 50 {
 				publish1(t, db.Pool, newMessage("Placed"))
 			}
-			eventually(t, db.Pool, 0, "published_at IS NULL")
+			eventually(t, db.Pool, 0, isUndelivered)
 			waitEqualParts(t, workers)
 		}
 	})
@@ -204,9 +206,9 @@ func TestReplicasShare(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		j := newJournal()
-		old := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
+		old := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
 		waitPartitions(t, []*running{old}, "[64]")
-		newer := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+		newer := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) {
 			w.Subscribe("Placed", "mail", j)
 			w.Subscribe("Placed", "stock", j)
 		})
@@ -224,7 +226,7 @@ func TestReplicasShare(t *testing.T) {
 		db := pgtest.Database(t)
 		j := newJournal()
 		start := func(single bool) *running {
-			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
 		}
 		alone := start(true)
 		sharing := start(false)

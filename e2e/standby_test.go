@@ -174,7 +174,7 @@ func TestAddressLeadsToStandby(t *testing.T) {
 			if e := receive(t, events); e.ID != id {
 				t.Errorf("delivered event %d, want %d", e.ID, id)
 			}
-			eventually(t, db.Pool, 0, "published_at IS NULL")
+			eventually(t, db.Pool, 0, isUndelivered)
 			if err := w.Check(t.Context()); err != nil {
 				t.Errorf("Check after the recovery: %v", err)
 			}
@@ -238,7 +238,7 @@ func TestAddressLeadsToStandby(t *testing.T) {
 		cfg := outbox.Config{DatabaseURL: db.URL, MaxAttempts: 1, PollInterval: time.Second}
 		startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe("Placed", "test", outbox.TypedTx(pool, succeed)) })
 		id := publish1(t, db.Pool, newMessage("Placed"))
-		eventually(t, db.Pool, 1, fmt.Sprintf("id = %d AND published_at IS NOT NULL AND retry_count = 0", id))
+		eventually(t, db.Pool, 1, fmt.Sprintf("id = %d AND %s", id, isDelivered))
 	})
 
 	t.Run("the console", func(t *testing.T) {

@@ -39,9 +39,9 @@ func TestReaderThatPauses(t *testing.T) {
 		publish1(t, db.Pool, newMessage("Placed"))
 	}
 	waitHealth(t, w, "degraded", func(h outbox.Health) bool {
-		return h.Degraded && strings.HasPrefix(h.Reason, "the receiver of printer has taken nothing since ")
+		return h.Degraded && strings.HasPrefix(h.Reason, "the receiver of app/printer has taken nothing since ")
 	})
-	eventually(t, db.Pool, 0, "retry_count > 0")
+	checkFailures(t, db, 0, "retry_count > 0")
 
 	seen := map[string]int{}
 	lines := bufio.NewReader(reader)
@@ -56,9 +56,10 @@ func TestReaderThatPauses(t *testing.T) {
 	if len(seen) != events {
 		t.Errorf("%d lines are about %d events", events, len(seen))
 	}
-	eventually(t, db.Pool, events, "published_at IS NOT NULL AND retry_count = 0")
+	eventually(t, db.Pool, events, isDelivered)
 	waitHealth(t, w, "well", func(h outbox.Health) bool { return !h.Degraded })
 	if log := w.log.String(); strings.Count(log, `"receiver_stalled"`) != 1 || strings.Count(log, `"receiver_resumed"`) != 1 {
 		t.Error("the log does not say once that the reader has stopped, and once that it goes on")
 	}
+	w.checkNoAttemptUsed(db)
 }

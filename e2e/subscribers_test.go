@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -87,12 +88,16 @@ const insertMany = `INSERT INTO events.outbox (aggregate_type, aggregate_id, eve
 // One subscriber fails every event, and another hangs. The healthy subscriber receives all events,
 // and the other two catch up once they recover.
 func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
+	inBothGroups(t, testSubscribersMakeTheirOwnProgress)
+}
+
+func testSubscribersMakeTheirOwnProgress(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var g got
 	var mended atomic.Bool
 	release := make(chan struct{})
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}, func(w *outbox.Worker) {
 		w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 		w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 			if !mended.Load() {
@@ -111,10 +116,10 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.wait(t, "receipts", events)
-	eventually(t, db.Pool, aggregates, "id IN (SELECT outbox_id FROM events.outbox_owed)")
+	awaitFailures(t, db, aggregates, "last_error = 'away'")
 	var rows, retries int
 	if err := db.Pool.QueryRow(t.Context(), `SELECT count(*), count(*) FILTER (WHERE retry_count = 1 AND last_error = 'away')
-		FROM events.outbox_owed WHERE subscriber = 'analytics'`).Scan(&rows, &retries); err != nil {
+		FROM events.outbox_owed WHERE subscriber = $1`, groups.Stored(group, "analytics")).Scan(&rows, &retries); err != nil {
 		t.Fatal(err)
 	}
 	if rows != aggregates || retries != aggregates {
@@ -141,7 +146,9 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 // A temporarily unavailable receiver uses up no attempts, or at most one if the event could have
 // caused the error. All events must arrive as soon as it recovers, without waiting for the retry
 // backoff of an hour.
-func TestReceiverAway(t *testing.T) {
+func TestReceiverAway(t *testing.T) { inBothGroups(t, testReceiverAway) }
+
+func testReceiverAway(t *testing.T, group string) {
 	t.Parallel()
 	sure := outbox.Unavailable(errors.New("away"))
 	perhaps := &net.OpError{Op: "read", Err: errors.New("reset")}
@@ -164,7 +171,7 @@ func TestReceiverAway(t *testing.T) {
 			var g got
 			var back atomic.Bool
 			var most atomic.Int64 // the highest attempt number seen
-			w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+			w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}, func(w *outbox.Worker) {
 				w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 					most.Store(max(most.Load(), int64(e.Attempt)))
 					if !back.Load() {
@@ -218,7 +225,7 @@ func TestPollerOfSomebodyElse(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var g got
-	startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: unnamed}, func(w *outbox.Worker) {
 		w.Subscribe("Happened", "ours", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("ours", e); return nil }))
 	})
 	const events = 3000
@@ -253,15 +260,15 @@ func TestPollerOfSomebodyElse(t *testing.T) {
 // continue. Once resumed, it receives all events in order.
 func TestPause(t *testing.T) {
 	t.Parallel()
-	for name, others := range map[string]int{"the only subscriber": 0, "one of two": 1} {
+	for name, l := range layouts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			var g got
 			start := func() *running {
-				return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+				return startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(l.group)}, func(w *outbox.Worker) {
 					w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("analytics", e); return nil }))
-					for range others {
+					for range l.others {
 						w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 					}
 				})
@@ -272,14 +279,14 @@ func TestPause(t *testing.T) {
 				if _, err := db.Pool.Exec(t.Context(), insertMany, events, 5); err != nil {
 					t.Fatal(err)
 				}
-				if others > 0 {
+				if l.others > 0 {
 					g.wait(t, "receipts", before+events)
 				}
 			}
 			first := start()
 			publish(100)
 			g.wait(t, "analytics", 100)
-			if _, err := admin.Pause(t.Context(), db.Pool, "analytics", admin.Order{}); err != nil {
+			if _, err := admin.Pause(t.Context(), db.Pool, groups.Stored(l.group, "analytics"), admin.Order{}); err != nil {
 				t.Fatal(err)
 			}
 			first.waitForLog(`"message":"subscriber_paused"`)
@@ -289,13 +296,13 @@ func TestPause(t *testing.T) {
 			}
 			second := start()
 			publish(2000)
-			if others > 0 {
+			if l.others > 0 {
 				g.wait(t, "receipts", 2200)
 			}
 			if n, _ := g.total("analytics"); n != 100 {
 				t.Errorf("it got %d events while it was paused", n-100)
 			}
-			if err := admin.Resume(t.Context(), db.Pool, "analytics", admin.Order{}); err != nil {
+			if err := admin.Resume(t.Context(), db.Pool, groups.Stored(l.group, "analytics"), admin.Order{}); err != nil {
 				t.Fatal(err)
 			}
 			g.wait(t, "analytics", 2200)
@@ -313,7 +320,7 @@ func TestPause(t *testing.T) {
 
 func TestResumeMakesAllRetriesDue(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		const events = 250 // more than two pages
 		publishApart(t, db, events, "Paid")
 		var calls atomic.Int64
@@ -324,13 +331,13 @@ func TestResumeMakesAllRetriesDue(t *testing.T) {
 			}
 			return nil
 		}))
-		eventually(t, db.Pool, events, "next_retry_at IS NOT NULL OR id IN (SELECT outbox_id FROM events.outbox_owed)")
-		_, err := admin.Pause(t.Context(), db.Pool, "hook", admin.Order{})
+		awaitFailures(t, db, events, "NOT dead")
+		_, err := admin.Pause(t.Context(), db.Pool, groups.Stored(r.group, "hook"), admin.Order{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.waitForLog("subscriber_paused")
-		err = admin.Resume(t.Context(), db.Pool, "hook", admin.Order{})
+		err = admin.Resume(t.Context(), db.Pool, groups.Stored(r.group, "hook"), admin.Order{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -341,12 +348,12 @@ func TestResumeMakesAllRetriesDue(t *testing.T) {
 // Events that always fail do not block other events, however many of them there are.
 func TestEventsThatAlwaysFail(t *testing.T) {
 	t.Parallel()
-	for name, others := range map[string]int{"alone": 0, "one of two": 1} {
+	for name, l := range layouts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			var g got
-			startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+			startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(l.group)}, func(w *outbox.Worker) {
 				w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 					if string(e.Data) == "0" {
 						return errors.New("cannot handle this")
@@ -354,7 +361,7 @@ func TestEventsThatAlwaysFail(t *testing.T) {
 					g.take("analytics", e)
 					return nil
 				}))
-				for range others {
+				for range l.others {
 					w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 				}
 			})
@@ -372,12 +379,14 @@ func TestEventsThatAlwaysFail(t *testing.T) {
 
 // An event commits after a later event of its aggregate was delivered, and then fails. The later
 // event is not redelivered.
-func TestLateCommitRepeatsNothing(t *testing.T) {
+func TestLateCommitRepeatsNothing(t *testing.T) { inBothGroups(t, testLateCommitRepeatsNothing) }
+
+func testLateCommitRepeatsNothing(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var g got
 	var failed atomic.Bool
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(10 * time.Millisecond)}, func(w *outbox.Worker) {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(10 * time.Millisecond), Group: orUnnamed(group)}, func(w *outbox.Worker) {
 		w.Subscribe("Happened", "ledger", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 			if e.ID == 1 && !failed.Swap(true) {
 				return errors.New("not now")
@@ -413,7 +422,9 @@ func TestLateCommitRepeatsNothing(t *testing.T) {
 // Two workers run subscribers that fail, stall and give up, while sessions are terminated and
 // workers replaced. Every subscriber must receive every event, with first deliveries in order. The
 // audit must contain each event once.
-func TestSubscribersUnderFire(t *testing.T) {
+func TestSubscribersUnderFire(t *testing.T) { inBothGroups(t, testSubscribersUnderFire) }
+
+func testSubscribersUnderFire(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	ctx := t.Context()
@@ -422,11 +433,13 @@ func TestSubscribersUnderFire(t *testing.T) {
 	}
 	var g got
 	var calm atomic.Bool
+	cfg := configure(t, outbox.Config{
+		DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000, Audit: true,
+		ShutdownGrace: 30 * time.Millisecond,
+		Group:         orUnnamed(group),
+	})
 	work := func(ctx context.Context) error {
-		w, err := outbox.NewWorker(outbox.Config{
-			DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000, Audit: true,
-			ShutdownGrace: 30 * time.Millisecond,
-		})
+		w, err := outbox.NewWorker(cfg)
 		if err != nil {
 			return err
 		}

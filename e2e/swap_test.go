@@ -59,7 +59,7 @@ func swapUnderWorkers(t *testing.T, group string) {
 			return nil
 		}))
 	}
-	cfg := outbox.Config{DatabaseURL: db.URL, Group: group, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
+	cfg := outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group), PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
 	owner := startWorker(t, cfg, collect)
 	startWorker(t, cfg, collect)
 
@@ -103,7 +103,7 @@ func swapUnderWorkers(t *testing.T, group string) {
 		t.Fatal(err)
 	}
 	publish(10)
-	eventually(t, db.Pool, 0, "published_at IS NULL")
+	eventually(t, db.Pool, 0, isUndelivered)
 	a := owner.Health().Partitions
 	b := late.Health().Partitions
 	if a < 21 || b < 21 {
@@ -113,7 +113,7 @@ func swapUnderWorkers(t *testing.T, group string) {
 		t.Error(err)
 	}
 	publish(10)
-	eventually(t, db.Pool, 0, "published_at IS NULL")
+	eventually(t, db.Pool, 0, isUndelivered)
 
 	mu.Lock()
 	defer mu.Unlock()
@@ -126,10 +126,14 @@ func swapUnderWorkers(t *testing.T, group string) {
 
 // TestSwappedTableWithoutItsSequence drops the old table, and the sequence with it.
 func TestSwappedTableWithoutItsSequence(t *testing.T) {
+	inBothGroups(t, testSwappedTableWithoutItsSequence)
+}
+
+func testSwappedTableWithoutItsSequence(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	events, handler := collect()
-	cfg := outbox.Config{DatabaseURL: db.URL, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
+	cfg := outbox.Config{DatabaseURL: db.URL, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond, Group: orUnnamed(group)}
 	subscribe := func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) }
 	first := startWorker(t, cfg, subscribe)
 	receiveNew := func() {
@@ -157,13 +161,13 @@ func TestSwappedTableWithoutItsSequence(t *testing.T) {
 	if e := receive(t, events); e.ID != 1000 {
 		t.Errorf("delivered %d, want 1000", e.ID)
 	}
-	eventually(t, db.Pool, 0, "published_at IS NULL")
+	eventually(t, db.Pool, 0, isUndelivered)
 	startWorker(t, cfg, subscribe)
 	if err := migrations.Apply(t.Context(), db.URL); err != nil {
 		t.Fatal(err)
 	}
 	receiveNew()
-	eventually(t, db.Pool, 0, "published_at IS NULL")
+	eventually(t, db.Pool, 0, isUndelivered)
 	// The owner may lose its session once, if it was reading the sequence during the DROP.
 	if log := first.log.String(); strings.Count(log, "owner_lost") > 1 {
 		t.Errorf("the owner loses its place again and again:\n%s", log)
@@ -178,7 +182,7 @@ func TestEmptiedTableWithAReceipt(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	publish1(t, db.Pool, newMessage("Placed"))
-	if _, err := db.Pool.Exec(t.Context(), "SELECT events.outbox_complete(1, 'ledger'); TRUNCATE events.outbox RESTART IDENTITY CASCADE"); err != nil {
+	if _, err := db.Pool.Exec(t.Context(), "SELECT events.outbox_complete(1, 'app/ledger'); TRUNCATE events.outbox RESTART IDENTITY CASCADE"); err != nil {
 		t.Fatal(err)
 	}
 	events, handler := collect()
@@ -188,7 +192,7 @@ func TestEmptiedTableWithAReceipt(t *testing.T) {
 		}))
 	})
 	publish1(t, db.Pool, newMessage("Placed"))
-	eventually(t, db.Pool, 0, "published_at IS NULL")
+	eventually(t, db.Pool, 0, isUndelivered)
 	if len(events) != 1 {
 		t.Errorf("the handler ran %d times", len(events))
 	}

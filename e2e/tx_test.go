@@ -26,7 +26,7 @@ type transfer struct {
 // total must be exact, both for a lone subscriber and for one of several.
 func TestTypedTxBooksOnce(t *testing.T) {
 	t.Parallel()
-	for name, others := range map[string]int{"alone": 0, "one of several": 1} {
+	for name, l := range layouts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
@@ -48,7 +48,7 @@ func TestTypedTxBooksOnce(t *testing.T) {
 						if err != nil {
 							continue
 						}
-						w, err := outbox.NewWorker(outbox.Config{Pool: pool, Retry: dispatch.Ladder(10 * time.Millisecond), MaxAttempts: 1_000_000, ShutdownGrace: 20 * time.Millisecond})
+						w, err := outbox.NewWorker(configure(t, outbox.Config{Pool: pool, Retry: dispatch.Ladder(10 * time.Millisecond), MaxAttempts: 1_000_000, ShutdownGrace: 20 * time.Millisecond, Group: orUnnamed(l.group)}))
 						if err != nil {
 							t.Error(err)
 							return
@@ -56,7 +56,7 @@ func TestTypedTxBooksOnce(t *testing.T) {
 						handlers := []outbox.Handler{outbox.TypedTx(pool, book), outbox.TypedTxBatch(pool, book)}
 						turn := starts.Add(1)
 						w.Subscribe("Transferred", "ledger", handlers[turn%2])
-						for range others {
+						for range l.others {
 							w.Subscribe("Transferred", "receipts", outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
 								if rand.IntN(5) == 0 {
 									return errors.New("not now")
@@ -102,11 +102,13 @@ func TestTypedTxBooksOnce(t *testing.T) {
 	}
 }
 
-func TestComplete(t *testing.T) {
+func TestComplete(t *testing.T) { inBothGroups(t, testComplete) }
+
+func testComplete(t *testing.T, group string) {
 	t.Parallel()
 	run := func(t *testing.T, db *pgtest.DB, h outbox.Handler, opts ...outbox.SubscribeOption) *running {
 		t.Helper()
-		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", h, opts...) })
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", h, opts...) })
 		publish1(t, db.Pool, newMessage("Placed"))
 		return w
 	}
@@ -117,7 +119,7 @@ func TestComplete(t *testing.T) {
 			_, err := tx.Exec(ctx, "CREATE TABLE done ()")
 			return errors.Join(err, errors.New("no"))
 		}))
-		eventually(t, db.Pool, 1, "retry_count = 1 AND last_error = 'no' AND to_regclass('done') IS NULL AND NOT EXISTS (SELECT FROM events.outbox_receipt)")
+		awaitFailures(t, db, 1, "retry_count = 1 AND last_error = 'no' AND to_regclass('done') IS NULL AND NOT EXISTS (SELECT FROM events.outbox_receipt)")
 	})
 	t.Run("what is wrong is said", func(t *testing.T) {
 		t.Parallel()
@@ -143,7 +145,7 @@ func TestComplete(t *testing.T) {
 		} {
 			db := pgtest.Database(t)
 			run(t, db, try.h, try.opts...)
-			eventually(t, db.Pool, 1, "retry_count = 1 AND last_error LIKE '%"+strings.ReplaceAll(want, "'", "''")+"%'")
+			awaitFailures(t, db, 1, "retry_count = 1 AND last_error LIKE '%"+strings.ReplaceAll(want, "'", "''")+"%'")
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -17,15 +18,18 @@ func TestPayloadThatCannotBeFetched(t *testing.T) {
 	t.Parallel()
 	const owed = `UPDATE events.outbox SET published_at = now();
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-		SELECT min(id), 'a', aggregate_type, aggregate_id, true FROM events.outbox GROUP BY 3, 4`
+		SELECT min(id), '%s', aggregate_type, aggregate_id, true FROM events.outbox GROUP BY 3, 4`
 	for name, tt := range map[string]struct {
+		group       string
 		subscribers []string
 		sql         string
 	}{
-		"new":         {[]string{"a"}, ""},
-		"for several": {[]string{"a", "b"}, ""},
-		"in retry":    {[]string{"a"}, "UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE event_type = 'Odd'"},
-		"owed":        {[]string{"a"}, owed},
+		"new":         {unnamed, []string{"a"}, ""},
+		"for several": {unnamed, []string{"a", "b"}, ""},
+		"in retry":    {unnamed, []string{"a"}, "UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE event_type = 'Odd'"},
+		"owed":        {unnamed, []string{"a"}, fmt.Sprintf(owed, "a")},
+		"named, new":  {defaultGroup, []string{"a", "b"}, ""},
+		"named, owed": {defaultGroup, []string{"a"}, fmt.Sprintf(owed, "app/a")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -33,7 +37,7 @@ func TestPayloadThatCannotBeFetched(t *testing.T) {
 			db.Exec(t, `SELECT CASE WHEN n IN (1, 4) THEN events.publish('order', n % 2, 'Odd', `+pgtest.Unsendable+`)
 				ELSE events.publish('order', n % 2, 'Plain', '"x"') END FROM generate_series(1, 6) n;`+tt.sql)
 			events, handler := collect()
-			startWorker(t, outbox.Config{Pool: db.Pool}, func(w *outbox.Worker) {
+			startWorker(t, outbox.Config{Pool: db.Pool, Group: tt.group}, func(w *outbox.Worker) {
 				for _, name := range tt.subscribers {
 					w.Subscribe(outbox.AnyType, name, handler)
 				}
@@ -43,8 +47,7 @@ func TestPayloadThatCannotBeFetched(t *testing.T) {
 					t.Errorf("delivered %+v", e)
 				}
 			}
-			const dead = "next_retry_at = 'infinity' AND last_error LIKE '%cannot be fetched%22P05%'"
-			eventually(t, db.Pool, 2, dead+" OR id IN (SELECT outbox_id FROM events.outbox_owed WHERE "+dead+")")
+			awaitFailures(t, db, 2*len(tt.subscribers), "dead AND last_error LIKE '%cannot be fetched%22P05%'")
 		})
 	}
 }
@@ -59,16 +62,18 @@ func encoded(t *testing.T, encoding string) *pgtest.DB {
 }
 
 // SQL_ASCII stores any bytes, also in the names that every fetch reads.
-func TestBytesThatAreNoText(t *testing.T) {
+func TestBytesThatAreNoText(t *testing.T) { inBothGroups(t, testBytesThatAreNoText) }
+
+func testBytesThatAreNoText(t *testing.T, group string) {
 	t.Parallel()
 	db := encoded(t, "SQL_ASCII")
 	db.Exec(t, `SELECT events.publish('order', 1, chr(252), to_jsonb(chr(252))), events.publish('order', 1, 'Plain', '"Müller"')`)
 	events, handler := collect()
-	startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "a", handler) })
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "a", handler) })
 	if e := receive(t, events); string(e.Data) != `"Müller"` {
 		t.Errorf("delivered %q", e.Data)
 	}
-	eventually(t, db.Pool, 1, "next_retry_at = 'infinity' AND last_error LIKE '%not UTF-8'")
+	awaitFailures(t, db, 1, "dead AND last_error LIKE '%not UTF-8'")
 }
 
 func TestDefinitionsTakeKeysInAnyEncoding(t *testing.T) {

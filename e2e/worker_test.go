@@ -16,6 +16,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -53,81 +54,10 @@ func TestWorker(t *testing.T) {
 		if err != nil || public != e.PublicID {
 			t.Errorf("public id %s by look-up (%v), %s as delivered", public, err, e.PublicID)
 		}
-		eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+		eventually(t, db.Pool, 1, isDelivered)
 		if len(events) > 0 {
 			t.Error("an event that was rolled back was delivered")
 		}
-	})
-
-	t.Run("a retry calls only the subscribers that have not succeeded, also after a restart", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		var calls [2]atomic.Int32
-		register := func(w *outbox.Worker) {
-			w.Subscribe("Placed", "good", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { calls[0].Add(1); return nil }))
-			w.Subscribe(outbox.AnyType, "bad", outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
-				if calls[1].Add(1) < 3 {
-					return errors.New("not yet")
-				}
-				return nil
-			}))
-		}
-		cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond, never)}
-		w := startWorker(t, cfg, register)
-		publish1(t, db.Pool, newMessage("Placed"))
-		const owed = "EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = outbox.id AND %s)"
-		eventually(t, db.Pool, 1, fmt.Sprintf(owed, "w.subscriber = 'bad' AND w.retry_count = 2 AND w.last_error = 'not yet'"))
-		if err := w.stop(); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := db.Pool.Exec(t.Context(), "UPDATE events.outbox_owed SET next_retry_at = now()"); err != nil {
-			t.Fatal(err)
-		}
-		startWorker(t, cfg, register)
-		eventually(t, db.Pool, 1, "NOT "+fmt.Sprintf(owed, "true"))
-		good := calls[0].Load()
-		bad := calls[1].Load()
-		if good != 1 || bad != 3 {
-			t.Errorf("good was called %d times and bad %d times, want 1 and 3", good, bad)
-		}
-	})
-
-	t.Run("a panic is a failure, and its stack is logged", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
-			w.Subscribe(outbox.AnyType, "test", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { panic("oh") }))
-		})
-		publish1(t, db.Pool, newMessage("Placed"))
-		eventually(t, db.Pool, 1, "retry_count = 1 AND last_error LIKE '%panic: oh%' AND next_retry_at > now() + interval '50 s'")
-		if log := w.log.String(); !strings.Contains(log, "worker_test.go") {
-			t.Errorf("no stack in the log:\n%s", log)
-		}
-	})
-
-	t.Run("a type that nobody subscribes to holds up nobody, and waits for a worker that knows it", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		events, handler := collect()
-		w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
-		unknown := newMessage("Unknown")
-		known := newMessage("Placed")
-		known.AggregateType = unknown.AggregateType
-		known.AggregateID = unknown.AggregateID
-		publish1(t, db.Pool, unknown)
-		publish1(t, db.Pool, known)
-		if e := receive(t, events); e.Type != "Placed" {
-			t.Errorf("received %s", e.Type)
-		}
-		eventually(t, db.Pool, 1, "EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = outbox.id AND w.subscriber = '' AND w.next_retry_at = 'infinity')")
-		if err := w.stop(); err != nil {
-			t.Fatal(err)
-		}
-		startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
-		if e := receive(t, events); e.Type != "Unknown" {
-			t.Errorf("received %s", e.Type)
-		}
-		eventually(t, db.Pool, 2, "published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_owed)")
 	})
 
 	t.Run("settings of a pool in an address do not reach the server", func(t *testing.T) {
@@ -155,31 +85,6 @@ func TestWorker(t *testing.T) {
 		w.Wake()
 		if e := receive(t, events); e.ID != id {
 			t.Errorf("delivered %d, want %d", e.ID, id)
-		}
-	})
-
-	t.Run("a standby says where the owner delivers, if that is elsewhere", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		_, handler := collect()
-		subscribe := func(names ...string) func(*outbox.Worker) {
-			return func(w *outbox.Worker) {
-				for _, name := range names {
-					w.Subscribe("Placed", name, handler)
-				}
-			}
-		}
-		startWorker(t, outbox.Config{DatabaseURL: db.URL}, subscribe("shipping", "receipts"))
-		same := startWorker(t, outbox.Config{DatabaseURL: db.URL}, subscribe("receipts", "shipping"))
-		other := startWorker(t, outbox.Config{DatabaseURL: db.URL}, subscribe("analytics"))
-		pgtest.Eventually(t, func() error {
-			if log := other.log.String(); !strings.Contains(log, `"owner_delivers_to":"receipts, shipping","this_worker_delivers_to":"analytics"`) {
-				return fmt.Errorf("the log of the other program says\n%s", log)
-			}
-			return nil
-		})
-		if log := same.log.String(); strings.Contains(log, "elsewhere") {
-			t.Errorf("a replica warns of its like:\n%s", log)
 		}
 	})
 
@@ -211,13 +116,114 @@ func TestWorker(t *testing.T) {
 			})
 		}
 		group.Wait()
-		eventually(t, db.Pool, 8*30*4, "published_at IS NOT NULL")
+		eventually(t, db.Pool, 8*30*4, isDelivered)
 		mu.Lock()
 		defer mu.Unlock()
 		for aggregate, ids := range seen {
 			if len(ids) != 120 || !slices.IsSorted(ids) {
 				t.Errorf("aggregate %s: %v", aggregate, ids)
 			}
+		}
+	})
+}
+
+func TestWorkerInAnyGroup(t *testing.T) { inBothGroups(t, testWorkerInAnyGroup) }
+
+func testWorkerInAnyGroup(t *testing.T, group string) {
+	t.Parallel()
+
+	t.Run("a retry calls only the subscribers that have not succeeded, also after a restart", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		var calls [2]atomic.Int32
+		register := func(w *outbox.Worker) {
+			w.Subscribe("Placed", "good", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { calls[0].Add(1); return nil }))
+			w.Subscribe(outbox.AnyType, "bad", outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
+				if calls[1].Add(1) < 3 {
+					return errors.New("not yet")
+				}
+				return nil
+			}))
+		}
+		cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond, never), Group: orUnnamed(group)}
+		w := startWorker(t, cfg, register)
+		publish1(t, db.Pool, newMessage("Placed"))
+		awaitFailures(t, db, 1, "retry_count = 2 AND last_error = 'not yet' AND subscriber = '"+groups.Stored(group, "bad")+"'")
+		if err := w.stop(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := db.Pool.Exec(t.Context(), "UPDATE events.outbox_owed SET next_retry_at = now()"); err != nil {
+			t.Fatal(err)
+		}
+		startWorker(t, cfg, register)
+		eventually(t, db.Pool, 1, isDelivered)
+		good := calls[0].Load()
+		bad := calls[1].Load()
+		if good != 1 || bad != 3 {
+			t.Errorf("good was called %d times and bad %d times, want 1 and 3", good, bad)
+		}
+	})
+
+	t.Run("a panic is a failure, and its stack is logged", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) {
+			w.Subscribe(outbox.AnyType, "test", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { panic("oh") }))
+		})
+		publish1(t, db.Pool, newMessage("Placed"))
+		awaitFailures(t, db, 1, "retry_count = 1 AND last_error LIKE '%panic: oh%' AND next_retry_at > now() + interval '50 s'")
+		if log := w.log.String(); !strings.Contains(log, "worker_test.go") {
+			t.Errorf("no stack in the log:\n%s", log)
+		}
+	})
+
+	t.Run("a type that nobody subscribes to holds up nobody, and waits for a worker that knows it", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		events, handler := collect()
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
+		unknown := newMessage("Unknown")
+		known := newMessage("Placed")
+		known.AggregateType = unknown.AggregateType
+		known.AggregateID = unknown.AggregateID
+		publish1(t, db.Pool, unknown)
+		publish1(t, db.Pool, known)
+		if e := receive(t, events); e.Type != "Placed" {
+			t.Errorf("received %s", e.Type)
+		}
+		awaitFailures(t, db, 1, "subscriber = '' AND dead")
+		if err := w.stop(); err != nil {
+			t.Fatal(err)
+		}
+		startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
+		if e := receive(t, events); e.Type != "Unknown" {
+			t.Errorf("received %s", e.Type)
+		}
+		eventually(t, db.Pool, 2, "published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_owed)")
+	})
+
+	t.Run("a standby says where the owner delivers, if that is elsewhere", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		_, handler := collect()
+		subscribe := func(names ...string) func(*outbox.Worker) {
+			return func(w *outbox.Worker) {
+				for _, name := range names {
+					w.Subscribe("Placed", name, handler)
+				}
+			}
+		}
+		startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, subscribe("shipping", "receipts"))
+		same := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, subscribe("receipts", "shipping"))
+		other := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, subscribe("analytics"))
+		pgtest.Eventually(t, func() error {
+			if log := other.log.String(); !strings.Contains(log, `"owner_delivers_to":"receipts, shipping","this_worker_delivers_to":"analytics"`) {
+				return fmt.Errorf("the log of the other program says\n%s", log)
+			}
+			return nil
+		})
+		if log := same.log.String(); strings.Contains(log, "elsewhere") {
+			t.Errorf("a replica warns of its like:\n%s", log)
 		}
 	})
 }
@@ -277,7 +283,7 @@ func TestWorkerWithoutItsListener(t *testing.T) {
 		for !w.Health().Degraded && time.Now().Before(deadline) {
 			publish1(t, db.Pool, newMessage("Placed"))
 			receive(t, events)
-			eventually(t, db.Pool, 0, "published_at IS NULL")
+			eventually(t, db.Pool, 0, isUndelivered)
 		}
 		waitHealth(t, w, "degraded", func(h outbox.Health) bool { return h.Degraded && strings.Contains(h.Reason, "migrate notify") })
 	})
@@ -298,7 +304,7 @@ func TestWorkerRefusesToStart(t *testing.T) {
 	run := func(t *testing.T, cfg outbox.Config) error {
 		t.Helper()
 		cfg.ConnectTimeout = 5 * time.Second
-		w, err := outbox.NewWorker(cfg)
+		w, err := outbox.NewWorker(configure(t, cfg))
 		if err != nil {
 			return err
 		}
