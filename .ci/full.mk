@@ -66,6 +66,9 @@ full/failover:
 	$(REPORT) -tier failover -in ./e2e $(GO_TEST) -args -failovers 10
 	$(REPORT) -tier failover -in ./cmd/outbox $(GO_TEST) -args -pooled.full
 
+full/pooler:
+	$(REPORT) -tier gate,pooler -in ./e2e $(GO_TEST) -skip ^TestDocumented -args -pooler
+
 full/chaos: chaos
 
 full/stress: stress

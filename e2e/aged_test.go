@@ -103,6 +103,7 @@ func retype(o *oldOutbox, subscription, eventType string) {
 // times the history. It compares the statements, the rows read and the buffers.
 func TestCostDoesNotGrowWithHistory(t *testing.T) {
 	tier.In(t, tier.Slow)
+	withoutPooler(t, "sessions report their counters when they end")
 	t.Parallel()
 	var costs [2][]cost
 	var deadLetters [2]int64

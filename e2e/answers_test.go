@@ -41,7 +41,7 @@ func (p *programs) emit(types ...string) {
 // subscription turn its events into dead letters. The suffix "~" makes it skip received events.
 func (p *programs) runOnce(group string, subscriptions ...string) {
 	p.t.Helper()
-	w, err := outbox.NewWorker(configure(p.t, outbox.Config{Pool: p.db.Pool, Group: orUnnamed(group)}))
+	w, err := outbox.NewWorker(configure(p.t, outbox.Config{DatabaseURL: p.db.URL, Group: orUnnamed(group)}))
 	p.must(err)
 	for _, s := range subscriptions {
 		name, eventType, _ := strings.Cut(strings.TrimRight(s, "!~"), "=")
@@ -127,7 +127,7 @@ func (p *programs) replayFrom(subscriber string, id int64) {
 }
 
 func TestAnswersAcrossDeploys(t *testing.T) {
-	tier.In(t, tier.Slow)
+	tier.In(t, tier.Slow, tier.Pooler)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		group  string

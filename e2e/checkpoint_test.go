@@ -37,7 +37,7 @@ func (p *programs) checkpointsEndAt(id int64) {
 // The history has the ids 1 to 100 and 5,001 to 5,100, and all checkpoints are above it. New events
 // then get ids below the checkpoints. One run of each group must deliver them.
 func TestRestoreWithSequenceSetBack(t *testing.T) {
-	tier.In(t, tier.Slow, tier.Race)
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	t.Parallel()
 	const setBack = "SELECT setval('events.outbox_id_seq', 2000)"
 	for name, c := range map[string]struct{ before, after string }{

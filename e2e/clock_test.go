@@ -10,6 +10,7 @@ import (
 
 // TestClockDiffers gives the database a clock that is ten minutes fast.
 func TestClockDiffers(t *testing.T) {
+	withoutPooler(t, "PgBouncer refuses the search_path that sets the clock")
 	t.Parallel()
 	db := pgtest.Database(t)
 	for _, tt := range []struct{ name, url, reason string }{

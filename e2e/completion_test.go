@@ -121,13 +121,13 @@ func (want attempt) check(t *testing.T, db *pgtest.DB, group string, h outbox.Ha
 }
 
 func openSQL(t *testing.T, db *pgtest.DB) *sql.DB {
-	sqlDB := stdlib.OpenDB(*db.Pool.Config().ConnConfig)
+	sqlDB := stdlib.OpenDB(*appPool(t, db).Config().ConnConfig)
 	t.Cleanup(func() { _ = sqlDB.Close() })
 	return sqlDB
 }
 
 func TestTypedTxDeliversOnlyWhatItCommits(t *testing.T) {
-	tier.In(t, tier.Slow)
+	tier.In(t, tier.Slow, tier.Pooler)
 	inBothGroups(t, testTypedTxDeliversOnlyWhatItCommits)
 }
 
@@ -155,7 +155,7 @@ func testTypedTxDeliversOnlyWhatItCommits(t *testing.T, group string) {
 		t.Run(name+" with pgx", func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			c.want.check(t, db, group, outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
+			c.want.check(t, db, group, outbox.TypedTx(appPool(t, db), func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
 				return scriptedPGX(ctx, tx).run(ctx, db, c.steps)
 			}))
 		})
@@ -201,9 +201,10 @@ func testCompleteCountsOnlyIfCommitted(t *testing.T, group string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
+			pool := appPool(t, db)
 			c.want.check(t, db, group, outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
 				for _, steps := range c.transactions {
-					tx, err := db.Pool.Begin(ctx)
+					tx, err := pool.Begin(ctx)
 					if err != nil {
 						return err
 					}
@@ -225,11 +226,12 @@ func TestMiddlewareMayOwnTheTransaction(t *testing.T) {
 		t.Run(end, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
+			pool := appPool(t, db)
 			var tx pgx.Tx
 			handler := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error { return bookOnce(ctx, tx, e) })
 			want.check(t, db, defaultGroup, handler, func(next outbox.Handler) outbox.Handler {
 				return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) (err error) {
-					tx, err = db.Pool.Begin(ctx)
+					tx, err = pool.Begin(ctx)
 					if err != nil {
 						return err
 					}
@@ -252,9 +254,9 @@ func TestOnlyMiddlewareMayDropTheErrorOfTypedTx(t *testing.T) {
 		})
 	}
 	db := pgtest.Database(t)
-	attempt{failure: notCommitted}.check(t, db, defaultGroup, dropError(outbox.TypedTx(db.Pool, fail)))
+	attempt{failure: notCommitted}.check(t, db, defaultGroup, dropError(outbox.TypedTx(appPool(t, db), fail)))
 	db = pgtest.Database(t)
-	attempt{}.check(t, db, defaultGroup, outbox.TypedTx(db.Pool, fail), dropError)
+	attempt{}.check(t, db, defaultGroup, outbox.TypedTx(appPool(t, db), fail), dropError)
 }
 
 // The receipt of the first handler makes the second one skip the event.
@@ -271,9 +273,10 @@ func TestSecondTypedTxIsNotSkippedSilently(t *testing.T) {
 		t.Run(calls, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
+			pool := appPool(t, db)
 			own := func(end string) outbox.HandlerFunc {
 				return func(ctx context.Context, _ *outbox.Event) error {
-					tx, err := db.Pool.Begin(ctx)
+					tx, err := pool.Begin(ctx)
 					if err != nil {
 						return err
 					}
@@ -283,7 +286,7 @@ func TestSecondTypedTxIsNotSkippedSilently(t *testing.T) {
 			handlers := map[string]outbox.Handler{
 				"own":       own(stepCommit),
 				"abandoned": own(stepRollback),
-				"pgx": outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ struct{}) error {
+				"pgx": outbox.TypedTx(pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ struct{}) error {
 					return scriptedPGX(ctx, tx).exec(stepBook)
 				}),
 				"sql": outbox.TypedSQLTx(openSQL(t, db), func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, _ struct{}) error {

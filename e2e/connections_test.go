@@ -47,11 +47,14 @@ func TestPoolOfAService(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"cache_statement", "cache_describe", "describe_exec", "exec&statement_cache_capacity=0&description_cache_capacity=0", "simple_protocol"} {
 		t.Run(mode, func(t *testing.T) {
+			if mode == "cache_statement" || mode == "describe_exec" {
+				withoutPooler(t, "the service's own statements need one session in this mode")
+			}
 			t.Parallel()
 			db := pgtest.Database(t)
 			db.SetDefaults(t, "default_transaction_isolation = 'repeatable read'", "DateStyle = German")
 			db.Exec(t, `ALTER TABLE events.outbox ADD CHECK (published_at IS NULL OR current_setting('transaction_isolation') = 'read committed')`)
-			pool := poolAt(t, db.URL+"&default_query_exec_mode="+mode)
+			pool := poolOf(t, db.URL+"&default_query_exec_mode="+mode, 4)
 			w := startWorker(t, outbox.Config{Pool: pool, Retry: dispatch.Ladder(time.Millisecond)}, func(w *outbox.Worker) {
 				w.Subscribe("Plain", "test", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 				w.Subscribe("Placed", "test", outbox.TypedTx(pool, func(_ context.Context, _ pgx.Tx, e *outbox.Event, _ struct{}) error {
@@ -78,6 +81,7 @@ func TestPoolOfAService(t *testing.T) {
 func TestWorkerWhoseSessionChanges(t *testing.T) { inBothGroups(t, testWorkerWhoseSessionChanges) }
 
 func testWorkerWhoseSessionChanges(t *testing.T, group string) {
+	withoutPooler(t, ownPooler)
 	t.Parallel()
 	db := pgtest.Database(t)
 	pooler := db.PgBouncer(t, "pool_mode = session")
@@ -103,6 +107,7 @@ func testWorkerWhoseSessionChanges(t *testing.T, group string) {
 }
 
 func TestPasswordThatChanges(t *testing.T) {
+	withoutPooler(t, "the pooler logs in with a fixed password")
 	t.Parallel()
 	db := pgtest.DatabaseOn(t, passwordServer(t))
 	role, as := db.AsWorker(t)

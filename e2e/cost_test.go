@@ -74,6 +74,7 @@ func (c *statementCounter) check(budget map[string]quota, events int) error {
 // TestStatementBudget lists every statement that workers repeat, idle and for each event. A group's
 // periodic work must be done once, whatever the number of its replicas.
 func TestStatementBudget(t *testing.T) {
+	withoutPooler(t, "the pool's tracer does not see the sessions of ListenURL")
 	t.Parallel()
 	const (
 		groups   = 2
@@ -160,6 +161,7 @@ func TestStatementBudget(t *testing.T) {
 func TestIdleReplica(t *testing.T) { inBothGroups(t, testIdleReplica) }
 
 func testIdleReplica(t *testing.T, group string) {
+	withoutPooler(t, "it counts the pool's connections on the server")
 	t.Parallel()
 	db := pgtest.Database(t)
 	proxy := db.Proxy(t)
@@ -195,6 +197,7 @@ func testIdleReplica(t *testing.T, group string) {
 
 // TestIdleStatementsArePrepared watches the connection on which each statement runs.
 func TestIdleStatementsArePrepared(t *testing.T) {
+	withoutPooler(t, "a worker prepares nothing through a pooler")
 	t.Parallel()
 	db := pgtest.Database(t)
 	var prepared sync.Map

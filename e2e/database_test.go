@@ -16,6 +16,7 @@ import (
 )
 
 func TestPooler(t *testing.T) {
+	withoutPooler(t, ownPooler)
 	t.Parallel()
 	for name, through := range map[string]func(*testing.T, *pgtest.DB) string{"a transaction pooler": pooled, "PgBouncer": pgbouncer} {
 		t.Run(name, func(t *testing.T) {

@@ -75,8 +75,11 @@ func TestDrain(t *testing.T) {
 		"unnamed": func(_ *testing.T, db *pgtest.DB) outbox.Config {
 			return outbox.Config{DatabaseURL: db.URL, Group: unnamed}
 		},
-		"in a group": func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{Pool: db.Pool, Group: "billing"} },
+		"in a group": func(t *testing.T, db *pgtest.DB) outbox.Config {
+			return outbox.Config{Pool: appPool(t, db), Group: "billing"}
+		},
 		"pooled, in the documented role": func(t *testing.T, db *pgtest.DB) outbox.Config {
+			withoutPooler(t, ownPooler)
 			return outbox.Config{DatabaseURL: pgbouncer(t, asDocumentedWorker(t, db)), Pooled: true, Group: "billing"}
 		},
 	} {
@@ -129,7 +132,7 @@ func TestDrainWaitsForNoSubscriber(t *testing.T) { inBothGroups(t, testDrainWait
 func testDrainWaitsForNoSubscriber(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{
 		"fine": takeEvent, "paused": takeEvent,
 		"away": func(context.Context, *outbox.Event) error { return outbox.Unavailable(errors.New("down")) },
 		"hasty": func(context.Context, *outbox.Event) error {
@@ -155,7 +158,7 @@ func testDrainSaysWhyItStopsEarly(t *testing.T, group string) {
 	db := pgtest.Database(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
 		cancel()
 		if e.Type == "Cuts" {
 			_, err = db.Pool.Exec(ctx, `SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
@@ -182,7 +185,7 @@ func testDrainProbesAReceiverThatSeemsAway(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	db.Exec(t, "SELECT events.publish('order', i, CASE WHEN i <= 40 THEN 'Fails' ELSE 'Placed' END) FROM generate_series(1, 43) i")
-	w := newDrainer(t, outbox.Config{Pool: db.Pool, Concurrency: 1, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Concurrency: 1, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if e.Type == "Fails" {
 			return dispatch.PerhapsUnavailable(errors.New("bad gateway"))
 		}
@@ -197,7 +200,7 @@ func testDrainSitsOutShortPauses(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var refused sync.Map
-	w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if _, before := refused.LoadOrStore(e.ID, true); e.Type == "Never" || e.Type == "Later" && !before {
 			return outbox.Throttled(time.Second, errors.New("slow down"))
 		}
@@ -213,7 +216,7 @@ func testDrainSitsOutShortPauses(t *testing.T, group string) {
 
 // Under cron, each run has to detect the outage again.
 func TestDrainsUseNoAttemptsInAnOutage(t *testing.T) {
-	tier.In(t, tier.Slow, tier.Race)
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	inBothGroups(t, testDrainsUseNoAttemptsInAnOutage)
 }
 
@@ -235,7 +238,7 @@ func testDrainsUseNoAttemptsInAnOutage(t *testing.T, group string) {
 			publishApart(t, db, tt.events, "Paid")
 			var answer atomic.Pointer[error]
 			answer.Store(&tt.err)
-			cfg := outbox.Config{Pool: db.Pool, Retry: outbox.Ladder(200 * time.Millisecond), Group: orUnnamed(group)}
+			cfg := outbox.Config{Pool: appPool(t, db), Retry: outbox.Ladder(200 * time.Millisecond), Group: orUnnamed(group)}
 			w := newDrainer(t, cfg, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return *answer.Load() }})
 			for range 2 {
 				drain(t, w)
@@ -256,7 +259,7 @@ func testDrainCountsTheAttemptsOfBadEvents(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	publishApart(t, db, 20, "Paid")
-	w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if e.ID <= 5 {
 			return dispatch.PerhapsUnavailable(errors.New("bad gateway"))
 		}
@@ -281,7 +284,7 @@ func testDrainReportsTheReceiversPause(t *testing.T, group string) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			publishApart(t, db, 300, "Paid")
-			w := newDrainer(t, outbox.Config{Pool: db.Pool, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return err }})
+			w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return err }})
 			began := time.Now()
 			got := drain(t, w)
 			if got.NextDue.Before(began.Add(time.Hour)) || len(got.Waiting) != 1 {

@@ -214,7 +214,7 @@ func TestGroupsThatCannotWorkTogether(t *testing.T) {
 		t.Run(says, func(t *testing.T) {
 			p := newPrograms(t)
 			p.start(c.first, "a/b")
-			c.second.Pool = p.db.Pool
+			c.second.Pool = appPool(t, p.db)
 			w, err := outbox.NewWorker(configure(t, c.second))
 			if err != nil {
 				t.Fatal(err)

@@ -22,7 +22,7 @@ import (
 // operator then asks for the event again. Whatever the first replica does when it continues, the
 // event must take effect again.
 func TestLateOutcomeKeepsAnOperatorsRequest(t *testing.T) {
-	tier.In(t, tier.Slow)
+	tier.In(t, tier.Slow, tier.Pooler)
 	t.Parallel()
 	for _, group := range []string{"", "shop"} {
 		for _, request := range []string{"resend", "replay"} {
@@ -82,7 +82,7 @@ type stall struct {
 func (s stall) begin(t *testing.T, db *pgtest.DB, group string) (resume func()) {
 	stalled := make(chan *outbox.Event, 1)
 	resumed := make(chan struct{})
-	book := outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ struct{}) error {
+	book := outbox.TypedTx(appPool(t, db), func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ struct{}) error {
 		_, err := tx.Exec(ctx, stepBook)
 		return err
 	})

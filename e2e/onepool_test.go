@@ -272,7 +272,7 @@ func TestConnectionThatBreaksDuringMiddleware(t *testing.T) {
 func TestHandlersTakeTurnsOnOneConnection(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	conn := db.Connect(t)
+	conn := db.At(appPool(t, db).Config().ConnString()).Connect(t)
 	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
 		w.Subscribe("Paid", "ledger", outbox.TypedTx(conn, succeed))
 	})
@@ -281,7 +281,7 @@ func TestHandlersTakeTurnsOnOneConnection(t *testing.T) {
 }
 
 func TestFullPool(t *testing.T) {
-	tier.In(t, tier.Slow, tier.Race)
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	inBothGroups(t, testFullPool)
 }
 
@@ -337,7 +337,7 @@ func testFullPool(t *testing.T, group string) {
 	t.Run("of database/sql is reported, and does not hold up a stop", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		sqlDB := stdlib.OpenDB(*db.Pool.Config().ConnConfig)
+		sqlDB := stdlib.OpenDB(*appPool(t, db).Config().ConnConfig)
 		defer sqlDB.Close()
 		sqlDB.SetMaxOpenConns(2)
 		for range 2 {

@@ -35,7 +35,7 @@ func TestStackOfAPanic(t *testing.T) {
 	w := startWorker(t, outbox.Config{DatabaseURL: p.db.URL}, func(w *outbox.Worker) {
 		w.Subscribe("Paid", "deep", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return explode폭발(500) }))
 		w.Subscribe("Paid", "batch", explodingBatches{})
-		w.Subscribe("Paid", "tx", outbox.TypedTx(p.db.Pool, func(context.Context, pgx.Tx, *outbox.Event, struct{}) error { return explode폭발(0) }))
+		w.Subscribe("Paid", "tx", outbox.TypedTx(appPool(t, p.db), func(context.Context, pgx.Tx, *outbox.Event, struct{}) error { return explode폭발(0) }))
 	})
 	awaitFailures(t, p.db, 3, "retry_count = 1")
 	p.stop(w)

@@ -22,7 +22,7 @@ import (
 // arrive in order, and the event itself only after a retry. Each situation publishes the events 1
 // to 4 of one aggregate, and passes event 2.
 func TestPassAnyUndeliveredEvent(t *testing.T) {
-	tier.In(t, tier.Slow)
+	tier.In(t, tier.Slow, tier.Pooler)
 	t.Parallel()
 	situations := map[string]func(*passScene){
 		"no worker": func(s *passScene) {
@@ -226,7 +226,7 @@ func (b passBatches) HandleBatch(ctx context.Context, events []*outbox.Event) er
 func (s *passScene) start() {
 	var handler outbox.Handler = s
 	if strings.Contains(s.program, "tx") {
-		handler = outbox.TypedTx(s.db.Pool, func(ctx context.Context, _ pgx.Tx, e *outbox.Event, _ int) error { return s.Handle(ctx, e) })
+		handler = outbox.TypedTx(appPool(s.t, s.db), func(ctx context.Context, _ pgx.Tx, e *outbox.Event, _ int) error { return s.Handle(ctx, e) })
 	}
 	if strings.Contains(s.program, "batch") {
 		handler = passBatches{s}

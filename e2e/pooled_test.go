@@ -14,6 +14,7 @@ import (
 )
 
 func TestPooledGroups(t *testing.T) {
+	withoutPooler(t, ownPooler)
 	t.Parallel()
 	db := pgtest.Database(t)
 	address := db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 4", "server_round_robin = 1").URL
@@ -71,6 +72,7 @@ func TestPooledOwnerWithoutItsLockDeliversNothing(t *testing.T) {
 }
 
 func testPooledOwnerWithoutItsLockDeliversNothing(t *testing.T, group string) {
+	withoutPooler(t, ownPooler)
 	t.Parallel()
 	db := pgtest.Database(t)
 	events, handler := collect()

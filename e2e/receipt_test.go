@@ -36,12 +36,13 @@ func TestLateSuccessKeepsItsReceipt(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			db.Exec(t, "CREATE TABLE effect (event BIGINT)")
+			pool := appPool(t, db)
 			calls := make(chan *outbox.Event, 10)
 			mayReturn := make(chan struct{})
 			release := sync.OnceFunc(func() { close(mayReturn) })
 			defer release()
 			handler := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-				err := pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error { return bookOnce(ctx, tx, e) })
+				err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return bookOnce(ctx, tx, e) })
 				calls <- e
 				<-mayReturn
 				if errors.Is(err, outbox.ErrAlreadyDelivered) {
@@ -83,7 +84,7 @@ func TestSuccessDeletesItsReceipt(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: "shop"}, func(w *outbox.Worker) {
-		w.Subscribe(`a\_%*`, "ledger", outbox.TypedTx(db.Pool, succeed))
+		w.Subscribe(`a\_%*`, "ledger", outbox.TypedTx(appPool(t, db), succeed))
 	})
 	publish1(t, db.Pool, newMessage(`a\_%b`))
 	eventually(t, db.Pool, 1, `published_at IS NOT NULL
@@ -93,7 +94,7 @@ func TestSuccessDeletesItsReceipt(t *testing.T) {
 // A handler that commits and then fails leaves a receipt behind. The receipt must keep a retry from
 // repeating the effect, but not a replay or a resend.
 func TestReceiptOfADeadLetter(t *testing.T) {
-	tier.In(t, tier.Slow, tier.Race)
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	t.Parallel()
 	type step func(ctx context.Context, db admin.DB, subscriber string) error
 	discard := func(ctx context.Context, db admin.DB, _ string) error {
@@ -164,12 +165,13 @@ func TestReceiptOfADeadLetter(t *testing.T) {
 // drainLedger runs a subscriber that books each event, and returns result after its commit.
 func drainLedger(t *testing.T, db *pgtest.DB, group string, result error) {
 	t.Helper()
+	pool := appPool(t, db)
 	w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.Subscribe("Placed", "ledger", outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-		err := pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error { return bookOnce(ctx, tx, e) })
+		err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return bookOnce(ctx, tx, e) })
 		if err != nil && !errors.Is(err, outbox.ErrAlreadyDelivered) {
 			return err
 		}
@@ -204,7 +206,7 @@ func testWaitForAnOpenReceiptCostsNoAttempt(t *testing.T, group string) {
 		t.Fatal(err)
 	}
 	startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 200 * time.Millisecond, Group: orUnnamed(group)}, func(w *outbox.Worker) {
-		w.Subscribe("Paid", "ledger", outbox.TypedTx(db.Pool, succeed))
+		w.Subscribe("Paid", "ledger", outbox.TypedTx(appPool(t, db), succeed))
 	})
 	awaitFailures(t, db, 1, "last_error LIKE '%for a lock%' AND retry_count = 0")
 }

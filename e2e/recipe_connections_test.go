@@ -50,6 +50,7 @@ func connectionTable(t *testing.T) (rows []connectionRow) {
 
 // TestDocumentedConnections starts one worker of each kind, and counts the sessions that it adds.
 func TestDocumentedConnections(t *testing.T) {
+	withoutPooler(t, "it counts the pool's connections on the server")
 	t.Parallel()
 	const query = `SELECT substring(application_name FROM '^outbox/\w+') AS session, count(*)
 		FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox/%'

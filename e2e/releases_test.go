@@ -154,7 +154,7 @@ func (r release) startGroups() {
 func (r release) handler(name string) outbox.Handler {
 	const call = "INSERT INTO calls VALUES (DEFAULT, $1, $2, $3, 'today')"
 	if strings.HasSuffix(name, "ledger") {
-		return outbox.TypedTx(r.db.Pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ map[string]string) error {
+		return outbox.TypedTx(appPool(r.T, r.db), func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ map[string]string) error {
 			_, err := tx.Exec(ctx, call, name, e.ID, e.PublicID)
 			return err
 		})

@@ -33,6 +33,7 @@ type busyReplicas struct {
 
 func startBusyReplicas(t *testing.T, group string) *busyReplicas {
 	t.Helper()
+	withoutPooler(t, ownPooler)
 	r := &busyReplicas{db: pgtest.Database(t)}
 	r.pooler = r.db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 2")
 	calls := make(chan *outbox.Event, 100)
@@ -156,6 +157,7 @@ func testPooledOwnerLetsThePoolerPause(t *testing.T, group string) {
 func TestFailedRenewalLeavesNoLock(t *testing.T) { inBothGroups(t, testFailedRenewalLeavesNoLock) }
 
 func testFailedRenewalLeavesNoLock(t *testing.T, group string) {
+	withoutPooler(t, ownPooler)
 	t.Parallel()
 	db := pgtest.Database(t)
 	_, asWorker := db.AsWorker(t)

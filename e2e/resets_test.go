@@ -36,7 +36,7 @@ const (
 // TestResetsAndRestores checks that no restore meets a row or object of ours, that a repeated event
 // keeps its public id, and that a new event arrives at its first attempt with the database's id.
 func TestResetsAndRestores(t *testing.T) {
-	tier.In(t, tier.Slow, tier.Race)
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	t.Parallel()
 	kinds := map[string]struct {
 		reset    func(*resetRig)
@@ -164,7 +164,7 @@ func (r *resetRig) must(err error) {
 
 func (r *resetRig) start() {
 	r.worker = startWorker(r.T, outbox.Config{DatabaseURL: r.db.URL, Group: "shop", Concurrency: 1, PollInterval: poller.DefaultPollInterval}, func(w *outbox.Worker) {
-		w.Subscribe(outbox.AnyType, "ledger", outbox.TypedTx(r.db.Pool, func(_ context.Context, _ pgx.Tx, e *outbox.Event, _ map[string]int) error {
+		w.Subscribe(outbox.AnyType, "ledger", outbox.TypedTx(appPool(r.T, r.db), func(_ context.Context, _ pgx.Tx, e *outbox.Event, _ map[string]int) error {
 			r.events <- e
 			return nil
 		}))

@@ -70,6 +70,7 @@ func transactionalHandlers(t *testing.T, pool *pgxpool.Pool) map[string]outbox.H
 
 // TestRoundTripsOfATransaction counts the requests on the handler's own connection.
 func TestRoundTripsOfATransaction(t *testing.T) {
+	withoutPooler(t, ownPooler)
 	t.Parallel()
 	for _, c := range []struct {
 		handler  string
@@ -131,6 +132,7 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 // TestRoundTripsOfAStart counts the requests of a drain behind a proxy like Neon's, whose default
 // for idle transactions must not add any.
 func TestRoundTripsOfAStart(t *testing.T) {
+	withoutPooler(t, "its budget is for one address")
 	t.Parallel()
 	const budget = 115 // of which about half precede the worker's first look at its group's lock
 	db := pgtest.Database(t)
@@ -155,7 +157,7 @@ func TestRoundTripsOfAStart(t *testing.T) {
 
 // ConnectTimeout applies to each wait. It is shorter here than any chain of statements.
 func TestDistantDatabase(t *testing.T) {
-	tier.In(t, tier.Slow)
+	tier.In(t, tier.Slow, tier.Pooler)
 	t.Parallel()
 	db := pgtest.Database(t)
 	neon := db.At(db.LikeNeon(t))

@@ -42,6 +42,9 @@ func configure(t *testing.T, cfg outbox.Config) outbox.Config {
 	case unnamed:
 		cfg.Group = ""
 	}
+	if *behindPooler {
+		return throughPooler(t, cfg)
+	}
 	return cfg
 }
 

@@ -212,6 +212,9 @@ func passwordServer(t *testing.T) *temppg.Server {
 
 // newService creates a service's database on a [passwordServer].
 func newService(t *testing.T, server *temppg.Server, pool servicePool, handler serviceHandler) *service {
+	if pool.name != "plain" {
+		withoutPooler(t, "this pool has its own way to the database")
+	}
 	s := &service{t: t, server: server, db: pgtest.DatabaseOn(t, server), handler: handler, timeout: never}
 	s.hooks = func(*pgxpool.Config) {}
 	s.before = func() {}

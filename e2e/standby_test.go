@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -64,25 +63,6 @@ func (r replicated) strandedPool(t *testing.T) *pgxpool.Pool {
 	return pool
 }
 
-// poolOf returns a pool as a service opens it.
-func poolOf(t *testing.T, address string, size int32, options ...func(*pgxpool.Config)) *pgxpool.Pool {
-	t.Helper()
-	config, err := pgxpool.ParseConfig(address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	config.MaxConns = size
-	for _, option := range options {
-		option(config)
-	}
-	pool, err := pgxpool.NewWithConfig(context.Background(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(pool.Close)
-	return pool
-}
-
 // primaryOnly makes a pool refuse connections to a standby. An ordinary pool can get one at any
 // time, because pgx closes a connection whose statement is cancelled, and a worker cancels its
 // checks when it loses a session.
@@ -127,6 +107,7 @@ func awaitHealthyOwner(t *testing.T, w *running) {
 // The subtests share two servers, and run one after another.
 func TestAddressLeadsToStandby(t *testing.T) {
 	tier.In(t, tier.Slow)
+	withoutPooler(t, "a pooler keeps its sessions on the standby when a pool reconnects")
 	t.Parallel()
 	db := newReplicated(t)
 

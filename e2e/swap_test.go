@@ -187,7 +187,7 @@ func TestEmptiedTableWithAReceipt(t *testing.T) {
 	}
 	events, handler := collect()
 	startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
-		w.Subscribe(outbox.AnyType, "ledger", outbox.TypedTx(db.Pool, func(ctx context.Context, _ pgx.Tx, e *outbox.Event, _ map[string]int) error {
+		w.Subscribe(outbox.AnyType, "ledger", outbox.TypedTx(appPool(t, db), func(ctx context.Context, _ pgx.Tx, e *outbox.Event, _ map[string]int) error {
 			return handler.Handle(ctx, e)
 		}))
 	})

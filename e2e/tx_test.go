@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
@@ -38,16 +37,14 @@ func TestTypedTxBooksOnce(t *testing.T) {
 				_, err := tx.Exec(ctx, "UPDATE account SET balance = balance + CASE name WHEN 'a' THEN -$1::bigint ELSE $1::bigint END", move.Amount)
 				return err
 			}
+			mainAddress(t, db.URL) // A pooler must start on the test's goroutine.
 			var starts atomic.Int64
 			start := func() (stop func()) {
 				running, cancel := context.WithCancel(ctx)
 				var ended sync.WaitGroup
 				ended.Go(func() {
 					for running.Err() == nil {
-						pool, err := pgxpool.New(running, db.URL+"&pool_max_conns=8")
-						if err != nil {
-							continue
-						}
+						pool := poolOf(t, db.URL, 8)
 						w, err := outbox.NewWorker(configure(t, outbox.Config{Pool: pool, Retry: dispatch.Ladder(10 * time.Millisecond), MaxAttempts: 1_000_000, ShutdownGrace: 20 * time.Millisecond, Group: orUnnamed(l.group)}))
 						if err != nil {
 							t.Error(err)
@@ -115,7 +112,7 @@ func testComplete(t *testing.T, group string) {
 	t.Run("an error undoes what the handler did", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		run(t, db, outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
+		run(t, db, outbox.TypedTx(appPool(t, db), func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
 			_, err := tx.Exec(ctx, "CREATE TABLE done ()")
 			return errors.Join(err, errors.New("no"))
 		}))
@@ -133,8 +130,8 @@ func testComplete(t *testing.T, group string) {
 			h    outbox.Handler
 			opts []outbox.SubscribeOption
 		}{
-			"is not in the database that the event comes from": {h: outbox.TypedTx(elsewhere.Pool, func(context.Context, pgx.Tx, *outbox.Event, any) error { return nil })},
-			"event 1 does not exist in database":               {h: outbox.TypedTx(empty.Pool, func(context.Context, pgx.Tx, *outbox.Event, any) error { return nil })},
+			"is not in the database that the event comes from": {h: outbox.TypedTx(appPool(t, elsewhere), func(context.Context, pgx.Tx, *outbox.Event, any) error { return nil })},
+			"event 1 does not exist in database":               {h: outbox.TypedTx(appPool(t, empty), func(context.Context, pgx.Tx, *outbox.Event, any) error { return nil })},
 			"returned nil without Complete":                    {h: outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }), opts: []outbox.SubscribeOption{outbox.Transactional()}},
 			"subscribed with outbox.Transactional": {h: outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
 				return pgx.BeginFunc(ctx, elsewhere.Pool, func(tx pgx.Tx) error { return outbox.Complete(ctx, tx) })

@@ -14,7 +14,7 @@ import (
 
 // An event whose payload the server cannot send becomes a dead letter, whichever query fetches it.
 func TestPayloadThatCannotBeFetched(t *testing.T) {
-	tier.In(t, tier.Slow)
+	tier.In(t, tier.Slow, tier.Pooler)
 	t.Parallel()
 	const owed = `UPDATE events.outbox SET published_at = now();
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
@@ -37,7 +37,7 @@ func TestPayloadThatCannotBeFetched(t *testing.T) {
 			db.Exec(t, `SELECT CASE WHEN n IN (1, 4) THEN events.publish('order', n % 2, 'Odd', `+pgtest.Unsendable+`)
 				ELSE events.publish('order', n % 2, 'Plain', '"x"') END FROM generate_series(1, 6) n;`+tt.sql)
 			events, handler := collect()
-			startWorker(t, outbox.Config{Pool: db.Pool, Group: tt.group}, func(w *outbox.Worker) {
+			startWorker(t, outbox.Config{Pool: appPool(t, db), Group: tt.group}, func(w *outbox.Worker) {
 				for _, name := range tt.subscribers {
 					w.Subscribe(outbox.AnyType, name, handler)
 				}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
@@ -377,14 +376,7 @@ func TestWorkerRefusesToStart(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		config := db.Pool.Config()
-		config.ConnConfig.User = role
-		pool, err := pgxpool.NewWithConfig(t.Context(), config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer pool.Close()
-		err = run(t, outbox.Config{Pool: pool})
+		err := run(t, outbox.Config{Pool: poolOf(t, db.URL+"&user="+role, 4)})
 		oneLine(t, err, "GRANT UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox")
 		if !errors.Is(err, outbox.ErrPrivileges) {
 			t.Errorf("%v is not ErrPrivileges", err)
@@ -392,6 +384,7 @@ func TestWorkerRefusesToStart(t *testing.T) {
 	})
 
 	t.Run("where nothing listens", func(t *testing.T) {
+		withoutPooler(t, "it needs no server")
 		t.Parallel()
 		oneLine(t, run(t, outbox.Config{DatabaseURL: "postgres://127.0.0.1:1/none"}), "reach the database")
 	})

@@ -43,6 +43,7 @@ const (
 	Migrators  Tier = "migrators"
 	Outages    Tier = "outages"
 	Peers      Tier = "peers"
+	Pooler     Tier = "pooler"
 	Race       Tier = "race"
 	Stress     Tier = "stress"
 	Upgrade    Tier = "upgrade"
