@@ -116,6 +116,7 @@ func testWorkerAudits(t *testing.T, group string) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		subscribeByName("test")(w)
 		if err := w.Run(t.Context()); !errors.Is(err, audit.ErrNoTable) {
 			t.Error(err)
 		}

@@ -19,7 +19,7 @@ func TestClockDiffers(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			b := startWorker(t, outbox.Config{DatabaseURL: tt.url}, func(*outbox.Worker) {})
+			b := startWorker(t, outbox.Config{DatabaseURL: tt.url}, subscribeByName("test"))
 			if h := b.Health(); !strings.HasPrefix(h.Reason, tt.reason) || h.Degraded != (tt.reason != "") {
 				t.Errorf("%+v", h)
 			}

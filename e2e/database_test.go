@@ -40,6 +40,7 @@ func testPooler(t *testing.T, through func(*testing.T, *pgtest.DB) string) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		subscribeByName("test")(w)
 		// Run would block if the worker did not reject the pooler.
 		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
@@ -119,6 +120,7 @@ func TestDirectAddressOfAnotherDatabase(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			subscribeByName("test")(w)
 			if err := w.Run(t.Context()); !errors.Is(err, outbox.ErrOtherDatabase) || strings.Contains(err.Error(), "\n") {
 				t.Errorf("error %v, want ErrOtherDatabase on one line", err)
 			}

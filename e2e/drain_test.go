@@ -11,7 +11,6 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
@@ -145,7 +144,7 @@ func testDrainWaitsForNoSubscriber(t *testing.T, group string) {
 		INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES (-1, 'order', gen_random_uuid(), 'Placed', '{}')`)
 	got, err := w.Drain(t.Context())
 	slices.Sort(got.Waiting)
-	if err != nil || got.Delivered != 31 || got.NextDue.IsZero() || !slices.Equal(got.Waiting, []string{groups.Stored(group, "away"), groups.Stored(group, "paused")}) {
+	if err != nil || got.Delivered != 31 || got.NextDue.IsZero() || !slices.Equal(got.Waiting, []string{"away", "paused"}) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	holdsNow(t, db, "SELECT max(retry_count) <= 1 FROM events.outbox_failures")

@@ -392,7 +392,7 @@ func testFullPool(t *testing.T, group string) {
 		db := pgtest.Database(t)
 		network := db.Proxy(t)
 		pool := poolOf(t, db.Through(t, network), 2)
-		w := startWorker(t, outbox.Config{Pool: pool, Group: orUnnamed(group)}, func(*outbox.Worker) {})
+		w := startWorker(t, outbox.Config{Pool: pool, Group: orUnnamed(group)}, subscribeByName("test"))
 		network.Blackhole()
 		defer network.Heal()
 		for range 2 {

@@ -86,7 +86,7 @@ func TestReadyWhileANewerBuildHasMigrated(t *testing.T) {
 func TestProbesOfAWorkerThatHasEnded(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(*outbox.Worker) {})
+	w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, subscribeByName("test"))
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
 	}

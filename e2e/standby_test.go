@@ -171,7 +171,7 @@ func TestAddressLeadsToStandby(t *testing.T) {
 		}
 		defer held.Release()
 		witness := held.Conn()
-		w := startWorker(t, outbox.Config{Pool: pool}, func(*outbox.Worker) {})
+		w := startWorker(t, outbox.Config{Pool: pool}, subscribeByName("test"))
 		leadTo(t, address, db.standby)
 		db.Exec(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'outbox/%'")
 		awaitNotReady(t, w, "standby (in recovery)")
@@ -192,7 +192,7 @@ func TestAddressLeadsToStandby(t *testing.T) {
 	})
 
 	t.Run("a worker starts on a stranded pool", func(t *testing.T) {
-		w := startWorker(t, outbox.Config{Pool: db.strandedPool(t)}, func(*outbox.Worker) {})
+		w := startWorker(t, outbox.Config{Pool: db.strandedPool(t)}, subscribeByName("test"))
 		awaitHealthyOwner(t, w)
 	})
 

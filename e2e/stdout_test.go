@@ -39,7 +39,7 @@ func TestReaderThatPauses(t *testing.T) {
 		publish1(t, db.Pool, newMessage("Placed"))
 	}
 	waitHealth(t, w, "degraded", func(h outbox.Health) bool {
-		return h.Degraded && strings.HasPrefix(h.Reason, "the receiver of app/printer has taken nothing since ")
+		return h.Degraded && strings.HasPrefix(h.Reason, "the receiver of printer has taken nothing since ")
 	})
 	checkFailures(t, db, 0, "retry_count > 0")
 

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -162,7 +163,14 @@ func testSwappedTableWithoutItsSequence(t *testing.T, group string) {
 		t.Errorf("delivered %d, want 1000", e.ID)
 	}
 	eventually(t, db.Pool, 0, isUndelivered)
-	startWorker(t, cfg, subscribe)
+	if group == "" {
+		startWorker(t, cfg, subscribe)
+	} else { // The DROP has removed the proof that the group's marks belong to these events.
+		err := newDrainer(t, cfg, map[string]outbox.HandlerFunc{"test": takeEvent}).DryRun(t.Context())
+		if !errors.Is(err, outbox.ErrNotMigrated) {
+			t.Errorf("a start before the repair returned %v, want ErrNotMigrated", err)
+		}
+	}
 	if err := migrations.Apply(t.Context(), db.URL); err != nil {
 		t.Fatal(err)
 	}

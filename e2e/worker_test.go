@@ -231,6 +231,7 @@ func TestWorkerWithoutItsListener(t *testing.T) {
 	t.Parallel()
 
 	t.Run("the direct address is cut: events arrive by polling, and notifications once it heals", func(t *testing.T) {
+		withoutPooler(t, "the owner falls back only to a main address that is direct")
 		t.Parallel()
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
@@ -250,6 +251,7 @@ func TestWorkerWithoutItsListener(t *testing.T) {
 	})
 
 	t.Run("the direct address swallows everything: events arrive by polling", func(t *testing.T) {
+		withoutPooler(t, "the owner falls back only to a main address that is direct")
 		t.Parallel()
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
@@ -307,6 +309,7 @@ func TestWorkerRefusesToStart(t *testing.T) {
 		if err != nil {
 			return err
 		}
+		subscribeByName("test")(w)
 		return w.Run(t.Context())
 	}
 	oneLine := func(t *testing.T, err error, want string) {
