@@ -172,7 +172,7 @@ func testTypedTxDeliversOnlyWhatItCommits(t *testing.T, group string) {
 const notCommitted = "was not committed"
 
 func TestCompleteCountsOnlyIfCommitted(t *testing.T) {
-	inBothGroups(t, testCompleteCountsOnlyIfCommitted)
+	testCompleteCountsOnlyIfCommitted(t, defaultGroup)
 }
 
 func testCompleteCountsOnlyIfCommitted(t *testing.T, group string) {

@@ -31,7 +31,7 @@ var failovers = flag.Int("failovers", len(failoverKinds), "how many failovers Te
 // reissue is a scenario in which the database loses events while a worker is handling them. New
 // events then reuse the same ids, times, aggregates and types.
 type reissue struct {
-	group       string // as Config.Group
+	group       string
 	subscribers []string
 	tx          bool  // the handlers are TypedTx
 	lostWith    error // the handlers' result for lost events
@@ -44,18 +44,16 @@ type reissue struct {
 	got map[string][]int
 }
 
-func reissues() map[string]*reissue {
+func reissues(group string) map[string]*reissue {
 	one := []string{"a"}
 	two := []string{"a", "b"}
-	cases := make(map[string]*reissue)
-	for prefix, group := range map[string]string{"named_": defaultGroup, "unnamed_": unnamed} {
-		cases[prefix+"one"] = &reissue{group: group, subscribers: one}
-		cases[prefix+"two"] = &reissue{group: group, subscribers: two}
-		cases[prefix+"typed_tx"] = &reissue{group: group, subscribers: one, tx: true}
-		cases[prefix+"one_retries"] = &reissue{group: group, subscribers: one, lostWith: errors.New("no")}
-		cases[prefix+"two_give_up"] = &reissue{group: group, subscribers: two, lostWith: dispatch.Undeliverable(errors.New("no"))}
+	return map[string]*reissue{
+		"one":         {group: group, subscribers: one},
+		"two":         {group: group, subscribers: two},
+		"typed_tx":    {group: group, subscribers: one, tx: true},
+		"one_retries": {group: group, subscribers: one, lostWith: errors.New("no")},
+		"two_give_up": {group: group, subscribers: two, lostWith: dispatch.Undeliverable(errors.New("no"))},
 	}
-	return cases
 }
 
 const (
@@ -86,7 +84,7 @@ func (r *reissue) start(t *testing.T, address string) {
 	r.release = make(chan struct{})
 	r.got = make(map[string][]int)
 	pool := poolOf(t, address, 2*reissueAggregates) // Handlers get half of it, and all run at once.
-	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second, Group: r.group}, func(w *outbox.Worker) {
+	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second, Group: orUnnamed(r.group)}, func(w *outbox.Worker) {
 		w.Use(func(next outbox.Handler) outbox.Handler {
 			return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 				if bytes.Contains(e.Data, []byte("true")) {
@@ -159,7 +157,9 @@ func TestFailover(t *testing.T) {
 	withoutPooler(t, "the driver chooses the primary among two hosts")
 	t.Parallel()
 	for n := range *failovers {
-		t.Run(strconv.Itoa(n+1), failoverKinds[n%len(failoverKinds)].test)
+		// The groups take turns, so six failovers have each kind in each group.
+		group := []string{defaultGroup, ""}[n%2]
+		t.Run(strconv.Itoa(n+1), func(t *testing.T) { failoverKinds[n%len(failoverKinds)].test(t, group) })
 	}
 }
 
@@ -175,9 +175,9 @@ type failover struct {
 
 var failoverKinds = []failover{{}, {registered: true, late: true}, {registered: true}}
 
-func (f failover) test(t *testing.T) {
+func (f failover) test(t *testing.T, group string) {
 	primary := pgtest.Cluster(t)
-	cases := reissues()
+	cases := reissues(group)
 	if err := migrations.Apply(t.Context(), primary.URL("template1")); err != nil {
 		t.Fatal(err)
 	}
@@ -244,9 +244,11 @@ func waitForRegistration(t *testing.T, pool *pgxpool.Pool, subscribers int) {
 }
 
 // Ids can also be reused on the same server, while the worker keeps its session.
-func TestIDsThatStartAgain(t *testing.T) {
+func TestIDsThatStartAgain(t *testing.T) { inBothGroups(t, testIDsThatStartAgain) }
+
+func testIDsThatStartAgain(t *testing.T, group string) {
 	t.Parallel()
-	for name, r := range reissues() {
+	for name, r := range reissues(group) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 const (
@@ -23,6 +24,24 @@ func inBothGroups(t *testing.T, test func(t *testing.T, group string)) {
 	t.Parallel()
 	t.Run("named", func(t *testing.T) { test(t, defaultGroup) })
 	t.Run("unnamed", func(t *testing.T) { test(t, "") })
+}
+
+// These scenarios take too long to run twice in the gate, which has them in a named group.
+func TestLongScenariosInTheUnnamedGroup(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
+	t.Parallel()
+	for name, test := range map[string]func(*testing.T, string){
+		"Complete":                      testComplete,
+		"CompleteCountsOnlyIfCommitted": testCompleteCountsOnlyIfCommitted,
+		"ReceiverAway":                  testReceiverAway,
+		"ReceiverSetUpWrong":            testReceiverSetUpWrong,
+		"ReplicasClaimTogether":         testReplicasClaimTogether,
+		"ReplicasShare":                 testReplicasShare,
+		"SubscribersUnderFire":          testSubscribersUnderFire,
+		"TypedTxBooksOnce":              testTypedTxBooksOnce,
+	} {
+		t.Run(name, func(t *testing.T) { test(t, "") })
+	}
 }
 
 // layout places the subscriber under test in a group, beside a number of other subscribers.

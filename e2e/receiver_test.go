@@ -99,7 +99,7 @@ func newReceiver(t *testing.T) (*receiver, *sink.Webhook) {
 
 // A misconfigured receiver or route delays events but loses none. They all arrive in order once the
 // configuration is fixed.
-func TestReceiverSetUpWrong(t *testing.T) { inBothGroups(t, testReceiverSetUpWrong) }
+func TestReceiverSetUpWrong(t *testing.T) { testReceiverSetUpWrong(t, defaultGroup) }
 
 func testReceiverSetUpWrong(t *testing.T, group string) {
 	t.Parallel()

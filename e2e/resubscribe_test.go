@@ -144,7 +144,7 @@ func TestStrayProgramHoldsUpNothing(t *testing.T) {
 
 // TestReplicasClaimTogether has two replicas take over at once, while more events wait for their
 // type than one transaction claims.
-func TestReplicasClaimTogether(t *testing.T) { inBothGroups(t, testReplicasClaimTogether) }
+func TestReplicasClaimTogether(t *testing.T) { testReplicasClaimTogether(t, defaultGroup) }
 
 func testReplicasClaimTogether(t *testing.T, group string) {
 	p := newPrograms(t)

@@ -83,7 +83,7 @@ func waitEqualParts(t *testing.T, workers []*running) {
 	})
 }
 
-func TestReplicasShare(t *testing.T) { inBothGroups(t, testReplicasShare) }
+func TestReplicasShare(t *testing.T) { testReplicasShare(t, defaultGroup) }
 
 func testReplicasShare(t *testing.T, group string) {
 	t.Parallel()

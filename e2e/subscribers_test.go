@@ -146,7 +146,7 @@ func testSubscribersMakeTheirOwnProgress(t *testing.T, group string) {
 // A temporarily unavailable receiver uses up no attempts, or at most one if the event could have
 // caused the error. All events must arrive as soon as it recovers, without waiting for the retry
 // backoff of an hour.
-func TestReceiverAway(t *testing.T) { inBothGroups(t, testReceiverAway) }
+func TestReceiverAway(t *testing.T) { testReceiverAway(t, defaultGroup) }
 
 func testReceiverAway(t *testing.T, group string) {
 	t.Parallel()
@@ -422,7 +422,7 @@ func testLateCommitRepeatsNothing(t *testing.T, group string) {
 // Two workers run subscribers that fail, stall and give up, while sessions are terminated and
 // workers replaced. Every subscriber must receive every event, with first deliveries in order. The
 // audit must contain each event once.
-func TestSubscribersUnderFire(t *testing.T) { inBothGroups(t, testSubscribersUnderFire) }
+func TestSubscribersUnderFire(t *testing.T) { testSubscribersUnderFire(t, defaultGroup) }
 
 func testSubscribersUnderFire(t *testing.T, group string) {
 	t.Parallel()

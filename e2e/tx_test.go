@@ -23,9 +23,14 @@ type transfer struct {
 
 // Transactional handlers book transfers while workers are replaced and sessions are terminated. The
 // total must be exact, both for a lone subscriber and for one of several.
-func TestTypedTxBooksOnce(t *testing.T) {
+func TestTypedTxBooksOnce(t *testing.T) { testTypedTxBooksOnce(t, defaultGroup) }
+
+func testTypedTxBooksOnce(t *testing.T, group string) {
 	t.Parallel()
 	for name, l := range layouts {
+		if l.group != group {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
@@ -99,7 +104,7 @@ func TestTypedTxBooksOnce(t *testing.T) {
 	}
 }
 
-func TestComplete(t *testing.T) { inBothGroups(t, testComplete) }
+func TestComplete(t *testing.T) { testComplete(t, defaultGroup) }
 
 func testComplete(t *testing.T, group string) {
 	t.Parallel()
