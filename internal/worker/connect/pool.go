@@ -99,9 +99,13 @@ func ownPoolConfig(cfg Config) (*pgxpool.Config, error) {
 	}
 	config.MaxConnLifetimeJitter = max(config.MaxConnLifetimeJitter, config.MaxConnLifetime/10)
 	config.ConnConfig.ConnectTimeout = cfg.ConnectTimeout
-	if cfg.Pooled && config.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
-		// A pooler loses prepared statements, which would break handlers' and hooks' transactions.
-		config.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
+	// A pooler loses prepared statements, which would break handlers' and hooks' transactions.
+	switch conn := config.ConnConfig; {
+	case conn.DefaultQueryExecMode != pgx.QueryExecModeCacheStatement:
+	case cfg.Pooled, cfg.ListenURL != "" && conn.DescriptionCacheCapacity <= 0:
+		conn.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
+	case cfg.ListenURL != "":
+		conn.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // It adds no round trip.
 	}
 	return config, nil
 }
