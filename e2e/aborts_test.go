@@ -70,7 +70,7 @@ func TestFailuresThatAreNotRepeated(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var tries atomic.Int32
-	unknownTenant := poolOf(t, db.URL, 4, func(config *pgxpool.Config) {
+	unknownTenant := directPoolOf(t, db.URL, 4, func(config *pgxpool.Config) {
 		config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
 			tries.Add(1)
 			c.User = "dropped_tenant"
@@ -79,7 +79,7 @@ func TestFailuresThatAreNotRepeated(t *testing.T) {
 	})
 	startWorker(t, outbox.Config{DatabaseURL: db.URL, MaxAttempts: 1}, func(w *outbox.Worker) {
 		w.Subscribe("Paid", "rejected", outbox.TypedTx(tenantPool{unknownTenant}, succeed))
-		w.Subscribe("Placed", "careless", outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
+		w.Subscribe("Placed", "careless", outbox.TypedTx(appPool(t, db), func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
 			tries.Add(1)
 			_, err := tx.Query(ctx, "SELECT 1") // The open rows make the rollback fail.
 			return errors.Join(err, errors.New("no"))
@@ -121,5 +121,5 @@ func TestFullPoolAndTimeoutOfMiddleware(t *testing.T) {
 		}))
 	})
 	backlog(t, db, "Paid", 1)
-	eventually(t, db.Pool, 1, "published_at IS NOT NULL AND retry_count = 0")
+	eventually(t, db.Pool, 1, isDelivered)
 }

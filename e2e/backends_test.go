@@ -77,6 +77,6 @@ func deliverPastBackend(t *testing.T, events int, states ...string) {
 		reaches(t, &receiver.taken, int64((tenth+1)*events/10))
 	}
 	t.Logf("%d events in %.1f s", events, time.Since(began).Seconds())
-	eventually(t, db.Pool, events, nothingOwed)
+	eventually(t, db.Pool, events, isDelivered)
 	receiver.checkOrder(t)
 }

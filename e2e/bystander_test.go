@@ -13,13 +13,14 @@ import (
 const lockAccount = "SELECT FROM public.account WHERE id = $1 FOR UPDATE"
 
 // transferBeside runs the service's own transactions through the handlers' address. They lock both
-// accounts in the order of their ids. Each handler locks only one, but a shared transaction collects
-// them in the opposite order.
+// accounts in the order of their ids. Each handler locks only one, but a shared transaction
+// collects them in the opposite order.
 func transferBeside(s *service) {
 	// The longer deadlock_timeout allows for a slow machine. TestSharedTimeoutsShrink covers the
 	// default.
 	s.db.SetDefaults(s.t, "deadlock_timeout = '5s'", "statement_timeout = '2min'", "lock_timeout = '1min'")
-	own := poolOf(s.t, s.main.URL, 6, s.hooks)
+	var own *pgxpool.Pool
+	opened := make(chan struct{})
 	var transfers sync.WaitGroup
 	defer transfers.Wait()
 	s.during = func(ctx context.Context, exec execFunc, e *outbox.Event, call int) error {
@@ -27,6 +28,7 @@ func transferBeside(s *service) {
 		if err != nil || e.ID > 1 || call > 1 {
 			return err
 		}
+		<-opened
 		transfers.Go(func() { s.transfer(own) })
 		for waits := false; !waits && err == nil; {
 			err = s.db.Pool.QueryRow(ctx, `SELECT count(*) > 0 FROM pg_stat_activity
@@ -34,7 +36,9 @@ func transferBeside(s *service) {
 		}
 		return err
 	}
-	s.start()
+	r := s.start()
+	own = directPoolOf(s.t, r.pool.Config().ConnString(), 6, s.hooks)
+	close(opened)
 	s.pay(1)
 	s.awaitBooked()
 	s.pay(4)

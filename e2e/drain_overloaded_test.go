@@ -43,12 +43,12 @@ func TestDrainWaitsForAShort503(t *testing.T) {
 				}
 				return nil
 			}
-			cfg := outbox.Config{Pool: db.Pool, Group: "relay", Concurrency: 1}
+			cfg := outbox.Config{Pool: appPool(t, db), Concurrency: 1}
 			got := drain(t, newDrainer(t, cfg, map[string]outbox.HandlerFunc{"test": handle}))
 			if got.Delivered != tt.delivered || len(got.Waiting) != tt.waiting {
 				t.Errorf("got %+v, want %d delivered and %d waiting", got, tt.delivered, tt.waiting)
 			}
-			holdsNow(t, db, "SELECT NOT EXISTS (SELECT FROM events.outbox_failures WHERE retry_count > 0)")
+			checkFailures(t, db, 0, "retry_count > 0")
 		})
 	}
 }

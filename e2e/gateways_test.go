@@ -106,21 +106,7 @@ func startWebhookWorker(t *testing.T, db *pgtest.DB, cfg sink.WebhookConfig, opt
 		t.Fatal(err)
 	}
 	t.Cleanup(webhook.CloseIdleConnections)
-	return startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: "relay"}, func(w *outbox.Worker) {
-		w.Subscribe(outbox.AnyType, "hook", webhook, options...)
-	})
-}
-
-// nothingOwed is a condition for [eventually]. A named group sets published_at on failures too.
-const nothingOwed = "published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_owed)"
-
-// checkRetriesWereFree stops the worker, which then writes its history of failed calls, and checks
-// that no call has used an attempt.
-func checkRetriesWereFree(t *testing.T, db *pgtest.DB, r *running) {
-	t.Helper()
-	_ = r.stop() // The cleanup reports the error.
-	holdsNow(t, db, "SELECT NOT EXISTS (SELECT FROM events.outbox_attempt WHERE free IS NOT TRUE)")
-	holdsNow(t, db, "SELECT NOT EXISTS (SELECT FROM events.outbox_failures WHERE retry_count > 0)")
+	return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "hook", webhook, options...) })
 }
 
 const nginxConfig = `daemon off; master_process off; pid DIR/pid; error_log stderr crit;
@@ -168,8 +154,8 @@ func TestNginxRateLimit(t *testing.T) {
 			r := startWebhookWorker(t, db, sink.WebhookConfig{URL: "http://" + address.String()})
 			reaches(t, &receiver.taken, int64(s.events))
 			took := time.Since(began)
-			eventually(t, db.Pool, s.events, nothingOwed)
-			checkRetriesWereFree(t, db, r)
+			eventually(t, db.Pool, s.events, isDelivered)
+			r.checkNoAttemptUsed(db)
 			receiver.checkOrder(t)
 
 			statuses, err := os.ReadFile(filepath.Join(dir, "statuses"))
@@ -223,8 +209,8 @@ func TestProxyOutageUsesNoAttempts(t *testing.T) {
 	startServer(t, address, config, tinyproxy, "-d", "-c")
 	awayFor("Unauthorized")
 	repaired.Store(true)
-	eventually(t, db.Pool, 2, nothingOwed)
-	checkRetriesWereFree(t, db, r)
+	eventually(t, db.Pool, 2, isDelivered)
+	r.checkNoAttemptUsed(db)
 }
 
 // One tenant always gets 429 with Retry-After. That must not repeatedly pause delivery for all
@@ -256,7 +242,7 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 		publishApart(t, db, others, "Billed")
 		reaches(t, &receiver.taken, others)
 		took := time.Since(began)
-		checkRetriesWereFree(t, db, r)
+		checkFailures(t, db, 0, "retry_count > 0")
 		return took
 	}
 	if !*measureGateways {

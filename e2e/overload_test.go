@@ -28,7 +28,7 @@ func TestManySubscribersFailTogether(t *testing.T) {
 	db.Exec(t, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}' FROM generate_series(1, %d)`, events))
 	var healthy got
-	w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: "shop", Retry: dispatch.Ladder(time.Hour)}, func(w *outbox.Worker) {
+	w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Hour)}, func(w *outbox.Worker) {
 		for n := range 199 {
 			w.Subscribe(outbox.AnyType, fmt.Sprint("failing-", n), outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
 				return errors.New("relation does not exist")
@@ -48,7 +48,7 @@ func TestManySubscribersFailTogether(t *testing.T) {
 		t.Error("a write has failed")
 	}
 	var marked int
-	err = db.Pool.QueryRow(t.Context(), "SELECT sum(bit_count(bits)) FROM events.outbox_mark WHERE subscriber = 'shop/healthy'").Scan(&marked)
+	err = db.Pool.QueryRow(t.Context(), "SELECT sum(bit_count(bits)) FROM events.outbox_mark WHERE subscriber = 'app/healthy'").Scan(&marked)
 	if err != nil || marked != events || healthy.again != 0 {
 		t.Errorf("%d of %d events are marked, and %d came twice: %v", marked, events, healthy.again, err)
 	}
@@ -67,7 +67,7 @@ const timeoutAbove = `
 	CREATE TRIGGER time_out AFTER %s ON events.%s REFERENCING %s TABLE AS written EXECUTE FUNCTION time_out()`
 
 func TestStatementsShrinkAfterTimeouts(t *testing.T) {
-	tier.In(t, tier.Slow, tier.Race)
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	t.Parallel()
 	const events = 100
 	limit := func(p *programs, operation, table, rows string) {
@@ -77,7 +77,7 @@ func TestStatementsShrinkAfterTimeouts(t *testing.T) {
 		"marks of a lone subscriber": func(p *programs) {
 			p.publish(events)
 			limit(p, "UPDATE", "outbox", "NEW")
-			p.start(outbox.Config{}, "a")
+			p.start(outbox.Config{Group: unnamed}, "a")
 			p.rows(events, "published_at IS NOT NULL")
 		},
 		"published_at of a group": func(p *programs) {
@@ -116,7 +116,7 @@ func TestStatementsShrinkAfterTimeouts(t *testing.T) {
 		"scheduled events": func(p *programs) {
 			p.db.Exec(p.t, "SELECT events.schedule(n::text, now(), 'order', n, 'Due', '1') FROM generate_series(1, $1::int) n", events)
 			limit(p, "DELETE", "outbox_scheduled", "OLD")
-			p.start(outbox.Config{Group: "shop"}, "a")
+			p.start(outbox.Config{}, "a")
 			p.wait(p.t, "a", events)
 		},
 		"the archive": func(p *programs) {

@@ -65,7 +65,7 @@ func crossPairs(t *testing.T, slow bool) {
 				}
 				var handlers []serviceHandler
 				for h, handler := range serviceHandlers {
-					if h == (d+p)%len(serviceHandlers) || disturbance.everyHandler && pool.name == "PgBouncer" {
+					if h == (d+p)%len(serviceHandlers) || disturbance.everyHandler && (pool.name == "PgBouncer" || *behindPooler) {
 						handlers = append(handlers, handler.variants()...)
 					}
 				}
@@ -253,10 +253,11 @@ func freezeReplica(s *service) {
 func TestClosedPoolEndsRun(t *testing.T) {
 	t.Parallel()
 	pool := poolOf(t, pgtest.Database(t).URL, 4)
-	w, err := outbox.NewWorker(outbox.Config{Pool: pool})
+	w, err := outbox.NewWorker(configure(t, outbox.Config{Pool: pool}))
 	if err != nil {
 		t.Fatal(err)
 	}
+	subscribeByName("test")(w)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	go func() {

@@ -32,7 +32,8 @@ const (
 // sharedLedger is a subscriber that books a backlog in shared transactions.
 type sharedLedger struct {
 	*pgtest.DB
-	t *testing.T
+	t     *testing.T
+	group string // as in [configure]
 	// after runs when an event has been booked, in its transaction.
 	after func(ctx context.Context, tx ledgerTx, e *outbox.Event) error
 }
@@ -80,7 +81,11 @@ func (l *sharedLedger) handler(driver string) outbox.Handler {
 }
 
 func (l *sharedLedger) open(driver string) *sql.DB {
-	db, err := sql.Open(driver, l.URL)
+	address := mainAddress(l.t, l.URL)
+	if *behindPooler && driver == "pgx" {
+		address = unprepared(address)
+	}
+	db, err := sql.Open(driver, address)
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -90,7 +95,7 @@ func (l *sharedLedger) open(driver string) *sql.DB {
 }
 
 func (l *sharedLedger) start(h outbox.Handler, middleware ...outbox.Middleware) *running {
-	cfg := outbox.Config{DatabaseURL: l.URL, Concurrency: 2, HandlerTimeout: never, Retry: outbox.Ladder(never)}
+	cfg := outbox.Config{DatabaseURL: l.URL, Group: l.group, Concurrency: 2, HandlerTimeout: never, Retry: outbox.Ladder(never)}
 	return startWorker(l.t, cfg, func(w *outbox.Worker) {
 		w.Use(middleware...)
 		w.Subscribe("Paid", "ledger", h, outbox.Transactional())
@@ -119,7 +124,7 @@ func (l *sharedLedger) awaitBooked(n int) {
 
 func (l *sharedLedger) awaitDone() {
 	l.t.Helper()
-	eventually(l.t, l.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_receipt)")
+	eventually(l.t, l.Pool, 0, isUndelivered+" OR EXISTS (SELECT FROM events.outbox_receipt)")
 	l.awaitBooked(sharedEvents)
 }
 
@@ -157,6 +162,9 @@ func TestOnlyTheCulpritFails(t *testing.T) {
 			t.Run(name+"/"+driver, func(t *testing.T) {
 				t.Parallel()
 				l := newSharedLedger(t)
+				if driver == "pgx" { // Each failure also meets the unnamed group.
+					l.group = unnamed
+				}
 				var calls atomic.Int32
 				l.after = func(ctx context.Context, tx ledgerTx, e *outbox.Event) error {
 					if e.ID != culprit {
@@ -166,7 +174,7 @@ func TestOnlyTheCulpritFails(t *testing.T) {
 					return c.fail(ctx, tx)
 				}
 				w := l.start(l.handler(driver))
-				eventually(t, l.Pool, 1, fmt.Sprint("retry_count > 0 AND id = ", culprit))
+				awaitFailures(t, l.DB, 1, fmt.Sprint("retry_count > 0 AND id = ", culprit))
 				l.awaitBooked(sharedEvents - 1 - behindCulprit + c.booked)
 				if calls.Load() < 2 && !timedOut(w) {
 					t.Error("the culprit did not run both in a shared transaction and alone")
@@ -258,7 +266,7 @@ func TestSharedTransactionHonoursEarlierReceipts(t *testing.T) {
 	t.Parallel()
 	l := newSharedLedger(t)
 	l.Exec(t, `INSERT INTO booked (event, attempt) SELECT id, 1 FROM unnest('{2, 3, 12, 7}'::int[]) id;
-		SELECT events.outbox_complete(event, 'ledger') FROM booked`)
+		SELECT events.outbox_complete(event, 'app/ledger') FROM booked`)
 	l.start(l.handler("pool"))
 	l.awaitDone()
 }
@@ -346,8 +354,9 @@ func TestDefinitionsShareTransactions(t *testing.T) {
 	refunded := outbox.Define[struct{}]("Refunded", "order", outbox.LiftFrom(1, func(int) struct{} { return struct{}{} }))
 	for name, subscribe := range map[string]func(*sharedLedger, *outbox.Worker){
 		"pgx": func(l *sharedLedger, w *outbox.Worker) {
-			paid.SubscribeTxBatch(w, "ledger", l.Pool, l.onPGX)
-			refunded.SubscribeTxBatch(w, "ledger", l.Pool, l.onPGX)
+			pool := appPool(l.t, l.DB)
+			paid.SubscribeTxBatch(w, "ledger", pool, l.onPGX)
+			refunded.SubscribeTxBatch(w, "ledger", pool, l.onPGX)
 		},
 		"sql": func(l *sharedLedger, w *outbox.Worker) {
 			db := l.open("postgres")
