@@ -25,13 +25,15 @@ const (
 	FormatPSQL Format = "psql"
 	// FormatGooseNew is a goose migration for a database without events.outbox. It creates the
 	// current schema in one transaction, so it is only valid for a [Script] from 0 to [Latest].
-	// Its Down section deletes all events. It keeps the schema events and your other objects, and
-	// fails if one of your views or foreign keys depends on the outbox.
+	// Its Down section deletes all events. It keeps the schema events and your other objects. It
+	// refuses while an event is undelivered, dead or scheduled, after `outbox protect`, and if one
+	// of your views or foreign keys depends on the outbox.
 	FormatGooseNew Format = "goose-new"
 	// FormatGoose is a goose migration that runs the steps one by one, to adopt a table or to
 	// upgrade the schema. It builds indexes concurrently, and has a Down section. If it fails, run
 	// goose again: a [Script] skips the steps that have finished. For the same reason, it succeeds
-	// on a schema that already has its final version.
+	// on a schema that already has its final version. The Down section checks whether any step
+	// refuses before it changes anything.
 	FormatGoose Format = "goose"
 )
 

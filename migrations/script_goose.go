@@ -30,6 +30,7 @@ func gooseScript(steps []source) string {
 	script.WriteString(declarations(steps))
 
 	script.WriteString("\n" + gooseDown + enclose(requireVersionBetween(first.version-1, last.version)))
+	script.WriteString(guardsOf(steps))
 	for _, step := range slices.Backward(steps) {
 		script.WriteString(resumable(step, step.down, step.version))
 	}

@@ -31,6 +31,18 @@ END
 $$;
 `
 
+// readAllRows lets the guards see the events that are committed while the Down waits for its locks.
+// It makes them fail if a policy would hide rows.
+const readAllRows = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+SET LOCAL row_security = off;
+`
+
+// lockEvents keeps new events out. Its three waits together end before PostgreSQL would end another
+// session for a deadlock.
+const lockEvents = `SET LOCAL lock_timeout = '300ms';
+LOCK TABLE events.outbox, events.outbox_owed, events.outbox_scheduled IN ACCESS EXCLUSIVE MODE;
+`
+
 // internalTable matches a statement about an internal table, up to its semicolon outside a comment.
 var internalTable = regexp.MustCompile(`(?m)^(?:CREATE|ALTER) TABLE events\.outbox_(?:--.*\n|[^;])*;.*\n`)
 
@@ -58,8 +70,11 @@ func gooseNewScript(steps []source) (string, error) {
 		})
 		script.WriteString("\n" + enclose(topic))
 	}
-	script.WriteString("\n" + gooseDown + "-- This deletes all events.\n")
-	script.WriteString(enclose(requireVersionBetween(Latest, Latest)) + enclose(refuseAdopted) + drop)
+	script.WriteString("\n" + gooseDown + "-- This deletes all events. It refuses while one is undelivered.\n" + readAllRows)
+	script.WriteString(enclose(requireVersionBetween(Latest, Latest)) + enclose(refuseAdopted))
+	script.WriteString(enclose(refuseDependents(steps)) + enclose(refuseProtected))
+	// The guard can read the whole table, so its first run refuses without blocking publishers.
+	script.WriteString(enclose(refuseUndelivered) + lockEvents + enclose(refuseUndelivered) + drop)
 	return script.String(), nil
 }
 

@@ -17,10 +17,14 @@ import (
 	"github.com/outbox/outbox/outboxtest"
 )
 
-// withGooseNew runs the file's Up or Down section with goose, which keeps no version table here.
 func withGooseNew(t *testing.T, url string, direction string) error {
 	t.Helper()
-	script := scriptOf(t, migrations.FormatGooseNew, 0, migrations.Latest)
+	return withGoose(t, url, scriptOf(t, migrations.FormatGooseNew, 0, migrations.Latest), direction)
+}
+
+// withGoose runs a file's Up or Down section with goose, which keeps no version table here.
+func withGoose(t *testing.T, url, script, direction string) error {
+	t.Helper()
 	db, err := goose.OpenDBWithDriver("pgx", url)
 	if err != nil {
 		t.Fatal(err)
@@ -78,6 +82,7 @@ func TestGooseNewUpDownUp(t *testing.T) {
 				mustGooseNew(t, url, "up")
 				assertCatalog(t, want, contents(t, db))
 				exec(t, db, insert, fmt.Sprintf("SELECT events.outbox_set_notify('%s')", mode))
+				giveUpEvents(t, db)
 				mustGooseNew(t, url, "down")
 				assertCatalog(t, before, contents(t, db))
 			}
@@ -97,6 +102,7 @@ func TestGooseNewRefuses(t *testing.T) {
 
 		"to drop another version":  {older, "down", "has version 25"},
 		"to drop an adopted table": {table + specification + current, "down", "was adopted"},
+		"to end protect":           {current + protect, "down", "outbox protect --off"},
 		"to drop a team's view":    {current + "CREATE VIEW mine AS TABLE events.outbox", "down", "depend"},
 		"to drop a team's foreign key": {
 			current + "CREATE TABLE mine (id BIGINT REFERENCES events.outbox)", "down", "depend",

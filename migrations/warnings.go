@@ -18,8 +18,8 @@ type warningsKey struct{}
 // warning, as one line. Without it, they log warnings with the default logger of log/slog.
 //
 // They warn when they wait for another process, when the schema is newer than this build, when your
-// own poller could lose events after an adoption, when public ids change, and when user data
-// remains in pg_stats.
+// own poller could lose events after an adoption, when public ids change, when user data remains in
+// pg_stats, and when a rollback ends `outbox protect`.
 func WithWarnings(ctx context.Context, report func(warning string)) context.Context {
 	return context.WithValue(ctx, warningsKey{}, report)
 }

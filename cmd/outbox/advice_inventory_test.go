@@ -58,6 +58,7 @@ var hintRows = []hintRow{
 	{"internal/worker/scheduled/mover.go", "scheduled list", TestDrillOverdueEvents},
 	{"migrate/migrate.go", "migrate up", TestDrillDamagedSchema},
 	{"migrations/adoption.go", "dead list, run, subscriber forget", TestAdviceOfAnAdoption},
+	{"migrations/", "protect, reset-copy", TestProtect},
 	{"migrations/", "migrate sql", TestAdviceUpgrades},
 	{"migrations/", "migrate up", TestAdviceCuresItsError},
 	{"poller/internal/partitionlock/inspect.go", "tail", TestTail},

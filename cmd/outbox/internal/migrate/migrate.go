@@ -106,7 +106,8 @@ func newDownCommand(app *cli.App) *cobra.Command {
 The oldest migration created events.outbox. Rolling it back deletes every event, so you have to
 confirm it with --yes. Below version 16, --yes is also required while a subscriber is paused or has
 undelivered events. Version 16 cannot be rolled back while there are named groups or missing
-subscribers, nor version 17 while events are scheduled. Stop the workers first.`,
+subscribers, nor version 17 while events are scheduled. Rolling back version 27 ends outbox
+protect, with a warning. Stop the workers first.`,
 		Example: `  outbox migrate down                roll back the newest migration
   outbox migrate down --all --yes    delete the outbox and all events`,
 	}

@@ -5122,6 +5122,121 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
+-- +goose StatementBegin
+DO $$
+DECLARE
+    dropped OID[] := ARRAY(SELECT pg_catalog.to_regclass(name) FROM unnest('{
+        events.outbox,
+        events.outbox_meta,
+        events.outbox_delivery,
+        events.outbox_owed, events.outbox_receipt, events.outbox_subscriber,
+        events.outbox_attempt, events.outbox_minute, events.outbox_type, events.outbox_action, events.outbox_discarded,
+        events.outbox_received,
+        events.outbox_mark, events.outbox_group,
+        events.outbox_scheduled,
+        events.outbox_period,
+        events.outbox_deleted,
+        events.outbox_replica,
+        events.outbox_subscription,
+        events.outbox_failures
+    }'::text[]) name WHERE pg_catalog.to_regclass(name) IS NOT NULL);
+    names TEXT;
+BEGIN
+    IF EXISTS (SELECT FROM events.outbox_meta WHERE adopted) THEN
+        dropped := array_remove(dropped, pg_catalog.to_regclass('events.outbox')::oid);
+    END IF;
+    SELECT string_agg(DISTINCT COALESCE(v.ev_class, k.conrelid)::regclass::text, ', ') INTO names
+    FROM pg_catalog.pg_depend d
+    LEFT JOIN pg_catalog.pg_rewrite v ON v.tableoid = d.classid AND v.oid = d.objid
+    LEFT JOIN pg_catalog.pg_constraint k ON k.tableoid = d.classid AND k.oid = d.objid
+    WHERE d.refclassid = 'pg_catalog.pg_class'::regclass AND d.refobjid = ANY (dropped)
+      AND COALESCE(v.ev_class, k.conrelid) <> ALL (dropped);
+    IF names IS NOT NULL THEN
+        RAISE EXCEPTION 'first drop your views and foreign keys that depend on the outbox: %', names
+            USING ERRCODE = 'dependent_objects_still_exist';
+    END IF;
+END
+$$;
+-- +goose StatementEnd
+-- +goose StatementBegin
+DO $outbox_guard$
+DECLARE
+    hint TEXT;
+BEGIN
+    IF events.outbox_schema_version() >= 16 THEN
+        EXECUTE $outbox_sql$
+DO $$
+DECLARE
+    names TEXT;
+BEGIN
+    SELECT string_agg(DISTINCT s.group_name, ', ') INTO names FROM events.outbox_subscriber s WHERE s.group_name <> '';
+    IF names IS NOT NULL THEN
+        RAISE EXCEPTION 'schema 15 would lose the progress of these groups: %', names USING ERRCODE = 'object_in_use',
+            HINT = 'keep one with `outbox group rename NAME ''''`, and remove the others with `outbox group forget NAME`';
+    END IF;
+    SELECT string_agg(s.name, ', ' ORDER BY s.name) INTO names FROM events.outbox_subscriber s WHERE s.since < 'infinity';
+    IF names IS NOT NULL THEN
+        RAISE EXCEPTION 'schema 15 would forget which events these subscribers have missed: %', names USING ERRCODE = 'object_in_use',
+            HINT = 'run a worker that has them, or remove them with `outbox subscriber forget NAME`';
+    END IF;
+END
+$$;
+$outbox_sql$;
+    END IF;
+EXCEPTION WHEN object_in_use THEN
+    GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
+    RAISE object_in_use USING MESSAGE = concat_ws('; ', SQLERRM, NULLIF(hint, ''));
+END
+$outbox_guard$;
+-- +goose StatementEnd
+-- +goose StatementBegin
+DO $outbox_guard$
+DECLARE
+    hint TEXT;
+BEGIN
+    IF events.outbox_schema_version() >= 17 THEN
+        EXECUTE $outbox_sql$
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM events.outbox_scheduled) THEN
+        RAISE EXCEPTION 'schema 16 would lose the scheduled events' USING ERRCODE = 'object_in_use',
+            HINT = 'wait until they are due, or cancel them; `outbox scheduled list` shows them';
+    END IF;
+END
+$$;
+$outbox_sql$;
+    END IF;
+EXCEPTION WHEN object_in_use THEN
+    GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
+    RAISE object_in_use USING MESSAGE = concat_ws('; ', SQLERRM, NULLIF(hint, ''));
+END
+$outbox_guard$;
+-- +goose StatementEnd
+-- +goose StatementBegin
+DO $outbox_guard$
+DECLARE
+    hint TEXT;
+BEGIN
+    IF events.outbox_schema_version() >= 27 THEN
+        EXECUTE $outbox_sql$
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL) THEN
+        RAISE EXCEPTION 'this rollback would let copies of production deliver its events. '
+            'To accept that, first run outbox protect --off. '
+            'In a copy, run outbox reset-copy instead, which deletes its events'
+            USING ERRCODE = 'object_in_use';
+    END IF;
+END
+$$;
+$outbox_sql$;
+    END IF;
+EXCEPTION WHEN object_in_use THEN
+    GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
+    RAISE object_in_use USING MESSAGE = concat_ws('; ', SQLERRM, NULLIF(hint, ''));
+END
+$outbox_guard$;
+-- +goose StatementEnd
 
 -- 00028_links.sql
 -- +goose StatementBegin
@@ -5163,6 +5278,16 @@ BEGIN
     FOR try IN 1..10 LOOP
         BEGIN
             EXECUTE $outbox_sql$
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL) THEN
+        RAISE EXCEPTION 'this rollback would let copies of production deliver its events. '
+            'To accept that, first run outbox protect --off. '
+            'In a copy, run outbox reset-copy instead, which deletes its events'
+            USING ERRCODE = 'object_in_use';
+    END IF;
+END
+$$;
 SET LOCAL lock_timeout = '300ms';
 
 DROP VIEW events.outbox_failures;
