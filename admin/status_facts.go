@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // findIncidents returns the conditions of the database that hinder the workers, such as locks,
@@ -49,6 +50,16 @@ func readFacts(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (err 
 		return fmt.Errorf("check row-level security: %w", err)
 	}
 	return nil
+}
+
+// readProtection returns the zero value if the role may not read the declaration, and on a standby,
+// because a read replica of production has an endpoint of its own.
+func (o *Overview) readProtection(ctx context.Context, q *eventsdb.Queries) (schema.Protection, error) {
+	readable, err := q.MayReadEndpoints(ctx)
+	if err != nil || !readable || o.Standby {
+		return schema.Protection{}, err
+	}
+	return schema.ReadProtection(ctx, q)
 }
 
 // readSuccessors returns the pairs of subscribers that look like a rename that nobody has declared.
@@ -109,6 +120,7 @@ func groupFacts(g *Group) problem.Group {
 		Stamps:           g.Stamps,
 		OwnPoller:        g.OwnPoller,
 		BetweenRuns:      g.BetweenRuns,
+		LockHolders:      convertAll(g.lockHolders, Session.facts),
 		Down:             g.isDown(),
 		PartlyServed:     g.hasUnservedPartitions(),
 		GatesPublishedAt: g.gatesPublishedAt,

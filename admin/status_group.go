@@ -34,7 +34,8 @@ type Group struct {
 	// the next one, which has not passed. Such a group is not down.
 	BetweenRuns bool
 
-	lastRun presence.Run // the group's last drain, or the zero value
+	lockHolders []Session    // the sessions that hold its locks, but are not workers
+	lastRun     presence.Run // the group's last drain, or the zero value
 
 	gatesPublishedAt bool // events stay unpublished until this group has read them
 	hasUnpublished   bool // an unpublished event is waiting for this group

@@ -152,6 +152,10 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (*
 	o.Standby = database.InRecovery
 	o.SchemaVersion = int(installed.Version)
 	o.ForeignTool = installed.ForeignTool
+	f.Protection, err = o.readProtection(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 
 	o.Notify, err = q.NotifyMode(ctx)
 	if err != nil {

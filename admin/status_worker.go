@@ -158,13 +158,14 @@ func (g *GroupWorkers) Partitions() (n int) {
 
 // addSessions adds the sessions that belong to g, judging by the advisory locks with g's keys. It
 // returns the remaining sessions.
-func (g *GroupWorkers) addSessions(
+func (g *Group) addSessions(
 	rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys, reports []presence.Report,
 ) (others []eventsdb.WorkerSessionsRow) {
 	var owners, standbys []lockHolder
 	for _, row := range rows {
 		h := newLockHolder(row, keys)
-		isWorker := strings.HasPrefix(row.Application, pgnames.OwnerApplication)
+		// A worker of an early release keeps the prefix that a session proxy gives its name.
+		isWorker := strings.Contains(row.Application, pgnames.OwnerApplication)
 		if isWorker {
 			h.applyReport(reportOf(row.Pid, reports))
 		}
@@ -173,8 +174,16 @@ func (g *GroupWorkers) addSessions(
 			h.Group = g.Name
 			owners = append(owners, h)
 			g.Owners = append(g.Owners, h.Owner)
-		case h.isOwner:
-			g.BlockedBy = &h.Session
+		case h.isOwner, h.isMember, h.Keeper, h.Partitions > 0:
+			// A worker takes the other locks only as an owner. A pooler's session can keep any of
+			// them, even under a worker's name.
+			g.lockHolders = append(g.lockHolders, h.Session)
+			if h.isOwner {
+				g.BlockedBy = &h.Session
+			}
+			if !isWorker { // It may hold the locks of other groups too.
+				others = append(others, row)
+			}
 		case isWorker && (h.program != nil || g.Name == ""):
 			standbys = append(standbys, h)
 		default:
@@ -195,7 +204,8 @@ func (g *GroupWorkers) addSessions(
 // lockHolder is a session, together with what its advisory locks say about its role in one group.
 type lockHolder struct {
 	Owner
-	isOwner bool
+	isOwner  bool
+	isMember bool // the replicas leave it a share of the partitions
 	// program is a checksum of the worker's configuration. It is nil for a worker built for schema
 	// version 15.
 	program *int32
@@ -226,6 +236,8 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 			h.partitionMask = math.MaxUint64
 		case key == keys.Owner && second == 0:
 			h.isOwner = true
+		case key == keys.Member:
+			h.isMember = true
 		case key == keys.Leader:
 			h.Keeper = true
 		case key == keys.Program:

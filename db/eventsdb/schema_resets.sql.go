@@ -90,6 +90,20 @@ func (q *Queries) Endpoints(ctx context.Context) (EndpointsRow, error) {
 	return i, err
 }
 
+const MayReadEndpoints = `-- name: MayReadEndpoints :one
+SELECT COALESCE(
+    has_table_privilege(to_regclass('events.outbox_meta')::oid, 'SELECT'), false
+)::boolean
+`
+
+// Reports whether the role may run Endpoints.
+func (q *Queries) MayReadEndpoints(ctx context.Context) (bool, error) {
+	row := q.db.QueryRow(ctx, MayReadEndpoints)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
+}
+
 const OutboxIdentity = `-- name: OutboxIdentity :one
 SELECT
     COALESCE(

@@ -43,6 +43,7 @@ func (f *Facts) Diagnose() *Report {
 	f.recordKnownCauses()
 	r := &Report{}
 	r.Problems = slices.Concat(
+		f.copyProblems(),
 		f.incidentProblems(),
 		f.stallProblems(),
 		f.unavailableProblems(),
@@ -58,6 +59,10 @@ func (f *Facts) Diagnose() *Report {
 		r.Headline = "This server is a standby"
 		r.Summary = "It does not see the workers. Ask the primary. " +
 			"To an address with several hosts, add target_session_attrs=read-write."
+	case f.Protection.IsCopy():
+		r.Verdict = Bad
+		r.Headline = "This database is a copy of production"
+		r.Summary = "Its events are kept, and not delivered."
 	case f.AllStopped():
 		r.Verdict = Bad
 		r.Headline = "The database blocks delivery"
@@ -112,6 +117,9 @@ func (f *Facts) Diagnose() *Report {
 	if len(f.RowSecurity) > 0 {
 		r.Summary = strings.TrimSpace(fmt.Sprintf("%s Row-level security can keep rows of events.%s from role %s: `outbox doctor` says what to do.",
 			r.Summary, f.RowSecurity[0].Name, f.RowSecurity[0].Role))
+	}
+	if protection := f.Protection.String(); protection != "" {
+		r.Summary += " " + protection + "."
 	}
 	return r
 }

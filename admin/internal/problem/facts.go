@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // Facts holds the raw data from which [Facts.Diagnose] derives the problems.
@@ -35,6 +36,8 @@ type Facts struct {
 	// TwoPhase is true if notifications are off and the server allows two-phase commit. A prepared
 	// transaction cannot notify, so the setting is probably deliberate.
 	TwoPhase bool
+	// Protection says whether this is production or a copy. It is zero if that is unknown.
+	Protection schema.Protection
 
 	// These are as in admin.Overview.
 	At                      time.Time
@@ -79,6 +82,7 @@ type Group struct {
 	Lacks                          states.Number
 	Stamps, OwnPoller, BetweenRuns bool
 
+	LockHolders      []Worker     // the sessions that hold its locks, but are not workers
 	Down             bool         // nobody delivers its events
 	PartlyServed     bool         // it runs, but leaves partitions without a worker
 	GatesPublishedAt bool         // events stay unpublished until it has read them

@@ -26,6 +26,7 @@ func (f *Facts) stallProblems() (problems []Problem) {
 		if g.Down && f.Grouped {
 			problems = append(problems, f.downProblem(g))
 		}
+		problems = append(problems, g.lockHolderProblems()...)
 		problems = append(problems, f.faultProblems(g)...)
 		problems = append(problems, f.stoppingProblems(g)...)
 		problems = append(problems, g.workerProblems(f)...)
@@ -52,7 +53,7 @@ func (f *Facts) stallProblems() (problems []Problem) {
 	// Report a delayed published_at only if nothing else explains it.
 	age := f.Unstamped.LongestDue.Age(f.At)
 	awaitsRun := slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns && g.Stamps })
-	explained := awaitsRun || slices.ContainsFunc(problems, Problem.isFault) || f.writesBlocked()
+	explained := awaitsRun || slices.ContainsFunc(problems, Problem.isFault) || f.writesBlocked() || f.Protection.IsCopy()
 	if age > SlowAfter && !explained && len(f.Owners) > 0 {
 		problems = append(problems, Problem{
 			Kind:   KindSlow,
@@ -71,11 +72,12 @@ func (f *Facts) stallProblems() (problems []Problem) {
 // its symptoms.
 func (f *Facts) recordKnownCauses() {
 	hidesAllRows := func(table eventsdb.RowSecurityRow) bool { return table.Closed }
-	byDatabase := f.Standby || slices.ContainsFunc(f.RowSecurity, hidesAllRows) || f.writesBlocked()
+	byDatabase := f.Standby || f.Protection.IsCopy() || slices.ContainsFunc(f.RowSecurity, hidesAllRows) || f.writesBlocked()
 	for _, s := range f.Subscribers {
 		if late := s.Late; late != nil {
 			throttled := late.Worker != nil && late.Worker.LimitOf(s.Name).Rate > 0 && !late.Stuck
-			late.Explained = byDatabase || throttled || f.waitsForStop(&s) || late.Worker != nil && late.Worker.IsHalted()
+			late.Explained = byDatabase || throttled || f.waitsForStop(&s) || f.waitsForLockHolder(&s) ||
+				late.Worker != nil && late.Worker.IsHalted()
 		}
 	}
 }
@@ -94,19 +96,26 @@ func terminateRemedy(when string, pid int32) Remedy {
 	return Remedy{when, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
 }
 
-// restartRemedy is the remedy for a hung handler. Terminating the session is not enough, because
-// the worker reconnects while the handler call continues.
+// restartRemedies are the remedies for a hung handler. Terminating the session is not enough,
+// because the worker reconnects while the handler call continues. SIGTERM may not be enough either,
+// because a service that closes its pool waits for the connection of that call.
 //
 // The advice points to the log first. A server that rejects all writes, as with a full disk, also
 // rejects the worker's fault report, so that the worker merely looks hung.
-func restartRemedy(worker Worker) Remedy {
+func restartRemedies(worker Worker) []Remedy {
 	const advice = "If its log says settle_failing, correct that cause. Otherwise restart that worker"
 	if !worker.HasReport() {
-		return terminateRemedy(advice+", or let another take over", worker.PID)
+		return []Remedy{terminateRemedy(advice+", or let another take over", worker.PID)}
 	}
-	return Remedy{
-		When:    advice + ". On its host, this stops the process",
-		Command: fmt.Sprintf(`test "$(uname -n)" = %s && kill %d`, words.Shell(worker.Report.Host), worker.Report.ID),
+	const lingers = "A hung call can keep the process alive. If it outlasts its shutdown grace, "
+	kill := `test "$(uname -n)" = ` + words.Shell(worker.Report.Host) + " && kill"
+	force := Remedy{lingers + "end it by force", fmt.Sprintf("%s -9 %d", kill, worker.Report.ID)}
+	if worker.Report.ID == 1 { // It ignores a SIGKILL from inside its container.
+		force = thenCheck(lingers + "restart its container")
+	}
+	return []Remedy{
+		{advice + ". On its host, this asks the process to stop", fmt.Sprintf("%s %d", kill, worker.Report.ID)},
+		force,
 	}
 }
 
@@ -138,9 +147,9 @@ func (f *Facts) downProblem(g *Group) Problem {
 		// The group's program is already running.
 		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
 	}
-	if b := g.BlockedBy; b != nil {
-		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, but is not a worker.", b.PID, cmp.Or(b.Application, b.User))
-		p.Remedies = []Remedy{terminateRemedy("End that session", b.PID)}
+	if g.BlockedBy != nil {
+		p.Text += " " + g.describeLockHolders()
+		p.Remedies = []Remedy{g.lockHolderRemedy()}
 	}
 
 	p.setHolds(g.Lacks)
@@ -208,7 +217,7 @@ func (g *Group) workerProblems(f *Facts) (problems []Problem) {
 
 	// A worker hands over a partition only after recording all its deliveries. While writes fail,
 	// unserved partitions are therefore only a symptom.
-	if g.PartlyServed && !stopping && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Worker.IsHalted) {
+	if g.PartlyServed && len(g.LockHolders) == 0 && !stopping && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Worker.IsHalted) {
 		unserved := words.Quantity(int64(pgnames.Partitions-g.Partitions), "partition")
 		least := slices.MinFunc(g.Owners, func(a, b Worker) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{
@@ -260,7 +269,7 @@ func (f *Facts) lagProblem(s *Subscriber) Problem {
 	}
 	if late.Stuck {
 		text += "No call of the handler has ended in the last minute."
-		return f.subscriberProblem(s, KindStuck, "is stuck", text, restartRemedy(*late.Worker))
+		return f.subscriberProblem(s, KindStuck, "is stuck", text, restartRemedies(*late.Worker)...)
 	}
 	text += "The handler may be slow: see “Backlog grows” in the runbook."
 	return f.subscriberProblem(s, KindSlow, "is behind", text)

@@ -175,6 +175,9 @@ func (f *Facts) explains(fault presence.Fault) bool {
 	if fault.Kind == presence.Unannounced {
 		return f.TwoPhase
 	}
+	if fault.Kind == presence.Copy {
+		return f.Protection.IsCopy()
+	}
 	if !f.writesBlocked() {
 		return false
 	}

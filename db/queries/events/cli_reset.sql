@@ -5,10 +5,12 @@
 -- Looks for signs that the database is in use, and so may not be an idle copy.
 --
 --   sessions    The other sessions whose role can publish or update events. With is_copy, those
---               of Outbox do not count, because workers wait in a known copy.
+--               of Outbox do not count, because workers wait in a known copy. Nor do those that
+--               have been idle for five seconds, because a pooler keeps them for minutes.
 --   subscribed  Whether logical replication still writes to events.outbox.
 --
--- Every role can see these columns of pg_stat_activity, except for backend_type, which may be NULL.
+-- Every role can see these columns of pg_stat_activity, except for backend_type and state_change,
+-- which may be NULL. So an open transaction is recognised by its virtualxid lock.
 SELECT
     current_database()::text AS database,
     ARRAY(
@@ -18,6 +20,11 @@ SELECT
             AND a.pid <> pg_backend_pid()
             AND COALESCE(a.backend_type, 'client backend') = 'client backend'
             AND NOT (sqlc.arg(is_copy)::boolean AND starts_with(a.application_name, 'outbox/'))
+            AND (
+                NOT sqlc.arg(is_copy)::boolean
+                OR a.state_change > now() - interval '5 seconds'
+                OR a.pid IN (SELECT l.pid FROM pg_catalog.pg_locks l WHERE l.locktype = 'virtualxid')
+            )
             AND EXISTS (
                 SELECT FROM pg_catalog.pg_roles r
                 WHERE pg_has_role(a.usesysid, r.oid, 'MEMBER')

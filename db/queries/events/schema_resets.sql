@@ -77,6 +77,12 @@ WHERE NOT (sqlc.arg(only_if_reset)::boolean AND EXISTS (SELECT FROM events.outbo
     AND NOT EXISTS (SELECT FROM events.outbox_meta)
 ON CONFLICT DO NOTHING;
 
+-- name: MayReadEndpoints :one
+-- Reports whether the role may run Endpoints.
+SELECT COALESCE(
+    has_table_privilege(to_regclass('events.outbox_meta')::oid, 'SELECT'), false
+)::boolean;
+
 -- name: Endpoints :one
 -- Returns the Neon endpoint that an operator has declared to be production, and the server's own.
 -- Either can be ''. to_jsonb lets the query run on schemas that lack the column.

@@ -89,6 +89,13 @@ func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger)
 			return explain("read the notify mode", err)
 		},
 	}
+	var protection schema.Protection
+	if needs.IfReset == DryBegin { // A real worker finds this out when it takes over.
+		checks = append(checks, func(q *eventsdb.Queries) (err error) {
+			protection, err = schema.ReadProtection(ctx, q)
+			return err
+		})
+	}
 	if needs.Program != nil {
 		checks = append(checks, needs.Program)
 	}
@@ -101,6 +108,9 @@ func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger)
 		}
 	}
 	warnAboutSettings(facts, ids, notifyMode, log)
+	if protection.IsCopy() {
+		log.Warn().Err(protection.Err()).Msg("copy_of_production: a worker would start, and then wait")
+	}
 
 	f = Facts{Version: f.Version, Namespace: facts.Namespace, Sequence: ids.Name, Login: facts.Login, Role: facts.Role}
 	if f.Namespace == uuid.Nil {

@@ -142,6 +142,21 @@ func noWorkerRemedy(o *admin.Overview) string {
 	return "outbox run --group NAME --sink URL     or start the service that has the worker"
 }
 
+// checkProtection says whether the database is production or a copy. It is not one of [Checks],
+// because most servers get no finding from it.
+func (e *Examination) checkProtection(ctx context.Context) (string, error) {
+	protection, err := schema.ReadProtection(ctx, e.q)
+	switch {
+	case protection.IsProduction():
+		return protection.String(), nil
+	case protection.IsCopy() && !e.canReadStatus: // Otherwise checkWorkers has given the advice.
+		e.add("protection", ResultProblem, "", "%s", protection.Err())
+	case protection.String() != "":
+		e.add("protection", ResultNote, "", "%s", protection)
+	}
+	return "", err
+}
+
 // checkSubscriptions notes the subscribed types that no worker has seen. They are not problems,
 // because a new type cannot be told from a misspelt one.
 func (e *Examination) checkSubscriptions(ctx context.Context) (string, error) {

@@ -143,6 +143,10 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		e.runCheck(ctx, c)
 	}
 
+	if e.lock == nil {
+		e.runCheck(ctx, Check{Name: "protection", Run: (*Examination).checkProtection})
+	}
+
 	if len(skipped) > 0 {
 		e.add("server", ResultUnknown, "", "not checked until the lock ends: %s", strings.Join(skipped, ", "))
 	}

@@ -22,7 +22,8 @@ now on, workers wait until outbox reset-copy has deleted production's events the
 endpoint, reset-copy refuses to run.
 
 Run it once, as the owner of schema events, and again if production gets another endpoint. Never
-put it into a script that also runs on branches: it would release their workers.`,
+put it into a script that also runs on branches: it would release their workers. If production
+leaves Neon, run it with --off on the new server.`,
 		Example: `  outbox protect
   outbox protect --off`,
 	}
@@ -36,6 +37,9 @@ put it into a script that also runs on branches: it would release their workers.
 			endpoints, err := q.Endpoints(ctx)
 			if err != nil {
 				return err
+			}
+			if endpoints.Server == "" && endpoints.Production != "" {
+				return errors.New("this server has no Neon endpoint id (neon.endpoint_id): if production has moved here, run `outbox protect --off`")
 			}
 			if endpoints.Server == "" {
 				return errors.New("this server has no Neon endpoint id (neon.endpoint_id): protect its copies with roles, as docs/neon.md shows")

@@ -17,11 +17,14 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
 )
 
-// Sessions are checked repeatedly, because a closed session lingers in pg_stat_activity.
+// Sessions are checked repeatedly, because a closed session lingers in pg_stat_activity. In a
+// declared copy, the checks outlast the five seconds after which SignsOfUse ignores an idle one.
 const (
 	sessionChecks        = 5
+	sessionChecksInCopy  = 60
 	sessionCheckInterval = 100 * time.Millisecond
 )
 
@@ -39,7 +42,11 @@ of discarded events stay. Run it as the owner of schema events.
 
 On production it would lose events. It therefore accepts no connection URL from a variable, and
 needs the database's name as confirmation. It fails while a worker or a publisher is connected.
-After outbox protect, it refuses production itself, and outbox run may stay connected to a copy.
+After outbox protect, it refuses production itself. In a copy, it then ignores outbox run, and
+sessions that have been idle for five seconds, such as a pooler's. Without pg_monitor, another
+role's session counts as idle whenever it has no transaction. A production that has moved to another
+endpoint looks like a copy too.
+
 Without --confirm it only names the database that it would reset.`,
 		Example: `  outbox reset-copy --database-url postgres://staging-db/billing
   outbox reset-copy --database-url postgres://staging-db/billing --confirm billing`,
@@ -56,24 +63,26 @@ Without --confirm it only names the database that it would reset.`,
 	}
 
 	database.OutboxCommand(app, cmd, check, func(ctx context.Context, conn *pgx.Conn) error {
-		endpoints, err := database.Queries(conn).Endpoints(ctx)
+		protection, err := schema.ReadProtection(ctx, database.Queries(conn))
 		if err != nil {
 			return cli.NothingChanged(ctx, err)
 		}
-		declared := endpoints.Production != ""
-		if declared && endpoints.Production == endpoints.Server {
-			return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production, as `outbox protect` has declared", endpoints.Server))
+		if protection.IsProduction() {
+			return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production, as `outbox protect` has declared", protection.Server))
 		}
-		name, err := unusedDatabase(ctx, database.Queries(conn), declared)
+		name, err := unusedDatabase(ctx, database.Queries(conn), protection.IsCopy())
 		if err != nil {
 			return cli.NothingChanged(ctx, err)
 		}
 		location := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
 		if confirmed != name {
+			if protection.IsCopy() {
+				location += fmt.Sprintf(" (%s; if production has moved here, run `%s` instead)", protection, protection.MoveCommand())
+			}
 			return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed",
 				location)
 		}
-		if err := resetCopy(ctx, conn, declared); err != nil {
+		if err := resetCopy(ctx, conn, protection.IsCopy()); err != nil {
 			return err
 		}
 		return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n",
@@ -86,6 +95,12 @@ Without --confirm it only names the database that it would reset.`,
 
 // unusedDatabase returns the name of the database, or an error if it looks like production.
 func unusedDatabase(ctx context.Context, q *eventsdb.Queries, isCopy bool) (string, error) {
+	checks := sessionChecks
+	advice := "stop its services, and end the sessions that a pooler keeps"
+	if isCopy {
+		checks = sessionChecksInCopy
+		advice = "stop its services"
+	}
 	for attempt := 1; ; attempt++ {
 		signs, err := q.SignsOfUse(ctx, isCopy)
 		switch {
@@ -95,10 +110,9 @@ func unusedDatabase(ctx context.Context, q *eventsdb.Queries, isCopy bool) (stri
 			return "", errors.New("logical replication still brings events into this database, so drop its subscription first")
 		case len(signs.Sessions) == 0:
 			return signs.Database, nil
-		case attempt == sessionChecks:
-			return "", fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s; "+
-				"if it is a copy, stop its services, and end the sessions that a pooler keeps",
-				signs.Database, screen.Count(len(signs.Sessions), "other session"), signs.Sessions[0])
+		case attempt == checks:
+			return "", fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s; if it is a copy, %s",
+				signs.Database, screen.Count(len(signs.Sessions), "other session"), signs.Sessions[0], advice)
 		}
 		if err := pause.For(ctx, sessionCheckInterval); err != nil {
 			return "", err

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -36,6 +37,10 @@ func dryRun(
 	if err != nil {
 		return f.explain(err, target)
 	}
+	err = reportProtection(ctx, app, target)
+	if err != nil {
+		return err
+	}
 	if traced {
 		unchecked = append(unchecked, "whether the collector accepts traces")
 	}
@@ -45,6 +50,28 @@ func dryRun(
 	}
 	sinksErr := reportSinks(ctx, app, target, opened)
 	return errors.Join(sinksErr, printUnchecked(app, "", unchecked))
+}
+
+// reportProtection prints whether a database on Neon is protected. It returns an error in a copy of
+// production, where a worker would deliver nothing.
+func reportProtection(ctx context.Context, app *cli.App, target *database.Target) error {
+	conn, err := target.Connect(ctx)
+	if err != nil {
+		return target.Explain(err)
+	}
+	defer database.Close(ctx, conn)
+	ctx, cancel := context.WithTimeout(ctx, database.QueryTimeout)
+	defer cancel()
+	protection, err := schema.ReadProtection(ctx, database.Queries(conn))
+	switch {
+	case err != nil:
+		return target.Explain(err)
+	case protection.IsCopy():
+		return protection.Err()
+	case protection.Server == "":
+		return nil
+	}
+	return app.Printf("%s\n", protection)
 }
 
 // wsaAddrInUse is EADDRINUSE on Windows.

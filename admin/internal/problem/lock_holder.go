@@ -1,0 +1,51 @@
+package problem
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// lockHolderProblems reports the sessions that hold locks of g, but are not workers.
+func (g *Group) lockHolderProblems() []Problem {
+	if len(g.LockHolders) == 0 || g.Down && g.BlockedBy != nil { // The outage names its cause.
+		return nil
+	}
+	return []Problem{{
+		Kind:  KindStuck,
+		Group: g.Name,
+		Title: "A session that is not a worker holds a lock of " + g.displayName(),
+		Text: g.describeLockHolders() + " Events can wait for such a lock, and restarting a worker does not help. " +
+			"If a transaction pooler keeps the session, give the workers a direct address.",
+		Remedies: []Remedy{g.lockHolderRemedy()},
+	}}
+}
+
+func (g *Group) describeLockHolders() string {
+	var sentences []string
+	for _, h := range g.LockHolders {
+		sentences = append(sentences,
+			fmt.Sprintf("Session %d (%s) holds its lock, but is not a worker.", h.PID, cmp.Or(h.Application, h.User)))
+	}
+	return strings.Join(sentences, " ")
+}
+
+// lockHolderRemedy ends all holders, because a pooler spreads a worker's locks over its sessions.
+func (g *Group) lockHolderRemedy() Remedy {
+	var calls []string
+	for _, h := range g.LockHolders {
+		calls = append(calls, fmt.Sprintf("pg_terminate_backend(%d)", h.PID))
+	}
+	when := "End that session"
+	if len(calls) > 1 {
+		when = "End those sessions"
+	}
+	return Remedy{when, "SELECT " + strings.Join(calls, ", ") + ";"}
+}
+
+// waitsForLockHolder reports whether such a session explains the late event of s.
+func (f *Facts) waitsForLockHolder(s *Subscriber) bool {
+	return s.Late.Worker == nil &&
+		slices.ContainsFunc(f.Groups, func(g Group) bool { return g.Name == s.Group && len(g.LockHolders) > 0 })
+}
