@@ -73,7 +73,7 @@ SELECT
             AND (
                 NOT $1::boolean
                 OR a.state_change > now() - interval '5 seconds'
-                OR a.pid IN (SELECT l.pid FROM pg_catalog.pg_locks l WHERE l.locktype = 'virtualxid')
+                OR a.pid IN (SELECT pid FROM pg_catalog.pg_locks WHERE locktype = 'virtualxid')
             )
             AND EXISTS (
                 SELECT FROM pg_catalog.pg_roles r
