@@ -92,6 +92,10 @@ var adviceRows = []adviceRow{
 
 	{kind: admin.ProblemStuck, command: "pg_terminate_backend", drill: TestDrillFrozenWorker},
 	{kind: admin.ProblemStuck, command: "&& kill", drill: TestDrillHangingHandler},
+	{kind: admin.ProblemStuck, command: "kill -9", drill: TestDrillServiceOutlivesItsWorker},
+	{kind: admin.ProblemStuck, command: "pg_terminate_backend", drill: TestDrillLeftoverLocks},
+	{kind: admin.ProblemWorker, command: "outbox protect", drill: TestDrillCopyOfProduction},
+	{kind: admin.ProblemWorker, command: "outbox reset-copy", drill: TestDrillCopyOfProduction},
 	{kind: admin.ProblemLocked, command: "ROLLBACK PREPARED", drill: TestDrillLockOfPreparedTransaction},
 	{kind: admin.ProblemReadOnly, command: "ALTER SYSTEM", drill: TestDrillReadOnly},
 	{kind: admin.ProblemConnections, command: "ALTER ROLE", drill: TestDrillNoFreeConnection},
@@ -113,7 +117,7 @@ var harmlessCommands = []string{
 // harmlessKinds are the problems for which only harmlessCommands are suggested.
 var harmlessKinds = []admin.ProblemKind{
 	admin.ProblemAway, admin.ProblemDead, admin.ProblemThrottled, admin.ProblemDiffering, admin.ProblemStarting,
-	admin.ProblemStopping, admin.ProblemOverdue, admin.ProblemWorker,
+	admin.ProblemStopping, admin.ProblemOverdue,
 }
 
 // A suggested command affects only the events of its problem.
