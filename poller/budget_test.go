@@ -13,6 +13,10 @@ import (
 // limit on memory must apply to the uncompressed size.
 func TestCompressedPayloadsKeepToTheBound(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testCompressedPayloadsKeepToTheBound)
+}
+
+func testCompressedPayloadsKeepToTheBound(t *testing.T, inGroup func(*Config)) {
 	const (
 		events = 30
 		page   = 1 << 20
@@ -34,9 +38,10 @@ func TestCompressedPayloadsKeepToTheBound(t *testing.T) {
 					tooMany.Store(int64(n))
 				}
 				return nil
-			}, func(c *Config) { c.MaxBatchBytes = page })
+			}, func(c *Config) { c.MaxBatchBytes = page }, inGroup)
+			b.adoptOutcomes()
 			b.run()
-			b.waitRows(events, "published_at IS NOT NULL")
+			b.waitRows(events, delivered)
 			if n := tooMany.Load(); n > 0 || len(b.seen()) != events {
 				t.Errorf("%d events were in memory at once, %d were handled", n, len(b.seen()))
 			}

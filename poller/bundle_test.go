@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -27,7 +28,28 @@ const (
 	waitTimeout = 60 * time.Second
 	// never is an interval that does not end within a test.
 	never = time.Hour
+	// testGroup is the group of a poller, unless a test chooses another one.
+	testGroup = "billing"
+	// delivered is the condition for a row of events.outbox whose handler has succeeded. A named
+	// group also sets published_at on failed and held events.
+	delivered = "published_at IS NOT NULL AND id NOT IN (SELECT outbox_id FROM events.outbox_owed)"
 )
+
+// inUnnamedGroup makes the subscriber a lone subscriber, which has its own fetch queries, and
+// stores its progress and failures in the event's row.
+func inUnnamedGroup(c *Config) { c.Group = "" }
+
+// inBothGroups runs a scenario in a named group and in the unnamed group, in parallel. The scenario
+// must pass inGroup to each of its pollers.
+func inBothGroups(t *testing.T, scenario func(t *testing.T, inGroup func(*Config))) {
+	t.Helper()
+	for name, group := range map[string]string{"named": testGroup, "unnamed": ""} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			scenario(t, func(c *Config) { c.Group = group })
+		})
+	}
+}
 
 // handlerCall is one call of the handler.
 type handlerCall struct {
@@ -55,7 +77,7 @@ type bundle struct {
 }
 
 // start runs a poller with the fallback poll disabled, so that polling cannot hide a lost wake-up.
-// If handle is nil, every delivery succeeds.
+// It belongs to [testGroup]. If handle is nil, every delivery succeeds.
 func start(
 	t *testing.T,
 	db *pgtest.DB,
@@ -95,6 +117,7 @@ func prepare(
 		t.Fatal(err)
 	}
 	cfg := Config{
+		Group:                testGroup,
 		Pool:                 db.Pool,
 		Connect:              connectTo(t, db.URL, "owner"),
 		ConnectGate:          connectTo(t, db.URL, "gate"),
@@ -213,12 +236,64 @@ func (b *bundle) waitRows(n int, where string) {
 	b.wait(fmt.Sprintf("%d rows with %s", n, where), func() bool { return b.count(where) == n })
 }
 
+// waitFailures is like waitRows for events.outbox_failures.
+func (b *bundle) waitFailures(n int, where string) {
+	b.t.Helper()
+	b.wait(fmt.Sprintf("%d failures with %s", n, where), func() bool {
+		return b.queryInt("SELECT count(*) FROM events.outbox_failures WHERE "+where) == n
+	})
+}
+
 func (b *bundle) count(where string) (n int) {
 	b.t.Helper()
-	if err := b.pool.QueryRow(context.Background(), "SELECT count(*) FROM events.outbox WHERE "+where).Scan(&n); err != nil {
+	return b.queryInt("SELECT count(*) FROM events.outbox WHERE " + where)
+}
+
+func (b *bundle) queryInt(sql string) (n int) {
+	b.t.Helper()
+	err := b.pool.QueryRow(context.Background(), sql).Scan(&n)
+	if err != nil {
 		b.t.Fatal(err)
 	}
 	return n
+}
+
+// subscriberName returns the subscriber's name in the database.
+func (b *bundle) subscriberName() string { return b.cfg.program().Names()[0] }
+
+// ownerLock returns the first key of the group's lock. The group must be registered.
+func (b *bundle) ownerLock() int32 {
+	b.t.Helper()
+	if b.cfg.Group == "" {
+		return pgnames.OwnerLock
+	}
+	number := b.queryInt("SELECT number FROM events.outbox_group WHERE name = '" + b.cfg.Group + "'")
+	return pgnames.KeysOf(int16(number)).Owner
+}
+
+// makeFailuresDue makes all retries and dead letters due, without telling the poller.
+func (b *bundle) makeFailuresDue() {
+	b.t.Helper()
+	b.exec(`UPDATE events.outbox SET next_retry_at = now() WHERE id IN (SELECT id FROM events.outbox_failures)
+			AND next_retry_at IS NOT NULL;
+		UPDATE events.outbox_owed SET next_retry_at = now() WHERE outbox_id IN (SELECT id FROM events.outbox_failures)`)
+}
+
+// adoptOutcomes registers a named group, and gives it the outcomes that a test has written into the
+// columns of events.outbox. The group would ignore failures there. Call it before [bundle.run].
+func (b *bundle) adoptOutcomes() {
+	b.t.Helper()
+	if b.cfg.Group == "" {
+		return
+	}
+	name := b.subscriberName()
+	b.exec("INSERT INTO events.outbox_group VALUES ($1, 1)", b.cfg.Group)
+	b.exec("INSERT INTO events.outbox_subscriber (name, group_name, since, types) VALUES ($1, $2, '-infinity', '{*}')", name, b.cfg.Group)
+	b.exec(`INSERT INTO events.outbox_mark SELECT $1, id >> 10, bit_or(set_bit(0::bit(1024), (id & 1023)::int, 1))
+		FROM events.outbox WHERE published_at IS NOT NULL OR next_retry_at IS NOT NULL GROUP BY 2`, name)
+	b.exec(`INSERT INTO events.outbox_owed SELECT id, $1, aggregate_type, aggregate_id, false, retry_count, 'no', next_retry_at
+		FROM events.outbox WHERE next_retry_at IS NOT NULL`, name)
+	b.exec("UPDATE events.outbox SET published_at = now(), next_retry_at = NULL WHERE next_retry_at IS NOT NULL")
 }
 
 func (b *bundle) exec(sql string, args ...any) {

@@ -59,7 +59,7 @@ func TestReadersSharePages(t *testing.T) {
 	if rows := deliver(100); rows != 100 || got != [3]int{100, 100, 100} {
 		t.Errorf("together they read %d rows and got %v", rows, got)
 	}
-	db.pausedNames = []string{"c"}
+	db.pausedNames = []string{testGroup + "/c"}
 	loop.statesFresh = false
 	if rows := deliver(200); rows != 200 || got != [3]int{300, 300, 100} {
 		t.Errorf("beside a paused one they read %d rows and got %v", rows, got)

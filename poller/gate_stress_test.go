@@ -32,7 +32,7 @@ var stressFor = flag.Duration("stress", 0, "run the stress test of the gate for 
 func TestGateStress(t *testing.T) {
 	tier.In(t, tier.Gate, tier.Stress)
 	t.Parallel()
-	t.Run("one group", func(t *testing.T) { stressGate(t, "") })
+	t.Run("one group", func(t *testing.T) { stressGate(t, testGroup) })
 	t.Run("three groups", func(t *testing.T) { stressGate(t, "", "billing", "relay") })
 }
 

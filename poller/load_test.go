@@ -64,6 +64,7 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 		batchSize  = 50
 	)
 	cfg := Config{
+		Group:                testGroup,
 		BatchSize:            100,
 		MaxBatchSize:         100,
 		MaxBatchBytes:        1 << 20,
@@ -110,15 +111,16 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 func TestLateCommitsComeWithThePage(t *testing.T) {
 	t.Parallel()
 	for name, arrange := range map[string]func(cfg *Config, db *modelDB) (mine partition.Set){
-		"a lone subscriber": func(*Config, *modelDB) partition.Set { return partition.All },
-		"a named group": func(cfg *Config, _ *modelDB) partition.Set {
-			cfg.Group = "group"
+		"a named group": func(*Config, *modelDB) partition.Set { return partition.All },
+		"a lone subscriber": func(cfg *Config, _ *modelDB) partition.Set {
+			inUnnamedGroup(cfg)
 			return partition.All
 		},
 		"a replica": func(*Config, *modelDB) partition.Set {
 			return partition.All.Without(1 << partition.Of(aggregateKey(2).ID))
 		},
-		"beside a dead letter": func(_ *Config, db *modelDB) partition.Set {
+		"beside a lone subscriber's dead letter": func(cfg *Config, db *modelDB) partition.Set {
+			inUnnamedGroup(cfg)
 			db.commit(db.beginWithEvent(9))
 			db.record(1).retryAt = deadLetter
 			return partition.All
@@ -159,10 +161,8 @@ func TestLateCommitsComeWithThePage(t *testing.T) {
 // fetches also return processed rows, so writing the outcome must close that gap.
 func TestReloadedLateCommitComesOnce(t *testing.T) {
 	t.Parallel()
-	cfg := smallPages
 	db := &modelDB{blockOnFailure: true, now: 1}
-	cfg.Group = "group"
-	loop := newTestLoop(t, db, cfg)
+	loop := newTestLoop(t, db, smallPages)
 	late := db.beginWithEvent(1)
 	db.commit(db.beginWithEvent(2))
 	fetchOnce(t, loop)
@@ -189,6 +189,7 @@ func TestOnlyALastingGapNeedsTheSequence(t *testing.T) {
 	for _, rolledBack := range []bool{false, true} {
 		db := &modelDB{blockOnFailure: true, now: 1}
 		loop := newTestLoop(t, db, Config{
+			Group:         testGroup,
 			BatchSize:     100,
 			MaxBatchSize:  100,
 			MaxBatchBytes: 1000,

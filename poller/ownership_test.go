@@ -13,17 +13,19 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestOwnership(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testOwnership)
+}
 
+func testOwnership(t *testing.T, inGroup func(*Config)) {
 	t.Run("a worker that has started knows that it is the owner", func(t *testing.T) {
 		t.Parallel()
 		for range 10 { // Each worker has a database of its own.
-			if b := start(t, pgtest.Database(t), nil); !b.Owner() {
+			if b := start(t, pgtest.Database(t), nil, inGroup); !b.Owner() {
 				t.Fatal("it is not the owner")
 			}
 		}
@@ -32,14 +34,14 @@ func TestOwnership(t *testing.T) {
 	t.Run("one worker fetches, and a standby takes over from one that stops", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		first := start(t, db, nil)
-		second := start(t, db, nil)
+		first := start(t, db, nil, inGroup)
+		second := start(t, db, nil, inGroup)
 		if first.Stats().Owner == second.Stats().Owner {
 			t.Fatal("both or none is the owner")
 		}
 		insertMany(t, db.Pool, 10, 2)
 		first.Wake()
-		first.waitRows(20, "published_at IS NOT NULL")
+		first.waitRows(20, delivered)
 		if n := len(second.seen()); n != 0 {
 			t.Fatalf("the standby handled %d events", n)
 		}
@@ -62,7 +64,7 @@ func TestOwnership(t *testing.T) {
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 3, 1)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
 		b.waitCalls(1)
 		b.killOwner()
 		b.wait("ownership to be lost", func() bool { return strings.Contains(b.log.String(), "owner_lost") })
@@ -71,7 +73,7 @@ func TestOwnership(t *testing.T) {
 		b.Wake()
 		b.waitCalls(2) // The second aggregate is not blocked.
 		close(release)
-		b.waitRows(4, "published_at IS NOT NULL")
+		b.waitRows(4, delivered)
 		b.checkOrder(4)
 	})
 
@@ -80,7 +82,7 @@ func TestOwnership(t *testing.T) {
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 10, 4)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
 		b.waitCalls(4)
 		lock, pid := b.fetchUnderLock(db)
 		b.exec("SELECT pg_cancel_backend($1)", pid)
@@ -88,7 +90,7 @@ func TestOwnership(t *testing.T) {
 		commit(t, lock)
 		b.wait("the recovery to be noted", func() bool { return strings.Contains(b.log.String(), "fetch_recovered") })
 		close(release)
-		b.waitRows(40, "published_at IS NOT NULL")
+		b.waitRows(40, delivered)
 		b.checkOrder(40)
 		if log := b.log.String(); strings.Contains(log, "owner_lost") || strings.Count(log, "fetch_failing") != 1 || b.Stats().FetchError != "" {
 			t.Errorf("it is %+v after:\n%s", b.Stats(), log)
@@ -100,16 +102,16 @@ func TestOwnership(t *testing.T) {
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 2, 1)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
 		b.waitCalls(1)
 		b.exec(replaceTable)
-		if other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), pgnames.OwnerLock); err != nil || other.Owned {
+		if other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), b.ownerLock()); err != nil || other.Owned {
 			t.Fatalf("there is a second owner: %+v, error %v", other, err)
 		}
 		close(release)
 		insert(t, db.Pool, 1)
 		b.Wake()
-		b.waitRows(3, "published_at IS NOT NULL")
+		b.waitRows(3, delivered)
 		b.checkOrder(3)
 	})
 
@@ -127,7 +129,7 @@ func TestOwnership(t *testing.T) {
 				}
 				return direct(ctx)
 			}
-		})
+		}, inGroup)
 		b.run()
 		insert(t, db.Pool, 1)
 		b.Wake()
@@ -152,14 +154,20 @@ const replaceTable = `
 
 func TestInspect(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testInspect)
+}
+
+func testInspect(t *testing.T, inGroup func(*Config)) {
 	t.Run("a standby warns once of a lock that no worker holds, and takes over when it is free", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
+		b := prepare(t, db, nil, inGroup)
+		b.adoptOutcomes() // The group needs a number for its lock.
 		holder := db.Connect(t)
-		if _, err := holder.Exec(t.Context(), "SELECT set_config('application_name', 'left in a pooler', false), pg_advisory_lock($1, 0)", pgnames.OwnerLock); err != nil {
+		if _, err := holder.Exec(t.Context(), "SELECT set_config('application_name', 'left in a pooler', false), pg_advisory_lock($1, 0)", b.ownerLock()); err != nil {
 			t.Fatal(err)
 		}
-		b := start(t, db, nil)
+		b.run()
 		const event = `"lock_holder_is_not_a_worker"`
 		b.wait("the warning", func() bool { return strings.Contains(b.log.String(), event) })
 		for _, fact := range []string{`"level":"warn"`, fmt.Sprintf(`"pid":%d`, holder.PgConn().PID()), `"user":"`, `"application":"left in a pooler"`, `"client":"`} {
@@ -181,19 +189,22 @@ func TestInspect(t *testing.T) {
 func (b *bundle) killOwner() {
 	b.t.Helper()
 	b.exec(`SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND classid::bigint = $1
-		AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`, int64(pgnames.OwnerLock))
+		AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`, int64(b.ownerLock()))
 }
 
 func TestOutages(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testOutages)
+}
 
+func testOutages(t *testing.T, inGroup func(*Config)) {
 	t.Run("a crash of the database in the middle of a drain loses nothing", func(t *testing.T) {
 		t.Parallel()
 		server := pgtest.Cluster(t)
 		db := pgtest.DatabaseOn(t, server)
 		const n = 5000
 		insertMany(t, db.Pool, n/50, 50)
-		b := start(t, db, func(context.Context, *event.Event) error { time.Sleep(100 * time.Microsecond); return nil })
+		b := start(t, db, func(context.Context, *event.Event) error { time.Sleep(100 * time.Microsecond); return nil }, inGroup)
 		for i := range 3 {
 			b.waitCalls((i + 1) * n / 5)
 			if err := server.Restart(t.Context(), "immediate"); err != nil {
@@ -202,7 +213,7 @@ func TestOutages(t *testing.T) {
 		}
 		b.wait("all to be published", func() bool {
 			var left int
-			err := b.pool.QueryRow(context.Background(), "SELECT count(*) FROM events.outbox WHERE published_at IS NULL").Scan(&left)
+			err := b.pool.QueryRow(context.Background(), "SELECT count(*) FROM events.outbox WHERE NOT ("+delivered+")").Scan(&left)
 			return err == nil && left == 0
 		})
 		seen := b.seen()
@@ -226,13 +237,18 @@ func TestOutages(t *testing.T) {
 				return errHandler
 			}
 			return nil
-		})
-		b.waitRows(199, "published_at IS NOT NULL")
-		b.wait("the cause to be noted", func() bool {
-			return strings.Contains(b.Stats().SettleError, "event 7: locked by another session")
-		})
+		}, inGroup)
+		b.waitRows(199, delivered)
+		if b.cfg.Group == "" { // Only a lone subscriber's outcome needs the event's row.
+			b.wait("the cause to be noted", func() bool {
+				return strings.Contains(b.Stats().SettleError, "event 7: locked by another session")
+			})
+		} else {
+			b.waitRows(1, "id = 7 AND EXISTS (SELECT FROM events.outbox_bit('"+b.subscriberName()+"', 7))")
+		}
+		b.waitFailures(0, "true")
 		commit(t, open)
-		b.waitRows(200, "published_at IS NOT NULL")
+		b.waitRows(200, delivered)
 		b.wait("the recovery to be noted", func() bool { return b.Stats().SettleError == "" })
 		if calls := len(b.seen()); calls != 201 {
 			t.Errorf("%d calls, want one for each event and one retry", calls)
@@ -243,7 +259,7 @@ func TestOutages(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 5, 4)
-		b := prepare(t, db, nil)
+		b := prepare(t, db, nil, inGroup)
 		lock := begin(t, db)
 		// This lock mode blocks writes but allows reads.
 		if _, err := lock.Exec(t.Context(), "LOCK TABLE events.outbox IN EXCLUSIVE MODE"); err != nil {
@@ -258,7 +274,7 @@ func TestOutages(t *testing.T) {
 			return strings.Contains(b.log.String(), "settle_failing")
 		})
 		commit(t, lock)
-		b.waitRows(20, "published_at IS NOT NULL")
+		b.waitRows(20, delivered)
 		b.checkOrder(20)
 		b.wait("the recovery to be noted", func() bool { return strings.Contains(b.log.String(), "settle_recovered") })
 	})

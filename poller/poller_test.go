@@ -17,20 +17,23 @@ import (
 
 func TestDelivery(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testDelivery)
+}
 
+func testDelivery(t *testing.T, inGroup func(*Config)) {
 	t.Run("events that are there before the worker starts are delivered and marked", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 3, 2)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		b.waitCalls(6)
-		b.waitRows(6, "published_at IS NOT NULL")
+		b.waitRows(6, delivered)
 	})
 
 	t.Run("an event committed later is delivered on its wake", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		for i := range 5 {
 			id := insert(t, db.Pool, 1)
 			b.Wake()
@@ -51,8 +54,8 @@ func TestDelivery(t *testing.T) {
 				runtime.Goexit()
 			}
 			return nil
-		}, func(c *Config) { c.Concurrency = 1 })
-		b.waitRows(3, "published_at IS NOT NULL")
+		}, func(c *Config) { c.Concurrency = 1 }, inGroup)
+		b.waitRows(3, delivered)
 		if n := len(b.seen()); n != 5 {
 			t.Errorf("%d calls, want 5", n)
 		}
@@ -67,10 +70,10 @@ func TestDelivery(t *testing.T) {
 				return dispatch.Permanent(errHandler)
 			}
 			return nil
-		})
+		}, inGroup)
 		dead := insert(t, db.Pool, 1)
 		b.Wake()
-		b.waitRows(1, "next_retry_at = 'infinity'")
+		b.waitFailures(1, "dead")
 		for range 2 { // Wait until the worker has checked its retries again.
 			last := b.Stats().LastSweep
 			b.wait("a sweep", func() bool { return b.Stats().LastSweep != last })
@@ -78,12 +81,12 @@ func TestDelivery(t *testing.T) {
 		for i := range 3 {
 			insert(t, db.Pool, 2)
 			b.Wake()
-			b.waitRows(i+1, "published_at IS NOT NULL")
+			b.waitRows(i+1, delivered)
 		}
-		b.exec("UPDATE events.outbox SET next_retry_at = now() WHERE id = $1", dead)
+		b.makeFailuresDue()
 		next := insert(t, db.Pool, 1)
 		b.Wake()
-		b.waitRows(5, "published_at IS NOT NULL")
+		b.waitRows(5, delivered)
 		if got := b.seen()[4:]; !slices.Equal(got, []int64{dead, next}) {
 			t.Errorf("handled %v, want %v", got, []int64{dead, next})
 		}
@@ -92,14 +95,14 @@ func TestDelivery(t *testing.T) {
 	t.Run("a lower id that is committed after a higher one is delivered on its own wake", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		for round := range 5 {
 			slow := begin(t, db)
 			low := insert(t, slow, 1)
 			high := insert(t, db.Pool, 2)
 			b.Wake()
 			b.waitCalls(2*round + 1)
-			b.waitRows(2*round+1, "published_at IS NOT NULL")
+			b.waitRows(2*round+1, delivered)
 			b.Wake() // Empty fetches must not move the watermark past the open transaction.
 			commit(t, slow)
 			b.Wake()
@@ -119,7 +122,7 @@ func TestDelivery(t *testing.T) {
 		b := start(t, db, nil, func(c *Config) {
 			c.BatchSize = 10
 			c.MaxBatchSize = 20
-		})
+		}, inGroup)
 		slow := begin(t, db)
 		for range 70 {
 			insert(t, slow, 1)
@@ -130,7 +133,7 @@ func TestDelivery(t *testing.T) {
 		commit(t, slow)
 		b.Wake()
 		b.waitCalls(71)
-		b.waitRows(71, "published_at IS NOT NULL")
+		b.waitRows(71, delivered)
 		if ids := b.seen(); len(ids) != 71 || !slices.IsSorted(ids[1:]) {
 			t.Errorf("handled %v", ids)
 		}
@@ -143,9 +146,9 @@ func TestDelivery(t *testing.T) {
 		db.Pool.Exec(t.Context(), "UPDATE events.outbox SET occurred_at = 'infinity'")
 		insert(t, db.Pool, 1)
 		insert(t, db.Pool, 2)
-		b := start(t, db, nil)
-		b.waitRows(2, "published_at IS NOT NULL")
-		b.waitRows(1, "next_retry_at = 'infinity' AND retry_count >= 10 AND last_error LIKE '%occurred_at%'")
+		b := start(t, db, nil, inGroup)
+		b.waitRows(2, delivered)
+		b.waitFailures(1, "dead AND retry_count >= 10 AND last_error LIKE '%occurred_at%'")
 		if got := b.seen(); len(got) != 2 {
 			t.Errorf("handled %v, want the two others", got)
 		}
@@ -155,11 +158,11 @@ func TestDelivery(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		var got atomic.Pointer[event.Event]
-		b := start(t, db, func(_ context.Context, e *event.Event) error { got.Store(e); return nil })
+		b := start(t, db, func(_ context.Context, e *event.Event) error { got.Store(e); return nil }, inGroup)
 		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			VALUES ('thing', gen_random_uuid(), 'Foreign', '[1, 12345678901234567890.10]')`)
 		b.Wake()
-		b.waitRows(1, "published_at IS NOT NULL")
+		b.waitRows(1, delivered)
 		if e := got.Load(); e.Version != 0 || string(e.Data) != "[1, 12345678901234567890.10]" {
 			t.Errorf("delivered version %d, data %s", e.Version, e.Data)
 		}
@@ -171,15 +174,15 @@ func TestDelivery(t *testing.T) {
 	t.Run("a misspelt envelope is logged once for each event type", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES
 			('thing', gen_random_uuid(), 'Foreign', '{"amount": 4711}'), ('thing', gen_random_uuid(), 'Late', '{"amount": 4711}'),
 			('thing', gen_random_uuid(), 'Mended', '{"version": 1, "dtaa": {"amount": 4711}}'), ('thing', gen_random_uuid(), 'Mended', '{"version": 1, "dtaa": {}}')`)
 		b.Wake()
-		b.waitRows(4, "published_at IS NOT NULL")
+		b.waitRows(4, delivered)
 		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('thing', gen_random_uuid(), 'Late', '{"data": {}}')`)
 		b.Wake()
-		b.waitRows(5, "published_at IS NOT NULL")
+		b.waitRows(5, delivered)
 		log := b.log.String()
 		if n := strings.Count(log, "envelope_misspelt"); n != 2 {
 			t.Errorf("logged %d times, want once for each of two types", n)
@@ -200,25 +203,40 @@ var errHandler = errors.New("no")
 
 func TestFailures(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testFailures)
+}
 
+func testFailures(t *testing.T, inGroup func(*Config)) {
 	t.Run("a failed event is retried when it is due, and blocks only its own aggregate", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
 		second := insert(t, db.Pool, 1)
 		other := insert(t, db.Pool, 2)
+		held, release := context.WithCancel(t.Context())
+		defer release()
 		b := start(t, db, func(_ context.Context, e *event.Event) error {
-			if e.ID == first && e.Attempt < 3 {
+			if e.ID != first {
+				return nil
+			}
+			if e.Attempt < 3 {
 				return errHandler
 			}
+			<-held.Done() // A success removes the failure from the view.
 			return nil
-		})
-		b.waitRows(3, "published_at IS NOT NULL")
+		}, inGroup)
+		b.waitFailures(1, "retry_count = 2 AND last_error = 'no' AND subscriber = '"+b.subscriberName()+"'")
+		b.waitRows(1, delivered)
+		release()
+		b.waitRows(3, delivered)
 		ids := slices.DeleteFunc(b.seen(), func(id int64) bool { return id == other })
 		if want := []int64{first, first, first, second}; !slices.Equal(ids, want) {
 			t.Errorf("aggregate 1 was handled as %v, want %v", ids, want)
 		}
-		b.waitRows(1, "retry_count = 2 AND last_error = 'no'")
+		b.waitFailures(0, "true")
+		if b.cfg.Group == "" { // The event's row keeps a lone subscriber's last failure.
+			b.waitRows(1, "retry_count = 2 AND last_error = 'no'")
+		}
 	})
 
 	t.Run("a blocked event stays blocked across a restart", func(t *testing.T) {
@@ -226,23 +244,23 @@ func TestFailures(t *testing.T) {
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
 		second := insert(t, db.Pool, 1)
-		b := start(t, db, func(context.Context, *event.Event) error { return dispatch.RetryAfter(never, errHandler) })
+		b := start(t, db, func(context.Context, *event.Event) error { return dispatch.RetryAfter(never, errHandler) }, inGroup)
 		// RetryAfter does not count as an attempt.
-		b.waitRows(1, "next_retry_at IS NOT NULL AND retry_count = 0")
+		b.waitFailures(1, "NOT dead AND retry_count = 0")
 		if err := b.stop(); err != nil {
 			t.Fatal(err)
 		}
-		b = start(t, db, nil)
+		b = start(t, db, nil, inGroup)
 		other := insert(t, db.Pool, 2)
 		b.Wake()
-		b.waitRows(1, "published_at IS NOT NULL")
+		b.waitRows(1, delivered)
 		if got := b.seen(); !slices.Equal(got, []int64{other}) {
 			t.Fatalf("handled %v, want only %d", got, other)
 		}
 		// Make the retry due without telling the worker, which must find it by itself.
-		b.exec("UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at IS NOT NULL")
+		b.makeFailuresDue()
 		b.Wake() // Advancing the watermark takes a fetch, and the fallback poll is disabled.
-		b.waitRows(3, "published_at IS NOT NULL")
+		b.waitRows(3, delivered)
 		if got := b.seen(); !slices.Equal(got, []int64{other, first, second}) {
 			t.Errorf("handled %v", got)
 		}
@@ -271,15 +289,15 @@ func TestFailures(t *testing.T) {
 			c.MaxBatchSize = 5
 			c.Concurrency = 2
 			c.LaneCap = 4
-		})
+		}, inGroup)
 		// Once the other aggregate's event is published, the cursor has passed the whole lane.
-		b.waitRows(1, "published_at IS NOT NULL")
+		b.waitRows(1, delivered)
 		if n := b.Stats().InFlight; n > 40 {
 			t.Fatalf("the lane did not overflow: %d events are in flight", n)
 		}
 		release()
-		b.waitRows(41, "published_at IS NOT NULL")
-		b.waitRows(1, "next_retry_at = 'infinity' AND retry_count = 10")
+		b.waitRows(41, delivered)
+		b.waitFailures(1, "dead AND retry_count = 10")
 		ids := slices.DeleteFunc(b.seen(), func(id int64) bool { return id == other })
 		if !slices.IsSorted(ids) {
 			t.Errorf("handled out of order: %v", ids)
@@ -296,8 +314,9 @@ func TestFailures(t *testing.T) {
 				return errHandler
 			}
 			return nil
-		})
-		b.waitRows(40, "published_at IS NOT NULL")
+		}, inGroup)
+		b.waitRows(40, delivered)
+		b.waitFailures(1, "dead AND last_error = 'no'")
 		ids := b.seen()
 		if len(ids) != 50 || !slices.IsSorted(ids) {
 			t.Errorf("%d calls, want ten of the first and then 40 in order: %v", len(ids), ids)
@@ -308,11 +327,13 @@ func TestFailures(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 60, 2)
-		b := prepare(t, db, nil)
+		b := prepare(t, db, nil, inGroup)
 		b.exec("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity'")
+		b.adoptOutcomes()
 		b.run()
-		b.exec("UPDATE events.outbox SET next_retry_at = now()")
-		b.waitRows(120, "published_at IS NOT NULL")
+		b.waitFailures(120, "dead")
+		b.makeFailuresDue()
+		b.waitRows(120, delivered)
 		b.checkOrder(120)
 	})
 
@@ -321,12 +342,13 @@ func TestFailures(t *testing.T) {
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
 		insertMany(t, db.Pool, 300, 1)
-		b := prepare(t, db, nil)
+		b := prepare(t, db, nil, inGroup)
 		b.exec("UPDATE events.outbox SET published_at = now() WHERE id > 1")
 		b.exec("UPDATE events.outbox SET retry_count = 10, next_retry_at = now() WHERE id = 1")
+		b.adoptOutcomes()
 		insertMany(t, db.Pool, 30, 1)
 		b.run()
-		b.waitRows(331, "published_at IS NOT NULL")
+		b.waitRows(331, delivered)
 		if ids := b.seen(); len(ids) != 31 || ids[0] != first || !slices.IsSorted(ids) {
 			t.Errorf("handled %v", ids)
 		}
@@ -345,23 +367,29 @@ func TestFailures(t *testing.T) {
 				return dispatch.RetryAfter(never, errHandler)
 			}
 			return nil
-		}, func(c *Config) { c.Ordering = None })
-		b.waitRows(40, "published_at IS NOT NULL")
+		}, func(c *Config) { c.Ordering = None }, inGroup)
+		b.waitRows(40, delivered)
 		insert(t, db.Pool, 1)
 		b.Wake()
-		b.waitRows(41, "published_at IS NOT NULL")
+		b.waitRows(41, delivered)
+		b.waitFailures(1, "NOT dead")
 	})
+}
+
+// A lone subscriber writes its outcomes to the event's own row, where others can interfere.
+func TestOutcomesOfALoneSubscriber(t *testing.T) {
+	t.Parallel()
 
 	t.Run("a rejected outcome becomes a retry without affecting its batch", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 1, 20)
-		b := prepare(t, db, nil)
+		b := prepare(t, db, nil, inUnnamedGroup)
 		b.exec(`CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'not this one'; END $$`)
 		b.exec(`CREATE TRIGGER refuse BEFORE UPDATE ON events.outbox FOR EACH ROW WHEN (OLD.id = 7 AND NEW.published_at IS NOT NULL) EXECUTE FUNCTION refuse()`)
 		b.run()
-		b.waitRows(19, "published_at IS NOT NULL")
-		b.waitRows(1, "id = 7 AND retry_count = 1 AND last_error LIKE '%not this one%' AND next_retry_at > now()")
+		b.waitRows(19, delivered)
+		b.waitFailures(1, "id = 7 AND retry_count = 1 AND last_error LIKE '%not this one%' AND next_retry_at > now()")
 	})
 
 	t.Run("an event that another session marked meanwhile is left alone", func(t *testing.T) {
@@ -369,7 +397,7 @@ func TestFailures(t *testing.T) {
 		db := pgtest.Database(t)
 		id := insert(t, db.Pool, 1)
 		next := insert(t, db.Pool, 1)
-		b := prepare(t, db, nil)
+		b := prepare(t, db, nil, inUnnamedGroup)
 		b.handle = func(_ context.Context, e *event.Event) error {
 			if e.ID != id {
 				return nil
@@ -382,6 +410,48 @@ func TestFailures(t *testing.T) {
 		b.waitRows(1, "published_at = '2000-01-01' AND retry_count = 0")
 		if got := b.seen(); !slices.Equal(got, []int64{id, next}) {
 			t.Errorf("handled %v", got)
+		}
+	})
+}
+
+// A named group's outcomes do not depend on the event's row.
+func TestOutcomesOfANamedGroup(t *testing.T) {
+	t.Parallel()
+
+	t.Run("a rejected published_at is no failure, and delivery continues", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		insertMany(t, db.Pool, 1, 20)
+		db.Exec(t, "ALTER TABLE events.outbox ADD CONSTRAINT refuse CHECK (id <> 7 OR published_at IS NULL)")
+		b := start(t, db, nil)
+		b.wait("the cause to be noted", func() bool { return strings.Contains(b.Stats().SettleError, "refuse") })
+		b.waitRows(19, delivered)
+		insert(t, db.Pool, 7)
+		b.Wake()
+		b.waitCalls(21)
+		b.waitFailures(0, "true")
+		b.exec("ALTER TABLE events.outbox DROP CONSTRAINT refuse")
+		b.waitRows(21, delivered)
+		b.checkOrder(21)
+	})
+
+	t.Run("a failed event is retried although another session has set published_at", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		id := insert(t, db.Pool, 1)
+		next := insert(t, db.Pool, 1)
+		b := start(t, db, func(_ context.Context, e *event.Event) error {
+			if e.ID != id || e.Attempt > 1 {
+				return nil
+			}
+			db.Exec(t, "UPDATE events.outbox SET published_at = '2000-01-01' WHERE id = $1", id)
+			return errHandler
+		})
+		b.waitRows(2, delivered)
+		b.waitRows(1, "published_at = '2000-01-01'")
+		want := []int64{id, id, next}
+		if got := b.seen(); !slices.Equal(got, want) {
+			t.Errorf("handled %v, want %v", got, want)
 		}
 	})
 }
@@ -418,14 +488,17 @@ func (b *bundle) checkOrder(n int) {
 
 func TestLanesAndCapacity(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testLanesAndCapacity)
+}
 
+func testLanesAndCapacity(t *testing.T, inGroup func(*Config)) {
 	t.Run("an aggregate with a long backlog is handled in order and costs the others nothing", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 3000, 1)
 		insertMany(t, db.Pool, 10, 50)
-		b := start(t, db, nil, func(c *Config) { c.MaxBatchSize = 100 })
-		b.waitRows(3500, "published_at IS NOT NULL")
+		b := start(t, db, nil, func(c *Config) { c.MaxBatchSize = 100 }, inGroup)
+		b.waitRows(3500, delivered)
 		b.checkOrder(3500)
 	})
 
@@ -443,28 +516,28 @@ func TestLanesAndCapacity(t *testing.T) {
 			c.BatchSize = 5
 			c.MaxBatchSize = 10
 			c.Concurrency = 4
-		})
+		}, inGroup)
 		b.waitCalls(1)
 		for i := range 30 {
 			insert(t, db.Pool, 2+i%3)
 			b.Wake()
 		}
-		b.waitRows(30, "published_at IS NOT NULL")
+		b.waitRows(30, delivered)
 		close(release)
-		b.waitRows(530, "published_at IS NOT NULL")
+		b.waitRows(530, delivered)
 		b.checkOrder(530)
 	})
 
 	t.Run("a page of large payloads is cut by its bytes and loses nothing", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := prepare(t, db, nil, func(c *Config) { c.MaxBatchBytes = 100_000 })
+		b := prepare(t, db, nil, func(c *Config) { c.MaxBatchBytes = 100_000 }, inGroup)
 		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			SELECT 'thing', ('00000000-0000-0000-0000-' || lpad(to_hex(n % 7), 12, '0'))::uuid, 'Large',
 			       jsonb_build_object('version', 1, 'data', (SELECT string_agg(md5((n * 1000 + i)::text), '') FROM generate_series(1, 1000) i))
 			FROM generate_series(1, 60) n`)
 		b.run()
-		b.waitRows(60, "published_at IS NOT NULL")
+		b.waitRows(60, delivered)
 		b.checkOrder(60)
 	})
 
@@ -478,19 +551,22 @@ func TestLanesAndCapacity(t *testing.T) {
 			c.MaxBatchBytes = 1
 			c.Concurrency = 1
 			c.LaneCap = 1
-		})
-		b.waitRows(60, "published_at IS NOT NULL")
+		}, inGroup)
+		b.waitRows(60, delivered)
 		b.checkOrder(60)
 	})
 }
 
 func TestForeignIds(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testForeignIds)
+}
 
+func testForeignIds(t *testing.T, inGroup func(*Config)) {
 	t.Run("an id above the sequence does not make the cursor skip later events", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		b.exec(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
 			VALUES (1000000, 'thing', gen_random_uuid(), 'Imported', '{}')`)
 		b.Wake()
@@ -508,10 +584,10 @@ func TestForeignIds(t *testing.T) {
 	t.Run("events are delivered after the sequence is set back", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		insertMany(t, db.Pool, 1, 100)
 		b.Wake()
-		b.waitRows(100, "published_at IS NOT NULL")
+		b.waitRows(100, delivered)
 		b.exec("DELETE FROM events.outbox")
 		b.exec("SELECT setval('events.outbox_id_seq', 10)")
 		b.Wake()
@@ -531,7 +607,7 @@ func TestForeignIds(t *testing.T) {
 		}
 		// No publisher is active beside the worker, so the watermark passes the id at once.
 		insertMany(t, db.Pool, 1, 5)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		b.waitCalls(5)
 		for range 2 { // Tasks take turns, so the fetch that confirms the watermark has run by then.
 			last := b.Stats().LastSweep

@@ -13,12 +13,16 @@ import (
 // second event. New events must not wait for that lock, and the replayed event must arrive once.
 func TestOnlySubscriberReadsOn(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testOnlySubscriberReadsOn)
+}
+
+func testOnlySubscriberReadsOn(t *testing.T, inGroup func(*Config)) {
 	db := pgtest.Database(t)
 	old := insert(t, db.Pool, 1)
 	if _, err := db.Pool.Exec(t.Context(), "UPDATE events.outbox SET published_at = now()"); err != nil {
 		t.Fatal(err)
 	}
-	b := start(t, db, func(context.Context, *event.Event) error { return nil })
+	b := start(t, db, func(context.Context, *event.Event) error { return nil }, inGroup)
 	lock := db.Connect(t)
 	if _, err := lock.Exec(t.Context(), "BEGIN"); err != nil {
 		t.Fatal(err)
@@ -28,7 +32,7 @@ func TestOnlySubscriberReadsOn(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Wake()
-	b.exec("INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward) SELECT id, 'test', aggregate_type, aggregate_id, true FROM events.outbox WHERE id = 1")
+	b.exec("INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward) SELECT id, $1, aggregate_type, aggregate_id, true FROM events.outbox WHERE id = 1", b.subscriberName())
 	b.Redriven()
 	for range 3 {
 		insert(t, db.Pool, 3)

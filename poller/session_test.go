@@ -9,12 +9,15 @@ import (
 
 func TestOwnerSession(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testOwnerSession)
+}
 
+func testOwnerSession(t *testing.T, inGroup func(*Config)) {
 	t.Run("an event that takes long to arrive arrives, and the ownership is kept", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
-		b := prepare(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") })
+		b := prepare(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") }, inGroup)
 		// The backend appears idle for most of the transfer, because buffers absorb its response.
 		const seconds = 4
 		proxy.Throttle(6 << 20 / seconds)
@@ -26,7 +29,7 @@ func TestOwnerSession(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.run()
-		b.waitRows(1, "published_at IS NOT NULL")
+		b.waitRows(1, delivered)
 		if got := b.seen(); len(got) != 1 || got[0] != id {
 			t.Errorf("handled %v, want %d once", got, id)
 		}
@@ -38,7 +41,7 @@ func TestOwnerSession(t *testing.T) {
 	t.Run("a fetch waits for a lock as long as that takes, and says so", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		lock, _ := b.fetchUnderLock(db)
 		b.wait("the delay to be noted", func() bool { return strings.Contains(b.Stats().FetchError, "does something hold a lock") })
 		commit(t, lock)
@@ -55,7 +58,7 @@ func TestOwnerSession(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
-		b := start(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") })
+		b := start(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") }, inGroup)
 		proxy.Blackhole()
 		b.Wake()
 		b.wait("the loss to be noted", func() bool { return strings.Contains(b.log.String(), "owner_lost") })

@@ -10,19 +10,21 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestShutdown(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testShutdown)
+}
 
+func testShutdown(t *testing.T, inGroup func(*Config)) {
 	t.Run("running handlers finish and are settled, and nothing new starts", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 10, 4)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
 		b.waitCalls(4)
 		stopped := make(chan error, 1)
 		go func() { stopped <- b.stop() }()
@@ -31,7 +33,7 @@ func TestShutdown(t *testing.T) {
 		if err := <-stopped; err != nil {
 			t.Fatal(err)
 		}
-		b.waitRows(4, "published_at IS NOT NULL")
+		b.waitRows(4, delivered)
 		if n := len(b.seen()); n != 4 {
 			t.Errorf("%d calls, want 4", n)
 		}
@@ -42,9 +44,9 @@ func TestShutdown(t *testing.T) {
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 10, 4)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
 		b.waitCalls(4)
-		standby := start(t, db, nil)
+		standby := start(t, db, nil, inGroup)
 		lock, pid := b.fetchUnderLock(db)
 
 		stopped := make(chan error, 1)
@@ -55,14 +57,14 @@ func TestShutdown(t *testing.T) {
 			state := b.sessionState(pid)
 			return state != "active" && state != "blocked"
 		})
-		if other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), pgnames.OwnerLock); err != nil || other.Owned {
+		if other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), b.ownerLock()); err != nil || other.Owned {
 			t.Fatalf("the outbox is free while handlers run: %+v, error %v", other, err)
 		}
 		close(release)
 		if err := <-stopped; err != nil {
 			t.Fatal(err)
 		}
-		standby.waitRows(40, "published_at IS NOT NULL")
+		standby.waitRows(40, delivered)
 		if calls := len(b.seen()) + len(standby.seen()); calls != 40 {
 			t.Errorf("%d calls for 40 events", calls)
 		}
@@ -71,7 +73,7 @@ func TestShutdown(t *testing.T) {
 	t.Run("a stop does not wait for a fetch once nothing is in flight", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil)
+		b := start(t, db, nil, inGroup)
 		b.fetchUnderLock(db) // The lock is held until the test ends.
 		if err := b.stop(); err != nil {
 			t.Error(err)
@@ -83,12 +85,13 @@ func TestShutdown(t *testing.T) {
 		db := pgtest.Database(t)
 		insert(t, db.Pool, 1)
 		b := start(t, db, func(ctx context.Context, _ *event.Event) error { <-ctx.Done(); return ctx.Err() },
-			func(c *Config) { c.ShutdownGrace = time.Millisecond })
+			func(c *Config) { c.ShutdownGrace = time.Millisecond }, inGroup)
 		b.waitCalls(1)
 		if err := b.stop(); err != nil {
 			t.Fatal(err)
 		}
 		b.waitRows(1, "published_at IS NULL AND retry_count = 0 AND next_retry_at IS NULL AND last_error IS NULL")
+		b.waitFailures(0, "true")
 	})
 
 	t.Run("a handler that ignores its context is left behind, and Run says so", func(t *testing.T) {
@@ -97,7 +100,7 @@ func TestShutdown(t *testing.T) {
 		insert(t, db.Pool, 1)
 		release := make(chan struct{})
 		b := prepare(t, db, func(context.Context, *event.Event) error { <-release; return nil },
-			func(c *Config) { c.ShutdownGrace = time.Millisecond })
+			func(c *Config) { c.ShutdownGrace = time.Millisecond }, inGroup)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- b.Run(ctx) }()
