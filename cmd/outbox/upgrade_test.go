@@ -51,6 +51,13 @@ var pastReleases = []pastRelease{
 		"an added type":       deployAddedType,
 		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
 	}},
+	{"9097a3c6", 28, map[string]func(*rollout, build){
+		"a rename and a move": renameAndMove,
+		"one subscriber":      upgradeOne,
+		"named groups":        upgradeGroups,
+		"an added type":       deployAddedType,
+		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
+	}},
 }
 
 // TestUpgrade replaces each past release by this build and back, while events are published.

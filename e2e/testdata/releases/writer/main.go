@@ -33,6 +33,12 @@ func main() {
 
 	for _, file := range []string{"archive.ndjson", "archive.ndjson.gz"} {
 		publish("archived", "Paid", `{"name": "Müller"}`)
+		// On a busy machine, the event may not be old enough for the archive yet.
+		sql(`DO $$ BEGIN
+			WHILE NOT EXISTS (SELECT FROM events.outbox WHERE published_at < clock_timestamp() - interval '1 s') LOOP
+				PERFORM pg_sleep(0.1);
+			END LOOP;
+		END $$`)
 		command("archive", "--older-than", "1s", "--to", file)
 	}
 	publish("discarded", "Paid", `{"mail": "dead", "ledger": "dead"}`)
