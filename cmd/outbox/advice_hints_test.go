@@ -178,7 +178,7 @@ func TestAdviceUpgrades(t *testing.T) {
 	t.Parallel()
 	own := newDrill(t, pgtest.Database(t))
 	own.follow("outbox migrate down")
-	const run = "run --once --sink discard"
+	const run = "run --once --group billing --sink discard"
 	own.follow(own.hintOf(run))
 	own.follow("outbox " + run)
 

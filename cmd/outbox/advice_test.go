@@ -51,13 +51,14 @@ func TestAdviceStartsNoOtherProgram(t *testing.T) {
 	both("stdout) delivers", "discard) stands by", "!forget", "!stop it")
 }
 
+// The unnamed group does not record whether a subscriber existed when an event was published.
 func TestAdviceOnALateAndPausedSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	insert(t, db, 1)
 	execSQL(t, db, "UPDATE events.outbox SET published_at = now()")
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('mail', now())")
-	startWorker(t, db, "--sink", "mail=discard")
+	startWorker(t, db, inUnnamedGroup, "--sink", "mail=discard")
 	insert(t, db, 1)
 	advises(t, db, "events show 1", "mail: unknown", "!has it", "!paused")
 	advises(t, db, "events show 2", "mail is paused")
@@ -71,15 +72,24 @@ func TestAdviceOnALateAndPausedSubscriber(t *testing.T) {
 
 func TestAdviceOnAttemptsThatDoNotCount(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testAdviceOnAttemptsThatDoNotCount)
+}
+
+func testAdviceOnAttemptsThatDoNotCount(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	insert(t, db, 2)
 	execSQL(t, db, `UPDATE events.outbox SET last_error = 'later', next_retry_at = now() + interval '1 h';
-		INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()), gen_random_uuid(), '{"retries": [60, 60, 60], "calls": {"T": {"hook": {"all": 1}}}}')`)
-	startWorker(t, db, "--sink", "hook=discard")
+		INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()), gen_random_uuid(), '{"retries": [60, 60, 60], "calls": {"T": {"`+g.subscriber("hook")+`": {"all": 1}}}}')`)
+	g.adoptFailures(t, db, "hook")
+	failures := "events.outbox_owed"
+	if g == "" {
+		failures = "events.outbox"
+	}
+	startWorker(t, db, g.flag(), "--sink", "hook=discard")
 	advises(t, db, "status", "did not count", "!given up", "!events retry")
-	execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, last_error = '500 Oops'")
+	execSQL(t, db, "UPDATE "+failures+" SET retry_count = 1, last_error = '500 Oops'")
 	advises(t, db, "status", "!did not count", "given up", "events retry")
-	execSQL(t, db, "UPDATE events.outbox SET last_error = '429 Too Many Requests'")
+	execSQL(t, db, "UPDATE "+failures+" SET last_error = '429 Too Many Requests'")
 	advises(t, db, "status", "did not count", "!given up", "!events retry")
 }
 

@@ -173,9 +173,10 @@ func (in inventory) addRunning(t *testing.T, paths []string) {
 	db := pgtest.Database(t)
 	insert(t, db, 2)
 	execSQL(t, db, "UPDATE events.outbox SET published_at = now() WHERE id = 1")
-	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('mail', now())")
+	execSQL(t, db, "INSERT INTO events.outbox_group VALUES ('app', 1)")
+	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, group_name, paused_at) VALUES ('app/mail', 'app', now())")
 	execSQL(t, db, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
-		SELECT id, 'mail', aggregate_type, aggregate_id, false, 10, 'refused', 'infinity' FROM events.outbox WHERE id = 1`)
+		SELECT id, 'app/mail', aggregate_type, aggregate_id, false, 10, 'refused', 'infinity' FROM events.outbox WHERE id = 1`)
 	serve := func(command, flags string) (url string) {
 		r := start(t, db, strings.NewReader(""), strings.Fields(command+" "+flags)...)
 		pgtest.Eventually(t, func() error {

@@ -55,7 +55,7 @@ func TestDeprecatedStatus(t *testing.T) {
 		t.Errorf("without a worker: %+v", s)
 	}
 
-	worker := startWorker(t, db, "--sink", "discard")
+	worker := startWorker(t, db, inUnnamedGroup, "--sink", "discard") // These fields are older than groups.
 	eventually(t, db, 5, "SELECT count(published_at) FROM events.outbox")
 	if s := read(); s.Owner == nil || s.Owner.PID == 0 || s.Due != 0 || s.LastHour != 4 || s.OldestPending != nil {
 		t.Errorf("with a worker: %+v", s)

@@ -15,33 +15,56 @@ import (
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
+// onlyGroupIsDown returns the texts for an outage of [testGroup], with more texts for all tools.
+func onlyGroupIsDown(more ...string) expectedTexts {
+	headline := []string{"Nobody delivers"}
+	return expectedTexts{all: append(more, "Group "+testGroup+" is down"), status: headline, console: headline}
+}
+
 func TestDrillNobodyDelivers(t *testing.T) {
 	t.Parallel()
-	d := startDrill(t)
+	inBothGroups(t, testDrillNobodyDelivers)
+}
+
+func testDrillNobodyDelivers(t *testing.T, g workerGroup) {
+	d := startDrill(t, g.flag())
 	d.stopWorker()
 	d.publishLate(1)
-	d.observe(expectedTexts{all: []string{"obody delivers", "the worker's program again", "!outbox run", "!forget", "!is stuck"}})
+	want := expectedTexts{all: []string{"obody delivers", "the worker's program again", "!outbox run", "!forget", "!is stuck"}}
+	if g != "" {
+		want = onlyGroupIsDown("Start its program again", "If it is permanently gone", "!outbox run", "!is stuck")
+	}
+	d.observe(want)
 
-	d.startWorker(d.db)
-	d.ended("obody delivers")
+	d.startWorker(d.db, g.flag())
+	d.ended("obody delivers", "is down")
 	d.delivered("1")
 }
 
 func TestDrillForeignSessionHoldsTheWorkersLock(t *testing.T) {
 	t.Parallel()
-	d := startDrill(t)
+	inBothGroups(t, testDrillForeignSessionHoldsTheWorkersLock)
+}
+
+func testDrillForeignSessionHoldsTheWorkersLock(t *testing.T, g workerGroup) {
+	d := startDrill(t, g.flag())
 	d.stopWorker()
-	holder := d.session("script", fmt.Sprintf("SELECT pg_advisory_lock(%d, 0)", pgnames.OwnerLock)).PgConn().PID()
-	d.startWorker(d.db)
+	number := query[int16](t, d.db, "SELECT COALESCE(min(number), 0) FROM events.outbox_group WHERE name = $1", g)
+	holder := d.session("script", fmt.Sprintf("SELECT pg_advisory_lock(%d, 0)", pgnames.KeysOf(number).Owner)).PgConn().PID()
+	d.startWorker(d.db, g.flag())
 	d.publish(1)
-	v := d.observe(expectedTexts{all: []string{"obody delivers", fmt.Sprintf("session %d (script", holder), "!program again"}})
+	want := expectedTexts{all: []string{"obody delivers", fmt.Sprintf("session %d (script", holder), "!program again"}}
+	if g != "" {
+		want = onlyGroupIsDown(fmt.Sprintf("Session %d (script", holder), "!program again", "!forget")
+	}
+	v := d.observe(want)
 
 	command := d.doctorsRemedy(v, "workers")
 	if !strings.HasSuffix(v.report.Summary, command) {
 		t.Errorf("doctor advises %q, and status says %q", command, v.report.Summary)
 	}
 	d.follow(command)
-	d.ended("obody delivers")
+	d.ended("obody delivers", "is down")
 	d.delivered("1")
 }
 

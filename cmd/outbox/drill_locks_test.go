@@ -23,6 +23,7 @@ func TestDrillLockedTable(t *testing.T) {
 		args       []string
 	}{
 		"migration":     {sql: "ALTER TABLE events.outbox ADD tenant text", table: "events.outbox"},
+		"unnamed group": {sql: "CREATE INDEX ON events.outbox (event_type)", table: "events.outbox", args: []string{inUnnamedGroup}},
 		"only writes":   {sql: "CREATE INDEX ON events.outbox (event_type)", table: "events.outbox"},
 		"index":         {sql: "REINDEX INDEX events.outbox_dead_idx", table: "events.outbox", args: []string{"--pooled"}},
 		"another table": {sql: "LOCK events.outbox_owed", table: "events.outbox_owed", args: []string{"--group", "shop"}},
@@ -87,7 +88,7 @@ func TestDrillLockOfPreparedTransaction(t *testing.T) {
 func TestDrillLockedEvent(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	for name, args := range map[string][]string{"lone": nil, "several": {"--sink", "analytics=discard"}} {
+	for name, args := range map[string][]string{"named": nil, "lone": {inUnnamedGroup}, "several": {inUnnamedGroup, "--sink", "analytics=discard"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := startDrill(t, args...)
@@ -97,7 +98,7 @@ func TestDrillLockedEvent(t *testing.T) {
 			d.startWorker(d.db, args...)
 			cause := []string{fmt.Sprintf("Event 4712 is locked by session %d", holder), "!is stuck", "!is behind"}
 			want := expectedTexts{all: cause}
-			if args == nil { // Only a lone subscriber's marks need the row.
+			if name == "lone" { // Only a lone subscriber's marks need the row.
 				want.ready = cause
 			}
 			v := d.observe(want)

@@ -57,7 +57,7 @@ func (d *drill) freeze(cmd *exec.Cmd) {
 func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	for _, mode := range [][]string{{"--single"}, {"--single", "--group=shop"}, {"--pooled"}, {"--pooled", "--group=shop"}} {
+	for _, mode := range [][]string{{"--single", inUnnamedGroup}, {"--single", "--group=shop"}, {"--pooled", inUnnamedGroup}, {"--pooled", "--group=shop"}} {
 		t.Run(strings.Join(mode, " "), func(t *testing.T) {
 			t.Parallel()
 			d := newDrill(t, pgtest.Database(t))
@@ -110,11 +110,11 @@ func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 func TestCronJobBesidePermanentWorker(t *testing.T) {
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
-	d.drain("--next-run-within=1h")
+	d.drain(inUnnamedGroup, "--next-run-within=1h")
 	d.startWorker(d.db, "--group=shop")
 	d.publishLate(1)
 	d.observe(expectedTexts{all: []string{"!is down"}, status: []string{"Delivering on a schedule"}})
-	d.drain("--next-run-within=1ms")
+	d.drain(inUnnamedGroup, "--next-run-within=1ms")
 	d.observe(expectedTexts{all: []string{"The unnamed group is down", "was due by"}})
 
 	outboxOn(t, d.db, "run", "--sink=discard", "--next-run-within=1h").fails(t, cli.ExitUsage, "needs --once")

@@ -101,7 +101,9 @@ func (d *drill) addBystanders() {
 		SELECT events.schedule('bystander', now() + interval '1 day', 'bystander', 1, 'Bystander', '0')`)
 	d.mail.status.Store(http.StatusUnprocessableEntity)
 	d.db.Exec(d.t, "SELECT events.publish('bystander', 1, 'Bystander', '0')")
-	eventually(d.t, d.db, true, "SELECT ("+bystanders+") LIKE '%infinity%'")
+	eventually(d.t, d.db, true, "SELECT EXISTS (SELECT FROM events.outbox_failures WHERE event_type = 'Bystander' AND dead)")
+	// The incident must not begin before the last write to the event's row.
+	eventually(d.t, d.db, 1, "SELECT num_nonnulls(published_at, next_retry_at) FROM events.outbox WHERE event_type = 'Bystander'")
 	d.mail.status.Store(http.StatusOK)
 	d.untouched = query[string](d.t, d.db, bystanders)
 	d.bystander = d.session("bystander", "BEGIN; SELECT 1")

@@ -76,8 +76,8 @@ func TestOperatorsFindAWorker(t *testing.T) {
 	session := workers.Owners[0].PID
 	eventually(t, d.db, true, "SELECT starts_with(application_name, 'outbox/owner') FROM pg_stat_activity WHERE pid = $1", session)
 	d.observe(expectedTexts{
-		status:  []string{fmt.Sprintf("%s %d %s %d node 64/64 ok", host, owner.Process.Pid, cli.Version(), session), "mail 0/64 standby"},
-		console: []string{host + " ok node", fmt.Sprintf("pid %d %s %d 64 of 64", owner.Process.Pid, cli.Version(), session)},
+		status:  []string{fmt.Sprintf("%s %d %s %d app: node 64/64 ok", host, owner.Process.Pid, cli.Version(), session), "mail 0/64 standby"},
+		console: []string{host + " ok app: node", fmt.Sprintf("pid %d %s %d 64 of 64", owner.Process.Pid, cli.Version(), session)},
 		doctor:  []string{fmt.Sprintf("on %s (process %d, session %d)", host, owner.Process.Pid, session)},
 	})
 
@@ -85,7 +85,7 @@ func TestOperatorsFindAWorker(t *testing.T) {
 	// release.
 	role, old := d.db.AsWorker(t)
 	d.db.Exec(t, "REVOKE ALL ON events.outbox_replica FROM "+role)
-	advises(t, old, "status", fmt.Sprintf("- - %d node 64/64 ok", session)).succeeds(t)
+	advises(t, old, "status", fmt.Sprintf("- - %d app: node 64/64 ok", session)).succeeds(t)
 }
 
 func TestDrillFullPool(t *testing.T) {
@@ -97,7 +97,7 @@ func TestDrillFullPool(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(pool.Close)
-	d.embed(outbox.Config{Pool: pool})
+	d.embed(outbox.Config{Group: testGroup, Pool: pool})
 	d.addBystanders()
 	var held []*pgxpool.Conn
 	for range 2 {
@@ -141,9 +141,13 @@ func TestDrillFullPool(t *testing.T) {
 func TestDrillFailingHook(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
+	inBothGroups(t, testDrillFailingHook)
+}
+
+func testDrillFailingHook(t *testing.T, g workerGroup) {
 	d := newDrill(t, pgtest.Database(t))
 	var broken atomic.Bool
-	d.embed(outbox.Config{DatabaseURL: d.db.URL, OnPublished: func(context.Context, pgx.Tx, []int64) error {
+	d.embed(outbox.Config{Group: string(g), DatabaseURL: d.db.URL, OnPublished: func(context.Context, pgx.Tx, []int64) error {
 		if broken.Load() {
 			return errors.New("no account for ada@example.com")
 		}
@@ -167,9 +171,13 @@ func TestDrillFailingHook(t *testing.T) {
 func TestDrillFrozenWorker(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	d := startDrill(t, "--single")
+	inBothGroups(t, testDrillFrozenWorker)
+}
+
+func testDrillFrozenWorker(t *testing.T, g workerGroup) {
+	d := startDrill(t, g.flag(), "--single")
 	d.stopWorker()
-	frozen := d.startProcess(d.db, "--single", "--sink", "mail="+d.mail.url)
+	frozen := d.startProcess(d.db, g.flag(), "--single", "--sink", "mail="+d.mail.url)
 	pgtest.Eventually(t, func() error {
 		if owners := statusOf(t, d.db).Workers.Owners; len(owners) != 1 || owners[0].ProcessID != frozen.Process.Pid {
 			return fmt.Errorf("the owners are %+v", owners)
@@ -185,7 +193,7 @@ func TestDrillFrozenWorker(t *testing.T) {
 	// The replica starts only afterwards, since it would end that session by itself.
 	d.follow(d.remedies(v, admin.ProblemStuck)[0].Command)
 	eventually(t, d.db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox/owner%'")
-	d.startWorker(d.db, "--single")
+	d.startWorker(d.db, g.flag(), "--single")
 	d.ended("may hang")
 	d.delivered("1")
 }
@@ -194,12 +202,16 @@ func TestDrillFrozenWorker(t *testing.T) {
 func TestDrillHangingHandler(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	d := startDrill(t)
+	inBothGroups(t, testDrillHangingHandler)
+}
+
+func testDrillHangingHandler(t *testing.T, g workerGroup) {
+	d := startDrill(t, g.flag())
 	d.stopWorker()
 	d.db.Exec(t, "DELETE FROM events.outbox_minute") // The last call has ended long ago.
 	hanging := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() }))
 	t.Cleanup(hanging.Close)
-	stuck := d.startProcess(d.db, "--sink", "mail="+hanging.URL, "--handler-timeout", "1h", "--shutdown-grace", "1ms")
+	stuck := d.startProcess(d.db, g.flag(), "--sink", "mail="+hanging.URL, "--handler-timeout", "1h", "--shutdown-grace", "1ms")
 	d.publishLate(1)
 	v := d.observe(expectedTexts{all: []string{"mail is behind", "!restart"}, status: []string{"may be slow", fmt.Sprint("process ", stuck.Process.Pid)}})
 	d.follow(d.remedies(v, admin.ProblemSlow)[0].Command, "4712")
@@ -212,7 +224,7 @@ func TestDrillHangingHandler(t *testing.T) {
 
 	d.follow(d.remedies(v, admin.ProblemStuck)[0].Command)
 	eventually(t, d.db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox/listener%'")
-	d.startWorker(d.db)
+	d.startWorker(d.db, g.flag())
 	d.ended("is stuck")
 	d.delivered("1")
 }

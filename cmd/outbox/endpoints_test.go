@@ -53,7 +53,7 @@ func TestEndpoints(t *testing.T) {
 			}
 		}
 		insert(t, db, 3)
-		eventually(t, db, 3, published)
+		eventually(t, db, 3, deliveredEvents)
 		// The worker counts a write only after its commit, which others can see sooner.
 		pgtest.Eventually(t, func() error {
 			const want = "\noutbox_settled_events_total{outcome=\"published\"} 3\n"

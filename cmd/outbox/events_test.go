@@ -215,29 +215,36 @@ func TestRetry(t *testing.T) {
 	due(2)
 	retry("--subscriber", "crm", "--type", "InvoicePaid", "--yes").succeeds(t)
 	due(3)
-	startWorker(t, db, "--sink", "discard")
+	startWorker(t, db, inUnnamedGroup, "--sink", "discard") // The failures in the events' rows are its own.
 	retry("--all", "--yes").succeeds(t)
 	eventually(t, db, 6, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NOT NULL")
+}
+
+// A worker delivers a retried dead letter, and the command says which events have overtaken it.
+func TestDeadRetryWithAWorker(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, testDeadRetryWithAWorker)
+}
+
+func testDeadRetryWithAWorker(t *testing.T, g workerGroup) {
+	db := pgtest.Database(t)
+	ids := insert(t, db, 2)
+	execSQL(t, db, "UPDATE events.outbox SET aggregate_id = $1", uuid.UUID{1})
+	makeDeadLetters(t, db, "boom", ids[0])
+	g.adoptFailures(t, db, "discard")
+	startWorker(t, db, g.flag(), "--sink", "discard")
+	eventually(t, db, 1, deliveredEvents)
+	outboxOn(t, db, "dead", "retry", fmt.Sprint(ids[0]), "--dry-run").succeeds(t)
+	o := outboxOn(t, db, "dead", "retry", fmt.Sprint(ids[0]), "--yes").succeeds(t)
+	if want := fmt.Sprintf("retrying 1 event\nevent %d comes after 1 later event of its aggregate\n", ids[0]); o.stdout != want {
+		t.Errorf("%q, want %q", o.stdout, want)
+	}
+	eventually(t, db, 2, deliveredEvents)
 }
 
 func TestDeadRetry(t *testing.T) {
 	t.Parallel()
 
-	t.Run("a worker delivers it, and it says what it came after", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		ids := insert(t, db, 2)
-		execSQL(t, db, "UPDATE events.outbox SET aggregate_id = $1", uuid.UUID{1})
-		makeDeadLetters(t, db, "boom", ids[0])
-		startWorker(t, db, "--sink", "discard")
-		eventually(t, db, 1, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NOT NULL")
-		outboxOn(t, db, "dead", "retry", fmt.Sprint(ids[0]), "--dry-run").succeeds(t)
-		o := outboxOn(t, db, "dead", "retry", fmt.Sprint(ids[0]), "--yes").succeeds(t)
-		if want := fmt.Sprintf("retrying 1 event\nevent %d comes after 1 later event of its aggregate\n", ids[0]); o.stdout != want {
-			t.Errorf("%q, want %q", o.stdout, want)
-		}
-		eventually(t, db, 2, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NOT NULL")
-	})
 	t.Run("it says what will not be tried yet, and why", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)

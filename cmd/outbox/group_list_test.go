@@ -59,10 +59,10 @@ func TestSecondProgramIsAProblem(t *testing.T) {
 			return nil
 		})
 	}
-	startWorker(t, db, "--sink", "billing=discard")
+	startWorker(t, db, inUnnamedGroup, "--sink", "billing=discard")
 	startWorker(t, db, "--group", "search", "--sink", "discard")
 	says("well", "")
-	start(t, db, strings.NewReader(""), "run", "--sink", "shipping=discard")
+	start(t, db, strings.NewReader(""), "run", inUnnamedGroup, "--sink", "shipping=discard")
 	says("warn", "differing")
 	if wrong := doctorFindings(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) != 1 || !strings.Contains(wrong[0].Text, "give it a new group") {
 		t.Errorf("%+v", wrong)

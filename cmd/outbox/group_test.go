@@ -30,7 +30,7 @@ func TestGroupRenameAndForget(t *testing.T) {
 	do("group forget billing").fails(t, cli.ExitFailure, "no worker has run yet")
 	do("group rename billing").fails(t, cli.ExitUsage, "give GROUP and NEW-NAME")
 	do("group rename '' Billing").fails(t, cli.ExitUsage, `invalid group name "Billing"`)
-	worker := startWorker(t, db, "--sink", "out=stdout")
+	worker := startWorker(t, db, inUnnamedGroup, "--sink", "out=stdout")
 	insert(t, db, 1)
 	worker.stdout.waitFor(t, lines(1))
 	do("group rename '' billing").fails(t, cli.ExitFailure, "a worker of the group is running")
@@ -74,7 +74,7 @@ func TestForgottenGroupsHoldNothingBack(t *testing.T) {
 
 func TestPassLetsTheWorkerGoOn(t *testing.T) {
 	t.Parallel()
-	for _, flags := range []string{"", "--sink other=discard", "--group search"} {
+	for _, flags := range []string{inUnnamedGroup, inUnnamedGroup + " --sink other=discard", "--group search"} {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
@@ -89,7 +89,7 @@ func TestPassLetsTheWorkerGoOn(t *testing.T) {
 			t.Cleanup(hook.Close)
 			execSQL(t, db, "SELECT events.publish('order', 1, type) FROM unnest('{Fails,Paid,Paid}'::text[]) type")
 			startWorker(t, db, arguments("--poll-interval 1h --sink hook="+hook.URL+" "+flags)...)
-			eventually(t, db, true, "SELECT EXISTS (SELECT FROM events.outbox WHERE retry_count > 0 UNION SELECT FROM events.outbox_owed)")
+			eventually(t, db, true, "SELECT EXISTS (SELECT FROM events.outbox_failures)")
 			outboxOn(t, db, "events", "pass", "1", "--yes").succeeds(t)
 			outboxOn(t, db, "dead", "discard", "1", "--yes").succeeds(t)
 			eventually(t, db, false, "SELECT EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL UNION SELECT FROM events.outbox_owed)")

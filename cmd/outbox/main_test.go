@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path"
 	"strings"
 	"sync"
 	"testing"
@@ -25,6 +26,49 @@ const asProgram = "OUTBOX_TEST_AS_PROGRAM"
 
 // testTimeout bounds every wait of a test.
 const testTimeout = 3 * time.Minute
+
+const (
+	// testGroup is the group of a worker whose command line names none.
+	testGroup = "app"
+	// inUnnamedGroup is the flag for a worker of the unnamed group.
+	inUnnamedGroup = "--group="
+)
+
+// withTestGroup makes [testGroup] the default of an environment. The shell of a walkthrough does
+// not use it, so that printed commands run as they would for a reader.
+func withTestGroup(environ ...string) []string {
+	return append([]string{"OUTBOX_GROUP=" + testGroup}, environ...)
+}
+
+// workerGroup is the name of a group. It is empty for the unnamed group.
+type workerGroup string
+
+func (g workerGroup) flag() string { return "--group=" + string(g) }
+
+// subscriber returns the name of a sink in commands and in their output.
+func (g workerGroup) subscriber(sink string) string { return path.Join(string(g), sink) }
+
+// adoptFailures gives a sink the failures that a test has written into the columns of
+// events.outbox, where only the unnamed group reads them.
+func (g workerGroup) adoptFailures(t *testing.T, db *pgtest.DB, sink string) {
+	t.Helper()
+	if g == "" {
+		return
+	}
+	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, types) VALUES ($1, '{*}')", sink)
+	outboxOn(t, db, "group", "rename", "", string(g)).succeeds(t)
+}
+
+// inBothGroups runs a scenario in a named group and in the unnamed group, in parallel.
+func inBothGroups(t *testing.T, scenario func(*testing.T, workerGroup)) {
+	t.Helper()
+	for name, g := range map[string]workerGroup{"named": testGroup, "unnamed": ""} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			scenario(t, g)
+		})
+	}
+}
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
@@ -51,7 +95,7 @@ func execute(t *testing.T, stdin string, environ []string, args ...string) outco
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
-	code := runCommandLine(ctx, args, environ, strings.NewReader(stdin), &stdout, &stderr)
+	code := runCommandLine(ctx, args, withTestGroup(environ...), strings.NewReader(stdin), &stdout, &stderr)
 	return outcome{code, stdout.String(), stderr.String()}
 }
 
@@ -179,7 +223,7 @@ func start(t *testing.T, db *pgtest.DB, stdin io.Reader, args ...string) *runnin
 		defer close(done)
 		defer close(r.stdout.ended)
 		defer close(r.stderr.ended)
-		r.code <- runCommandLine(ctx, args, []string{"DATABASE_URL=" + db.URL, "OUTBOX_CONNECT_TIMEOUT=2m"}, stdin, r.stdout, r.stderr)
+		r.code <- runCommandLine(ctx, args, withTestGroup("DATABASE_URL="+db.URL, "OUTBOX_CONNECT_TIMEOUT=2m"), stdin, r.stdout, r.stderr)
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -218,7 +262,7 @@ func process(t *testing.T, environ []string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = append(environ, asProgram+"=1", "HOME="+t.TempDir())
+	cmd.Env = append(withTestGroup(environ...), asProgram+"=1", "HOME="+t.TempDir())
 	return cmd
 }
 

@@ -129,7 +129,7 @@ func TestClosedOutput(t *testing.T) {
 			stderr := begin(t, cmd)
 			insert(t, db, 1)
 			stderr.waitFor(t, contains(`"ready"`))
-			eventually(t, db, 1, published)
+			eventually(t, db, 1, deliveredEvents)
 			send(t, cmd, syscall.SIGTERM)
 			if code := exitCode(t, cmd); code != cli.ExitOK {
 				t.Errorf("exit code %d: %s", code, stderr)

@@ -74,7 +74,7 @@ func (r *numberedEvents) ServeHTTP(_ http.ResponseWriter, request *http.Request)
 
 // arrived waits for all events, and returns the p99 of their waits since its last call.
 func (r *numberedEvents) arrived(phase string) time.Duration {
-	eventually(r.t, r.db, true, "SELECT count(published_at) = count(*) FROM events.outbox")
+	eventually(r.t, r.db, 0, undeliveredEvents)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.seen) != r.sent {
@@ -124,12 +124,22 @@ func (r pooledReplica) signal(t *testing.T, s os.Signal) {
 func TestPooledReplicas(t *testing.T) {
 	tier.In(t, tier.Gate, tier.Failover)
 	t.Parallel()
+	testPooledReplicas(t, testGroup)
+}
+
+func TestUnnamedPooledReplicas(t *testing.T) {
+	tier.In(t, tier.Slow)
+	t.Parallel()
+	testPooledReplicas(t, "")
+}
+
+func testPooledReplicas(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	pooler := db.At(db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 3").URL)
 	events := &numberedEvents{t: t, db: db, seen: map[int]bool{}}
 	receiver := httptest.NewServer(events)
 	t.Cleanup(receiver.Close)
-	args := []string{"run", "--pooled", "--sink", receiver.URL + "/hook"}
+	args := []string{"run", g.flag(), "--pooled", "--sink", receiver.URL + "/hook"}
 	outboxOn(t, pooler, append(args, "--dry-run")...).succeeds(t)
 	owner := startReplica(t, pooler.URL, args, "owner")
 	standby := startReplica(t, pooler.URL, args, "standby")

@@ -109,7 +109,7 @@ func TestSignals(t *testing.T) {
 			if code := exitCode(t, cmd); code != cli.ExitOK {
 				t.Errorf("exit code %d: %s", code, stderr)
 			}
-			if n := query[int](t, db, published); n != 3 {
+			if n := query[int](t, db, deliveredEvents); n != 3 {
 				t.Errorf("%d of 3 printed events are marked", n)
 			}
 		})
@@ -147,7 +147,7 @@ func TestSignals(t *testing.T) {
 		if text := stderr.String(); !strings.HasSuffix(text, "outbox: a second signal stopped it at once; events that were being handled are delivered again\n") {
 			t.Errorf("%s", text)
 		}
-		if n := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND retry_count = 0"); n != 1 {
+		if n := query[int](t, db, untouchedEvents); n != 1 {
 			t.Error("the event was touched")
 		}
 	})
@@ -163,7 +163,7 @@ func TestSignals(t *testing.T) {
 		if code := exitCode(t, cmd); code != cli.ExitOK {
 			t.Errorf("exit code %d: %s", code, stderr)
 		}
-		if n := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND retry_count = 0"); n != 1 {
+		if n := query[int](t, db, untouchedEvents); n != 1 {
 			t.Error("the event was touched")
 		}
 	})
@@ -186,7 +186,7 @@ func TestCutLine(t *testing.T) {
 		cmd.Stdout = file
 		begin(t, cmd).waitFor(t, contains(`"ready"`))
 		insert(t, db, 1)
-		eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NULL")
+		eventually(t, db, 0, undeliveredEvents)
 		send(t, cmd, syscall.SIGTERM)
 		if code := exitCode(t, cmd); code != cli.ExitOK {
 			t.Errorf("exit code %d", code)
@@ -220,7 +220,7 @@ func TestReaderThatGoesAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The exit cancels a handler that has written its line but not yet returned.
-		eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NULL")
+		eventually(t, db, 0, undeliveredEvents)
 		if err := stdout.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -232,7 +232,7 @@ func TestReaderThatGoesAway(t *testing.T) {
 			!strings.Contains(text, "broken pipe") || strings.Contains(text, "goroutine ") {
 			t.Errorf("%s", text)
 		}
-		if n := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND retry_count = 0"); n != 5 {
+		if n := query[int](t, db, untouchedEvents); n != 5 {
 			t.Errorf("%d of 5 events that nobody read are left", n)
 		}
 		// The next run starts at once: the ownership ended with the process.
@@ -265,11 +265,15 @@ func TestReaderThatGoesAway(t *testing.T) {
 func TestReaderThatPauses(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
+	inBothGroups(t, testReaderThatPauses)
+}
+
+func testReaderThatPauses(t *testing.T, g workerGroup) {
 	const events = 500 // more than a pipe holds
 	// stalled starts a worker whose reader reads nothing, and waits until the log says so.
 	stalled := func(t *testing.T, db *pgtest.DB, args ...string) (cmd *exec.Cmd, stdout io.Reader, stderr *output) {
 		t.Helper()
-		cmd = process(t, []string{"DATABASE_URL=" + db.URL}, append([]string{"run", "--sink", "stdout", "--handler-timeout", "10ms"}, args...)...)
+		cmd = process(t, []string{"DATABASE_URL=" + db.URL}, append([]string{"run", g.flag(), "--sink", "stdout", "--handler-timeout", "10ms"}, args...)...)
 		reader, writer, err := os.Pipe() // and not StdoutPipe, which Wait closes
 		if err != nil {
 			t.Fatal(err)
@@ -282,7 +286,6 @@ func TestReaderThatPauses(t *testing.T) {
 		stderr.waitFor(t, contains(`"receiver_stalled"`))
 		return cmd, reader, stderr
 	}
-	const untouched = "SELECT count(*) FROM events.outbox WHERE retry_count = 0"
 
 	t.Run("gets everything once when it reads on", func(t *testing.T) {
 		t.Parallel()
@@ -294,7 +297,7 @@ func TestReaderThatPauses(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		eventually(t, db, events, published)
+		eventually(t, db, events, deliveredEvents)
 		stderr.waitFor(t, contains(`"receiver_resumed"`))
 		send(t, cmd, syscall.SIGTERM)
 		if code := exitCode(t, cmd); code != cli.ExitOK {
@@ -303,7 +306,7 @@ func TestReaderThatPauses(t *testing.T) {
 		if rest, err := io.ReadAll(lines); err != nil || len(rest) > 0 {
 			t.Errorf("printed again: %s (%v)", rest, err)
 		}
-		if n := query[int](t, db, untouched); n != events {
+		if n := query[int](t, db, neverFailed); n != events {
 			t.Errorf("%d of %d events used up no attempt", n, events)
 		}
 	})
@@ -320,11 +323,11 @@ func TestReaderThatPauses(t *testing.T) {
 			t.Fatal(err)
 		}
 		lines := bytes.Count(printed, []byte("\n"))
-		marked := query[int](t, db, published)
+		marked := query[int](t, db, deliveredEvents)
 		if lines != marked || lines == 0 || lines == events {
 			t.Errorf("%d lines, and %d events are marked", lines, marked)
 		}
-		if n := query[int](t, db, untouched); n != events {
+		if n := query[int](t, db, neverFailed); n != events {
 			t.Errorf("%d of %d events used up no attempt", n, events)
 		}
 	})

@@ -48,11 +48,12 @@ func TestReceiveCommand(t *testing.T) {
 
 	// By default a sink gets no received events. Explicit types, even "*", include them.
 	everything := startWorker(t, to, "--sink", "stdout")
-	eventually(t, to, len(ids), "SELECT count(*)::int FROM events.outbox WHERE next_retry_at = 'infinity' AND last_error LIKE '%nobody handles InvoicePaid: a sink for every type sends no received events%'")
+	eventually(t, to, len(ids), "SELECT count(*)::int FROM events.outbox_failures WHERE dead AND last_error LIKE '%nobody handles InvoicePaid: a sink for every type sends no received events%'")
 	everything.stop()
 	everything.ends(t)
 	outboxOn(t, to, "events", "retry", "--all", "--yes").succeeds(t)
-	everything = startWorker(t, to, "--sink", "everything=discard", "--sink", "stdout", "--sink-types", "stdout=*")
+	// The dead letters have published_at, so the new sink sees them only with --since.
+	everything = startWorker(t, to, "--since", "1h", "--sink", "everything=discard", "--sink", "stdout", "--sink-types", "stdout=*")
 	text := everything.stdout.waitFor(t, lines(len(ids)))
 	if !strings.Contains(text, `"type":"InvoicePaid"`) || !strings.Contains(text, `"causationid":`) {
 		t.Errorf("printed %s", text)
@@ -60,7 +61,7 @@ func TestReceiveCommand(t *testing.T) {
 	everything.stderr.waitFor(t, contains("received_events_are_not_sent_on"))
 	pgtest.Eventually(t, func() error {
 		var left int
-		err := to.Pool.QueryRow(t.Context(), "SELECT count(*) FROM events.outbox WHERE published_at IS NULL").Scan(&left)
+		err := to.Pool.QueryRow(t.Context(), undeliveredEvents).Scan(&left)
 		if err == nil && left > 0 {
 			err = fmt.Errorf("%d events wait", left)
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 // retryLayouts has the flags for each way in which the failures of the sink "hook" are stored.
-var retryLayouts = map[string]string{"lone": "", "several": "--sink other=discard", "named": "--group app"}
+var retryLayouts = map[string]string{"lone": inUnnamedGroup, "several": inUnnamedGroup + " --sink other=discard", "named": "--group app"}
 
 // failingHook returns a value of --sink for a receiver that responds with 500.
 func failingHook(t *testing.T) (sink string, calls *atomic.Int64) {
@@ -83,8 +83,7 @@ func TestReplicasWithDifferentLimits(t *testing.T) {
 				startWorker(t, db, strings.Fields("--sink "+hook+" "+own+" "+flags)...)
 			}
 			execSQL(t, db, "SELECT events.publish('order', i, 'Paid') FROM generate_series(1, 8) i")
-			eventually(t, db, 8, `SELECT (SELECT count(*) FROM events.outbox WHERE next_retry_at = 'infinity')
-				+ (SELECT count(*) FROM events.outbox_owed WHERE next_retry_at = 'infinity')`)
+			eventually(t, db, 8, "SELECT count(*) FROM events.outbox_failures WHERE dead")
 			if n := calls.Load(); n < 8*2 || n > 8*12 {
 				t.Errorf("%d calls", n)
 			}

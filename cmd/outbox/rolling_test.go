@@ -29,6 +29,16 @@ var (
 func TestRollingRestarts(t *testing.T) {
 	tier.In(t, tier.Gate, tier.Stress)
 	t.Parallel()
+	testRollingRestarts(t, testGroup)
+}
+
+func TestUnnamedRollingRestarts(t *testing.T) {
+	tier.In(t, tier.Slow)
+	t.Parallel()
+	testRollingRestarts(t, "")
+}
+
+func testRollingRestarts(t *testing.T, g workerGroup) {
 	for name, locked := range map[string]bool{"fetches are fast": false, "fetches wait for a lock": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -44,7 +54,7 @@ func TestRollingRestarts(t *testing.T) {
 				others.Go(func() { lockNowAndThen(load, t, db) })
 			}
 			replica := func() *exec.Cmd {
-				cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", "--sink", server.URL)
+				cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", g.flag(), "--sink", server.URL)
 				begin(t, cmd).waitFor(t, contains(`"ready"`))
 				return cmd
 			}
@@ -62,7 +72,7 @@ func TestRollingRestarts(t *testing.T) {
 			}
 			stopLoad()
 			others.Wait()
-			eventually(t, db, int64(0), "SELECT count(*) FROM events.outbox WHERE published_at IS NULL")
+			eventually(t, db, int64(0), undeliveredEvents)
 			for _, cmd := range []*exec.Cmd{older, newer} {
 				send(t, cmd, syscall.SIGTERM)
 				exitCode(t, cmd)

@@ -125,7 +125,8 @@ func (r *rollout) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 }
 
 func (r *rollout) command(b build, line string) *exec.Cmd {
-	cmd := process(r.T, []string{"DATABASE_URL=" + r.db.URL}, arguments(line)...)
+	// A story without --group is about the unnamed group, the only one that all releases have.
+	cmd := process(r.T, []string{"DATABASE_URL=" + r.db.URL, "OUTBOX_GROUP="}, arguments(line)...)
 	cmd.Path = cmp.Or(string(b), cmd.Path)
 	return cmd
 }

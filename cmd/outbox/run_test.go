@@ -18,7 +18,20 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-const published = "SELECT count(*) FROM events.outbox WHERE published_at IS NOT NULL"
+const (
+	// published counts the events that have published_at. Only for a lone subscriber does that
+	// exclude failed and held events.
+	published = "SELECT count(*) FROM events.outbox WHERE published_at IS NOT NULL"
+	// deliveredEvents counts the events that all of their sinks have accepted.
+	deliveredEvents = published + " AND id NOT IN (SELECT outbox_id FROM events.outbox_owed)"
+	// undeliveredEvents counts the other events.
+	undeliveredEvents = "SELECT count(*) - (" + deliveredEvents + ") FROM events.outbox"
+	// neverFailed counts the events without a stored failure.
+	neverFailed = "SELECT count(*) FROM events.outbox WHERE retry_count = 0 AND id NOT IN (SELECT id FROM events.outbox_failures)"
+	// untouchedEvents counts the events without any outcome, not even a subscriber's mark.
+	untouchedEvents = neverFailed + ` AND published_at IS NULL
+		AND NOT EXISTS (SELECT FROM events.outbox_subscriber s, events.outbox_bit(s.name, outbox.id))`
+)
 
 func TestRunToStdout(t *testing.T) {
 	t.Parallel()
@@ -43,7 +56,7 @@ func TestRunToStdout(t *testing.T) {
 				t.Errorf("%s is %s, want %s", name, event[name], want)
 			}
 		}
-		eventually(t, db, 1, published)
+		eventually(t, db, 1, deliveredEvents)
 		r.stop()
 		if code := r.ends(t); code != cli.ExitOK {
 			t.Errorf("exit code %d", code)
@@ -95,12 +108,12 @@ func TestRunToStdout(t *testing.T) {
 		insert(t, db, 3)
 		var stderr strings.Builder
 		code := runCommandLine(t.Context(), []string{"run", "--sink", "stdout", "--log-level", "error", "--shutdown-grace", "100ms"},
-			[]string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), brokenWriter{}, &stderr)
+			withTestGroup("DATABASE_URL="+db.URL), strings.NewReader(""), brokenWriter{}, &stderr)
 		want := "outbox: standard output is gone; events that were not printed stay for the next run: write to stdout: broken\n"
 		if code != cli.ExitFailure || stderr.String() != want {
 			t.Errorf("%d: %s", code, stderr.String())
 		}
-		if n := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND retry_count = 0 AND next_retry_at IS NULL"); n != 3 {
+		if n := query[int](t, db, untouchedEvents); n != 3 {
 			t.Errorf("%d events are untouched", n)
 		}
 	})
@@ -153,7 +166,7 @@ func TestRunToWebhook(t *testing.T) {
 		case <-time.After(testTimeout):
 			t.Fatal("nothing was posted")
 		}
-		eventually(t, db, 1, published)
+		eventually(t, db, 1, deliveredEvents)
 		r.stop()
 		if code := r.ends(t); code != cli.ExitOK {
 			t.Errorf("exit code %d", code)
@@ -181,7 +194,7 @@ func TestRunToWebhook(t *testing.T) {
 		r := startWorker(t, db, "--sink", server.URL, "--log-level", "trace", "--webhook-token-file", file,
 			"--webhook-header", "X-Api-Key: @"+file, "--webhook-header", "X-Tenant:sesame2")
 		insert(t, db, 1)
-		eventually(t, db, 1, "SELECT retry_count::int FROM events.outbox")
+		eventually(t, db, 1, "SELECT count(*) FROM events.outbox_failures WHERE retry_count = 1")
 		got := <-headers
 		for name, want := range map[string]string{"Authorization": "Bearer sesame1", "X-Api-Key": "sesame1", "X-Tenant": "sesame2"} {
 			if got.Get(name) != want {
@@ -201,20 +214,29 @@ func TestRunToWebhook(t *testing.T) {
 		db := pgtest.Database(t)
 		startWorker(t, db, "--sink", server.URL, "--webhook-format", "structured")
 		insert(t, db, 1)
-		eventually(t, db, 1, published)
+		eventually(t, db, 1, deliveredEvents)
 		if got := <-types; !strings.HasPrefix(got, "application/cloudevents+json") {
 			t.Error(got)
 		}
 	})
+}
+
+func TestRunToFailingWebhook(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, testRunToFailingWebhook)
+}
+
+func testRunToFailingWebhook(t *testing.T, g workerGroup) {
 	t.Run("a refusal makes a dead letter, a fault a retry", func(t *testing.T) {
 		t.Parallel()
 		for status, want := range map[int]string{http.StatusBadRequest: "dead", http.StatusGone: "retrying", http.StatusServiceUnavailable: "retrying"} {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
 			t.Cleanup(server.Close)
 			db := pgtest.Database(t)
-			startWorker(t, db, "--sink", server.URL, "--webhook-permanent", "400,404")
+			startWorker(t, db, g.flag(), "--sink", server.URL, "--webhook-permanent", "400,404")
 			insert(t, db, 1)
-			eventually(t, db, want, `SELECT CASE WHEN next_retry_at = 'infinity' THEN 'dead' WHEN next_retry_at > now() THEN 'retrying' ELSE '' END FROM events.outbox`)
+			eventually(t, db, want, `SELECT COALESCE(min(CASE WHEN dead THEN 'dead' WHEN next_retry_at > now() THEN 'retrying' END), '')
+				FROM events.outbox_failures`)
 		}
 	})
 	t.Run("the error of a receiver that hangs says so", func(t *testing.T) {
@@ -225,18 +247,18 @@ func TestRunToWebhook(t *testing.T) {
 		}))
 		t.Cleanup(server.Close)
 		db := pgtest.Database(t)
-		startWorker(t, db, "--sink", server.URL, "--handler-timeout", "100ms")
+		startWorker(t, db, g.flag(), "--sink", server.URL, "--handler-timeout", "100ms")
 		insert(t, db, 1)
-		eventually(t, db, "timed out after 100ms: no answer: context deadline exceeded", "SELECT COALESCE(last_error, '') FROM events.outbox")
+		eventually(t, db, "timed out after 100ms: no answer: context deadline exceeded", "SELECT COALESCE(min(last_error), '') FROM events.outbox_failures")
 	})
 	t.Run("--max-attempts 1 makes a dead letter of the first fault", func(t *testing.T) {
 		t.Parallel()
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) }))
 		t.Cleanup(server.Close)
 		db := pgtest.Database(t)
-		startWorker(t, db, "--sink", server.URL, "--max-attempts", "1")
+		startWorker(t, db, g.flag(), "--sink", server.URL, "--max-attempts", "1")
 		insert(t, db, 1)
-		eventually(t, db, true, "SELECT next_retry_at IS NOT DISTINCT FROM 'infinity' FROM events.outbox")
+		eventually(t, db, 1, "SELECT count(*) FROM events.outbox_failures WHERE dead")
 	})
 	t.Run("--ordering none lets the next event overtake a failed one", func(t *testing.T) {
 		t.Parallel()
@@ -246,20 +268,20 @@ func TestRunToWebhook(t *testing.T) {
 			}
 		}))
 		t.Cleanup(server.Close)
-		for ordering, want := range map[string]string{"none": "false true", "per-aggregate": "false false"} {
+		for ordering, want := range map[string]int{"none": 1, "per-aggregate": 0} {
 			db := pgtest.Database(t)
 			execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 				SELECT 'invoice', $1::uuid, 'E', '{}' FROM generate_series(1, 2)`, invoice)
-			startWorker(t, db, "--sink", server.URL, "--ordering", ordering)
+			startWorker(t, db, g.flag(), "--sink", server.URL, "--ordering", ordering)
 			other := insert(t, db, 1) // once this is delivered, the worker has seen the others
-			eventually(t, db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = $1", other[0])
+			eventually(t, db, 1, deliveredEvents+" AND id = $1", other[0])
 			if ordering == "none" {
-				eventually(t, db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = 2")
+				eventually(t, db, 1, deliveredEvents+" AND id = 2")
 			}
-			eventually(t, db, 1, "SELECT retry_count FROM events.outbox WHERE id = 1")
-			got := query[string](t, db, "SELECT string_agg((published_at IS NOT NULL)::text, ' ' ORDER BY id) FROM events.outbox WHERE id < 3")
+			eventually(t, db, 1, "SELECT count(*) FROM events.outbox_failures WHERE id = 1 AND retry_count = 1")
+			got := query[int](t, db, deliveredEvents+" AND id < 3")
 			if got != want {
-				t.Errorf("%s: %s, want %s", ordering, got, want)
+				t.Errorf("%s: %d events of the aggregate are delivered, want %d", ordering, got, want)
 			}
 		}
 	})
@@ -270,7 +292,7 @@ func TestRunToDiscard(t *testing.T) {
 	db := pgtest.Database(t)
 	insert(t, db, 500)
 	r := startWorker(t, db, "--sink", "discard", "--listen-url", db.URL)
-	eventually(t, db, 500, published)
+	eventually(t, db, 500, deliveredEvents)
 	r.stop()
 	if code := r.ends(t); code != cli.ExitOK || r.stdout.String() != "" {
 		t.Errorf("exit code %d, stdout %q", code, r.stdout)

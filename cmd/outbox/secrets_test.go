@@ -33,11 +33,11 @@ func TestWorkerShowsNoSecretOfItsWebhook(t *testing.T) {
 	owner := startWorker(t, db, "--single", "--sink", address, "--webhook-header", "X-Key: "+testSecret, "--log-level", "trace")
 	standby := startWorker(t, db, "--single", "--sink", "http://"+host+"/"+testSecret+"6")
 	insert(t, db, 1)
-	eventually(t, db, true, "SELECT last_error IS NOT NULL FROM events.outbox")
+	eventually(t, db, true, "SELECT EXISTS (SELECT FROM events.outbox_failures)")
 	for _, c := range []struct{ text, want string }{
 		{standby.stderr.waitFor(t, contains("owner_delivers_elsewhere")), host},
 		{owner.stderr.waitFor(t, contains("Cannot POST")), host},
-		{query[string](t, db, "SELECT last_error FROM events.outbox"), "422 Cannot POST"},
+		{query[string](t, db, "SELECT last_error FROM events.outbox_failures"), "422 Cannot POST"},
 		{query[string](t, db, "SELECT string_agg(application_name, ' ') FROM pg_stat_activity WHERE datname = current_database()"), host},
 		{outboxOn(t, db, "run", "--sink", address, "--dry-run").stdout, host},
 		{outboxOn(t, db, "status", "-o", "json").stdout, host},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestSeveralSinks(t *testing.T) {
@@ -34,7 +35,7 @@ func TestSeveralSinks(t *testing.T) {
 		if n := received.Load(); n != events {
 			t.Errorf("the healthy one received %d events", n)
 		}
-		eventually(t, db, "analytics", "SELECT string_agg(DISTINCT subscriber, ',') FROM events.outbox_owed")
+		eventually(t, db, "app/analytics", "SELECT string_agg(DISTINCT subscriber, ',') FROM events.outbox_failures")
 	})
 	t.Run("what cannot be told apart is refused", func(t *testing.T) {
 		t.Parallel()
@@ -121,6 +122,15 @@ func (m *flakyReceiver) waitFor(t *testing.T, n int) (again int) {
 // The test is not parallel. Its load saturates this process's scheduler, which slows the in-process
 // proxies of other tests until their connections time out.
 func TestSinksWhenKilled(t *testing.T) {
+	testSinksWhenKilled(t, testGroup)
+}
+
+func TestUnnamedSinksWhenKilled(t *testing.T) {
+	tier.In(t, tier.Slow)
+	testSinksWhenKilled(t, "")
+}
+
+func testSinksWhenKilled(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	receipts := newFlakyReceiver(t)
 	analytics := newFlakyReceiver(t)
@@ -132,7 +142,7 @@ func TestSinksWhenKilled(t *testing.T) {
 			SELECT 'invoice', md5((i % 20)::text)::uuid, 'InvoicePaid', jsonb_build_object('version', 1, 'data', jsonb_build_object('n', i, 'of', i % 20))
 			FROM generate_series($1::int, $1::int + $2::int - 1) i`, from, events)
 	}
-	args := []string{"run", "--sink", "receipts=" + receipts.URL, "--sink", "analytics=" + analytics.URL}
+	args := []string{"run", g.flag(), "--sink", "receipts=" + receipts.URL, "--sink", "analytics=" + analytics.URL}
 	killed := process(t, []string{"DATABASE_URL=" + db.URL}, args...)
 	begin(t, killed)
 	publish(0)
@@ -150,7 +160,7 @@ func TestSinksWhenKilled(t *testing.T) {
 	}
 	analytics.broken.Store(false)
 	// Without a retry, the events would wait for a minute.
-	outboxOn(t, db, "events", "retry", "--subscriber", "analytics", "--yes")
+	outboxOn(t, db, "events", "retry", "--subscriber", g.subscriber("analytics"), "--yes")
 	analytics.waitFor(t, 2*events)
 	eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox_owed")
 }
@@ -166,7 +176,7 @@ func TestSinkTypes(t *testing.T) {
 		FROM generate_series(0, 39) i`)
 	all.waitFor(t, 40)
 	some.waitFor(t, 10)
-	eventually(t, db, 40, published)
+	eventually(t, db, 40, deliveredEvents)
 	some.waitFor(t, 10)
 	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "none=A").fails(t, cli.ExitUsage, `there is no sink "none"`)
 	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "A").fails(t, cli.ExitUsage, `is not the name of a sink and its types`)
@@ -176,11 +186,15 @@ func TestSinkTypes(t *testing.T) {
 // unnoticed.
 func TestTypesThatNoSinkWants(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testTypesThatNoSinkWants)
+}
+
+func testTypesThatNoSinkWants(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	some := newFlakyReceiver(t)
-	startWorker(t, db, "--sink", "some="+some.URL, "--sink-types", "some=InvoicePayed")
+	startWorker(t, db, g.flag(), "--sink", "some="+some.URL, "--sink-types", "some=InvoicePayed")
 	execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('invoice', gen_random_uuid(), 'InvoicePaid', '{}')`)
-	eventually(t, db, 1, "SELECT count(*)::int FROM events.outbox_owed WHERE subscriber = '' AND last_error LIKE 'no subscriber for event type%'")
+	eventually(t, db, 1, "SELECT count(*)::int FROM events.outbox_failures WHERE subscriber = '' AND last_error LIKE 'no subscriber for event type%'")
 }
 
 func TestDryRun(t *testing.T) {
@@ -203,6 +217,15 @@ func TestDryRun(t *testing.T) {
 //
 // The test is not parallel, for the same reason as [TestSinksWhenKilled].
 func TestReplicasWhenKilled(t *testing.T) {
+	testReplicasWhenKilled(t, testGroup)
+}
+
+func TestUnnamedReplicasWhenKilled(t *testing.T) {
+	tier.In(t, tier.Slow)
+	testReplicasWhenKilled(t, "")
+}
+
+func testReplicasWhenKilled(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	receipts := newFlakyReceiver(t)
 	type replica struct {
@@ -210,7 +233,7 @@ func TestReplicasWhenKilled(t *testing.T) {
 		log *output
 	}
 	start := func() replica {
-		cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", "--sink", "receipts="+receipts.URL, "--log-format", "json")
+		cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", g.flag(), "--sink", "receipts="+receipts.URL, "--log-format", "json")
 		log := begin(t, cmd)
 		log.waitFor(t, contains(`"message":"ready"`))
 		return replica{cmd, log}
@@ -246,7 +269,7 @@ func TestReplicasWhenKilled(t *testing.T) {
 	stop()
 	all := <-published
 	again := receipts.waitFor(t, all)
-	eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NULL")
+	eventually(t, db, 0, undeliveredEvents)
 	t.Logf("%d of %d events came twice", again, all)
 	if again > all/4 {
 		t.Error("a worker repeats what others had done")
@@ -262,5 +285,5 @@ func TestDryRunKnowsOtherGroups(t *testing.T) {
 	outboxOn(t, db, "audit", "create").succeeds(t)
 	startWorker(t, db, "--sink", "discard", "--group", "books", "--audit")
 	eventually(t, db, 1, "SELECT count(*) FROM events.outbox_group WHERE stamps")
-	outboxOn(t, db, "run", "--sink", "discard", "--dry-run").fails(t, cli.ExitFailure, "group books audits events")
+	outboxOn(t, db, "run", inUnnamedGroup, "--sink", "discard", "--dry-run").fails(t, cli.ExitFailure, "group books audits events")
 }

@@ -101,7 +101,7 @@ func TestTail(t *testing.T) {
 		if !slices.Equal(sorted(r.stdout), sorted(w.stdout)) {
 			t.Errorf("%s\nis not what the worker prints:\n%s", r.stdout, w.stdout)
 		}
-		eventually(t, db, len(ids), published)
+		eventually(t, db, len(ids), deliveredEvents)
 		if o := outboxOn(t, db, "status", "-o", "json").succeeds(t); !strings.Contains(o.stdout, `"standbys": 0`) {
 			t.Errorf("it counts as a worker: %s", o.stdout)
 		}

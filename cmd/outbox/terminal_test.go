@@ -42,7 +42,7 @@ func startOnTerminal(t *testing.T, db *pgtest.DB, width int, variables []string,
 		defer close(read)
 		_, _ = io.Copy(r.stdout, ours) // ends with an error when the command has closed its side
 	}()
-	environ := append([]string{"DATABASE_URL=" + db.URL, "TERM=xterm-256color"}, variables...)
+	environ := append(withTestGroup("DATABASE_URL="+db.URL, "TERM=xterm-256color"), variables...)
 	go func() {
 		code := runCommandLine(ctx, args, environ, theirs, theirs, theirs)
 		_ = theirs.Close()

@@ -253,7 +253,7 @@ func TestCollectorThatIsAway(t *testing.T) {
 			})
 		}
 		refused(3)
-		eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NULL")
+		eventually(t, db, 0, undeliveredEvents)
 		c.refuse.Store(false)
 		insert(t, db, 1)
 		log.waitFor(t, contains(`"traces_exported_again"`))
@@ -276,7 +276,7 @@ func TestCollectorThatIsAway(t *testing.T) {
 			db := pgtest.Database(t)
 			cmd, log := tracedRun(t, db, "discard", "OTEL_EXPORTER_OTLP_ENDPOINT="+address, "OTEL_BSP_SCHEDULE_DELAY=10")
 			insert(t, db, 10)
-			eventually(t, db, 10, published)
+			eventually(t, db, 10, deliveredEvents)
 			if took := stopped(t, cmd, log); took > telemetry.FlushTimeout+10*time.Second {
 				t.Errorf("%s: ended after %s", address, took)
 			}
@@ -322,7 +322,7 @@ func TestTracesThatNobodyAskedFor(t *testing.T) {
 				t.Errorf("%v: %s", err, out)
 			}
 			cmd, log := tracedRun(t, db, "discard", environ...)
-			eventually(t, db, 1, published)
+			eventually(t, db, 1, deliveredEvents)
 			stopped(t, cmd, log)
 			if n := c.requests.Load(); n != 0 || !strings.Contains(log.String(), `"traces":false`) {
 				t.Errorf("%d requests: %s", n, log)

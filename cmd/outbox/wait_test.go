@@ -36,8 +36,13 @@ func newAnswering(t *testing.T, status int) *statusReceiver {
 
 func TestWaitForTheOutcome(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testWaitForTheOutcome)
+}
+
+func testWaitForTheOutcome(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	makeDeadLetters(t, db, "boom", insert(t, db, 2)...)
+	g.adoptFailures(t, db, "webhook")
 	retry := func(args ...string) outcome {
 		return outboxOn(t, db, append([]string{"events", "retry", "--all", "--yes", "--wait"}, args...)...)
 	}
@@ -47,10 +52,14 @@ func TestWaitForTheOutcome(t *testing.T) {
 	}
 
 	r := newAnswering(t, http.StatusUnprocessableEntity)
-	startWorker(t, db, "--sink", r.URL)
-	eventually(t, db, 2, "SELECT count(*) FROM events.outbox WHERE next_retry_at = 'infinity'")
+	startWorker(t, db, g.flag(), "--sink", r.URL)
+	eventually(t, db, 2, "SELECT count(*) FROM events.outbox_failures WHERE dead")
+	reason := "422 amount must be positive"
+	if g != "" {
+		reason = g.subscriber("webhook") + ": " + reason
+	}
 	o := retry()
-	if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "\n0 of 2 delivered, 2 failed again\n  1 InvoicePaid: 422 amount must be positive\n") || o.stderr != "outbox: 2 events failed again\n" {
+	if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "\n0 of 2 delivered, 2 failed again\n  1 InvoicePaid: "+reason+"\n") || o.stderr != "outbox: 2 events failed again\n" {
 		t.Errorf("%+v", o)
 	}
 	r.status.Store(http.StatusOK)
@@ -68,29 +77,34 @@ func TestResend(t *testing.T) {
 	r := newAnswering(t, http.StatusOK)
 	startWorker(t, db, "--sink", "receipts="+r.URL, "--sink", "analytics=discard")
 	ids := insert(t, db, 2)
-	eventually(t, db, 2, published)
+	eventually(t, db, 2, deliveredEvents)
 	first := fmt.Sprint(ids[0])
 	if o := outboxOn(t, db, "events", "resend", "--type", "InvoicePaid", "--dry-run").succeeds(t); o.stdout != "would resend 2 published events\n" {
 		t.Errorf("%s", o.stdout)
 	}
-	if o := outboxOn(t, db, "events", "resend", first, "--subscriber", "receipts", "--yes", "--wait").succeeds(t); o.stdout != "sending 1 event again\n1 of 1 delivered\n" {
+	if o := outboxOn(t, db, "events", "resend", first, "--subscriber", "app/receipts", "--yes", "--wait").succeeds(t); o.stdout != "sending 1 event again\n1 of 1 delivered\n" {
 		t.Errorf("%s", o.stdout)
 	}
 	if n := r.got.Load(); n != 3 {
 		t.Errorf("the receiver got %d events, want 3", n)
 	}
-	outboxOn(t, db, "events", "resend", first, "--subscriber", "none", "--yes").fails(t, cli.ExitFailure, `there is no subscriber "none"; the known ones are analytics, receipts: nothing was changed`)
+	outboxOn(t, db, "events", "resend", first, "--subscriber", "none", "--yes").fails(t, cli.ExitFailure, `there is no subscriber "none"; the known ones are app/analytics, app/receipts: nothing was changed`)
 	outboxOn(t, db, "events", "resend", "4711", "--yes").fails(t, cli.ExitFailure, "event 4711 does not exist: nothing was changed")
 	outboxOn(t, db, "events", "resend", "--yes").fails(t, cli.ExitUsage, "no events selected")
 }
 
 func TestPass(t *testing.T) {
 	t.Parallel()
+	inBothGroups(t, testPass)
+}
+
+func testPass(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	ids := insert(t, db, 3)
 	execSQL(t, db, "UPDATE events.outbox SET aggregate_id = $1", uuid.UUID{1})
 	execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, last_error = 'boom', next_retry_at = now() + interval '1 h' WHERE id = $1", ids[0])
-	startWorker(t, db, "--sink", "discard")
+	g.adoptFailures(t, db, "discard")
+	startWorker(t, db, g.flag(), "--sink", "discard")
 	if text := outboxOn(t, db, "events", "show", fmt.Sprint(ids[1])).succeeds(t).stdout; !strings.Contains(text, "held") {
 		t.Errorf("%s", text)
 	}
@@ -102,5 +116,5 @@ func TestPass(t *testing.T) {
 	if o := outboxOn(t, db, "events", "pass", fmt.Sprint(ids[0]), "--yes").succeeds(t); o.stdout != want {
 		t.Errorf("%s", o.stdout)
 	}
-	eventually(t, db, 2, published)
+	eventually(t, db, 2, deliveredEvents)
 }
