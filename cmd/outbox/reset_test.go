@@ -48,7 +48,7 @@ func TestResetCopy(t *testing.T) {
 	}
 
 	var workers []*running
-	for _, flags := range []string{"", "--group search", "--group new --since 30d"} {
+	for _, flags := range []string{inUnnamedGroup, "--group search", "--group new --since 30d"} {
 		workers = append(workers, startWorker(t, db, arguments("--sink out=stdout "+flags)...))
 	}
 	eventually(t, db, 3, "SELECT count(*) FROM events.outbox_subscriber")
