@@ -129,13 +129,14 @@ func (c *affinityCheck) notifyIdle(ctx context.Context) error {
 	err = c.first.exec(ctx, notify)
 	waitCtx, cancel := context.WithTimeout(ctx, idleWait)
 	defer cancel()
-	for waiting := forwards && err == nil; waiting; {
-		waitErr := c.second.conn.WaitForNotification(waitCtx)
-		waiting = waitErr == nil && c.heard == 1
+	waitErr := err
+	for forwards && c.heard == 1 && waitErr == nil {
+		waitErr = c.second.conn.WaitForNotification(waitCtx)
 	}
 	heardWhileIdle := c.heard == 2
 
-	err = errors.Join(err, c.second.exec(ctx, "UNLISTEN "+c.channel+";"))
+	unlistenErr := c.second.exec(ctx, "UNLISTEN "+c.channel+";")
+	err = errors.Join(err, unlistenErr)
 	switch {
 	case errors.Is(err, ErrPooled), err == nil && forwards && c.heard == 1:
 		return ErrPooled
