@@ -48,6 +48,18 @@ func (q *Queries) CountOwners(ctx context.Context, lockKey int64) (int64, error)
 	return count, err
 }
 
+const DatabaseIdentity = `-- name: DatabaseIdentity :one
+SELECT concat(current_database(), ' ', extract(epoch FROM pg_postmaster_start_time()))::text
+`
+
+// Returns a text that differs between databases, and between servers.
+func (q *Queries) DatabaseIdentity(ctx context.Context) (string, error) {
+	row := q.db.QueryRow(ctx, DatabaseIdentity)
+	var column_1 string
+	err := row.Scan(&column_1)
+	return column_1, err
+}
+
 const ForgetPlans = `-- name: ForgetPlans :exec
 DISCARD PLANS
 `

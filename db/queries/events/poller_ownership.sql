@@ -343,6 +343,10 @@ SELECT pg_catalog.pg_backend_pid();
 -- Returns a row while the server process pid exists.
 SELECT a.pid FROM pg_catalog.pg_stat_activity a WHERE a.pid = sqlc.arg(pid)::int;
 
+-- name: DatabaseIdentity :one
+-- Returns a text that differs between databases, and between servers.
+SELECT concat(current_database(), ' ', extract(epoch FROM pg_postmaster_start_time()))::text;
+
 -- name: RequireSession :exec
 -- Fails with a division by zero unless it runs in the server process pid. The error aborts the rest
 -- of the transaction.

@@ -138,12 +138,31 @@ func (c *affinityCheck) notifyIdle(ctx context.Context) error {
 	unlistenErr := c.second.exec(ctx, "UNLISTEN "+c.channel+";")
 	err = errors.Join(err, unlistenErr)
 	switch {
-	case errors.Is(err, ErrPooled), err == nil && forwards && c.heard == 1:
+	case errors.Is(err, ErrPooled):
 		return ErrPooled
+	case err == nil && forwards && c.heard == 1:
+		return c.explainSilence(ctx)
 	case heardWhileIdle:
 		return nil
 	}
 	return errInconclusive
+}
+
+// explainSilence returns why the idle connection has missed its notification.
+func (c *affinityCheck) explainSilence(ctx context.Context) error {
+	var databases []string
+	for _, client := range []client{c.first, c.second} {
+		timeout.Progress(ctx)
+		result := client.conn.ExecParams(ctx, eventsdb.DatabaseIdentity, nil, nil, nil, nil).Read()
+		if result.Err != nil {
+			return fmt.Errorf("identify the database: %w", result.Err)
+		}
+		databases = append(databases, string(result.Rows[0][0]))
+	}
+	if databases[0] != databases[1] {
+		return ErrSeveralDatabases
+	}
+	return ErrPooled
 }
 
 // reconnect tests a proxy without notifications. It replaces the second connection until one takes
