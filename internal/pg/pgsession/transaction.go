@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -149,15 +150,31 @@ func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	}
 }
 
+// poolStatements runs each statement on a connection of pool.
+//
+// A statement that has timed out outside a transaction can remain on the server, if a pooler loses
+// its cancel request. Each repetition would add a session for as long as a table is locked. So the
+// repetitions get a transaction, which has the [ClientCheck], until one succeeds.
 func poolStatements(pool Pool) eventsdb.DBTX {
+	var timedOut sync.Map // of SQL
 	return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 		timeout.Progress(ctx)
 		conn, err := pool.Acquire(ctx)
 		if err != nil {
 			return nil, err
 		}
-		rows, err := queryWithSettings(ctx, conn.Conn(), sql, args)
+		run := queryWithSettings
+		_, repeats := timedOut.Load(sql)
+		if repeats && Affinity(conn.Conn()) != nil {
+			run = queryInTransaction
+		}
+		rows, err := run(ctx, conn.Conn(), sql, args)
 		return withCleanup(rows, err, func(err error) error {
+			if errors.Is(err, context.DeadlineExceeded) {
+				timedOut.Store(sql, true)
+			} else if repeats && err == nil {
+				timedOut.Delete(sql)
+			}
 			conn.Release()
 			renewIfReadOnly(ctx, pool, err)
 			return err
@@ -173,6 +190,10 @@ func queryWithSettings(ctx context.Context, conn *pgx.Conn, sql string, args []a
 	if !needsTx {
 		return query(ctx, conn, sql, args)
 	}
+	return queryInTransaction(ctx, conn, sql, args)
+}
+
+func queryInTransaction(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
 	tx, err := Begin(ctx, conn, Single)
 	if err != nil {
 		return nil, err

@@ -2,11 +2,15 @@ package pgsession_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -65,7 +69,8 @@ func TestAbandonedTransactionEnds(t *testing.T) {
 			return err
 		})
 	}
-	conn := connect(t, parse(t, db.At(db.LikeNeon(t)).PgBouncers(t, 2).URL))
+	address := db.At(db.LikeNeon(t)).PgBouncers(t, 2).URL
+	conn := connect(t, parse(t, address))
 	ctx, giveUp := context.WithCancel(t.Context())
 	defer giveUp()
 	ended := make(chan error, 1)
@@ -76,4 +81,22 @@ func TestAbandonedTransactionEnds(t *testing.T) {
 	giveUp()
 	<-ended
 	awaitWaiting(0)
+
+	// A single statement stays behind once, however often it is repeated.
+	pool, err := pgxpool.New(t.Context(), address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pool.Close()
+	statements := pgsession.Statements(pool)
+	for try := range 3 {
+		ctx, cancel := timeout.Movable(t.Context(), time.Second, errors.New("timeout"), func(time.Duration) {})
+		defer cancel()
+		resume := timeout.Suspend(ctx)
+		go func() { ended <- statements.QueryRow(ctx, "TABLE locked").Scan() }()
+		awaitWaiting(min(try, 1) + 1)
+		resume()
+		<-ended
+		awaitWaiting(1)
+	}
 }
