@@ -20,7 +20,7 @@ func (s *subscription) wrapShared(wrapped Handler) {
 			s.callShared = w.WrapBatch(s.callShared)
 			return
 		}
-		reason = fmt.Errorf("%w with its next handler in a field, so %T may hide other middleware: pass each to Use separately", errMiddleware, w)
+		reason = fmt.Errorf("%T may hide other middleware: it is part of a chain that was passed to Use as one, or has no field with its next handler", w)
 	}
 	s.shared.logOff(reason)
 	s.shared = nil

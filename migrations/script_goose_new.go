@@ -72,9 +72,9 @@ func gooseNewScript(steps []source) (string, error) {
 	}
 	script.WriteString("\n" + gooseDown + "-- This deletes all events. It refuses while one is undelivered.\n" + readAllRows)
 	script.WriteString(enclose(requireVersionBetween(Latest, Latest)) + enclose(refuseAdopted))
-	script.WriteString(enclose(refuseDependents(steps)) + enclose(refuseProtected))
 	// The guard can read the whole table, so its first run refuses without blocking publishers.
-	script.WriteString(enclose(refuseUndelivered) + lockEvents + enclose(refuseUndelivered) + drop)
+	script.WriteString(enclose(refuseDependents(steps)) + enclose(refuseUndelivered) + enclose(refuseProtected))
+	script.WriteString(lockEvents + enclose(refuseUndelivered) + drop)
 	return script.String(), nil
 }
 

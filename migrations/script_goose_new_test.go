@@ -103,6 +103,7 @@ func TestGooseNewRefuses(t *testing.T) {
 		"to drop another version":  {older, "down", "has version 25"},
 		"to drop an adopted table": {table + specification + current, "down", "was adopted"},
 		"to end protect":           {current + protect, "down", "outbox protect --off"},
+		"to lose an event first":   {current + protect, "down", "undelivered events"},
 		"to drop a team's view":    {current + "CREATE VIEW mine AS TABLE events.outbox", "down", "depend"},
 		"to drop a team's foreign key": {
 			current + "CREATE TABLE mine (id BIGINT REFERENCES events.outbox)", "down", "depend",
@@ -112,6 +113,9 @@ func TestGooseNewRefuses(t *testing.T) {
 			t.Parallel()
 			db := pgtest.EmptyDatabase(t)
 			exec(t, db, c.setup, insert)
+			if name == "to end protect" { // That advice comes last, when nothing else refuses.
+				exec(t, db, "UPDATE events.outbox SET published_at = now()")
+			}
 			before := contents(t, db)
 			assertOneLine(t, withGooseNew(t, db.URL, c.direction), c.says)
 			assertCatalog(t, before, contents(t, db))

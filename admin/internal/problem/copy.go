@@ -10,7 +10,8 @@ func (f *Facts) copyProblems() []Problem {
 	p := Problem{
 		Kind:  KindWorker,
 		Title: "Every worker waits, because this is a copy of production",
-		Text:  "Workers continue by themselves after one of these commands.",
+		Text: "If production has moved here, `" + f.Protection.MoveCommand() + "` releases them. In a copy for tests, " +
+			"that would send production's events: run `outbox reset-copy` there, which deletes them.",
 		Remedies: []Remedy{
 			{"Only if production has moved here, let them deliver its events", f.Protection.MoveCommand()},
 			{"In a copy for tests, run this command, which deletes the copy's events", schema.ResetCommand},

@@ -268,7 +268,7 @@ func (f *Facts) lagProblem(s *Subscriber) Problem {
 		text += "That worker does not report its state, so failing marks or a full pool show only in its log and /readyz. "
 	}
 	if late.Stuck {
-		text += "No call of the handler has ended in the last minute."
+		text += "No call of the handler has ended in the last minute. If it hangs again after a restart, see “A handler hangs” in the runbook."
 		return f.subscriberProblem(s, KindStuck, "is stuck", text, restartRemedies(*late.Worker)...)
 	}
 	text += "The handler may be slow: see “Backlog grows” in the runbook."
