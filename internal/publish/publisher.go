@@ -22,12 +22,14 @@ var defaultPublisher = publisher{name: strings.TrimSuffix(filepath.Base(os.Args[
 
 // publisherOn inspects the connection behind db. It ignores the application_name of a worker's own
 // connections, because that name does not identify the service.
-func publisherOn(db Querier) publisher {
+func publisherOn(db Querier) (p publisher) {
+	p = defaultPublisher
+	// Conn is not a method of outbox.Tx, so a mock may panic there, or return an empty connection.
+	defer func() { _ = recover() }()
 	conn, _ := db.(*pgx.Conn)
 	if tx, ok := db.(interface{ Conn() *pgx.Conn }); ok {
 		conn = tx.Conn()
 	}
-	p := defaultPublisher
 	if conn == nil {
 		return p
 	}
