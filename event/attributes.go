@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+
+	"github.com/outbox/outbox/internal/jsonscan"
 )
 
 // Attributes holds the attributes of an event as the text of a JSON object, or is empty. It is not
@@ -20,7 +22,7 @@ func (a Attributes) Get(name string) string {
 			continue
 		}
 		if value[0] == '"' {
-			return unquote(value)
+			return jsonscan.Unquote(value)
 		}
 		return string(value)
 	}
@@ -60,7 +62,7 @@ func quote(text string) []byte {
 // All yields the decoded name and the raw JSON value of each attribute.
 func (a Attributes) All() iter.Seq2[string, json.RawMessage] {
 	return func(yield func(string, json.RawMessage) bool) {
-		for name, value := range members([]byte(a)) {
+		for name, value := range jsonscan.Members([]byte(a)) {
 			if !yield(string(name[1:len(name)-1]), value) {
 				return
 			}

@@ -1,10 +1,11 @@
 package event
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"strconv"
+
+	"github.com/outbox/outbox/internal/jsonscan"
 )
 
 // Envelope is the standard structure of events.outbox.payload (specification, "Event envelope").
@@ -51,7 +52,7 @@ var ErrNotEnvelope = errors.New("payload is not an envelope (an object with an i
 // {"Version": 1, "Data": …} is not an envelope. Metadata values of the wrong type are ignored.
 func ParseEnvelope(payload []byte) (Envelope, error) {
 	var e Envelope
-	for name, value := range members(payload) {
+	for name, value := range jsonscan.Members(payload) {
 		switch string(name) {
 		case `"version"`:
 			e.Version = parseVersion(value)
@@ -78,22 +79,22 @@ func parseVersion(value []byte) int {
 
 func parseMetadata(object []byte) Metadata {
 	var m Metadata
-	for name, value := range members(object) {
+	for name, value := range jsonscan.Members(object) {
 		switch string(name) {
 		case `"aggregate_key"`:
-			m.AggregateKey = unquote(value)
+			m.AggregateKey = jsonscan.Unquote(value)
 		case `"causation_id"`:
-			m.CausationID = unquote(value)
+			m.CausationID = jsonscan.Unquote(value)
 		case `"correlation_id"`:
-			m.CorrelationID = unquote(value)
+			m.CorrelationID = jsonscan.Unquote(value)
 		case `"publisher"`:
-			m.Publisher = unquote(value)
+			m.Publisher = jsonscan.Unquote(value)
 		case `"source"`:
-			m.Source = unquote(value)
+			m.Source = jsonscan.Unquote(value)
 		case `"traceparent"`:
-			m.TraceParent = unquote(value)
+			m.TraceParent = jsonscan.Unquote(value)
 		case `"tracestate"`:
-			m.TraceState = unquote(value)
+			m.TraceState = jsonscan.Unquote(value)
 		case `"cloudevent"`:
 			m.Attributes = parseAttributes(value)
 		case `"data_base64"`:
@@ -101,21 +102,6 @@ func parseMetadata(object []byte) Metadata {
 		}
 	}
 	return m
-}
-
-// unquote decodes a JSON string. It returns "" for any other JSON value.
-func unquote(value []byte) string {
-	if value[0] != '"' {
-		return ""
-	}
-	if bytes.IndexByte(value, '\\') < 0 {
-		return string(value[1 : len(value)-1])
-	}
-	var s string
-	if err := json.Unmarshal(value, &s); err != nil {
-		return ""
-	}
-	return s
 }
 
 // AppendJSON appends the envelope as JSON to dst. Data and Metadata.Attributes must be valid JSON.

@@ -3,6 +3,8 @@ package event
 import (
 	"fmt"
 	"strings"
+
+	"github.com/outbox/outbox/internal/jsonscan"
 )
 
 // Misspelt describes the mistakes in a payload that was probably meant to be an envelope. For
@@ -11,8 +13,8 @@ import (
 func Misspelt(payload []byte) string {
 	var version, data []byte
 	var mistakes []string
-	for quoted, value := range members(payload) {
-		name := unquote(quoted)
+	for quoted, value := range jsonscan.Members(payload) {
+		name := jsonscan.Unquote(quoted)
 		meant := ""
 		switch {
 		case resembles(name, "version"):

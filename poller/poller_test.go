@@ -171,6 +171,23 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 		}
 	})
 
+	t.Run("the ignored members of an envelope are logged once for each event type", func(t *testing.T) {
+		t.Parallel()
+		b := start(t, pgtest.Database(t), nil, inGroup)
+		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+			SELECT 'thing', gen_random_uuid(), name, '{"version": 1, "data": {}}' || more::jsonb
+			FROM unnest('{Paid, Paid, Sent}'::text[]) name,
+				unnest(ARRAY['{}', '{"tenant": "north", "metadata": {"actor": "north"}}']) more`)
+		b.exec(`SELECT events.publish('thing', 1, 'Plain', '{}', correlation_id => 'c', attributes => '{"a": 1}')`)
+		b.Wake()
+		b.waitRows(7, delivered)
+		log := b.log.String()
+		lines := strings.Count(log, "envelope_members_ignored")
+		if lines != 2 || strings.Count(log, `"members":["tenant","metadata.actor"]`) != 2 || strings.Contains(log, "north") {
+			t.Errorf("got %d warnings, want one for Paid and one for Sent, with the names and without the values:\n%s", lines, log)
+		}
+	})
+
 	t.Run("a misspelt envelope is logged once for each event type", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)

@@ -42,7 +42,8 @@ type Runner struct {
 	cfg          Config
 	pool         *goroutinePool
 	wakePending  atomic.Bool // whether a woken goroutine has yet to poll the queues
-	warner       envelopeWarner
+	misspelt     oncePerType
+	ignored      oncePerType
 	notEnvelopes atomic.Int64
 }
 
@@ -154,9 +155,13 @@ func (r *Runner) reporter(row *queue.Row, e *event.Event) func(dispatch.Outcome)
 // decode builds the event that handlers receive, and counts payloads that are not envelopes.
 func (r *Runner) decode(row *queue.Row) (e *event.Event, err error) {
 	e, isEnvelope, err := row.Decode(row.Origin.Namespace)
-	if err == nil && !isEnvelope && !row.Unwanted {
+	switch {
+	case err != nil || row.Unwanted:
+	case isEnvelope:
+		r.warnIfIgnored(row, e)
+	default:
 		r.notEnvelopes.Add(1)
-		r.warner.check(row, r.cfg.Log)
+		r.warnIfMisspelt(row)
 	}
 	return e, err
 }

@@ -1,19 +1,26 @@
-package event
+// Package jsonscan splits a JSON object into its members without decoding them. Package event
+// imports it, so it needs only the standard library.
+package jsonscan
 
 import (
 	"bytes"
+	"encoding/json"
 	"iter"
 )
 
-// members yields each member of a JSON object: its name, with the quotes, and the raw text of its
+// Members yields each member of a JSON object: its name, with the quotes, and the raw text of its
 // value, which is never empty. It yields nothing if the input is not an object, and stops at
 // invalid JSON.
 //
 // It runs on the worker's hot path and makes a single pass. encoding/json would match names
 // case-insensitively, scan every payload twice, and copy it.
-func members(object []byte) iter.Seq2[[]byte, []byte] {
+func Members(object []byte) iter.Seq2[[]byte, []byte] { return MembersAround(object, nil) }
+
+// MembersAround is [Members] for a second pass over the same slice. known is a value from the first
+// pass, which is yielded without being scanned again.
+func MembersAround(object, known []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
-		s := scanner{text: object}
+		s := scanner{text: object, known: known}
 		if !s.consume('{') {
 			return
 		}
@@ -45,13 +52,29 @@ func unescapeName(name []byte) []byte {
 	if bytes.IndexByte(name, '\\') < 0 {
 		return name
 	}
-	return []byte(`"` + unquote(name) + `"`)
+	return []byte(`"` + Unquote(name) + `"`)
+}
+
+// Unquote decodes a JSON string. It returns "" for any other JSON value.
+func Unquote(value []byte) string {
+	if value[0] != '"' {
+		return ""
+	}
+	if bytes.IndexByte(value, '\\') < 0 {
+		return string(value[1 : len(value)-1])
+	}
+	var s string
+	if err := json.Unmarshal(value, &s); err != nil {
+		return ""
+	}
+	return s
 }
 
 // scanner splits valid JSON text into values without decoding them.
 type scanner struct {
-	text []byte
-	pos  int
+	text  []byte
+	pos   int
+	known []byte // see [MembersAround]
 }
 
 func (s *scanner) skipSpace() {
@@ -79,6 +102,10 @@ func (s *scanner) consume(c byte) bool {
 func (s *scanner) value() []byte {
 	s.skipSpace()
 	start := s.pos
+	if len(s.known) > 0 && start < len(s.text) && &s.text[start] == &s.known[0] {
+		s.pos += len(s.known)
+		return s.known
+	}
 	depth := 0
 	for s.pos < len(s.text) {
 		switch s.text[s.pos] {
