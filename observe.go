@@ -10,9 +10,9 @@ import (
 	"github.com/outbox/outbox/poller"
 )
 
-// Observer holds the callbacks through which a worker reports metrics. All of them are optional.
-// The worker calls them synchronously and from many goroutines, so they must be safe for concurrent
-// use and return quickly. Package metrics provides an Observer for Prometheus.
+// Observer holds the callbacks through which a worker reports metrics and dead letters. All of them
+// are optional. The worker calls them synchronously and from many goroutines, so they must be safe
+// for concurrent use and return quickly. Package metrics provides an Observer for Prometheus.
 type Observer struct {
 	// Attached is called by [NewWorker] with the new worker.
 	Attached func(*Worker)
@@ -28,6 +28,25 @@ type Observer struct {
 	Sampled func(Backlog, error)
 	// SampleInterval is how often the backlog is counted. Defaults to 15 seconds.
 	SampleInterval time.Duration
+	// DeadLettered is called after this worker has recorded an event as a dead letter, once for
+	// each subscriber that gave up, and again if an operator's retry fails. The worker writes no
+	// outcomes during the call, so make any network call from another goroutine.
+	//
+	// A crash or a lost connection can skip the call. The view events.outbox_failures is the
+	// durable record, and also has the dead letters that an operator or an adoption has created.
+	DeadLettered func(DeadLetter)
+}
+
+// DeadLetter describes a delivery that has failed permanently.
+type DeadLetter struct {
+	// Event can be kept, but must not be modified. It has no data and no metadata if its row is
+	// unreadable, and may have none if the subscriber does not subscribe to its type.
+	Event *Event
+	// Subscriber is the subscriber's name, without the group. It is empty if the event's type has
+	// no subscriber.
+	Subscriber string
+	// Error is the text of the last attempt's error.
+	Error string
 }
 
 // Call describes a finished handler call.
@@ -111,6 +130,16 @@ func (w *Worker) recordSettled(b poller.Batch) {
 	if w.cfg.Observer.Settled != nil {
 		w.cfg.Observer.Settled(SettledBatch(b))
 	}
+}
+
+func (w *Worker) pollerObserver() poller.Observer {
+	o := poller.Observer{Fetched: w.cfg.Observer.Fetched, Settled: w.recordSettled}
+	if report := w.cfg.Observer.DeadLettered; report != nil {
+		o.DeadLettered = func(e *Event, subscriber, reason string) {
+			report(DeadLetter{Event: e, Subscriber: subscriber, Error: reason})
+		}
+	}
+	return o
 }
 
 // newRecorder returns the recorder that stores the delivery history for the CLI and the console.

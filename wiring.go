@@ -132,7 +132,7 @@ func (w *Worker) startTasks(
 func (w *Worker) pollerConfig(db *database) poller.Config {
 	cfg := w.cfg.poller()
 	cfg.Destination = w.destination()
-	cfg.Observer = poller.Observer{Fetched: w.cfg.Observer.Fetched, Settled: w.recordSettled}
+	cfg.Observer = w.pollerObserver()
 	cfg.Pool = db.Shared
 	cfg.Spare = db.Spare
 	cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) { return db.Owner(ctx, w.ownerRole()) }

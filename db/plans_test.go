@@ -154,9 +154,9 @@ var poolCases = []planCase{
 		}))
 	}, []string{"outbox_pkey"}, 8 * batch},
 	{"MarkDeadBatch", func(ctx context.Context, q *eventsdb.Queries, from int) error {
-		return q.MarkDeadBatch(ctx, eventsdb.MarkDeadBatchParams{
+		return ignored(q.MarkDeadBatch(ctx, eventsdb.MarkDeadBatchParams{
 			Ids: ids(from, batch), RetryCounts: make([]int32, batch), LastErrors: slices.Repeat([]string{"failed"}, batch),
-		})
+		}))
 	}, []string{"outbox_pkey"}, 8 * batch},
 	{"MarkPublished", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return q.MarkPublished(ctx, int64(from))

@@ -701,7 +701,7 @@ func TestMarkDeadBatch(t *testing.T) {
 	published := add(t, d.Pool, 5, isPublished)
 	marked := add(t, d.Pool, 6, isWaiting)
 	for range 2 {
-		err := queries.MarkDeadBatch(t.Context(), eventsdb.MarkDeadBatchParams{
+		_, err := queries.MarkDeadBatch(t.Context(), eventsdb.MarkDeadBatchParams{
 			Ids:         []int64{pending, failed, redriven, last, published, marked},
 			RetryCounts: []int32{0, 1, 12, math.MaxInt32, 0, 0}, // the last count is stale
 			LastErrors:  slices.Repeat([]string{"failed for good"}, 6),

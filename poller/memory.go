@@ -102,6 +102,7 @@ func (p *Poller) onSettled(list []queue.Settlement) {
 		if list[i].Orphaned {
 			p.handlers.ReportUnclaimed(list[i].Row)
 		}
+		p.reportDeadLetter(&list[i])
 	}
 	p.mailbox.post(func(pending *signals) {
 		kept := slices.DeleteFunc(list, func(s queue.Settlement) bool {

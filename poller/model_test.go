@@ -500,6 +500,7 @@ func (db *modelDB) settle(batch []queue.Outcome) []queue.Settlement {
 		if r := db.record(id); r != nil && !r.published && r.retryCount == m.Dead.RetryCounts[i] {
 			r.retryCount = max(r.retryCount+1, 10)
 			r.retryAt = deadLetter
+			m.DeadIDs = append(m.DeadIDs, id)
 		}
 	}
 	return m.Settlements(time.Now())

@@ -316,7 +316,7 @@ func (c *comparison) compareWrites() {
 		got, err := settle.NewStore(to, settle.NewStamper(to, nil, nil, c.cfg.Log)).Settle(ctx, batch)
 		c.must(err)
 		for i, want := range c.model.settle(batch) {
-			if got[i].Applied != want.Applied || got[i].Orphaned != want.Orphaned {
+			if got[i].Applied != want.Applied || got[i].Dead != want.Dead || got[i].Orphaned != want.Orphaned {
 				c.Fatalf("event %d is settled as %+v, in the model as %+v", want.Row.ID, got[i], want)
 			}
 		}

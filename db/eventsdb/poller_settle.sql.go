@@ -205,7 +205,7 @@ func (q *Queries) LockedEvents(ctx context.Context, arg LockedEventsParams) ([]i
 	return items, nil
 }
 
-const MarkDeadBatch = `-- name: MarkDeadBatch :exec
+const MarkDeadBatch = `-- name: MarkDeadBatch :many
 UPDATE events.outbox o
 SET retry_count = GREATEST(LEAST(o.retry_count, 2147483646) + 1, 10),
     last_error = failure.last_error,
@@ -219,6 +219,7 @@ FROM (
 WHERE o.id = failure.id
     AND o.retry_count = failure.retry_count
     AND COALESCE(o.published_at, 'infinity') = 'infinity'
+RETURNING o.id
 `
 
 type MarkDeadBatchParams struct {
@@ -229,10 +230,25 @@ type MarkDeadBatchParams struct {
 
 // Turns events into dead letters, which are not retried. retry_count becomes at least 10, because
 // the specification (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
-// LEAST prevents an integer overflow.
-func (q *Queries) MarkDeadBatch(ctx context.Context, arg MarkDeadBatchParams) error {
-	_, err := q.db.Exec(ctx, MarkDeadBatch, arg.Ids, arg.RetryCounts, arg.LastErrors)
-	return err
+// LEAST prevents an integer overflow. Returns the ids of the events that it has changed.
+func (q *Queries) MarkDeadBatch(ctx context.Context, arg MarkDeadBatchParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, MarkDeadBatch, arg.Ids, arg.RetryCounts, arg.LastErrors)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var id int64
+		if err := rows.Scan(&id); err != nil {
+			return nil, err
+		}
+		items = append(items, id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }
 
 const MarkPublishedBatch = `-- name: MarkPublishedBatch :exec

@@ -213,10 +213,10 @@ WHERE o.id = failure.id
     AND COALESCE(o.published_at, 'infinity') = 'infinity'
 RETURNING o.id, o.next_retry_at;
 
--- name: MarkDeadBatch :exec
+-- name: MarkDeadBatch :many
 -- Turns events into dead letters, which are not retried. retry_count becomes at least 10, because
 -- the specification (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
--- LEAST prevents an integer overflow.
+-- LEAST prevents an integer overflow. Returns the ids of the events that it has changed.
 UPDATE events.outbox o
 SET retry_count = GREATEST(LEAST(o.retry_count, 2147483646) + 1, 10),
     last_error = failure.last_error,
@@ -229,4 +229,5 @@ FROM (
 ) failure
 WHERE o.id = failure.id
     AND o.retry_count = failure.retry_count
-    AND COALESCE(o.published_at, 'infinity') = 'infinity';
+    AND COALESCE(o.published_at, 'infinity') = 'infinity'
+RETURNING o.id;

@@ -205,6 +205,12 @@ func (r *Row) Decode(namespace uuid.UUID) (e *event.Event, isEnvelope bool, err 
 	if !isEnvelope {
 		envelope = event.Envelope{Data: r.Payload}
 	}
+	return r.WithEnvelope(namespace, envelope), isEnvelope, nil
+}
+
+// WithEnvelope builds an event from the row's other columns and envelope.
+func (r *Row) WithEnvelope(namespace uuid.UUID, envelope event.Envelope) *event.Event {
+	at := r.OccurredAt.Time.UTC()
 	return &event.Event{
 		ID:            r.ID,
 		PublicID:      event.PublicID(namespace, r.ID, at),
@@ -216,7 +222,7 @@ func (r *Row) Decode(namespace uuid.UUID) (e *event.Event, isEnvelope bool, err 
 		Data:          envelope.Data,
 		Metadata:      envelope.Metadata,
 		Attempt:       int(r.RetryCount) + 1,
-	}, isEnvelope, nil
+	}
 }
 
 // decoded caches the result of decoding an event, for all of its subscribers.
@@ -263,6 +269,8 @@ type Settlement struct {
 	DueAt time.Time
 	// Marked is true if the write has set the subscriber's bit in events.outbox_mark.
 	Marked bool
+	// Dead is true if the write has made the event a dead letter of the subscriber.
+	Dead bool
 	// Orphaned is true if the event became a dead letter because its type has no subscriber.
 	Orphaned bool
 }

@@ -291,9 +291,9 @@ func (st *Store) writeColumns(ctx context.Context, tx pgx.Tx, q *eventsdb.Querie
 		}
 	}
 	if len(w.Dead.Ids) > 0 {
-		return q.MarkDeadBatch(ctx, w.Dead)
+		w.DeadIDs, err = q.MarkDeadBatch(ctx, w.Dead)
 	}
-	return nil
+	return err
 }
 
 func rowsOf(batch []queue.Outcome) []*queue.Row {

@@ -51,7 +51,7 @@ func (c *wantedElsewhere) lookup(ctx context.Context, q *eventsdb.Queries, subsc
 	return c.wanted, err
 }
 
-// noSubscriber returns the error text for a dead letter whose type has no subscriber.
-func noSubscriber(eventType string) string {
+// NoSubscriber returns the error text for a dead letter whose type has no subscriber.
+func NoSubscriber(eventType string) string {
 	return dispatch.CleanError(fmt.Sprintf("no subscriber for event type %.200q in any group", eventType))
 }

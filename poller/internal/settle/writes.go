@@ -3,6 +3,7 @@ package settle
 import (
 	"encoding/hex"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -35,6 +36,7 @@ type Writes struct {
 
 	// The caller stores the queries' results here before it calls [Writes.Settlements].
 	Retried []eventsdb.MarkRetryBatchRow
+	DeadIDs []int64
 	Owed    []eventsdb.SettleRow
 
 	rules Rules
@@ -78,7 +80,7 @@ func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
 		isOrphan := r.Unclaimed && success && !rules.wantedElsewhere[r.EventType]
 		if isOrphan && (lastOrphan == nil || lastOrphan.ID != r.ID) {
 			lastOrphan = r
-			w.appendOwedRow(r.ID, "", notOwed, deadCount, delayOfDead, noSubscriber(r.EventType))
+			w.appendOwedRow(r.ID, "", notOwed, deadCount, delayOfDead, NoSubscriber(r.EventType))
 		}
 
 		if r.Owed || o.Result.Receipt || (!success && !rules.Columns) {
@@ -223,6 +225,9 @@ func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 			s.Applied = s.RetryAt.Valid
 		case o.Result.Kind == dispatch.Dead && (o.Row.Owed || s.Marked):
 			s.Applied = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}].Valid
+			s.Dead = s.Applied
+		case o.Result.Kind == dispatch.Dead:
+			s.Dead = slices.Contains(w.DeadIDs, o.Row.ID)
 		case o.Row.Unclaimed:
 			s.Orphaned = dueAt[key{id: o.Row.ID}].Valid
 			delete(dueAt, key{id: o.Row.ID}) // report the event for only one subscriber
