@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/internal/publish/validate"
+	"github.com/outbox/outbox/internal/worker/handlertx"
 )
 
 // Definition binds the name of an event type to its aggregate type and to the Go type of its data,
@@ -28,6 +29,7 @@ type Definition[T any] struct {
 	eventType, aggregateType string
 	lifts                    []Lift
 	lockAggregate            bool
+	codec                    publish.Encoder // a *codec[T], or nil for encoding/json
 }
 
 // Define defines an event type whose data is a T. Without lifts, the data has version 1. With lifts
@@ -74,45 +76,6 @@ func prefixError(subject string, err error) error {
 	return nil
 }
 
-// Lift converts event data from one version to the next, which is also known as upcasting. Create
-// one with [LiftFrom].
-type Lift struct {
-	version  int
-	from, to reflect.Type
-	// handler returns a handler that converts an event's data and passes the event on to next.
-	handler func(next Handler) Handler
-}
-
-// LiftFrom returns a [Lift] that converts data from version to version+1. Handlers then see only
-// the newest type, even for events that were stored before a deploy:
-//
-//	var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order",
-//		outbox.LiftFrom(1, func(o OrderV1) Order {
-//			return Order{Total: o.Amount, Currency: "EUR"}
-//		}))
-//
-// Keep a lift as long as events of its version exist, including in archives that you may replay.
-func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
-	handler := func(next Handler) Handler {
-		return Typed(func(ctx context.Context, e *Event, data Old) error {
-			lifted := *e
-			var err error
-			lifted.Data, err = json.Marshal(lift(data))
-			if err != nil {
-				return fmt.Errorf("lift data of version %d: %w", version, err)
-			}
-			lifted.Version = version + 1
-			return next.Handle(ctx, &lifted)
-		})
-	}
-	return Lift{
-		version: version,
-		from:    reflect.TypeFor[Old](),
-		to:      reflect.TypeFor[New](),
-		handler: handler,
-	}
-}
-
 // Type returns the event type.
 func (d *Definition[T]) Type() string { return d.eventType }
 
@@ -128,11 +91,17 @@ func (d *Definition[T]) Version() int {
 }
 
 // DataTypes maps each known version to the Go type of its data. Package catalogue uses it to
-// describe the event type.
+// describe the event type. A version that a [Codec] serves has the type json.RawMessage, because
+// its Go type does not describe its JSON.
 func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 	types := map[int]reflect.Type{d.Version(): reflect.TypeFor[T]()}
 	for _, l := range d.lifts {
 		types[l.version] = l.from
+	}
+	for version, t := range types {
+		if d.codec != nil && t == reflect.TypeFor[T]() {
+			types[version] = reflect.TypeFor[json.RawMessage]()
+		}
 	}
 	return types
 }
@@ -155,44 +124,52 @@ func (d *Definition[T]) Message(aggregate any, data T) Message {
 		Data:          data,
 		LockAggregate: d.lockAggregate,
 		definedKey:    key,
+		encoder:       d.codec,
 	}
 }
 
 // Subscribe registers fn as the subscriber's handler for this event type. See [Worker.Subscribe]
 // and [Typed]. An event whose version the definition does not know fails with [ErrDecode].
+//
+// Subscribe returns an error if no JSON can be decoded into T, or into the type of a lift.
 func (d *Definition[T]) Subscribe(w *Worker, subscriber string, fn func(ctx context.Context, e *Event, data T) error, opts ...SubscribeOption) error {
-	return d.subscribe(w, subscriber, Typed(fn), opts)
+	return d.subscribe(w, subscriber, d.typed(fn), opts)
 }
 
 // SubscribeTx is [Definition.Subscribe] for a handler that writes to the outbox's own database. Its
 // writes through tx take effect exactly once. See [TypedTx].
 func (d *Definition[T]) SubscribeTx(w *Worker, subscriber string, db TxBeginner, fn func(ctx context.Context, tx pgx.Tx, e *Event, data T) error, opts ...SubscribeOption) error {
-	return d.subscribe(w, subscriber, TypedTx(db, fn), opts)
+	return d.subscribe(w, subscriber, handlertx.OnPGX(db, d.typed, fn), opts)
 }
 
 // SubscribeSQLTx is [Definition.SubscribeTx] for database/sql.
 func (d *Definition[T]) SubscribeSQLTx(w *Worker, subscriber string, db *sql.DB, fn func(ctx context.Context, tx *sql.Tx, e *Event, data T) error, opts ...SubscribeOption) error {
-	return d.subscribe(w, subscriber, TypedSQLTx(db, fn), opts)
+	return d.subscribe(w, subscriber, handlertx.OnSQL(db, d.typed, fn), opts)
 }
 
 // SubscribeTxBatch is [Definition.SubscribeTx] with shared transactions. See [TypedTxBatch].
 func (d *Definition[T]) SubscribeTxBatch(w *Worker, subscriber string, pool *pgxpool.Pool, fn func(ctx context.Context, tx pgx.Tx, e *Event, data T) error, opts ...SubscribeOption) error {
-	return d.subscribe(w, subscriber, TypedTxBatch(pool, fn), opts)
+	return d.subscribe(w, subscriber, handlertx.Shared(handlertx.OnPGX(pool, d.typed, fn)), opts)
 }
 
 // SubscribeSQLTxBatch is [Definition.SubscribeTxBatch] for database/sql.
 func (d *Definition[T]) SubscribeSQLTxBatch(w *Worker, subscriber string, db *sql.DB, fn func(ctx context.Context, tx *sql.Tx, e *Event, data T) error, opts ...SubscribeOption) error {
-	return d.subscribe(w, subscriber, TypedSQLTxBatch(db, fn), opts)
+	return d.subscribe(w, subscriber, handlertx.Shared(handlertx.OnSQL(db, d.typed, fn)), opts)
 }
 
 // Decode returns the data of e as handlers receive it: decoded, and lifted to the newest version.
 func (d *Definition[T]) Decode(e *Event) (data T, err error) {
-	capture := Typed(func(_ context.Context, _ *Event, decoded T) error {
+	capture := d.typed(func(_ context.Context, _ *Event, decoded T) error {
 		data = decoded
 		return nil
 	})
 	err = d.withLifts(capture).Handle(context.Background(), e)
 	return data, err
+}
+
+// typed is [Typed] with the definition's codec.
+func (d *Definition[T]) typed(fn func(context.Context, *Event, T) error) Handler {
+	return codecFor[T](d.codec).typed(fn)
 }
 
 // subscribe registers h behind the lifts. That wrapper hides the type of h from the worker, so the
@@ -203,26 +180,4 @@ func (d *Definition[T]) subscribe(w *Worker, subscriber string, h Handler, opts 
 	}
 	opts = w.transactional.WithAdmission(subscriber, h, opts)
 	return w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...)
-}
-
-// withLifts returns a handler that lifts an event of any known version to the newest version, and
-// then calls h.
-func (d *Definition[T]) withLifts(h Handler) Handler {
-	newest := d.Version()
-	versions := map[int]Handler{newest: h}
-	for i := len(d.lifts) - 1; i >= 0; i-- {
-		l := d.lifts[i]
-		versions[l.version] = l.handler(versions[l.version+1])
-	}
-	supported := fmt.Sprintf("version %d", newest)
-	if len(d.lifts) > 0 {
-		supported = fmt.Sprintf("versions %d to %d", newest-len(d.lifts), newest)
-	}
-	return HandlerFunc(func(ctx context.Context, e *Event) error {
-		next := versions[max(1, e.Version)] // Version is 0 if the payload is not an envelope.
-		if next == nil {
-			return fmt.Errorf("%w: %s has version %d, but this program supports only %s", ErrDecode, e.Type, e.Version, supported)
-		}
-		return next.Handle(ctx, e)
-	})
 }

@@ -201,7 +201,7 @@ func RetryAfter(d time.Duration, err error) error { return dispatch.RetryAfter(d
 //
 // An event that cannot be decoded fails with [ErrDecode]. It is retried, because the next attempt
 // may reach a newer build. If T is a struct, data that has none of its fields fails too. See
-// [dispatch.Typed] for details.
+// [dispatch.Typed] for details, and [Definition.WithCodec] for protobuf messages.
 func Typed[T any](fn func(ctx context.Context, e *Event, data T) error) Handler {
 	return dispatch.Typed(fn)
 }

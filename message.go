@@ -32,8 +32,15 @@ type Message struct {
 	// at most 2,048 bytes.
 	EventType string
 	// Data is the content of the event: any value that encoding/json can marshal, or JSON text as a
-	// json.RawMessage. nil becomes JSON null. A []byte is rejected, because encoding/json would
-	// turn it into a base64 string.
+	// json.RawMessage. nil becomes JSON null. A []byte is rejected, because it could be either JSON
+	// or binary data. Put binary data into a []byte field of a struct, which is stored as base64.
+	// Never convert it to a string, because encoding/json replaces invalid UTF-8.
+	//
+	// encoding/json skips unexported fields. So a value is rejected if it is not zero and nothing
+	// of it would be stored, or if it contains an opaque protobuf message: see
+	// [Definition.WithCodec]. If only a field is stored as {}, or can never be decoded, the publish
+	// succeeds, and the warning data_type_lossy goes to slog.Default(), once for each type. Tag a
+	// field json:"-" if it need not be stored.
 	//
 	// PostgreSQL stores the data as jsonb. Numbers keep every digit, but white space, key order and
 	// duplicate keys are lost.
@@ -81,8 +88,9 @@ type Message struct {
 	// bits, so in rare cases two aggregates share a lock.
 	LockAggregate bool `json:",omitempty"`
 
-	// definedKey is set by [Definition.Message].
+	// These fields are set by [Definition.Message].
 	definedKey publish.DefinedKey
+	encoder    publish.Encoder
 }
 
 // Attributes are the named values that an event carries beside its data, such as a tenant. They
@@ -130,6 +138,7 @@ func (m Message) inContext(ctx context.Context) publish.Message {
 		DefinedKey:    m.definedKey,
 		EventType:     m.EventType,
 		Data:          m.Data,
+		Encoder:       m.encoder,
 		Version:       m.Version,
 		Metadata: Metadata{
 			CorrelationID: m.CorrelationID,

@@ -6,12 +6,12 @@ import (
 	"encoding/json"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/internal/lib/jsonengine"
+	"github.com/outbox/outbox/internal/lib/jsontype"
 )
 
 // schema is the subset of JSON Schema that describes how encoding/json marshals a Go type.
@@ -155,59 +155,27 @@ func marshalerSchema(t reflect.Type) (s *schema) {
 	return s
 }
 
-// addFields adds the fields of the struct t by the rules of encoding/json. It visits embedded
-// structs breadth-first, so that an outer field hides an embedded field with the same name.
+// addFields adds the fields of the struct t by the rules of encoding/json. An outer field hides an
+// embedded field with the same name.
 func (s *schema) addFields(t reflect.Type, ancestors []reflect.Type) {
-	type part struct {
-		reflect.Type
-		optional bool // whether the struct is embedded through a pointer
-	}
+	fields := jsontype.Fields(t)
+	slices.SortStableFunc(fields, func(a, b jsontype.Field) int { return cmp.Compare(len(a.Index), len(b.Index)) })
 	s.Properties = make(map[string]*schema)
-	seen := make(map[reflect.Type]bool)
-	for parts := []part{{t, false}}; len(parts) > 0; parts = parts[1:] {
-		if seen[parts[0].Type] {
+	for _, field := range fields {
+		if field.TakesRest || s.Properties[field.Key] != nil {
 			continue
 		}
-		seen[parts[0].Type] = true
-		for field := range parts[0].Fields() {
-			tag := field.Tag.Get("json")
-			name, options, _ := strings.Cut(tag, ",")
-			inner := field.Type
-			pointer := field.Type.Kind() == reflect.Pointer
-			if pointer {
-				inner = inner.Elem()
-			}
-			inlined := jsonengine.V2 && field.IsExported() && tag == ",embed"
-			embedded := (field.Anonymous || inlined) && inner.Kind() == reflect.Struct
-			switch {
-			case tag == "-":
-				continue
-			case embedded && name == "":
-				parts = append(parts, part{inner, parts[0].optional || pointer})
-				continue
-			case inlined: // a map of the members that no other field takes
-				continue
-			case !embedded && !field.IsExported():
-				continue
-			}
-
-			name = cmp.Or(name, field.Name)
-			if s.Properties[name] != nil {
-				continue
-			}
-			f := schemaOf(field.Type, ancestors)
-			list := strings.Split(options, ",")
-			quotable := slices.Contains(f.Type, "integer") || slices.Contains(f.Type, "number") ||
-				slices.Contains(f.Type, "boolean")
-			if quotable && slices.Contains(list, "string") {
-				f.Type[0] = "string"
-			}
-			s.Properties[name] = f
-			if slices.Contains(list, "omitzero") || slices.Contains(list, "omitempty") && canBeEmpty(field.Type) {
-				f.Type = slices.DeleteFunc(f.Type, func(kind string) bool { return kind == null })
-			} else if !parts[0].optional {
-				s.Required = append(s.Required, name)
-			}
+		f := schemaOf(field.Type, ancestors)
+		quotable := slices.Contains(f.Type, "integer") || slices.Contains(f.Type, "number") ||
+			slices.Contains(f.Type, "boolean")
+		if quotable && slices.Contains(field.Options, "string") {
+			f.Type[0] = "string"
+		}
+		s.Properties[field.Key] = f
+		if slices.Contains(field.Options, "omitzero") || slices.Contains(field.Options, "omitempty") && canBeEmpty(field.Type) {
+			f.Type = slices.DeleteFunc(f.Type, func(kind string) bool { return kind == null })
+		} else if !field.BehindPointer {
+			s.Required = append(s.Required, field.Key)
 		}
 	}
 	slices.Sort(s.Required)

@@ -1,9 +1,7 @@
 package dispatch
 
 import (
-	"cmp"
 	"context"
-	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,7 +11,8 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/jsonengine"
+	"github.com/outbox/outbox/internal/lib/jsontype"
+	"github.com/outbox/outbox/internal/lib/logging"
 )
 
 // ErrDecode is wrapped by the error that a [Typed] handler returns if it cannot decode an event.
@@ -33,74 +32,44 @@ var ErrDecode = errors.New("event data does not decode")
 // used up. To avoid that, add middleware that wraps ErrDecode in [Permanent].
 //
 // Subscribe rejects the handler if no JSON can be decoded into T, for example if T is a struct
-// without exported fields.
+// without exported fields. It logs the warning data_type_lossy if that holds for a part of T.
 func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Handler {
 	if fn == nil {
 		return HandlerFunc(nil) // Subscribe rejects a nil handler
 	}
-	if problem := checkDecodable(reflect.TypeFor[T]()); problem != nil {
-		return invalidHandler{problem}
-	}
-	fields := fieldsOf(reflect.TypeFor[T]())
-	return HandlerFunc(func(ctx context.Context, e *event.Event) error {
-		var data T
-		err := json.Unmarshal(e.Data, &data)
-		if err == nil {
-			err = fields.check(reflect.ValueOf(&data), e)
-		} else {
-			err = explainDecodeError(err, reflect.TypeFor[T](), e.Data)
-		}
-		if err != nil {
-			return fmt.Errorf("%w into %T (version %d): %w", ErrDecode, data, e.Version, err)
-		}
-		return fn(ctx, e, data)
-	})
+	t := reflect.TypeFor[T]()
+	check := jsontype.Decoding(t)
+	return &typedHandler[T]{fn: fn, check: check, refusal: check.Refusal(), fields: fieldsOf(t)}
 }
 
-// invalidHandler carries an error from [Typed] to [Dispatcher.Subscribe], which returns it.
-type invalidHandler struct{ error }
-
-// Handle returns the error.
-func (i invalidHandler) Handle(context.Context, *event.Event) error { return i.error }
-
-// checkDecodable returns an error if encoding/json cannot store any data in a value of type t.
-func checkDecodable(t reflect.Type) error {
-	t, hasUnmarshaler := dereference(t)
-	if hasUnmarshaler {
-		return nil
-	}
-	switch t.Kind() {
-	case reflect.Struct:
-		if t.NumField() > 0 && len(fieldsOf(t).names) == 0 {
-			return fmt.Errorf("no field of %s is exported, so encoding/json would leave it empty", t)
-		}
-	case reflect.Interface:
-		if t.NumMethod() > 0 {
-			return fmt.Errorf("encoding/json cannot decode into the interface %s", t)
-		}
-	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
-		return fmt.Errorf("encoding/json cannot decode into %s", t)
-	}
-	return nil
+type typedHandler[T any] struct {
+	fn      func(ctx context.Context, e *event.Event, data T) error
+	check   *jsontype.Check
+	refusal error
+	fields  fields
 }
 
-// dereference follows pointer types to the type that receives the data. It stops early at a type
-// that has its own unmarshaler.
-func dereference(t reflect.Type) (target reflect.Type, hasUnmarshaler bool) {
-	for !decodesItself(t) {
-		if t.Kind() != reflect.Pointer {
-			return t, false
-		}
-		t = t.Elem()
-	}
-	return t, true
-}
+// DataChecks implements [jsontype.Checked].
+func (h *typedHandler[T]) DataChecks() []*jsontype.Check { return []*jsontype.Check{h.check} }
 
-func decodesItself(t reflect.Type) bool {
-	pointer := reflect.PointerTo(t)
-	_, streams := pointer.MethodByName("UnmarshalJSONFrom") // Go 1.26 lacks the interface.
-	return streams && jsonengine.V2 || pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
-		pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+func (h *typedHandler[T]) Handle(ctx context.Context, e *event.Event) error {
+	// Subscribe has not seen the check if another handler wraps this one.
+	if h.refusal != nil {
+		return h.refusal
+	}
+	h.check.Warn(&logging.Default, e.Type)
+
+	var data T
+	err := json.Unmarshal(e.Data, &data)
+	if err == nil {
+		err = h.fields.check(reflect.ValueOf(&data), e)
+	} else {
+		err = explainDecodeError(err, reflect.TypeFor[T](), e.Data)
+	}
+	if err != nil {
+		return fmt.Errorf("%w into %T (version %d): %w", ErrDecode, data, e.Version, err)
+	}
+	return h.fn(ctx, e, data)
 }
 
 // fields holds the JSON keys that encoding/json maps to the fields of a struct.
@@ -112,48 +81,18 @@ type fields struct {
 // fieldsOf returns the JSON keys of a struct, or of a pointer to one. The result is empty for other
 // types, and for types that have their own unmarshaler.
 func fieldsOf(t reflect.Type) (f fields) {
-	t, hasUnmarshaler := dereference(t)
-	if !hasUnmarshaler && t.Kind() == reflect.Struct {
-		f.add(t, false, map[reflect.Type]bool{})
+	t, hasUnmarshaler := jsontype.Target(t)
+	if hasUnmarshaler || t.Kind() != reflect.Struct {
+		return f
 	}
-	return f
-}
-
-// add adds the fields of the struct t, following the rules of encoding/json. optional is true
-// inside an embedded pointer, whose fields are omitted when it is nil.
-func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) {
-	if seen[t] {
-		return
-	}
-	seen[t] = true
-	for field := range t.Fields() {
-		tag := field.Tag.Get("json")
-		if tag == "-" {
-			continue
-		}
-		name, options, _ := strings.Cut(tag, ",")
-		inner := field.Type
-		pointer := field.Type.Kind() == reflect.Pointer
-		if pointer {
-			inner = inner.Elem()
-		}
-		// An embedded struct counts even if its type is unexported, because its fields may be
-		// exported.
-		inlined := jsonengine.V2 && field.IsExported() && tag == ",embed"
-		embedded := (field.Anonymous || inlined) && inner.Kind() == reflect.Struct
-		if embedded && name == "" {
-			f.add(inner, optional || pointer, seen)
-			continue
-		}
-		if !embedded && !field.IsExported() {
-			continue
-		}
-		f.names = append(f.names, cmp.Or(name, field.Name))
-		list := strings.Split(options, ",")
-		if !optional && !slices.Contains(list, "omitempty") && !slices.Contains(list, "omitzero") {
+	for _, field := range jsontype.Fields(t) {
+		f.names = append(f.names, field.Key)
+		omittable := slices.Contains(field.Options, "omitempty") || slices.Contains(field.Options, "omitzero")
+		if !omittable && !field.BehindPointer {
 			f.required = true
 		}
 	}
+	return f
 }
 
 // check returns an error if e's data contains none of the fields. target points to the decoded

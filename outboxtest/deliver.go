@@ -95,7 +95,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 		Group:       string(g),
 		Since:       since,
 		Concurrency: 1,
-		Log:         zerolog.New(sharing).Level(zerolog.InfoLevel),
+		Log:         zerolog.New(workerLog{t}).Level(zerolog.InfoLevel),
 		Retry:       dispatch.ImpatientRetry{},
 		Observer: outbox.Observer{
 			Called: func(c outbox.Call) {

@@ -3,7 +3,6 @@ package outboxtest
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"testing"
 
@@ -47,13 +46,4 @@ func (c *sharingCheck) record(call outbox.Call) {
 		c.t.Errorf("%s failed in a shared transaction, but not alone: %v\n"+
 			"Has an earlier event left a SET LOCAL behind? To fail once on purpose, check Event.Attempt.", call.Subscriber, err)
 	}
-}
-
-// Write receives the worker's log, and copies the reasons for which events run alone to the test's.
-func (c *sharingCheck) Write(line []byte) (int, error) {
-	text := strings.TrimSpace(string(line))
-	if strings.Contains(text, `"sharing_off`) || strings.Contains(text, `"batch_split`) {
-		c.t.Logf("%s", text)
-	}
-	return len(line), nil
 }

@@ -22,6 +22,7 @@ type Message struct {
 	DefinedKey    DefinedKey
 	EventType     string
 	Data          any
+	Encoder       Encoder // nil for encoding/json
 	Version       int
 	// Metadata has the message's own correlation id, causation id, traceparent and attributes.
 	Metadata      event.Metadata
@@ -70,7 +71,7 @@ func Check(ctx context.Context, m Message) (Row, Problems) {
 	problems.add("aggregate_id", err)
 	envelope.Metadata.AggregateKey = key
 	problems.add("event_type", validate.Type(m.EventType))
-	data, err := marshal(m.Data)
+	data, err := m.marshal()
 	problems.add("data", err)
 	envelope.Data = data
 	if envelope.Version < 1 {

@@ -17,10 +17,13 @@ import (
 // IsUnset reports whether log is the zero value, which zerolog.Nop() is not.
 func IsUnset(log zerolog.Logger) bool { return reflect.ValueOf(log).IsZero() }
 
-// OrDefault returns log or, if it is unset, a logger of warnings and errors to [slog.Default].
+// Default logs warnings and errors to [slog.Default].
+var Default = zerolog.New(SlogWriter{}).Level(zerolog.WarnLevel)
+
+// OrDefault returns log or, if it is unset, [Default].
 func OrDefault(log zerolog.Logger) zerolog.Logger {
 	if IsUnset(log) {
-		return zerolog.New(SlogWriter{}).Level(zerolog.WarnLevel)
+		return Default
 	}
 	return log
 }

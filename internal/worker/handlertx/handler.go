@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/jsontype"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -50,21 +51,28 @@ type handler struct {
 // Transactional implements [dispatch.SelfCompleting].
 func (*handler) Transactional() {}
 
+// DataChecks implements [jsontype.Checked].
+func (h *handler) DataChecks() []*jsontype.Check { return jsontype.ChecksOf(h.Handler) }
+
+// Decoder is [dispatch.Typed], or its counterpart for a definition's codec.
+type Decoder[T any] func(fn func(context.Context, *event.Event, T) error) dispatch.Handler
+
 // OnPGX implements outbox.TypedTx.
-func OnPGX[T any](db pgsession.Beginner, fn func(context.Context, pgx.Tx, *event.Event, T) error) dispatch.Handler {
+func OnPGX[T any](db pgsession.Beginner, typed Decoder[T], fn func(context.Context, pgx.Tx, *event.Event, T) error) dispatch.Handler {
 	source := pgxDatabase{db}
-	return newHandler(source, source.connect, fn)
+	return newHandler(source, source.connect, typed, fn)
 }
 
 // OnSQL implements outbox.TypedSQLTx.
-func OnSQL[T any](db *sql.DB, fn func(context.Context, *sql.Tx, *event.Event, T) error) dispatch.Handler {
+func OnSQL[T any](db *sql.DB, typed Decoder[T], fn func(context.Context, *sql.Tx, *event.Event, T) error) dispatch.Handler {
 	source := sqlDatabase{db}
-	return newHandler(source, source.connect, fn)
+	return newHandler(source, source.connect, typed, fn)
 }
 
 func newHandler[T, Tx any](
 	db database,
 	connect func(context.Context) (connection[Tx], error),
+	typed Decoder[T],
 	fn func(context.Context, Tx, *event.Event, T) error,
 ) *handler {
 	h := &handler{db: db}
@@ -72,7 +80,7 @@ func newHandler[T, Tx any](
 		c := call[Tx]{handler: h, connect: connect}
 		return c.share(ctx, events, work)
 	}
-	h.Handler = dispatch.Typed(func(ctx context.Context, e *event.Event, data T) error {
+	h.Handler = typed(func(ctx context.Context, e *event.Event, data T) error {
 		if shared, ok := ctx.Value(sharedTxKey{}).(*sharedTx[Tx]); ok {
 			return shared.join(ctx, func(ctx context.Context, tx Tx) error { return fn(ctx, tx, e, data) })
 		}
@@ -82,7 +90,7 @@ func newHandler[T, Tx any](
 				return fn(ctx, tx, e, data)
 			}
 			// fn may have modified data, so decode it anew.
-			return dispatch.Typed(func(ctx context.Context, e *event.Event, data T) error {
+			return typed(func(ctx context.Context, e *event.Event, data T) error {
 				return fn(ctx, tx, e, data)
 			}).Handle(ctx, e)
 		}

@@ -1,0 +1,104 @@
+package outbox
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"reflect"
+
+	"github.com/outbox/outbox/internal/lib/jsontype"
+	"github.com/outbox/outbox/internal/lib/logging"
+	"github.com/outbox/outbox/internal/publish"
+)
+
+// Codec converts the data of a [Definition] to and from JSON, in place of encoding/json. Both
+// functions must be safe for concurrent use. See [Definition.WithCodec].
+type Codec[T any] struct {
+	// Marshal returns data as JSON text. An error, a panic, or text that is not JSON fails the
+	// publish with an [InvalidMessageError].
+	Marshal func(data T) ([]byte, error)
+	// Unmarshal returns a new T, and must not modify text. It should ignore unknown fields, so that
+	// publishers can add some. Its error fails the attempt with [ErrDecode], and is logged. Unlike
+	// with [Typed], data that has none of the fields of T fails only if Unmarshal rejects it.
+	Unmarshal func(text []byte) (T, error)
+}
+
+// WithCodec returns a copy of d that uses c instead of encoding/json, as a protobuf message needs:
+//
+//	var OrderPaid = outbox.Define[*pb.OrderPaid]("OrderPaid", "order").
+//		WithCodec(outbox.Codec[*pb.OrderPaid]{
+//			Marshal: func(m *pb.OrderPaid) ([]byte, error) { return protojson.Marshal(m) },
+//			Unmarshal: func(text []byte) (*pb.OrderPaid, error) {
+//				m := new(pb.OrderPaid)
+//				return m, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, m)
+//			},
+//		})
+//
+// The codec serves the definition's messages, all its subscriptions, [Definition.Decode] and
+// package outboxtest. [Typed] and a [Message] that you fill in yourself do not know it.
+//
+// Lifts use the codec for each version whose type is T, and encoding/json for the other versions.
+// The catalogue lists the codec's versions without their fields, and cannot check their changes.
+//
+// WithCodec panics if a function of c is nil. It also panics if a lift takes a protobuf message
+// other than T, because encoding/json would misread the output of protojson. Wrap such a message in
+// a type that has the methods MarshalJSON and UnmarshalJSON.
+func (d *Definition[T]) WithCodec(c Codec[T]) *Definition[T] {
+	if c.Marshal == nil || c.Unmarshal == nil {
+		panic(fmt.Sprintf("outbox: define %q: a codec needs both Marshal and Unmarshal", d.eventType))
+	}
+	for _, l := range d.lifts {
+		target, hasUnmarshaler := jsontype.Target(l.from)
+		if l.from != reflect.TypeFor[T]() && !hasUnmarshaler && jsontype.IsProtobuf(target) {
+			panic(fmt.Sprintf("outbox: define %q: the codec does not serve version %d, which is the protobuf message %s: wrap it in a type with MarshalJSON and UnmarshalJSON",
+				d.eventType, l.version, l.from))
+		}
+	}
+	coded := *d
+	coded.codec = (*codec[T])(&c)
+	return &coded
+}
+
+// codec adds the internal methods to a [Codec]. A nil *codec stands for encoding/json.
+type codec[T any] Codec[T]
+
+// codecFor returns a definition's own codec if that serves the type T, and otherwise nil.
+func codecFor[T any](own publish.Encoder) *codec[T] {
+	c, _ := own.(*codec[T])
+	return c
+}
+
+// Encode implements [publish.Encoder].
+func (c *codec[T]) Encode(data any) (text []byte, ok bool, err error) {
+	typed, ok := data.(T)
+	if ok {
+		text, err = c.Marshal(typed)
+	}
+	return text, ok, err
+}
+
+// marshal encodes the result of a lift.
+func (c *codec[T]) marshal(eventType string, data T) ([]byte, error) {
+	if c != nil {
+		return c.Marshal(data)
+	}
+	text, err := json.Marshal(data)
+	if err != nil {
+		return nil, err
+	}
+	return text, jsontype.CheckValue(&logging.Default, eventType, reflect.ValueOf(data))
+}
+
+// typed is [Typed] with this codec.
+func (c *codec[T]) typed(fn func(context.Context, *Event, T) error) Handler {
+	if c == nil {
+		return Typed(fn)
+	}
+	return HandlerFunc(func(ctx context.Context, e *Event) error {
+		data, err := c.Unmarshal(e.Data)
+		if err != nil {
+			return fmt.Errorf("%w into %s (version %d): %w", ErrDecode, reflect.TypeFor[T](), e.Version, err)
+		}
+		return fn(ctx, e, data)
+	})
+}

@@ -1,0 +1,27 @@
+// Package protobuf publishes and receives a protobuf message as JSON.
+package protobuf
+
+//go:generate protoc --go_out=. --go_opt=paths=source_relative pb/orders.proto
+
+import (
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/examples/protobuf/pb"
+)
+
+var OrderPaid = defineProto[*pb.OrderPaid]("OrderPaid", "order")
+
+// defineProto is outbox.Define for any generated message.
+func defineProto[M proto.Message](eventType, aggregateType string, lifts ...outbox.Lift) *outbox.Definition[M] {
+	return outbox.Define[M](eventType, aggregateType, lifts...).WithCodec(outbox.Codec[M]{
+		Marshal: func(m M) ([]byte, error) { return protojson.Marshal(m) },
+		Unmarshal: func(text []byte) (m M, err error) {
+			m = m.ProtoReflect().New().Interface().(M)
+			// Ignore the fields that a newer publisher has added.
+			err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, m)
+			return m, err
+		},
+	})
+}

@@ -1,0 +1,226 @@
+package jsontype
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"net/netip"
+	"reflect"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+)
+
+type (
+	Money  struct{ cents int }
+	Amount struct{ Cents int }
+	amount struct{ Cents int }
+	Fee    struct{ Cents int }
+	Tagged struct {
+		Value int `json:"Cents"`
+	}
+	Tree struct {
+		Value    int
+		Children []*Tree
+	}
+
+	// Opaque has the fields that protoc-gen-go generates for the opaque API.
+	Opaque struct {
+		cents    int `protobuf:"varint,1,opt,name=cents"`
+		HookData struct{}
+		Presence [1]uint32
+	}
+	opaqueChoice struct {
+		choice fmt.Stringer `protobuf_oneof:"choice"`
+	}
+
+	writeOnly struct{ cents int }
+	readOnly  struct{ cents int }
+	appended  struct{ cents int }
+)
+
+func (w writeOnly) MarshalJSON() ([]byte, error)       { return json.Marshal(w.cents) }
+func (r *readOnly) UnmarshalJSON(text []byte) error    { return json.Unmarshal(text, &r.cents) }
+func (a appended) AppendText(b []byte) ([]byte, error) { return fmt.Append(b, a.cents), nil }
+
+// sample is a value whose only data is the number 42, apart from the text "kept" in its wrappers.
+type sample struct {
+	name  string
+	value reflect.Value
+	text  string // JSON from which the value could be decoded, or "" if its type is dynamic
+}
+
+func leaf[T any](value T, text string) sample {
+	// The value keeps its static type, even if that is an interface.
+	return sample{reflect.TypeFor[T]().String(), reflect.ValueOf(&value).Elem(), text}
+}
+
+func counter() *atomic.Int64 {
+	var n atomic.Int64
+	n.Store(42)
+	return &n
+}
+
+const cents = `{"Cents":42}`
+
+var leaves = []sample{
+	leaf(42, `42`),
+	leaf(Amount{42}, cents),
+	leaf(Money{42}, cents),
+	leaf(Tree{Children: []*Tree{{Value: 42}}}, `{"Children":[{"Value":42}]}`),
+	leaf(time.Date(2042, 1, 1, 0, 0, 0, 0, time.UTC), `"2042-01-01T00:00:00Z"`),
+	leaf(netip.MustParseAddr("10.0.0.42"), `"10.0.0.42"`),
+	leaf(json.RawMessage(`42`), `42`),
+	leaf(*big.NewInt(42), `42`),
+	leaf(counter(), `42`),
+	leaf(writeOnly{42}, `42`),
+	leaf(readOnly{42}, `42`),
+	leaf(appended{42}, `"42"`),
+	leaf(errors.New("42"), `"42"`),
+	leaf[fmt.Stringer](time.Month(42), `42`),
+	leaf(complex(42, 0), `42`),
+	leaf(map[int]bool{42: true}, `{"42":true}`),
+	leaf(map[float64]bool{42: true}, `{"42":true}`),
+	leaf(map[any]bool{"42": true}, `{"42":true}`),
+	leaf(map[Amount]bool{{42}: true}, `{"42":true}`),
+	leaf(map[netip.Addr]bool{netip.MustParseAddr("10.0.0.42"): true}, `{"10.0.0.42":true}`),
+	leaf(Opaque{cents: 42}, cents),
+	leaf(opaqueChoice{time.Month(42)}, `{"choice":42}`),
+	leaf(struct{ *Opaque }{&Opaque{cents: 42}}, cents),
+	leaf(struct{ amount }{amount{42}}, cents),
+	leaf(struct{ *amount }{&amount{42}}, cents),
+	leaf(struct{ *Amount }{&Amount{42}}, cents),
+	leaf(struct{ Money }{Money{42}}, cents),
+	leaf(struct {
+		Money
+		Note string
+	}{Money{42}, "kept"}, `{"Cents":42,"Note":"kept"}`),
+	leaf(struct {
+		Amount
+		Fee
+	}{Fee: Fee{42}}, cents),
+	leaf(struct {
+		Amount
+		Fee
+		Note string
+	}{Fee: Fee{42}, Note: "kept"}, `{"Cents":42,"Note":"kept"}`),
+	leaf(struct {
+		Amount
+		Tagged
+	}{Tagged: Tagged{42}}, cents),
+	leaf(struct {
+		Amount
+		Cents int
+	}{Cents: 42}, cents),
+	leaf(&struct {
+		Lock  sync.Mutex
+		cents int
+	}{cents: 42}, cents),
+	leaf(&struct {
+		sync.RWMutex
+		Cents int
+	}{Cents: 42}, cents),
+}
+
+// wrappers returns s inside each kind of container.
+func wrappers(s sample) (list []sample) {
+	t := s.value.Type()
+	add := func(name, format string, outer reflect.Type, fill func(reflect.Value)) {
+		wrapped := sample{name: name + " " + s.name, value: reflect.New(outer).Elem()}
+		fill(wrapped.value)
+		if format != "" && s.text != "" {
+			wrapped.text = fmt.Sprintf(format, s.text)
+		}
+		list = append(list, wrapped)
+	}
+	kept := reflect.ValueOf("kept")
+	fields := []reflect.StructField{{Name: "Part", Type: t}, {Name: "Note", Type: kept.Type()}}
+
+	add("pointer to", `%s`, reflect.PointerTo(t), func(v reflect.Value) { v.Set(s.value.Addr()) })
+	add("slice of", `[%s]`, reflect.SliceOf(t), func(v reflect.Value) { v.Set(reflect.Append(v, s.value)) })
+	add("array of", `[%s]`, reflect.ArrayOf(1, t), func(v reflect.Value) { v.Index(0).Set(s.value) })
+	add("any with", "", reflect.TypeFor[any](), func(v reflect.Value) { v.Set(s.value) })
+	add("struct of only", `{"Part":%s}`, reflect.StructOf(fields[:1]), func(v reflect.Value) { v.Field(0).Set(s.value) })
+	add("struct of a note and", `{"Part":%s,"Note":"kept"}`, reflect.StructOf(fields), func(v reflect.Value) {
+		v.Field(0).Set(s.value)
+		v.Field(1).Set(kept)
+	})
+	add("map of", `{"kept":%s}`, reflect.MapOf(kept.Type(), t), func(v reflect.Value) {
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(kept, s.value)
+	})
+	return list
+}
+
+// family returns each leaf inside every sequence of up to three containers.
+func family() (all []sample) {
+	level := leaves
+	for range 3 {
+		all = append(all, level...)
+		var next []sample
+		for _, s := range level {
+			next = append(next, wrappers(s)...)
+		}
+		level = next
+	}
+	return append(all, level...)
+}
+
+// decodes reports whether encoding/json restores the value from its text.
+func (s sample) decodes() bool {
+	target := reflect.New(s.value.Type())
+	err := json.Unmarshal([]byte(s.text), target.Interface())
+	return err == nil && reflect.DeepEqual(target.Elem().Interface(), s.value.Interface())
+}
+
+// checkAnew is [CheckValue] in a process that has not warned yet.
+func checkAnew(data reflect.Value) (warning string, err error) {
+	ForgetWarnings()
+	var text strings.Builder
+	log := zerolog.New(&text)
+	err = CheckValue(&log, "Paid", data)
+	return text.String(), err
+}
+
+func TestCheckValueAgreesWithEncodingJSON(t *testing.T) {
+	for _, s := range family() {
+		data := s.value.Interface()
+		encoded, err := json.Marshal(data)
+		if err != nil {
+			continue // The publish fails before the check.
+		}
+		lost := !strings.Contains(string(encoded), "42")
+		isOpaque := strings.Contains(strings.ToLower(s.name), "opaque")
+		worthless := isOpaque || lost && !strings.Contains(string(encoded), "kept")
+
+		warning, err := checkAnew(reflect.ValueOf(data))
+		switch {
+		case worthless != (err != nil):
+			t.Fatalf("%s is stored as %s: got the error %v, want an error: %t", s.name, encoded, err, worthless)
+		case !worthless && lost != strings.Contains(warning, " stored"):
+			t.Fatalf("%s is stored as %s: got the warning %q, want one of a loss: %t", s.name, encoded, warning, lost)
+		case !lost && s.decodes() && warning != "":
+			t.Fatalf("%s survives as %s: got the warning %q, want none", s.name, encoded, warning)
+		}
+	}
+}
+
+func TestDecodingAgreesWithEncodingJSON(t *testing.T) {
+	for _, s := range family() {
+		if s.text == "" {
+			continue
+		}
+		c := Decoding(s.value.Type())
+		if s.decodes() != (c.defects == nil) {
+			t.Fatalf("%s: got the defects %v, but encoding/json restores it from %s: %t", s.name, c.defects, s.text, s.decodes())
+		}
+		if s.decodes() && c.Refusal() != nil {
+			t.Fatalf("%s: got the refusal %q, want none, because encoding/json restores it", s.name, c.Refusal())
+		}
+	}
+}

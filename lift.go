@@ -1,0 +1,91 @@
+package outbox
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/outbox/outbox/internal/lib/jsontype"
+	"github.com/outbox/outbox/internal/publish"
+)
+
+// Lift converts event data from one version to the next, which is also known as upcasting. Create
+// one with [LiftFrom].
+type Lift struct {
+	version  int
+	from, to reflect.Type
+	// handler returns a handler that converts an event's data and passes the event on to next. own
+	// is the definition's codec.
+	handler func(own publish.Encoder, next Handler) Handler
+}
+
+// LiftFrom returns a [Lift] that converts data from version to version+1. Handlers then see only
+// the newest type, even for events that were stored before a deploy:
+//
+//	var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order",
+//		outbox.LiftFrom(1, func(o OrderV1) Order {
+//			return Order{Total: o.Amount, Currency: "EUR"}
+//		}))
+//
+// Keep a lift as long as events of its version exist, including in archives that you may replay.
+// Its result reaches the handler as JSON, so it fails the attempt if a publish would lose it: see
+// [Message.Data].
+func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
+	handler := func(own publish.Encoder, next Handler) Handler {
+		output := codecFor[New](own)
+		h := codecFor[Old](own).typed(func(ctx context.Context, e *Event, data Old) error {
+			lifted := *e
+			var err error
+			lifted.Data, err = output.marshal(e.Type, lift(data))
+			if err != nil {
+				return fmt.Errorf("lift data of version %d: %w", version, err)
+			}
+			lifted.Version = version + 1
+			return next.Handle(ctx, &lifted)
+		})
+		checks := slices.Concat(jsontype.ChecksOf(next), jsontype.ChecksOf(h))
+		if output == nil {
+			checks = append(checks, jsontype.Encoding(reflect.TypeFor[New]()))
+		}
+		return &checkedHandler{h, checks}
+	}
+	return Lift{
+		version: version,
+		from:    reflect.TypeFor[Old](),
+		to:      reflect.TypeFor[New](),
+		handler: handler,
+	}
+}
+
+// withLifts returns a handler that lifts an event of any known version to the newest version, and
+// then calls h.
+func (d *Definition[T]) withLifts(h Handler) Handler {
+	newest := d.Version()
+	oldest := newest - len(d.lifts)
+	versions := map[int]Handler{newest: h}
+	for _, l := range slices.Backward(d.lifts) {
+		versions[l.version] = l.handler(d.codec, versions[l.version+1])
+	}
+	supported := fmt.Sprintf("version %d", newest)
+	if oldest < newest {
+		supported = fmt.Sprintf("versions %d to %d", oldest, newest)
+	}
+	byVersion := HandlerFunc(func(ctx context.Context, e *Event) error {
+		next := versions[max(1, e.Version)] // Version is 0 if the payload is not an envelope.
+		if next == nil {
+			return fmt.Errorf("%w: %s has version %d, but this program supports only %s", ErrDecode, e.Type, e.Version, supported)
+		}
+		return next.Handle(ctx, e)
+	})
+	return &checkedHandler{byVersion, jsontype.ChecksOf(versions[oldest])}
+}
+
+// checkedHandler shows the worker the checks of all types that an event passes through.
+type checkedHandler struct {
+	Handler
+	checks []*jsontype.Check
+}
+
+// DataChecks implements [jsontype.Checked].
+func (h *checkedHandler) DataChecks() []*jsontype.Check { return h.checks }
