@@ -8,8 +8,14 @@
 
 -- PUBLISHER
 GRANT USAGE ON SCHEMA events TO outbox_publisher;
--- If your table's id is an identity column, you can omit the grant on the sequence.
-GRANT USAGE ON SEQUENCE events.outbox_id_seq TO outbox_publisher;
+-- The id's sequence can have any name. The fallback serves a copied table, which does not own its
+-- sequence. If your table's id is an identity column, you can omit this grant.
+DO $$
+BEGIN
+    EXECUTE format('GRANT USAGE ON SEQUENCE %s TO outbox_publisher',
+        COALESCE(pg_get_serial_sequence('events.outbox', 'id'), 'events.outbox_id_seq'));
+END
+$$;
 -- Keep the column list. A publisher that sets its own id can break the order of events, and a
 -- publisher that sets published_at can prevent delivery.
 GRANT INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at),
@@ -48,7 +54,12 @@ GRANT DELETE ON events.outbox_subscriber TO outbox_worker;
 GRANT UPDATE (subscriber) ON events.outbox_receipt, events.outbox_attempt TO outbox_worker;
 GRANT SELECT ON events.outbox_meta, events.outbox_failures, events.outbox_action,
     events.outbox_scheduled TO outbox_worker;
-GRANT SELECT ON SEQUENCE events.outbox_id_seq TO outbox_worker;
+DO $$
+BEGIN
+    EXECUTE format('GRANT SELECT ON SEQUENCE %s TO outbox_worker',
+        COALESCE(pg_get_serial_sequence('events.outbox', 'id'), 'events.outbox_id_seq'));
+END
+$$;
 GRANT EXECUTE ON FUNCTION events.outbox_schema_version(), events.outbox_notify_mode(),
     events.outbox_close_gate(), events.outbox_unmarked, events.outbox_settle,
     events.outbox_move_due, events.outbox_ranges, events.outbox_bit, events.outbox_blockers,

@@ -211,6 +211,18 @@ func TestRepairSaysWhoLostItsGrants(t *testing.T) {
 	}
 }
 
+func TestRepairFindsPublishersByARenamedSequence(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	role, _ := db.AsRole(t)
+	exec(t, db, "ALTER SEQUENCE events.outbox_id_seq RENAME TO counter",
+		"GRANT USAGE ON events.counter TO "+role, likeAll+fill+swap)
+	done := repair(t, db)
+	if !strings.Contains(done, "which are gone for "+role) {
+		t.Errorf("got:\n%s\nwant a line about %s, which cannot publish to the new table", done, role)
+	}
+}
+
 func TestRepairAfterAnotherTool(t *testing.T) {
 	t.Parallel()
 	script, err := migrations.SQL(0, migrations.Latest)
