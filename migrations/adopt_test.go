@@ -2,8 +2,12 @@ package migrations_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
@@ -150,6 +154,35 @@ func TestAdoptRefuses(t *testing.T) {
 			_, err = db.Pool.Exec(t.Context(), script)
 			assertOneLine(t, err, migrations.ErrDifferentTable.Error(), c.want, "55000")
 			assertCatalog(t, before, catalog(t, db))
+		})
+	}
+}
+
+// The warning must be in the error's message, because goose and pgx do not print a hint.
+func TestRefusalWarnsOfHandledRows(t *testing.T) {
+	t.Parallel()
+	db := specified(t)
+	exec(t, db, "ALTER TABLE events.outbox RENAME published_at TO processed_at")
+	script := func(format migrations.Format) string { return scriptOf(t, format, 0, migrations.Latest) }
+	send := func(sql string) error {
+		_, err := db.Pool.Exec(t.Context(), sql)
+		return err
+	}
+	for route, err := range map[string]error{
+		"Apply":      migrations.Apply(t.Context(), db.URL),
+		"plain":      send(script(migrations.FormatPlain)),
+		"psql":       send(script(migrations.FormatPSQL)),
+		"plain file": send(filesOf(t, migrations.FormatPlain, 0, 1)[0]),
+		"goose":      withGoose(t, db.URL, script(migrations.FormatGoose), "up"),
+		"goose file": withGoose(t, db.URL, filesOf(t, migrations.FormatGoose, 0, 1)[0], "up"),
+		"goose-new":  withGooseNew(t, db.URL, "up"),
+	} {
+		t.Run(route, func(t *testing.T) {
+			assertOneLine(t, err, "docs/adopting.md", schema.AdoptionWarning)
+			pg, ok := errors.AsType[*pgconn.PgError](err)
+			if !ok || strings.Contains(err.Error()+pg.Hint, "so that it matches") {
+				t.Errorf("got %v (%#v), want a server error without the advice that sends the history again", err, pg)
+			}
 		})
 	}
 }

@@ -34,7 +34,25 @@ var ErrNotMigrated = errors.New("there is no outbox schema: nothing to roll back
 
 // ErrDifferentTable means that an existing events.outbox table cannot be adopted, because its
 // definition differs from the expected one. The error that wraps it names the differences.
+// docs/adopting.md says how to forward the events of such a table.
 var ErrDifferentTable = errors.New("events.outbox differs from the table that Outbox needs")
+
+const (
+	// releasedHint is the hint of 00001_outbox.sql, which cannot change. Users must not see it: a
+	// team that adds published_at to its table would get all handled events again.
+	releasedHint = "Change it so that it matches, then migrate again. Nothing was changed."
+	// refusalAdvice takes its place.
+	refusalAdvice = "Nothing was changed. Before you alter the table, read docs/adopting.md, " +
+		"which has a route for any table. " + schema.AdoptionWarning + "."
+)
+
+// withRefusalAdvice corrects the text of 00001_outbox.sql for another tool. The advice goes into
+// the message, because goose and pgx do not print a hint.
+func withRefusalAdvice(text string) string {
+	return strings.NewReplacer(
+		"%', differences", "% ("+refusalAdvice+")', differences",
+		releasedHint, "See docs/adopting.md.").Replace(text)
+}
 
 // differentTableError shows the message that 00001_outbox.sql raises, without the text that goose
 // and the driver add.
@@ -86,6 +104,7 @@ func withAdvice(err error) error {
 	case pg.Code == refusedByDown && pg.Hint != "":
 		return fmt.Errorf("%s; %s", pg.Message, pg.Hint)
 	case pg.Code == refusedByAdoption && pg.Hint != "":
+		pg.Hint = strings.Replace(pg.Hint, releasedHint, refusalAdvice, 1)
 		return &differentTableError{pg}
 	}
 	return err

@@ -14,8 +14,9 @@ var errNoSteps = errors.New("--format goose-new prints the current schema as one
 const refuseTable = `DO $$
 BEGIN
     IF pg_catalog.to_regclass('events.outbox') IS NOT NULL THEN
-        RAISE EXCEPTION 'events.outbox exists already: replace this migration with the output of '
-            'outbox migrate sql --format goose, which adopts the table';
+        RAISE EXCEPTION 'events.outbox exists already: read docs/adopting.md. If the table fits, '
+            'replace this migration with the output of outbox migrate sql --format goose, which '
+            'adopts it. ` + schema.AdoptionWarning + `';
     END IF;
 END
 $$;

@@ -37,6 +37,9 @@ func readSources(from, to int) ([]source, error) {
 			return nil, err
 		}
 		text = withoutParameters(text)
+		if step.Version == adoptionVersion {
+			text = withRefusalAdvice(text)
+		}
 		if step.Version == protectVersion { // The released file has no guard, and cannot change.
 			text = strings.Replace(text, gooseDown, gooseDown+enclose(refuseProtected), 1)
 		}

@@ -146,6 +146,19 @@ func TestMigrate(t *testing.T) {
 			t.Errorf("%+v", o)
 		}
 	})
+	t.Run("commands warn of the handled rows of a table that does not fit", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.EmptyDatabase(t)
+		execSQL(t, db, "CREATE SCHEMA events; CREATE TABLE events.outbox (id uuid, processed_at timestamptz)")
+		for _, line := range []string{"status", "doctor", "migrate up", "run --group shop --once --sink stdout"} {
+			o := outboxOn(t, db, arguments(line)...)
+			text := words.SingleSpaced(o.stdout + o.stderr)
+			warns := strings.Contains(text, "every row without published_at") && strings.Contains(text, "docs/adopting.md")
+			if o.code == cli.ExitOK || !warns || strings.Contains(text, "that can be adopted") {
+				t.Errorf("%s: got %+v, want a failure with the warning and the guide, and no promise", line, o)
+			}
+		}
+	})
 	t.Run("what is missing is shown, and repaired with a line for each thing", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)

@@ -129,9 +129,12 @@ BEGIN
     END IF;
 
     IF differences IS NOT NULL THEN
-        RAISE EXCEPTION 'events.outbox differs from the table that Outbox needs: %', differences
+        RAISE EXCEPTION 'events.outbox differs from the table that Outbox needs: % '
+            '(Nothing was changed. Before you alter the table, read docs/adopting.md, which has a '
+            'route for any table. After an adoption, every row without published_at is delivered, '
+            'except dead letters, even if your poller has handled it.)', differences
             USING ERRCODE = 'object_not_in_prerequisite_state',
-                  HINT = 'Change it so that it matches, then migrate again. Nothing was changed.';
+                  HINT = 'See docs/adopting.md.';
     END IF;
 
     -- If a long transaction is writing to the table, fail before anything has changed. Publishers

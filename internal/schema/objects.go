@@ -16,6 +16,11 @@ import (
 // Latest is the schema version that this build needs: the number of the newest migration.
 const Latest = 28
 
+// AdoptionWarning is part of each message about an events.outbox that is not adopted yet. It also
+// goes into SQL literals of RAISE, so it must contain no quote and no percent sign.
+const AdoptionWarning = "After an adoption, every row without published_at is delivered, " +
+	"except dead letters, even if your poller has handled it"
+
 // IDSequence is the name that BIGSERIAL gives to the sequence of events.outbox.id.
 const IDSequence = "events.outbox_id_seq"
 

@@ -38,8 +38,9 @@ func newUpCommand(app *cli.App) *cobra.Command {
 the like. Publishers and workers can keep running. Several processes can run this at once.
 
 If a table events.outbox exists that this program did not create, it is adopted if it has the
-specified columns. If not, the command lists the differences and changes nothing. After an adoption,
-it says what it found and what comes next.
+specified columns and indexes. Its rows without published_at then count as undelivered. If it
+differs, the command lists the differences and changes nothing. Read docs/adopting.md first, which
+has a route for any table. After an adoption, the command says what it found and what comes next.
 
 A schema that another migration tool made is repaired, but only that tool updates it. A schema that
 is newer than this program stays as it is, with a warning.
