@@ -31,7 +31,7 @@ func newProject(t *testing.T) *project {
 		t.Fatal(err)
 	}
 	p.write(t, transactional, documented.Read(t, "../transactional/main.go"))
-	for _, name := range []string{"go.mod", "sqlc/main.go", "gorm/main.go", "bun/main.go", "ent/main.go"} {
+	for _, name := range []string{"go.mod", "sqlc/main.go", "gorm/main.go", "bun/main.go", "ent/main.go", "txcontext/main.go"} {
 		p.edit(t, name, "github.com/outbox/outbox/examples/orms", "example.com/shop")
 	}
 	p.run(t, "go", "mod", "edit", "-replace=github.com/outbox/outbox="+root)

@@ -18,13 +18,18 @@ const (
 	ormsPage        = "../../docs/recipes/orms.md"
 	exactlyOncePage = "../../docs/exactly-once.md"
 	transactional   = "examples/transactional/main.go"
+	shopFile        = "internal/shop/shop.go"
 )
 
-// failCommit fails the commit of the second invoice. A retry gets the next id.
+// failCommit fails the commit of the second invoice. A retry gets the next id. It also refuses an
+// invoice whose transaction does not record a delivery.
 const failCommit = `
 CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'commit refused'; END $$;
+CREATE FUNCTION records_delivery() RETURNS boolean LANGUAGE sql AS $$
+    SELECT EXISTS (SELECT FROM pg_locks JOIN pg_class ON oid = relation
+        WHERE pid = pg_backend_pid() AND mode = 'RowExclusiveLock' AND relnamespace = 'events'::regnamespace) $$;
 CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON invoices INITIALLY DEFERRED
-    FOR EACH ROW WHEN (NEW.id = 2) EXECUTE FUNCTION refuse()`
+    FOR EACH ROW WHEN (NEW.id = 2 OR NOT records_delivery()) EXECUTE FUNCTION refuse()`
 
 // TestDocumentedRecipes runs each documented command, and then runs its program again with a
 // handler that fails, is retried and is repeated.
@@ -36,7 +41,7 @@ func TestDocumentedRecipes(t *testing.T) {
 		commands  int
 		file, pkg string // where the worker is created
 	}{
-		{"ORMs", 5, "internal/shop/shop.go", "shop"},
+		{"ORMs", 6, shopFile, "shop"},
 		{"Run an example", 1, transactional, "main"},
 	} {
 		section := documented.Code(t, "../README.md")[recipe.heading]
@@ -53,20 +58,65 @@ func TestDocumentedRecipes(t *testing.T) {
 				}
 				requireOrders(t, p.db, 1)
 
-				p.db.Exec(t, failCommit)
-				repeat := filepath.Join(filepath.Dir(recipe.file), "repeat.go")
-				p.write(t, repeat, documented.Read(t, "testdata/repeat.go"))
-				p.edit(t, repeat, "package main", "package "+recipe.pkg)
-				p.edit(t, recipe.file, "outbox.NewWorker(", "newRepeatingWorker(")
-				withoutGenerating := command[strings.Index(command, "go run "):]
-				output = p.run(t, "sh", "-c", withoutGenerating)
-				const want = "first call: …commit refused…\nevents delivered: 1, …\n"
-				if !documented.Shows(want, output) {
-					t.Errorf("with repeated calls, the program printed:\n%s\nwant:\n%s", output, want)
-				}
-				requireOrders(t, p.db, 2)
+				p.requireExactlyOnce(t, command, recipe.file, recipe.pkg)
 			})
 		}
+	}
+}
+
+// requireExactlyOnce runs a program for the second time, with a handler that fails, is retried and
+// is repeated. The program creates its worker in file, which belongs to package pkg.
+func (p *project) requireExactlyOnce(t *testing.T, command, file, pkg string) {
+	t.Helper()
+	p.db.Exec(t, failCommit)
+	repeat := filepath.Join(filepath.Dir(file), "repeat.go")
+	p.write(t, repeat, documented.Read(t, "testdata/repeat.go"))
+	p.edit(t, repeat, "package main", "package "+pkg)
+	p.edit(t, file, "outbox.NewWorker(", "newRepeatingWorker(")
+	withoutGenerating := command[strings.Index(command, "go run "):]
+	output := p.run(t, "sh", "-c", withoutGenerating)
+	const want = "first call: …commit refused…\nevents delivered: 1, …\n"
+	if !documented.Shows(want, output) {
+		t.Errorf("with repeated calls, the program printed:\n%s\nwant:\n%s", output, want)
+	}
+	requireOrders(t, p.db, 2)
+}
+
+// TestORMsThatBeginTransactions changes the handlers, so that the ORM begins a transaction: inside
+// that of SubscribeSQLTx, or instead of it.
+func TestORMsThatBeginTransactions(t *testing.T) {
+	tier.In(t, tier.Frameworks)
+	t.Parallel()
+	const subscribe = ") Subscribe("
+	const unused = ") unused("
+	for _, tt := range []struct{ orm, name, old, replacement, addedFile string }{
+		{"gorm", "PrepareStmt", "gorm.Config{}", "gorm.Config{PrepareStmt: true}", ""},
+		{
+			"gorm", "Transaction", "db.Create(&Invoice{OrderID: order.ID}).Error",
+			"db.Transaction(func(db *gorm.DB) error { return db.Create(&Invoice{OrderID: order.ID}).Error })", "",
+		},
+		{
+			"ent", "UpdateOne", "SetOrderID(order.ID)",
+			"SetOrderID(0).SaveX(ctx).Update().SetOrderID(order.ID)", "",
+		},
+		{"gorm", "CompleteSQL", subscribe, unused, "testdata/complete_gorm.go"},
+		{"bun", "CompleteSQL", subscribe, unused, "testdata/complete_bun.go"},
+		{"ent", "CompleteSQL", subscribe, unused, "testdata/complete_ent.go"},
+	} {
+		t.Run(tt.orm+"/"+tt.name, func(t *testing.T) {
+			t.Parallel()
+			p := newProject(t)
+			if tt.orm == "ent" {
+				p.run(t, "go", "tool", "ent", "generate", "./ent/ent/schema")
+			}
+			p.edit(t, tt.orm+"/main.go", tt.old, tt.replacement)
+			if tt.addedFile != "" {
+				p.write(t, tt.orm+"/added.go", documented.Read(t, tt.addedFile))
+			}
+			command := "go run -tags entclient ./" + tt.orm
+			p.run(t, "sh", "-c", command)
+			p.requireExactlyOnce(t, command, shopFile, "shop")
+		})
 	}
 }
 

@@ -4,7 +4,6 @@ package main
 import (
 	"context"
 	"database/sql"
-	"errors"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"github.com/uptrace/bun"
@@ -45,7 +44,7 @@ func (s service) PlaceOrder(ctx context.Context, total int64) error {
 		if _, err := tx.NewInsert().Model(&order).Exec(ctx); err != nil {
 			return err
 		}
-		_, err := outbox.PublishSQL(ctx, tx.Tx, shop.OrderPlaced(order.ID, total))
+		_, err := outbox.PublishSQL(ctx, tx.Tx, shop.Message(order.ID, total))
 		if err != nil {
 			return err
 		}
@@ -54,20 +53,9 @@ func (s service) PlaceOrder(ctx context.Context, total int64) error {
 }
 
 func (s service) Subscribe(worker *outbox.Worker) error {
-	return worker.Subscribe("OrderPlaced", "invoices", outbox.Typed(s.createInvoice),
-		outbox.Transactional(), outbox.WithConcurrency(5))
-}
-
-func (s service) createInvoice(ctx context.Context, _ *outbox.Event, order shop.Order) error {
-	err := s.db.RunInTx(ctx, nil, func(ctx context.Context, tx bun.Tx) error {
-		if err := outbox.CompleteSQL(ctx, tx.Tx); err != nil {
+	return shop.OrderPlaced.SubscribeSQLTx(worker, "invoices", s.db.DB,
+		func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, order shop.Order) error {
+			_, err := s.db.NewInsert().Conn(tx).Model(&Invoice{OrderID: order.ID}).Exec(ctx)
 			return err
-		}
-		_, err := tx.NewInsert().Model(&Invoice{OrderID: order.ID}).Exec(ctx)
-		return err
-	})
-	if errors.Is(err, outbox.ErrAlreadyDelivered) {
-		return nil // An earlier call created the invoice.
-	}
-	return err
+		})
 }

@@ -8,7 +8,6 @@ package main
 import (
 	"context"
 	"database/sql"
-	"errors"
 
 	"entgo.io/ent/dialect"
 	entsql "entgo.io/ent/dialect/sql"
@@ -29,10 +28,13 @@ func run(ctx context.Context, databaseURL string) error {
 	defer sqlDB.Close()
 	sqlDB.SetMaxOpenConns(10)
 	client := ent.NewClient(ent.Driver(entsql.OpenDB(dialect.Postgres, sqlDB)))
-	return shop.Run(ctx, databaseURL, service{client})
+	return shop.Run(ctx, databaseURL, service{client, sqlDB})
 }
 
-type service struct{ client *ent.Client }
+type service struct {
+	client *ent.Client
+	sqlDB  *sql.DB
+}
 
 func (s service) PlaceOrder(ctx context.Context, total int64) error {
 	return withTx(ctx, s.client, func(tx *ent.Tx, sqlTx *sql.Tx) error {
@@ -40,7 +42,7 @@ func (s service) PlaceOrder(ctx context.Context, total int64) error {
 		if err != nil {
 			return err
 		}
-		_, err = outbox.PublishSQL(ctx, sqlTx, shop.OrderPlaced(int64(order.ID), total))
+		_, err = outbox.PublishSQL(ctx, sqlTx, shop.Message(int64(order.ID), total))
 		if err != nil {
 			return err
 		}
@@ -49,21 +51,11 @@ func (s service) PlaceOrder(ctx context.Context, total int64) error {
 }
 
 func (s service) Subscribe(worker *outbox.Worker) error {
-	return worker.Subscribe("OrderPlaced", "invoices", outbox.Typed(s.createInvoice),
-		outbox.Transactional(), outbox.WithConcurrency(5))
-}
-
-func (s service) createInvoice(ctx context.Context, _ *outbox.Event, order shop.Order) error {
-	err := withTx(ctx, s.client, func(tx *ent.Tx, sqlTx *sql.Tx) error {
-		if err := outbox.CompleteSQL(ctx, sqlTx); err != nil {
-			return err
-		}
-		return tx.Invoice.Create().SetOrderID(order.ID).Exec(ctx)
-	})
-	if errors.Is(err, outbox.ErrAlreadyDelivered) {
-		return nil // An earlier call created the invoice.
-	}
-	return err
+	return shop.OrderPlaced.SubscribeSQLTx(worker, "invoices", s.sqlDB,
+		func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, order shop.Order) error {
+			client := s.client.WithSQLTx(tx)
+			return client.Invoice.Create().SetOrderID(order.ID).Exec(ctx)
+		})
 }
 
 // withTx runs fn in a transaction, and commits unless fn fails.

@@ -3,7 +3,7 @@ package main
 
 import (
 	"context"
-	"errors"
+	"database/sql"
 
 	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
@@ -35,10 +35,13 @@ func run(ctx context.Context, databaseURL string) error {
 	}
 	defer sqlDB.Close()
 	sqlDB.SetMaxOpenConns(10)
-	return shop.Run(ctx, databaseURL, service{db})
+	return shop.Run(ctx, databaseURL, service{db, sqlDB})
 }
 
-type service struct{ db *gorm.DB }
+type service struct {
+	db    *gorm.DB
+	sqlDB *sql.DB
+}
 
 func (s service) PlaceOrder(ctx context.Context, total int64) error {
 	return s.db.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
@@ -47,7 +50,7 @@ func (s service) PlaceOrder(ctx context.Context, total int64) error {
 		if err := tx.Create(&order).Error; err != nil {
 			return err
 		}
-		_, err := outbox.PublishSQL(ctx, sqlTx, shop.OrderPlaced(order.ID, total))
+		_, err := outbox.PublishSQL(ctx, sqlTx, shop.Message(order.ID, total))
 		if err != nil {
 			return err
 		}
@@ -56,20 +59,10 @@ func (s service) PlaceOrder(ctx context.Context, total int64) error {
 }
 
 func (s service) Subscribe(worker *outbox.Worker) error {
-	return worker.Subscribe("OrderPlaced", "invoices", outbox.Typed(s.createInvoice),
-		outbox.Transactional(), outbox.WithConcurrency(5))
-}
-
-func (s service) createInvoice(ctx context.Context, _ *outbox.Event, order shop.Order) error {
-	err := s.db.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
-		sqlTx := tx.Statement.ConnPool.(outbox.SQLTx)
-		if err := outbox.CompleteSQL(ctx, sqlTx); err != nil {
-			return err
-		}
-		return tx.Create(&Invoice{OrderID: order.ID}).Error
-	})
-	if errors.Is(err, outbox.ErrAlreadyDelivered) {
-		return nil // An earlier call created the invoice.
-	}
-	return err
+	return shop.OrderPlaced.SubscribeSQLTx(worker, "invoices", s.sqlDB,
+		func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, order shop.Order) error {
+			db := s.db.WithContext(ctx) // a new session, so the next line does not change s.db
+			db.Statement.ConnPool = tx
+			return db.Create(&Invoice{OrderID: order.ID}).Error
+		})
 }

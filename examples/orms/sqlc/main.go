@@ -47,7 +47,7 @@ func (s service) PlaceOrder(ctx context.Context, total int64) error {
 		if err != nil {
 			return err
 		}
-		_, err = outbox.Publish(ctx, tx, shop.OrderPlaced(id, total))
+		_, err = outbox.Publish(ctx, tx, shop.Message(id, total))
 		if err != nil {
 			return err
 		}
@@ -76,8 +76,8 @@ func placeByQuery(ctx context.Context, qtx *shopdb.Queries, total int64) error {
 }
 
 func (s service) Subscribe(worker *outbox.Worker) error {
-	return worker.Subscribe("OrderPlaced", "invoices", outbox.TypedTx(s.pool,
+	return shop.OrderPlaced.SubscribeTx(worker, "invoices", s.pool,
 		func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, order shop.Order) error {
 			return s.queries.WithTx(tx).CreateInvoice(ctx, order.ID)
-		}))
+		})
 }

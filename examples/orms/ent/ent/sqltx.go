@@ -38,3 +38,15 @@ func (tx *Tx) SQLTx() (*sql.Tx, error) {
 		}
 	}
 }
+
+// WithSQLTx returns a client that has the hooks and interceptors of c, and runs its statements in
+// tx. It leaves the commit to the owner of tx.
+//
+// A client from NewClient is no substitute. It begins a transaction for UpdateOne and for writes
+// with edges, which panics if its connection is already a transaction.
+func (c *Client) WithSQLTx(tx *sql.Tx) *Client {
+	client := &Client{config: c.config}
+	client.driver = &txDriver{drv: c.driver, tx: &entsql.Tx{Conn: entsql.Conn{ExecQuerier: tx}, Tx: tx}}
+	client.init()
+	return client
+}

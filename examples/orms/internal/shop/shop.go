@@ -1,4 +1,4 @@
-// Package shop is the part that the four programs share: the tables, the event and the worker.
+// Package shop is the part that the programs share: the tables, the event and the worker.
 package shop
 
 import (
@@ -26,12 +26,12 @@ type Order struct {
 	Total int64 `json:"total"`
 }
 
-// OrderPlaced returns the event for a new order.
-func OrderPlaced(id, total int64) outbox.Message {
-	return outbox.Message{
-		AggregateType: "order", AggregateKey: fmt.Sprint(id),
-		EventType: "OrderPlaced", Data: Order{ID: id, Total: total},
-	}
+// OrderPlaced defines the event for a new order.
+var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order")
+
+// Message returns the OrderPlaced event of one order.
+func Message(id, total int64) outbox.Message {
+	return OrderPlaced.Message(id, Order{ID: id, Total: total})
 }
 
 // CheckCredit stands for any later step that can fail the transaction.
