@@ -43,8 +43,8 @@ type Config struct {
 	// HandledElsewhere reports whether another group handles events of this type that were received
 	// from other services. If so, they do not become dead letters in this group. Optional.
 	HandledElsewhere func(eventType string) bool
-	// Log receives a line for each failed attempt, dead letter, panic and overdue handler. Payloads
-	// are never logged. The zero value logs nothing.
+	// Log receives a line for each failed attempt, dead letter, panic and overdue handler. The
+	// errors in those lines can quote payloads. The zero value logs nothing.
 	Log zerolog.Logger
 	// Group is the name of the subscribers' group. If it is set, the log names a subscriber as
 	// "group/name". Optional.

@@ -25,7 +25,7 @@ var jsonStart = regexp.MustCompile(`^\s*[\[{][\s\[\]{},]*"`)
 // jsonReason returns the part of a JSON body that an error may quote. That is the first of:
 //
 //  1. the message, from [messageMembers]
-//  2. the messages for single fields, as Rails and Django REST send them
+//  2. the messages for single fields, from "errors"
 //  3. the error's code, from [codeMembers]
 //  4. the names of the members of "errors", or else of the outermost members
 //
@@ -38,17 +38,11 @@ func jsonReason(body []byte) (reason string, isJSON bool) {
 	// The added quote ends a message that is cut off.
 	decoder := json.NewDecoder(strings.NewReader(string(body) + `"`))
 	decoder.UseNumber()
-	value, err := decodePrefix(decoder)
+	value, _ := decodePrefix(decoder) // The part before an error is enough.
 	if value == nil {
 		return "", false
 	}
-	reason = jsonMessage(value)
-	if reason == "" && err == nil { // Part of an echo could have the shape of field errors.
-		declared, _ := fieldErrors(member(value, "errors"), true)
-		undeclared, _ := fieldErrors(value, false)
-		reason = cmp.Or(declared, undeclared)
-	}
-	return cmp.Or(reason, errorCode(value), memberNames(value)), true
+	return cmp.Or(jsonMessage(value), fieldErrors(value), errorCode(value), memberNames(value)), true
 }
 
 // decodePrefix decodes the next value. With an error, it returns the part before that error.
@@ -97,44 +91,18 @@ func jsonMessage(value any) string {
 	return ""
 }
 
-// fieldErrors formats a value such as {"name": ["is too long"]}. Only its shape tells it from an
-// echoed payload, so ok is false unless it consists of lists of phrases. If the receiver has
-// declared the value as its errors, a field can also have a single phrase, or an object with one.
-func fieldErrors(value any, declared bool) (text string, ok bool) {
+// fieldErrors formats a value such as {"errors": {"name": ["is too long"]}}. It skips plain strings,
+// because {"errors": {"field": "name", "value": "Jane"}} is common too.
+func fieldErrors(value any) string {
+	fields, _ := member(value, "errors").(map[string]any)
 	var list []string
-	switch value := value.(type) {
-	case []any:
-		for _, element := range value {
-			text, ok := phraseOrFieldErrors(scalar(element), element)
-			if !ok {
-				return "", false
-			}
-			list = append(list, text)
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		_, isString := fields[name].(string)
+		if text := jsonMessage(fields[name]); text != "" && !isString {
+			list = append(list, name+": "+text)
 		}
-	case map[string]any:
-		for _, name := range slices.Sorted(maps.Keys(value)) {
-			message := ""
-			if declared {
-				message = jsonMessage(value[name])
-			}
-			text, ok := phraseOrFieldErrors(message, value[name])
-			if !ok {
-				return "", false
-			}
-			list = append(list, joinNonEmpty(": ", name, text))
-		}
-	default:
-		return "", false
 	}
-	return joinNonEmpty("; ", list...), true
-}
-
-// phraseOrFieldErrors returns message if it has several words, or else the field errors in value.
-func phraseOrFieldErrors(message string, value any) (text string, ok bool) {
-	if strings.Contains(message, " ") {
-		return message, true
-	}
-	return fieldErrors(value, false)
+	return strings.Join(list, "; ")
 }
 
 // errorCode returns the code of the first error in value, or "".
