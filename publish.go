@@ -58,9 +58,9 @@ type SQLTx interface {
 // If OpenTelemetry has a tracer provider, Publish records a span, and the event's deliveries link
 // to it. See package tracing.
 //
-// The role needs USAGE on schema events and on sequence events.outbox_id_seq. On events.outbox it
-// needs INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id,
-// occurred_at).
+// The role needs USAGE on schema events and on the id's sequence, normally events.outbox_id_seq. On
+// events.outbox it needs INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+// and SELECT (id, occurred_at).
 func Publish(ctx context.Context, tx Tx, m Message) (int64, error) {
 	return publishOne(ctx, publish.PGXWriter(tx), m)
 }

@@ -115,7 +115,7 @@ func LookupPublicID(ctx context.Context, query Query, id int64) (uuid.UUID, erro
 
 // These are the privileges that the message of a permission error asks the user to grant.
 const (
-	publishPrivileges = "USAGE ON SCHEMA events, USAGE ON SEQUENCE events.outbox_id_seq, and ON events.outbox " +
+	publishPrivileges = "USAGE ON SCHEMA events, USAGE ON SEQUENCE events.outbox_id_seq (or the id's sequence of another name), and ON events.outbox " +
 		"INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id, occurred_at)"
 	lookupPrivileges = "USAGE ON SCHEMA events, SELECT (id, occurred_at) ON events.outbox and SELECT ON events.outbox_meta"
 )
