@@ -1,14 +1,13 @@
-// Package protobuf publishes and receives a protobuf message as JSON.
-package protobuf
+package main
 
-//go:generate protoc --go_out=. --go_opt=paths=source_relative pb/orders.proto
+//go:generate protoc --go_out=. --go_opt=paths=source_relative internal/pb/orders.proto
 
 import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/examples/protobuf/pb"
+	"github.com/outbox/outbox/examples/protobuf/internal/pb"
 )
 
 var OrderPaid = defineProto[*pb.OrderPaid]("OrderPaid", "order")

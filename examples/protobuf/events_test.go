@@ -1,4 +1,4 @@
-package protobuf
+package main
 
 import (
 	"context"
@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"google.golang.org/protobuf/proto"
@@ -20,16 +18,19 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/examples/protobuf/pb"
+	"github.com/outbox/outbox/examples/protobuf/internal/pb"
 	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/outboxtest"
 )
 
-var byCard = pb.OrderPaid_builder{
-	AmountMicros: proto.Int64(math.MaxInt64),
-	PaidAt:       timestamppb.New(time.Date(2026, 12, 1, 19, 28, 30, 123456789, time.UTC)),
-	Card:         pb.Card_builder{LastDigits: proto.String("4242")}.Build(),
-}.Build()
+func TestProgram(t *testing.T) {
+	var out strings.Builder
+	err := run(t.Context(), outboxtest.New(t, nil).URL, &out)
+	const want = "card 4242 paid 9223372036854775807 on 2026-12-01\n"
+	if err != nil || out.String() != want {
+		t.Errorf("got %q and the error %v, want %q", &out, err, want)
+	}
+}
 
 func TestMessagesArriveWhole(t *testing.T) {
 	db := outboxtest.New(t, nil)

@@ -4,7 +4,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        v7.35.1
-// source: pb/orders.proto
+// source: internal/pb/orders.proto
 
 package pb
 
@@ -36,7 +36,7 @@ type OrderPaid struct {
 
 func (x *OrderPaid) Reset() {
 	*x = OrderPaid{}
-	mi := &file_pb_orders_proto_msgTypes[0]
+	mi := &file_internal_pb_orders_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -48,7 +48,7 @@ func (x *OrderPaid) String() string {
 func (*OrderPaid) ProtoMessage() {}
 
 func (x *OrderPaid) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_orders_proto_msgTypes[0]
+	mi := &file_internal_pb_orders_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -224,7 +224,7 @@ func (b0 OrderPaid_builder) Build() *OrderPaid {
 type case_OrderPaid_Method protoreflect.FieldNumber
 
 func (x case_OrderPaid_Method) String() string {
-	md := file_pb_orders_proto_msgTypes[0].Descriptor()
+	md := file_internal_pb_orders_proto_msgTypes[0].Descriptor()
 	if x == 0 {
 		return "not set"
 	}
@@ -258,7 +258,7 @@ type Card struct {
 
 func (x *Card) Reset() {
 	*x = Card{}
-	mi := &file_pb_orders_proto_msgTypes[1]
+	mi := &file_internal_pb_orders_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -270,7 +270,7 @@ func (x *Card) String() string {
 func (*Card) ProtoMessage() {}
 
 func (x *Card) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_orders_proto_msgTypes[1]
+	mi := &file_internal_pb_orders_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -325,11 +325,11 @@ func (b0 Card_builder) Build() *Card {
 	return m0
 }
 
-var File_pb_orders_proto protoreflect.FileDescriptor
+var File_internal_pb_orders_proto protoreflect.FileDescriptor
 
-const file_pb_orders_proto_rawDesc = "" +
+const file_internal_pb_orders_proto_rawDesc = "" +
 	"\n" +
-	"\x0fpb/orders.proto\x12\x04shop\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x01\n" +
+	"\x18internal/pb/orders.proto\x12\x04shop\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x01\n" +
 	"\tOrderPaid\x12#\n" +
 	"\ramount_micros\x18\x01 \x01(\x03R\famountMicros\x123\n" +
 	"\apaid_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06paidAt\x12 \n" +
@@ -339,15 +339,15 @@ const file_pb_orders_proto_rawDesc = "" +
 	"\x06method\"'\n" +
 	"\x04Card\x12\x1f\n" +
 	"\vlast_digits\x18\x01 \x01(\tR\n" +
-	"lastDigitsB6Z4github.com/outbox/outbox/examples/protobuf/pbb\beditionsp\xe9\a"
+	"lastDigitsB?Z=github.com/outbox/outbox/examples/protobuf/internal/pbb\beditionsp\xe9\a"
 
-var file_pb_orders_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
-var file_pb_orders_proto_goTypes = []any{
+var file_internal_pb_orders_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_internal_pb_orders_proto_goTypes = []any{
 	(*OrderPaid)(nil),             // 0: shop.OrderPaid
 	(*Card)(nil),                  // 1: shop.Card
 	(*timestamppb.Timestamp)(nil), // 2: google.protobuf.Timestamp
 }
-var file_pb_orders_proto_depIdxs = []int32{
+var file_internal_pb_orders_proto_depIdxs = []int32{
 	2, // 0: shop.OrderPaid.paid_at:type_name -> google.protobuf.Timestamp
 	1, // 1: shop.OrderPaid.card:type_name -> shop.Card
 	2, // [2:2] is the sub-list for method output_type
@@ -357,12 +357,12 @@ var file_pb_orders_proto_depIdxs = []int32{
 	0, // [0:2] is the sub-list for field type_name
 }
 
-func init() { file_pb_orders_proto_init() }
-func file_pb_orders_proto_init() {
-	if File_pb_orders_proto != nil {
+func init() { file_internal_pb_orders_proto_init() }
+func file_internal_pb_orders_proto_init() {
+	if File_internal_pb_orders_proto != nil {
 		return
 	}
-	file_pb_orders_proto_msgTypes[0].OneofWrappers = []any{
+	file_internal_pb_orders_proto_msgTypes[0].OneofWrappers = []any{
 		(*orderPaid_Card)(nil),
 		(*orderPaid_VoucherCode)(nil),
 	}
@@ -370,17 +370,17 @@ func file_pb_orders_proto_init() {
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pb_orders_proto_rawDesc), len(file_pb_orders_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_pb_orders_proto_rawDesc), len(file_internal_pb_orders_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
-		GoTypes:           file_pb_orders_proto_goTypes,
-		DependencyIndexes: file_pb_orders_proto_depIdxs,
-		MessageInfos:      file_pb_orders_proto_msgTypes,
+		GoTypes:           file_internal_pb_orders_proto_goTypes,
+		DependencyIndexes: file_internal_pb_orders_proto_depIdxs,
+		MessageInfos:      file_internal_pb_orders_proto_msgTypes,
 	}.Build()
-	File_pb_orders_proto = out.File
-	file_pb_orders_proto_goTypes = nil
-	file_pb_orders_proto_depIdxs = nil
+	File_internal_pb_orders_proto = out.File
+	file_internal_pb_orders_proto_goTypes = nil
+	file_internal_pb_orders_proto_depIdxs = nil
 }
