@@ -44,7 +44,7 @@ demo: ## watch events travel from a transaction to a handler, or through a broke
 ifdef VIA
 	@go run ./cmd/outbox demo --for $(FOR) --via $(VIA)
 else
-	@GOWORK=off GOGC=400 go build -buildvcs=false -o bin/demo ./internal/demo/standalone
+	@GOGC=400 go build -buildvcs=false -o bin/demo ./internal/demo/standalone
 	@bin/demo --for $(FOR)
 endif
 

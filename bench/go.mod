@@ -2,6 +2,10 @@ module github.com/outbox/outbox/bench
 
 go 1.26.0
 
+// This hides the library's older goose from the whole workspace, since go.work cannot exclude. With
+// two versions, Go would also load the requirements of all of goose's database drivers.
+exclude github.com/pressly/goose/v3 v3.24.1
+
 require (
 	github.com/google/uuid v1.6.0
 	github.com/jackc/pgx/v5 v5.12.0
