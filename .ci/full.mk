@@ -21,6 +21,8 @@ include Makefile
 SCHEMA   = ./db/... ./migrations
 COMMANDS = ./cmd/... ./admin/... ./console/...
 SINKS    = ./sink/... ./inbox
+# The other modules that services import.
+LIBRARIES = ./asynqarchive ./metrics ./sink/kafka ./sink/nats ./sink/rabbitmq ./sink/redis ./sink/watermill
 # These packages start no goroutines of the product, or are test tools.
 SEQUENTIAL = $(SCHEMA) ./admin ./admin/internal/problem ./audit ./catalogue ./console/browsertest ./examples/adopting \
 	./internal/measure ./internal/tempdb/... ./internal/testrig/... ./tools/...
@@ -41,7 +43,18 @@ full/race:
 	CGO_ENABLED=1 RAPID_CHECKS=20 $(REPORT) -tier gate,race -except '$(CONCURRENT) $(SEQUENTIAL)' $(GO_TEST) $(RACE)
 
 full/versions:
+	$(MAKE) --file .ci/full.mk --keep-going versions/platform versions/oldest versions/newest
+
+versions/platform:
 	GOTOOLCHAIN=$(NEWEST_GO) OUTBOX_PG_VERSION=$(NEWEST_PG) $(MAKE) --keep-going demo test/all lint test/compat FOR=2s
+
+# The newest dependencies may need the newest Go.
+versions/newest: export GOTOOLCHAIN = $(NEWEST_GO)
+versions/oldest versions/newest:
+	tools/test-dependencies.sh $(@F) . $(CORE) ./internal/lib/... ./internal/pg/... ./internal/spans ./sink/message $(filter-out --,$(GO_TEST))
+	for folder in $(LIBRARIES) ./tracing/sdktest; do \
+		tools/test-dependencies.sh $(@F) $$folder ./... $(filter-out --,$(GO_TEST)) || exit 1; \
+	done
 
 full/outages:
 	$(REPORT) -tier outages -in ./sink/brokertest $(GO_TEST) -args -faults $(FAULT)
