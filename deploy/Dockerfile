@@ -4,7 +4,7 @@
 FROM --platform=$BUILDPLATFORM golang:1.26-alpine AS build
 WORKDIR /src
 # The modules first: they change less often than the source, and are a layer of their own.
-COPY go.mod go.sum ./
+COPY cmd/outbox/go.mod cmd/outbox/go.sum ./
 RUN go mod download
 COPY . .
 ARG TARGETOS
