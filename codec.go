@@ -37,6 +37,9 @@ type Codec[T any] struct {
 // The codec serves the definition's messages, all its subscriptions, [Definition.Decode] and
 // package outboxtest. [Typed] and a [Message] that you fill in yourself do not know it.
 //
+// If events of this type are already stored in another format, add a version together with the
+// codec. It could otherwise ignore their fields as unknown, as protojson does with a oneof.
+//
 // Lifts use the codec for each version whose type is T, and encoding/json for the other versions.
 // The catalogue lists the codec's versions without their fields, and cannot check their changes.
 //

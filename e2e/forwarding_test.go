@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
@@ -34,6 +35,7 @@ type tableShape struct {
 	history string            // SQL that runs before the move
 	edits   []string          // pairs of old and new text, from "Adapt the script"
 	odd     map[string]string // payloads that jsonb rejects, and the data that arrives for them
+	binary  bool              // whether every payload arrives as base64
 }
 
 var tableShapes = map[string]tableShape{
@@ -60,6 +62,22 @@ var tableShapes = map[string]tableShape{
 			"r.payload::jsonb", "convert_from(r.payload, 'UTF8')::jsonb",
 		},
 		odd: map[string]string{`\xff00`: `"\\xff00"`},
+	},
+	"a status and binary payloads": {
+		table: legacyTable,
+		columns: `id bigserial PRIMARY KEY, aggregate_type text, aggregate_id text, payload bytea,
+			status text NOT NULL DEFAULT 'pending', processed_at timestamptz`,
+		values: "(aggregate_type, aggregate_id, event_type, payload) SELECT key, key, type, payload::bytea",
+		order:  "id",
+		edits: []string{
+			"processed_at IS NULL", "status = 'pending'",
+			"processed_at = now()", "status = 'sent'",
+			"processed_at = NULL", "status = 'pending'",
+			"created_at, ctid", "id",
+			"r.payload::jsonb", "to_jsonb(replace(encode(r.payload, 'base64'), chr(10), ''))",
+		},
+		odd:    map[string]string{`\xff00`: `"/wA="`, `\x2031`: `"IDE="`}, // The second is also JSON.
+		binary: true,
 	},
 	"the name events.outbox": {
 		table: "events.outbox",
@@ -281,6 +299,9 @@ func (f *forwarding) publishOddRows() []string {
 	f.publish("", "", ownEnvelope)
 	f.publish(nil, nil, nil)
 	want := []string{ownEnvelope, "null"}
+	if f.binary {
+		want[0] = `"` + base64.StdEncoding.EncodeToString([]byte(ownEnvelope)) + `"`
+	}
 	for payload, data := range f.odd {
 		f.publish("odd", "Paid", payload)
 		want = append(want, data)

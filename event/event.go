@@ -33,7 +33,8 @@ type Event struct {
 	// Metadata links the event to its cause, its workflow and its trace.
 	Metadata Metadata
 	// Attempt is 1 for the first delivery, and increases with each failed attempt that counts
-	// towards the limit. A retry after outbox.RetryAfter, for example, repeats the number.
+	// towards the limit. A retry after outbox.RetryAfter, for example, repeats the number. A dead
+	// letter counts as at least ten attempts, so an operator's retry has 11 or more.
 	Attempt int
 }
 

@@ -76,9 +76,9 @@ func advice(defects []defect) string {
 	case keyCollides:
 		return "give each field its own name in a json tag"
 	case undecodable:
-		return "use another type, add an UnmarshalJSON method, or use Definition.WithCodec (with protojson for a oneof)"
+		return "use another type, or add an UnmarshalJSON method; for a oneof, publish a new version with protojson and Definition.WithCodec"
 	}
-	return "export the fields, add the methods MarshalJSON and UnmarshalJSON, or use Definition.WithCodec"
+	return "export the fields, add the methods MarshalJSON and UnmarshalJSON, or use another type or Definition.WithCodec"
 }
 
 // Warn logs the defects of the type, unless this process has done so before.
