@@ -67,7 +67,7 @@ func (c *sharedCall) run(parent context.Context, stalled func(*event.Event)) (co
 func (c *sharedCall) awaitLate(ctx context.Context, running *event.Event, ended <-chan error) {
 	select {
 	case <-ended:
-	case <-time.After(c.subscriptionOf(running).timeout + overdueGrace):
+	case <-time.After(withGrace(c.subscriptionOf(running).timeout)):
 		late := overdue.Call{Subscriber: c.d.logName(c.first.name), EventID: running.ID, Ended: new(atomic.Bool)}
 		overdue.Add(ctx, late)
 		<-ended

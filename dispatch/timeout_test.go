@@ -3,6 +3,7 @@ package dispatch_test
 import (
 	"context"
 	"errors"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -243,5 +244,21 @@ func TestShutdown(t *testing.T) {
 				t.Fatalf("%+v", out)
 			}
 		})
+	})
+}
+
+func TestLongestTimeoutIsNeverExceeded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var log logBuffer
+		d := newDispatcher(t, dispatch.Config{Timeout: math.MaxInt64, Log: log.logger()})
+		subscribe(t, d, "reports", func(context.Context, *event.Event) error {
+			time.Sleep(time.Hour)
+			return nil
+		})
+		d.Dispatch(t.Context(), 0, newEvent())
+		if got := log.String(); got != "" {
+			t.Errorf("got the log %s, want none for a call within its timeout", got)
+		}
 	})
 }
