@@ -38,15 +38,13 @@ func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Ha
 		return HandlerFunc(nil) // Subscribe rejects a nil handler
 	}
 	t := reflect.TypeFor[T]()
-	check := jsontype.Decoding(t)
-	return &typedHandler[T]{fn: fn, check: check, refusal: check.Refusal(), fields: fieldsOf(t)}
+	return &typedHandler[T]{fn: fn, check: jsontype.Decoding(t), fields: fieldsOf(t)}
 }
 
 type typedHandler[T any] struct {
-	fn      func(ctx context.Context, e *event.Event, data T) error
-	check   *jsontype.Check
-	refusal error
-	fields  fields
+	fn     func(ctx context.Context, e *event.Event, data T) error
+	check  *jsontype.Check
+	fields fields
 }
 
 // DataChecks implements [jsontype.Checked].
@@ -54,8 +52,8 @@ func (h *typedHandler[T]) DataChecks() []*jsontype.Check { return []*jsontype.Ch
 
 func (h *typedHandler[T]) Handle(ctx context.Context, e *event.Event) error {
 	// Subscribe has not seen the check if another handler wraps this one.
-	if h.refusal != nil {
-		return h.refusal
+	if h.check.Refusal != nil {
+		return h.check.Refusal
 	}
 	h.check.Warn(&logging.Default, e.Type)
 

@@ -50,7 +50,10 @@ func (u use) inner(t reflect.Type, behindPointer bool) use {
 
 // Check is the result of examining a type, and all types that it leads to.
 type Check struct {
-	use
+	// Refusal is set by [Decoding] if no data at all can be decoded into the outermost type.
+	Refusal error
+
+	t       reflect.Type
 	layout  layout // set if the type is a struct
 	defects []defect
 
@@ -85,11 +88,14 @@ func checkOf(u use) *Check {
 	if c, found := checks[u.mode].Load(u.t); found {
 		return c.(*Check)
 	}
-	c := &Check{use: u}
+	c := &Check{t: u.t}
 	if u.t.Kind() == reflect.Struct {
 		c.layout = layoutOf(u.t)
 	}
 	c.visit(u, "", map[use]bool{})
+	if u.mode == decode {
+		c.Refusal = c.refuse()
+	}
 	checks[u.mode].Store(u.t, c)
 	return c
 }
@@ -181,12 +187,10 @@ func decodesAsKey(t reflect.Type) bool {
 	return t.Kind() == reflect.String || key.CanInt() || key.CanUint() || decodesItself(t)
 }
 
-// Refusal returns an error if c is the result of [Decoding], and no data at all can be decoded into
-// the outermost type.
-func (c *Check) Refusal() error {
+func (c *Check) refuse() error {
 	t, hasUnmarshaler := Target(c.t)
 	switch {
-	case hasUnmarshaler || c.mode != decode:
+	case hasUnmarshaler:
 	case t.Kind() == reflect.Struct && t.NumField() > 0 && len(Fields(t)) == 0:
 		return fmt.Errorf("no field of %s is exported, so encoding/json would leave it empty: %s", t, advice(c.defects))
 	case refusesJSON(t) && t.Kind() == reflect.Interface:

@@ -219,8 +219,8 @@ func TestDecodingAgreesWithEncodingJSON(t *testing.T) {
 		if s.decodes() != (c.defects == nil) {
 			t.Fatalf("%s: got the defects %v, but encoding/json restores it from %s: %t", s.name, c.defects, s.text, s.decodes())
 		}
-		if s.decodes() && c.Refusal() != nil {
-			t.Fatalf("%s: got the refusal %q, want none, because encoding/json restores it", s.name, c.Refusal())
+		if s.decodes() && c.Refusal != nil {
+			t.Fatalf("%s: got the refusal %q, want none, because encoding/json restores it", s.name, c.Refusal)
 		}
 	}
 }

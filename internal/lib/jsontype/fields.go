@@ -52,6 +52,7 @@ func appendFields(list []Field, t reflect.Type, parent Field, ancestors []reflec
 		return list
 	}
 	ancestors = append(ancestors, t)
+	list = slices.Grow(list, t.NumField())
 	for declared := range t.Fields() {
 		tag := declared.Tag.Get("json")
 		if tag == "-" {
