@@ -91,8 +91,8 @@ func jsonMessage(value any) string {
 	return ""
 }
 
-// fieldErrors formats a value such as {"errors": {"name": ["is too long"]}}. It skips plain strings,
-// because {"errors": {"field": "name", "value": "Jane"}} is common too.
+// fieldErrors formats a value such as {"errors": {"name": ["is too long"]}}. It skips plain
+// strings, because {"errors": {"field": "name", "value": "Jane"}} is common too.
 func fieldErrors(value any) string {
 	fields, _ := member(value, "errors").(map[string]any)
 	var list []string
