@@ -25,7 +25,9 @@ func TestVersionFloors(t *testing.T) {
 		}
 		graph := moduleGraph(t, folder)
 		for _, match := range requirement.FindAllStringSubmatch(string(file), -1) {
-			text, module, version := match[0], match[1], match[2]
+			text := match[0]
+			module := match[1]
+			version := match[2]
 			edge := " " + module + "@" + version + "\n"
 			// Each count includes the requirement itself.
 			justified := strings.Count(graph, edge) > 1 || folder != "." && strings.Contains(library, edge)

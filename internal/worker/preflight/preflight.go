@@ -167,8 +167,8 @@ func readVersion(ctx context.Context, q *eventsdb.Queries) (int32, error) {
 func Unmigrated(state eventsdb.SchemaThereRow) error {
 	if state.TableThere {
 		return fmt.Errorf("database %q has a table events.outbox, but not the rest of the outbox: "+
-			"read docs/adopting.md before you run `outbox migrate up`. "+
-			"The table can be adopted only if it has Outbox's columns and indexes. %s", state.Database, schema.AdoptionWarning)
+			"read docs/adopting.md before you run `outbox migrate up` to adopt it. "+
+			"A table can be adopted only if it has Outbox's columns and indexes. %s", state.Database, schema.AdoptionWarning)
 	}
 	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`, or add `outbox migrate sql` to your own migrations (for goose, with --format goose-new)", state.Database)
 }
