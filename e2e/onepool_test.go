@@ -280,6 +280,24 @@ func TestHandlersTakeTurnsOnOneConnection(t *testing.T) {
 	eventually(t, db.Pool, 0, isUndelivered)
 }
 
+// handlerWaits is a pool's tracer. It receives the time at which a handler asks for a connection.
+type handlerWaits chan time.Time
+
+func (w handlerWaits) TraceAcquireStart(ctx context.Context, _ *pgxpool.Pool, _ pgxpool.TraceAcquireStartData) context.Context {
+	if dispatch.CompletionOf(ctx) != nil && len(w) == 0 {
+		w <- time.Now()
+	}
+	return ctx
+}
+
+func (handlerWaits) TraceAcquireEnd(context.Context, *pgxpool.Pool, pgxpool.TraceAcquireEndData) {}
+
+func (handlerWaits) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
+	return ctx
+}
+
+func (handlerWaits) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
 func TestFullPool(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	inBothGroups(t, testFullPool)
@@ -292,9 +310,17 @@ func testFullPool(t *testing.T, group string) {
 	t.Run("is reported, and costs the handler neither an attempt nor its time", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		pool := poolOf(t, db.URL, 2)
-		deadlines := make(chan time.Time, 1)
+		waits := make(handlerWaits, 1)
+		pool := poolOf(t, db.URL, 2, func(c *pgxpool.Config) { c.ConnConfig.Tracer = waits })
+		deadlines := make(chan time.Time, 2) // before and after the wait for a connection
 		w := startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never, Group: orUnnamed(group)}, func(w *outbox.Worker) {
+			w.Use(func(next outbox.Handler) outbox.Handler {
+				return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+					deadline, _ := ctx.Deadline()
+					deadlines <- deadline
+					return next.Handle(ctx, e)
+				})
+			})
 			w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, func(ctx context.Context, _ pgx.Tx, _ *outbox.Event, _ any) error {
 				deadline, _ := ctx.Deadline()
 				deadlines <- deadline
@@ -320,11 +346,14 @@ func testFullPool(t *testing.T, group string) {
 			t.Errorf("the console answers %d: %s", page.Code, page.Body)
 		}
 
-		released := time.Now()
+		waitingSince := <-waits
+		waited := time.Since(waitingSince)
 		release()
 		eventually(t, db.Pool, 1, isDelivered)
-		if started := (<-deadlines).Add(-never); started.Before(released) {
-			t.Error("the handler's timeout started before it had a connection")
+		before := <-deadlines
+		after := <-deadlines
+		if moved := after.Sub(before); moved < waited {
+			t.Errorf("the handler's deadline moved by %s, want at least its wait for a connection, %s", moved, waited)
 		}
 		awaitLog(t, w, "pool_recovered")
 		if n := strings.Count(w.log.String(), `"pool_full"`); n != 1 {
