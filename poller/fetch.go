@@ -8,7 +8,6 @@ import (
 
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
-	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
@@ -187,20 +186,20 @@ func (l *fetchLoop) fetchAndQueue(
 		ids[i] = e.ID
 		result.bytes += len(e.Payload)
 	}
-	for i, rows := range queue.FanOut(page.Rows, len(readers)) {
-		r := readers[i]
+	offers := make([]offer, len(readers))
+	for i, r := range readers {
 		// A shared page can start below this reader's cursor.
-		skip := 0
+		below := 0
 		if after, ok := r.cursor.Tail(); ok {
-			skip, _ = slices.BinarySearch(ids, after+1)
+			below, _ = slices.BinarySearch(ids, after+1)
 		}
-		l.assign(r, rows[skip:])
-		taken, fresh := r.lanes.OfferPage(rows[skip:])
-		atEnd := r.cursor.RecordPage(ids[skip:], taken, req.Limit-skip)
-		r.behind = !atEnd
-		if i == 0 {
-			result.newEvents += fresh
-		}
+		offers[i] = offer{reader: r, ids: ids[below:]}
+	}
+	result.newEvents += l.distribute(page.Rows, offers)
+	for _, o := range offers {
+		below := len(ids) - len(o.ids)
+		atEnd := o.reader.cursor.RecordPage(o.ids, o.taken, req.Limit-below)
+		o.reader.behind = !atEnd
 	}
 	l.handlers.Start()
 	runtime.Gosched() // Let the handlers run before this goroutine sends its next query.

@@ -45,7 +45,7 @@ func TestReadersSharePages(t *testing.T) {
 		db.rows = 0
 		loop.wakePending = true
 		runUntilIdle(t, loop)
-		for loop.memory.Startable() > 0 {
+		for loop.memory.CanStart() {
 			for r := loop.memory.Next(); r != nil; r = loop.memory.Next() {
 				got[r.Subscriber]++
 				r.Queue().End(queue.Outcome{Row: r, Result: queue.Delivered}, nil)

@@ -45,16 +45,7 @@ func (l *fetchLoop) queueLateCommits(
 	if err != nil {
 		return nil, 0, err
 	}
-	readers = ready
-	ready = nil
-	for i, rows := range queue.FanOut(found, len(readers)) {
-		r := readers[i]
-		pageUsable := l.offerLate(r, r.cursor.LateCommits(ids), rows)
-		if pageUsable {
-			ready = append(ready, r)
-		}
-	}
-	return ready, len(ids), nil
+	return l.offerLate(ready, ids, found), len(ids), nil
 }
 
 // lateRows returns the rows of the late commits. It queries them by id, unless the page already
@@ -71,10 +62,33 @@ func (l *fetchLoop) lateRows(
 	return l.source.ByID(ctx, req.Readers, ids, req.MaxBytes)
 }
 
-// offerLate queues those of rows whose ids are in late, and reports whether r can still use the
-// page's new rows. It cannot if a late commit is not deliverable now, because the new rows could
-// overtake that event.
-func (l *fetchLoop) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
+// offerLate queues the late commits with the given ids, and returns the readers that can still use
+// the page's new rows.
+func (l *fetchLoop) offerLate(readers []*reader, ids []int64, rows []*queue.Row) (ready []*reader) {
+	offers := make([]offer, len(readers))
+	pageUsable := make([]bool, len(readers))
+	for i, r := range readers {
+		offers[i].reader = r
+		offers[i].ids, pageUsable[i] = r.selectLate(r.cursor.LateCommits(ids), rows)
+	}
+	l.distribute(rows, offers)
+	for i, o := range offers {
+		if o.stopped {
+			o.reader.rewind(o.ids[o.taken] - 1)
+			continue
+		}
+		o.reader.cursor.FillGaps(ids)
+		if pageUsable[i] {
+			ready = append(ready, o.reader)
+		}
+	}
+	return ready
+}
+
+// selectLate returns those of the ids in late that have a row which r has not processed. It also
+// reports whether r can still use the page's new rows. It cannot if a late commit is not
+// deliverable now, because the new rows could overtake that event.
+func (r *reader) selectLate(late []int64, rows []*queue.Row) (ids []int64, pageUsable bool) {
 	marked := func(e *queue.Row) bool { return slices.Contains(e.MarkedFor, r.Name) }
 	// A row that is already marked as processed may have failed in another worker. The page is
 	// stale if it was read without checking for events that such a failure blocks.
@@ -82,18 +96,15 @@ func (l *fetchLoop) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
 	if slices.ContainsFunc(rows, marked) {
 		stale = r.recheckRetries()
 	}
-	rows = slices.DeleteFunc(rows, func(e *queue.Row) bool {
+	deliverable := true
+	for i, e := range rows {
 		_, isLate := slices.BinarySearch(late, e.ID)
-		return !isLate || marked(e)
-	})
-	r.recordRetries(rows)
-	l.assign(r, rows)
-	taken, _ := r.lanes.OfferPage(rows)
-	if taken < len(rows) {
-		r.rewind(rows[taken].ID - 1)
-		return false
+		if !isLate || marked(e) {
+			continue
+		}
+		ids = append(ids, e.ID)
+		r.recordRetries(rows[i : i+1])
+		deliverable = deliverable && r.isPending(e) && !slices.Contains(e.BlockedFor, r.Name)
 	}
-	r.cursor.FillGaps(late)
-	undeliverable := func(e *queue.Row) bool { return e.State != queue.Pending || e.Blocked }
-	return !stale && !slices.ContainsFunc(rows, undeliverable)
+	return ids, deliverable && !stale
 }

@@ -83,7 +83,7 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 	loop.poller.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
 	var batches [][]queue.Run // the running batches
 	startBatches := func() {
-		for loop.memory.Startable() > 0 {
+		for loop.memory.CanStart() {
 			batches = append(batches, lanesOf(loop).Gather(loop.memory.Next(), batchSize, func(*queue.Row) bool { return true }))
 		}
 	}

@@ -100,8 +100,8 @@ func (r *reader) nextPageAt(now time.Time, woken bool) time.Time {
 	return r.crowdedSince.Add(crowdedTimeout)
 }
 
-// recordPayloadSizes updates the estimate that rowsThatFit uses.
-func (r *reader) recordPayloadSizes(rows []*queue.Row) {
+// meanPayloadSize returns the mean size of the payloads that were read, or 0 if there is none.
+func meanPayloadSize(rows []*queue.Row) int {
 	var n, bytes int
 	for _, e := range rows {
 		if e.Payload != nil {
@@ -109,10 +109,11 @@ func (r *reader) recordPayloadSizes(rows []*queue.Row) {
 			bytes += len(e.Payload)
 		}
 	}
-	if n > 0 {
-		r.payloadBytes = bytes / n
-	}
+	return bytes / max(1, n)
 }
+
+// recordPayloadSize updates the estimate that rowsThatFit uses, unless mean is 0.
+func (r *reader) recordPayloadSize(mean int) { r.payloadBytes = cmp.Or(mean, r.payloadBytes) }
 
 // rowsThatFit estimates how many payloads fit into bytes, so that the server sends no rows that
 // would be dropped. The result is between 1 and rows.
@@ -148,35 +149,6 @@ func (l *fetchLoop) mayBlock(r *reader) bool {
 	return l.cfg.Ordering == PerAggregate && !r.retries.None()
 }
 
-// assign fills in the fields of rows that depend on the subscriber. It modifies the rows, so each
-// reader needs its own copies.
-func (l *fetchLoop) assign(r *reader, rows []*queue.Row) {
-	r.recordPayloadSizes(rows)
-	var audience []int
-	for i, e := range rows {
-		if i == 0 || e.EventType != rows[i-1].EventType {
-			audience = l.cfg.Audience(e.EventType)
-		}
-		e.Subscriber = r.index
-		e.Blocked = slices.Contains(e.BlockedFor, r.Name)
-		e.Unwanted = !slices.Contains(audience, r.index)
-		e.Unclaimed = len(audience) == 0
-		if e.Unwanted && (e.Payload == nil || !e.Unclaimed) {
-			e.Payload = noPayload
-		}
-		if e.PublishedAt.Before(r.since) {
-			e.State = queue.Excluded
-		}
-		if e.State == queue.Pending && !l.lone {
-			e.RetryCount = 0 // The retry_count column counts another subscriber's attempts.
-		}
-	}
-}
-
-// noPayload replaces the payload of an event whose type the subscriber does not subscribe to. A nil
-// payload would mean "not read yet".
-var noPayload = []byte("null")
-
 // reloadLanes refills empty lanes that have left events in the database. It reloads as many lanes
 // as fit while a quarter of the capacity stays free for new events, but at least one.
 func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
@@ -207,7 +179,10 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 		r.replaying = r.replaying || slices.ContainsFunc(result.Rows, isReplayed)
 		r.retries.RecordFailures(result.Blocked)
 		r.recordRetries(result.Rows)
-		l.assign(r, result.Rows)
+		r.recordPayloadSize(meanPayloadSize(result.Rows))
+		for _, row := range result.Rows {
+			l.assign(r, row, l.cfg.Audience(row.EventType))
+		}
 		r.lanes.ApplyReload(lane, result.Rows, perLane, result.Blocked)
 	}
 	return nil

@@ -115,7 +115,7 @@ func (s *simulation) deliverAll() {
 }
 
 // hasWork reports whether a handler could start, or an outcome is waiting to be written.
-func (s *simulation) hasWork() bool { return s.loop.memory.Startable()+len(s.handled) > 0 }
+func (s *simulation) hasWork() bool { return s.loop.memory.CanStart() || len(s.handled) > 0 }
 
 // advanceToNextRetry moves the model's clock to the next retry, and reports whether there was one.
 // It fails the test if the loop has set no timer for that retry.
@@ -182,7 +182,7 @@ func (s *simulation) checkCursor(r *reader) {
 	for _, e := range s.db.records {
 		seen := e.id <= r.cursor.Position() && len(r.cursor.LateCommits([]int64{e.id})) == 0
 		free := seen && !s.db.marked(e, r.Name) && s.db.state(e) == queue.Pending && !s.db.mustWait(r.Name, e)
-		if free && !s.overlap && s.partitions.Has(partition.Of(e.key.ID)) && !r.lanes.Covers(e.key, e.id) {
+		if free && !s.overlap && s.partitions.Has(partition.Of(e.key.ID)) && !s.loop.memory.Covers(r.index, e.key, e.id) {
 			s.Fatalf("%s has seen event %d, and nothing covers it: %s", r.Name, e.id, s.describe())
 		}
 	}

@@ -81,6 +81,8 @@ func simAudience(subscribers int) func(string) []int {
 		switch eventType {
 		case "ForFirst":
 			return all[:1]
+		case "ForSecond":
+			return all[1:min(2, subscribers)]
 		case "ForNobody":
 			return nil
 		default:
@@ -164,7 +166,7 @@ func randomConfig(t *rapid.T, ordering Ordering, subscribers int) Config {
 	}
 	cfg.MaxBatchSize = cfg.BatchSize + rapid.IntRange(0, 4).Draw(t, "batch growth")
 	cfg.Subscribers = []string{"first", "second", "third"}[:subscribers]
-	cfg.Types = [][]string{{"Happened", "ForFirst"}, {"Happened"}, {"Happened"}}[:subscribers]
+	cfg.Types = [][]string{{"Happened", "ForFirst"}, {"Happened", "ForSecond"}, {"Happened"}}[:subscribers]
 	cfg.Group = rapid.SampledFrom([]string{"", "group"}).Draw(t, "group")
 	cfg.Audience = simAudience(subscribers)
 	if rapid.Bool().Draw(t, "batches") {
@@ -433,8 +435,8 @@ func pick[T any](s *simulation, list []T) (one T) {
 // publish adds an event of random size and type to tx.
 func (s *simulation) publish(tx *transaction) {
 	id := s.db.insertNext(tx, 1+uniform(4).Draw(s.T, "size"))
-	if n := uniform(8).Draw(s.T, "type"); n > 5 {
-		tx.rows[len(tx.rows)-1].eventType = []string{"ForFirst", "ForNobody"}[n-6]
+	if n := uniform(8).Draw(s.T, "type"); n > 4 {
+		tx.rows[len(tx.rows)-1].eventType = []string{"ForSecond", "ForFirst", "ForNobody"}[n-5]
 	}
 	s.Logf("%s allocates id %d for aggregate %d, type %s", tx.name, id, tx.key.ID[15], tx.rows[len(tx.rows)-1].eventType)
 }

@@ -65,7 +65,7 @@ func (l *fetchLoop) sweepEnd(r *reader) int64 {
 func (l *fetchLoop) rescue(ctx context.Context, r *reader, events []fetch.Unmarked) error {
 	var rescued []int64 // events that a normal fetch should have found
 	for _, e := range events {
-		if r.lanes.Covers(e.Aggregate, e.ID) {
+		if l.memory.Covers(r.index, e.Aggregate, e.ID) {
 			continue
 		}
 		if e.Retry && (!r.lanes.WantsRetries() || l.drain.postpones(r, e.ID)) {

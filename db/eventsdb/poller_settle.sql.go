@@ -159,19 +159,6 @@ WHERE
             AND w.subscriber || '' = o.name
         FOR UPDATE SKIP LOCKED
     )
-    OR NOT $3::boolean
-        AND (
-            SELECT true
-            FROM events.outbox_mark m
-            WHERE m.subscriber = o.name
-                AND m.block = o.id >> 10
-        ) IS DISTINCT FROM (
-            SELECT true
-            FROM events.outbox_mark m
-            WHERE m.subscriber = o.name
-                AND m.block = o.id >> 10
-            FOR NO KEY UPDATE SKIP LOCKED
-        )
 `
 
 type LockedEventsParams struct {
@@ -181,7 +168,7 @@ type LockedEventsParams struct {
 }
 
 // Returns the given events whose outcome cannot be written now. Another transaction has locked the
-// event, or the subscriber's row for it in events.outbox_owed or events.outbox_mark.
+// event, or the subscriber's row for it in events.outbox_owed.
 //
 // A row is locked if a plain SELECT finds it and SKIP LOCKED does not. Only a lone subscriber
 // updates the event's row, so for other subscribers the query tries just FOR KEY SHARE on that row.
@@ -198,6 +185,59 @@ func (q *Queries) LockedEvents(ctx context.Context, arg LockedEventsParams) ([]i
 			return nil, err
 		}
 		items = append(items, o_id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const LockedMarks = `-- name: LockedMarks :many
+SELECT o.subscriber::text AS subscriber, o.block::bigint AS block
+FROM (
+    SELECT
+        unnest((SELECT $1::text[])) AS subscriber,
+        unnest((SELECT $2::bigint[])) AS block
+) o
+WHERE (
+    SELECT true
+    FROM events.outbox_mark m
+    WHERE m.subscriber = o.subscriber
+        AND m.block = o.block
+) IS DISTINCT FROM (
+    SELECT true
+    FROM events.outbox_mark m
+    WHERE m.subscriber = o.subscriber
+        AND m.block = o.block
+    FOR NO KEY UPDATE SKIP LOCKED
+)
+`
+
+type LockedMarksParams struct {
+	Subscribers []string
+	Blocks      []int64
+}
+
+type LockedMarksRow struct {
+	Subscriber string
+	Block      int64
+}
+
+// Returns the given rows of events.outbox_mark that another transaction has locked.
+// Index: outbox_mark_pkey.
+func (q *Queries) LockedMarks(ctx context.Context, arg LockedMarksParams) ([]LockedMarksRow, error) {
+	rows, err := q.db.Query(ctx, LockedMarks, arg.Subscribers, arg.Blocks)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []LockedMarksRow{}
+	for rows.Next() {
+		var i LockedMarksRow
+		if err := rows.Scan(&i.Subscriber, &i.Block); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
 	}
 	if err := rows.Err(); err != nil {
 		return nil, err

@@ -141,7 +141,7 @@ WHERE o.alike IS NOT TRUE
 
 -- name: LockedEvents :many
 -- Returns the given events whose outcome cannot be written now. Another transaction has locked the
--- event, or the subscriber's row for it in events.outbox_owed or events.outbox_mark.
+-- event, or the subscriber's row for it in events.outbox_owed.
 --
 -- A row is locked if a plain SELECT finds it and SKIP LOCKED does not. Only a lone subscriber
 -- updates the event's row, so for other subscribers the query tries just FOR KEY SHARE on that row.
@@ -177,20 +177,29 @@ WHERE
         WHERE w.outbox_id = o.id
             AND w.subscriber || '' = o.name
         FOR UPDATE SKIP LOCKED
-    )
-    OR NOT sqlc.arg(lone)::boolean
-        AND (
-            SELECT true
-            FROM events.outbox_mark m
-            WHERE m.subscriber = o.name
-                AND m.block = o.id >> 10
-        ) IS DISTINCT FROM (
-            SELECT true
-            FROM events.outbox_mark m
-            WHERE m.subscriber = o.name
-                AND m.block = o.id >> 10
-            FOR NO KEY UPDATE SKIP LOCKED
-        );
+    );
+
+-- name: LockedMarks :many
+-- Returns the given rows of events.outbox_mark that another transaction has locked.
+-- Index: outbox_mark_pkey.
+SELECT o.subscriber::text AS subscriber, o.block::bigint AS block
+FROM (
+    SELECT
+        unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber,
+        unnest((SELECT sqlc.arg(blocks)::bigint[])) AS block
+) o
+WHERE (
+    SELECT true
+    FROM events.outbox_mark m
+    WHERE m.subscriber = o.subscriber
+        AND m.block = o.block
+) IS DISTINCT FROM (
+    SELECT true
+    FROM events.outbox_mark m
+    WHERE m.subscriber = o.subscriber
+        AND m.block = o.block
+    FOR NO KEY UPDATE SKIP LOCKED
+);
 
 -- name: MarkRetryBatch :many
 -- Records failed attempts, schedules their retries, and returns the times of those retries.

@@ -68,7 +68,7 @@ func (r *Runner) NotEnvelopes() int64 { return r.notEnvelopes.Load() }
 // one goroutine, and each goroutine that gets an event wakes the next. So slow handlers reach the
 // full concurrency, while fast ones share a few goroutines.
 func (r *Runner) Start() {
-	if r.wakePending.Load() || r.cfg.Queues().Startable() == 0 {
+	if r.wakePending.Load() || !r.cfg.Queues().CanStart() {
 		return
 	}
 	first := r.wakePending.CompareAndSwap(false, true)

@@ -8,6 +8,7 @@ func TestClosedLanesIgnoreLateRows(t *testing.T) {
 	t.Parallel()
 	arrivals := map[string]func(*Lanes, []*Row){
 		"a fetch":  func(ls *Lanes, rows []*Row) { ls.OfferPage(rows) },
+		"a skip":   func(ls *Lanes, rows []*Row) { (&Set{all: []*Lanes{ls}}).Skip(rows[0], Subscribers{1}) },
 		"a reload": func(ls *Lanes, rows []*Row) { ls.ApplyReload(Reload{Key: rows[0].Aggregate}, rows, 10, false) },
 	}
 	for name, arrive := range arrivals {

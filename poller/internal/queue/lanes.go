@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -40,8 +41,10 @@ import (
 // Lanes is safe for concurrent use. Exported methods lock mu. Unexported methods require mu to be
 // held, unless their comment says otherwise.
 type Lanes struct {
-	limits    Limits
-	toSettler func(Outcome)
+	limits      Limits
+	toSettler   func(Outcome)
+	sharedSkips sharedSkips // used only by the fetch loop
+	hasQueued   atomic.Bool // queued > 0, so that a [Set] can pass over idle subscribers without mu
 
 	mu sync.Mutex
 	inFlightSet
@@ -132,8 +135,8 @@ func New(limits Limits, toSettler func(Outcome)) *Lanes {
 // Limits returns the limits that were passed to [New].
 func (ls *Lanes) Limits() Limits { return ls.limits }
 
-// OfferPage queues the rows of a fetch. It stops at the first row whose payload is needed but did
-// not fit into the page. It returns how many rows it consumed, and how many of those were new.
+// OfferPage queues the wanted rows of a fetch. It stops at the first row whose payload is needed
+// but did not fit into the page. It returns how many rows it consumed, and how many were new.
 //
 // Retries are ignored, because a separate query finds them. Blocked events are reloaded when the
 // event that blocks them is settled.
@@ -142,11 +145,6 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 	defer ls.mu.Unlock()
 	for i, r := range rows {
 		if r.State != Pending || ls.isInFlight(r.ID) || ls.closed {
-			continue
-		}
-		if r.skipped() {
-			fresh++
-			ls.skip(r)
 			continue
 		}
 		if r.Blocked && ls.limits.BlockOnFailure {
@@ -238,7 +236,9 @@ func (ls *Lanes) Capacity() (rows, bytes int) {
 			ls.deferLongestTail()
 		}
 	}
-	return ls.limits.Rows - len(ls.inFlight), ls.limits.Bytes - ls.bytes
+	rows = ls.limits.Rows - len(ls.inFlight) - ls.sharedSkips.rows
+	bytes = ls.limits.Bytes - ls.bytes - ls.sharedSkips.bytes
+	return rows, bytes
 }
 
 // LaneCapacity estimates how many more events the existing lanes can queue before they start to
@@ -355,6 +355,7 @@ func (ls *Lanes) Counts() (inFlight, running int) {
 // countQueued updates the totals after rows were queued (sign 1) or dequeued (sign -1).
 func (ls *Lanes) countQueued(sign int, rows ...*Row) {
 	ls.queued += sign * len(rows)
+	ls.hasQueued.Store(ls.queued > 0)
 	for _, r := range rows {
 		ls.queuedBytes += sign * r.size()
 	}
@@ -433,13 +434,6 @@ func (ls *Lanes) forget(r *Row) {
 	if r.countsAsUnsettled {
 		ls.unsettled--
 	}
-}
-
-// skip passes a row to the settler as delivered, without calling a handler.
-func (ls *Lanes) skip(r *Row) {
-	r.lanes = ls
-	ls.addInFlight(r)
-	ls.toSettler(Outcome{Row: r, Result: Delivered})
 }
 
 // settle applies one committed outcome.

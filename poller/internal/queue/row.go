@@ -67,10 +67,13 @@ type Row struct {
 	// Unreadable is the server's error if it could not send the payload.
 	Unreadable error
 
-	// The remaining fields are specific to one subscriber. Each subscriber gets a copy of the row.
+	// The remaining fields are specific to one subscriber. Each subscriber that wants the event
+	// gets a copy of the row.
 
 	// Subscriber is the subscriber's index within the worker.
 	Subscriber int
+	// AlsoSkippedBy holds the other subscribers whose bits the row's outcome sets: see [Set.Skip].
+	AlsoSkippedBy Subscribers
 	// Blocked is true if BlockedFor contains the subscriber.
 	Blocked bool
 	// Owed is true if the subscriber has a row for the event in events.outbox_owed. State and
@@ -139,34 +142,11 @@ type Origin struct {
 	HandlerContext context.Context
 }
 
-// FanOut returns one list of rows for each of n subscribers. The first list is rows itself, and
-// the others are copies. All copies of a row share the decoded event.
-func FanOut(rows []*Row, n int) [][]*Row {
-	lists := append(make([][]*Row, 0, n), rows)
-	if n > 1 {
-		caches := make([]decoded, len(rows))
-		for i, r := range rows {
-			r.decoded = &caches[i]
-		}
-	}
-	for range n - 1 {
-		copies := make([]Row, len(rows))
-		list := make([]*Row, len(rows))
-		for i, r := range rows {
-			copies[i] = *r
-			list[i] = &copies[i]
-		}
-		lists = append(lists, list)
-	}
-	return lists
-}
+// ShareDecoding makes the later copies of the row share one decoded event.
+func (r *Row) ShareDecoding() { r.decoded = &decoded{} }
 
 // Queue returns the lanes that accepted the row.
 func (r *Row) Queue() *Lanes { return r.lanes }
-
-// skipped reports whether the event only has to be marked as done. Such an event reaches no handler
-// and blocks no other event.
-func (r *Row) skipped() bool { return r.Unwanted && r.State == Pending && !r.Owed }
 
 // Event returns the result of decode, which runs once for all subscribers that share the row.
 func (r *Row) Event(decode func(*Row) (*event.Event, error)) (*event.Event, error) {

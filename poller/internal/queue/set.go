@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/outbox/outbox/poller/internal/partition"
@@ -49,15 +50,25 @@ func (s *Set) Next() *Row {
 	return nil
 }
 
-// Startable returns how many handlers could be started now.
-func (s *Set) Startable() (n int) {
-	s.each(func(ls *Lanes) { n += ls.Startable() })
-	return n
+// CanStart reports whether a handler could be started now.
+func (s *Set) CanStart() bool {
+	return slices.ContainsFunc(s.all, func(ls *Lanes) bool { return ls.Startable() > 0 })
 }
 
 // ApplySettlements removes events from memory after their outcomes were committed.
 func (s *Set) ApplySettlements(list []Settlement) {
-	s.each(func(ls *Lanes) { ls.ApplySettlements(list) })
+	from := 0
+	for i := range list {
+		r := list[i].Row
+		ls := s.all[r.Subscriber]
+		if r.lanes == ls {
+			s.countSharedSkip(r, -1)
+		}
+		if i+1 == len(list) || list[i+1].Row.Subscriber != r.Subscriber {
+			ls.ApplySettlements(list[from : i+1])
+			from = i + 1
+		}
+	}
 }
 
 // Idle returns the subset of partitions in which no subscriber has an event in flight.

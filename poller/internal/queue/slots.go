@@ -14,6 +14,9 @@ import (
 
 // Startable returns how many handlers could be started now.
 func (ls *Lanes) Startable() int {
+	if !ls.hasQueued.Load() {
+		return 0
+	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.stopped() {
@@ -77,6 +80,9 @@ func (ls *Lanes) slotsFor(list *readyList) int {
 // are waiting, retries get every second pick while they use less than a quarter of the slots, and
 // every fourth pick otherwise.
 func (ls *Lanes) Next() *Row {
+	if !ls.hasQueued.Load() {
+		return nil
+	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.stopped() {

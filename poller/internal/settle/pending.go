@@ -12,7 +12,11 @@ import (
 //
 // Each batch takes a fair share from the front of the queues. So the outcomes of an aggregate are
 // committed in order, and a subscriber with thousands of failures does not delay the others.
+//
+// Skips, which subscribers share, have their own queue. It goes first, so that no later
+// outcome of those subscribers overtakes them.
 type pending struct {
+	skips    outcomeQueue
 	queues   []outcomeQueue // indexed by subscriber
 	next     int            // index of the queue that the next batch starts with
 	outcomes int            // total number of outcomes
@@ -43,11 +47,19 @@ func costOf(o queue.Outcome) int {
 	return 1
 }
 
-func (p *pending) add(o queue.Outcome) {
+// queueOf returns the queue in which o waits.
+func (p *pending) queueOf(o queue.Outcome) *outcomeQueue {
+	if o.Row.AlsoSkippedBy != nil {
+		return &p.skips
+	}
 	for len(p.queues) <= o.Row.Subscriber {
 		p.queues = append(p.queues, outcomeQueue{})
 	}
-	q := &p.queues[o.Row.Subscriber]
+	return &p.queues[o.Row.Subscriber]
+}
+
+func (p *pending) add(o queue.Outcome) {
+	q := p.queueOf(o)
 	q.list = append(q.list, o)
 	p.count(o, 1)
 }
@@ -63,15 +75,7 @@ func (p *pending) count(o queue.Outcome, sign int) {
 // the budget of the write. If the pending outcomes exceed it, each subscriber gets an equal share.
 // At least one outcome is taken, even if it exceeds the budget.
 func (p *pending) take(batch []queue.Outcome, cost, bytes int) []queue.Outcome {
-	shares := 1
-	if p.cost > cost || p.bytes > bytes {
-		shares = max(1, p.waitingSubscribers())
-	}
-	costShare := max(1, cost/shares)
-	byteShare := max(1, bytes/shares)
-	for i := 0; i < len(p.queues) && cost > 0 && bytes > 0; i++ {
-		q := &p.queues[p.next]
-		p.next = (p.next + 1) % len(p.queues)
+	takeFrom := func(q *outcomeQueue, costShare, byteShare int) {
 		n, spentCost, spentBytes := q.prefixFor(costShare, byteShare)
 		cost -= spentCost
 		bytes -= spentBytes
@@ -81,6 +85,18 @@ func (p *pending) take(batch []queue.Outcome, cost, bytes int) []queue.Outcome {
 		batch = append(batch, q.list[:n]...)
 		q.list = slices.Delete(q.list, 0, n)
 		q.stuck = 0
+	}
+	takeFrom(&p.skips, cost, bytes)
+
+	shares := 1
+	if p.cost > cost || p.bytes > bytes {
+		shares = max(1, p.waitingSubscribers())
+	}
+	costShare := max(1, cost/shares)
+	byteShare := max(1, bytes/shares)
+	for i := 0; i < len(p.queues) && cost > 0 && bytes > 0; i++ {
+		takeFrom(&p.queues[p.next], costShare, byteShare)
+		p.next = (p.next + 1) % len(p.queues)
 	}
 	slices.SortFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
 	return batch
@@ -110,13 +126,13 @@ func (q *outcomeQueue) prefixFor(costShare, byteShare int) (n, cost, bytes int) 
 // putBack returns unwritten outcomes to the front of their queues. stuck is true if they failed
 // because their rows were rejected or locked.
 func (p *pending) putBack(rest []queue.Outcome, stuck bool) {
-	bySubscriber := make(map[int][]queue.Outcome)
+	byQueue := make(map[*outcomeQueue][]queue.Outcome)
 	for _, o := range rest {
-		bySubscriber[o.Row.Subscriber] = append(bySubscriber[o.Row.Subscriber], o)
+		q := p.queueOf(o)
+		byQueue[q] = append(byQueue[q], o)
 		p.count(o, 1)
 	}
-	for subscriber, list := range bySubscriber {
-		q := &p.queues[subscriber]
+	for q, list := range byQueue {
 		q.list = slices.Insert(q.list, 0, list...)
 		if stuck {
 			q.stuck = len(list)

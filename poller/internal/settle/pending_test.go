@@ -127,3 +127,28 @@ func TestWriteThatTimesOutIsRepeatedSmaller(t *testing.T) {
 		}
 	})
 }
+
+// After a crash, a release that adds a type would otherwise get an event behind a later one.
+func TestNoOutcomeOvertakesASharedSkip(t *testing.T) {
+	t.Parallel()
+	for cost := 1; cost < 4*rowCost; cost++ {
+		var p pending
+		for id := range int64(10) {
+			p.add(outcome(0, id, failed))
+		}
+		skip := outcome(0, 10, queue.Delivered)
+		skip.Row.AlsoSkippedBy = queue.NewSubscribers(2)
+		skip.Row.AlsoSkippedBy.Add(1)
+		p.add(skip)
+		p.add(outcome(1, 11, queue.Delivered))
+		p.putBack(p.take(nil, cost, 1), false)
+
+		var written []int64
+		for p.outcomes > 0 {
+			written = append(written, ids(p.take(nil, cost, 1))...)
+		}
+		if len(written) != 12 || slices.Index(written, 10) > slices.Index(written, 11) {
+			t.Fatalf("writes of cost %d have the order %v, want all events, and 10 before 11", cost, written)
+		}
+	}
+}

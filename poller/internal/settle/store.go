@@ -106,17 +106,11 @@ func (st *Store) Settle(ctx context.Context, batch []queue.Outcome) (done []queu
 	}
 
 	// This write or the previous one hit a lock. Find the locked events, and leave them out.
-	p := eventsdb.LockedEventsParams{Lone: st.Lone}
-	for _, o := range batch {
-		p.Ids = append(p.Ids, o.Row.ID)
-		p.Subscribers = append(p.Subscribers, st.Subscribers[o.Row.Subscriber])
-	}
-	locked, err := st.queries().LockedEvents(ctx, p)
+	locked, err := st.lockedEvents(ctx, batch)
 	if err != nil {
 		return nil, fmt.Errorf("look for locked events: %w", err)
 	}
 	st.sawLocks = len(locked) > 0
-	slices.Sort(locked)
 	unlocked := slices.DeleteFunc(slices.Clone(batch), func(o queue.Outcome) bool {
 		_, isLocked := slices.BinarySearch(locked, o.Row.ID)
 		return isLocked

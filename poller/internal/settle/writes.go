@@ -75,8 +75,8 @@ func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
 		}
 		success := o.Result.Kind == dispatch.Delivered
 
-		// An event without any subscriber becomes a dead letter. Each subscriber reports the event
-		// as skipped, but it must be written only once.
+		// An event without any subscriber becomes a dead letter. Several outcomes can report the
+		// event as skipped, but it must be written only once.
 		isOrphan := r.Unclaimed && success && !rules.wantedElsewhere[r.EventType]
 		if isOrphan && (lastOrphan == nil || lastOrphan.ID != r.ID) {
 			lastOrphan = r
@@ -151,7 +151,11 @@ func (w *Writes) addBits() {
 		block := o.Row.ID >> blockBits
 		position := o.Row.ID & blockMask
 		if w.rules.Lost[o.Row] == 0 {
-			bits[o.Row.Subscriber][position/8] |= 0x80 >> (position % 8)
+			bit := byte(0x80) >> (position % 8)
+			bits[o.Row.Subscriber][position/8] |= bit
+			for s := range o.Row.AlsoSkippedBy.All() {
+				bits[s][position/8] |= bit
+			}
 		}
 		if i+1 < len(w.batch) && w.batch[i+1].Row.ID>>blockBits == block {
 			continue
