@@ -107,6 +107,10 @@ WHERE (
         CASE
             WHEN NOT $14::boolean THEN set_config('synchronous_commit', 'off', true)
             ELSE 'as it is'
+        END || CASE
+            WHEN cardinality($6::bigint[]) > 0
+            THEN set_config('enable_incremental_sort', 'off', true)
+            ELSE 'as it is'
         END
     WHERE events.outbox_fence($15::text, $16::bigint)
 ) IS NOT NULL
@@ -158,6 +162,10 @@ type SettleRow struct {
 // writes nothing and returns one row in which `recognised` is false.
 // db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
 // explains `subscriber` and `registration`.
+//
+// With an incremental sort, the function would get the order of its marks from the index of the
+// subscribers, and would compare every mark with every subscriber. Without marks, the setting stays
+// as it is, because a lone subscriber's hook shares the transaction.
 func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, error) {
 	rows, err := q.db.Query(ctx, Settle,
 		arg.FirstIds,

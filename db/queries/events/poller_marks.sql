@@ -20,6 +20,10 @@
 -- writes nothing and returns one row in which `recognised` is false.
 -- db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
 -- explains `subscriber` and `registration`.
+--
+-- With an incremental sort, the function would get the order of its marks from the index of the
+-- subscribers, and would compare every mark with every subscriber. Without marks, the setting stays
+-- as it is, because a lone subscriber's hook shares the transaction.
 SELECT
     (s.subscriber_name IS NOT NULL)::boolean AS recognised,
     COALESCE(s.event_id, 0)::bigint AS id,
@@ -44,6 +48,10 @@ WHERE (
     SELECT
         CASE
             WHEN NOT sqlc.arg(durable)::boolean THEN set_config('synchronous_commit', 'off', true)
+            ELSE 'as it is'
+        END || CASE
+            WHEN cardinality(sqlc.arg(mark_blocks)::bigint[]) > 0
+            THEN set_config('enable_incremental_sort', 'off', true)
             ELSE 'as it is'
         END
     WHERE events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint)

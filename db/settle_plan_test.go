@@ -1,0 +1,50 @@
+package db_test
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// Settle must not compare each row of bits with each subscriber. Only auto_explain shows the plans
+// inside events.outbox_settle.
+func TestSettleIsLinearInSubscribers(t *testing.T) {
+	t.Parallel()
+	var plans strings.Builder
+	cfg := pgtest.Database(t).Connect(t).Config()
+	cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { plans.WriteString(n.Message) }
+	conn := must(pgx.ConnectConfig(t.Context(), cfg))(t)
+	defer conn.Close(t.Context())
+	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, group_name) SELECT 'g/' || i, 'g' FROM generate_series(0, 199) i",
+		"LOAD 'auto_explain'", "SET auto_explain.log_min_duration = 0", "SET auto_explain.log_level = notice",
+		"SET auto_explain.log_analyze = on", "SET auto_explain.log_nested_statements = on")
+
+	// The receipt makes the function lock the rows of bits before it writes them.
+	p := eventsdb.SettleParams{
+		OwedIds: []int64{1}, Subscribers: []string{"g/0"}, OldCounts: []int32{-1}, NewCounts: []int32{0}, DelaysUs: []int64{-2}, Errors: []string{""},
+	}
+	for i := range 200 {
+		p.MarkSubscribers = append(p.MarkSubscribers, fmt.Sprint("g/", i))
+		p.MarkBlocks = append(p.MarkBlocks, 0)
+		p.MarkBits = append(p.MarkBits, "4")
+	}
+	thousandsRemoved := regexp.MustCompile(`Rows Removed by Join Filter: \d{4,}`)
+	for _, before := range []string{"SELECT", "ANALYZE events.outbox_subscriber"} {
+		exec(t, conn, before)
+		plans.Reset()
+		must(eventsdb.New(conn).Settle(t.Context(), p))(t)
+		if inserts := strings.Count(plans.String(), "Insert on outbox_mark"); inserts != 2 {
+			t.Fatalf("after %s: got the plans of %d inserts, want 2", before, inserts)
+		}
+		if found := thousandsRemoved.FindString(plans.String()); found != "" {
+			t.Errorf("after %s: a plan has %q, want one lookup for each of 200 rows", before, found)
+		}
+	}
+}
