@@ -21,7 +21,7 @@ func TestReaderPlans(t *testing.T) {
 	all := []string{"%"}
 	cases := []planCase{
 		{"UnmarkedSpans", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: name, Named: true, FromID: 1, Most: 100}))
+			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscribers: names, Named: true, FromIds: []int64{1}, Most: 100}))
 		}, nil, 50},
 		{"FetchPage", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.FetchPage(ctx, eventsdb.FetchPageParams{

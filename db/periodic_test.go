@@ -65,7 +65,7 @@ func loopQueries(ctx context.Context, group string, last int64) periodicQueries 
 			return ignored(q.Sweep(ctx, eventsdb.SweepParams{Subscriber: "mail", Named: named, UpTo: last, Most: 1000, HoldBack: true}))
 		},
 		"UnmarkedSpans": func(q *eventsdb.Queries) error {
-			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: "mail", Named: named, FromID: 4, Most: 2000}))
+			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscribers: []string{"mail"}, Named: named, FromIds: []int64{4}, Most: 2000}))
 		},
 		"FetchNew": func(q *eventsdb.Queries) error {
 			return ignored(q.FetchNew(ctx, eventsdb.FetchNewParams{Cursor: last, PageSize: 100}))

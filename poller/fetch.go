@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/readplan"
@@ -86,33 +87,21 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 	page, _ := first.pageSize()
 	req.Limit = l.sizes[readplan.Fetching].Next(first.rowsThatFit(min(page, rows), req.MaxBytes))
 	req.Expected = first.cursor.ExpectedRows(req.Limit)
-	if err := l.loadSpans(ctx, first); err != nil {
+	candidates := append(make([]*reader, 0, len(l.readers)), first)
+	for _, r := range l.readers {
+		if r == first || r.backfilling {
+			continue
+		}
+		rows, bytes := r.lanes.Capacity()
+		if rows > 0 && bytes > 0 {
+			candidates = append(candidates, r)
+		}
+	}
+	if err := l.loadSpans(ctx, candidates); err != nil {
 		return nil, req, err
 	}
-	readers = []*reader{first}
-	req.Spans = slices.Clone(first.cursor.Spans())
-
-	// Readers can share a page if each needs all ids after some position, and those positions are
-	// less than a page apart.
-	lowest, canShare := first.cursor.Tail()
-	highest := lowest
-	for _, r := range l.readers {
-		if !canShare || r == first || r.backfilling {
-			continue
-		}
-		if rows, bytes := r.lanes.Capacity(); rows <= 0 || bytes <= 0 {
-			continue
-		}
-		if err := l.loadSpans(ctx, r); err != nil {
-			return nil, req, err
-		}
-		if after, ok := r.cursor.Tail(); ok && uint64(max(highest, after)-min(lowest, after)) < uint64(req.Limit) {
-			readers = append(readers, r)
-			lowest = min(lowest, after)
-			highest = max(highest, after)
-			req.Spans[0].First = lowest + 1
-		}
-	}
+	readers, req.Spans = sharePage(candidates, req.Limit)
+	req.Readers = make([]roster.Subscriber, 0, len(readers))
 	for _, r := range readers {
 		req.Readers = append(req.Readers, r.Subscriber)
 		req.Gaps = append(req.Gaps, r.cursor.Gaps()...)
@@ -121,23 +110,55 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 	return readers, req, nil
 }
 
-// maxSpans limits the number of id ranges that loadSpans reads at once.
+// sharePage returns those of candidates that can share a page with the first, and the ids to read.
+// Readers can share a page if they need the same ids. They also can if each needs all ids after
+// some position, and those positions are less than a page apart. It overwrites candidates.
+func sharePage(candidates []*reader, pageSize int) (readers []*reader, spans []cursor.Span) {
+	spans = slices.Clone(candidates[0].cursor.Spans())
+	lowest, isTail := candidates[0].cursor.Tail()
+	if !isTail {
+		differs := func(r *reader) bool { return !slices.Equal(r.cursor.Spans(), spans) }
+		return slices.DeleteFunc(candidates, differs), spans
+	}
+	highest := lowest
+	readers = candidates[:1]
+	for _, r := range candidates[1:] {
+		if after, ok := r.cursor.Tail(); ok && uint64(max(highest, after)-min(lowest, after)) < uint64(pageSize) {
+			readers = append(readers, r)
+			lowest = min(lowest, after)
+			highest = max(highest, after)
+		}
+	}
+	spans[0].First = lowest + 1
+	return readers, spans
+}
+
+// maxSpans limits the number of id ranges that loadSpans reads at once for each reader.
 const maxSpans = 2000
 
-// loadSpans reads the id ranges above r's cursor that the subscriber has not yet processed, unless
-// the cursor already knows them.
-func (l *fetchLoop) loadSpans(ctx context.Context, r *reader) error {
-	if !r.cursor.NeedsSpans() {
+// loadSpans reads the id ranges above each reader's cursor that the subscriber has not yet
+// processed, unless the cursor already knows them.
+func (l *fetchLoop) loadSpans(ctx context.Context, readers []*reader) error {
+	var loading []*reader
+	var positions []fetch.Position
+	for _, r := range readers {
+		if r.cursor.NeedsSpans() {
+			loading = append(loading, r)
+			positions = append(positions, fetch.Position{Subscriber: r.Name, After: r.cursor.Position()})
+		}
+	}
+	if len(loading) == 0 {
 		return nil
 	}
-	limit := l.sizes[readplan.Fetching].Cap(maxSpans)
-	spans, complete, err := l.source.Unmarked(ctx, r.Name, r.cursor.Position(), limit)
+	unread, err := l.source.Unmarked(ctx, positions, l.sizes[readplan.Fetching].Cap(maxSpans))
 	if err != nil {
 		return err
 	}
-	r.cursor.SetSpans(spans, complete)
-	if after, ok := r.cursor.Tail(); !ok || after > r.cursor.Position() {
-		r.recheckRetries()
+	for i, r := range loading {
+		r.cursor.SetSpans(unread[i].Spans, unread[i].Complete)
+		if after, ok := r.cursor.Tail(); !ok || after > r.cursor.Position() {
+			r.recheckRetries()
+		}
 	}
 	return nil
 }
@@ -245,7 +266,8 @@ func (l *fetchLoop) checkDetached(ctx context.Context, readers []*reader) (bool,
 	if len(xids) == 0 {
 		return false, nil
 	}
-	ended, err := l.source.Ended(ctx, xids)
+	slices.Sort(xids)
+	ended, err := l.source.Ended(ctx, slices.Compact(xids))
 	if len(ended) > 0 {
 		for _, r := range readers {
 			r.cursor.RecordEnded(ended)

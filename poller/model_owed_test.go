@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/settle"
@@ -78,9 +79,15 @@ func (db *modelDB) wants(subscriber string, r *record) bool {
 	return slices.Contains(types, r.eventType) || slices.Contains(types, "*")
 }
 
-func (db *modelDB) Unmarked(
-	_ context.Context, subscriber string, after int64, _ int,
-) (spans []cursor.Span, complete bool, err error) {
+func (db *modelDB) Unmarked(_ context.Context, positions []fetch.Position, _ int) (list []fetch.Unread, err error) {
+	for _, p := range positions {
+		list = append(list, db.unread(p.Subscriber, p.After))
+	}
+	return list, nil
+}
+
+func (db *modelDB) unread(subscriber string, after int64) fetch.Unread {
+	var spans []cursor.Span
 	for _, open := range db.checkpoint(subscriber) {
 		if open.Last <= after {
 			continue
@@ -105,7 +112,7 @@ func (db *modelDB) Unmarked(
 		}
 	}
 	most := db.limit(2)
-	return firstOf(spans, most), len(spans) <= most, nil
+	return fetch.Unread{Spans: firstOf(spans, most), Complete: len(spans) <= most}
 }
 
 // limit stands in for a large limit of the real queries. Unless db.largeLimits is set, it returns

@@ -199,6 +199,11 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 	if r.resumed {
 		return l.makeDue(ctx, r)
 	}
+	alsoUnchecked := func(other *reader) bool { return other != r && other.retries.Unchecked() }
+	if r.retries.Unchecked() && slices.ContainsFunc(l.readers, alsoUnchecked) {
+		l.statesFresh = false // One read of the states shows which of them have no retries.
+		return nil
+	}
 	limit := l.sizes[readplan.ScanningRetries].Next(l.cfg.MaxBatchSize)
 	found, err := l.source.Due(ctx, r.Name, &r.retries, limit)
 	if err != nil {

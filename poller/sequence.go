@@ -46,6 +46,8 @@ func (l *fetchLoop) readSequence(ctx context.Context, readers []*reader) error {
 	l.emptyWake = false
 	l.sequenceReadPending = false
 	l.pace.RecordContention(l.sequenceReadAt, sequence.Notifying)
+	reusesIDs := false
+	var delayed []*reader
 	for _, r := range l.readers {
 		if !r.cursor.NeedsSequenceRead() && !slices.Contains(readers, r) {
 			continue
@@ -58,18 +60,35 @@ func (l *fetchLoop) readSequence(ctx context.Context, readers []*reader) error {
 		}
 		setBack := r.cursor.RecordSequence(sequence.LastValue, sequence.Holders)
 		r.behind = r.behind || setBack
-		if above || setBack {
-			if err := l.source.ForgetCheckpoints(ctx, sequence.LastValue); err != nil {
-				return err
-			}
+		reusesIDs = reusesIDs || above || setBack
+		if len(r.cursor.SlowHolders()) > 0 {
+			delayed = append(delayed, r)
 		}
-		if slow := r.cursor.SlowHolders(); len(slow) > 0 {
-			xids, err := l.source.Transactions(ctx, slow)
-			if err != nil {
-				return err
-			}
-			r.cursor.Detach(xids)
+	}
+	if reusesIDs {
+		if err := l.source.ForgetCheckpoints(ctx, sequence.LastValue); err != nil {
+			return err
 		}
+	}
+	return l.detachSlowHolders(ctx, delayed)
+}
+
+// detachSlowHolders stops the watermarks of readers from waiting for long-running transactions.
+func (l *fetchLoop) detachSlowHolders(ctx context.Context, readers []*reader) error {
+	if len(readers) == 0 {
+		return nil
+	}
+	var slow []string
+	for _, r := range readers {
+		slow = append(slow, r.cursor.SlowHolders()...)
+	}
+	slices.Sort(slow)
+	xids, err := l.source.Transactions(ctx, slices.Compact(slow))
+	if err != nil {
+		return err
+	}
+	for _, r := range readers {
+		r.cursor.Detach(xids)
 	}
 	return nil
 }

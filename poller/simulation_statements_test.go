@@ -8,7 +8,6 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/group/roster"
-	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -115,14 +114,12 @@ func (s *simulation) Recall(ctx context.Context, subscriber string, recalls []fl
 	return s.view().Recall(ctx, subscriber, recalls)
 }
 
-func (s *simulation) Unmarked(
-	ctx context.Context, subscriber string, after int64, limit int,
-) ([]cursor.Span, bool, error) {
+func (s *simulation) Unmarked(ctx context.Context, positions []fetch.Position, limit int) ([]fetch.Unread, error) {
 	if err := s.beginStatement("read the marks"); err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	defer s.interleave()
-	return s.view().Unmarked(ctx, subscriber, after, limit)
+	return s.view().Unmarked(ctx, positions, limit)
 }
 
 func (s *simulation) Backfill(

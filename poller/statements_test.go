@@ -193,10 +193,14 @@ func (c *comparison) compareReads() {
 	after := max(0, c.randomID()-1)
 	upTo := c.randomID()
 	req := fetch.Request{Readers: readers, Limit: 2 + uniform(8).Draw(c.T, "limit"), MaxBytes: 1 << 20}
+	positions := []fetch.Position{{Subscriber: readers[0].Name, After: upTo}, {Subscriber: subscriber.Name, After: after}}
 	c.requireSame("unmarked", func(s statements) (string, error) {
-		spans, complete, err := s.Unmarked(ctx, subscriber.Name, after, maxSpans)
-		req.Spans = cursor.Union(spans)
-		return fmt.Sprint(req.Spans, complete), err
+		unread, err := s.Unmarked(ctx, positions, maxSpans)
+		for i := range unread {
+			unread[i].Spans = cursor.Union(unread[i].Spans)
+		}
+		req.Spans = unread[1].Spans
+		return fmt.Sprint(unread), err
 	})
 	if rapid.Bool().Draw(c.T, "tail") {
 		req.Spans = []cursor.Span{{First: after + 1, Last: math.MaxInt64}}

@@ -45,12 +45,16 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 	pollDue := now.Sub(l.statesPolledAt) >= interval
 	activePeers := 0
 	var oldest time.Duration
+	indexOf := make(map[string]int, len(states))
+	for i := range states {
+		indexOf[states[i].Name] = i
+	}
 	for _, r := range l.readers {
-		i := slices.IndexFunc(states, func(s eventsdb.ReaderStatesRow) bool { return s.Name == r.Name })
-		if i < 0 && r.Name != "" {
+		i, found := indexOf[r.Name]
+		if !found && r.Name != "" {
 			return errUnregistered
 		}
-		if i < 0 {
+		if !found {
 			continue
 		}
 		if states[i].FirstRetryAt.InfinityModifier == pgtype.Infinity && l.source.ListensForRetries() {
@@ -64,6 +68,7 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 			r.pollRetries(states[i], now)
 			oldest = max(oldest, r.oldestAge(states[i].Now.Time))
 		}
+		r.retries.RecordStored(now, states[i].FirstRetryAt.Valid)
 	}
 	if pollDue {
 		l.statesPolledAt = now

@@ -1365,49 +1365,59 @@ func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]Rel
 
 const UnmarkedSpans = `-- name: UnmarkedSpans :many
 
-SELECT
-    span.first_id::bigint AS first_id,
-    span.last_id::bigint AS last_id
-FROM
-    events.outbox_checkpoint($1::text) AS c (ids),
-    events.outbox_ranges(c.ids * int8multirange(int8range($2::bigint, NULL))) r
+SELECT request.reader, found.first_id, found.last_id
+FROM (
+    SELECT
+        generate_subscripts($1::text[], 1)::int AS reader,
+        unnest($1::text[]) AS subscriber,
+        unnest($2::bigint[]) AS from_id
+) request
 CROSS JOIN LATERAL (
     SELECT
-        CASE
-            WHEN $3::boolean THEN r.first_id
-            ELSE (
-                SELECT u.id
-                FROM events.outbox u
-                WHERE u.published_at IS NULL
-                    AND u.id BETWEEN r.first_id AND r.last_id
-                ORDER BY u.id
-                LIMIT 1
-            )
-        END AS id
-    OFFSET 0
-) start
-CROSS JOIN LATERAL (
-    SELECT
-        r.first_id::bigint AS first_id,
-        COALESCE(start.id - 1, r.last_id)::bigint AS last_id
-    WHERE start.id IS DISTINCT FROM r.first_id
-    UNION ALL
-    SELECT unmarked.first_id, unmarked.last_id
-    FROM events.outbox_unmarked(
-        $1::text, start.id, r.last_id, $4::int
-    ) unmarked
-) span
-LIMIT $4::int
+        span.first_id::bigint AS first_id,
+        span.last_id::bigint AS last_id
+    FROM
+        events.outbox_checkpoint(request.subscriber) AS c (ids),
+        events.outbox_ranges(c.ids * int8multirange(int8range(request.from_id, NULL))) r
+    CROSS JOIN LATERAL (
+        SELECT
+            CASE
+                WHEN $3::boolean THEN r.first_id
+                ELSE (
+                    SELECT u.id
+                    FROM events.outbox u
+                    WHERE u.published_at IS NULL
+                        AND u.id BETWEEN r.first_id AND r.last_id
+                    ORDER BY u.id
+                    LIMIT 1
+                )
+            END AS id
+        OFFSET 0
+    ) start
+    CROSS JOIN LATERAL (
+        SELECT
+            r.first_id::bigint AS first_id,
+            COALESCE(start.id - 1, r.last_id)::bigint AS last_id
+        WHERE start.id IS DISTINCT FROM r.first_id
+        UNION ALL
+        SELECT unmarked.first_id, unmarked.last_id
+        FROM events.outbox_unmarked(
+            request.subscriber, start.id, r.last_id, $4::int
+        ) unmarked
+    ) span
+    LIMIT $4::int
+) found
 `
 
 type UnmarkedSpansParams struct {
-	Subscriber string
-	FromID     int64
-	Named      bool
-	Most       int32
+	Subscribers []string
+	FromIds     []int64
+	Named       bool
+	Most        int32
 }
 
 type UnmarkedSpansRow struct {
+	Reader  int32
 	FirstID int64
 	LastID  int64
 }
@@ -1498,15 +1508,16 @@ type UnmarkedSpansRow struct {
 //
 // sqlc strips comments that start in the first column, but indented ones are sent to the server
 // with the statement. So the most frequent queries have no indented comments.
-// Returns up to `most` spans of ids, starting at from_id, that a subscriber has yet to read. It
+// Returns, for each subscriber, up to `most` spans of ids that it has yet to read, starting at its
+// entry in from_ids. `reader` is the subscriber's position in the arrays, from 1. The query
 // searches only the subscriber's checkpoint: the ranges of ids that may still have unprocessed
 // events. The spans contain no marked ids, with one exception: for the unnamed group, all ids of a
 // range before its first unpublished event form one span, marked or not.
 // Indexes: outbox_unpublished_idx, outbox_mark_pkey.
 func (q *Queries) UnmarkedSpans(ctx context.Context, arg UnmarkedSpansParams) ([]UnmarkedSpansRow, error) {
 	rows, err := q.db.Query(ctx, UnmarkedSpans,
-		arg.Subscriber,
-		arg.FromID,
+		arg.Subscribers,
+		arg.FromIds,
 		arg.Named,
 		arg.Most,
 	)
@@ -1517,7 +1528,7 @@ func (q *Queries) UnmarkedSpans(ctx context.Context, arg UnmarkedSpansParams) ([
 	items := []UnmarkedSpansRow{}
 	for rows.Next() {
 		var i UnmarkedSpansRow
-		if err := rows.Scan(&i.FirstID, &i.LastID); err != nil {
+		if err := rows.Scan(&i.Reader, &i.FirstID, &i.LastID); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

@@ -82,44 +82,54 @@
 -- with the statement. So the most frequent queries have no indented comments.
 
 -- name: UnmarkedSpans :many
--- Returns up to `most` spans of ids, starting at from_id, that a subscriber has yet to read. It
+-- Returns, for each subscriber, up to `most` spans of ids that it has yet to read, starting at its
+-- entry in from_ids. `reader` is the subscriber's position in the arrays, from 1. The query
 -- searches only the subscriber's checkpoint: the ranges of ids that may still have unprocessed
 -- events. The spans contain no marked ids, with one exception: for the unnamed group, all ids of a
 -- range before its first unpublished event form one span, marked or not.
 -- Indexes: outbox_unpublished_idx, outbox_mark_pkey.
-SELECT
-    span.first_id::bigint AS first_id,
-    span.last_id::bigint AS last_id
-FROM
-    events.outbox_checkpoint(sqlc.arg(subscriber)::text) AS c (ids),
-    events.outbox_ranges(c.ids * int8multirange(int8range(sqlc.arg(from_id)::bigint, NULL))) r
+SELECT request.reader, found.first_id, found.last_id
+FROM (
+    SELECT
+        generate_subscripts(sqlc.arg(subscribers)::text[], 1)::int AS reader,
+        unnest(sqlc.arg(subscribers)::text[]) AS subscriber,
+        unnest(sqlc.arg(from_ids)::bigint[]) AS from_id
+) request
 CROSS JOIN LATERAL (
     SELECT
-        CASE
-            WHEN sqlc.arg(named)::boolean THEN r.first_id
-            ELSE (
-                SELECT u.id
-                FROM events.outbox u
-                WHERE u.published_at IS NULL
-                    AND u.id BETWEEN r.first_id AND r.last_id
-                ORDER BY u.id
-                LIMIT 1
-            )
-        END AS id
-    OFFSET 0
-) start
-CROSS JOIN LATERAL (
-    SELECT
-        r.first_id::bigint AS first_id,
-        COALESCE(start.id - 1, r.last_id)::bigint AS last_id
-    WHERE start.id IS DISTINCT FROM r.first_id
-    UNION ALL
-    SELECT unmarked.first_id, unmarked.last_id
-    FROM events.outbox_unmarked(
-        sqlc.arg(subscriber)::text, start.id, r.last_id, sqlc.arg(most)::int
-    ) unmarked
-) span
-LIMIT sqlc.arg(most)::int;
+        span.first_id::bigint AS first_id,
+        span.last_id::bigint AS last_id
+    FROM
+        events.outbox_checkpoint(request.subscriber) AS c (ids),
+        events.outbox_ranges(c.ids * int8multirange(int8range(request.from_id, NULL))) r
+    CROSS JOIN LATERAL (
+        SELECT
+            CASE
+                WHEN sqlc.arg(named)::boolean THEN r.first_id
+                ELSE (
+                    SELECT u.id
+                    FROM events.outbox u
+                    WHERE u.published_at IS NULL
+                        AND u.id BETWEEN r.first_id AND r.last_id
+                    ORDER BY u.id
+                    LIMIT 1
+                )
+            END AS id
+        OFFSET 0
+    ) start
+    CROSS JOIN LATERAL (
+        SELECT
+            r.first_id::bigint AS first_id,
+            COALESCE(start.id - 1, r.last_id)::bigint AS last_id
+        WHERE start.id IS DISTINCT FROM r.first_id
+        UNION ALL
+        SELECT unmarked.first_id, unmarked.last_id
+        FROM events.outbox_unmarked(
+            request.subscriber, start.id, r.last_id, sqlc.arg(most)::int
+        ) unmarked
+    ) span
+    LIMIT sqlc.arg(most)::int
+) found;
 
 -- name: FetchPage :many
 -- The general fetch. It reads the gaps and a page of new events in one snapshot:

@@ -12,29 +12,43 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// Unmarked returns up to limit id ranges in which the subscriber may have unprocessed events. It
-// considers only ids > after. complete is true if there are no further ranges.
-func (s *Source) Unmarked(
-	ctx context.Context, subscriber string, after int64, limit int,
-) (spans []cursor.Span, complete bool, err error) {
-	if after == math.MaxInt64 {
-		return nil, true, nil
+// Position is the id up to which a subscriber has read.
+type Position struct {
+	Subscriber string
+	After      int64
+}
+
+// Unread lists the id ranges in which a subscriber may have unprocessed events.
+type Unread struct {
+	Spans    []cursor.Span
+	Complete bool // there are no further ranges
+}
+
+// Unmarked returns up to limit ranges above each of positions, in the order of positions.
+func (s *Source) Unmarked(ctx context.Context, positions []Position, limit int) ([]Unread, error) {
+	params := eventsdb.UnmarkedSpansParams{Named: s.Named, Most: int32(limit)}
+	unread := make([]Unread, len(positions))
+	var requested []*Unread
+	for i, p := range positions {
+		unread[i].Complete = true
+		if p.After < math.MaxInt64 {
+			params.Subscribers = append(params.Subscribers, p.Subscriber)
+			params.FromIds = append(params.FromIds, p.After+1)
+			requested = append(requested, &unread[i])
+		}
 	}
-	found, err := session.Query(ctx, s.session, "read the marks", s.session.Queries.UnmarkedSpans, eventsdb.UnmarkedSpansParams{
-		Subscriber: subscriber,
-		Named:      s.Named,
-		FromID:     after + 1,
-		Most:       int32(limit),
-	})
+	found, err := session.Query(ctx, s.session, "read the marks", s.session.Queries.UnmarkedSpans, params)
 	for _, f := range found {
-		spans = append(spans, cursor.Span{First: f.FirstID, Last: f.LastID})
+		u := requested[f.Reader-1]
+		u.Spans = append(u.Spans, cursor.Span{First: f.FirstID, Last: f.LastID})
+		u.Complete = len(u.Spans) < limit || f.LastID == math.MaxInt64
 	}
-	complete = len(spans) < limit || spans[len(spans)-1].Last == math.MaxInt64
-	return spans, complete, err
+	return unread, err
 }
 
 // patternsOf returns the event type patterns of all readers.
-func patternsOf(readers []roster.Subscriber) (patterns []string) {
+func patternsOf(readers []roster.Subscriber) []string {
+	patterns := make([]string, 0, len(readers))
 	for _, r := range readers {
 		patterns = append(patterns, r.Patterns...)
 	}

@@ -22,6 +22,7 @@ type Retries struct {
 
 	mayExist    bool      // there may be a retry, due or not, that blocks its aggregate
 	restartedAt time.Time // when the scan was last restarted
+	unchecked   bool      // no statement has looked for retries since then
 }
 
 // Restart schedules an immediate scan from the beginning.
@@ -31,7 +32,20 @@ func (r *Retries) Restart(now time.Time) {
 		Next:        now,
 		mayExist:    true,
 		restartedAt: now,
+		unchecked:   true,
 	}
+}
+
+// Unchecked reports whether the scan was restarted, and may still turn out to be unnecessary.
+func (r *Retries) Unchecked() bool { return r.unchecked }
+
+// RecordStored records whether the database has any retry, as [Stored] defines it. If it has none,
+// that replaces a restarted scan.
+func (r *Retries) RecordStored(now time.Time, exists bool) {
+	if r.unchecked && !exists {
+		r.RecordScan(now, DuePage{}, false)
+	}
+	r.unchecked = false
 }
 
 // None reports whether the subscriber is known to have no retries, so that fetches can skip the
@@ -75,6 +89,7 @@ func (r *Retries) Due(now time.Time) bool { return !r.Next.IsZero() && !now.Befo
 // RecordScan advances the position past page, and sets the timer. full means that the page reached
 // its row limit, in which case the next scan is due immediately.
 func (r *Retries) RecordScan(now time.Time, page DuePage, full bool) {
+	r.unchecked = false
 	fromStart := r.AfterTime.InfinityModifier == pgtype.NegativeInfinity
 	r.mayExist = len(page.Rows) > 0 || page.HasWaiting || page.HasDead || !fromStart
 	if n := len(page.Rows); n > 0 {
