@@ -14,6 +14,9 @@ import (
 
 // warnIfMisspelt logs a warning if row's payload, which is not a valid envelope, resembles one.
 func (r *Runner) warnIfMisspelt(row *queue.Row) {
+	if !r.misspelt.wants(row.EventType) {
+		return
+	}
 	problem := event.Misspelt(row.Payload)
 	if problem == "" {
 		return
@@ -93,6 +96,13 @@ func isMetadata(name, value []byte) bool {
 type oncePerType struct {
 	mu    sync.Mutex
 	types map[string]bool
+}
+
+// wants reports whether do would still run a function for the type.
+func (o *oncePerType) wants(eventType string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.types[eventType] && len(o.types) < maxWarnedTypes
 }
 
 func (o *oncePerType) do(eventType string, f func()) {
