@@ -861,6 +861,26 @@ FROM (
             WHEN cardinality($4::text[]) > 0
                 AND o.next_retry_at IS NULL
                 AND ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+                AND (
+                    cardinality($4::text[]) = 1
+                    OR EXISTS (
+                        SELECT FROM events.outbox_owed w
+                        WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id
+                            AND w.next_retry_at < 'infinity'
+                        ORDER BY w.aggregate_type
+                        OFFSET 0
+                    )
+                    OR EXISTS (
+                        SELECT FROM events.outbox e
+                        WHERE e.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND e.aggregate_id = o.aggregate_id
+                            AND e.published_at IS NULL
+                            AND e.next_retry_at < 'infinity'
+                        ORDER BY e.aggregate_type, e.id
+                        OFFSET 0
+                    )
+                )
             THEN NULLIF(ARRAY(
                 SELECT s.name
                 FROM (SELECT unnest($4::text[]) AS name) s
@@ -919,6 +939,9 @@ type FetchTailRow struct {
 // Like FetchNewAndLate, with the column `blocked`. The loop uses it while events are in retry. It
 // is a separate query because the server sets up the lookups for `blocked` on every execution, even
 // if there are no rows. It is still cheaper than FetchPage.
+//
+// Most aggregates are blocked for no subscriber. If several are blockable, the query checks that
+// first, instead of making a lookup for each.
 // Index: outbox_unpublished_idx.
 func (q *Queries) FetchTail(ctx context.Context, arg FetchTailParams) ([]FetchTailRow, error) {
 	rows, err := q.db.Query(ctx, FetchTail,
@@ -980,6 +1003,17 @@ FROM (
         CASE
             WHEN cardinality($5::text[]) > 0
                 AND ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+                AND (
+                    cardinality($5::text[]) = 1
+                    OR EXISTS (
+                        SELECT FROM events.outbox_owed w
+                        WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id
+                            AND w.next_retry_at < 'infinity'
+                        ORDER BY w.aggregate_type
+                        OFFSET 0
+                    )
+                )
             THEN NULLIF(ARRAY(
                 SELECT s.name
                 FROM (SELECT unnest($5::text[]) AS name) s

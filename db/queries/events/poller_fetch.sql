@@ -376,6 +376,9 @@ FROM (
 -- Like FetchNewAndLate, with the column `blocked`. The loop uses it while events are in retry. It
 -- is a separate query because the server sets up the lookups for `blocked` on every execution, even
 -- if there are no rows. It is still cheaper than FetchPage.
+--
+-- Most aggregates are blocked for no subscriber. If several are blockable, the query checks that
+-- first, instead of making a lookup for each.
 -- Index: outbox_unpublished_idx.
 SELECT
     page.id, page.aggregate_type, page.aggregate_id, page.event_type,
@@ -401,6 +404,26 @@ FROM (
             WHEN cardinality(sqlc.arg(blockable)::text[]) > 0
                 AND o.next_retry_at IS NULL
                 AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+                AND (
+                    cardinality(sqlc.arg(blockable)::text[]) = 1
+                    OR EXISTS (
+                        SELECT FROM events.outbox_owed w
+                        WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id
+                            AND w.next_retry_at < 'infinity'
+                        ORDER BY w.aggregate_type
+                        OFFSET 0
+                    )
+                    OR EXISTS (
+                        SELECT FROM events.outbox e
+                        WHERE e.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND e.aggregate_id = o.aggregate_id
+                            AND e.published_at IS NULL
+                            AND e.next_retry_at < 'infinity'
+                        ORDER BY e.aggregate_type, e.id
+                        OFFSET 0
+                    )
+                )
             THEN NULLIF(ARRAY(
                 SELECT s.name
                 FROM (SELECT unnest(sqlc.arg(blockable)::text[]) AS name) s
@@ -455,6 +478,17 @@ FROM (
         CASE
             WHEN cardinality(sqlc.arg(blockable)::text[]) > 0
                 AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+                AND (
+                    cardinality(sqlc.arg(blockable)::text[]) = 1
+                    OR EXISTS (
+                        SELECT FROM events.outbox_owed w
+                        WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id
+                            AND w.next_retry_at < 'infinity'
+                        ORDER BY w.aggregate_type
+                        OFFSET 0
+                    )
+                )
             THEN NULLIF(ARRAY(
                 SELECT s.name
                 FROM (SELECT unnest(sqlc.arg(blockable)::text[]) AS name) s

@@ -48,3 +48,28 @@ func TestSettleIsLinearInSubscribers(t *testing.T) {
 		}
 	}
 }
+
+func TestRetriesOfManySubscribersCostOtherAggregatesOneLookup(t *testing.T) {
+	t.Parallel()
+	d := pgtest.Database(t)
+	conn := d.Connect(t)
+	exec(t, conn, "SELECT events.publish('order', i, 'Placed', '{}') FROM generate_series(1, 51) i",
+		`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+		SELECT id, i, aggregate_type, aggregate_id, false FROM events.outbox, generate_series(1, 20) i WHERE id = 1`)
+	failing := value[[]string](t, conn, "SELECT array_agg(subscriber) FROM events.outbox_owed")
+	session := ownerSession(t, d)
+	for name, fetch := range map[string]func(*eventsdb.Queries, []string) error{
+		"FetchTail": func(q *eventsdb.Queries, blockable []string) error {
+			return ignored(q.FetchTail(t.Context(), eventsdb.FetchTailParams{Cursor: 1, PageSize: 50, Blockable: blockable}))
+		},
+		"FetchTailOfGroup": func(q *eventsdb.Queries, blockable []string) error {
+			return ignored(q.FetchTailOfGroup(t.Context(), eventsdb.FetchTailOfGroupParams{Cursor: 1, PageSize: 50, Blockable: blockable}))
+		},
+	} {
+		one := session.explain(t, func(q *eventsdb.Queries) error { return fetch(q, failing[:1]) })
+		all := session.explain(t, func(q *eventsdb.Queries) error { return fetch(q, failing) })
+		if all.buffers() > 2*one.buffers() {
+			t.Errorf("%s read %d pages for 20 subscribers, want about %d, as for one\n%s", name, all.buffers(), one.buffers(), all)
+		}
+	}
+}
