@@ -127,8 +127,9 @@ func TestStatementBudget(t *testing.T) {
 		"RecordMinute":         {senders: workers, interval: 5 * second},
 		"RecordRetrySchedules": {senders: workers, interval: 5 * second},
 		"Publishers":           {senders: 2 * groups, interval: 5 * second},
-		"Anchors":              {senders: groups, interval: 5 * second},
-		"AdvanceCheckpoint":    {senders: 2 * groups, interval: 5 * second},
+		"Checkpoints":          {senders: groups, interval: 5 * second},
+		"ScanUnmarked":         {senders: 2 * groups, interval: 5 * second},
+		"SaveCheckpoints":      {senders: 2 * groups, interval: 5 * second},
 	})
 
 	// The first periods also contain statements that run only once, or that follow the last event.

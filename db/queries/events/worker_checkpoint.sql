@@ -12,7 +12,8 @@
 --
 -- 9223372036854775807 is the largest bigint. As the inclusive upper bound of a range it would
 -- overflow, so NULLIF leaves such a range unbounded. -9223372036854775807 stands for "before all
--- ids".
+-- ids". The subqueries named `anchored` look each anchor up once, however many subscribers share
+-- it.
 
 -- name: Publishers :one
 -- Returns the sequence's last value, and then the open transactions that have allocated an id
@@ -40,9 +41,14 @@ SELECT
             AND l.pid IS DISTINCT FROM pg_backend_pid()
     )::text[] AS holders,
     (
-        SELECT COALESCE(max(s.anchor_id), 0)
-        FROM events.outbox_subscriber s
-        WHERE events.outbox_checkpoint(s.name) <> '{(,)}'
+        SELECT COALESCE(max(anchored.anchor_id), 0)
+        FROM (
+            SELECT s.anchor_id
+            FROM events.outbox_subscriber s
+            WHERE s.unread <> '{(,)}'
+            GROUP BY s.anchor_id, s.anchor_at
+            HAVING events.outbox_checkpoint(min(s.name)) <> '{(,)}'
+        ) anchored
     )::bigint AS anchor,
     pg_postmaster_start_time()::timestamptz AS server;
 
@@ -57,7 +63,248 @@ FROM events.outbox_subscriber s, events.outbox_checkpoint(s.name) AS c (ids)
 WHERE s.name = ANY (sqlc.arg(names)::text[])
     AND c.ids <> '{(,)}';
 
+-- name: Checkpoints :many
+-- Returns the stored checkpoints of the given subscribers. `bounds` has the first and the last id
+-- of each range in `unread`. above_sequence is true if the sequence will issue the anchor's id
+-- again.
+WITH anchored AS MATERIALIZED (
+    SELECT unnest(array_agg(a.name)) AS name
+    FROM events.outbox_subscriber a
+    WHERE a.name = ANY (sqlc.arg(names)::text[]) AND a.unread <> '{(,)}'
+    GROUP BY a.anchor_id, a.anchor_at
+    HAVING events.outbox_checkpoint(min(a.name)) <> '{(,)}'
+)
+SELECT
+    s.name, s.since, s.anchor_at,
+    (s.group_name <> '')::boolean AS named,
+    (s.name IN (SELECT v.name FROM anchored v))::boolean AS valid,
+    s.unread::text AS unread,
+    ARRAY(
+        SELECT unnest(ARRAY[r.first_id, r.last_id]) FROM events.outbox_ranges(s.unread) r
+    )::bigint[] AS bounds,
+    COALESCE(s.anchor_id, -9223372036854775807)::bigint AS anchor_id,
+    COALESCE(s.swept, -9223372036854775807)::bigint AS swept,
+    (
+        COALESCE(s.anchor_id, 0) > COALESCE((
+            SELECT pg_sequence_last_value(to_regclass(sqlc.arg(sequence)::text))
+            WHERE has_sequence_privilege(
+                to_regclass(sqlc.arg(sequence)::text)::oid, 'SELECT, USAGE'
+            )
+        ), 0)
+    )::boolean AS above_sequence
+FROM events.outbox_subscriber s
+WHERE s.name = ANY (sqlc.arg(names)::text[]);
+
+-- name: ScanUnmarked :one
+-- Does the work of events.outbox_scan for several subscribers of a group, and reads the events only
+-- once. It scans about `most` rows of the multirange `ids`, which must end below the largest
+-- bigint. `sinces` has the start time of each of `names`. The unnamed group must set
+-- only_unpublished.
+--
+--   reached    The id at which the scan has stopped, or the last of `ids`.
+--   newest_id  With newest_at, the newest event up to `reached`.
+--   unmarked   The 1,024 bits of a subscriber's unmarked events in a block, if it has any. They can
+--              include events outside `ids`. `subscribers` and `blocks` are parallel arrays.
+--
+-- The limits and `(SELECT array)` also keep the estimated cost below the threshold for JIT.
+-- Indexes: outbox_pkey, outbox_mark_pkey, outbox_dead_idx, and those of events.outbox_scan.
+WITH RECURSIVE
+readers AS MATERIALIZED (
+    SELECT
+        unnest((SELECT sqlc.arg(names)::text[])::text[]) AS name,
+        unnest((SELECT sqlc.arg(sinces)::timestamptz[])::timestamptz[]) AS since
+),
+-- walk: one row for each block with events. `span` has the block's ids to read, if some subscriber
+-- lacks a mark there. Finding a block costs as much as 32 rows, and reading it 128 more.
+walk AS (
+    SELECT
+        sqlc.arg(ids)::text::int8multirange AS rest,
+        sqlc.arg(most)::int::bigint AS budget,
+        NULL::bigint AS last_id,
+        NULL::int8range AS span
+    WHERE NOT sqlc.arg(only_unpublished)::boolean
+    UNION ALL
+    SELECT
+        w.rest - int8multirange(b.ids),
+        w.budget - 32 - COALESCE(128 + NULLIF(page.scanned, 0), 0),
+        upper(b.ids) - 1,
+        CASE WHEN page.lacking THEN shared.span END
+    FROM (SELECT l.rest, l.budget FROM walk l WHERE l.budget > 0 AND NOT isempty(l.rest) LIMIT 1) w
+    CROSS JOIN LATERAL (
+        SELECT e.id, int8range(NULL, LEAST(e.id | 1023, 9223372036854775806), '(]') AS ids
+        FROM events.outbox e
+        WHERE e.id >= COALESCE(lower(w.rest), -9223372036854775806)
+        ORDER BY e.id
+        LIMIT 1
+    ) b
+    CROSS JOIN LATERAL (
+        SELECT
+            range_merge(w.rest * int8multirange(b.ids * int8range(b.id, NULL))) AS span,
+            bit_and(COALESCE((
+                SELECT m.bits FROM events.outbox_mark m
+                WHERE m.subscriber = r.name AND m.block = b.id >> 10
+            ), 0::bit(1024))) AS bits
+        FROM readers r
+    ) shared
+    CROSS JOIN LATERAL (
+        SELECT
+            count(*) AS scanned,
+            bool_or(get_bit(shared.bits, (i.id & 1023)::int) = 0) AS lacking
+        FROM (
+            SELECT e.id
+            FROM events.outbox e
+            WHERE bit_count(shared.bits) < 1024
+                AND e.id >= lower(shared.span) AND e.id < upper(shared.span)
+            ORDER BY e.id
+            LIMIT 1024
+        ) i
+    ) page
+),
+-- unpublished: without a subscriber, the function returns all such events except dead letters.
+unpublished AS MATERIALIZED (
+    SELECT s.unmarked, s.reached
+    FROM events.outbox_scan(
+        NULL, sqlc.arg(ids)::text::int8multirange, true, sqlc.arg(most)::int
+    ) AS s (unmarked, reached)
+    WHERE sqlc.arg(only_unpublished)::boolean
+),
+reach AS MATERIALIZED (
+    SELECT LEAST(
+        (SELECT w.last_id FROM walk w WHERE w.budget <= 0),
+        (SELECT u.reached FROM unpublished u),
+        upper(sqlc.arg(ids)::text::int8multirange) - 1
+    ) AS id
+),
+-- present: the events of each block. Those in `bits` concern all subscribers. The early ones were
+-- published before the start time of some.
+present AS MATERIALIZED (
+    SELECT w.last_id >> 10 AS block, page.bits, page.early_ids, page.early_times
+    FROM walk w
+    CROSS JOIN LATERAL (
+        SELECT
+            bit_or(set_bit(0::bit(1024), (i.id & 1023)::int, (NOT i.early)::int)) AS bits,
+            array_agg(i.id) FILTER (WHERE i.early) AS early_ids,
+            array_agg(i.published_at) FILTER (WHERE i.early) AS early_times
+        FROM (
+            SELECT
+                e.id, e.published_at,
+                (e.published_at < (SELECT max(r.since) FROM readers r)) IS TRUE AS early
+            FROM events.outbox e
+            WHERE e.id >= lower(w.span) AND e.id < upper(w.span)
+            ORDER BY e.id
+            LIMIT 1024
+        ) i
+        WHERE COALESCE(i.published_at, 'infinity') >= (SELECT min(r.since) FROM readers r)
+    ) page
+    WHERE w.span IS NOT NULL
+    UNION ALL
+    SELECT i.id >> 10, bit_or(set_bit(0::bit(1024), (i.id & 1023)::int, 1)), NULL, NULL
+    FROM (
+        SELECT unnest(u.unmarked || ARRAY(
+            SELECT dead.id
+            FROM events.outbox_ranges(sqlc.arg(ids)::text::int8multirange) g
+            CROSS JOIN LATERAL (
+                SELECT d.id
+                FROM events.outbox d
+                WHERE d.published_at IS NULL AND d.next_retry_at = 'infinity'
+                    AND d.id BETWEEN g.first_id AND LEAST(g.last_id, u.reached)
+                ORDER BY d.id
+                OFFSET 0
+            ) dead
+            WHERE sqlc.arg(named)::boolean
+        )) AS id
+        FROM unpublished u
+    ) i
+    GROUP BY 1
+),
+lacking AS MATERIALIZED (
+    SELECT
+        r.name, p.block,
+        ~COALESCE((
+            SELECT m.bits FROM events.outbox_mark m
+            WHERE m.subscriber = r.name AND m.block = p.block
+        ), 0::bit(1024)) & (p.bits | COALESCE((
+            SELECT bit_or(set_bit(0::bit(1024), (i.id & 1023)::int, 1))
+            FROM (SELECT unnest(p.early_ids) AS id, unnest(p.early_times) AS published_at) i
+            WHERE i.published_at >= r.since
+        ), 0::bit(1024))) AS bits
+    FROM present p, readers r
+),
+newest AS MATERIALIZED (
+    SELECT e.id, e.occurred_at
+    FROM events.outbox e
+    WHERE e.id <= (SELECT h.id FROM reach h)
+    ORDER BY e.id DESC
+    LIMIT 1
+)
+SELECT
+    (SELECT h.id FROM reach h)::bigint AS reached,
+    COALESCE((SELECT n.id FROM newest n), -9223372036854775807)::bigint AS newest_id,
+    (SELECT n.occurred_at FROM newest n)::timestamptz AS newest_at,
+    pg_postmaster_start_time()::timestamptz AS server,
+    array_agg(k.name)::text[] AS subscribers,
+    array_agg(k.block)::bigint[] AS blocks,
+    array_agg(substr(bit_send(k.bits), 5))::bytea[] AS unmarked
+FROM lacking k
+WHERE bit_count(k.bits) > 0;
+
+-- name: SaveCheckpoints :many
+-- Replaces checkpoints, and returns their subscribers. All arrays are parallel. It skips a
+-- subscriber that is locked, or that no longer is as Checkpoints has read it (the was_ arrays). It
+-- skips all if the server's start time differs from `server`, as after a restart or a failover.
+--
+-- Losing this update in a crash is harmless, so the commit waits for fsync only if `durable` is
+-- set.
+WITH anchored AS MATERIALIZED (
+    SELECT unnest(array_agg(a.name)) AS name
+    FROM events.outbox_subscriber a
+    WHERE a.name = ANY (sqlc.arg(names)::text[]) AND a.unread <> '{(,)}'
+    GROUP BY a.anchor_id, a.anchor_at
+    HAVING events.outbox_checkpoint(min(a.name)) <> '{(,)}'
+),
+unchanged AS MATERIALIZED (
+    SELECT p.name, p.unread, p.anchor_id, p.anchor_at
+    FROM (
+        SELECT
+            unnest(sqlc.arg(names)::text[]) AS name,
+            unnest(sqlc.arg(was_valid)::boolean[]) AS was_valid,
+            unnest(sqlc.arg(was_unread)::text[]) AS was_unread,
+            unnest(sqlc.arg(was_anchor_id)::bigint[]) AS was_anchor_id,
+            unnest(sqlc.arg(was_since)::timestamptz[]) AS was_since,
+            unnest(sqlc.arg(unread)::text[]) AS unread,
+            unnest(sqlc.arg(anchor_id)::bigint[]) AS anchor_id,
+            unnest(sqlc.arg(anchor_at)::timestamptz[]) AS anchor_at
+    ) p
+    WHERE p.was_valid = (p.name IN (SELECT v.name FROM anchored v))
+        AND EXISTS (
+            SELECT FROM events.outbox_subscriber l
+            WHERE l.name = p.name
+                AND l.unread = p.was_unread::int8multirange
+                AND COALESCE(l.anchor_id, -9223372036854775807) = p.was_anchor_id
+                AND l.since = p.was_since
+            FOR NO KEY UPDATE SKIP LOCKED
+        )
+)
+UPDATE events.outbox_subscriber s
+SET unread = u.unread::int8multirange,
+    anchor_id = u.anchor_id,
+    anchor_at = u.anchor_at
+FROM unchanged u
+WHERE s.name = u.name
+    AND pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
+    AND (
+        SELECT
+            CASE
+                WHEN NOT sqlc.arg(durable)::boolean
+                THEN set_config('synchronous_commit', 'off', true)
+                ELSE 'as it is'
+            END
+    ) IS NOT NULL
+RETURNING s.name;
+
 -- name: AdvanceCheckpoint :one
+-- Only workers of earlier releases run this query. The tests compare its results with today's.
+--
 -- Scans about `most` rows between from_id and to_id, and removes the finished ids from a
 -- subscriber's checkpoint. `server` is the start time of the server from which to_id was read.
 -- After a restart or a failover that time differs, and the query returns no row.

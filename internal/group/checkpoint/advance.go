@@ -2,12 +2,9 @@ package checkpoint
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/timeout"
@@ -15,8 +12,10 @@ import (
 )
 
 const (
-	// sliceRows is the number of events that one statement scans, which takes about 5 ms.
+	// sliceRows is the number of events that one statement scans.
 	sliceRows = 20_000
+	// maxRanges is the number of ranges beyond which a checkpoint is not split further.
+	maxRanges = 2000
 	// statementTimeout limits the wait on an unresponsive connection.
 	statementTimeout = 30 * time.Second
 	// publishersTimeout is how long a round waits for open publishing transactions to end.
@@ -37,7 +36,11 @@ type Advancer struct {
 
 // Round advances the checkpoints of the given subscribers up to the horizon, the id up to which no
 // more events can be committed. upToDate is false if open transactions kept the horizon from
-// reaching the sequence's current value.
+// reaching the sequence's current value. The subscribers must belong to one group.
+//
+// A round has two passes. A subscriber leaves a pass after a slice's worth of its ids of which none
+// was removed, and resumes in the next round. So a backlog of any length costs two slices per
+// round.
 func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers []string) (upToDate bool, err error) {
 	timeoutCtx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
@@ -45,103 +48,112 @@ func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers [
 	if err != nil {
 		return false, err
 	}
-	anchors, err := q.Anchors(timeoutCtx, subscribers)
+	all, err := read(timeoutCtx, q, a.Horizon.Sequence, subscribers)
 	if err != nil {
-		return false, fmt.Errorf("read the checkpoints: %w", err)
+		return false, err
 	}
 
-	for _, name := range subscribers {
-		anchor := eventsdb.AnchorsRow{Name: name, AnchorID: BeforeAll}
-		i := slices.IndexFunc(anchors, func(row eventsdb.AnchorsRow) bool { return row.Name == name })
-		if i >= 0 {
-			anchor = anchors[i]
+	// The ids below the anchor belong to events that were in flight, blocked or in a backlog.
+	var above, below []*search
+	for _, c := range all {
+		after, resumes := a.resumeAfter[c.Name]
+		if !resumes {
+			after = BeforeAll
 		}
-		err = a.advance(ctx, q, anchor)
-		if err != nil {
-			return false, fmt.Errorf("advance the checkpoint of %s: %w", name, err)
-		}
+		final := c.ids.upTo(a.Horizon.ID())
+		above = append(above, newSearch(c, final.after(c.anchor())))
+		below = append(below, newSearch(c, final.upTo(c.anchor()).after(after)))
+	}
+	if err := a.pass(ctx, q, above); err != nil {
+		return false, err
+	}
+	if err := a.pass(ctx, q, below); err != nil {
+		return false, err
+	}
+	a.resumeAfter = make(map[string]int64)
+	for _, s := range unfinished(below) {
+		a.resumeAfter[s.Name] = s.rest[0].first - 1
 	}
 	return upToDate, nil
 }
 
-// advance shrinks one checkpoint in two passes, which scan one slice of events per statement. Each
-// pass stops at the first slice that removes no id, and resumes in the next round. So a backlog of
-// any length costs two slices per round.
-func (a *Advancer) advance(ctx context.Context, q *eventsdb.Queries, anchor eventsdb.AnchorsRow) error {
-	// First pass: scan the new events above the anchor.
-	p := eventsdb.AdvanceCheckpointParams{Subscriber: anchor.Name, FromID: anchor.AnchorID + 1, ToID: a.Horizon.ID()}
-	for p.FromID <= p.ToID {
-		slice, err := a.advanceSlice(ctx, q, p)
+// pass scans one slice after another, until each search has ended or has stopped making progress.
+func (a *Advancer) pass(ctx context.Context, q *eventsdb.Queries, searches []*search) error {
+	for {
+		searches = slices.DeleteFunc(unfinished(searches), func(s *search) bool { return s.fruitless >= 1 })
+		if len(searches) == 0 {
+			return nil
+		}
+		timeout.Progress(ctx)
+		sliceCtx, cancel := context.WithTimeout(ctx, statementTimeout)
+		err := a.Horizon.advance(sliceCtx, q, searches, allEvents, int64(a.size.Next(sliceRows)))
+		cancel()
+		a.size.Record(err)
 		if err != nil {
-			return err
+			return fmt.Errorf("advance the checkpoints: %w", err)
 		}
-		if slice.Ended || !slice.Advanced {
-			break
-		}
-		p.FromID = slice.Reached + 1
 	}
+}
 
-	// Second pass: rescan the events below the anchor that were in flight, blocked or in a backlog.
-	if !anchor.OpenBelow {
+// advance scans one slice, and removes its finished ids from the checkpoints. A search ends early
+// if its checkpoint cannot be written, or if the horizon was read on a different server.
+func (h *Horizon) advance(ctx context.Context, q *eventsdb.Queries, searches []*search, of scope, rows int64) error {
+	found, err := scan(ctx, q, searches, of, rows)
+	if err != nil {
+		return err
+	}
+	// A new subscriber's checkpoint is part of its registration, which must survive a crash.
+	p := eventsdb.SaveCheckpointsParams{Server: h.last.Server, Durable: of == unpublishedEvents}
+	changed := make(map[string]checkpoint)
+	for _, s := range searches {
+		if !found.Server.Time.Equal(h.last.Server.Time) {
+			s.rest = nil
+		}
+		scanned := s.rest.upTo(found.Reached)
+		s.rest = s.rest.after(found.Reached)
+		next := s.shrunk(scanned, found)
+		s.fruitless += scanned.size() / found.size
+		if !slices.Equal(next.ids, s.ids) {
+			s.fruitless = 0
+		} else if next.anchor() == s.anchor() {
+			continue
+		}
+		changed[s.Name] = next
+		addChange(&p, *s.checkpoint, next)
+	}
+	if len(changed) == 0 {
 		return nil
 	}
-	after, resumes := a.resumeAfter[anchor.Name]
-	if !resumes {
-		after = BeforeAll
-	}
-	delete(a.resumeAfter, anchor.Name)
-	p.ToID = min(p.ToID, anchor.AnchorID)
-	for {
-		p.FromID = after + 1
-		slice, err := a.advanceSlice(ctx, q, p)
-		if err != nil || slice.Ended {
-			return err
-		}
-		after = slice.Reached
-		if !slice.Advanced {
-			break
+
+	saved, err := q.SaveCheckpoints(ctx, p)
+	for _, s := range searches {
+		next, hasChanged := changed[s.Name]
+		if slices.Contains(saved, s.Name) {
+			*s.checkpoint = next
+		} else if hasChanged {
+			s.rest = nil
 		}
 	}
-	if a.resumeAfter == nil {
-		a.resumeAfter = make(map[string]int64)
-	}
-	a.resumeAfter[anchor.Name] = after
-	return nil
+	return err
 }
 
-func (a *Advancer) advanceSlice(ctx context.Context, q *eventsdb.Queries, p eventsdb.AdvanceCheckpointParams) (eventsdb.AdvanceCheckpointRow, error) {
-	timeout.Progress(ctx)
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
-	defer cancel()
-	p.Most = int32(a.size.Next(sliceRows))
-	slice, err := a.Horizon.advance(ctx, q, p)
-	a.size.Record(err)
-	return slice, err
-}
-
-// advance scans one slice. If the statement reaches a different server from the one that the
-// horizon was read on, the result has Ended set.
-func (h *Horizon) advance(ctx context.Context, q *eventsdb.Queries, p eventsdb.AdvanceCheckpointParams) (eventsdb.AdvanceCheckpointRow, error) {
-	p.Server = h.last.Server
-	slice, err := q.AdvanceCheckpoint(ctx, p)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return eventsdb.AdvanceCheckpointRow{Ended: true}, nil
+// Begin creates the checkpoints for new subscribers of a named group. They cover the unpublished
+// events and all ids above the horizon. Begin reads only unpublished events, in slices of pageSize
+// rows. So the caller must ensure afterwards that the subscribers need no event that is already
+// published.
+func Begin(ctx context.Context, q *eventsdb.Queries, h *Horizon, subscribers []string, pageSize int64) error {
+	if h.ID() <= 0 || len(subscribers) == 0 {
+		return nil
 	}
-	return slice, err
-}
-
-// Begin creates the checkpoint for a new subscriber of a named group. The checkpoint covers the
-// unpublished events and all ids above the horizon. Begin reads only unpublished events, in slices
-// of pageSize rows. So the caller must ensure afterwards that the subscriber needs no event that is
-// already published.
-func Begin(ctx context.Context, q *eventsdb.Queries, h *Horizon, subscriber string, pageSize int64) error {
-	p := eventsdb.AdvanceCheckpointParams{Subscriber: subscriber, FromID: BeforeAll + 1, ToID: h.ID(), OnlyUnpublished: true, Most: int32(pageSize)}
-	for h.ID() > 0 {
-		slice, err := h.advance(ctx, q, p)
-		if err != nil || slice.Ended {
-			return err
-		}
-		p.FromID = slice.Reached + 1
+	all, err := read(ctx, q, h.Sequence, subscribers)
+	var searches []*search
+	for _, c := range all {
+		searches = append(searches, newSearch(c, c.ids.upTo(h.ID())))
 	}
-	return nil
+	searches = unfinished(searches)
+	for err == nil && len(searches) > 0 {
+		err = h.advance(ctx, q, searches, unpublishedEvents, pageSize)
+		searches = unfinished(searches)
+	}
+	return err
 }

@@ -126,7 +126,7 @@ func (t *takeover) beginCheckpoint(ctx context.Context, name string, standby *pe
 	if t.Group == "" || !t.unpublishedOnly && standby == nil {
 		return nil
 	}
-	err := checkpoint.Begin(ctx, t.Queries, &t.advancer.Horizon, name, t.PageSize)
+	err := checkpoint.Begin(ctx, t.Queries, &t.advancer.Horizon, []string{name}, t.PageSize)
 	if err != nil {
 		return err
 	}
