@@ -179,6 +179,36 @@ func (q *Queries) BeginWithPeriod(ctx context.Context, arg BeginWithPeriodParams
 	return err
 }
 
+const EndNeedlessWalks = `-- name: EndNeedlessWalks :exec
+UPDATE events.outbox_subscriber s
+SET walked = NULL,
+    since = CASE s.group_name WHEN '' THEN 'infinity' ELSE '-infinity' END::timestamptz
+WHERE s.name = ANY ($1::text[])
+    AND s.walked IS NOT NULL
+    AND (
+        SELECT count(*) < $2::bigint AND count(page.published_at) = 0
+        FROM (
+            SELECT e.published_at
+            FROM events.outbox e
+            ORDER BY e.id
+            LIMIT $2::bigint
+        ) page
+    )
+`
+
+type EndNeedlessWalksParams struct {
+	Names    []string
+	PageSize int64
+}
+
+// Ends the subscribers' full walks, as Walk would, if one page shows that the table has no
+// published event. That is the case in a new outbox. Dropped types are left to a partial walk.
+// Index: outbox_pkey.
+func (q *Queries) EndNeedlessWalks(ctx context.Context, arg EndNeedlessWalksParams) error {
+	_, err := q.db.Exec(ctx, EndNeedlessWalks, arg.Names, arg.PageSize)
+	return err
+}
+
 const EndRegistration = `-- name: EndRegistration :exec
 UPDATE events.outbox_subscriber s
 SET registration = NULL

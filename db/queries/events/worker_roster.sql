@@ -531,6 +531,25 @@ RETURNING
     COALESCE(reached.id, 0)::bigint AS reached,
     (SELECT COALESCE(max(e.id), 0) FROM events.outbox e)::bigint AS last_id;
 
+-- name: EndNeedlessWalks :exec
+-- Ends the subscribers' full walks, as Walk would, if one page shows that the table has no
+-- published event. That is the case in a new outbox. Dropped types are left to a partial walk.
+-- Index: outbox_pkey.
+UPDATE events.outbox_subscriber s
+SET walked = NULL,
+    since = CASE s.group_name WHEN '' THEN 'infinity' ELSE '-infinity' END::timestamptz
+WHERE s.name = ANY (sqlc.arg(names)::text[])
+    AND s.walked IS NOT NULL
+    AND (
+        SELECT count(*) < sqlc.arg(page_size)::bigint AND count(page.published_at) = 0
+        FROM (
+            SELECT e.published_at
+            FROM events.outbox e
+            ORDER BY e.id
+            LIMIT sqlc.arg(page_size)::bigint
+        ) page
+    );
+
 -- name: HandledByAnotherGroup :one
 -- Reports whether another group handles a type of event that the inbox has received from another
 -- service. A subscriber must name the type exactly or, if by_pattern is set, match it with a

@@ -57,23 +57,17 @@ func (p Period) HasEventsFor(types []string) bool {
 	return !p.Waiting().Within(types...).IsEmpty()
 }
 
-// Begin writes the next periods of a group's subscribers. horizon is the id up to which no more
-// events can be committed, and sequence is the qualified name of the ids' sequence.
-func Begin(ctx context.Context, q *eventsdb.Queries, group string, list []Period, horizon int64, sequence string) error {
-	for _, p := range list {
-		err := q.BeginPeriod(ctx, eventsdb.BeginPeriodParams{
-			Subscriber: p.Subscriber,
-			GroupName:  group,
-			Served:     p.Served,
-			Awaited:    p.Awaited,
-			FromID:     min(horizon, math.MaxInt64-1) + 1,
-			Sequence:   sequence,
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+// Begin writes a subscriber's next period. horizon is the id up to which no more events can be
+// committed, and sequence is the qualified name of the ids' sequence.
+func Begin(ctx context.Context, q *eventsdb.Queries, group string, p Period, horizon int64, sequence string) error {
+	return q.BeginPeriod(ctx, eventsdb.BeginPeriodParams{
+		Subscriber: p.Subscriber,
+		GroupName:  group,
+		Served:     p.Served,
+		Awaited:    p.Awaited,
+		FromID:     min(horizon, math.MaxInt64-1) + 1,
+		Sequence:   sequence,
+	})
 }
 
 // Save writes the types of one subscriber's periods, or deletes them if no type waits in any.

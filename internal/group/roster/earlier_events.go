@@ -15,21 +15,39 @@ import (
 )
 
 // addSubscribers registers the new subscribers as missing, with their starting positions.
-func (t *takeover) addSubscribers(ctx context.Context, w work) (err error) {
+func (t *takeover) addSubscribers(ctx context.Context, w work) error {
 	added := w.changes.where(change.adds)
 	if len(added) > 0 && slices.ContainsFunc(slices.Concat(t.state.all(), t.state.others), record.isOwnPoller) {
-		err = t.finish(ctx, scans.EndPollersAttempts())
+		if err := t.finish(ctx, scans.EndPollersAttempts()); err != nil {
+			return err
+		}
 	}
-	for i := 0; i < len(added) && err == nil; i++ {
-		err = t.addSubscriber(ctx, w, added[i].after)
+	err := t.forEach(ctx, added, func(e Editor, c change) error { return t.addSubscriber(ctx, e, w, c.after) })
+	if err != nil {
+		return err
 	}
-	return err
+	if err := t.beginCheckpoints(ctx, added); err != nil {
+		return err
+	}
+	err = t.forEach(ctx, added, func(e Editor, c change) error {
+		// A move must tell the events that have waited from those that are merely unread.
+		if t.Group != "" && !w.moves().involve(c.after.name) {
+			if err := periods.MarkServed(ctx, e.Queries, c.after.periods, c.after.types); err != nil {
+				return err
+			}
+		}
+		return e.skipHandled(ctx, c.after.name)
+	})
+	if err != nil {
+		return err
+	}
+	return t.forEach(ctx, added, func(e Editor, c change) error { return t.reviewBacklog(ctx, e, w, c.after) })
 }
 
-func (t *takeover) addSubscriber(ctx context.Context, w work, r record) error {
-	since, standby := t.startOf(r)
+func (t *takeover) addSubscriber(ctx context.Context, e Editor, w work, r record) error {
+	since, _ := t.startOf(r)
 	p := eventsdb.AddSubscriberParams{Name: r.name, GroupName: t.Group, Types: r.types, Patterns: periods.Patterns(r.types), Since: since}
-	if err := t.Queries.AddSubscriber(ctx, p); err != nil {
+	if err := e.Queries.AddSubscriber(ctx, p); err != nil {
 		return err
 	}
 	// In the unnamed group, a dead letter looks pending only once it has become another's owed row.
@@ -37,24 +55,10 @@ func (t *takeover) addSubscriber(ctx context.Context, w work, r record) error {
 	if t.Group == "" {
 		_, dead.Patterns = flattenPatterns(w.failureRecipients)
 	}
-	if len(dead.Patterns) > 0 {
-		if err := t.finish(ctx, scans.PassDeadLetters(dead)); err != nil {
-			return err
-		}
+	if len(dead.Patterns) == 0 {
+		return nil
 	}
-	if err := t.beginCheckpoint(ctx, r.name, standby); err != nil {
-		return err
-	}
-	// A move must tell the events that have waited from those that are merely unread.
-	if t.Group != "" && !w.moves().involve(r.name) {
-		if err := periods.MarkServed(ctx, t.Queries, r.periods, r.types); err != nil {
-			return err
-		}
-	}
-	if err := t.skipHandled(ctx, r.name); err != nil {
-		return err
-	}
-	return t.reviewBacklog(ctx, w, r)
+	return e.finish(ctx, scans.PassDeadLetters(dead))
 }
 
 // startOf returns the time at which the events that a new subscriber gets were still unpublished.
@@ -94,24 +98,28 @@ func (e Editor) skipHandled(ctx context.Context, name string) error {
 }
 
 // reviewBacklog counts a new subscriber's old events or, with [Program.BeginNow], skips them.
-func (t *takeover) reviewBacklog(ctx context.Context, w work, r record) error {
-	var ids []int64
-	scan := scans.Unread(r.name, w.moves().unmoved(r.name, periods.NewSet(r.types, nil)), scans.Collect(&ids))
-	more, err := scan(ctx, t.Queries, t.PageSize)
-	if t.BeginNow && more && err == nil {
-		err = t.finish(ctx, scan)
+func (t *takeover) reviewBacklog(ctx context.Context, e Editor, w work, r record) error {
+	var ids []int64 // the old events of the last page
+	types := w.moves().unmoved(r.name, periods.NewSet(r.types, nil))
+	scan := scans.Unread(r.name, types, func(ctx context.Context, q *eventsdb.Queries, page []int64) error {
+		ids = page
+		for _, period := range r.periods {
+			ids = slices.DeleteFunc(ids, func(id int64) bool { return id >= period.FirstID })
+		}
+		if !t.BeginNow || len(ids) == 0 {
+			return nil
+		}
+		return q.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: r.name, Ids: ids})
+	})
+	if t.BeginNow {
+		return e.finish(ctx, scan)
 	}
-	for _, period := range r.periods {
-		ids = slices.DeleteFunc(ids, func(id int64) bool { return id >= period.FirstID })
-	}
+	more, err := scan(ctx, e.Queries, e.PageSize)
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	if t.BeginNow {
-		return t.Queries.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: r.name, Ids: ids})
-	}
 	newcomers := w.changes.where(change.adds).names()
-	keptBy, err := t.Queries.GroupsKeeping(ctx, eventsdb.GroupsKeepingParams{ID: slices.Min(ids), ExceptFor: newcomers})
+	keptBy, err := e.Queries.GroupsKeeping(ctx, eventsdb.GroupsKeepingParams{ID: slices.Min(ids), ExceptFor: newcomers})
 	t.reports = append(t.reports, func() {
 		t.Log.Info().Str("subscriber", r.name).Int("events", len(ids)).Bool("at_least", more).Strs("kept_by", keptBy).
 			Msg("subscriber_begins_with_backlog: these events are older than the subscriber")
@@ -119,21 +127,24 @@ func (t *takeover) reviewBacklog(ctx context.Context, w work, r record) error {
 	return err
 }
 
-// beginCheckpoint records the ids that a new subscriber of a named group has to read: the events
+// beginCheckpoints records the ids that new subscribers of a named group have to read: the events
 // that were unpublished when the standby's period began, or else now. published_at has no index, so
 // any other start time gets no checkpoint, and needs a backfill.
-func (t *takeover) beginCheckpoint(ctx context.Context, name string, standby *periods.Period) error {
-	if t.Group == "" || !t.unpublishedOnly && standby == nil {
-		return nil
-	}
-	err := checkpoint.Begin(ctx, t.Queries, &t.advancer.Horizon, []string{name}, t.PageSize)
+func (t *takeover) beginCheckpoints(ctx context.Context, added changes) error {
+	added = added.where(func(c change) bool {
+		_, standby := t.startOf(c.after)
+		return t.Group != "" && (t.unpublishedOnly || standby != nil)
+	})
+	err := checkpoint.Begin(ctx, t.Queries, &t.advancer.Horizon, added.names(), t.PageSize)
 	if err != nil {
 		return err
 	}
-	if standby != nil {
-		return t.Queries.BeginWithPeriod(ctx, eventsdb.BeginWithPeriodParams{Subscriber: name, Number: standby.Number})
-	}
-	return t.Queries.BeginNow(ctx, name)
+	return t.forEach(ctx, added, func(e Editor, c change) error {
+		if _, standby := t.startOf(c.after); standby != nil {
+			return e.Queries.BeginWithPeriod(ctx, eventsdb.BeginWithPeriodParams{Subscriber: c.after.name, Number: standby.Number})
+		}
+		return e.Queries.BeginNow(ctx, c.after.name)
+	})
 }
 
 // claim assigns unclaimed events to the subscribers that now want them. An unclaimed event became a

@@ -46,6 +46,29 @@ func queueWaiting(r record, types []string, queued map[string]int64) (list []sca
 	return list
 }
 
+// hasOwed reports whether a subscriber has any owed row.
+func (e Editor) hasOwed(ctx context.Context, name string) (bool, error) {
+	var ids []int64
+	_, err := scans.Owed(name, scans.Collect(&ids))(ctx, e.Queries, 1)
+	return len(ids) > 0, err
+}
+
+// mayNeedScans reports whether a change can affect any waiting event or owed row. It only reads,
+// and no more than one page of each period.
+func (e Editor) mayNeedScans(ctx context.Context, c change) (bool, error) {
+	for _, period := range c.before.periods {
+		if !period.HasEventsFor(c.after.types) {
+			continue
+		}
+		search := periods.NewSearch()
+		ids, err := search.Next(ctx, e.Queries, period, c.after.types, e.PageSize)
+		if err != nil || len(ids) > 0 || !search.Done {
+			return true, err
+		}
+	}
+	return e.hasOwed(ctx, c.after.name)
+}
+
 // followTypes revives the dead letters of r whose type has returned, and makes the retries of its
 // dropped types due, so that they become dead letters and stop blocking their aggregates.
 func (r record) followTypes(ctx context.Context, q *eventsdb.Queries, ids []int64) error {

@@ -180,11 +180,12 @@ func (t *takeover) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Qu
 		t.prepared = true
 		return true, t.prepareCheckpoints(ctx, q, w.changes)
 	}
-	return true, withRosterLock(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	return true, withRosterLock(ctx, conn, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		w, err := t.readAndPlan(ctx, q, number)
 		if err != nil {
 			return err
 		}
+		t.tx = tx
 		t.Queries = q
 		return t.step(ctx, w)
 	})

@@ -84,12 +84,14 @@ func (r *Registrar) beginPeriods(ctx context.Context, conn *pgx.Conn, q *eventsd
 	if _, err := horizon.Await(ctx, q, publishersTimeout); err != nil {
 		return nil, err
 	}
-	err = withRosterLock(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	err = withRosterLock(ctx, conn, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		wanted, err = r.readWantedPeriods(ctx, q)
 		if err != nil {
 			return err
 		}
-		return periods.Begin(ctx, q, r.Group, wanted, horizon.ID(), r.Sequence)
+		return pipelined(ctx, tx, wanted, func(q *eventsdb.Queries, p periods.Period) error {
+			return periods.Begin(ctx, q, r.Group, p, horizon.ID(), r.Sequence)
+		})
 	})
 	return wanted, err
 }

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/scans"
@@ -16,7 +18,8 @@ import (
 // a worker of an old release may have changed more events, so the next attempt must start over.
 type takeover struct {
 	*Registrar
-	Editor // of the current transaction
+	Editor        // of tx
+	tx     pgx.Tx // the current transaction
 
 	state, next state // as last read, and as planned from that
 
@@ -49,7 +52,11 @@ func (t *takeover) step(ctx context.Context, w work) error {
 	// Adding and dropping types can take many transactions, because an interruption does no harm.
 	// The scans start over if a standby or another replica has changed the records meanwhile.
 	if !reflect.DeepEqual(t.state.records, t.scannedFor) {
-		t.scans = slices.Concat(t.queueScans(w), retypeScans(w))
+		rest, err := t.withoutEmptyScans(ctx, w)
+		if err != nil {
+			return err
+		}
+		t.scans = slices.Concat(t.queueScans(rest), retypeScans(rest))
 		t.scannedFor = t.state.records
 	}
 	if len(t.scans) == 0 {
@@ -60,6 +67,34 @@ func (t *takeover) step(ctx context.Context, w work) error {
 		t.scans = t.scans[1:]
 	}
 	return err
+}
+
+// forEach calls do for all changes in shared round trips: see [pipelined]. do must use the editor
+// that it is given, and not t's own.
+func (t *takeover) forEach(ctx context.Context, list changes, do func(Editor, change) error) error {
+	return pipelined(ctx, t.tx, list, func(q *eventsdb.Queries, c change) error {
+		return do(Editor{Queries: q, PageSize: t.PageSize}, c)
+	})
+}
+
+// withoutEmptyScans returns w without the changes whose scans would find nothing. The scans
+// themselves share no round trips, because each locks its own rows in order.
+func (t *takeover) withoutEmptyScans(ctx context.Context, w work) (work, error) {
+	if len(w.failureRecipients) > 0 { // Row failures are about to become owed rows.
+		var failed []int64
+		_, err := scans.RowFailures(scans.Collect(&failed))(ctx, t.Queries, 1)
+		if err != nil || len(failed) > 0 {
+			return w, err
+		}
+		w.failureRecipients = nil
+	}
+	needed := make(map[string]bool)
+	err := t.forEach(ctx, w.changes.where(change.affectsEvents), func(e Editor, c change) (err error) {
+		needed[c.after.name], err = e.mayNeedScans(ctx, c)
+		return err
+	})
+	w.changes = w.changes.where(func(c change) bool { return needed[c.after.name] })
+	return w, err
 }
 
 // handOver applies work with renames or moves in a single transaction. Otherwise the old release
@@ -116,11 +151,44 @@ func retypeScans(w work) (list []scans.Scan) {
 
 // save stores the next state, once all events are prepared for it.
 func (t *takeover) save(ctx context.Context, w work) error {
-	for _, c := range w.changes {
-		if err := t.saveChange(ctx, c); err != nil {
+	retires := make(map[string]bool)
+	err := t.forEach(ctx, w.changes.where(change.empties), func(e Editor, c change) error {
+		owed, err := e.hasOwed(ctx, c.after.name)
+		retires[c.after.name] = !owed
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	err = t.forEach(ctx, w.changes.where(change.affectsEvents), func(e Editor, c change) error {
+		if retires[c.after.name] {
+			return nil
+		}
+		// A handled event of a dropped type must not seem to wait for the type's return.
+		if err := e.settleReceipts(ctx, c.after.name, c.after.types); err != nil {
 			return err
 		}
-		if err := t.saveLineage(ctx, t.next, c.after); err != nil {
+		return periods.MarkServed(ctx, e.Queries, c.before.periods, c.after.types)
+	})
+	if err != nil {
+		return err
+	}
+	// Each call's first statement writes its subscriber, so those rows are locked in order.
+	err = t.forEach(ctx, w.changes, func(e Editor, c change) error {
+		if retires[c.after.name] {
+			return e.retire(ctx, c.after.name)
+		}
+		if err := t.saveChange(ctx, e, c); err != nil {
+			return err
+		}
+		return e.saveLineage(ctx, t.next, c.after)
+	})
+	if err != nil {
+		return err
+	}
+	if names := w.changes.where(change.beginsBackfill).names(); len(names) > 0 {
+		err := t.Queries.EndNeedlessWalks(ctx, eventsdb.EndNeedlessWalksParams{Names: names, PageSize: t.PageSize})
+		if err != nil {
 			return err
 		}
 	}
@@ -130,27 +198,9 @@ func (t *takeover) save(ctx context.Context, w work) error {
 	return t.Queries.SetGroupStamps(ctx, eventsdb.SetGroupStampsParams{Name: t.Group, Stamps: t.Hooked})
 }
 
-func (t *takeover) saveChange(ctx context.Context, c change) error {
-	if c.empties() {
-		var owed []int64
-		if _, err := scans.Owed(c.after.name, scans.Collect(&owed))(ctx, t.Queries, 1); err != nil {
-			return err
-		}
-		if len(owed) == 0 {
-			return t.retire(ctx, c.after.name)
-		}
-	}
-	if c.retypes() || c.catchesUp() {
-		// A handled event of a dropped type must not seem to wait for the type's return.
-		if err := t.settleReceipts(ctx, c.after.name, c.after.types); err != nil {
-			return err
-		}
-		if err := periods.MarkServed(ctx, t.Queries, c.before.periods, c.after.types); err != nil {
-			return err
-		}
-	}
+func (t *takeover) saveChange(ctx context.Context, e Editor, c change) error {
 	if c.needsSaving() {
-		if err := t.saveTypes(ctx, c.after, c.before.needsBackfill); err != nil {
+		if err := e.saveTypes(ctx, c.after, c.before.needsBackfill); err != nil {
 			return err
 		}
 	}
@@ -160,7 +210,7 @@ func (t *takeover) saveChange(ctx context.Context, c change) error {
 	if c.before.isOwnPoller() {
 		t.Log.Warn().Msg("own_poller_retired: this worker has no group, so it sets published_at; your own poller must be stopped")
 	}
-	return t.Queries.SetMissing(ctx, []string{c.after.name})
+	return e.Queries.SetMissing(ctx, []string{c.after.name})
 }
 
 func (t *takeover) reportHandOver(w work) {

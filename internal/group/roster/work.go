@@ -72,6 +72,11 @@ func (c change) catchesUp() bool {
 	return c.after.status == active && c.before.waitsFor(c.after.types...)
 }
 
+// affectsEvents reports whether existing events can change their meaning for the subscriber.
+func (c change) affectsEvents() bool { return c.retypes() || c.catchesUp() }
+
+func (c change) beginsBackfill() bool { return c.before.needsBackfill && c.after.status == active }
+
 // needsSaving reports whether the subscriber's types and settings must be written.
 func (c change) needsSaving() bool {
 	outdated := c.before.needsBackfill || !maps.Equal(c.before.received, c.after.received)
