@@ -96,17 +96,22 @@ func outcomeSummary(p admin.Progress) string {
 	return text
 }
 
-// failureLines names the first events that failed again.
+// failureLines names the first events that failed again, with a line for each subscriber's error.
 func failureLines(p admin.Progress) string {
 	var b strings.Builder
 	for _, e := range p.FailedEvents {
-		text := e.LastError
+		var texts []string
 		for _, l := range e.LackedBy {
 			if l.LastError != "" {
-				text = SubscriberLabel(l.Subscriber) + ": " + errtext.WithoutBrokerAddress(l.LastError)
+				texts = append(texts, SubscriberLabel(l.Subscriber)+": "+errtext.WithoutBrokerAddress(l.LastError))
 			}
 		}
-		fmt.Fprintf(&b, "  %d %s: %s\n", e.ID, words.Clean(e.EventType), words.Clean(errtext.WithoutBrokerAddress(text)))
+		if len(texts) == 0 {
+			texts = []string{errtext.WithoutBrokerAddress(e.LastError)}
+		}
+		for _, text := range texts {
+			fmt.Fprintf(&b, "  %d %s: %s\n", e.ID, words.Clean(e.EventType), words.Clean(text))
+		}
 	}
 	return b.String()
 }
