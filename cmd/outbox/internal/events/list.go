@@ -52,7 +52,8 @@ subscribers, it has a line for each subscriber that has not received it.
 100,000 events at most, says how far it went, and prints the command that continues. See
 docs/console.md for the syntax of --data.
 
-On a terminal, lines are truncated to fit. In a pipe, and with -o wide, they are complete.`
+On a terminal, long values are shortened, or move below their line. In a pipe, and with -o wide,
+each line is complete.`
 
 	var filter admin.Filter
 	page := admin.Page{Limit: 50}
@@ -158,13 +159,13 @@ func (p *Page) Text(display screen.Screen) string {
 	table := screen.Table{Columns: []screen.Column{
 		{Title: "ID"},
 		{Title: "STATE"},
-		{Title: "TYPE", MinWidth: 16, CutMiddle: true},
-		{Title: "SUBSCRIBER", MinWidth: 10, CutMiddle: true},
+		{Title: "TYPE", MinWidth: 36, Shorten: screen.ShortType, Distinct: true},
+		{Title: "SUBSCRIBER", MinWidth: 10, CutMiddle: true, Distinct: true, Below: true},
 		{Title: "WHEN", DropPriority: 2},
 		{Title: "NEXT", DropPriority: 1},
 		{Title: "ATTEMPTS", AlignRight: true, DropPriority: 3},
 		{Title: "AGGREGATE", DropPriority: 4},
-		{Title: "ERROR", MinWidth: 27},
+		{Title: "ERROR", MinWidth: 27, Shorten: screen.ShortError, Below: true},
 	}}
 
 	when := screen.Ago
@@ -198,7 +199,7 @@ func (p *Page) Text(display screen.Screen) string {
 				{Text: fmt.Sprint(e.ID)},
 				{Text: string(l.Standing()), Tone: StateTone(l.State)},
 				{Text: e.EventType},
-				{Text: subscriber},
+				{Text: subscriber, Whole: l.State == admin.Retrying || l.State == admin.Dead},
 				{Text: when(p.now, &e.OccurredAt)},
 				{Text: next(p.now, l.NextRetryAt)},
 				{Text: screen.NonZero(l.Attempts)},

@@ -84,7 +84,7 @@ func (l scheduledList) Text(display screen.Screen) string {
 		{Title: "KEY", MinWidth: 16, CutMiddle: true},
 		{Title: "DUE"},
 		{Title: "STATE"},
-		{Title: "TYPE", MinWidth: 12, CutMiddle: true, DropPriority: 1},
+		{Title: "TYPE", MinWidth: 12, Shorten: screen.ShortType, Distinct: true, DropPriority: 1},
 		{Title: "AGGREGATE", MinWidth: 12, DropPriority: 2},
 		{Title: "ERROR", MinWidth: 12},
 	}}

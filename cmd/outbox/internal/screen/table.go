@@ -19,17 +19,32 @@ type Column struct {
 	// MinWidth is the width that the column may be truncated to. Zero disables truncation.
 	MinWidth int
 	// CutMiddle truncates in the middle, for values whose end matters as much as their start.
-	CutMiddle  bool
+	CutMiddle bool
+	// Shorten replaces the usual truncation. It may be nil.
+	Shorten func(text string, width int) string
+	// Distinct forbids a truncation that makes two different values look the same.
+	Distinct bool
+	// Below moves the column's cells below their rows if the table is too cramped for its names.
+	Below      bool
 	AlignRight bool
 	// DropPriority allows omitting the column if the row is too wide. The highest value is dropped
 	// first. Zero means never.
 	DropPriority int
 }
 
+func (c Column) cut(text string, width int) string {
+	if c.Shorten != nil {
+		return c.Shorten(text, width)
+	}
+	return Cut(text, width, c.CutMiddle)
+}
+
 // Cell is a value in a table.
 type Cell struct {
 	Text string
 	Tone Tone
+	// Whole forbids truncation. If the text is wider than its column, the row takes several lines.
+	Whole bool
 }
 
 const (
@@ -64,21 +79,40 @@ func (s Screen) Table(t Table) string {
 		}
 	}
 	if !unlimited {
-		widths = fit(t.Columns, widths, s.Width)
+		widths = s.layOut(t.Columns, widths, rows)
+		keepDistinct(t.Columns, widths, rows)
 	}
 
 	titles := make([]Cell, len(t.Columns))
 	for c, column := range t.Columns {
-		titles[c] = Cell{column.Title, Faint}
+		titles[c] = Cell{Text: Cut(column.Title, widths[c], column.CutMiddle), Tone: Faint}
 	}
 	var b strings.Builder
-	for _, row := range append([][]Cell{titles}, rows...) {
+	b.WriteString(s.row(t.Columns, widths, titles) + "\n")
+	for _, row := range rows {
 		b.WriteString(s.row(t.Columns, widths, row) + "\n")
+		b.WriteString(s.below(t.Columns, widths, row))
 	}
 	return b.String()
 }
 
-// row returns one line. A column of width 0 is left out.
+// layOut returns the widths of the columns on a terminal.
+func (s Screen) layOut(columns []Column, natural []int, rows [][]Cell) []int {
+	widths := fit(columns, natural, s.Width)
+	if !cramped(columns, widths, rows) {
+		return widths
+	}
+	remaining := slices.Clone(natural)
+	for c, column := range columns {
+		if column.Below {
+			remaining[c] = 0
+		}
+	}
+	return fit(columns, remaining, s.Width)
+}
+
+// row returns one row. A column of width 0 is left out. After a Whole cell that is wider than its
+// column, the row continues on the next line.
 func (s Screen) row(columns []Column, widths []int, row []Cell) string {
 	var b strings.Builder
 	blanks := 0 // Spaces are deferred, so that no line ends with one.
@@ -86,7 +120,13 @@ func (s Screen) row(columns []Column, widths []int, row []Cell) string {
 		if widths[c] == 0 {
 			continue
 		}
-		text := Cut(cell.Text, widths[c], columns[c].CutMiddle)
+		if cell.Whole && Width(cell.Text) > widths[c] {
+			start := rowWidth(widths[:c]) + gap
+			b.WriteString(strings.Repeat(" ", blanks) + s.overflow(cell, start) + "\n")
+			blanks = start + widths[c] + gap
+			continue
+		}
+		text := columns[c].cut(cell.Text, widths[c])
 		padding := widths[c] - Width(text)
 		if s.Width > 0 {
 			text = resetDirection(text)
@@ -101,7 +141,7 @@ func (s Screen) row(columns []Column, widths []int, row []Cell) string {
 		}
 		blanks += padding + gap
 	}
-	return b.String()
+	return strings.TrimSuffix(b.String(), "\n")
 }
 
 // fit returns column widths that fit into available. It shrinks columns to MinWidth, drops columns

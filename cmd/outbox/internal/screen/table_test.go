@@ -80,7 +80,7 @@ ID  STATE  TYPE   WHEN
 
 func TestColour(t *testing.T) {
 	t.Parallel()
-	table := Table{Columns: columns[:2], Rows: [][]Cell{{{Text: "7"}, {"dead", Bad}}}}
+	table := Table{Columns: columns[:2], Rows: [][]Cell{{{Text: "7"}, {Text: "dead", Tone: Bad}}}}
 	if got, want := (Screen{Width: 80, Colour: true}).Table(table), "\x1b[2mID\x1b[0m  \x1b[2mSTATE\x1b[0m\n 7  \x1b[31mdead\x1b[0m\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
