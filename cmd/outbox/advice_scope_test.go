@@ -109,7 +109,7 @@ var adviceRows = []adviceRow{
 
 // harmlessCommands change no event that a subscriber waits for.
 var harmlessCommands = []string{
-	"outbox status", "outbox doctor", "outbox events list", "outbox events show", "outbox dead list",
+	"outbox status", "outbox doctor", "outbox catalogue", "outbox events list", "outbox events show", "outbox dead list",
 	"outbox group list", "outbox subscriber list", "outbox scheduled list", "outbox archive --dry-run", "timedatectl",
 	"outbox run", "outbox publish", // Only an outbox without a subscriber or an event suggests them.
 }

@@ -54,7 +54,7 @@ func TestCompletion(t *testing.T) {
 		"events retry --state ":                          {"retrying", "dead"},
 		"events list -o ":                                {"text", "wide", "json"},
 		"migrate notify ":                                {"gated", "always", "off"},
-		"status --database-url " + db.URL + " --output ": {"text", "json"},
+		"status --database-url " + db.URL + " --output ": {"text", "wide", "json"},
 	} {
 		pgtest.Eventually(t, func() error { // a completion gives up if the machine is busy
 			if got := completions(t, there, line); strings.Join(got, "|") != strings.Join(want, "|") {

@@ -110,7 +110,7 @@ func TestWrongCommandLine(t *testing.T) {
 		{"unknown log level", "run --sink stdout --log-level verbose", nil, `--log-level: "verbose" is not one of trace, debug, info, warn, error`},
 		{"unknown log format", "run --sink stdout --log-format xml", nil, `--log-format: "xml" is not one of auto, json, console`},
 		{"unknown ordering", "run --sink stdout --ordering total", nil, `--ordering: "total" is not one of per-aggregate, none`},
-		{"unknown output", "status -o yaml", nil, `--output: "yaml" is not one of text, json`},
+		{"unknown output", "status -o yaml", nil, `--output: "yaml" is not one of text, wide, json`},
 		{"batch sizes the wrong way round", "run --sink stdout --batch-size 100 --max-batch-size 10", nil, "--batch-size 100 is more than --max-batch-size 10"},
 		{"poll intervals the wrong way round", "run --sink stdout --degraded-poll-interval 2s", nil, "--degraded-poll-interval 2s is longer than --poll-interval 1s"},
 

@@ -20,6 +20,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -105,9 +106,9 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 		e.add("workers", ResultProblem, noWorkerRemedy(o), "nobody delivers: %s", summary)
 	}
 
-	for _, p := range o.Problems {
+	for _, p := range view.FoldProblems(o.Problems) {
 		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting || p.Kind == admin.ProblemAwaited || p.Kind == admin.ProblemDegraded {
-			e.statusProblems = append(e.statusProblems, p.Title)
+			e.statusProblems = append(e.statusProblems, p)
 			continue
 		}
 		e.addProblem(p)
@@ -164,9 +165,7 @@ func (e *Examination) checkSubscriptions(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	unseen, err := admin.UnseenTypes(ctx, e.Conn)
-	for _, u := range unseen {
-		e.add("subscriptions", ResultNote, "", "%s", u)
-	}
+	e.addUnseen(unseen)
 	return "no subscription looks misspelt", err
 }
 

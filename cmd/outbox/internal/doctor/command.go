@@ -23,7 +23,8 @@ func NewCommand(app *cli.App) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check the database and the workers, and suggest fixes",
 		Long: `Check the database and the workers. Each problem comes with the command or the SQL
-that fixes it. The exit code is 1 if there is a problem.
+that fixes it. The exit code is 1 if there is a problem. Repeated findings are folded into one,
+and -o json lists them all.
 
 It changes nothing. It sends one notification, on a channel of its own.
 

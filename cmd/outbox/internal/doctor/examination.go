@@ -13,10 +13,9 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
-	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/timeout"
-	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/worker/preflight"
@@ -33,8 +32,8 @@ type Examination struct {
 	limits       Limits
 	q            *eventsdb.Queries
 	server       eventsdb.DoctorServerRow
-	// statusProblems has the titles of the problems that only `outbox status` explains.
-	statusProblems []string
+	// statusProblems has the problems that only `outbox status` explains.
+	statusProblems []view.Problem
 	// canReadStatus is set if the role can read everything that `outbox status` shows.
 	canReadStatus bool
 	// lock is the lock that blocks reads of a table, or nil.
@@ -53,6 +52,11 @@ type Finding struct {
 	Result Result `json:"result"`
 	Text   string `json:"text"`
 	Do     string `json:"do,omitempty"` // the command or SQL that fixes it
+
+	// These fields change only the text output.
+	folded   bool   // another finding stands for this one
+	summary  string // replaces Text
+	likewise string // follows Do
 }
 
 // Result classifies a Finding. Only ResultProblem makes the command fail.
@@ -66,8 +70,12 @@ const (
 )
 
 func (e *Examination) add(check string, r Result, remedy, format string, args ...any) {
-	e.Findings = append(e.Findings, Finding{check, r, errtext.OneLine(fmt.Sprintf(format, args...)), remedy})
+	text := errtext.OneLine(fmt.Sprintf(format, args...))
+	e.Findings = append(e.Findings, Finding{Check: check, Result: r, Text: text, Do: remedy})
 }
+
+// last returns the finding that was added last.
+func (e *Examination) last() *Finding { return &e.Findings[len(e.Findings)-1] }
 
 // Count returns the number of findings with result r.
 func (e *Examination) Count(r Result) (n int) {
@@ -151,8 +159,19 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		e.add("server", ResultUnknown, "", "not checked until the lock ends: %s", strings.Join(skipped, ", "))
 	}
 	if len(e.statusProblems) > 0 {
-		e.add("events", ResultNote, "", "see `outbox status`: %s", firstAndCount(e.statusProblems))
+		e.addStatusProblems()
 	}
+}
+
+// addStatusProblems refers to `outbox status` in one note.
+func (e *Examination) addStatusProblems() {
+	const prefix = "see `outbox status`: "
+	var titles []string
+	for _, p := range e.statusProblems {
+		titles = append(titles, p.Title)
+	}
+	e.add("events", ResultNote, "", prefix+"%s", firstAndCount(titles))
+	e.last().summary = prefix + foldedTitles(e.statusProblems)
 }
 
 func (e *Examination) setConn(conn *pgx.Conn) {
@@ -206,11 +225,11 @@ func (e *Examination) hasFinding(check string) bool {
 
 func (e *Examination) addIncident(found *incident.Incident) {
 	p, _ := admin.ProblemOf(found) // The conversion succeeds for every incident.
-	e.addProblem(p)
+	e.addProblem(view.Problem{Problem: p})
 }
 
 // addProblem reports a problem in the words of `outbox status`.
-func (e *Examination) addProblem(p admin.Problem) {
+func (e *Examination) addProblem(p view.Problem) {
 	check := "workers"
 	switch p.Kind {
 	case admin.ProblemLocked, admin.ProblemConnections:
@@ -224,8 +243,11 @@ func (e *Examination) addProblem(p admin.Problem) {
 		check = "indexes"
 	}
 	e.add(check, ResultProblem, p.Remedies[0].Command, "%s. %s %s:", p.Title, p.Text, p.Remedies[0].When)
+	e.last().folded = p.Repeats
+	e.last().likewise = p.Likewise()
 	for _, other := range p.Remedies[1:] {
 		e.add(check, ResultNote, other.Command, "%s. %s:", p.Title, other.When)
+		e.last().folded = p.Repeats
 	}
 }
 
@@ -241,42 +263,6 @@ func (e *Examination) addObstacle(ctx context.Context, o preflight.Obstacle) {
 		}
 	}
 	e.add(o.Check, ResultProblem, o.Do, "%s", o.Text)
-}
-
-// resultStyles gives the order and appearance of results in the text output.
-var resultStyles = []struct {
-	result Result
-	mark   string
-	tone   screen.Tone
-}{
-	{ResultProblem, "✗", screen.Bad},
-	{ResultNote, "!", screen.Warning},
-	{ResultUnknown, "?", screen.Warning},
-	{ResultOK, "✓", screen.Good},
-}
-
-// Text lists the findings with problems first, each followed by its remedy.
-func (e *Examination) Text(display screen.Screen) string {
-	var b strings.Builder
-	for _, kind := range resultStyles {
-		for _, f := range e.Findings {
-			if f.Result != kind.result {
-				continue
-			}
-			prefix := display.Paint(kind.tone, kind.mark) + " "
-			for _, line := range screen.Wrap(words.Clean(f.Text), max(display.Width-2, 0)) {
-				b.WriteString(prefix + line + "\n")
-				prefix = "  "
-			}
-			if f.Do != "" {
-				b.WriteString("    " + display.Paint(screen.Bold, words.Clean(f.Do)) + "\n")
-			}
-		}
-		if kind.result != ResultOK && e.Count(kind.result) > 0 && e.Count(ResultOK) > 0 {
-			b.WriteString("\n")
-		}
-	}
-	return b.String()
 }
 
 // firstAndCount returns the first text, and the number of further ones.

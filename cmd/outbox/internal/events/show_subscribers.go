@@ -7,11 +7,12 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// subscribers returns the event's outcome for each subscriber.
+// subscribers returns the event's outcome for each subscriber, with failures first.
 func (d eventDetail) subscribers() (facts []screen.Fact) {
 	add := func(subscriber, answer string, tone screen.Tone) {
 		facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel(subscriber) + ": " + answer, Tone: tone})
@@ -23,8 +24,9 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 		}
 	}
 
-	for _, o := range d.Outcomes {
-		answer := strings.ReplaceAll(string(o.Answer), "_", " ")
+	listed, folded := d.foldOutcomes()
+	for _, o := range listed {
+		answer := answerText(o)
 		tone := screen.Plain
 		switch o.Answer {
 		case admin.AnswerOutstanding:
@@ -33,17 +35,48 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 		case admin.AnswerDelivered:
 			tone = screen.Good
 		}
-		if o.Reason != "" {
-			answer += " (" + words.Clean(o.Reason) + ")"
-		}
-		add(o.Subscriber, answer, tone)
+		add(o.Subscriber, answer+reasonText(o), tone)
 		// LackedBy lists the outstanding deliveries by subscriber. If it is empty, the state
 		// applies to the whole event, and the header already shows the failure.
 		if o.Outstanding != nil && len(d.LackedBy) > 0 {
 			facts = append(facts, d.failureFacts(*o.Outstanding)...)
 		}
 	}
-	return facts
+	return append(facts, folded...)
+}
+
+// foldOutcomes returns the outcomes that get a line each, and the lines that stand for the others.
+// Subscribers share a line if the answer is "not subscribed" or "unknown" for the same reason.
+func (d eventDetail) foldOutcomes() (listed []admin.Outcome, folded []screen.Fact) {
+	sharing := make(map[string][]string)
+	for _, o := range d.Outcomes {
+		if o.Answer == admin.AnswerNotSubscribed || o.Answer == admin.AnswerUnknown {
+			text := answerText(o) + reasonText(o)
+			sharing[text] = append(sharing[text], o.Subscriber)
+		}
+	}
+	var failed []admin.Outcome
+	for _, o := range d.Outcomes {
+		text := answerText(o) + reasonText(o)
+		switch names := sharing[text]; {
+		case o.Failed():
+			failed = append(failed, o)
+		case len(names) < view.FoldFrom:
+			listed = append(listed, o)
+		case o.Subscriber == names[0]:
+			folded = append(folded, screen.Fact{Name: "subscribers", Text: fmt.Sprintf("%d %s; -o json lists them", len(names), text)})
+		}
+	}
+	return append(failed, listed...), folded
+}
+
+func answerText(o admin.Outcome) string { return strings.ReplaceAll(string(o.Answer), "_", " ") }
+
+func reasonText(o admin.Outcome) string {
+	if o.Reason == "" {
+		return ""
+	}
+	return " (" + words.Clean(o.Reason) + ")"
 }
 
 // failureFacts returns one subscriber's error, the number of blocked events, and the remedies.

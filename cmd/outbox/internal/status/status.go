@@ -56,6 +56,7 @@ locked against reads, the command names the holder and exits with 1.`,
 	}
 
 	return view.Command(app, cmd, view.Options{
+		Wide:         true,
 		Watch:        true,
 		ReportsLocks: true,
 		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
@@ -99,7 +100,7 @@ func (s *statusReport) Text(display screen.Screen) string {
 		b.WriteString("\n" + display.Table(groupTable(s.Overview)))
 	}
 	if len(s.Subscribers) > 0 {
-		b.WriteString("\n" + display.Table(s.subscriberTable()))
+		b.WriteString("\n" + s.subscribersText(display))
 	}
 	if len(s.Workers.Owners)+len(s.Workers.StandingBy) > 0 {
 		b.WriteString("\n" + display.Table(s.workerTable()))
@@ -115,7 +116,6 @@ func (s *statusReport) Text(display screen.Screen) string {
 func (s *statusReport) verdictText(display screen.Screen) string {
 	var b strings.Builder
 	b.WriteString(display.Paint(verdictTones[s.Verdict], s.Headline) + "\n")
-	width := cmp.Or(display.Width, 1<<20)
 	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(display, indent, text)) }
 	paragraph(0, s.Summary)
 	// Suggest a command only if no worker has ever run.
@@ -124,25 +124,47 @@ func (s *statusReport) verdictText(display screen.Screen) string {
 		paragraph(4, "or start your service, if it has the worker.")
 	}
 
-	for _, p := range s.Problems {
-		b.WriteString("\n" + display.Paint(screen.Bold, screen.Cut(words.Clean(p.Title), width, true)) + "\n")
-		paragraph(2, p.Text)
-		for _, e := range p.Errors {
-			times := ""
-			if len(p.Errors) > 1 {
-				times = words.Count(e.Events) + " × "
-			}
-			b.WriteString(screen.Cut("  "+times+words.Clean(errtext.WithoutBrokerAddress(e.Text)), width, false) + "\n")
+	for _, p := range view.FailuresFirst(view.FoldProblems(s.Problems)) {
+		folds := display.Width > 0
+		if folds && p.Repeats {
+			continue
 		}
-		if p.Holds > 0 || p.HoldsAtLeast {
-			paragraph(2, "Holds up "+p.HoldsNumber().String()+" "+p.HoldsWhat+".")
+		b.WriteString("\n" + problemText(display, p.Problem))
+		if folds && len(p.Others) > 0 {
+			paragraph(2, p.Likewise())
 		}
-		for _, r := range remediesOf(p) {
-			if r.When != "" {
-				paragraph(2, r.When+":")
-			}
-			b.WriteString("    " + display.Paint(screen.Bold, words.Clean(r.Command)) + "\n")
+	}
+	return b.String()
+}
+
+// problemText returns a problem with its errors and remedies. It wraps the title and the errors,
+// because a title names the subscriber, and a wrapped Go error has its cause at the end.
+func problemText(display screen.Screen, p admin.Problem) string {
+	var b strings.Builder
+	paragraph := func(text string) { b.WriteString(wrapParagraph(display, 2, text)) }
+	for line := range strings.Lines(wrapParagraph(display, 0, p.Title)) {
+		b.WriteString(display.Paint(screen.Bold, strings.TrimSuffix(line, "\n")) + "\n")
+	}
+	paragraph(p.Text)
+	for _, e := range p.Errors {
+		text := words.Clean(errtext.WithoutBrokerAddress(e.Text))
+		if len(p.Errors) > 1 {
+			text = words.Count(e.Events) + " × " + text
 		}
+		if display.Width > 0 {
+			const limit = 300 // An error can hold a whole page of HTML.
+			text = screen.Cut(text, limit, true)
+		}
+		paragraph(text)
+	}
+	if p.Holds > 0 || p.HoldsAtLeast {
+		paragraph("Holds up " + p.HoldsNumber().String() + " " + p.HoldsWhat + ".")
+	}
+	for _, r := range remediesOf(p) {
+		if r.When != "" {
+			paragraph(r.When + ":")
+		}
+		b.WriteString("    " + display.Paint(screen.Bold, words.Clean(r.Command)) + "\n")
 	}
 	return b.String()
 }
@@ -185,34 +207,6 @@ func countCell(n admin.Number, tone screen.Tone) screen.Cell {
 		tone = screen.Plain
 	}
 	return screen.Cell{Text: n.String(), Tone: tone}
-}
-
-func (s *statusReport) subscriberTable() screen.Table {
-	t := screen.Table{Columns: []screen.Column{
-		{Title: "SUBSCRIBER", MinWidth: 12, CutMiddle: true},
-		{Title: "STATE"},
-		{Title: "LAG", AlignRight: true},
-		{Title: "CALLS/MIN", AlignRight: true, DropPriority: 1},
-		{Title: "FAILED/MIN", AlignRight: true, DropPriority: 2},
-		{Title: "P95", AlignRight: true, DropPriority: 3},
-	}}
-
-	for _, sub := range s.Subscribers {
-		state, verdict := sub.State(s.At)
-		took := ""
-		if sub.Took95 > 0 {
-			took = screen.Duration(sub.Took95)
-		}
-		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: sub.Name},
-			{Text: state, Tone: verdictTones[verdict]},
-			{Text: sub.Lacks.String()},
-			{Text: words.Count(int64(sub.Calls.All.Now()))},
-			{Text: words.Count(int64(sub.Calls.Failed.Now()))},
-			{Text: took},
-		})
-	}
-	return t
 }
 
 // footer names the database and summarises its configuration.

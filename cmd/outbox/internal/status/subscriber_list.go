@@ -49,6 +49,7 @@ type subscriberRow struct {
 	Dead         int64    `json:"dead"`
 	DeadAtLeast  bool     `json:"dead_at_least"`
 	verdict      admin.Verdict
+	hasProblem   bool
 }
 
 func readSubscribers(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
@@ -74,6 +75,7 @@ func readSubscribers(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
 			Dead:         s.Dead,
 			DeadAtLeast:  s.DeadNumber().AtLeast,
 			verdict:      verdict,
+			hasProblem:   hasOwnProblem(o, &s),
 		})
 	}
 
@@ -98,16 +100,16 @@ func (l subscriberList) Text(display screen.Screen) string {
 		return "no subscribers: no worker has run yet\n"
 	}
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "SUBSCRIBER", MinWidth: 20, CutMiddle: true},
-		{Title: "STATE", MinWidth: 11},
+		{Title: "SUBSCRIBER", MinWidth: 40, CutMiddle: true, Distinct: true},
+		{Title: "STATE", MinWidth: 15},
 		{Title: "LAG", AlignRight: true},
 		{Title: "DEAD", AlignRight: true},
-		{Title: "TYPES", MinWidth: 10},
-		{Title: "WAITS FOR", MinWidth: 10},
+		{Title: "TYPES", MinWidth: 10, Shorten: screen.ShortTypes},
+		{Title: "WAITS FOR", MinWidth: 10, Shorten: screen.ShortTypes},
 	}}
 	for _, s := range l.Subscribers {
 		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: s.Name},
+			{Text: s.Name, Whole: s.hasProblem},
 			{Text: s.State, Tone: verdictTones[s.verdict]},
 			{Text: admin.Number{N: s.Lacks, AtLeast: s.LacksAtLeast}.String()},
 			countCell(admin.Number{N: s.Dead, AtLeast: s.DeadAtLeast}, screen.Bad),
