@@ -23,7 +23,7 @@ func newBed(tb testing.TB, c candidate) *bed {
 	if c.scene.work == transactional {
 		execAt(tb, db.url, createLedger)
 	}
-	return db.open(tb, c, setup{address: db.url, work: c.scene.work, groups: c.groups})
+	return db.open(tb, c, c.setupAt(db.url))
 }
 
 // open opens a candidate until the test ends.
@@ -94,6 +94,15 @@ func (d *bed) rollBack(ctx context.Context, conn *pgx.Conn, n int) error {
 	}
 	err = d.publish(ctx, tx, n)
 	return errors.Join(err, tx.Rollback(ctx))
+}
+
+// awaitNone is waitNone, and fails after waitTimeout.
+func (d *bed) awaitNone(tb testing.TB, query string) {
+	tb.Helper()
+	ended := d.waitNone(tb, query, time.Now().Add(waitTimeout))
+	if !ended {
+		tb.Fatalf("still true after %s: %s", waitTimeout, query)
+	}
 }
 
 // waitNone polls a query such as anyPending, and reports whether it returned false by the deadline.

@@ -48,6 +48,7 @@ type candidate struct {
 // process, tiny events, no network delay, an empty table, and no rollbacks.
 type scene struct {
 	work      workload
+	types     int           // the number of event types, each with its own subscriber; 0 means one
 	tracked   bool          // The server counts the consumers' statements.
 	replicas  int           // the number of consumer processes in each group; 0 means one
 	roundTrip time.Duration // the added delay between the consumer and the database
@@ -60,6 +61,11 @@ func (c candidate) in(settings string, s scene) candidate {
 	c.settings = settings
 	c.scene = s
 	return c
+}
+
+// setupAt returns the candidate's setup for a database that is not migrated yet.
+func (c candidate) setupAt(address string) setup {
+	return setup{address: address, work: c.scene.work, types: max(1, c.scene.types), groups: c.groups}
 }
 
 // queuer is a system that can add an event to a batch of statements.
@@ -115,12 +121,12 @@ func everyScene() []candidate {
 		besideDeadLetters, threeReplicas, floorOf(typedNear[0], floorBatch))
 }
 
-// startGroups starts a consumer for each group.
-func startGroups(groups []string, start func(group string) (stop func() error, err error)) (stop func() error, err error) {
+// startEach starts a consumer for each name of a group or topic.
+func startEach(names []string, start func(name string) (stop func() error, err error)) (stop func() error, err error) {
 	stop = func() error { return nil }
-	for _, group := range groups {
+	for _, name := range names {
 		earlier := stop
-		this, err := start(group)
+		this, err := start(name)
 		if err != nil {
 			return nil, errors.Join(err, earlier())
 		}

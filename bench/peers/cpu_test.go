@@ -82,6 +82,10 @@ func (f figures) addCPU(before, after cpuReading, events int) {
 			f[after.unit[pid]+"-%"] += 100 * spent.Seconds() / seconds
 		}
 	}
+	idleSessions, idle := f[workerSessionsCPU+"-%"]
+	if idle {
+		f["cpu-consuming-%"] = f[workerCPU+"-%"] + idleSessions
+	}
 	sessions, local := f[workerSessionsCPU]
 	if local {
 		f["cpu-consuming"] = f[workerCPU] + sessions

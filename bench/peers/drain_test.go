@@ -37,8 +37,10 @@ func drain(tb testing.TB, c candidate, events int) figures {
 	writes := c.scene.work == transactional
 	var requests atomic.Int64
 	if writes {
-		address := bed.addressAt(tb, c.scene.roundTrip)
-		bed = bed.open(tb, c, setup{address: address, work: transactional, groups: c.groups, migrated: true, requests: &requests})
+		at := c.setupAt(bed.addressAt(tb, c.scene.roundTrip))
+		at.migrated = true
+		at.requests = &requests
+		bed = bed.open(tb, c, at)
 	}
 	var handled atomic.Int64
 	// Consumers start one after another. With several groups, handlers wait until all have started.
@@ -74,10 +76,7 @@ func drain(tb testing.TB, c candidate, events int) figures {
 	}
 	ours, isOurs := bed.system.(outboxSystem)
 	if isOurs || c.peer == "floor" {
-		// Both write outcomes without waiting for fsync. This commit flushes them.
-		if _, err := bed.pool.Exec(tb.Context(), "SELECT pg_logical_emit_message(true, 'flush', '')"); err != nil {
-			tb.Fatal(err)
-		}
+		bed.flush(tb)
 	}
 	f := figures{"events/s": float64(done) / time.Since(first).Seconds()}
 	if writes {
@@ -91,12 +90,27 @@ func drain(tb testing.TB, c candidate, events int) figures {
 	}
 	stop()
 	if writes && done == int64(events) {
-		wrong := fmt.Sprintf("SELECT count(*) <> %[1]d OR count(DISTINCT event) <> %[1]d FROM ledger", events)
-		if !bed.waitNone(tb, wrong, time.Now()) {
-			tb.Error("the events have not taken effect exactly once")
-		}
+		bed.checkLedger(tb, events)
 	}
 	return f
+}
+
+// flush makes outcomes durable that were written without waiting for fsync.
+func (d *bed) flush(tb testing.TB) {
+	tb.Helper()
+	_, err := d.pool.Exec(tb.Context(), "SELECT pg_logical_emit_message(true, 'flush', '')")
+	if err != nil {
+		tb.Fatal(err)
+	}
+}
+
+// checkLedger checks the rows that transactional handlers wrote.
+func (d *bed) checkLedger(tb testing.TB, events int) {
+	tb.Helper()
+	wrong := fmt.Sprintf("SELECT count(*) <> %[1]d OR count(DISTINCT event) <> %[1]d FROM ledger", events)
+	if !d.waitNone(tb, wrong, time.Now()) {
+		tb.Error("the events have not taken effect exactly once")
+	}
 }
 
 // preload publishes the backlog, and leaves the tables as on a server in regular use: statistics

@@ -52,6 +52,12 @@ type schedule func(began time.Time, publisher, n int) time.Time
 
 func newLoad(tb testing.TB, c candidate, publishers int) *load {
 	tb.Helper()
+	return newLoadBehind(tb, c, publishers, 0)
+}
+
+// newLoadBehind is newLoad with a backlog of events that wait when the consumers start.
+func newLoadBehind(tb testing.TB, c candidate, publishers, backlog int) *load {
+	tb.Helper()
 	l := &load{bed: newBed(tb, c), candidate: c, handled: map[delivery]time.Time{}}
 	if c.scene.worn {
 		execAt(tb, l.url, addDeadLetters)
@@ -65,15 +71,20 @@ func newLoad(tb testing.TB, c candidate, publishers int) *load {
 		l.tracked = l.trackStatements(tb)
 		address = withParameter(tb, address, trackParameter, "top")
 	}
+	if backlog > 0 {
+		l.preload(tb, backlog)
+		// The CPU time of a session that has ended cannot be read.
+		address = withParameter(tb, address, "pool_max_conn_idle_time", "1h")
+	}
+	for range publishers {
+		l.publishers = append(l.publishers, l.connect(tb))
+	}
 	profile := flag.Lookup("test.cpuprofile").Value.String()
 	for _, group := range c.groups {
 		for range max(1, c.scene.replicas) {
 			l.consumers = append(l.consumers, startConsumer(tb, c, group, address, profile))
 			profile = "" // Only the first process writes the file.
 		}
-	}
-	for range publishers {
-		l.publishers = append(l.publishers, l.connect(tb))
 	}
 	return l
 }

@@ -75,6 +75,13 @@ func aggregateID(n int) uuid.UUID {
 	return id
 }
 
+// message returns event n with its type.
+func (s outboxSystem) message(n int) outbox.Message {
+	m := outboxMessage(s.work, n)
+	m.EventType = numbered(m.EventType, s.typeOf(n))
+	return m
+}
+
 func outboxMessage(work workload, n int) outbox.Message {
 	m := outbox.Message{AggregateType: "order", AggregateID: aggregateID(n), EventType: "OrderPlaced"}
 	if work == tiny {
@@ -86,12 +93,12 @@ func outboxMessage(work workload, n int) outbox.Message {
 }
 
 func (s outboxSystem) publish(ctx context.Context, tx pgx.Tx, n int) error {
-	_, err := outbox.Publish(ctx, tx, outboxMessage(s.work, n))
+	_, err := outbox.Publish(ctx, tx, s.message(n))
 	return err
 }
 
 func (s outboxSystem) queue(ctx context.Context, batch *pgx.Batch, n int) error {
-	return outbox.Queue(ctx, batch, outboxMessage(s.work, n))
+	return outbox.Queue(ctx, batch, s.message(n))
 }
 
 // addDeadLetters gives every tenth aggregate a dead letter.
@@ -103,14 +110,14 @@ const addDeadLetters = `
 func (s outboxSystem) publishMany(ctx context.Context, tx pgx.Tx, events []int) error {
 	messages := make([]outbox.Message, len(events))
 	for i, n := range events {
-		messages[i] = outboxMessage(s.work, n)
+		messages[i] = s.message(n)
 	}
 	_, err := outbox.PublishBatch(ctx, tx, messages)
 	return err
 }
 
 func (s outboxSystem) start(ctx context.Context, handle handler) (stop func() error, err error) {
-	return startGroups(s.groups, func(group string) (func() error, error) { return s.startWorker(ctx, group, handle) })
+	return startEach(s.groups, func(group string) (func() error, error) { return s.startWorker(ctx, group, handle) })
 }
 
 func (s outboxSystem) startWorker(ctx context.Context, group string, handle handler) (stop func() error, err error) {
@@ -131,9 +138,12 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 	if err != nil {
 		return nil, err
 	}
-	err = s.subscribe(w, "bench"+group, handle, &uncommitted) // Equal names would look like a renamed group.
-	if err != nil {
-		return nil, err
+	for i := range s.types {
+		name := numbered("bench"+group, i) // Equal names would look like a renamed group.
+		err = s.subscribe(w, numbered("OrderPlaced", i), name, handle, &uncommitted)
+		if err != nil {
+			return nil, err
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
@@ -147,10 +157,10 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 	}
 }
 
-func (s outboxSystem) subscribe(w *outbox.Worker, name string, handle handler, uncommitted *sync.Map) error {
+func (s outboxSystem) subscribe(w *outbox.Worker, eventType, name string, handle handler, uncommitted *sync.Map) error {
 	switch s.work {
 	case typed:
-		return w.Subscribe("OrderPlaced", name, outbox.Typed(func(_ context.Context, _ *outbox.Event, o order) error {
+		return w.Subscribe(eventType, name, outbox.Typed(func(_ context.Context, _ *outbox.Event, o order) error {
 			handle(o.N)
 			return nil
 		}))
@@ -160,11 +170,11 @@ func (s outboxSystem) subscribe(w *outbox.Worker, name string, handle handler, u
 			_, err := tx.Exec(ctx, insertEffect, o.N)
 			return err
 		}
-		definition, canShare := any(outbox.Define[order]("OrderPlaced", "order")).(sharingDefinition)
+		definition, canShare := any(outbox.Define[order](eventType, "order")).(sharingDefinition)
 		if s.sharesTx && canShare {
 			return definition.SubscribeTxBatch(w, name, s.pool, book)
 		}
-		return w.Subscribe("OrderPlaced", name, outbox.TypedTx(s.pool, book))
+		return w.Subscribe(eventType, name, outbox.TypedTx(s.pool, book))
 	}
 	return w.Subscribe(outbox.AnyType, name, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 		n, err := tiny.decode(e.Data)
@@ -182,6 +192,10 @@ type sharingDefinition interface {
 
 // anyUnpublished uses max(id) to scan backwards, where it finds an unpublished event immediately.
 const anyUnpublished = "SELECT max(id) IS NOT NULL FROM events.outbox WHERE published_at IS NULL"
+
+// anyCheckpointBehind reports whether a checkpoint still includes the newest event.
+const anyCheckpointBehind = `SELECT EXISTS (SELECT FROM events.outbox_subscriber
+	WHERE events.outbox_checkpoint(name) @> (SELECT max(id) FROM events.outbox))`
 
 // anyPending checks events.outbox_mark for named groups, because published_at is only set later.
 func (s outboxSystem) anyPending() string {

@@ -103,13 +103,15 @@ func (p *consumerProcess) newCalls(tb testing.TB) (calls []call) {
 
 // serveConsumer answers each line of its input with the new handler calls, until the input ends.
 func serveConsumer(ctx context.Context, name string) error {
-	all := append(everySystem(), everyScene()...)
+	all := slices.Concat(everySystem(), everyScene(), typedSubscribers, txSubscribers)
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.String() == name })
 	if i < 0 {
 		return fmt.Errorf("%s: there is no candidate %q", consumerVariable, name)
 	}
-	groups := []string{os.Getenv(groupVariable)}
-	s, err := all[i].open(ctx, setup{address: os.Getenv(addressVariable), work: all[i].scene.work, groups: groups, migrated: true})
+	at := all[i].setupAt(os.Getenv(addressVariable))
+	at.migrated = true
+	at.groups = []string{os.Getenv(groupVariable)}
+	s, err := all[i].open(ctx, at)
 	if err != nil {
 		return err
 	}

@@ -48,7 +48,13 @@ type riverArgs struct {
 
 func (riverArgs) Kind() string { return "order_placed" }
 
-func (order) Kind() string { return "order" }
+// riverOrder is an order as a job. Each event type is a kind.
+type riverOrder struct {
+	order
+	eventType int
+}
+
+func (o riverOrder) Kind() string { return numbered("order", o.eventType) }
 
 // riverSystem inserts and works jobs with one client, as River's own benchmark does. River has no
 // groups, so each group is a queue that gets its own job for every event.
@@ -68,7 +74,7 @@ func (s *riverSystem) workTiny(_ context.Context, job *river.Job[riverArgs]) err
 	return err
 }
 
-func (s *riverSystem) workOrder(ctx context.Context, job *river.Job[order]) (err error) {
+func (s *riverSystem) workOrder(ctx context.Context, job *river.Job[riverOrder]) (err error) {
 	if s.work == transactional {
 		s.slots <- struct{}{}
 		err = pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
@@ -114,7 +120,9 @@ func (s *riverSystem) migrate(ctx context.Context) error {
 func (s riverSettings) newClient(system *riverSystem) (*river.Client[pgx.Tx], error) {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(system.workTiny))
-	river.AddWorker(workers, river.WorkFunc(system.workOrder))
+	for i := range system.types {
+		river.AddWorkerArgs(workers, riverOrder{eventType: i}, river.WorkFunc(system.workOrder))
+	}
 	queues := map[string]river.QueueConfig{}
 	for _, group := range system.groups {
 		queues[cmp.Or(group, river.QueueDefault)] = river.QueueConfig{MaxWorkers: s.maxWorkers}
@@ -163,7 +171,7 @@ func (s *riverSystem) jobs(events ...int) (jobs []river.InsertManyParams) {
 		if s.work == tiny {
 			args = riverArgs{tinyData(n)}
 		} else {
-			args = newOrder(n)
+			args = riverOrder{newOrder(n), s.typeOf(n)}
 		}
 		for _, group := range s.groups {
 			jobs = append(jobs, river.InsertManyParams{Args: args, InsertOpts: &river.InsertOpts{Queue: group}})

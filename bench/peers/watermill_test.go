@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -15,9 +16,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
-
-// topic is where the events are published.
-const topic = "events"
 
 // watermillSettings holds the settings that affect the speed of watermill-sql.
 type watermillSettings struct {
@@ -43,6 +41,14 @@ var (
 		ackDeadline:  new(time.Duration),
 		batchSize:    5000,
 	}
+
+	// watermillRarePolls is for 20 topics, each of which polls by itself. Together they poll at most
+	// as often as one topic of watermillTuned.
+	watermillRarePolls = watermillSettings{
+		pollInterval: 20 * watermillTuned.pollInterval,
+		ackDeadline:  watermillTuned.ackDeadline,
+		batchSize:    watermillTuned.batchSize,
+	}
 )
 
 // watermillSystem receives messages from the subscriber's channel without a Router, which would
@@ -52,21 +58,25 @@ type watermillSystem struct {
 	settings watermillSettings
 	pool     *pgxpool.Pool
 	schema   sql.SchemaAdapter
+	topics   []string // one for each event type
 }
 
 func (s watermillSettings) open(ctx context.Context, at setup) (system, error) {
-	pool, err := at.newPool(ctx, int32(4*len(at.groups)))
+	pool, err := at.newPool(ctx, int32((3+at.types)*len(at.groups)))
 	if err != nil {
 		return nil, err
 	}
 	system := &watermillSystem{setup: at, settings: s, pool: pool, schema: s.schema()}
+	for i := range at.types {
+		system.topics = append(system.topics, numbered("events", i))
+	}
 	if at.migrated {
 		return system, nil
 	}
 	for _, group := range at.groups {
 		subscriber, err := s.newSubscriber(sql.BeginnerFromPgx(pool), group)
-		if err == nil {
-			err = subscriber.SubscribeInitialize(topic)
+		for i := 0; err == nil && i < at.types; i++ {
+			err = subscriber.SubscribeInitialize(system.topics[i])
 		}
 		if err != nil {
 			pool.Close()
@@ -103,22 +113,30 @@ func (s *watermillSystem) publishMany(ctx context.Context, tx pgx.Tx, events []i
 	if err != nil {
 		return err
 	}
-	messages := make([]*message.Message, len(events))
-	for i, n := range events {
+	byType := make([][]*message.Message, s.types)
+	for _, n := range events {
 		text, err := s.work.encode(n)
 		if err != nil {
 			return err
 		}
-		messages[i] = message.NewMessageWithContext(ctx, watermill.NewUUID(), text)
+		i := s.typeOf(n)
+		byType[i] = append(byType[i], message.NewMessageWithContext(ctx, watermill.NewUUID(), text))
 	}
-	return publisher.Publish(topic, messages...)
+	for i, messages := range byType {
+		if len(messages) > 0 {
+			err = errors.Join(err, publisher.Publish(s.topics[i], messages...))
+		}
+	}
+	return err
 }
 
 func (s *watermillSystem) start(ctx context.Context, handle handler) (stop func() error, err error) {
-	return startGroups(s.groups, func(group string) (func() error, error) { return s.subscribe(ctx, group, handle) })
+	return startEach(s.groups, func(group string) (func() error, error) {
+		return startEach(s.topics, func(topic string) (func() error, error) { return s.subscribe(ctx, group, topic, handle) })
+	})
 }
 
-func (s *watermillSystem) subscribe(ctx context.Context, group string, handle handler) (stop func() error, err error) {
+func (s *watermillSystem) subscribe(ctx context.Context, group, topic string, handle handler) (stop func() error, err error) {
 	db := sql.BeginnerFromPgx(s.pool)
 	if s.work == transactional {
 		db = effectBeginner{db, handle}
@@ -193,7 +211,12 @@ func (tx *effectTx) Commit() error {
 }
 
 func (s *watermillSystem) anyPending() string {
-	return `SELECT EXISTS (SELECT FROM watermill_offsets_events,
-		(SELECT transaction_id, "offset" FROM watermill_events ORDER BY 1 DESC, 2 DESC LIMIT 1) newest
+	const inTopic = `EXISTS (SELECT FROM watermill_offsets_%[1]s,
+		(SELECT transaction_id, "offset" FROM watermill_%[1]s ORDER BY 1 DESC, 2 DESC LIMIT 1) newest
 		WHERE (transaction_id, "offset") > (last_processed_transaction_id, offset_acked))`
+	var conditions []string
+	for _, topic := range s.topics {
+		conditions = append(conditions, fmt.Sprintf(inTopic, topic))
+	}
+	return "SELECT " + strings.Join(conditions, " OR ")
 }

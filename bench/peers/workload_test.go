@@ -86,9 +86,21 @@ func (w workload) decode(text []byte) (n int, err error) {
 type setup struct {
 	address  string
 	work     workload
+	types    int           // the number of event types, each with its own subscriber
 	groups   []string      // either only "", the library's default, or the names of groups
 	migrated bool          // whether the schema and the groups exist already
 	requests *atomic.Int64 // if not nil, counts the round trips on the pool's connections
+}
+
+// typeOf returns the type of event n, from 0. The events of an aggregate have different types.
+func (s setup) typeOf(n int) int { return (n + n/aggregates) % s.types }
+
+// numbered returns the name of the ith event type, subscriber, kind or topic.
+func numbered(name string, i int) string {
+	if i == 0 {
+		return name
+	}
+	return name + strconv.Itoa(i)
 }
 
 // newPool opens a pool of the given size. A size of 0 selects the default.

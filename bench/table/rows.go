@@ -69,6 +69,9 @@ var allRows = []row{
 		inScene("fleet", "sustained events/s", "overload-events/s"),
 		newLine("sustained rate ÷ River's", ratio("overload-events/s outbox/fleet", "overload-events/s river/fleet")),
 	}},
+	subscribersAt50, subscribersAt1000, subscribersIdle,
+	subscribersBacklog("backlog", "SubscribersDrain", "typed"),
+	subscribersBacklog("tx", "SubscribersTx", "tx"),
 	{name: "sql-publish", module: peers, benchmark: "Function", lines: []line{
 		newLine("server CPU ÷ a direct insert, UUID key", ratio("cpu-uuid"+ours, "cpu-insert"+ours)),
 		newLine("server CPU ÷ a direct insert, numeric key", ratio("cpu-number"+ours, "cpu-insert"+ours)),

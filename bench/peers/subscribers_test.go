@@ -1,0 +1,143 @@
+package peers
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/testrig/tier"
+)
+
+// The candidates with many subscribers in one process, each of which has its own event type.
+var (
+	typedSubscribers = withSubscribers("typed", typed)
+	txSubscribers    = withSubscribers("tx", transactional)
+)
+
+// withSubscribers returns all libraries with 20 subscribers, and Outbox also with 1 and, last, 200.
+func withSubscribers(name string, work workload) []candidate {
+	with := func(c candidate, subscribers int) candidate {
+		return c.in(fmt.Sprintf("%d-%s", subscribers, name), scene{work: work, types: subscribers})
+	}
+	rarePolls := with(tunedWatermill, 20)
+	rarePolls.settings += "-rare-polls"
+	rarePolls.open = watermillRarePolls.open
+	return []candidate{with(namedGroup, 1), with(namedGroup, 20), with(tunedRiver, 20), with(tunedWatermill, 20), rarePolls, with(namedGroup, 200)}
+}
+
+func BenchmarkSubscribers(b *testing.B) {
+	at := func(rate int, all []candidate) {
+		b.Run(fmt.Sprint("rate=", rate), func(b *testing.B) {
+			takeTurns(b, all, func(b *testing.B, c candidate) { measureSubscribers(b, c, rate).report(b) })
+		})
+	}
+	at(everydayRate, typedSubscribers)
+	at(1000, typedSubscribers[:len(typedSubscribers)-1])
+}
+
+func BenchmarkSubscribersIdle(b *testing.B) {
+	takeTurns(b, typedSubscribers, func(b *testing.B, c candidate) {
+		c.scene.tracked = true
+		l := newLoad(b, c, 1)
+		time.Sleep(idleAfter)
+		l.idle(b, *length).report(b)
+	})
+}
+
+func BenchmarkSubscribersDrain(b *testing.B) {
+	takeTurns(b, typedSubscribers, func(b *testing.B, c candidate) { drainWithCosts(b, c, typedBacklog).report(b) })
+}
+
+func BenchmarkSubscribersTx(b *testing.B) {
+	takeTurns(b, txSubscribers, func(b *testing.B, c candidate) { drainWithCosts(b, c, txBacklog).report(b) })
+}
+
+func measureSubscribers(tb testing.TB, c candidate, rate int) figures {
+	tb.Helper()
+	l := newLoad(tb, c, steadyPublishers)
+	if c.peer != "outbox" {
+		return l.publishSteadily(tb, rate, *length)
+	}
+	time.Sleep(idleAfter) // The work that follows a start must not count for the events.
+	f := l.publishSteadily(tb, rate, *length)
+	f.addPercentiles("published-", l.publishedDelays(tb))
+	return f
+}
+
+// publishedDelays returns the time from each event's transaction to its published_at.
+func (l *load) publishedDelays(tb testing.TB) *stats.Durations {
+	tb.Helper()
+	l.awaitNone(tb, anyUnpublished)
+	delays := &stats.Durations{}
+	var delay time.Duration
+	rows, _ := l.pool.Query(tb.Context(), "SELECT published_at - occurred_at FROM events.outbox")
+	_, err := pgx.ForEachRow(rows, []any{&delay}, func() error {
+		delays.Add(delay)
+		return nil
+	})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return delays
+}
+
+// drainWithCosts is [drain] with the consumer in a child process. Outbox's CPU time includes the
+// work that follows the deliveries: published_at and the checkpoints.
+func drainWithCosts(tb testing.TB, c candidate, events int) figures {
+	tb.Helper()
+	l := newLoadBehind(tb, c, 1, events)
+	began := time.Now()
+	costs := l.meter(tb)
+	first, _ := l.awaitBacklog(tb, events)
+	// watermill-sql commits its first effect only after a whole batch.
+	if c.scene.work != transactional || first.Before(began) {
+		began = first
+	}
+	l.awaitNone(tb, l.anyPending())
+	if c.peer != "outbox" {
+		return figures{"events/s": float64(events) / time.Since(began).Seconds()}
+	}
+	l.flush(tb)
+	f := figures{"events/s": float64(events) / time.Since(began).Seconds()}
+	l.awaitNone(tb, anyUnpublished)
+	f["published/s"] = float64(events) / time.Since(began).Seconds()
+	l.awaitNone(tb, anyCheckpointBehind)
+	f.add("", costs(events))
+	return f
+}
+
+// awaitBacklog waits until a number of events are handled. It returns the times of the first and
+// the last call.
+func (l *load) awaitBacklog(tb testing.TB, events int) (first, last time.Time) {
+	tb.Helper()
+	deadline := time.Now().Add(waitTimeout)
+	for len(l.handled) < events {
+		if time.Now().After(deadline) {
+			tb.Fatalf("%d of %d events have arrived", len(l.handled), events)
+		}
+		time.Sleep(10 * time.Millisecond)
+		l.collect(tb)
+	}
+	calls := slices.Collect(maps.Values(l.handled))
+	return slices.MinFunc(calls, time.Time.Compare), slices.MaxFunc(calls, time.Time.Compare)
+}
+
+// TestSubscribers checks that each library drains a backlog of 20 types, and writes each row once.
+func TestSubscribers(t *testing.T) {
+	tier.In(t, tier.Peers)
+	t.Parallel()
+	const events = 100
+	for _, c := range txSubscribers[1:4] {
+		t.Run(c.String(), func(t *testing.T) {
+			l := newLoadBehind(t, c, 1, events)
+			l.awaitBacklog(t, events)
+			l.awaitNone(t, l.anyPending())
+			l.checkLedger(t, events)
+		})
+	}
+}

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"fmt"
+	"time"
+)
+
+// checkpointRound is a duration that includes one update of the subscribers' checkpoints.
+const checkpointRound = 5 * time.Second
+
+// The rows with many subscribers in one process.
+var (
+	subscribersAt50 = row{name: "subscribers-50", module: peers, benchmark: "Subscribers/rate=50", length: checkpointRound, lines: []line{
+		inScene("20-typed", "commit to handler, p50, ms", "deliver-p50-us"),
+		inScene("20-typed", "with the transaction, p50, ms", "p50-us"),
+		byPolls("typed", "transaction to handler by interval, p50, ms", "p50-us"),
+		bySubscribers("typed", "transaction to handler, p50, ms", "p50-us"),
+		bySubscribers("typed", "transaction to `published_at`, p50, ms", "published-p50-us"),
+		bySubscribers("typed", "CPU, µs per event", "cpu-consuming").orDash(),
+	}}
+	subscribersAt1000 = row{name: "subscribers-1000", module: peers, benchmark: "Subscribers/rate=1000", length: short, lines: []line{
+		inScene("20-typed", "with the transaction, p50, ms", "p50-us"),
+		byPolls("typed", "transaction to handler by interval, p50, ms", "p50-us"),
+		bySubscribers("typed", "transaction to `published_at`, p50, ms", "published-p50-us").orDash(), // not with 200
+	}}
+	subscribersIdle = row{name: "subscribers-idle", module: peers, benchmark: "SubscribersIdle", length: short, lines: []line{
+		inScene("20-typed", "CPU, % of a core", "cpu-consuming-%").orDash(),
+		inScene("20-typed", "statements/s", "statements/s").orDash(),
+		inScene("20-typed", "connections", "connections"),
+		byPolls("typed", "CPU by interval, % of a core", "cpu-consuming-%").orDash(),
+		bySubscribers("typed", "Outbox's CPU, % of a core", "cpu-consuming-%").orDash(),
+	}}
+)
+
+func subscribersBacklog(name, benchmark, work string) row {
+	return row{name: "subscribers-" + name, module: peers, benchmark: benchmark, lines: []line{
+		inScene("20-"+work, "events/s", "events/s"),
+		byPolls(work, "events/s by interval", "events/s"),
+		bySubscribers(work, "Outbox's events/s", "events/s"),
+		bySubscribers(work, "CPU, µs per event", "cpu-consuming").orDash(),
+	}}
+}
+
+// bySubscribers returns a line with Outbox's figures for 1, 20 and 200 subscribers, and the ratios
+// of the last two to the first.
+func bySubscribers(work, label, unit string) line {
+	with := func(subscribers int) string { return fmt.Sprintf("%s outbox/%d-%s", unit, subscribers, work) }
+	return newLine(label, median(with(1)), median(with(20)), median(with(200)), ratio(with(20), with(1)), ratio(with(200), with(1)))
+}
+
+// byPolls returns a line with watermill-sql's figures for both of its poll intervals.
+func byPolls(work, label, unit string) line {
+	key := unit + " watermill-sql/20-" + work
+	return newLine(label, median(key), median(key+"-rare-polls"))
+}
