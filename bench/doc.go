@@ -56,7 +56,8 @@
 // With steady=N, latency is measured from the time at which an event was due. It includes the
 // delay of publishers that fall behind on a slow server. commit-p50-us is measured from the commit.
 // unsent counts events that were skipped because the server was too slow. floor-missed counts
-// events that the floor never saw, because they committed after a higher id.
+// events that the floor never saw, because they committed after a higher id. In both workloads,
+// transaction-p50-us includes the publishing transaction.
 //
 // # Drain
 //

@@ -25,8 +25,8 @@ type headline struct {
 }
 
 var headlines = []headline{
-	{"typed-50", []string{"deliver-p50-us"}},
-	{"typed-1000", []string{"deliver-p50-us"}},
+	{"typed-50", []string{"deliver-p50-us", "p50-us"}},
+	{"typed-1000", []string{"deliver-p50-us", "p50-us"}},
 	{"typed-backlog", []string{"events/s"}},
 	{"tx", []string{"events/s"}},
 	{"tx-batch", []string{"events/s"}},

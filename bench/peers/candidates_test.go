@@ -118,7 +118,7 @@ func everySystem() []candidate {
 
 func everyScene() []candidate {
 	return append(slices.Concat(farAway, batched, typedNear, typedFar, txNear, txFar, fleets(2, 2)),
-		besideDeadLetters, threeReplicas, floorOf(typedNear[0], floorBatch))
+		besideDeadLetters, besideSlow, threeReplicas, floorOf(typedNear[0], floorBatch))
 }
 
 // startEach starts a consumer for each name of a group or topic.

@@ -30,6 +30,7 @@
 //	Fleet          Typed with many groups and replicas; see below
 //	Subscribers    Typed with 1, 20 or 200 subscribers; published-p50-us ends at published_at.
 //	               SubscribersDrain and SubscribersTx have a backlog, SubscribersIdle no events
+//	BesideSlow     Typed beside a subscriber that falls behind; BesideSlowDrain has a backlog
 //	Headline       the README's rows, beside a floor instead of the other libraries
 //	Bulk           the delay of an order that follows 50,000 others in one transaction
 //	Function       the server's CPU time for events.publish and for a direct insert

@@ -24,6 +24,8 @@ type outboxSystem struct {
 	pool *pgxpool.Pool // the service's pool, which only transactional handlers need
 	// sharesTx selects TypedTxBatch instead of TypedTx.
 	sharesTx bool
+	// hasSlow adds a slow subscriber, whose calls are not measured.
+	hasSlow bool
 }
 
 func openOutboxSharing(ctx context.Context, at setup) (system, error) {
@@ -141,6 +143,12 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 	for i := range s.types {
 		name := numbered("bench"+group, i) // Equal names would look like a renamed group.
 		err = s.subscribe(w, numbered("OrderPlaced", i), name, handle, &uncommitted)
+		if err != nil {
+			return nil, err
+		}
+	}
+	if s.hasSlow {
+		err = w.Subscribe("OrderPlaced", "slow", outbox.HandlerFunc(handleSlowly))
 		if err != nil {
 			return nil, err
 		}

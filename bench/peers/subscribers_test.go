@@ -13,6 +13,9 @@ import (
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
+// checkpointRound lets the update of the checkpoints pass that follows a start.
+const checkpointRound = 5 * time.Second
+
 // The candidates with many subscribers in one process, each of which has its own event type.
 var (
 	typedSubscribers = withSubscribers("typed", typed)
@@ -45,6 +48,9 @@ func BenchmarkSubscribersIdle(b *testing.B) {
 		c.scene.tracked = true
 		l := newLoad(b, c, 1)
 		time.Sleep(idleAfter)
+		if c.peer == "outbox" {
+			time.Sleep(checkpointRound)
+		}
 		l.idle(b, *length).report(b)
 	})
 }

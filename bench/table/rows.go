@@ -46,7 +46,10 @@ const short = 4 * time.Second
 
 var allRows = []row{
 	typed(50),
-	typed(1000, newLine("p50 ÷ watermill-sql's", ratio("deliver-p50-us outbox/typed", "deliver-p50-us watermill-sql/typed"))),
+	typed(1000,
+		newLine("p50 ÷ watermill-sql's", ratio("deliver-p50-us outbox/typed", "deliver-p50-us watermill-sql/typed")),
+		newLine("p50 with the transaction ÷ watermill-sql's", ratio("p50-us outbox/typed", "p50-us watermill-sql/typed")),
+	),
 	{name: "typed-backlog", module: peers, benchmark: "TypedDrain", lines: []line{
 		inScene("typed", "events/s", "events/s"),
 		newLine("rate ÷ watermill-sql's", ratio("events/s outbox/typed", "events/s watermill-sql/typed")),
@@ -54,6 +57,7 @@ var allRows = []row{
 	}},
 	{name: "far-typed", module: peers, benchmark: "TypedFar", length: short, lines: []line{
 		inScene("typed-far", "commit to handler, p50, ms", "deliver-p50-us"),
+		inScene("typed-far", "with the transaction, p50, ms", "p50-us"),
 		inScene("typed-far", "measured round trip, ms", "ping-p50-us"),
 		newLine("p50 in measured round trips", ratio("deliver-p50-us outbox/typed-far", "ping-p50-us outbox/typed-far")),
 	}},
@@ -72,6 +76,10 @@ var allRows = []row{
 	subscribersAt50, subscribersAt1000, subscribersIdle,
 	subscribersBacklog("backlog", "SubscribersDrain", "typed"),
 	subscribersBacklog("tx", "SubscribersTx", "tx"),
+	{name: "slow-1000", module: peers, benchmark: "BesideSlow", length: short, lines: []line{
+		besideSlow("with the transaction, p50, ms", "p50-us"), besideSlow("with the transaction, p99, ms", "p99-us"),
+	}},
+	{name: "slow-backlog", module: peers, benchmark: "BesideSlowDrain", lines: []line{besideSlow("events/s", "events/s")}},
 	{name: "sql-publish", module: peers, benchmark: "Function", lines: []line{
 		newLine("server CPU ÷ a direct insert, UUID key", ratio("cpu-uuid"+ours, "cpu-insert"+ours)),
 		newLine("server CPU ÷ a direct insert, numeric key", ratio("cpu-number"+ours, "cpu-insert"+ours)),
@@ -134,6 +142,7 @@ var allRows = []row{
 func typed(rate int, more ...line) row {
 	lines := []line{
 		inScene("typed", "commit to handler, p50, ms", "deliver-p50-us"),
+		inScene("typed", "with the transaction, p50, ms", "p50-us"),
 		inScene("typed", "commit to handler, p99, ms", "deliver-p99-us"),
 		inScene("typed", "CPU of worker and server, µs per event", "cpu-consuming").orDash(),
 	}
@@ -186,6 +195,10 @@ func besidePeers(label, unit string) line {
 // inScene is besidePeers for candidates whose settings are named after a scene.
 func inScene(scene, label, unit string) line {
 	return newLine(label, median(unit+" outbox/"+scene), median(unit+" river/"+scene), median(unit+" watermill-sql/"+scene))
+}
+
+func besideSlow(label, unit string) line {
+	return newLine(label, median(unit+" outbox/typed"), median(unit+" outbox/beside-slow"))
 }
 
 func threeGroups(label, unit string) line {

@@ -34,6 +34,7 @@ type latencyArm struct {
 	worker     *worker                     // nil for the floor, which may miss events
 
 	fromDue    *stats.Durations // latencies from the time at which each event was due
+	fromBegin  *stats.Durations // latencies of single events, from before their transactions
 	fromCommit *stats.Durations // latencies from the acknowledgement of each commit
 	unsent     int              // events skipped because the publishers fell too far behind
 	missed     int              // committed events that never arrived
@@ -42,6 +43,7 @@ type latencyArm struct {
 // reset discards the samples collected so far.
 func (a *latencyArm) reset() {
 	a.fromDue = &stats.Durations{}
+	a.fromBegin = &stats.Durations{}
 	a.fromCommit = &stats.Durations{}
 	a.unsent = 0
 	a.missed = 0
@@ -58,7 +60,11 @@ func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
 	}
 	if l.rate == 0 {
 		err = oneByOne(ctx, t.budget, worker, floor)
-		return percentiles(worker.fromCommit, floor.fromCommit), err
+		return append(
+			percentiles(worker.fromCommit, floor.fromCommit),
+			Figure{Unit: "commit-p50-us", Value: worker.fromCommit.At(50)},
+			Figure{Unit: "transaction-p50-us", Value: worker.fromBegin.At(50)},
+		), err
 	}
 	if err := l.steady(ctx, t.budget, worker, floor); err != nil {
 		return nil, err
@@ -67,8 +73,9 @@ func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
 		percentiles(worker.fromDue, floor.fromDue),
 		Figure{Unit: "unsent", Value: float64(worker.unsent), Floor: float64(floor.unsent)},
 		Figure{Unit: "missed", Floor: float64(floor.missed), Detail: true},
-		Figure{Unit: "commit-p50-us", Value: worker.fromCommit.At(50), Detail: true},
+		Figure{Unit: "commit-p50-us", Value: worker.fromCommit.At(50)},
 		Figure{Unit: "commit-p99-us", Value: worker.fromCommit.At(99), Detail: true},
+		Figure{Unit: "transaction-p50-us", Value: worker.fromDue.At(50)},
 	), nil
 }
 
@@ -172,6 +179,7 @@ func publishToEach(ctx context.Context, arms []*latencyArm) error {
 
 // publishAndWait publishes an event, and returns when it is settled.
 func (a *latencyArm) publishAndWait(ctx context.Context) error {
+	began := time.Now()
 	event, err := publishOne(ctx, a.publishers[0])
 	if err != nil {
 		return err
@@ -181,6 +189,7 @@ func (a *latencyArm) publishAndWait(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		a.fromBegin.Add(arrived.Sub(began))
 		a.fromCommit.Add(arrived.Sub(event.acked))
 	}
 	return a.settled(ctx)

@@ -128,6 +128,9 @@ func TestLatency(t *testing.T) {
 			if f := all["samples"]; f.Value == 0 || f.Floor+all["missed"].Floor != f.Value {
 				t.Errorf("worker and floor must measure the same events: %+v", all)
 			}
+			if all["transaction-p50-us"].Value <= 0 {
+				t.Errorf("got %+v, want a latency with the transaction, which begins before the handler", all)
+			}
 			if all["p50-us"].Value > all["p99-us"].Value || all["p99-us"].Value > all["max-us"].Value {
 				t.Errorf("percentiles do not rise: %+v", all)
 			}

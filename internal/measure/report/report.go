@@ -30,6 +30,7 @@ var explanations = map[string][2]string{
 		"From commit to handler",
 		"The floor is a session that is woken the same way and reads the new rows. " +
 			"With steady=N, N events a second are due, and each counts from the time that it was due. " +
+			"commit-p50 always counts from the commit, and transaction-p50 includes the publishing transaction. " +
 			"Unsent events were more than the server could commit in time.",
 	},
 	"Drain": {
