@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // pipelined calls do for each item, and stops at the first error. Each round trip carries the next
@@ -23,7 +24,7 @@ func pipelined[T any](ctx context.Context, tx pgx.Tx, items []T, do func(*events
 		c := &call{}
 		resume, stop := iter.Pull(func(pause func(struct{}) bool) {
 			c.pause = pause
-			c.err = do(eventsdb.New(c), item)
+			c.err = do(eventsdb.New(pgsession.QueryFunc(c.query)), item)
 			c.ended = true
 		})
 		defer stop()
@@ -85,7 +86,7 @@ func exchange(ctx context.Context, conn *pgx.Conn, pipeline *pgconn.Pipeline, ca
 	return nil
 }
 
-// call is a coroutine that pauses at each of its statements. It implements [eventsdb.DBTX].
+// call is a coroutine that pauses at each of its statements.
 type call struct {
 	pause  func(struct{}) bool
 	resume func() (struct{}, bool)
@@ -97,7 +98,7 @@ type call struct {
 	rows pgx.Rows // the statement's result
 }
 
-func (c *call) Query(_ context.Context, sql string, args ...any) (pgx.Rows, error) {
+func (c *call) query(_ context.Context, sql string, args []any) (pgx.Rows, error) {
 	c.sql = sql
 	c.args = slices.Clone(args)
 	for i, arg := range args {
@@ -110,31 +111,4 @@ func (c *call) Query(_ context.Context, sql string, args ...any) (pgx.Rows, erro
 		return nil, errors.New("another statement of the pipeline has failed")
 	}
 	return c.rows, nil
-}
-
-func (c *call) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
-	rows, err := c.Query(ctx, sql, args...)
-	if err != nil {
-		return pgconn.CommandTag{}, err
-	}
-	rows.Close()
-	return rows.CommandTag(), rows.Err()
-}
-
-func (c *call) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	rows, err := c.Query(ctx, sql, args...)
-	return firstRow{rows, err}
-}
-
-type firstRow struct {
-	rows pgx.Rows
-	err  error
-}
-
-func (r firstRow) Scan(dest ...any) error {
-	if r.err != nil {
-		return r.err
-	}
-	_, err := pgx.CollectOneRow(r.rows, func(row pgx.CollectableRow) (struct{}, error) { return struct{}{}, row.Scan(dest...) })
-	return err
 }

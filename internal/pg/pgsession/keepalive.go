@@ -65,11 +65,11 @@ func (s *sharedTx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows
 }
 
 func (s *sharedTx) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
-	return queryFunc(s.query).Exec(ctx, sql, args...)
+	return QueryFunc(s.query).Exec(ctx, sql, args...)
 }
 
 func (s *sharedTx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	return queryFunc(s.query).QueryRow(ctx, sql, args...)
+	return QueryFunc(s.query).QueryRow(ctx, sql, args...)
 }
 
 func (s *sharedTx) query(ctx context.Context, sql string, args []any) (pgx.Rows, error) {

@@ -24,7 +24,7 @@ func Pinned(conn *pgx.Conn) eventsdb.DBTX {
 	if !s.proxied {
 		return conn
 	}
-	return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+	return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 		var batch pgx.Batch
 		batch.Queue(eventsdb.RequireSession, s.pid)
 		batch.Queue(sql, args...)

@@ -75,7 +75,7 @@ func OwnerStatements(conn *pgx.Conn) eventsdb.DBTX {
 	if !IsPooled(conn) {
 		return Pinned(conn)
 	}
-	return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+	return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 		var batch pgx.Batch
 		batch.Queue("BEGIN ISOLATION LEVEL READ COMMITTED")
 		batch.Queue(transactionSettings)

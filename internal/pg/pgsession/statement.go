@@ -7,16 +7,16 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// queryFunc adapts a function to eventsdb.DBTX, so that one function can wrap Query, Exec and
+// QueryFunc adapts a function to eventsdb.DBTX, so that one function can wrap Query, Exec and
 // QueryRow alike. The function starts the statement, and uses [withCleanup] if it has work to do
 // after the statement.
-type queryFunc func(ctx context.Context, sql string, args []any) (pgx.Rows, error)
+type QueryFunc func(ctx context.Context, sql string, args []any) (pgx.Rows, error)
 
-func (f queryFunc) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+func (f QueryFunc) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	return f(ctx, sql, args)
 }
 
-func (f queryFunc) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+func (f QueryFunc) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
 	rows, err := f(ctx, sql, args)
 	if err != nil {
 		return pgconn.CommandTag{}, err
@@ -25,7 +25,7 @@ func (f queryFunc) Exec(ctx context.Context, sql string, args ...any) (pgconn.Co
 	return rows.CommandTag(), rows.Err()
 }
 
-func (f queryFunc) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+func (f QueryFunc) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	rows, err := f(ctx, sql, args)
 	return firstRow{rows, err}
 }

@@ -70,7 +70,7 @@ func (c *runningCheck) run(pause func(struct{}) bool) {
 		}
 		return c.rows, c.err
 	}
-	c.failure = c.check(eventsdb.New(queryFunc(query)))
+	c.failure = c.check(eventsdb.New(QueryFunc(query)))
 	c.ended = true
 }
 

@@ -138,7 +138,7 @@ func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) e
 func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	switch on := on.(type) {
 	case *pgx.Conn:
-		return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+		return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 			return queryWithSettings(ctx, on, sql, args)
 		})
 	case *pgxpool.Pool:
@@ -157,7 +157,7 @@ func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 // repetitions get a transaction, which has the [ClientCheck], until one succeeds.
 func poolStatements(pool Pool) eventsdb.DBTX {
 	var timedOut sync.Map // of SQL
-	return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+	return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 		timeout.Progress(ctx)
 		conn, err := pool.Acquire(ctx)
 		if err != nil {
