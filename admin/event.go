@@ -67,7 +67,8 @@ type Event struct {
 	// PublishedAt is when the event was marked as published, or nil. See also [Detail.Delivered].
 	PublishedAt *time.Time `json:"published_at"`
 	// Attempts is the number of failed attempts. With several subscribers, it is the highest number
-	// among them. It is 0 for a dead letter whose attempts were not recorded.
+	// among them. For a dead letter, also a retried one, it counts only the attempts in the
+	// history, which a crash can leave incomplete.
 	Attempts int `json:"attempts"`
 	// AttemptsLeft is as in [Lack]. It is set only if LackedBy is empty.
 	AttemptsLeft int `json:"attempts_left,omitempty"`

@@ -248,55 +248,6 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) ([]events
 	return failed, actions, err
 }
 
-// countAttempts fills in the Attempts of events from events.outbox_attempt. If no attempt is
-// recorded there, it falls back to retry_count, except for a dead letter, whose retry_count is not
-// a real count. It also fills in AttemptsLeft.
-func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) error {
-	var failed []int64
-	for i := range events {
-		if e := &events[i]; e.RetryCount > 0 || e.State == Retrying || len(e.LackedBy) > 0 {
-			failed = append(failed, e.ID)
-		}
-	}
-	if len(failed) == 0 {
-		return nil
-	}
-
-	schedules, err := readRetrySchedules(ctx, q)
-	if err != nil {
-		return err
-	}
-	rows, err := q.CountAttempts(ctx, failed)
-	if err != nil {
-		return err
-	}
-
-	for i := range events {
-		e := &events[i]
-		attemptsOf := func(state State, retryCount int, subscriber string) (n int) {
-			for _, r := range rows {
-				if r.OutboxID == e.ID && (subscriber == "" || subscriber == r.Subscriber) {
-					n = max(n, int(r.Failed))
-				}
-			}
-			if n == 0 && state != Dead {
-				n = retryCount
-			}
-			return n
-		}
-		e.Attempts = attemptsOf(e.State, e.RetryCount, "")
-		if len(e.LackedBy) == 0 {
-			e.AttemptsLeft = schedules[""].attemptsLeft(e.State, e.RetryCount)
-		}
-		for j := range e.LackedBy {
-			l := &e.LackedBy[j]
-			l.Attempts = attemptsOf(l.State, l.RetryCount, l.Subscriber)
-			l.AttemptsLeft = schedules[l.Subscriber].attemptsLeft(l.State, l.RetryCount)
-		}
-	}
-	return nil
-}
-
 // Delivered returns PublishedAt if every subscriber had received the event by that time. It returns
 // nil if a subscriber has not received the event, or may have received it later.
 //

@@ -77,3 +77,20 @@ func TestEventPageShowsEffects(t *testing.T) {
 	s.db.Exec(t, "SELECT events.publish('mail', 1, 'MailSent', causation_id => $1)", cause.PublicID.String())
 	s.shows(t, "event?id=1", "Cause and effects", "MailSent")
 }
+
+func TestEventPageAfterACrashLostAnAttempt(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns, retry_schedule)
+		VALUES ('mail', '{*}', '{%}', '{"attempts": 5}')`)
+	s.add(t, "Paid", "retry_count = 2, last_error = 'no', next_retry_at = now()")
+	s.db.Exec(t, "INSERT INTO events.outbox_attempt VALUES (1, 'mail', now(), 1, 'no')")
+	s.shows(t, "event?id=1", "2 attempts failed, 3 attempts left", "not all attempts are recorded")
+
+	s.db.Exec(t, "UPDATE events.outbox SET published_at = now(), next_retry_at = NULL")
+	s.shows(t, "event?id=1", "with attempt 3", "not all attempts are recorded")
+
+	s.db.Exec(t, `INSERT INTO events.outbox_owed
+		SELECT id, 'mail', aggregate_type, aggregate_id, false, 4, 'no', now() FROM events.outbox`)
+	s.shows(t, "event?id=1", "4 attempts failed, 1 attempt left", "not all attempts are recorded")
+}
