@@ -26,7 +26,7 @@ var (
 	errReadOnly = &pageError{
 		status: http.StatusForbidden,
 		title:  "This console is read-only",
-		text:   nothingChanged + " To enable actions, add the flag --console-actions, or set Config.Actions.",
+		text:   nothingChanged + " To enable actions, add the flag `--console-actions`, or set Config.Actions.",
 	}
 	errCrossOrigin = &pageError{
 		status: http.StatusForbidden,

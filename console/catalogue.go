@@ -14,9 +14,10 @@ import (
 // cataloguePage lists the recent event types, with their publishers and subscribers.
 type cataloguePage struct {
 	layout
-	Lead   string
-	Rows   []eventTypeRow
-	Unseen []admin.UnseenType
+	Lead     string
+	Rows     []eventTypeRow
+	Misspelt []admin.UnseenType // the unseen types that resemble a seen one
+	Unseen   []admin.UnseenType // the other unseen types
 }
 
 // eventTypeRow is one row of the catalogue.
@@ -58,7 +59,12 @@ func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
 		p.Lead = "Event types that " + onlySubscriber + " gets."
 	}
 	for _, u := range unseen {
-		if onlySubscriber == "" || u.Subscriber == onlySubscriber {
+		if onlySubscriber != "" && u.Subscriber != onlySubscriber {
+			continue
+		}
+		if u.Similar != "" {
+			p.Misspelt = append(p.Misspelt, u)
+		} else {
 			p.Unseen = append(p.Unseen, u)
 		}
 	}
@@ -94,8 +100,10 @@ func viewType(t admin.EventType, failing map[string]bool) eventTypeRow {
 func (t *eventTypeRow) severity() int {
 	switch {
 	case len(t.To) == 0:
-		return 3
+		return 4
 	case slices.ContainsFunc(t.To, func(r typeSubscriber) bool { return r.Bad }):
+		return 3
+	case slices.Max(t.Calls.Failed[:]) > 0:
 		return 2
 	case t.Unpublished > 0:
 		return 1

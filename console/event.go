@@ -24,7 +24,8 @@ type eventPage struct {
 	Waiting     admin.Number // the number of later events that this event blocks
 	WaitingFor  string       // the subscribers for which they are blocked; empty for all
 	Rows        []deliveryRow
-	ForAll      eventActions // the buttons that apply to all subscribers
+	Unconcerned []deliveryRow // the subscribers that are folded into one line
+	ForAll      eventActions  // the buttons that apply to all subscribers
 	Timeline    []timelineStep
 
 	EnvelopeVersion   int

@@ -62,7 +62,8 @@ var answerStyles = map[admin.Answer]struct {
 	admin.AnswerNotSubscribed: {"none", "Not subscribed", 4},
 }
 
-// listSubscribers adds a row for each subscriber. Outstanding deliveries come first.
+// listSubscribers adds a row for each subscriber. Outstanding deliveries come first. Subscribers
+// that did not get the event, and cannot be sent it, are folded.
 func (p *eventPage) listSubscribers() {
 	outcomes := slices.SortedStableFunc(slices.Values(p.Outcomes), func(a, b admin.Outcome) int {
 		return cmp.Compare(answerStyles[a.Answer].rank, answerStyles[b.Answer].rank)
@@ -87,7 +88,15 @@ func (p *eventPage) listSubscribers() {
 		case o.CanResend:
 			row.Actions.offer("Send again…", admin.VerbResend)
 		}
-		p.Rows = append(p.Rows, row)
+		if o.Answer == admin.AnswerNotSubscribed && !o.CanResend {
+			p.Unconcerned = append(p.Unconcerned, row)
+		} else {
+			p.Rows = append(p.Rows, row)
+		}
+	}
+	if len(p.Unconcerned) == 1 { // Folding would save no line.
+		p.Rows = append(p.Rows, p.Unconcerned...)
+		p.Unconcerned = nil
 	}
 }
 

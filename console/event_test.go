@@ -62,7 +62,7 @@ func TestEventWithoutASubscriberOffersNoRetry(t *testing.T) {
 	s := open(t, nil)
 	s.add(t, "Odd", "published_at = now()")
 	s.db.Exec(t, `INSERT INTO events.outbox_owed SELECT id, '', aggregate_type, aggregate_id, false, 10, 'no subscriber', 'infinity' FROM events.outbox`)
-	if page := s.shows(t, "event?id=1", "Nobody subscribes", "Discard…"); strings.Contains(page, "Retry") {
+	if page := s.shows(t, "event?id=1", "Nobody subscribes", ">outbox run</code>", "Discard…"); strings.Contains(page, "Retry") {
 		t.Errorf("a retry would leave the event alone: %s", page)
 	}
 }
@@ -93,4 +93,23 @@ func TestEventPageAfterACrashLostAnAttempt(t *testing.T) {
 	s.db.Exec(t, `INSERT INTO events.outbox_owed
 		SELECT id, 'mail', aggregate_type, aggregate_id, false, 4, 'no', now() FROM events.outbox`)
 	s.shows(t, "event?id=1", "4 attempts failed, 1 attempt left", "not all attempts are recorded")
+}
+
+func TestEventPageFoldsUnconcernedSubscribers(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns)
+		VALUES ('mail', '{Paid}', '{Paid}'), ('search', '{Odd}', '{Odd}'), ('<b>', '{Odd}', '{Odd}')`)
+	s.add(t, "Paid", "published_at = now()")
+	page := s.shows(t, "event?id=1", `data-subscriber="mail"`, "Not subscribed: 2 subscribers", ">search</a>", ">&lt;b&gt;</a>")
+	wantAbsent(t, page, `data-subscriber="search"`)
+}
+
+func TestBackticksOfUsersStayText(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.add(t, "`Paid`<b>", "retry_count = 1, last_error = 'see `outbox status`<b>', next_retry_at = now() + '1 h'")
+	for _, path := range []string{"", "events", "event?id=1", "confirm?do=retry&state=retrying"} {
+		s.shows(t, path, "`Paid`&lt;b&gt;", "see `outbox status`&lt;b&gt;")
+	}
 }

@@ -70,7 +70,8 @@ type eventRow struct {
 	MaxAttempts int
 	Next        template.HTML // the time of the next retry
 	Error       string
-	BlockedText string // the text before the link to BlockedBy
+	BlockedText string   // the text before the link to BlockedBy
+	AlsoFailed  []string // the failed subscribers whose errors are not shown
 }
 
 // pageSize is the number of events on one page.
@@ -381,7 +382,7 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
 	}
 
 	next := e.NextRetryAt
-	var undelivered, alsoFailed []string
+	var undelivered []string
 	for _, l := range e.LackedBy { // one entry for each subscriber that has not received the event
 		if l.Behind != 0 && (v.BlockedBy == 0 || v.BlockedBy == l.Behind) {
 			v.BlockedBy = l.Behind
@@ -393,7 +394,7 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
 		}
 		undelivered = append(undelivered, l.Subscriber)
 		if l.LastError != "" && v.Error != "" && l.LastError != e.LastError && l.Subscriber != "" {
-			alsoFailed = append(alsoFailed, l.Subscriber)
+			v.AlsoFailed = append(v.AlsoFailed, l.Subscriber)
 		}
 		if l.LastError != "" && v.Error == "" {
 			v.Error = l.LastError
@@ -406,9 +407,6 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
 		}
 	}
 
-	if len(alsoFailed) > 0 {
-		v.Error += "; also failed for " + strings.Join(alsoFailed, ", ")
-	}
 	if e.State == admin.Waiting && v.BlockedBy == 0 {
 		v.Error = "not yet delivered to " + strings.Join(undelivered, ", ")
 	}

@@ -144,7 +144,7 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	for _, g := range o.Groups {
 		p.Replicas = append(p.Replicas, g.Replicas()...)
 	}
-	p.Unchecked = admin.Unchecked
+	p.Unchecked = strings.ReplaceAll(admin.Unchecked, "outbox doctor", "`outbox doctor`")
 	return c.render(w, "overview", http.StatusOK, p)
 }
 
@@ -385,7 +385,7 @@ func factsOf(o *admin.Overview) []fact {
 		notify.Note = "events are found by polling"
 	case "missing":
 		notify.Value = "missing"
-		notify.Note = "run outbox migrate up"
+		notify.Note = "run `outbox migrate up`"
 		notify.Tone = "bad"
 	}
 

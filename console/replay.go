@@ -65,7 +65,7 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 	case errors.Is(err, admin.ErrReplayTooLarge):
 		p.Question = "This replay is too large for the console"
 		p.Lead = "More than " + words.Count(maxReplayEvents) + " events for " + s.Name + " have occurred " + period +
-			". Choose a later start, or run this command. With --dry-run it only counts them."
+			". Choose a later start, or run this command. With `--dry-run` it only counts them."
 		p.Command = command
 		p.BackText = "Back"
 		return nil
@@ -120,7 +120,7 @@ func (c *Console) replay(ctx context.Context, s submission) (actionResult, error
 		return result, &pageError{
 			status: http.StatusConflict,
 			title:  "This replay has become too large for the console",
-			text:   nothingChanged + " Use outbox subscriber replay.",
+			text:   nothingChanged + " Use `outbox subscriber replay`.",
 		}
 	case err != nil && queued.Events > 0:
 		text := "It had queued " + words.Quantity(queued.Events, "event") + ", which a second replay would repeat: " + errtext.OneLine(err.Error())
