@@ -95,3 +95,23 @@ func (s retrySchedule) attemptsFailed(state State, retryCount, recorded int) int
 	}
 	return recorded
 }
+
+// HistoryHasGaps reports whether the subscriber has failed more attempts than Failures lists, as
+// after a crash. The numbers of the recorded attempts are then unknown.
+func (d *Detail) HistoryHasGaps(subscriber string) bool {
+	recorded := 0
+	onlySubscriber := true
+	for _, f := range d.Failures {
+		if f.Subscriber != subscriber {
+			onlySubscriber = false
+		} else if !f.Free {
+			recorded++
+		}
+	}
+	if len(d.LackedBy) == 0 {
+		return onlySubscriber && recorded < d.Attempts
+	}
+	return slices.ContainsFunc(d.LackedBy, func(l Lack) bool {
+		return l.Subscriber == subscriber && recorded < l.Attempts
+	})
+}

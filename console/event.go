@@ -169,7 +169,7 @@ func (p *eventPage) buildTimeline() {
 			continue
 		case f.Free:
 			text += ", and used no attempt"
-		case historyHasGaps(d, f.Subscriber):
+		case d.HistoryHasGaps(f.Subscriber):
 			title = "An attempt failed"
 			text += "; not all attempts are recorded"
 		default:
@@ -210,26 +210,6 @@ func (p *eventPage) buildTimeline() {
 		p.Timeline = append(p.Timeline, m.timelineStep)
 	}
 	p.addUpcomingSteps()
-}
-
-// historyHasGaps reports whether the subscriber has failed more attempts than the history has, as
-// after a crash. The numbers of the recorded attempts are then unknown.
-func historyHasGaps(d *admin.Detail, subscriber string) bool {
-	recorded := 0
-	onlySubscriber := true
-	for _, f := range d.Failures {
-		if f.Subscriber != subscriber {
-			onlySubscriber = false
-		} else if !f.Free {
-			recorded++
-		}
-	}
-	if len(d.LackedBy) == 0 {
-		return onlySubscriber && recorded < d.Attempts
-	}
-	return slices.ContainsFunc(d.LackedBy, func(l admin.Lack) bool {
-		return l.Subscriber == subscriber && recorded < l.Attempts
-	})
 }
 
 // unrecordedFailures returns steps for failures that are known only from a stored last error,
