@@ -91,7 +91,13 @@ func TestDrillNoFreeConnection(t *testing.T) {
 			}
 
 			d.url = app.URL
-			d.observe(expectedTexts{all: []string{"has no connection left", "`outbox doctor` as a superuser", "!is it running"}})
+			advice := []string{"`outbox doctor` as a superuser"}
+			d.observe(expectedTexts{
+				all:     []string{"has no connection left", "!is it running"},
+				status:  advice,
+				doctor:  advice,
+				console: []string{"outbox doctor as a superuser", "!`outbox"},
+			})
 			d.url = d.db.URL
 			v := d.observe(expectedTexts{all: []string{"The " + scope, "has no connection left", "of them by leaky (user " + role}})
 

@@ -7,6 +7,20 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
+func TestShowCountsAttemptsAfterACrashAndARetry(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	execSQL(t, db, `INSERT INTO events.outbox_subscriber (name, types, patterns, retry_schedule)
+		VALUES ('mail', '{*}', '{%}', '{"attempts": 5}')`)
+	insert(t, db, 1)
+	execSQL(t, db, `UPDATE events.outbox SET retry_count = 2, last_error = 'no', next_retry_at = now();
+		INSERT INTO events.outbox_attempt VALUES (1, 'mail', now(), 1, 'no')`)
+	advises(t, db, "events show 1", "2 attempts failed", "3 attempts left", "not all are recorded", "!attempt 1")
+
+	execSQL(t, db, "UPDATE events.outbox SET retry_count = 10") // a retried dead letter
+	advises(t, db, "status", "1 has failed.", "!10 times")
+}
+
 func TestShowAnswersForEachSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

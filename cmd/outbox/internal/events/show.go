@@ -128,6 +128,12 @@ func (d eventDetail) history() (facts []screen.Fact) {
 			entries = append(entries, entry{f.At, text, screen.Bad})
 			continue
 		}
+		if d.HistoryHasGaps(f.Subscriber) {
+			text := fmt.Sprintf("an attempt%s failed (not all are recorded), after %s: %s",
+				ofSubscriber, screen.Duration(f.Took), reason)
+			entries = append(entries, entry{f.At, text, screen.Bad})
+			continue
+		}
 		attempts[f.Subscriber]++
 		text := fmt.Sprintf("attempt %d%s failed, after %s: %s",
 			attempts[f.Subscriber], ofSubscriber, screen.Duration(f.Took), reason)
