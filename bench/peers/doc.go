@@ -31,6 +31,8 @@
 //	Subscribers    Typed with 1, 20 or 200 subscribers; published-p50-us ends at published_at.
 //	               SubscribersDrain and SubscribersTx have a backlog, SubscribersIdle no events
 //	BesideSlow     Typed beside a subscriber that falls behind; BesideSlowDrain has a backlog
+//	Waits          Typed at 300 and 1,000 events a second; the units wait- are samples of the
+//	               publishers' wait events, and the units alone- are measured without a consumer
 //	Headline       the README's rows, beside a floor instead of the other libraries
 //	Bulk           the delay of an order that follows 50,000 others in one transaction
 //	Function       the server's CPU time for events.publish and for a direct insert
@@ -50,6 +52,7 @@
 //
 // Under load each consumer has a process of its own, and these units are added:
 //
+//	commit-p50-us           from when an event was due to the acknowledgement of its commit
 //	deliver-p50-us          from the acknowledgement of an event's commit to its handler
 //	cpu-worker              microseconds of CPU time for each event, in the consumer's processes
 //	cpu-worker-sessions     the same, in their sessions on the server

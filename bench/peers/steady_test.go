@@ -79,6 +79,7 @@ func (l *load) publishSteadily(tb testing.TB, rate int, length time.Duration) fi
 		}
 	}
 	f.addPercentiles("", whole)
+	f.addPercentiles("commit-", commitTimes(events))
 	f.addPercentiles("deliver-", fromCommit)
 	return f
 }
