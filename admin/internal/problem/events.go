@@ -297,22 +297,38 @@ func (f *Facts) deadLetterProblems() []Problem {
 		p.Text += " " + unclaimedText
 	}
 
+	p.Errors = mostFrequent(f.countDeadErrors())
+	return []Problem{p}
+}
+
+// countDeadErrors counts the dead letters of each subscriber and cause, under the first such error.
+func (f *Facts) countDeadErrors() (counts []ErrorCount) {
+	indexOf := make(map[subscriberError]int)
 	for _, d := range f.Dead {
 		text := words.SingleSpaced(d.Error)
+		key := subscriberError{d.Subscriber, ErrorPattern(text) + wrappedCause(text)}
+		if i, seen := indexOf[key]; seen {
+			counts[i].Events += d.Events
+			continue
+		}
 		if d.Subscriber != "" {
 			text = d.Subscriber + ": " + text
 		}
-		same := slices.IndexFunc(p.Errors, func(e ErrorCount) bool {
-			return ErrorPattern(e.Text) == ErrorPattern(text)
-		})
-		if same >= 0 {
-			p.Errors[same].Events += d.Events
-		} else {
-			p.Errors = append(p.Errors, ErrorCount{d.Events, text})
-		}
+		indexOf[key] = len(counts)
+		counts = append(counts, ErrorCount{d.Events, text})
 	}
-	p.Errors = mostFrequent(p.Errors)
-	return []Problem{p}
+	return counts
+}
+
+// wrappedCause returns the pattern of the last part of a wrapped error, which can lie beyond the
+// start that [ErrorPattern] compares. An HTTP response has no such part.
+func wrappedCause(text string) string {
+	masked := variableParts.ReplaceAllString(text, "…")
+	i := strings.LastIndex(masked, ": ")
+	if i < 0 || httpStatus.MatchString(text) {
+		return ""
+	}
+	return ErrorPattern(masked[i:])
 }
 
 var (
