@@ -218,12 +218,28 @@ func (q *Queries) MatchNewest(ctx context.Context, arg MatchNewestParams) ([]int
 }
 
 const ShownEvents = `-- name: ShownEvents :many
+WITH RECURSIVE fitting AS (
+    SELECT 0 AS taken, NULL::bigint AS id, $1::bigint AS bytes_left
+    UNION ALL
+    SELECT
+        f.taken + 1,
+        sorted.ids[f.taken + 1],
+        f.bytes_left - COALESCE((
+            SELECT octet_length(o.payload::text)
+            FROM events.outbox o
+            WHERE o.id = sorted.ids[f.taken + 1]
+        ), 0)
+    FROM
+        fitting f,
+        (SELECT ARRAY(SELECT unnest($2::bigint[]) ORDER BY 1) AS ids) sorted
+    WHERE f.bytes_left > 0
+        AND f.taken < cardinality(sorted.ids)
+)
 SELECT
     e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.occurred_at,
     (SELECT m.namespace FROM events.outbox_meta m) AS namespace,
     CASE
-        WHEN sum(pg_column_size(e.payload)) OVER (ORDER BY e.id ROWS UNBOUNDED PRECEDING)
-            - pg_column_size(e.payload) < $1::bigint
+        WHEN $1::bigint > 0 AND e.id <= (SELECT max(fitting.id) FROM fitting)
         THEN e.payload
     END::jsonb AS payload
 FROM events.outbox e
@@ -248,6 +264,9 @@ type ShownEventsRow struct {
 
 // Returns the given events in id order. Once their payloads add up to max_bytes, the remaining
 // payloads are NULL. The caller needs `namespace` to compute the events' public UUIDs.
+//
+// A payload counts with the size of its text, which can be hundreds of times its stored size. The
+// recursion measures one payload at a time, so it decompresses none beyond the limit.
 // Index: outbox_pkey.
 func (q *Queries) ShownEvents(ctx context.Context, arg ShownEventsParams) ([]ShownEventsRow, error) {
 	rows, err := q.db.Query(ctx, ShownEvents, arg.MaxBytes, arg.Ids)
