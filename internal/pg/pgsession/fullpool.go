@@ -81,7 +81,7 @@ func EvenIfFull(ctx context.Context, pool Pool, do func(*pgx.Conn) error) error 
 		waitCtx, cancel = context.WithTimeout(ctx, acquireTimeout)
 		defer cancel()
 	}
-	pooled, err := pool.Acquire(waitCtx)
+	pooled, err := Acquire(waitCtx, pool)
 	if err == nil {
 		err = do(pooled.Conn())
 		pooled.Release()

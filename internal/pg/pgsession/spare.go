@@ -101,7 +101,7 @@ func acquireEither(ctx context.Context, first, second *pgxpool.Pool, headStart t
 	ask := func(pool *pgxpool.Pool) {
 		pending++
 		go func() {
-			conn, err := pool.Acquire(waitCtx)
+			conn, err := Acquire(waitCtx, pool)
 			select {
 			case results <- acquired{pool, conn, err}:
 			case <-decided:

@@ -159,7 +159,7 @@ func poolStatements(pool Pool) eventsdb.DBTX {
 	var timedOut sync.Map // of SQL
 	return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 		timeout.Progress(ctx)
-		conn, err := pool.Acquire(ctx)
+		conn, err := Acquire(ctx, pool)
 		if err != nil {
 			return nil, err
 		}

@@ -41,7 +41,7 @@ func (db *Database) openPools(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	config.PingTimeout = max(config.PingTimeout, 5*time.Second)
+	config.PingTimeout = max(config.PingTimeout, pgsession.PingTimeout)
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "pool"
 	}

@@ -86,7 +86,7 @@ func (d pgxDatabase) connect(ctx context.Context) (connection[pgx.Tx], error) {
 	if !ok {
 		return &pgxConnection{db: d.db}, nil // A custom Begin may do more than acquire a connection.
 	}
-	conn, err := pool.Acquire(ctx)
+	conn, err := pgsession.Acquire(ctx, pool)
 	if err != nil {
 		return nil, err
 	}
