@@ -202,7 +202,7 @@ func (r *run) endDroppedTypes(p program) {
 // eventTypes returns the types of a subscription, with "*" spelled out.
 func (s subscription) eventTypes() []string {
 	if s.Types == "*" {
-		return strings.Split(firstTypes+laterTypes, "")
+		return strings.Split(firstTypes+laterTypes+crowdTypes, "")
 	}
 	return strings.Split(s.Types, "")
 }

@@ -12,10 +12,11 @@ import (
 )
 
 // An event type is a letter. Publishers begin with firstTypes, and each rolling deploy brings the
-// next of laterTypes.
+// next of laterTypes. Only a run with a crowd has crowdTypes.
 const (
 	firstTypes = "ABC"
 	laterTypes = "DEF"
+	crowdTypes = "abcdefghijkl"
 )
 
 // aggregates is a range of aggregates. Each range has one publisher at a time, so the order of ids

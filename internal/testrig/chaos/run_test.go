@@ -68,7 +68,7 @@ func play(t *testing.T, s *schedule) {
 	r := &run{
 		schedule: s, db: newDatabase(t, s.old), began: time.Now(), dice: rand.New(rand.NewPCG(s.seed, 1)), groups: make(map[string]*group),
 		history: History{Subscribers: make(map[string]*Subscriber)}, receivers: make(map[string]*receiver), processes: make(map[string]*process),
-		types: firstTypes, publishUntil: Never,
+		types: s.types, publishUntil: Never,
 	}
 	for _, p := range s.programs {
 		r.groups[p.Group] = &group{}

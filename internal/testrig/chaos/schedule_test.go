@@ -15,6 +15,7 @@ import (
 type schedule struct {
 	seed     uint64
 	old      bool       // whether the outbox starts with years of history
+	types    string     // the event types that publishers draw from at first, with repetitions
 	programs []*program // the programs after the episodes planned so far
 	opening  act        // played before the first event is published
 	acts     []act
@@ -38,7 +39,7 @@ var (
 // subscriber is behind, a rolling deploy, a crash and a failover. A long run adds more deploys, a
 // replica that stays frozen, a call that hangs, and jobs that deliver once.
 func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
-	s := &schedule{seed: seed, old: seed%5 < 2, dice: rand.New(rand.NewPCG(seed, 0))}
+	s := &schedule{seed: seed, old: seed%5 < 2, types: firstTypes, dice: rand.New(rand.NewPCG(seed, 0))}
 	all := subscription{Name: "all", Kind: plain, Types: "*", Takes: 5 * time.Millisecond, Flaky: true}
 	hook := subscription{Name: "hook", Kind: webhook, Types: "A", PerSecond: 25, RetryAfter: s.dice.IntN(2) == 0}
 	ledger := subscription{Name: "ledger", Kind: transactional, Types: "AC", Flaky: true}
@@ -55,6 +56,13 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 		shop.Subscriptions = append(shop.Subscriptions, mail.Subscriptions[:2]...)
 	case seed%3 == 0:
 		shop.Group = "shop"
+	}
+	switch {
+	case !long || seed%7 >= 2:
+	case len(shop.Subscriptions) > 1:
+		s.crowd(shop)
+	case !unnamedOnly:
+		s.crowd(mail)
 	}
 	replicated := []*program{shop, mail}
 	if unnamedOnly {
