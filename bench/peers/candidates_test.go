@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -49,6 +50,7 @@ type candidate struct {
 type scene struct {
 	work      workload
 	types     int           // the number of event types, each with its own subscriber; 0 means one
+	poolSize  int32         // the size of the service's pool; 0 means servicePool
 	tracked   bool          // The server counts the consumers' statements.
 	replicas  int           // the number of consumer processes in each group; 0 means one
 	roundTrip time.Duration // the added delay between the consumer and the database
@@ -65,7 +67,7 @@ func (c candidate) in(settings string, s scene) candidate {
 
 // setupAt returns the candidate's setup for a database that is not migrated yet.
 func (c candidate) setupAt(address string) setup {
-	return setup{address: address, work: c.scene.work, types: max(1, c.scene.types), groups: c.groups}
+	return setup{address: address, work: c.scene.work, types: max(1, c.scene.types), poolSize: cmp.Or(c.scene.poolSize, servicePool), groups: c.groups}
 }
 
 // queuer is a system that can add an event to a batch of statements.

@@ -38,7 +38,7 @@ func openOutbox(ctx context.Context, at setup) (system, error) {
 
 func (s outboxSystem) open(ctx context.Context) (_ system, err error) {
 	if s.work == transactional {
-		s.pool, err = s.newPool(ctx, servicePool)
+		s.pool, err = s.newPool(ctx, s.poolSize)
 	}
 	if err == nil && !s.migrated {
 		err = s.migrate(ctx)

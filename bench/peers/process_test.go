@@ -42,6 +42,7 @@ type consumerProcess struct {
 	*child.Process
 	group   string
 	answers *json.Decoder
+	early   []call // the calls before the consumer was ready, until newCalls returns them
 }
 
 // startConsumer runs a consumer until the test ends. It returns when the consumer is ready.
@@ -62,7 +63,7 @@ func startConsumer(tb testing.TB, c candidate, group, address, profile string) *
 		}
 	})
 	p := &consumerProcess{Process: process, group: group, answers: json.NewDecoder(process.Output)}
-	p.newCalls(tb)
+	p.early = p.newCalls(tb)
 	return p
 }
 
@@ -98,6 +99,8 @@ func (p *consumerProcess) newCalls(tb testing.TB) (calls []call) {
 	if err != nil {
 		tb.Fatalf("ask the consumer: %v", err)
 	}
+	calls = append(p.early, calls...)
+	p.early = nil
 	return calls
 }
 

@@ -93,11 +93,14 @@ func (s *riverSystem) workOrder(ctx context.Context, job *river.Job[riverOrder])
 }
 
 func (s riverSettings) open(ctx context.Context, at setup) (system, error) {
+	if at.work == transactional {
+		s.connections = at.poolSize
+	}
 	pool, err := at.newPool(ctx, s.connections)
 	if err != nil {
 		return nil, err
 	}
-	system := &riverSystem{setup: at, pool: pool, slots: make(chan struct{}, servicePool/2)}
+	system := &riverSystem{setup: at, pool: pool, slots: make(chan struct{}, at.poolSize/2)}
 	system.client, err = s.newClient(system)
 	if err == nil && !at.migrated {
 		err = system.migrate(ctx)

@@ -16,6 +16,9 @@ import (
 // checkpointRound lets the update of the checkpoints pass that follows a start.
 const checkpointRound = 5 * time.Second
 
+// subscribersPool gives transactional handlers 20 connections, as watermill-sql's topics have.
+const subscribersPool = 40
+
 // The candidates with many subscribers in one process, each of which has its own event type.
 var (
 	typedSubscribers = withSubscribers("typed", typed)
@@ -25,7 +28,7 @@ var (
 // withSubscribers returns all libraries with 20 subscribers, and Outbox also with 1 and, last, 200.
 func withSubscribers(name string, work workload) []candidate {
 	with := func(c candidate, subscribers int) candidate {
-		return c.in(fmt.Sprintf("%d-%s", subscribers, name), scene{work: work, types: subscribers})
+		return c.in(fmt.Sprintf("%d-%s", subscribers, name), scene{work: work, types: subscribers, poolSize: subscribersPool})
 	}
 	rarePolls := with(tunedWatermill, 20)
 	rarePolls.settings += "-rare-polls"

@@ -87,6 +87,7 @@ type setup struct {
 	address  string
 	work     workload
 	types    int           // the number of event types, each with its own subscriber
+	poolSize int32         // the size of the pool, if handlers are transactional
 	groups   []string      // either only "", the library's default, or the names of groups
 	migrated bool          // whether the schema and the groups exist already
 	requests *atomic.Int64 // if not nil, counts the round trips on the pool's connections
