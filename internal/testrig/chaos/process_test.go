@@ -44,7 +44,8 @@ func (r *run) start(of program) *process {
 	r.db.up.RLock() // a worker does not start without its database
 	defer r.db.up.RUnlock()
 	p := &process{ready: make(chan struct{}), working: make(chan struct{}), drained: make(chan struct{}), ended: make(chan struct{})}
-	p.name = fmt.Sprint(cmp.Or(of.Group, "unnamed"), r.started.Add(1))
+	// Beside many subscribers, an application_name has room for only seven bytes.
+	p.name = fmt.Sprintf("%.4s%d", cmp.Or(of.Group, "anon"), r.started.Add(1))
 	encoded, err := json.Marshal(job{of, r.db.address(p.name), r.server.URL + "/" + p.name})
 	r.must(err)
 	self, err := os.Executable()

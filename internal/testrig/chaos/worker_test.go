@@ -97,7 +97,11 @@ func work(encoded string) error {
 	if err != nil {
 		return err
 	}
-	pool, err := pgxpool.New(context.Background(), j.Database)
+	address := j.Database
+	if len(j.Program.Subscriptions) >= crowdSize { // The default is too small for their transactions.
+		address += " pool_max_conns=16"
+	}
+	pool, err := pgxpool.New(context.Background(), address)
 	if err != nil {
 		return err
 	}
