@@ -42,8 +42,8 @@ var (
 		batchSize:    5000,
 	}
 
-	// watermillRarePolls is for 20 topics, each of which polls by itself. Together they poll at most
-	// as often as one topic of watermillTuned.
+	// watermillRarePolls is for 20 topics, each of which polls by itself. Together they poll at
+	// most as often as one topic of watermillTuned.
 	watermillRarePolls = watermillSettings{
 		pollInterval: 20 * watermillTuned.pollInterval,
 		ackDeadline:  watermillTuned.ackDeadline,

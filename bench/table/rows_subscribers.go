@@ -33,9 +33,13 @@ var (
 )
 
 func subscribersBacklog(name, benchmark, work string) row {
+	rate := inScene("20-"+work, "events/s", "events/s")
+	polls := byPolls(work, "events/s by interval", "events/s")
+	// watermill-sql's column has the better of its two rates.
+	rate.cells[2] = func(r results) float64 { return max(polls.cells[0](r), polls.cells[1](r)) }
 	return row{name: "subscribers-" + name, module: peers, benchmark: benchmark, lines: []line{
-		inScene("20-"+work, "events/s", "events/s"),
-		byPolls(work, "events/s by interval", "events/s"),
+		rate,
+		polls,
 		bySubscribers(work, "Outbox's events/s", "events/s"),
 		bySubscribers(work, "CPU, µs per event", "cpu-consuming").orDash(),
 	}}
