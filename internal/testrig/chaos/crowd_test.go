@@ -12,8 +12,8 @@ import (
 // crowdSize is the number of subscribers in a crowded program.
 const crowdSize = 20
 
-// crowd fills a program up to crowdSize subscribers. Each of crowdTypes gets a subscriber that wants
-// nothing else, and the remaining subscribers overlap with others. Half of the events get one of
+// crowd fills a program up to crowdSize subscribers. Each of crowdTypes gets a subscriber of its
+// own, and the remaining subscribers overlap with others. Half of the events get one of
 // these types, in the same aggregates as the other events.
 func (s *schedule) crowd(p *program) {
 	s.types = strings.Repeat(firstTypes, len(crowdTypes)/len(firstTypes)) + crowdTypes

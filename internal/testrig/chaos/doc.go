@@ -22,9 +22,9 @@
 // # The schedule
 //
 // Each seed gets a PostgreSQL primary, a PostgreSQL standby, and four groups of worker processes.
-// Two in five seeds begin with the history of an old outbox (internal/tempdb/aged). In two of seven,
-// such as 7 and 8, one group has 20 subscribers, most with an event type of their own. The seed
-// decides what happens to each part:
+// Two in five seeds begin with the history of an old outbox (internal/tempdb/aged). In two of
+// seven, such as 7 and 8, one group has 20 subscribers, most with an event type of their own. The
+// seed decides what happens to each part:
 //
 //   - Publishers commit late, roll back, send bursts, and leave a transaction open.
 //   - Receivers are slow or unavailable, fail, reject events, respond with 429, and hang for a
