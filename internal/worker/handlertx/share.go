@@ -125,30 +125,28 @@ func (s *poolShare) withdraw(w waiter) bool {
 	return true
 }
 
-// grant gives a slot to each waiter that may have one. The caller must hold s.mu.
+// grant gives a slot to each waiter that the rules of [poolShare] admit. The caller must hold s.mu.
 func (s *poolShare) grant() {
-	remaining := s.waiting[:0]
-	for _, w := range s.waiting {
-		if !s.admits(w.subscriber) {
-			remaining = append(remaining, w)
-			continue
-		}
-		s.taken[w.subscriber]++
-		close(w.granted)
-	}
-	s.waiting = remaining
-}
-
-// admits applies the rules of [poolShare]. The caller must hold s.mu.
-func (s *poolShare) admits(subscriber string) bool {
 	quota := s.quota()
 	var held, promised int
 	for _, slots := range s.taken {
 		held += slots
 		promised += max(slots, quota)
 	}
-	if s.taken[subscriber] < quota {
-		return held < s.limit()
+	remaining := s.waiting[:0]
+	for _, w := range s.waiting {
+		withinQuota := held < s.limit() && s.taken[w.subscriber] < quota
+		mayExceedQuota := held < s.half() && promised < s.limit()
+		if !withinQuota && !mayExceedQuota {
+			remaining = append(remaining, w)
+			continue
+		}
+		if !withinQuota {
+			promised++
+		}
+		held++
+		s.taken[w.subscriber]++
+		close(w.granted)
 	}
-	return held < s.half() && promised < s.limit()
+	s.waiting = remaining
 }
