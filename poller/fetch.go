@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
+	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
@@ -233,12 +234,14 @@ func (l *fetchLoop) fetchAndQueue(
 func (l *fetchLoop) readPage(ctx context.Context, readers []*reader, req fetch.Request) (page fetch.Page, err error) {
 	for havePage := false; ; havePage = true {
 		var blockable []string
+		failures := slices.DeleteFunc(slices.Concat(page.LateRows, page.Rows), func(e *queue.Row) bool {
+			return !hasFailed(e) && len(e.BlockedFor) == 0
+		})
 		for _, r := range readers {
 			if page.Retried {
 				r.retries.Restart(time.Now())
 			}
-			r.recordRetries(page.LateRows)
-			r.recordRetries(page.Rows)
+			r.recordRetries(failures)
 			if l.mayBlock(r) {
 				blockable = append(blockable, r.Name)
 			}

@@ -125,9 +125,13 @@ func (r *reader) rowsThatFit(rows, bytes int) int {
 // recordRetries records whether any of rows shows that the subscriber has retries or dead letters.
 func (r *reader) recordRetries(rows []*queue.Row) {
 	r.retries.RecordFailures(slices.ContainsFunc(rows, func(e *queue.Row) bool {
-		failed := e.State != queue.Pending && e.State != queue.Excluded
-		return e.Owed || failed || slices.Contains(e.BlockedFor, r.Name)
+		return hasFailed(e) || slices.Contains(e.BlockedFor, r.Name)
 	}))
+}
+
+// hasFailed reports whether a row is a retry or a dead letter. A replay counts as a retry.
+func hasFailed(e *queue.Row) bool {
+	return e.Owed || e.State != queue.Pending && e.State != queue.Excluded
 }
 
 // recheckRetries must be called when the reader skips events that are already marked as processed.
