@@ -73,3 +73,22 @@ func TestRetriesOfManySubscribersCostOtherAggregatesOneLookup(t *testing.T) {
 		}
 	}
 }
+
+func TestStampChecksAStoppedGroupOncePerEvent(t *testing.T) {
+	t.Parallel()
+	conn := pgtest.Database(t).Connect(t)
+	// The stopped group wants the first 50 events, and not the last.
+	exec(t, conn, "SELECT events.publish('order', i, 'Type' || i, '{}') FROM generate_series(1, 51) i",
+		`INSERT INTO events.outbox_subscriber (name, group_name, patterns)
+		SELECT g || '/' || i, g, ARRAY['Type' || i] FROM unnest(ARRAY['running', 'stopped']) g, generate_series(1, 50) i`,
+		"INSERT INTO events.outbox_mark SELECT name, 0, ~0::bit(1024) FROM events.outbox_subscriber WHERE group_name = 'running'")
+	params := eventsdb.StampParams{GroupName: "running", ToID: 1023}
+
+	p := (&explainer{conn: conn}).explain(t, func(q *eventsdb.Queries) error { return ignored(q.Stamp(t.Context(), params)) })
+	p.root.walk(func(n node) {
+		if n.Type == "CTE Scan" && n.Loops > 1 && n.Removed > 1 {
+			t.Errorf("each event is tested against %v subscribers, want one test for the stopped group\n%s", n.Removed, p)
+		}
+	})
+	equal(t, "stamped events", must(eventsdb.New(conn).Stamp(t.Context(), params))(t), []int64{51})
+}

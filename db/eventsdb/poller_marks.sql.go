@@ -230,6 +230,15 @@ required AS MATERIALIZED (
             )
     END
 ),
+lagging AS MATERIALIZED (
+    SELECT p.bits, array_agg(p.pattern) AS patterns
+    FROM (
+        SELECT c.bits, unnest(c.patterns) AS pattern
+        FROM required c
+        WHERE c.bits <> (SELECT bit_or(r.bits) FROM required r)
+    ) p
+    GROUP BY p.bits
+),
 stamped AS (
     UPDATE events.outbox e
     SET published_at = now()
@@ -247,7 +256,7 @@ stamped AS (
                     get_bit((SELECT bit_or(c.bits) FROM required c), (e.id & 1023)::int) = 0
                     OR e.next_retry_at IS NOT NULL
                     OR EXISTS (
-                        SELECT FROM required c
+                        SELECT FROM lagging c
                         WHERE get_bit(c.bits, (e.id & 1023)::int) = 0
                             AND e.event_type LIKE ANY (c.patterns)
                     )
@@ -301,6 +310,8 @@ type StampParams struct {
 // that are not missing. For a named group, they are the subscribers of all groups. A named group
 // gets no rows, and so stamps nothing, if the unnamed group has a subscriber or if stamping is
 // reserved for another worker's hook.
+// lagging: the patterns of the subscribers that lack a bit which another has. Subscribers with the
+// same bits, such as those of a stopped group, share a row.
 // stamped: the finished events. The first branch of the CASE rejects unfinished ones.
 func (q *Queries) Stamp(ctx context.Context, arg StampParams) ([]int64, error) {
 	row := q.db.QueryRow(ctx, Stamp,

@@ -113,6 +113,17 @@ required AS MATERIALIZED (
             )
     END
 ),
+-- lagging: the patterns of the subscribers that lack a bit which another has. Subscribers with the
+-- same bits, such as those of a stopped group, share a row.
+lagging AS MATERIALIZED (
+    SELECT p.bits, array_agg(p.pattern) AS patterns
+    FROM (
+        SELECT c.bits, unnest(c.patterns) AS pattern
+        FROM required c
+        WHERE c.bits <> (SELECT bit_or(r.bits) FROM required r)
+    ) p
+    GROUP BY p.bits
+),
 -- stamped: the finished events. The first branch of the CASE rejects unfinished ones.
 stamped AS (
     UPDATE events.outbox e
@@ -131,7 +142,7 @@ stamped AS (
                     get_bit((SELECT bit_or(c.bits) FROM required c), (e.id & 1023)::int) = 0
                     OR e.next_retry_at IS NOT NULL
                     OR EXISTS (
-                        SELECT FROM required c
+                        SELECT FROM lagging c
                         WHERE get_bit(c.bits, (e.id & 1023)::int) = 0
                             AND e.event_type LIKE ANY (c.patterns)
                     )
