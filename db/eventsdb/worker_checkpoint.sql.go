@@ -76,23 +76,18 @@ func (q *Queries) AdvanceCheckpoint(ctx context.Context, arg AdvanceCheckpointPa
 }
 
 const Anchors = `-- name: Anchors :many
-SELECT
-    s.name,
-    s.anchor_id::bigint AS anchor_id,
-    (c.ids && int8range(NULL, s.anchor_id, '(]'))::boolean AS open_below
+SELECT s.name, s.anchor_id::bigint AS anchor_id
 FROM events.outbox_subscriber s, events.outbox_checkpoint(s.name) AS c (ids)
 WHERE s.name = ANY ($1::text[])
     AND c.ids <> '{(,)}'
 `
 
 type AnchorsRow struct {
-	Name      string
-	AnchorID  int64
-	OpenBelow bool
+	Name     string
+	AnchorID int64
 }
 
-// Returns the anchor of each given subscriber that has a valid checkpoint. open_below reports
-// whether the checkpoint still contains ids at or below the anchor.
+// Returns the anchor of each given subscriber that has a valid checkpoint.
 func (q *Queries) Anchors(ctx context.Context, names []string) ([]AnchorsRow, error) {
 	rows, err := q.db.Query(ctx, Anchors, names)
 	if err != nil {
@@ -102,7 +97,7 @@ func (q *Queries) Anchors(ctx context.Context, names []string) ([]AnchorsRow, er
 	items := []AnchorsRow{}
 	for rows.Next() {
 		var i AnchorsRow
-		if err := rows.Scan(&i.Name, &i.AnchorID, &i.OpenBelow); err != nil {
+		if err := rows.Scan(&i.Name, &i.AnchorID); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

@@ -53,12 +53,8 @@ SELECT
     pg_postmaster_start_time()::timestamptz AS server;
 
 -- name: Anchors :many
--- Returns the anchor of each given subscriber that has a valid checkpoint. open_below reports
--- whether the checkpoint still contains ids at or below the anchor.
-SELECT
-    s.name,
-    s.anchor_id::bigint AS anchor_id,
-    (c.ids && int8range(NULL, s.anchor_id, '(]'))::boolean AS open_below
+-- Returns the anchor of each given subscriber that has a valid checkpoint.
+SELECT s.name, s.anchor_id::bigint AS anchor_id
 FROM events.outbox_subscriber s, events.outbox_checkpoint(s.name) AS c (ids)
 WHERE s.name = ANY (sqlc.arg(names)::text[])
     AND c.ids <> '{(,)}';
