@@ -11,7 +11,8 @@ import (
 // A worker writes retry_count and the history separately, so a crash can lose either write.
 func TestAttemptsWhenTheHistoryDisagrees(t *testing.T) {
 	t.Parallel()
-	const due, never = "now()", "'infinity'"
+	const due = "now()"
+	const never = "'infinity'"
 	cases := []struct {
 		name                        string
 		limit, retryCount, recorded int

@@ -22,7 +22,7 @@ type offer struct {
 // distribute queues each row for the readers that want its type, and skips it once for all others.
 // rows must be in id order. It returns the number of events that were new to the first reader.
 //
-// An event is skipped before any later one is queued, so that its bit is never the last to be set.
+// An event is skipped before any later one is queued, so that no later outcome overtakes the skip.
 func (l *fetchLoop) distribute(rows []*queue.Row, offers []offer) (fresh int) {
 	payloadBytes := meanPayloadSize(rows)
 	shared := len(offers) > 1

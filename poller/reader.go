@@ -195,7 +195,8 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 func isReplayed(e *queue.Row) bool { return e.Owed && e.State == queue.Pending }
 
 // scanRetries finds a page of due retries and replays, and schedules reloads of their lanes. If
-// retries have to be made due early, after an outage or a pause, it does that instead.
+// retries have to be made due early, after an outage or a pause, it does that instead. If several
+// readers have just restarted their scans, it first requests a read of the states.
 func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 	if len(r.recalls) > 0 {
 		return l.recallRetries(ctx, r)

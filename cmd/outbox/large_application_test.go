@@ -36,7 +36,8 @@ func TestFailuresStandOutInALargeApplication(t *testing.T) {
 			t.Errorf("%s: got %q %d times, want %d, because this output is complete", line, text, got, want)
 		}
 	}
-	const dead, retrying = largeapp.DeadSubscriber, largeapp.RetryingSubscriber
+	const dead = largeapp.DeadSubscriber
+	const retrying = largeapp.RetryingSubscriber
 
 	const others = "Also affected: fulfilment, notifications."
 	shows("doctor", 45, "Group billing is down", others, retrying, "3 dead letters", "3 problems")

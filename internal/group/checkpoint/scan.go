@@ -86,7 +86,8 @@ func scan(ctx context.Context, q *eventsdb.Queries, searches []*search, of scope
 func spanOfBits(block int64, bits []byte, ids idSet) (s span, ok bool) {
 	base := block * blockSize
 	isSet := func(i int64) bool { return bits[i/8]&(0x80>>(i%8)) != 0 && ids.contains(base+i) }
-	first, last := int64(0), int64(blockSize-1)
+	first := int64(0)
+	last := int64(blockSize-1)
 	for first <= last && !isSet(first) {
 		first++
 	}

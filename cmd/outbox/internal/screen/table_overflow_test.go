@@ -13,7 +13,8 @@ func TestTableKeepsNames(t *testing.T) {
 		width := rapid.IntRange(40, 200).Draw(t, "width")
 		below := rapid.Bool().Draw(t, "below")
 		part := rapid.StringMatching(`[a-c.:가]{0,60}`)
-		before, after := part.Draw(t, "before"), part.Draw(t, "after")
+		before := part.Draw(t, "before")
+		after := part.Draw(t, "after")
 		name := part.Draw(t, "name")
 		table := Table{Columns: []Column{
 			{Title: "ID"},
