@@ -60,7 +60,7 @@ func (l groupList) MarshalJSON() ([]byte, error) {
 
 func groupTable(o *admin.Overview) screen.Table {
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "GROUP", MinWidth: 10, CutMiddle: true},
+		{Title: "GROUP", MinWidth: 24, CutMiddle: true, Distinct: true},
 		{Title: "STATE"},
 		{Title: "WORKERS", AlignRight: true},
 		{Title: "LAG", AlignRight: true},

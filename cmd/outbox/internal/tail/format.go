@@ -30,15 +30,17 @@ type textFormat struct {
 	idWidth, typeWidth int
 }
 
+// maxTypeColumn is the width to which a terminal pads types. A longer type displaces the data.
+const maxTypeColumn = 24
+
 func (l *textFormat) format(lines []stateLine) []byte {
-	const maxTypeWidth = 24 // on a terminal
 	display := l.screen()
 	for _, s := range lines {
 		l.idWidth = max(l.idWidth, len(fmt.Sprint(s.row.ID)))
 		l.typeWidth = max(l.typeWidth, screen.Width(words.Clean(s.row.EventType)))
 	}
 	if display.Width > 0 {
-		l.typeWidth = min(l.typeWidth, maxTypeWidth)
+		l.typeWidth = min(l.typeWidth, maxTypeColumn)
 	}
 	var text strings.Builder
 	for _, s := range lines {
@@ -48,7 +50,7 @@ func (l *textFormat) format(lines []stateLine) []byte {
 }
 
 // line formats the time, id, state, latency and type. The aggregate and the error or data follow if
-// they fit.
+// they fit. A failure moves below the line if it would be cut beyond recognition.
 func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	at := cmp.Or(s.at, s.row.OccurredAt)
 	took := ""
@@ -69,23 +71,31 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	if took == "" && display.Width == 0 {
 		took = "-"
 	}
-	eventType := screen.Cut(words.Clean(s.row.EventType), cmp.Or(min(l.typeWidth, display.Width), l.typeWidth), true)
 	prefix := fmt.Sprintf("%s  %-*d  ", clock, l.idWidth, s.row.ID)
 	state := fmt.Sprintf("%-9s", s.row.State)
-	rest := fmt.Sprintf("  %-6s  %s%s", took, eventType, strings.Repeat(" ", l.typeWidth-screen.Width(eventType)))
+	rest := fmt.Sprintf("  %-6s  ", took)
+	eventType := words.Clean(s.row.EventType)
+	if display.Width > 0 {
+		eventType = screen.ShortType(eventType, max(maxTypeColumn, display.Width-screen.Width(prefix+state+rest)))
+	}
+	rest += eventType + strings.Repeat(" ", max(0, l.typeWidth-screen.Width(eventType)))
 	aggregate := "  " + words.Clean(s.row.Aggregate())
 	detail := ""
+	failed := s.row.State == admin.Retrying || s.row.State == admin.Dead
 	switch {
-	case s.row.State == admin.Retrying || s.row.State == admin.Dead:
+	case failed:
 		detail = errtext.WithoutBrokerAddress(s.row.LastError)
 	case s.event != nil:
 		detail = string(s.event.Data)
 	}
 
-	if names := s.subscriberNames(); names != "" {
+	detail = words.Clean(detail)
+	reason := detail
+	names := words.Clean(s.subscriberNames())
+	if names != "" {
 		detail = strings.TrimSuffix(names+": "+detail, ": ")
 	}
-	detail = words.Clean(detail)
+	below := ""
 	if display.Width > 0 {
 		const minDetailWidth = 40
 		available := display.Width - screen.Width(prefix+state+rest) - 2
@@ -93,9 +103,27 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 			rest += aggregate
 			available = left
 		}
+		if lost := screen.Width(detail) - available; failed && lost > screen.Width(reason)/2 {
+			below = failureLines(names, reason, display.Width)
+			detail = ""
+		}
 		detail = screen.Cut(detail, available, false)
 	} else {
 		rest += aggregate
 	}
-	return strings.TrimRight(prefix+display.Paint(events.StateTone(s.row.State), state)+rest+"  "+detail, " ")
+	return strings.TrimRight(prefix+display.Paint(events.StateTone(s.row.State), state)+rest+"  "+detail, " ") + below
+}
+
+// failureLines returns indented lines with the subscribers' whole names, and one with their error.
+// Each line begins with a line break.
+func failureLines(names, reason string, width int) string {
+	const indent = "    "
+	width -= len(indent)
+	var b strings.Builder
+	for _, line := range append(screen.Wrap(names, width), screen.ShortError(reason, width)) {
+		if line != "" {
+			b.WriteString("\n" + indent + line)
+		}
+	}
+	return b.String()
 }
