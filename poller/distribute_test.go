@@ -127,8 +127,8 @@ func TestAllocationsPerEventHardlyGrowWithSubscribers(t *testing.T) {
 		}) / page
 	}
 	alone := perEvent(1)
-	// An event needs its subscriber's row, the row of the skip, and the set of skippers. The rest is
-	// allocated once for each subscriber and page.
+	// An event needs its subscriber's row, the row of the skip, and the set of skippers. The rest
+	// is allocated once for each subscriber and page.
 	for subscribers, allowed := range map[int]float64{20: 4.5, 200: 6} {
 		if extra := perEvent(subscribers) - alone; extra > allowed {
 			t.Errorf("with %d subscribers an event takes %.1f allocations more than with one, want at most %.1f", subscribers, extra, allowed)

@@ -21,6 +21,7 @@ func TestDeadLettersAreCountedBySubscriberAndCause(t *testing.T) {
 		"one cause behind a long prefix":  {dead{Error: wrapped + "no order 7"}, dead{Error: wrapped + "no order 1234"}, 1},
 		"two causes behind a long name":   {dead{Subscriber: longName, Error: "no stock"}, dead{Subscriber: longName, Error: "no account"}, 2},
 		"numbered subscribers":            {dead{Subscriber: "view-1", Error: "no stock"}, dead{Subscriber: "view-2", Error: "no stock"}, 2},
+		"two types without a subscriber":  {dead{Error: `no subscriber for event type "Paid"`}, dead{Error: `no subscriber for event type "Sent"`}, 2},
 		"two statuses":                    {dead{Subscriber: "hook", Error: "400 refused"}, dead{Subscriber: "hook", Error: "422 refused"}, 2},
 		"responses that end differently":  {dead{Error: "400 " + wrapped + "req_x"}, dead{Error: "400 " + wrapped + "req_y"}, 1},
 		"an id at the end":                {dead{Error: "no such order: 200"}, dead{Error: "no such order: 301"}, 1},

@@ -307,6 +307,9 @@ func (f *Facts) countDeadErrors() (counts []ErrorCount) {
 	for _, d := range f.Dead {
 		text := words.SingleSpaced(d.Error)
 		key := subscriberError{d.Subscriber, ErrorPattern(text) + wrappedCause(text)}
+		if isUnclaimed(d) {
+			key.message = text // The quoted type is the cause.
+		}
 		if i, seen := indexOf[key]; seen {
 			counts[i].Events += d.Events
 			continue

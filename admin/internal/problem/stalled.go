@@ -82,11 +82,22 @@ func (f *Facts) recordKnownCauses() {
 	}
 }
 
-// describe returns a worker's location and subscribers. The text is meant to follow the word
-// "worker".
-func (w Worker) describe() string {
-	names := strings.Join(w.Subscribers, ", ")
-	if addresses := pgnames.Destination(w.Application); addresses != "" && addresses != names {
+// maxDescribedSubscribers is the number of subscribers up to which a description names them all.
+const maxDescribedSubscribers = 4
+
+// describe returns a worker's location and subscribers. Of many subscribers, it names only one that
+// the other worker lacks. The text is meant to follow the word "worker".
+func (w Worker) describe(other Worker) string {
+	all := strings.Join(w.Subscribers, ", ")
+	names := all
+	if len(w.Subscribers) > maxDescribedSubscribers {
+		names = words.Quantity(int64(len(w.Subscribers)), "subscriber")
+		own := slices.IndexFunc(w.Subscribers, func(name string) bool { return !slices.Contains(other.Subscribers, name) })
+		if own >= 0 {
+			names += " including " + w.Subscribers[own]
+		}
+	}
+	if addresses := pgnames.Destination(w.Application); addresses != "" && addresses != all {
 		names += " (" + addresses + ")" // Two workers may differ only in their sinks' addresses.
 	}
 	return w.location() + " with " + names
@@ -195,7 +206,7 @@ func (g *Group) workerProblems(f *Facts) (problems []Problem) {
 			Text: fmt.Sprintf("The worker %s delivers. "+
 				"The worker %s stands by and gets no events, because the two are set up differently. "+
 				"During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
-				g.Owners[0].describe(), g.Differing[0].describe()),
+				g.Owners[0].describe(g.Differing[0]), g.Differing[0].describe(g.Owners[0])),
 			Remedies: []Remedy{
 				thenCheck("Otherwise stop the worker that does not belong here, or give it a new group (--group, Config.Group)"),
 			},
