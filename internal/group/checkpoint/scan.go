@@ -87,7 +87,7 @@ func spanOfBits(block int64, bits []byte, ids idSet) (s span, ok bool) {
 	base := block * blockSize
 	isSet := func(i int64) bool { return bits[i/8]&(0x80>>(i%8)) != 0 && ids.contains(base+i) }
 	first := int64(0)
-	last := int64(blockSize-1)
+	last := int64(blockSize - 1)
 	for first <= last && !isSet(first) {
 		first++
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -54,6 +55,7 @@ func (r *Recorder) Failed(f dispatch.Failure) {
 		stack:      f.Stack,
 		free:       f.Free,
 	})
+	pause.Signal(r.failed)
 }
 
 // writeAttempts writes the oldest failed attempts. They stay queued until a write succeeds.

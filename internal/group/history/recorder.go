@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// interval is how often failed attempts are written.
+	// interval is how often failed attempts are written. The first of each interval is written at
+	// once, because a crash loses the queued ones, and a dead letter has no other count of them.
 	interval = time.Second
 	// statsEvery is the number of intervals between two writes of the minute's statistics.
 	statsEvery = 5
@@ -60,6 +61,7 @@ type Config struct {
 type Recorder struct {
 	cfg    Config
 	worker uuid.UUID
+	failed chan struct{} // signals a queued attempt
 
 	attemptsSize, pruneSize pagesize.Limit
 
@@ -93,6 +95,7 @@ func New(cfg Config) *Recorder {
 	return &Recorder{
 		cfg:         cfg,
 		worker:      uuid.New(),
+		failed:      make(chan struct{}, 1),
 		seen:        make(map[typeUsage]bool),
 		storedNames: make(map[string]string),
 		failures:    make(map[string]Away),
@@ -150,12 +153,22 @@ func (r *Recorder) Published(n int) {
 func (r *Recorder) Run(ctx context.Context) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	for n := 1; ; n++ {
+	firstFailure := r.failed
+	for n := 0; ; {
 		select {
 		case <-ctx.Done():
 			r.write(context.WithoutCancel(ctx), true)
 			return
+		case <-firstFailure:
+			firstFailure = nil
+			r.write(ctx, false)
 		case <-tick.C:
+			n++
+			select {
+			case <-r.failed: // This write takes those attempts.
+			default:
+			}
+			firstFailure = r.failed
 			r.write(ctx, n%statsEvery == 0)
 		}
 	}
