@@ -17,6 +17,14 @@ func (s Subscribers) Add(i int) { s[i/64] |= 1 << (i % 64) }
 // Has reports whether the set contains i.
 func (s Subscribers) Has(i int) bool { return i/64 < len(s) && s[i/64]&(1<<(i%64)) != 0 }
 
+// Len returns the number of indexes.
+func (s Subscribers) Len() (n int) {
+	for _, word := range s {
+		n += bits.OnesCount64(word)
+	}
+	return n
+}
+
 func (s Subscribers) remove(i int) { s[i/64] &^= 1 << (i % 64) }
 
 // All yields the indexes in ascending order. It omits those that are removed meanwhile.

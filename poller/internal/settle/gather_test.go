@@ -97,3 +97,43 @@ func TestSkippedEventsLinger(t *testing.T) {
 		t.Errorf("after a skipped event the settler waits for %s", wait)
 	}
 }
+
+// Subscribers that share a skip fill a batch as if each had its own outcome, so published_at does
+// not come later for the sharing. Their writes still keep the minimum distance.
+func TestSharedSkipsFillABatch(t *testing.T) {
+	t.Parallel()
+	const flushAt = 500
+	for _, c := range []struct{ subscribers, rate int }{{20, 1000}, {50, 500}, {200, 50}, {200, 1000}} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			interval := time.Second / time.Duration(c.rate)
+			writes := 0
+			longest := time.Duration(0)
+			write := func(_ context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
+				writes++
+				longest = max(longest, time.Since(began)-time.Duration(batch[0].Row.ID)*interval)
+				return nil, nil
+			}
+			s := New(write, func([]queue.Settlement) {}, Batch{Outcomes: flushAt, Bytes: 1 << 20}, zerolog.Nop())
+			others := queue.NewSubscribers(c.subscribers)
+			for i := 1; i < c.subscribers; i++ {
+				others.Add(i)
+			}
+			drain := make(chan struct{})
+			go func() {
+				defer close(drain)
+				for id := range int64(c.rate) {
+					s.Add(queue.Outcome{Row: &queue.Row{ID: id, Unwanted: true, AlsoSkippedBy: others}, Result: queue.Delivered})
+					time.Sleep(interval)
+				}
+			}()
+			s.Run(t.Context(), drain)
+
+			wantWait := max(minLinger, interval*flushAt/time.Duration(c.subscribers))
+			wantWrites := int(time.Second/minLinger) + 1
+			if longest > wantWait || writes > wantWrites {
+				t.Errorf("%+v: got %d writes and a wait of %s, want at most %d and %s", c, writes, longest, wantWrites, wantWait)
+			}
+		})
+	}
+}

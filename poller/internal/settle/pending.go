@@ -20,6 +20,7 @@ type pending struct {
 	queues   []outcomeQueue // indexed by subscriber
 	next     int            // index of the queue that the next batch starts with
 	outcomes int            // total number of outcomes
+	marks    int            // the same, but a shared skip counts for each of its subscribers
 	cost     int            // total cost of writing them: see costOf
 	bytes    int            // total size of their events' payloads
 }
@@ -67,6 +68,7 @@ func (p *pending) add(o queue.Outcome) {
 // count updates the totals after an outcome was added (sign 1) or removed (sign -1).
 func (p *pending) count(o queue.Outcome, sign int) {
 	p.outcomes += sign
+	p.marks += sign * (1 + o.Row.AlsoSkippedBy.Len())
 	p.cost += sign * costOf(o)
 	p.bytes += sign * len(o.Row.Payload)
 }

@@ -42,6 +42,7 @@ type Settler struct {
 	writing     int             // number of outcomes in the running write
 	wake        chan struct{}   // signals that outcomes are pending
 	urgent      chan struct{}   // signals that they must be written without lingering
+	soon        chan struct{}   // signals that they must linger for no more than minLinger
 	lastWriteAt time.Time       // start of the latest write
 	linger      time.Duration   // minimum time from lastWriteAt to the next non-urgent write
 }
@@ -82,6 +83,7 @@ func New(
 		flushAt: flushAt,
 		log:     log,
 		wake:    make(chan struct{}, 1),
+		soon:    make(chan struct{}, 1),
 		urgent:  make(chan struct{}, 1),
 	}
 }
@@ -94,8 +96,15 @@ func (s *Settler) Add(o queue.Outcome) {
 	if o.HoldsLane() || s.isFull() {
 		pause.Signal(s.urgent)
 	}
+	if s.hasManyMarks() {
+		pause.Signal(s.soon)
+	}
 	pause.Signal(s.wake)
 }
+
+// hasManyMarks reports whether the batch would be full if subscribers did not share their skips.
+// Such a batch uses little memory, but is large enough that published_at need not wait for more.
+func (s *Settler) hasManyMarks() bool { return s.pending.marks >= s.flushAt.Outcomes }
 
 func (s *Settler) isFull() bool {
 	return s.pending.outcomes >= s.flushAt.Outcomes || s.pending.bytes >= s.flushAt.Bytes
@@ -133,11 +142,19 @@ func (s *Settler) Run(ctx context.Context, drain <-chan struct{}) {
 func (s *Settler) gather(ctx context.Context, drain <-chan struct{}) {
 	timer := time.NewTimer(time.Until(s.lastWriteAt.Add(s.Stretch(s.linger))))
 	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-s.urgent:
-	case <-drain:
-	case <-ctx.Done():
+	soon := s.soon
+	for {
+		select {
+		case <-soon:
+			soon = nil
+			timer.Reset(time.Until(s.lastWriteAt.Add(minLinger)))
+			continue
+		case <-timer.C:
+		case <-s.urgent:
+		case <-drain:
+		case <-ctx.Done():
+		}
+		return
 	}
 }
 
@@ -147,14 +164,14 @@ func (s *Settler) take() []queue.Outcome {
 	defer s.mu.Unlock()
 
 	// Clear the signals, which refer to the outcomes that are about to be taken.
-	for _, signal := range []chan struct{}{s.wake, s.urgent} {
+	for _, signal := range []chan struct{}{s.wake, s.urgent, s.soon} {
 		select {
 		case <-signal:
 		default:
 		}
 	}
 
-	full := s.isFull()
+	full := s.isFull() || s.hasManyMarks()
 	cost := s.size.Next(min(s.pending.cost, maxWriteCost))
 	batch := s.pending.take(s.spare, cost, maxBytesFactor*s.flushAt.Bytes)
 	s.spare = nil
