@@ -4,12 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 )
-
-// deadRetryCount is the value to which retry_count is raised when a delivery becomes a dead letter.
-// It stays there when an operator retries the delivery.
-const deadRetryCount = 10
 
 // countAttempts fills in Attempts and AttemptsLeft, for events and their outstanding deliveries.
 func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) error {
@@ -81,14 +78,14 @@ func mostRecorded(recorded []eventsdb.CountAttemptsRow, subscriber string) (n in
 
 // attemptsFailed returns how many attempts of a delivery have failed. recorded is their number in
 // events.outbox_attempt, which workers write separately, so that a crash can lose some. retryCount
-// decides when the delivery is given up, but is a true count only below [deadRetryCount].
+// decides when the delivery is given up, but is a true count only below [states.DeadRetryCount].
 func (s retrySchedule) attemptsFailed(state State, retryCount, recorded int) int {
 	switch {
 	case state == Dead:
 		return recorded
-	case retryCount < deadRetryCount && state == Retrying:
+	case retryCount < states.DeadRetryCount && state == Retrying:
 		return retryCount // The failed and the remaining attempts then add up to the limit.
-	case retryCount < deadRetryCount:
+	case retryCount < states.DeadRetryCount:
 		return max(retryCount, recorded)
 	case recorded == 0 && retryCount < s.Attempts:
 		return retryCount // The limit is high enough to explain the count.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
 )
@@ -48,12 +49,8 @@ func (v verdict) then(next verdict) verdict {
 	return next
 }
 
-const (
-	// maxActions is the LIMIT of the query ActionsOn. A list of that length may be incomplete.
-	maxActions = 100
-	// deadRetryCount is the lowest retry_count that a dead letter can have.
-	deadRetryCount = 10
-)
+// maxActions is the LIMIT of the query ActionsOn. A list of that length may be incomplete.
+const maxActions = 100
 
 // The verbs of events.outbox_action that affect a verdict.
 const (
@@ -183,7 +180,7 @@ func (b *verdictBuilder) claimContested(s subscription) bool {
 func (b *verdictBuilder) applyDeletion(i int) {
 	d := b.event
 	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""
-	if !publishedHere || d.RetryCount < deadRetryCount || b.verdict.answer != Delivered {
+	if !publishedHere || d.RetryCount < states.DeadRetryCount || b.verdict.answer != Delivered {
 		return
 	}
 	namedSince := slices.ContainsFunc(b.timeline[i:], func(s subscription) bool { return s.GroupName != "" })

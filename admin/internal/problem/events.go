@@ -213,9 +213,7 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 			}
 		}
 		p.Text = fmt.Sprintf("%s %d has failed. %s", e.eventType, p.Event, next)
-		// A retried dead letter has at least this count, however few attempts have failed.
-		const deadRetryCount = 10
-		if e.RetryCount > 0 && e.RetryCount < deadRetryCount {
+		if e.RetryCount > 0 && e.RetryCount < states.DeadRetryCount {
 			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.eventType, p.Event, words.Times(e.RetryCount), next)
 		}
 		return p

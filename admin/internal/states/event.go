@@ -25,6 +25,10 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
+// DeadRetryCount is the value to which retry_count is raised when a delivery becomes a dead letter,
+// however few attempts have failed. It stays there when an operator retries the delivery.
+const DeadRetryCount = 10
+
 // Event is the part of an admin.Event that this package reads or derives.
 type Event struct {
 	ID            int64
