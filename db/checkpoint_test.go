@@ -62,8 +62,6 @@ func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
 	conn := d.Connect(t)
-	q := eventsdb.New(conn)
-	server := must(q.ServerStarted(t.Context()))(t)
 	places := []int64{-1025, -1, 1, 2, 1023, 1024, 1025, 5000, 1 << 40, 1<<40 + 1, math.MaxInt64 - 1, math.MaxInt64}
 	rapid.Check(t, func(r *rapid.T) {
 		group := rapid.SampledFrom([]string{"", "shop"}).Draw(r, "group")
@@ -90,8 +88,7 @@ func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 			r.Fatal(err)
 		}
 		advance := func(from, to int64, most int32) {
-			p := eventsdb.AdvanceCheckpointParams{Subscriber: "mail", FromID: from, ToID: to, Most: most, Server: server}
-			_, err := q.AdvanceCheckpoint(t.Context(), p)
+			_, err := conn.Exec(t.Context(), "SELECT events.outbox_advance('mail', $1, $2, false, $3)", from, to, most)
 			if err != nil {
 				r.Fatal(err)
 			}
@@ -99,7 +96,7 @@ func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 			err = conn.QueryRow(t.Context(), `SELECT c @> ALL ($1::bigint[]) AND c @> int8range(COALESCE(s.anchor_id, 0), NULL, '()')
 				FROM events.outbox_subscriber s, events.outbox_checkpoint('mail') c`, append([]int64{math.MaxInt64}, unmarked...)).Scan(&kept)
 			if err != nil || !kept {
-				r.Fatalf("after %+v the checkpoint has lost one of %v: %v", p, unmarked, err)
+				r.Fatalf("after %d rows from id %d to %d, the checkpoint has lost one of %v: %v", most, from, to, unmarked, err)
 			}
 		}
 		for range 4 {

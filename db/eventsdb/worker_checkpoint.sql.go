@@ -12,69 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-const AdvanceCheckpoint = `-- name: AdvanceCheckpoint :one
-SELECT
-    (a.reached IS NULL)::boolean AS ended,
-    COALESCE(a.reached, 0)::bigint AS reached,
-    a.advanced::boolean AS advanced
-FROM events.outbox_advance(
-    $1::text,
-    $2::bigint,
-    $3::bigint,
-    $4::boolean,
-    $5::int
-) AS a (reached, advanced)
-WHERE pg_postmaster_start_time() = $6::timestamptz
-    AND (
-        SELECT
-            CASE
-                WHEN NOT $4::boolean
-                THEN set_config('synchronous_commit', 'off', true)
-                ELSE 'as it is'
-            END
-    ) IS NOT NULL
-`
-
-type AdvanceCheckpointParams struct {
-	Subscriber      string
-	FromID          int64
-	ToID            int64
-	OnlyUnpublished bool
-	Most            int32
-	Server          pgtype.Timestamptz
-}
-
-type AdvanceCheckpointRow struct {
-	Ended    bool
-	Reached  int64
-	Advanced bool
-}
-
-// Only workers of earlier releases run this query. The tests compare its results with today's.
-//
-// Scans about `most` rows between from_id and to_id, and removes the finished ids from a
-// subscriber's checkpoint. `server` is the start time of the server from which to_id was read.
-// After a restart or a failover that time differs, and the query returns no row.
-//
-//	ended     Whether the scan got to to_id. Otherwise it stopped at the id `reached`.
-//	advanced  Whether the checkpoint became smaller.
-//
-// Losing this update in a crash is harmless, so the commit does not wait for fsync. The exception
-// is a new subscriber (only_unpublished), whose checkpoint is part of its registration.
-func (q *Queries) AdvanceCheckpoint(ctx context.Context, arg AdvanceCheckpointParams) (AdvanceCheckpointRow, error) {
-	row := q.db.QueryRow(ctx, AdvanceCheckpoint,
-		arg.Subscriber,
-		arg.FromID,
-		arg.ToID,
-		arg.OnlyUnpublished,
-		arg.Most,
-		arg.Server,
-	)
-	var i AdvanceCheckpointRow
-	err := row.Scan(&i.Ended, &i.Reached, &i.Advanced)
-	return i, err
-}
-
 const Anchors = `-- name: Anchors :many
 SELECT s.name, s.anchor_id::bigint AS anchor_id
 FROM events.outbox_subscriber s, events.outbox_checkpoint(s.name) AS c (ids)

@@ -298,39 +298,6 @@ WHERE s.name = u.name
     ) IS NOT NULL
 RETURNING s.name;
 
--- name: AdvanceCheckpoint :one
--- Only workers of earlier releases run this query. The tests compare its results with today's.
---
--- Scans about `most` rows between from_id and to_id, and removes the finished ids from a
--- subscriber's checkpoint. `server` is the start time of the server from which to_id was read.
--- After a restart or a failover that time differs, and the query returns no row.
---
---   ended     Whether the scan got to to_id. Otherwise it stopped at the id `reached`.
---   advanced  Whether the checkpoint became smaller.
---
--- Losing this update in a crash is harmless, so the commit does not wait for fsync. The exception
--- is a new subscriber (only_unpublished), whose checkpoint is part of its registration.
-SELECT
-    (a.reached IS NULL)::boolean AS ended,
-    COALESCE(a.reached, 0)::bigint AS reached,
-    a.advanced::boolean AS advanced
-FROM events.outbox_advance(
-    sqlc.arg(subscriber)::text,
-    sqlc.arg(from_id)::bigint,
-    sqlc.arg(to_id)::bigint,
-    sqlc.arg(only_unpublished)::boolean,
-    sqlc.arg(most)::int
-) AS a (reached, advanced)
-WHERE pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
-    AND (
-        SELECT
-            CASE
-                WHEN NOT sqlc.arg(only_unpublished)::boolean
-                THEN set_config('synchronous_commit', 'off', true)
-                ELSE 'as it is'
-            END
-    ) IS NOT NULL;
-
 -- name: CheckCheckpoint :one
 -- Checks whether ids outside a subscriber's checkpoint have been reused. `wrong` is true if the
 -- sequence is below the anchor, or if a pending event lies outside the checkpoint. The query

@@ -124,10 +124,7 @@ func TestSharedScanEqualsSeparateScans(t *testing.T) {
 					FROM unnest(ARRAY[$1, $1 || '2']) name, unnest($2::bigint[]) id GROUP BY 1, 2
 					ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`,
 					name, rapid.SliceOf(rapid.SampledFrom(places)).Draw(r, "marks"))
-				_, err := s.q.AdvanceCheckpoint(ctx, eventsdb.AdvanceCheckpointParams{
-					Subscriber: name + "2", FromID: BeforeAll + 1, ToID: math.MaxInt64, OnlyUnpublished: begins, Most: sliceRows, Server: a.Horizon.last.Server,
-				})
-				s.check(err)
+				s.run("SELECT events.outbox_advance($1, $2, $3, $4, $5)", name+"2", BeforeAll+1, int64(math.MaxInt64), begins, sliceRows)
 			}
 			if begins {
 				s.check(Begin(ctx, s.q, &a.Horizon, names, sliceRows))
