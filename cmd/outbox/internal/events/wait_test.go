@@ -1,0 +1,23 @@
+package events
+
+import (
+	"testing"
+
+	"github.com/outbox/outbox/admin"
+)
+
+func TestEachRepeatedFailureHasALine(t *testing.T) {
+	t.Parallel()
+	got := failureLines(admin.Progress{FailedEvents: []admin.Event{
+		{ID: 1, EventType: "Placed", LastError: "timeout"},
+		{ID: 2, EventType: "Paid", LastError: "bounced", LackedBy: []admin.Lack{
+			{Subscriber: "mail", LastError: "bounced"},
+			{Subscriber: "pending"},
+			{Subscriber: "search", LastError: "closed"},
+		}},
+	}})
+	const want = "  1 Placed: timeout\n  2 Paid: mail: bounced\n  2 Paid: search: closed\n"
+	if got != want {
+		t.Errorf("got %q, want %q, so that no subscriber's error hides another's", got, want)
+	}
+}
