@@ -50,7 +50,7 @@ git worktree add --quiet --detach "$work"
 trap 'cd "$checkout" && git worktree remove --force "$work"' EXIT
 cd "$work"
 
-[ "$option" = --keep-baselines ] || tools/compat/check.sh --update --release
+[ "$option" = --keep-baselines ] || tools/compat/check.sh --update
 awk -v heading="## $version - $(date -u +%F)" '{ print } $0 == "## Unreleased" { print "\n" heading }' \
 	"$checkout/CHANGELOG.md" > CHANGELOG.md
 require_siblings

@@ -1,5 +1,5 @@
 // Command compat compares the public Go packages of a workspace with a baseline, by apidiff's
-// rules, and prints how the API and the schema have grown since the last release. check.sh runs it.
+// rules. check.sh runs it.
 package main
 
 import (
@@ -9,27 +9,21 @@ import (
 	"go/constant"
 	"go/token"
 	"go/types"
-	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"golang.org/x/exp/apidiff"
 )
 
-type options struct{ update, release bool }
-
 func main() {
-	var o options
-	flag.BoolVar(&o.update, "update", false, "write the baseline anew if the packages are compatible with it")
-	flag.BoolVar(&o.release, "release", false, "record today's size as that of the last release")
+	update := flag.Bool("update", false, "write the baseline anew if the packages are compatible with it")
 	flag.Parse()
 	if flag.NArg() != 2 {
-		fmt.Fprintln(os.Stderr, "usage: compat [--update] [--release] GO.WORK BASELINE")
+		fmt.Fprintln(os.Stderr, "usage: compat [--update] GO.WORK BASELINE")
 		os.Exit(2)
 	}
-	err := check(os.Stdout, flag.Arg(0), flag.Arg(1), o)
+	err := check(flag.Arg(0), flag.Arg(1), *update)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)
 		os.Exit(1)
@@ -37,7 +31,7 @@ func main() {
 	fmt.Println("ok  \tthe Go packages are compatible with", flag.Arg(1))
 }
 
-func check(out io.Writer, workFile, baselineFile string, o options) error {
+func check(workFile, baselineFile string, update bool) error {
 	text, err := os.ReadFile(baselineFile)
 	if err != nil {
 		return err
@@ -51,25 +45,14 @@ func check(out io.Writer, workFile, baselineFile string, o options) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", baselineFile, err)
 	}
-	if len(promised) == 0 && !o.update {
+	if len(promised) == 0 && !update {
 		return fmt.Errorf("%s has no packages", baselineFile)
 	}
 	if changes := incompatible(promised, current); len(changes) > 0 {
 		return errors.New("incompatible changes; keep the old name and deprecate it:\n\t" + strings.Join(changes, "\n\t"))
 	}
-
-	now, err := measure(filepath.Dir(workFile), current)
-	if err != nil {
-		return err
-	}
-	sizeFile := filepath.Join(filepath.Dir(baselineFile), "size.json")
-	if o.release {
-		err = now.record(sizeFile)
-	} else {
-		err = now.report(out, sizeFile)
-	}
-	if err != nil || !o.update {
-		return err
+	if !update {
+		return nil
 	}
 	text, err = writeBaseline(current, slices.Concat(code.borrowed, internalNames(promised)))
 	if err != nil {

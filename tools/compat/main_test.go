@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -45,10 +44,6 @@ func New() Set { return Set{} }
 func Clean(text string) {}
 func Unused() {}
 func ForProgram() {}
--- internal/schema/objects.json --
-{"Objects": [{"Kind": "table"}, {"Kind": "column"}, {"Kind": "function"}, {"Kind": "function"}]}
--- size.json --
-{"PublicNames": 10, "Tables": 1, "Functions": 1, "Triggers": 1}
 -- db/eventsdb/db.go --
 package eventsdb
 func Fetch() {}
@@ -94,7 +89,7 @@ func unpack(t *testing.T, tree string, baseline []byte) (workFile, baselineFile 
 func checkTree(t *testing.T, tree string, baseline []byte, update bool) ([]byte, error) {
 	t.Helper()
 	workFile, file := unpack(t, tree, baseline)
-	verdict := check(io.Discard, workFile, file, options{update: update})
+	verdict := check(workFile, file, update)
 	after, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -163,27 +158,5 @@ func TestUpdateKeepsBorrowedNames(t *testing.T) {
 	after, err := checkTree(t, independent, baseline, true)
 	if err != nil || !bytes.Equal(after, baseline) {
 		t.Errorf("the baseline has become (%v):\n%s", err, after)
-	}
-}
-
-func TestOnlyAReleaseRecordsTheSize(t *testing.T) {
-	t.Parallel()
-	workFile, baselineFile := unpack(t, released, nil)
-	const grown = "public names 10 16 +6 tables 1 1 +0 functions 1 2 +1 triggers 1 0 -1"
-	for _, step := range []struct {
-		options options
-		want    string
-	}{
-		{options{update: true}, grown},
-		{options{}, grown},
-		{options{release: true}, ""},
-		{options{}, "public names 16 16 +0 tables 1 1 +0 functions 2 2 +0 triggers 0 0 +0"},
-	} {
-		var out strings.Builder
-		err := check(&out, workFile, baselineFile, step.options)
-		got := strings.Join(strings.Fields(out.String()), " ")
-		if err != nil || !strings.HasSuffix(got, step.want) {
-			t.Errorf("with %+v: got %q and %v, want %q", step.options, got, err, step.want)
-		}
 	}
 }
