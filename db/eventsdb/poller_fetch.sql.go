@@ -1126,16 +1126,20 @@ func (q *Queries) ReadPayload(ctx context.Context, id int64) ([]byte, error) {
 
 const ReloadLanes = `-- name: ReloadLanes :many
 SELECT
-    lanes.lane, lanes.blocked, o.id, o.event_type, o.occurred_at, o.retry_count, o.state, o.owed,
-    o.marked,
+    lanes.lane, lanes.blocked, refill.id, refill.event_type, refill.occurred_at, refill.retry_count,
+    refill.state, refill.owed, refill.marked,
     CASE
-        WHEN o.state < 2
-            AND o.bytes_before < $1::bigint
-            AND (NOT $2::boolean OR o.event_type LIKE ANY ($3::text[]))
-        THEN o.payload
+        WHEN refill.state < 2
+            AND refill.bytes_before < $1::bigint
+            AND (
+                NOT $2::boolean
+                OR refill.event_type LIKE ANY ($3::text[])
+            )
+        THEN refill.payload
     END::jsonb AS payload
 FROM (
-    -- One row for each lane. first_owed and last_block save lookups for each event.
+    -- lanes: one row for each requested aggregate, whose scan runs from from_id to to_id.
+    -- first_owed and last_block save lookups for each event.
     SELECT
         request.lane, request.aggregate_type, request.aggregate_id, request.from_id,
         (
@@ -1152,25 +1156,26 @@ FROM (
         COALESCE((
             SELECT
                 CASE
-                    WHEN NOT b.replayed AND b.event_id >= request.from_id THEN b.event_id
+                    WHEN NOT blocker.replayed AND blocker.event_id >= request.from_id
+                    THEN blocker.event_id
                 END
             FROM events.outbox_blockers(
                 $5::text,
                 $2::boolean,
                 request.aggregate_type, request.aggregate_id, 9223372036854775807
-            ) AS b (event_id, replayed)
+            ) AS blocker (event_id, replayed)
             WHERE $4::boolean
             LIMIT 1
         ), 9223372036854775807) AS to_id,
         (
-            SELECT d.outbox_id
-            FROM events.outbox_owed d
-            WHERE d.aggregate_type = ANY (ARRAY[request.aggregate_type])
-                AND d.aggregate_id = request.aggregate_id
-                AND d.subscriber = $5::text
-                AND d.next_retry_at < 'infinity'
-                AND d.outbox_id >= request.from_id
-            ORDER BY d.aggregate_type, d.outbox_id
+            SELECT owed_row.outbox_id
+            FROM events.outbox_owed owed_row
+            WHERE owed_row.aggregate_type = ANY (ARRAY[request.aggregate_type])
+                AND owed_row.aggregate_id = request.aggregate_id
+                AND owed_row.subscriber = $5::text
+                AND owed_row.next_retry_at < 'infinity'
+                AND owed_row.outbox_id >= request.from_id
+            ORDER BY owed_row.aggregate_type, owed_row.outbox_id
             LIMIT 1
         ) AS first_owed,
         (
@@ -1190,123 +1195,141 @@ FROM (
     OFFSET 0
 ) lanes
 CROSS JOIN LATERAL (
-    -- The lane's undelivered events.
+    -- refill, first part: the lane's undelivered events, with their states.
     SELECT
-        n.id, n.event_type, n.payload, n.occurred_at,
-        COALESCE(n.owed[2], n.retry_count)::int AS retry_count,
+        undelivered.id,
+        undelivered.event_type,
+        undelivered.payload,
+        undelivered.occurred_at,
+        COALESCE(undelivered.owed_state_and_count[2], undelivered.retry_count)::int AS retry_count,
         COALESCE(
-            n.owed[1],
+            undelivered.owed_state_and_count[1],
             CASE
-                WHEN n.next_retry_at IS NULL OR $2::boolean THEN 0
-                WHEN n.next_retry_at <= now() THEN 1
-                WHEN n.next_retry_at < 'infinity' THEN 2
-                ELSE 3
+                WHEN undelivered.next_retry_at IS NULL OR $2::boolean THEN 0 -- pending
+                WHEN undelivered.next_retry_at <= now() THEN 1 -- due
+                WHEN undelivered.next_retry_at < 'infinity' THEN 2 -- waiting
+                ELSE 3 -- dead
             END
         )::int AS state,
-        (n.owed IS NOT NULL)::boolean AS owed,
-        n.marked::boolean AS marked,
-        sum(pg_column_size(n.payload)) OVER (
-            ORDER BY n.aggregate_type, n.id
+        (undelivered.owed_state_and_count IS NOT NULL)::boolean AS owed,
+        undelivered.marked::boolean AS marked,
+        sum(pg_column_size(undelivered.payload)) OVER (
+            ORDER BY undelivered.aggregate_type, undelivered.id
             ROWS UNBOUNDED PRECEDING
-        ) - pg_column_size(n.payload) AS bytes_before
+        ) - pg_column_size(undelivered.payload) AS bytes_before
     FROM (
-        SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at, marked, owed
+        -- undelivered: the scanned events that have no mark, or are owed.
+        SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at, marked, owed_state_and_count
         FROM (
+            -- scanned: the aggregate's next events, whether delivered or not.
             SELECT
-                u.id, u.aggregate_type, u.aggregate_id, u.event_type, u.payload, u.occurred_at, u.published_at, u.retry_count, u.last_error, u.next_retry_at,
+                stored.id, stored.aggregate_type, stored.aggregate_id, stored.event_type, stored.payload, stored.occurred_at, stored.published_at, stored.retry_count, stored.last_error, stored.next_retry_at,
                 CASE
-                    WHEN u.published_at IS NOT NULL AND NOT $2::boolean THEN true
-                    WHEN u.published_at < (
+                    WHEN stored.published_at IS NOT NULL AND NOT $2::boolean THEN true
+                    WHEN stored.published_at < (
                         SELECT s.since
                         FROM events.outbox_subscriber s
                         WHERE s.name = $5::text
                     )
                     THEN true
-                    WHEN u.id >> 10 <= lanes.last_block
-                    THEN EXISTS (SELECT FROM events.outbox_bit($5::text, u.id))
+                    WHEN stored.id >> 10 <= lanes.last_block
+                    THEN EXISTS (
+                        SELECT FROM events.outbox_bit($5::text, stored.id)
+                    )
                     ELSE false
                 END AS marked,
                 CASE
-                    WHEN u.id >= lanes.first_owed THEN (
-                        -- The pair [state, retry_count].
+                    WHEN stored.id >= lanes.first_owed THEN (
+                        -- An array, so that one lookup returns both values.
                         SELECT ARRAY[
                             CASE
-                                WHEN d.onward OR d.next_retry_at > now() THEN 2
-                                WHEN d.retry_count > 0 OR d.last_error IS NOT NULL THEN 1
-                                ELSE 0
+                                WHEN owed_row.onward OR owed_row.next_retry_at > now()
+                                THEN 2 -- waiting
+                                WHEN owed_row.retry_count > 0 OR owed_row.last_error IS NOT NULL
+                                THEN 1 -- due
+                                ELSE 0 -- pending
                             END,
-                            d.retry_count
+                            owed_row.retry_count
                         ]
-                        FROM events.outbox_owed d
-                        WHERE d.aggregate_type = ANY (ARRAY[u.aggregate_type])
-                            AND d.aggregate_id = u.aggregate_id
-                            AND d.subscriber = $5::text
-                            AND d.next_retry_at < 'infinity'
-                            AND d.outbox_id BETWEEN u.id AND u.id
-                        ORDER BY d.aggregate_type, d.outbox_id
+                        FROM events.outbox_owed owed_row
+                        WHERE owed_row.aggregate_type = ANY (ARRAY[stored.aggregate_type])
+                            AND owed_row.aggregate_id = stored.aggregate_id
+                            AND owed_row.subscriber = $5::text
+                            AND owed_row.next_retry_at < 'infinity'
+                            AND owed_row.outbox_id BETWEEN stored.id AND stored.id
+                        ORDER BY owed_row.aggregate_type, owed_row.outbox_id
                         LIMIT 1
                     )
-                END AS owed
-            FROM events.outbox u
-            WHERE u.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
-                AND u.aggregate_id = lanes.aggregate_id
-                AND u.id BETWEEN lanes.from_id AND lanes.to_id
-            ORDER BY u.aggregate_type, u.id
+                END AS owed_state_and_count
+            FROM events.outbox stored
+            WHERE stored.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
+                AND stored.aggregate_id = lanes.aggregate_id
+                AND stored.id BETWEEN lanes.from_id AND lanes.to_id
+            ORDER BY stored.aggregate_type, stored.id
             LIMIT $9::bigint + 100
         ) scanned
         WHERE NOT scanned.marked
-            OR scanned.owed IS NOT NULL
+            OR scanned.owed_state_and_count IS NOT NULL
         ORDER BY scanned.aggregate_type, scanned.id
         LIMIT $9::bigint
-    ) n
+    ) undelivered
     UNION ALL
-    -- The row of state 4, if the scan has reached its limit.
+    -- refill, second part: where to resume, if the scan has reached its limit. This row is no
+    -- event, so only its id and its state have a meaning.
     SELECT
         CASE
             WHEN $2::boolean THEN LEAST(scan_end.id, 9223372036854775807 - 1) + 1
             ELSE LEAST(
                 scan_end.reach,
                 (
-                    SELECT i.id
-                    FROM events.outbox i
-                    WHERE i.published_at IS NULL
-                        AND i.id > scan_end.id
-                        AND i.id <= scan_end.reach
-                    ORDER BY i.id
+                    SELECT unpublished.id
+                    FROM events.outbox unpublished
+                    WHERE unpublished.published_at IS NULL
+                        AND unpublished.id > scan_end.id
+                        AND unpublished.id <= scan_end.reach
+                    ORDER BY unpublished.id
                     LIMIT 1
                 ),
                 (
-                    SELECT d.outbox_id
-                    FROM events.outbox_owed d
-                    WHERE d.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
-                        AND d.aggregate_id = lanes.aggregate_id
-                        AND d.subscriber = $5::text
-                        AND d.next_retry_at < 'infinity'
-                        AND d.outbox_id > scan_end.id
-                    ORDER BY d.aggregate_type, d.outbox_id
+                    SELECT owed_row.outbox_id
+                    FROM events.outbox_owed owed_row
+                    WHERE owed_row.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
+                        AND owed_row.aggregate_id = lanes.aggregate_id
+                        AND owed_row.subscriber = $5::text
+                        AND owed_row.next_retry_at < 'infinity'
+                        AND owed_row.outbox_id > scan_end.id
+                    ORDER BY owed_row.aggregate_type, owed_row.outbox_id
                     LIMIT 1
                 )
             )
-        END,
-        '', NULL, NULL, 0, 4, false, false, 0
+        END AS id,
+        '' AS event_type,
+        NULL AS payload,
+        NULL AS occurred_at,
+        0 AS retry_count,
+        4 AS state,
+        false AS owed,
+        false AS marked,
+        0 AS bytes_before
     FROM (
+        -- scan_end: the last event of a full scan. Its reach limits how far a lane skips ahead.
         SELECT
-            u.id,
+            stored.id,
             LEAST(
-                LEAST(u.id, 9223372036854775807 - 100000) + 100000,
-                LEAST(GREATEST(u.id, $10::bigint), 9223372036854775807 - 1) + 1
+                LEAST(stored.id, 9223372036854775807 - 100000) + 100000,
+                LEAST(GREATEST(stored.id, $10::bigint), 9223372036854775807 - 1) + 1
             ) AS reach
-        FROM events.outbox u
-        WHERE u.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
-            AND u.aggregate_id = lanes.aggregate_id
-            AND u.id BETWEEN lanes.from_id AND lanes.to_id
-        ORDER BY u.aggregate_type, u.id
+        FROM events.outbox stored
+        WHERE stored.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
+            AND stored.aggregate_id = lanes.aggregate_id
+            AND stored.id BETWEEN lanes.from_id AND lanes.to_id
+        ORDER BY stored.aggregate_type, stored.id
         LIMIT 1
         OFFSET $9::bigint + 99
     ) scan_end
     LIMIT $9::bigint
-) o
-ORDER BY lanes.lane, o.id
+) refill
+ORDER BY lanes.lane, refill.id
 `
 
 type ReloadLanesParams struct {
