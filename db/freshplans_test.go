@@ -50,7 +50,7 @@ func TestFreshPlans(t *testing.T) {
 			t.Fatal(err)
 		}
 		if scanned := scans() > before; scanned != c.scans {
-			t.Errorf("%s: read the whole table: %t", c.name, scanned)
+			t.Errorf("read the whole table = %t, want %t: %s", scanned, c.scans, c.name)
 		}
 	}
 	if n := value[int](t, conn, "SELECT count(*) FROM events.outbox WHERE id >= $1 AND published_at IS NOT NULL", last-1); n != 2 {

@@ -379,7 +379,8 @@ func (s *planChecker) check(t *testing.T, session *explainer, kind string, cases
 		key := kind + q.name
 		// Allow some growth: an index may have gained a level, and updates leave dead rows.
 		if before, known := s.costs[key]; known && p.buffers() > before*2+20 {
-			t.Errorf("%s, %s: read %d pages, but %d while fewer events were published\n%s", kind, q.name, p.buffers(), before, p)
+			t.Errorf("%s, %s: read %d pages, want about %d as before: the cost must not grow with published events\n%s",
+				kind, q.name, p.buffers(), before, p)
 		}
 		s.costs[key] = p.buffers()
 	}
@@ -423,16 +424,16 @@ func TestReloadBehindPublished(t *testing.T) {
 			}
 			p := session.explain(t, func(q *eventsdb.Queries) error { return ignored(q.ReloadLanes(t.Context(), params)) })
 			if p.buffers() > 400 {
-				t.Errorf("behind %d published events: read %d pages\n%s", published, p.buffers(), p)
+				t.Errorf("behind %d published events: read %d pages, want at most 400\n%s", published, p.buffers(), p)
 			}
 			rows := must(eventsdb.New(session.conn).ReloadLanes(t.Context(), params))(t)
 			if len(rows) != 1 {
-				t.Fatalf("behind %d published events, from %d: %+v", published, next, rows)
+				t.Fatalf("behind %d published events, from %d: rows = %+v, want one", published, next, rows)
 			}
 			next = rows[0].ID
 		}
 		if next != waits {
-			t.Errorf("behind %d published events it ends at %d", published, next)
+			t.Errorf("behind %d published events it ends at %d, want the waiting event %d", published, next, waits)
 		}
 	}
 }

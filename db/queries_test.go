@@ -577,7 +577,8 @@ func TestMarkPublishedBatch(t *testing.T) {
 		failed: "published_at IS NOT NULL AND retry_count = 1", other: "published_at IS NULL",
 	} {
 		if !value[bool](t, d.Pool, "SELECT "+want+" FROM events.outbox WHERE id = $1", id) {
-			t.Errorf("event %d: not %s", id, want)
+			got := value[string](t, d.Pool, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
+			t.Errorf("event %d is %s, want %s: only a current outcome counts, and only once", id, got, want)
 		}
 	}
 }
@@ -644,7 +645,7 @@ func TestMarkRetryBatch(t *testing.T) {
 				want = `retry_count = 2 AND last_error = 'b failed' AND next_retry_at BETWEEN now() + interval '59 minutes' AND now() + interval '1 hour'`
 			}
 			if !value[bool](t, d.Pool, "SELECT "+want+" AND published_at IS NULL AND next_retry_at = $2 FROM events.outbox WHERE id = $1", r.ID, r.NextRetryAt) {
-				t.Errorf("event %d is %s, not %s", r.ID, row(t, r.ID), want)
+				t.Errorf("event %d is %s, want %s", r.ID, row(t, r.ID), want)
 			}
 		}
 	})
@@ -661,7 +662,7 @@ func TestMarkRetryBatch(t *testing.T) {
 			id := add(t, d.Pool, 1, c.set)
 			before := row(t, id)
 			if rows := mark(t, id, c.count, time.Hour); len(rows) != 0 || row(t, id) != before {
-				t.Errorf("returned %+v, the row is %s and was %s", rows, row(t, id), before)
+				t.Errorf("returned %+v and left the row %s, want nothing and %s: the outcome is stale", rows, row(t, id), before)
 			}
 		})
 	}
@@ -673,7 +674,7 @@ func TestMarkRetryBatch(t *testing.T) {
 		}
 		before := row(t, id)
 		if rows := mark(t, id, 0, time.Hour); len(rows) != 0 || row(t, id) != before {
-			t.Errorf("returned %+v, the row is %s and was %s", rows, row(t, id), before)
+			t.Errorf("returned %+v and left the row %s, want nothing and %s: a failure counts once", rows, row(t, id), before)
 		}
 	})
 
@@ -684,7 +685,7 @@ func TestMarkRetryBatch(t *testing.T) {
 				t.Errorf("from %d: %d rows, want 1", count, len(rows))
 			}
 			if got := value[int32](t, d.Pool, "SELECT retry_count FROM events.outbox WHERE id = $1", id); got != math.MaxInt32 {
-				t.Errorf("from %d to %d", count, got)
+				t.Errorf("retry_count went from %d to %d, want %d: it stops at the maximum", count, got, math.MaxInt32)
 			}
 		}
 	})

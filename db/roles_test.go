@@ -159,7 +159,7 @@ func TestRoles(t *testing.T) {
 			"CREATE TABLE events.mine ()",
 		)
 		if n := value[int64](t, owner, "SELECT count(*) FROM events.outbox WHERE id = $1 AND published_at IS NULL", id); n != 1 {
-			t.Errorf("%d events, want 1", n)
+			t.Errorf("%d pending events have the id, want 1: a publisher can only insert", n)
 		}
 	})
 
@@ -178,7 +178,7 @@ func TestRoles(t *testing.T) {
 				explain += "(NULL" + strings.Repeat(", NULL", n-1) + ")"
 			}
 			if _, err := conn.Exec(ctx, explain); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("query %s: %v, want no error: the worker's grants must cover it", name, err)
 			}
 		}
 	})
@@ -202,7 +202,7 @@ func TestRoles(t *testing.T) {
 		listed := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t)
 		batch := must(queries.MoveDue(ctx, 1000))(t)
 		if len(listed) != 1 || batch.Moved != 1 {
-			t.Errorf("listed %v, moved %d", listed, batch.Moved)
+			t.Errorf("listed %v and moved %d, want one scheduled event in both", listed, batch.Moved)
 		}
 		denied(t, publisher, "SELECT payload FROM events.outbox_scheduled")
 		denied(t, viewer, "DELETE FROM events.outbox_scheduled")
@@ -237,14 +237,14 @@ func TestRoles(t *testing.T) {
 			KeeperKey:         int64(pgnames.LeaderLock),
 		}))(t)[0]
 		if session.Pid != int32(worker.PgConn().PID()) || !session.Ours {
-			t.Errorf("%+v, want pid %d, ours", session, worker.PgConn().PID())
+			t.Errorf("session = %+v, want pid %d, of our own role", session, worker.PgConn().PID())
 		}
 		victim := connectAs(t, server, database, "outbox_worker", "")
 		if ended := must(standby.TerminateSession(ctx, int32(victim.PgConn().PID())))(t); !ended {
-			t.Error("the session was not ended")
+			t.Error("the session lives on, want it ended: a standby must be able to replace a frozen owner")
 		}
 		if err := queries.ReleaseAll(ctx); err != nil {
-			t.Error("the ownership was not released")
+			t.Errorf("release the locks: %v, want no error", err)
 		}
 	})
 
@@ -267,7 +267,7 @@ func TestRoles(t *testing.T) {
 			return queries.MissingPrivileges(ctx, eventsdb.MissingPrivilegesParams{Sequence: sequence, Archives: archives})
 		}
 		if missing := must(missingPrivileges(false))(t); len(missing) > 0 {
-			t.Fatalf("missing: %q", missing)
+			t.Fatalf("missing privileges = %q, want none after the documented grants", missing)
 		}
 		equal(t, "to archive as well", must(missingPrivileges(true))(t), []string{"DELETE ON events.outbox"})
 		for revoke, want := range map[string]string{
@@ -308,14 +308,14 @@ func TestRoles(t *testing.T) {
 			_, err5 := admin.UnseenTypes(ctx, conn)
 			exec(t, conn, "SELECT * FROM events.outbox_failures")
 			if err := errors.Join(err, err2, err3, err4, err5); err != nil {
-				t.Errorf("%s: %v", role, err)
+				t.Errorf("%s reads the outbox: %v, want no error", role, err)
 				continue
 			}
 			if _, err := admin.LookAround(ctx, conn, d, 1, 1); err != nil {
-				t.Errorf("%s: %v", role, err)
+				t.Errorf("%s reads an event's neighbours: %v, want no error", role, err)
 			}
 			if _, err := admin.Follow(ctx, conn, uuid.New()); !errors.Is(err, admin.ErrNoAction) {
-				t.Errorf("%s: %v", role, err)
+				t.Errorf("%s follows an unknown action: %v, want %v", role, err, admin.ErrNoAction)
 			}
 		}
 	})
@@ -330,14 +330,14 @@ func TestRoles(t *testing.T) {
 			t.Error(err)
 		}
 		if done, err := admin.Retry(ctx, operator, []admin.Part{{Event: id}}, admin.Order{}); err != nil || done.Parts != 1 {
-			t.Errorf("redriven: %+v, %v", done, err)
+			t.Errorf("Retry = %+v, %v, want the one dead letter", done, err)
 		}
 		if n, err := admin.Discard(ctx, operator, found(), admin.CopyLines(io.Discard), admin.Order{}); err != nil || n == 0 {
-			t.Errorf("discarded: %d, %v", n, err)
+			t.Errorf("Discard = %d, %v, want the dead letters", n, err)
 		}
 		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = %d", publish()))
 		if n, err := admin.Discard(ctx, operator, found(), admin.CopyTable(pgx.Identifier{"ops", "discarded"}), admin.Order{}); err != nil || n == 0 {
-			t.Errorf("discarded into a table: %d, %v", n, err)
+			t.Errorf("Discard into a table = %d, %v, want the new dead letter", n, err)
 		}
 		exec(t, owner, `INSERT INTO events.outbox OVERRIDING SYSTEM VALUE
 			SELECT (jsonb_populate_record(NULL::events.outbox, event)).* FROM ops.discarded ORDER BY kept_at DESC LIMIT 1`)
@@ -352,18 +352,18 @@ func TestRoles(t *testing.T) {
 		exec(t, owner, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 			SELECT id, 'analytics', aggregate_type, aggregate_id, true FROM events.outbox ORDER BY id LIMIT 1`)
 		if done, err := admin.Retry(ctx, operator, []admin.Part{{Event: owed, Subscriber: "mail"}}, admin.Order{}); err != nil || done.Parts != 1 {
-			t.Errorf("redriven for a subscriber: %+v, %v", done, err)
+			t.Errorf("Retry = %+v, %v, want the one dead letter of mail", done, err)
 		}
 		if n, err := admin.Discard(ctx, operator, []admin.Part{{Event: owed, Subscriber: "crm"}}, admin.CopyLines(io.Discard), admin.Order{}); err != nil || n != 1 {
-			t.Errorf("discarded for a subscriber: %d, %v", n, err)
+			t.Errorf("Discard = %d, %v, want the one dead letter of crm", n, err)
 		}
 		retrying := publish()
 		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE id = %d", retrying))
 		if n, err := admin.Pass(ctx, operator, []admin.Part{{Event: retrying}}, admin.Order{}); err != nil || n != 1 {
-			t.Errorf("%d, %v", n, err)
+			t.Errorf("Pass = %d, %v, want the one event in retry", n, err)
 		}
 		if n, err := admin.PassUndelivered(ctx, operator, []admin.Part{{Event: publish(), Subscriber: "mail"}}, admin.Order{}); err != nil || n != 1 {
-			t.Errorf("passed while pending: %d, %v", n, err)
+			t.Errorf("PassUndelivered = %d, %v, want the one pending event", n, err)
 		}
 		if _, err := admin.Resend(ctx, operator, []int64{owed}, "", admin.Order{}); err != nil {
 			t.Error(err)
@@ -401,16 +401,16 @@ func TestRoles(t *testing.T) {
 			t.Error("the operator cannot end a session")
 		}
 		if n := must(eventsdb.New(operator).ArchiveOldOutboxEvents(ctx, 0))(t); n != 0 {
-			t.Errorf("archived %d events that a subscriber has yet to get", n)
+			t.Errorf("archived %d events, want none: a subscriber has yet to get them", n)
 		}
 		exec(t, owner, "DELETE FROM events.outbox_owed")
 		if n := must(eventsdb.New(operator).ArchiveOldOutboxEvents(ctx, 0))(t); n == 0 {
-			t.Error("archived nothing")
+			t.Error("archived nothing, want the published events: they are no longer owed")
 		}
 		exec(t, owner, fmt.Sprintf("INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error) VALUES (%d, 'mail', now(), 1, 'failed')", publish()))
 		exec(t, operator, "DELETE FROM events.outbox")
 		if n := value[int](t, owner, "SELECT count(*) FROM events.outbox_attempt"); n != 0 {
-			t.Errorf("%d attempts are left", n)
+			t.Errorf("%d attempts are left, want none: they go with their events", n)
 		}
 		denied(t, operator,
 			"UPDATE events.outbox SET published_at = now()",
@@ -436,7 +436,7 @@ func TestRoles(t *testing.T) {
 		}
 		appeared := must(queries.AppearedEvents(ctx, eventsdb.AppearedEventsParams{FirstIds: []int64{id}, LastIds: []int64{id}, PageSize: 10}))(t)
 		if shown := must(queries.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: appeared.Ids, MaxBytes: 1}))(t); len(shown) != 1 || shown[0].ID != id {
-			t.Errorf("%+v", shown)
+			t.Errorf("shown events = %+v, want only the new event %d", shown, id)
 		}
 		denied(t, viewer,
 			"UPDATE events.outbox SET published_at = now()",
@@ -473,7 +473,7 @@ func TestRoles(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err := audit.Backfill(ctx, operator, audit.BackfillOptions{}); err != nil || n != 1 {
-			t.Errorf("copied %d, %v", n, err)
+			t.Errorf("Backfill = %d, %v, want the one event without a copy", n, err)
 		}
 		for _, conn := range []*pgx.Conn{worker, operator} {
 			denied(t, conn, "UPDATE audit.events SET payload = '{}'", "DELETE FROM audit.events", "TRUNCATE audit.events")
@@ -500,11 +500,11 @@ func TestRoles(t *testing.T) {
 		exec(t, owner, "UPDATE events.outbox SET published_at = now()", "INSERT INTO events.outbox_discarded SELECT id, to_jsonb(o) FROM events.outbox o")
 		must(audit.Backfill(ctx, operator, audit.BackfillOptions{Pause: -1}))(t)
 		if _, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), "Erasing") {
-			t.Errorf("without the grants: %v", err)
+			t.Errorf("Erase without the grants: %v, want an error that names the section Erasing", err)
 		}
 		exec(t, owner, documented["Erasing"])
 		if e, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err != nil || e.Rows() != 4 {
-			t.Errorf("%+v, %v", e, err)
+			t.Errorf("Erase with the grants = %+v, %v, want 4 rows", e, err)
 		}
 	})
 
@@ -513,7 +513,7 @@ func TestRoles(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := value[int](t, owner, "SELECT count(*) FROM pg_class WHERE relnamespace = 'events'::regnamespace"); n != 0 {
-			t.Errorf("%d relations are left", n)
+			t.Errorf("%d relations are left, want none: the owner can remove the schema", n)
 		}
 	})
 }

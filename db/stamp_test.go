@@ -1,0 +1,145 @@
+package db_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// An event gets its published_at once every subscriber that counts has processed it.
+func TestStamp(t *testing.T) {
+	t.Parallel()
+	d := exampleDatabase(t)
+	exec(t, d.Pool, hasMarked(mail, earlierEvent), hasMarked(mail, theEvent), hasMarked(mail, laterEvent))
+	done := func(name string) string { return subscribes(name) + ";" + hasMarked(name, theEvent) }
+	with := func(name, set string) string { return subscribes(name) + ";" + subscriberHas(name, set) }
+	for _, c := range []struct {
+		name  string
+		group string
+		given given
+		want  bool
+	}{
+		{"the only subscriber has marked it", "shop", nil, true},
+		{"all groups have marked it", "shop", given{done(crm), done(search)}, true},
+		{"it is published already", "shop", given{eventHas(theEvent, isPublished)}, false},
+		{"nobody has read it", "shop", given{forget(mail), with(crm, otherTypes)}, false},
+		{"there are no subscribers", "shop", given{forget(mail)}, false},
+		{"a neighbour has marked other events", "shop", given{subscribes(crm), hasMarked(crm, sameBit)}, false},
+		{"another group lags", "shop", given{subscribes(search)}, false},
+		{"a missing subscriber of a named group counts", "shop", given{with(crm, goneMissing)}, false},
+		{"the one who lags does not want the type", "shop", given{done(crm), with(search, otherTypes)}, true},
+		{"a retry blocks even those who do not want it", "shop", given{with(crm, otherTypes), eventHas(theEvent, isDue)}, false},
+
+		{"the previous poller retries it", "shop", given{eventHas(theEvent, "retry_count = 9, next_retry_at = now()")}, true},
+		{"the previous poller gave up", "shop", given{eventHas(theEvent, "retry_count = 10, next_retry_at = now()")}, false},
+		{"it has many failures but no retry", "shop", given{eventHas(theEvent, "retry_count = 10")}, true},
+
+		{"the unnamed group ignores named groups", "", given{done(legacy), subscribes(crm)}, true},
+		{"the unnamed group waits for its own", "", given{done(legacy), subscribes("slow")}, false},
+		{"the unnamed group ignores the missing", "", given{done(legacy), with("gone", goneMissing)}, true},
+		{"the unnamed group has retried its dead letter", "", given{done(legacy), eventHas(theEvent, isDead)}, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			params := eventsdb.StampParams{GroupName: c.group, FromID: theEvent, ToID: theEvent}
+			stamped := must(eventsdb.New(begin(t, d, c.given...)).Stamp(t.Context(), params))(t)
+			equal(t, "stamped events", stamped, theEventIf(c.want))
+		})
+	}
+
+	t.Run("a locked event delays no other", func(t *testing.T) {
+		begin(t, d, eventHas(theEvent, "last_error = NULL"))
+		tx := begin(t, d)
+		params := eventsdb.StampParams{GroupName: "shop", FromID: earlierEvent, ToID: laterEvent, SkipLocked: true}
+		must(eventsdb.New(tx).Stamp(t.Context(), params))(t)
+		equal(t, "published events", eventsWhere(t, tx, "published_at IS NOT NULL"), []int64{earlierEvent, laterEvent})
+	})
+}
+
+func theEventIf(condition bool) []int64 {
+	if condition {
+		return []int64{theEvent}
+	}
+	return nil
+}
+
+// Stamp and NextToStamp agree on which worker may set published_at.
+func TestWhoStamps(t *testing.T) {
+	t.Parallel()
+	d := exampleDatabase(t)
+	exec(t, d.Pool, hasMarked(mail, theEvent))
+	const shopAudits = "UPDATE events.outbox_group SET stamps = true WHERE name = 'shop'"
+	unnamedGroup := subscribes(legacy) + ";" + hasMarked(legacy, theEvent)
+	for _, c := range []struct {
+		name         string
+		given        given
+		group        string
+		hooked, want bool
+	}{
+		{name: "any named group", group: "catalogue", want: true},
+		{name: "the unnamed group", given: given{unnamedGroup}, want: true},
+		{name: "not an unnamed group without subscribers"},
+		{name: "not an unnamed group whose subscriber is missing", given: given{unnamedGroup, subscriberHas(legacy, goneMissing)}},
+		{name: "no named group beside the unnamed one", given: given{unnamedGroup}, group: "shop"},
+		{name: "the group that audits", given: given{shopAudits}, group: "shop", hooked: true, want: true},
+		{name: "not its replica without the hook", given: given{shopAudits}, group: "shop"},
+		{name: "no group beside the one that audits", given: given{shopAudits}, group: "catalogue", hooked: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			q := eventsdb.New(begin(t, d, c.given...))
+			block := nextToStamp(t, q, eventsdb.NextToStampParams{GroupName: c.group, Hooked: c.hooked, PageSize: 10})
+			if got := block != noBlock; got != c.want {
+				t.Errorf("NextToStamp finds work = %t, want %t", got, c.want)
+			}
+			params := eventsdb.StampParams{GroupName: c.group, Hooked: c.hooked, FromID: theEvent, ToID: theEvent}
+			equal(t, "stamped events", must(q.Stamp(t.Context(), params))(t), theEventIf(c.want))
+		})
+	}
+}
+
+func TestNextToStamp(t *testing.T) {
+	t.Parallel()
+	d := exampleDatabase(t)
+	exec(t, d.Pool, hasMarked(mail, sameBit), hasMarked(mail, theEvent))
+	for _, c := range []struct {
+		name                 string
+		given                given
+		from, pageSize, want int64
+	}{
+		{"it begins at the given id", nil, sameBit, 10, 0},
+		{"it ignores lower ids", nil, sameBit + 1, 10, 1},
+		{"it skips a published event", given{eventHas(sameBit, isPublished)}, 0, 10, 1},
+		{"it skips a dead letter", given{eventHas(sameBit, isDead)}, 0, 10, 1},
+		{"it stops after a page of dead letters", given{eventHas(sameBit, isDead)}, 0, 1, 0},
+		{"it ends after the last event", nil, laterEvent + 1, 10, noBlock},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			params := eventsdb.NextToStampParams{GroupName: "shop", FromID: c.from, PageSize: c.pageSize}
+			got := nextToStamp(t, eventsdb.New(begin(t, d, c.given...)), params)
+			if got != c.want {
+				t.Errorf("block = %d, want %d", got, c.want)
+			}
+		})
+	}
+
+	t.Run("the unnamed group ignores the marks of others", func(t *testing.T) {
+		tx := begin(t, d, subscribes(legacy), hasMarked(legacy, theEvent))
+		got := nextToStamp(t, eventsdb.New(tx), eventsdb.NextToStampParams{PageSize: 10})
+		if got != 1 {
+			t.Errorf("block = %d, want 1: only a named group has marks in block 0", got)
+		}
+	})
+}
+
+const noBlock = -1
+
+func nextToStamp(t *testing.T, q *eventsdb.Queries, params eventsdb.NextToStampParams) int64 {
+	t.Helper()
+	block, err := q.NextToStamp(t.Context(), params)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return noBlock
+	}
+	return must(block, err)(t)
+}
