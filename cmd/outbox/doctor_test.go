@@ -99,6 +99,24 @@ func TestDoctor(t *testing.T) {
 		}
 	})
 
+	t.Run("tells a missing privilege from a missing schema", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		check := func(address, text, remedy string) {
+			t.Helper()
+			findings := doctorFindings(t, execute(t, "", []string{"DATABASE_URL=" + address}, "doctor", "-o", "json"))
+			for _, f := range findings {
+				if strings.HasSuffix(f.Text, text) && f.Do == remedy {
+					return
+				}
+			}
+			t.Errorf("findings = %+v, want one that ends in %q, with the remedy %q", findings, text, remedy)
+		}
+		check(withParameter(t, db.URL, "role", "pg_monitor"), "for what each role needs", "")
+		execSQL(t, db, "DROP SCHEMA events CASCADE")
+		check(db.URL, "has no outbox", "outbox migrate up")
+	})
+
 	t.Run("cannot reach a database", func(t *testing.T) {
 		t.Parallel()
 		wrong := doctorFindings(t, execute(t, "", []string{nowhere}, "doctor", "-o", "json"))

@@ -170,8 +170,19 @@ func Unmigrated(state eventsdb.SchemaThereRow) error {
 			"read docs/adopting.md before you run `outbox migrate up` to adopt it. "+
 			"A table can be adopted only if it has Outbox's columns and indexes. %s", state.Database, schema.AdoptionWarning)
 	}
-	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`, or add `outbox migrate sql` to your own migrations (for goose, with --format goose-new)", state.Database)
+	return &UnmigratedError{
+		Cause:  fmt.Errorf("database %q has no outbox", state.Database),
+		Advice: "run `outbox migrate up`, or add `outbox migrate sql` to your own migrations (for goose, with --format goose-new)",
+	}
 }
+
+// UnmigratedError says that the schema is missing or too old, and which command changes that.
+type UnmigratedError struct {
+	Cause  error
+	Advice string
+}
+
+func (e *UnmigratedError) Error() string { return e.Cause.Error() + ": " + e.Advice }
 
 // CheckVersion returns an error if the schema is too old for a worker of this build.
 func CheckVersion(installed schema.Installed) error {

@@ -119,8 +119,11 @@ func ReadSchema(ctx context.Context, queries *eventsdb.Queries) (state eventsdb.
 		return state, installed, fmt.Errorf("read the schema's version: %w", err)
 	}
 	if installed.Version < MinSchemaVersion {
-		return state, installed, fmt.Errorf("database %q has version %d of the schema, this needs %d: %s",
-			state.Database, installed.Version, MinSchemaVersion, installed.UpgradeAdvice())
+		return state, installed, &preflight.UnmigratedError{
+			Cause: fmt.Errorf("database %q has version %d of the schema, this needs %d",
+				state.Database, installed.Version, MinSchemaVersion),
+			Advice: installed.UpgradeAdvice(),
+		}
 	}
 	return state, installed, nil
 }

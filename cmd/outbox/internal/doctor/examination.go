@@ -123,13 +123,7 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 	server, _, _ := strings.Cut(e.server.Version, " ")
 	e.add("database", ResultOK, "", "%s answers: PostgreSQL %s", e.main.Server(), server)
 	if err != nil {
-		text, _, _ := strings.Cut(cli.ErrorLine(ctx, err), ": run `")
-		remedy := installed.UpgradeCommand()
-		if privilege := database.ExplainPrivilege(err, e.server.Role); strings.Contains(privilege.Error(), "docs/roles.md") {
-			text = cli.ErrorLine(ctx, privilege)
-			remedy = ""
-		}
-		e.add("schema", ResultProblem, remedy, "%s", text)
+		e.addSchemaProblem(ctx, err, installed.UpgradeCommand())
 		return
 	}
 
@@ -271,4 +265,17 @@ func firstAndCount(texts []string) string {
 		return fmt.Sprintf("%s, and %d more", texts[0], more)
 	}
 	return strings.Join(texts, "")
+}
+
+// addSchemaProblem reports an error of [database.ReadSchema]. Its remedy is the command upgrade,
+// unless the role lacks a privilege.
+func (e *Examination) addSchemaProblem(ctx context.Context, err error, upgrade string) {
+	if errtext.SQLState(err) == errtext.InsufficientPrivilege {
+		e.add("schema", ResultProblem, "", "%s", cli.ErrorLine(ctx, database.ExplainPrivilege(err, e.server.Role)))
+		return
+	}
+	if unmigrated, ok := errors.AsType[*preflight.UnmigratedError](err); ok {
+		err = unmigrated.Cause // The remedy replaces the advice.
+	}
+	e.add("schema", ResultProblem, upgrade, "%s", cli.ErrorLine(ctx, err))
 }
