@@ -71,7 +71,7 @@ func configurationTable(t *testing.T) string {
 		row("--"+f.Name, fields[name], meaning)
 		delete(fields, name)
 	}
-	for _, topic := range help.Topics(run.NewCommand(&cli.App{})) {
+	for _, topic := range help.GroupFlags(run.NewCommand(&cli.App{}), run.FlagTopics) {
 		heading(topic.Title)
 		for _, f := range topic.Flags {
 			flagRow(f)

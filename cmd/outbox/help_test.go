@@ -14,10 +14,18 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
+// helpText returns the help of a command at a given width.
+func helpText(cmd *cobra.Command, width int) string {
+	if cmd.CommandPath() == "outbox run" {
+		return help.Text(cmd, run.FlagTopics, width)
+	}
+	return help.Text(cmd, help.DefaultTopics, width)
+}
+
 func TestHelpBeginsWithASummary(t *testing.T) {
 	t.Parallel()
 	everyCommand(t, func(cmd *cobra.Command) {
-		summary, _, _ := strings.Cut(help.Text(cmd, 80), "\n\n")
+		summary, _, _ := strings.Cut(helpText(cmd, 80), "\n\n")
 		verb, _, _ := strings.Cut(summary, " ")
 		if slices.Contains([]string{"", "A", "An", "The", "If", "Deprecated:"}, verb) {
 			t.Errorf("%s does not begin with what it does:\n%s", cmd.CommandPath(), summary)
@@ -31,7 +39,7 @@ func TestHelpBeginsWithASummary(t *testing.T) {
 func TestHelpIsComplete(t *testing.T) {
 	t.Parallel()
 	everyCommand(t, func(cmd *cobra.Command) {
-		text := words.SingleSpaced(help.Text(cmd, help.MaxWidth))
+		text := words.SingleSpaced(helpText(cmd, help.MaxWidth))
 		for paragraph := range strings.SplitSeq(cmd.Long, "\n\n") {
 			if !strings.Contains(text, words.SingleSpaced(paragraph)) {
 				t.Errorf("%s leaves out %q", cmd.CommandPath(), paragraph)
@@ -49,7 +57,20 @@ func TestHelpIsComplete(t *testing.T) {
 
 func TestHelpOfRunHasTopics(t *testing.T) {
 	t.Parallel()
-	topics := help.Topics(run.NewCommand(&cli.App{}))
+	cmd := run.NewCommand(&cli.App{})
+	printed := execute(t, "", nil, "run", "--help").stdout
+	for _, topic := range run.FlagTopics {
+		if !strings.Contains(printed, "\n"+topic.Title+":\n") {
+			t.Errorf("want the heading %q in the help:\n%s", topic.Title, printed)
+		}
+		for _, name := range topic.Flags {
+			if cmd.Flag(name) == nil {
+				t.Errorf("the topic %q lists --%s, want only flags that exist", topic.Title, name)
+			}
+		}
+	}
+
+	topics := help.GroupFlags(cmd, run.FlagTopics)
 	for i, topic := range topics {
 		for _, f := range topic.Flags {
 			if topic.Title == help.NoTopic {

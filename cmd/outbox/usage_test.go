@@ -228,7 +228,7 @@ func TestHelp(t *testing.T) {
 			height = 52
 		)
 		everyCommand(t, func(cmd *cobra.Command) {
-			text := help.Text(cmd, width)
+			text := helpText(cmd, width)
 			joined := func(s string) string { return words.SingleSpaced(strings.ReplaceAll(s, "\\\n", "")) }
 			_, afterSummary, _ := strings.Cut(text, "\n\n")
 			if !strings.HasPrefix(joined(afterSummary), joined(cmd.Example)) {

@@ -20,15 +20,20 @@ const MaxWidth = 100
 // Install replaces cobra's help layout and its help command.
 func Install(app *cli.App, root *cobra.Command) {
 	root.SetHelpCommand(newHelpCommand())
-	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+	UseTopics(app, root, DefaultTopics)
+}
+
+// UseTopics sets the topics by which the help of a command and its subcommands lists their flags.
+func UseTopics(app *cli.App, command *cobra.Command, topics []Topic) {
+	command.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
 		width := min(cmp.Or(app.Screen().Width, MaxWidth), MaxWidth)
-		fmt.Fprint(cmd.OutOrStdout(), Text(cmd, width))
+		fmt.Fprint(cmd.OutOrStdout(), Text(cmd, topics, width))
 	})
 }
 
 // Text returns the help of a command. The first paragraph of cmd.Long says what the command does.
 // The examples follow, ahead of the other paragraphs, because most people copy one.
-func Text(cmd *cobra.Command, width int) string {
+func Text(cmd *cobra.Command, topics []Topic, width int) string {
 	var b strings.Builder
 	section := func(title, text string) {
 		text = strings.TrimRight(text, "\n")
@@ -50,8 +55,8 @@ func Text(cmd *cobra.Command, width int) string {
 		section("Usage: ", cmd.UseLine())
 	}
 
-	for _, topic := range Topics(cmd) {
-		section(topic.Title+":\n", flagList(topic.Flags, width))
+	for _, group := range GroupFlags(cmd, topics) {
+		section(group.Title+":\n", flagList(group.Flags, width))
 	}
 	if !cmd.HasParent() || cmd.Flag("database-url") != nil {
 		section("", "Variables set flags too: OUTBOX_CONNECT_TIMEOUT sets --connect-timeout.")

@@ -34,7 +34,7 @@ type runFlags struct {
 	logFormat *flagtype.Choice
 }
 
-// addRunFlags adds the flags. The help lists them in the order of [flagTopics].
+// addRunFlags adds the flags. The help lists them in the order of [FlagTopics].
 func addRunFlags(cmd *cobra.Command) *runFlags {
 	f := &runFlags{config: outbox.Config{
 		BatchSize:            poller.DefaultBatchSize,

@@ -57,10 +57,10 @@ OTEL_EXPORTER_OTLP_ENDPOINT and the other OpenTelemetry variables enable tracing
   outbox run --group relay --sink nats://broker --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
   outbox run --group nightly --once --sink https://example.com/events
   OUTBOX_GROUP=relay OUTBOX_SINK=https://example.com/events outbox run`,
-		Args:        cli.NoArguments,
-		Annotations: map[string]string{help.TopicsAnnotation: flagTopics},
+		Args: cli.NoArguments,
 	}
 	f := addRunFlags(cmd)
+	help.UseTopics(app, cmd, FlagTopics)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return runWorker(app, cmd, f) }
 	return cmd
 }
