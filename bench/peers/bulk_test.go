@@ -25,21 +25,21 @@ func measureBulk(b *testing.B, c candidate) {
 		}
 	}
 
-	bed := newBed(b, c)
+	db := newBenchDB(b, c)
 	arrivals := make(chan arrival, 1)
-	bed.consume(b, func(n int) {
+	db.consume(b, func(n int) {
 		if n == probe {
 			arrivals <- arrival{n, time.Now()}
 		}
 	})
-	publisher := bed.connect(b)
+	publisher := db.connect(b)
 	err := pgx.BeginFunc(b.Context(), publisher, func(tx pgx.Tx) error {
-		return bed.publishMany(b.Context(), tx, bulk)
+		return db.publishMany(b.Context(), tx, bulk)
 	})
 	if err != nil {
 		b.Fatal(err)
 	}
-	err = bed.commit(b.Context(), publisher, probe)
+	err = db.commit(b.Context(), publisher, probe)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -18,24 +18,24 @@ func TestDelivery(t *testing.T) {
 	for _, c := range everySystem() {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
-			bed := newBed(t, c)
+			db := newBenchDB(t, c)
 			handled := make(chan int, 10*events)
-			stop := bed.consume(t, func(n int) { handled <- n })
-			conn := bed.connect(t)
+			stop := db.consume(t, func(n int) { handled <- n })
+			conn := db.connect(t)
 			rolledBack := errors.New("rolled back")
 			err := pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error {
-				return errors.Join(bed.publish(t.Context(), tx, events), rolledBack)
+				return errors.Join(db.publish(t.Context(), tx, events), rolledBack)
 			})
 			if !errors.Is(err, rolledBack) {
 				t.Fatal(err)
 			}
 			for n := range events / 2 {
-				if err := bed.commit(t.Context(), conn, n); err != nil {
+				if err := db.commit(t.Context(), conn, n); err != nil {
 					t.Fatal(err)
 				}
 			}
 			err = pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error {
-				return bed.publishMany(t.Context(), tx, numbers(events/2, events))
+				return db.publishMany(t.Context(), tx, numbers(events/2, events))
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -53,17 +53,17 @@ func TestDelivery(t *testing.T) {
 					t.Fatalf("only %d of %d events were handled by every group", complete, events)
 				}
 			}
-			if !bed.waitNone(t, bed.anyPending(), time.Now().Add(waitTimeout)) {
+			if !db.waitNone(t, db.anyPending(), time.Now().Add(waitTimeout)) {
 				t.Error("an event was handled and has no durable outcome")
 			}
 			stop()
 			if seen[events] > 0 {
 				t.Error("an event was handled whose transaction was rolled back")
 			}
-			if err := bed.commit(t.Context(), conn, events+1); err != nil {
+			if err := db.commit(t.Context(), conn, events+1); err != nil {
 				t.Fatal(err)
 			}
-			if bed.waitNone(t, bed.anyPending(), time.Now()) {
+			if db.waitNone(t, db.anyPending(), time.Now()) {
 				t.Error("an event that nobody has handled is not pending")
 			}
 		})

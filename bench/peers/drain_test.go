@@ -32,21 +32,21 @@ func takeTurnsDraining(b *testing.B, events int, all []candidate) {
 // drain publishes a backlog, and then consumes it in this process.
 func drain(tb testing.TB, c candidate, events int) figures {
 	tb.Helper()
-	bed := newBed(tb, c)
-	bed.preload(tb, events)
+	db := newBenchDB(tb, c)
+	db.preload(tb, events)
 	writes := c.scene.work == transactional
 	var requests atomic.Int64
 	if writes {
-		at := c.setupAt(bed.addressAt(tb, c.scene.roundTrip))
+		at := c.setupAt(db.addressAt(tb, c.scene.roundTrip))
 		at.migrated = true
 		at.requests = &requests
-		bed = bed.open(tb, c, at)
+		db = db.open(tb, c, at)
 	}
 	var handled atomic.Int64
 	// Consumers start one after another. With several groups, handlers wait until all have started.
 	ready := make(chan struct{})
 	began := make(chan time.Time, 1)
-	stop := bed.consume(tb, func(int) {
+	stop := db.consume(tb, func(int) {
 		if len(c.groups) > 1 {
 			<-ready
 		}
@@ -71,32 +71,32 @@ func drain(tb testing.TB, c candidate, events int) figures {
 		time.Sleep(time.Millisecond)
 	}
 	done := int64(events)
-	if !bed.waitNone(tb, bed.anyPending(), deadline) {
+	if !db.waitNone(tb, db.anyPending(), deadline) {
 		done = handled.Load() / int64(len(c.groups))
 	}
-	ours, isOurs := bed.system.(outboxSystem)
+	ours, isOurs := db.system.(outboxSystem)
 	if isOurs || c.peer == "floor" {
-		bed.flush(tb)
+		db.flush(tb)
 	}
 	f := figures{"events/s": float64(done) / time.Since(first).Seconds()}
 	if writes {
 		f["round-trips"] = float64(requests.Load()) / float64(done)
 	}
 	if isOurs && ours.named() {
-		if !bed.waitNone(tb, anyUnpublished, first.Add(waitTimeout)) {
+		if !db.waitNone(tb, anyUnpublished, first.Add(waitTimeout)) {
 			tb.Fatal("events stay unpublished")
 		}
 		f["published/s"] = float64(events) / time.Since(first).Seconds()
 	}
 	stop()
 	if writes && done == int64(events) {
-		bed.checkLedger(tb, events)
+		db.checkLedger(tb, events)
 	}
 	return f
 }
 
 // flush makes outcomes durable that were written without waiting for fsync.
-func (d *bed) flush(tb testing.TB) {
+func (d *benchDB) flush(tb testing.TB) {
 	tb.Helper()
 	_, err := d.pool.Exec(tb.Context(), "SELECT pg_logical_emit_message(true, 'flush', '')")
 	if err != nil {
@@ -105,7 +105,7 @@ func (d *bed) flush(tb testing.TB) {
 }
 
 // checkLedger checks the rows that transactional handlers wrote.
-func (d *bed) checkLedger(tb testing.TB, events int) {
+func (d *benchDB) checkLedger(tb testing.TB, events int) {
 	tb.Helper()
 	wrong := fmt.Sprintf("SELECT count(*) <> %[1]d OR count(DISTINCT event) <> %[1]d FROM ledger", events)
 	if !d.waitNone(tb, wrong, time.Now()) {
@@ -115,7 +115,7 @@ func (d *bed) checkLedger(tb testing.TB, events int) {
 
 // preload publishes the backlog, and leaves the tables as on a server in regular use: statistics
 // and hint bits are up to date, and the WAL is flushed.
-func (d *bed) preload(tb testing.TB, events int) {
+func (d *benchDB) preload(tb testing.TB, events int) {
 	tb.Helper()
 	for n := 0; n < events; n += drainBatch {
 		batch := numbers(n, min(n+drainBatch, events))

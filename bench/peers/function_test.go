@@ -19,7 +19,7 @@ func measureFunction(b *testing.B, c candidate) {
 		publishUUID = "SELECT events.publish('order', $1::uuid, 'OrderPlaced', $2)"
 		publishKey  = "SELECT events.publish('order', $1::bigint, 'OrderPlaced', $2)"
 	)
-	conn := newBed(b, c).connect(b)
+	conn := newBenchDB(b, c).connect(b)
 	pid := int(conn.PgConn().PID())
 	if !cputime.IsSession(pid, conn.Config().Database) {
 		b.Skip("CPU time needs Linux and a local server")

@@ -32,19 +32,19 @@ func BenchmarkLatency(b *testing.B) { takeTurns(b, candidates(), measureLatency)
 func BenchmarkGroupsLatency(b *testing.B) { takeTurns(b, threeGroups, measureLatency) }
 
 func measureLatency(b *testing.B, c candidate) {
-	bed := newBed(b, c)
+	db := newBenchDB(b, c)
 	arrivals := make(chan arrival, 1024)
-	stop := bed.consume(b, func(n int) {
+	stop := db.consume(b, func(n int) {
 		at := time.Now()
 		arrivals <- arrival{n, at}
 	})
-	publisher := bed.connect(b)
+	publisher := db.connect(b)
 	n := 0
 	// next publishes an event and waits for it to arrive. It then sleeps until the consumer is
 	// idle, plus jitter, so that the next event falls at a random point in the fetch interval.
 	next := func(l *stats.Durations) {
 		n++
-		if err := bed.commit(b.Context(), publisher, n); err != nil {
+		if err := db.commit(b.Context(), publisher, n); err != nil {
 			b.Fatal(err)
 		}
 		committed := time.Now()

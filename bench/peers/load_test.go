@@ -26,7 +26,7 @@ const (
 
 // load runs publishers in this process, and a candidate's consumers in child processes.
 type load struct {
-	*bed
+	*benchDB
 	candidate
 	publishers []*pgx.Conn
 	consumers  []*consumerProcess
@@ -58,7 +58,7 @@ func newLoad(tb testing.TB, c candidate, publishers int) *load {
 // newLoadBehind is newLoad with a backlog of events that wait when the consumers start.
 func newLoadBehind(tb testing.TB, c candidate, publishers, backlog int) *load {
 	tb.Helper()
-	l := &load{bed: newBed(tb, c), candidate: c, handled: map[delivery]time.Time{}}
+	l := &load{benchDB: newBenchDB(tb, c), candidate: c, handled: map[delivery]time.Time{}}
 	if c.scene.worn {
 		execAt(tb, l.url, addDeadLetters)
 	}

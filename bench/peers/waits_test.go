@@ -34,7 +34,7 @@ func BenchmarkWaits(b *testing.B) {
 // publishAlone measures the publishing transaction without a consumer.
 func publishAlone(tb testing.TB, c candidate, rate int) figures {
 	tb.Helper()
-	l := &load{bed: newBed(tb, c), candidate: c}
+	l := &load{benchDB: newBenchDB(tb, c), candidate: c}
 	for range steadyPublishers {
 		l.publishers = append(l.publishers, l.connect(tb))
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// bed is a test bed: the system under measurement and its database.
-type bed struct {
+// benchDB has the system under measurement and its database.
+type benchDB struct {
 	system
 	*database
 }
 
-// newBed opens a candidate in a fresh database. Both are cleaned up when the test ends.
-func newBed(tb testing.TB, c candidate) *bed {
+// newBenchDB opens a candidate in a fresh database. Both are cleaned up when the test ends.
+func newBenchDB(tb testing.TB, c candidate) *benchDB {
 	tb.Helper()
 	db := newDatabase(tb)
 	if c.scene.work == transactional {
@@ -27,18 +27,18 @@ func newBed(tb testing.TB, c candidate) *bed {
 }
 
 // open opens a candidate until the test ends.
-func (d *database) open(tb testing.TB, c candidate, at setup) *bed {
+func (d *database) open(tb testing.TB, c candidate, at setup) *benchDB {
 	tb.Helper()
 	s, err := c.open(tb.Context(), at)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(s.close)
-	return &bed{s, d}
+	return &benchDB{s, d}
 }
 
 // consume runs the consumer until stop is called or the test ends.
-func (d *bed) consume(tb testing.TB, handle handler) (stop func()) {
+func (d *benchDB) consume(tb testing.TB, handle handler) (stop func()) {
 	tb.Helper()
 	stopSystem, err := d.start(context.WithoutCancel(tb.Context()), handle)
 	if err != nil {
@@ -59,7 +59,7 @@ func (d *bed) consume(tb testing.TB, handle handler) (stop func()) {
 }
 
 // commit publishes one event in a transaction of its own.
-func (d *bed) commit(ctx context.Context, conn *pgx.Conn, n int) (err error) {
+func (d *benchDB) commit(ctx context.Context, conn *pgx.Conn, n int) (err error) {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
@@ -72,7 +72,7 @@ func (d *bed) commit(ctx context.Context, conn *pgx.Conn, n int) (err error) {
 
 // commitBatched sends the event together with the COMMIT. BEGIN keeps its round trip, which stands
 // for the service's own statement.
-func (d *bed) commitBatched(ctx context.Context, conn *pgx.Conn, n int) error {
+func (d *benchDB) commitBatched(ctx context.Context, conn *pgx.Conn, n int) error {
 	_, err := conn.Exec(ctx, "begin")
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
@@ -87,7 +87,7 @@ func (d *bed) commitBatched(ctx context.Context, conn *pgx.Conn, n int) error {
 }
 
 // rollBack publishes an event and rolls the transaction back, which leaves a gap in the ids.
-func (d *bed) rollBack(ctx context.Context, conn *pgx.Conn, n int) error {
+func (d *benchDB) rollBack(ctx context.Context, conn *pgx.Conn, n int) error {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
@@ -97,7 +97,7 @@ func (d *bed) rollBack(ctx context.Context, conn *pgx.Conn, n int) error {
 }
 
 // awaitNone is waitNone, and fails after waitTimeout.
-func (d *bed) awaitNone(tb testing.TB, query string) {
+func (d *benchDB) awaitNone(tb testing.TB, query string) {
 	tb.Helper()
 	ended := d.waitNone(tb, query, time.Now().Add(waitTimeout))
 	if !ended {
@@ -106,7 +106,7 @@ func (d *bed) awaitNone(tb testing.TB, query string) {
 }
 
 // waitNone polls a query such as anyPending, and reports whether it returned false by the deadline.
-func (d *bed) waitNone(tb testing.TB, query string, deadline time.Time) bool {
+func (d *benchDB) waitNone(tb testing.TB, query string, deadline time.Time) bool {
 	tb.Helper()
 	for {
 		var pending bool
