@@ -1,0 +1,36 @@
+package problem_test
+
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/schema"
+)
+
+func TestCopyOfProduction(t *testing.T) {
+	t.Parallel()
+	endpoints := func(production, server string) fact {
+		return func(o *outbox) { o.Protection = schema.Protection{Production: production, Server: server} }
+	}
+	examples{
+		"a branch is either the new production or a copy for tests": {
+			given{copyOfProduction, backlog(3)},
+			"worker",
+			says{
+				"bad: This database is a copy of production", "kept, and not delivered", "[holds 3 events]",
+				"1. Only if production has moved…`outbox protect`", "2. …deletes…`outbox reset-copy",
+			},
+		},
+		"a production that has left Neon turns the protection off": {
+			given{endpoints("ep-a", "")}, "worker", says{"1. …`outbox protect --off`"},
+		},
+		"a copy does not promise that the next worker delivers": {
+			given{unnamedGroup, down, copyOfProduction}, "worker", says{"!as soon as"},
+		},
+		"production is named": {
+			given{endpoints("ep-a", "ep-a")}, noProblem, says{"well: Healthy", `"ep-a" is the protected production`},
+		},
+		"an unprotected endpoint is named": {
+			given{endpoints("", "ep-a")}, noProblem, says{"well: Healthy", `"ep-a" is not protected`},
+		},
+	}.check(t)
+}
