@@ -1,6 +1,7 @@
 // Package problem decides what `outbox status` and the console report: the problems, their remedies
 // and the verdict. admin.Look reads the [Facts], and [Facts.Diagnose] turns them into a [Report].
-// The package runs no query and reads no clock.
+// The package runs no query and reads no clock. The tables of examples in its tests are its
+// specification: examples_test.go explains them.
 package problem
 
 import (
@@ -78,10 +79,7 @@ func (f *Facts) Diagnose() *Report {
 		r.Verdict = Warn
 		r.Headline = "Delivering, with " + words.Quantity(int64(len(r.Problems)), "problem")
 		r.Summary = "Nothing is lost."
-		mayMissEvents := func(p Problem) bool {
-			return p.Kind == KindDiffering || p.Kind == KindMissing && p.Group == ""
-		}
-		if slices.ContainsFunc(r.Problems, mayMissEvents) {
+		if slices.ContainsFunc(r.Problems, Problem.mayMissEvents) {
 			r.Summary = "The subscribers of the workers that deliver lose nothing."
 		}
 		r.Summary += f.deadLetterForecast()
@@ -89,14 +87,14 @@ func (f *Facts) Diagnose() *Report {
 		r.Verdict = Well
 		r.Headline = "Delivering, except for dropped types"
 		r.Summary = "Every event of a subscribed type is delivered as it is committed."
-	case slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns }):
+	case f.hasGroupBetweenRuns():
 		r.Verdict = Well
 		r.Headline = "Delivering on a schedule"
 		r.Summary = "No run is overdue."
 		for _, g := range f.Groups {
 			r.Summary += f.nextRunNote(&g)
 		}
-	case f.IDs.FirstID == 0 && f.IDs.LastID == 0 && f.PublishedRate == 0:
+	case f.isUnused():
 		r.Verdict = Well
 		r.Headline = "Ready for the first event"
 		r.Summary = "A worker is connected, and the outbox has no events."
@@ -153,9 +151,20 @@ func (f *Facts) reportNoWorkers(r *Report, waiting states.Number) {
 	default:
 		r.Summary += "New events are safe in the table, and go out as soon as " + until
 	}
-	if len(f.Subscribers) > 0 && !f.Grouped && !f.HasStandby {
+	onlyUnnamedGroup := len(f.Subscribers) > 0 && !f.Grouped // Otherwise downProblem gives the advice.
+	if onlyUnnamedGroup && !f.HasStandby {
 		r.Summary += f.nextRunNote(&f.Groups[0]) + " Start the worker's program again." + crashNote
 	}
+}
+
+// isUnused reports whether the outbox has no events, and has published none in the last minute.
+func (f *Facts) isUnused() bool {
+	return f.IDs.FirstID == 0 && f.IDs.LastID == 0 && f.PublishedRate == 0
+}
+
+// hasGroupBetweenRuns reports whether a group that runs on a schedule waits for its next run.
+func (f *Facts) hasGroupBetweenRuns() bool {
+	return slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns })
 }
 
 // hasOwnPoller reports whether the poller of an adopted table is registered.
@@ -201,7 +210,7 @@ func (f *Facts) degradedReason() string {
 	case f.SchemaVersion > schema.Latest:
 		return fmt.Sprintf("The schema has version %d, and this build knows %d: use a newer outbox.",
 			f.SchemaVersion, schema.Latest)
-	case f.Notify == "missing":
+	case f.Notify == schema.Missing:
 		return "The trigger that notifies workers is missing, so they poll. `outbox migrate up` repairs it."
 	case f.Notify == "off" && listens:
 		return "Publishers do not notify, so workers poll. " +

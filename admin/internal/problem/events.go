@@ -20,13 +20,20 @@ func (d failedDelivery) lastAttemptWasFree() bool {
 	return d.RetryCount == 0 || httpStatus.FindString(d.LastError) == "429"
 }
 
+// usesUpAttempts reports whether d is on its way to becoming a dead letter.
+func (f *Facts) usesUpAttempts(d failedDelivery) bool {
+	s := f.statusOf(d.Subscriber)
+	isAttempted := s == nil || s.Active
+	return isAttempted && !d.lastAttemptWasFree()
+}
+
 // deadLetterForecast returns a sentence that predicts when the first retrying event will become a
 // dead letter. It returns "" if there is no prediction.
 func (f *Facts) deadLetterForecast() string {
 	var first time.Time
 	for _, l := range f.failures {
-		if s := f.statusOf(l.Subscriber); l.lastAttemptWasFree() || s != nil && !s.Active {
-			continue // This delivery is not using up its attempts.
+		if !f.usesUpAttempts(l) {
+			continue
 		}
 		left, known := f.TimeLeft(l.Subscriber, l.RetryCount)
 		if l.NextRetryAt == nil || !known {
@@ -145,7 +152,7 @@ func (f *Facts) failureProblems() (problems []Problem) {
 			return true
 		}
 		// These subscribers already have a problem that covers their failures.
-		return s != nil && (s.Missing || s.AwaySince != nil || s.PausedAt != nil)
+		return s != nil && (s.Missing || s.isSuspended())
 	})
 	slices.SortStableFunc(classes, func(a, b *failureClass) int {
 		return cmp.Compare(b.events+b.held, a.events+a.held)
@@ -213,7 +220,8 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 			}
 		}
 		p.Text = fmt.Sprintf("%s %d has failed. %s", e.eventType, p.Event, next)
-		if e.RetryCount > 0 && e.RetryCount < states.DeadRetryCount {
+		attemptsKnown := e.RetryCount > 0 && e.RetryCount < states.DeadRetryCount
+		if attemptsKnown {
 			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.eventType, p.Event, words.Times(e.RetryCount), next)
 		}
 		return p
@@ -364,8 +372,9 @@ func commonHTTPStatus(errors []ErrorCount) string {
 
 // overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.
 func (f *Facts) overdueProblems() []Problem {
-	awaitsRun := len(f.Owners) == 0 && slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns })
-	if f.Overdue.N == 0 || awaitsRun && f.ScheduledError == "" {
+	awaitsRun := len(f.Owners) == 0 && f.hasGroupBetweenRuns()
+	isExpected := awaitsRun && f.ScheduledError == ""
+	if f.Overdue.N == 0 || isExpected {
 		return nil
 	}
 	p := Problem{

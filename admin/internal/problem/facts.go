@@ -146,6 +146,9 @@ func (f *Facts) statusOf(name string) *Subscriber {
 	return nil
 }
 
+// isSuspended reports whether a pause or an open circuit breaker holds up all events of s.
+func (s *Subscriber) isSuspended() bool { return s.PausedAt != nil || s.AwaySince != nil }
+
 // displayName returns the group's name for use in a sentence.
 func (g *Group) displayName() string {
 	if g.Name == "" {

@@ -9,7 +9,8 @@ import (
 
 // lockHolderProblems reports the sessions that hold locks of g, but are not workers.
 func (g *Group) lockHolderProblems() []Problem {
-	if len(g.LockHolders) == 0 || g.Down && g.BlockedBy != nil { // The outage names its cause.
+	namedByOutage := g.Down && g.BlockedBy != nil
+	if len(g.LockHolders) == 0 || namedByOutage {
 		return nil
 	}
 	return []Problem{{

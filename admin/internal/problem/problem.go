@@ -56,6 +56,12 @@ const (
 // isFault reports whether the problem lowers the verdict.
 func (p Problem) isFault() bool { return !p.deliberate }
 
+// mayMissEvents reports whether the problem concerns a subscriber whose events may not be kept.
+func (p Problem) mayMissEvents() bool {
+	leftUnnamedGroup := p.Kind == KindMissing && p.Group == ""
+	return p.Kind == KindDiffering || leftUnnamedGroup
+}
+
 // setHolds records that the problem blocks n events.
 func (p *Problem) setHolds(n states.Number) {
 	p.Holds = n.N

@@ -21,6 +21,7 @@ func (w Worker) LimitOf(subscriber string) presence.Limit {
 func (f *Facts) receiverProblems(g *Group) (problems []Problem) {
 	for _, s := range g.Subscribers {
 		status, unavailable := g.LastRun.Unavailable[s.Name]
+		awaitsRun := len(g.Owners) == 0 && s.Lacks.N > 0
 		switch {
 		case s.Throttled:
 			text := "Its receiver " + describeResponse(s.RateLimitStatus) + ". Refused calls use no attempts."
@@ -30,7 +31,7 @@ func (f *Facts) receiverProblems(g *Group) (problems []Problem) {
 				}
 			}
 			problems = append(problems, f.subscriberProblem(&s, KindThrottled, "is throttled", text))
-		case unavailable && len(g.Owners) == 0 && s.Lacks.N > 0 && s.PausedAt == nil && s.AwaySince == nil:
+		case unavailable && awaitsRun && !s.isSuspended():
 			text := fmt.Sprintf("The last run ended at %s, while its receiver %s. The next run tries again.",
 				words.Clock(g.LastRun.EndedAt, f.At), describeResponse(status))
 			problems = append(problems, f.subscriberProblem(&s, KindAway, "was unavailable", text))

@@ -50,11 +50,8 @@ func (f *Facts) stallProblems() (problems []Problem) {
 		}
 	}
 
-	// Report a delayed published_at only if nothing else explains it.
 	age := f.Unstamped.LongestDue.Age(f.At)
-	awaitsRun := slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns && g.Stamps })
-	explained := awaitsRun || slices.ContainsFunc(problems, Problem.isFault) || f.writesBlocked() || f.Protection.IsCopy()
-	if age > SlowAfter && !explained && len(f.Owners) > 0 {
+	if age > SlowAfter && !f.explainsUnstamped(problems) {
 		problems = append(problems, Problem{
 			Kind:   KindSlow,
 			Events: f.Unstamped.Undelivered,
@@ -67,19 +64,42 @@ func (f *Facts) stallProblems() (problems []Problem) {
 	return problems
 }
 
+// explainsUnstamped reports whether a delay of published_at has a known cause, such as one of the
+// problems in stalls.
+func (f *Facts) explainsUnstamped(stalls []Problem) bool {
+	awaitsRun := slices.ContainsFunc(f.Groups, func(g Group) bool { return g.BetweenRuns && g.Stamps })
+	nobodyStamps := len(f.Owners) == 0 || awaitsRun
+	byDatabase := f.writesBlocked() || f.Protection.IsCopy()
+	return nobodyStamps || byDatabase || slices.ContainsFunc(stalls, Problem.isFault)
+}
+
 // recordKnownCauses flags the late events whose delay is explained by the database, or
 // by a fault that their worker reports. The operator then gets advice on the cause only, and not on
 // its symptoms.
 func (f *Facts) recordKnownCauses() {
-	hidesAllRows := func(table eventsdb.RowSecurityRow) bool { return table.Closed }
-	byDatabase := f.Standby || f.Protection.IsCopy() || slices.ContainsFunc(f.RowSecurity, hidesAllRows) || f.writesBlocked()
+	byDatabase := f.databaseExplainsLag()
 	for _, s := range f.Subscribers {
-		if late := s.Late; late != nil {
-			throttled := late.Worker != nil && late.Worker.LimitOf(s.Name).Rate > 0 && !late.Stuck
-			late.Explained = byDatabase || throttled || f.waitsForStop(&s) || f.waitsForLockHolder(&s) ||
-				late.Worker != nil && late.Worker.IsHalted()
+		if s.Late != nil {
+			s.Late.Explained = byDatabase || s.workerExplainsLag() || f.waitsForStop(&s) || f.waitsForLockHolder(&s)
 		}
 	}
+}
+
+// databaseExplainsLag reports whether the state of the database explains every late event.
+func (f *Facts) databaseExplainsLag() bool {
+	hidesAllRows := slices.ContainsFunc(f.RowSecurity, func(table eventsdb.RowSecurityRow) bool { return table.Closed })
+	return f.Standby || f.Protection.IsCopy() || hidesAllRows || f.writesBlocked()
+}
+
+// workerExplainsLag reports whether a fault or a rate limit of its worker explains the late event
+// of s. A rate limit does not explain a handler that never returns.
+func (s *Subscriber) workerExplainsLag() bool {
+	worker := s.Late.Worker
+	if worker == nil {
+		return false
+	}
+	throttled := worker.LimitOf(s.Name).Rate > 0 && !s.Late.Stuck
+	return throttled || worker.IsHalted()
 }
 
 // maxDescribedSubscribers is the number of subscribers up to which a description names them all.
@@ -228,7 +248,9 @@ func (g *Group) workerProblems(f *Facts) (problems []Problem) {
 
 	// A worker hands over a partition only after recording all its deliveries. While writes fail,
 	// unserved partitions are therefore only a symptom.
-	if g.PartlyServed && len(g.LockHolders) == 0 && !stopping && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Worker.IsHalted) {
+	writesFail := f.writesBlocked() || slices.ContainsFunc(g.Owners, Worker.IsHalted)
+	hasKnownCause := writesFail || stopping || len(g.LockHolders) > 0
+	if g.PartlyServed && !hasKnownCause {
 		unserved := words.Quantity(int64(pgnames.Partitions-g.Partitions), "partition")
 		least := slices.MinFunc(g.Owners, func(a, b Worker) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{
@@ -265,7 +287,7 @@ func (f *Facts) missingProblem(s *Subscriber) Problem {
 		Remedy{"If it is permanently gone", "outbox subscriber forget " + words.ShellArgument(s.Name)})
 }
 
-// lagProblem reports a subscriber that is behind or stuck. s.late must not be nil.
+// lagProblem reports a subscriber that is behind or stuck. s.Late must not be nil.
 func (f *Facts) lagProblem(s *Subscriber) Problem {
 	late := s.Late
 	text := fmt.Sprintf("Event %d has waited for %s. ", late.ID, words.Duration(late.Age(f.At)))

@@ -208,10 +208,11 @@ func (f *Facts) faultProblem(g *Group, worker Worker, others int) Problem {
 		Remedies: []Remedy{advice.fix},
 	}
 
+	isOnlyOwner := len(g.Owners) == 1 && g.Owners[0].PID == worker.PID
 	switch {
 	case !worker.IsHalted():
 		p.setHolds(states.Number{})
-	case len(g.Owners) == 1 && g.Owners[0].PID == worker.PID && g.Lacks.N > 0:
+	case isOnlyOwner && g.Lacks.N > 0:
 		p.setHolds(g.Lacks)
 	}
 
