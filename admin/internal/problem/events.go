@@ -191,7 +191,6 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 	p.HoldsAtLeast = f.Total.Capped
 	if s != nil {
 		who = s.Name
-		p.Subscriber = s.Name
 		p.Group = s.Group
 		events.AtLeast = f.PerSubscriber[s.Name].RetryingCapped
 		p.HoldsAtLeast = s.Lacks.AtLeast
@@ -199,7 +198,7 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 
 	e := f.failures[class.first]
 	if class.held > 0 || p.HoldsAtLeast {
-		aggregates := states.Number{N: class.blockedAggregates, AtLeast: p.HoldsAtLeast && class.events > 1}
+		aggregates := states.Number{N: class.blockedAggregates, AtLeast: p.HoldsAtLeast}
 		p.HoldsWhat = p.laterEventsNoun() + " of " + aggregates.Of("aggregate")
 		if class.events == 1 {
 			p.HoldsWhat = p.laterEventsNoun() + " of this aggregate"
@@ -228,7 +227,8 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 	}
 
 	p.Title = who + " fails " + events.String() + " events"
-	if status := commonHTTPStatus(class.errors); status != "" {
+	// The status is part of the pattern, so all errors of the class have the same one.
+	if status := httpStatus.FindString(class.errors[0].Text); status != "" {
 		p.Title = who + " answers " + status
 	}
 	p.Text = events.String() + " events have failed, and are retried automatically. " + next
@@ -357,17 +357,6 @@ func ErrorPattern(text string) string {
 		rest = strings.ToValidUTF8(rest[:100], "")
 	}
 	return status + variableParts.ReplaceAllString(rest, "…")
-}
-
-// commonHTTPStatus returns the HTTP status that all errors begin with, or "".
-func commonHTTPStatus(errors []ErrorCount) string {
-	status := httpStatus.FindString(errors[0].Text)
-	for _, e := range errors {
-		if httpStatus.FindString(e.Text) != status {
-			return ""
-		}
-	}
-	return status
 }
 
 // overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.
