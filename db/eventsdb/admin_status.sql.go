@@ -168,7 +168,11 @@ SELECT
     d.subscriber::text AS subscriber,
     left(COALESCE(d.last_error, ''), 300)::text AS error,
     count(*) AS events,
-    max(d.id)::bigint AS last_id
+    max(d.id)::bigint AS last_id,
+    (
+        d.subscriber::text = ''
+        AND left(COALESCE(d.last_error, ''), 300)::text LIKE 'no subscriber for event type %'
+    )::boolean AS unclaimed
 FROM dead d
 GROUP BY 1, 2
 ORDER BY events DESC
@@ -180,10 +184,15 @@ type DeadEventsRow struct {
 	Error      string
 	Events     int64
 	LastID     int64
+	Unclaimed  bool
 }
 
 // Counts the newest dead letters by subscriber and error, the largest count first. The subscriber
-// is empty for row failures, and for events that no subscriber wanted.
+// is empty for row failures, and for events that no subscriber wanted. The latter are `unclaimed`.
+//
+// Workers of schema 10 stored an unclaimed event as a row failure, which only its error tells apart
+// from a handler's failure. So the start of that error is a stored format, and only this query
+// reads it. TestStatusRecognisesUnclaimedEvents runs its writers.
 // Indexes: outbox_dead_idx, outbox_owed_due_idx.
 // names: the distinct subscribers with owed rows, found with one index lookup each.
 // dead: up to `bound` dead letters from the events' rows, and as many for each subscriber.
@@ -201,6 +210,7 @@ func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow,
 			&i.Error,
 			&i.Events,
 			&i.LastID,
+			&i.Unclaimed,
 		); err != nil {
 			return nil, err
 		}

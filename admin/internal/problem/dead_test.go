@@ -18,7 +18,10 @@ func deadLetters(n int64, subscriber, lastError string) fact {
 
 // unclaimed adds a dead letter whose type has no subscriber.
 func unclaimed(eventType string) fact {
-	return deadLetters(1, "", fmt.Sprintf("no subscriber for event type %q", eventType))
+	return func(o *outbox) {
+		deadLetters(1, "", fmt.Sprintf("nobody wants %q", eventType))(o)
+		o.Dead[len(o.Dead)-1].Unclaimed = true
+	}
 }
 
 func TestDeadLetters(t *testing.T) {

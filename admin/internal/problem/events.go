@@ -271,12 +271,6 @@ const unclaimedText = "An event becomes a dead letter if its type has no subscri
 	"It stays until a worker subscribes to the type, or an operator discards it. " +
 	"To ignore a type, " + words.HowToIgnoreAType + "."
 
-// isUnclaimed reports whether the type of the dead letters had no subscriber. Failures that are
-// stored in events.outbox name no subscriber either, but have their handler's error.
-func isUnclaimed(d eventsdb.DeadEventsRow) bool {
-	return d.Subscriber == "" && strings.HasPrefix(d.Error, "no subscriber for event type ")
-}
-
 // deadLetterProblems returns one problem for all dead letters, or nil if there are none.
 func (f *Facts) deadLetterProblems() []Problem {
 	if f.Total.Dead == 0 {
@@ -296,6 +290,7 @@ func (f *Facts) deadLetterProblems() []Problem {
 			"Its subscriber continues without it."
 		p.Event = f.Dead[0].LastID
 	}
+	isUnclaimed := func(d eventsdb.DeadEventsRow) bool { return d.Unclaimed }
 	switch failed := slices.DeleteFunc(slices.Clone(f.Dead), isUnclaimed); {
 	case len(failed) == 0:
 		p.Text = unclaimedText
@@ -313,7 +308,7 @@ func (f *Facts) countDeadErrors() (counts []ErrorCount) {
 	for _, d := range f.Dead {
 		text := words.SingleSpaced(d.Error)
 		key := subscriberError{d.Subscriber, ErrorPattern(text) + wrappedCause(text)}
-		if isUnclaimed(d) {
+		if d.Unclaimed {
 			key.message = text // The quoted type is the cause.
 		}
 		if i, seen := indexOf[key]; seen {

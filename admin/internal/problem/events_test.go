@@ -1,12 +1,17 @@
 package problem_test
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/sink"
 )
 
 // failure describes a retrying event of an aggregate of its own.
@@ -230,6 +235,23 @@ func TestDeadLetterForecast(t *testing.T) {
 		"an unknown next attempt gives no forecast": {
 			given{hourly, fails(1, "timeout", withoutRetryTime)}, "failing", says{"!given up"},
 		},
+	}.check(t)
+}
+
+// Only the error's text is stored, so the status at its start is a stored format.
+func TestStatusOfAWebhookIsRecognised(t *testing.T) {
+	t.Parallel()
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusTooManyRequests)
+	}))
+	defer receiver.Close()
+	webhook, err := sink.NewWebhook(sink.WebhookConfig{URL: receiver.URL, Source: "/shop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = webhook.Handle(t.Context(), &event.Event{Type: "Paid"})
+	examples{
+		"429 is named, and uses no attempt": {given{fails(2, fmt.Sprint(err))}, "failing", says{"answers 429", "[uncounted]"}},
 	}.check(t)
 }
 
