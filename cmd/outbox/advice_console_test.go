@@ -32,17 +32,17 @@ const consoleEvents = `INSERT INTO events.outbox_subscriber (name, types, patter
 	FROM events.outbox, events.outbox_subscriber WHERE id % 4 > 0;
 	SELECT events.schedule('-key ' || i, now() + (i - 2.5) * interval '1 day', 'order', i, 'Due', '0') FROM generate_series(1, 30) i`
 
-func newConsoleMess(t *testing.T) *mess {
+func newConsoleOutbox(t *testing.T) *brokenOutbox {
 	t.Helper()
-	m := newEmptyMess(t, "")
-	m.db.Exec(t, consoleEvents)
-	return m
+	b := newEmptyOutbox(t, "")
+	b.db.Exec(t, consoleEvents)
+	return b
 }
 
 // inATerminal returns a page of the console, and the command that it offers, if any.
-func (m *mess) inATerminal(link string) (page, command string) {
-	m.t.Helper()
-	page = m.console(http.MethodGet, "/"+link, nil).Body.String()
+func (b *brokenOutbox) inATerminal(link string) (page, command string) {
+	b.t.Helper()
+	page = b.console(http.MethodGet, "/"+link, nil).Body.String()
 	if found := terminalCommand.FindStringSubmatch(page); found != nil {
 		command = html.UnescapeString(found[1])
 	}
@@ -52,7 +52,7 @@ func (m *mess) inATerminal(link string) (page, command string) {
 // A command lists the events of its page, in the same order. Its own page is longer.
 func TestAdviceListsWhatTheConsoleLists(t *testing.T) {
 	t.Parallel()
-	m := newConsoleMess(t)
+	b := newConsoleOutbox(t)
 	for _, params := range []string{
 		"", "state=dead", "state=retrying", "state=published", "state=unpublished", "order=oldest",
 		"after=4790", "before=4720", "before=4820", "order=oldest&after=4790", "order=oldest&before=4790",
@@ -60,13 +60,13 @@ func TestAdviceListsWhatTheConsoleLists(t *testing.T) {
 		"type=Sent+$1", "subscriber=-it's", "error-contains=error+3", "newer-than=180h&older-than=36h",
 		"data=odd%3D1", "data=odd%3D1&after=4790&order=oldest", "find=odd%3D0",
 	} {
-		page, command := m.inATerminal("events?" + params)
+		page, command := b.inATerminal("events?" + params)
 		var want, got []string
 		for _, row := range listedEvent.FindAllStringSubmatch(page, -1) {
 			want = append(want, row[1])
 		}
 		var list events.Page
-		m.must(json.Unmarshal([]byte(m.shell(command+" --limit 25 -o json 2>/dev/null")), &list))
+		b.must(json.Unmarshal([]byte(b.shell(command+" --limit 25 -o json 2>/dev/null")), &list))
 		for _, e := range list.Events {
 			got = append(got, fmt.Sprint(e.ID))
 		}
@@ -80,19 +80,19 @@ func TestAdviceListsWhatTheConsoleLists(t *testing.T) {
 
 	key := regexp.MustCompile(`-key \d+`)
 	for _, params := range []string{"", "overdue", "key-prefix=-key+1"} {
-		page, command := m.inATerminal("scheduled?" + params)
+		page, command := b.inATerminal("scheduled?" + params)
 		rows := regexp.MustCompile(`(?s)<tbody.*</tbody>`).FindString(page)
 		want := slices.Compact(key.FindAllString(rows, -1))
-		got := key.FindAllString(m.shell(command+" --limit 25"), -1)
+		got := key.FindAllString(b.shell(command+" --limit 25"), -1)
 		if len(want) == 0 || !slices.Equal(got, want) {
 			t.Errorf("%s lists %v, but %s lists %v", params, want, command, got)
 		}
 	}
 
-	first, _ := m.inATerminal("scheduled")
+	first, _ := b.inATerminal("scheduled")
 	second := html.UnescapeString(regexp.MustCompile(`scheduled\?after=[^"]*`).FindAllString(first, 1)[0])
 	for _, link := range []string{second, "events?newer-than=soon", "events?aggregate=order/", "events?subscriber=typo"} {
-		if _, command := m.inATerminal(link); command != "" {
+		if _, command := b.inATerminal(link); command != "" {
 			t.Errorf("no command lists %s, but the page offers %s", link, command)
 		}
 	}
@@ -113,12 +113,12 @@ func TestAdviceDoesWhatTheConsoleDoes(t *testing.T) {
 	} {
 		t.Run(action, func(t *testing.T) {
 			t.Parallel()
-			pressed := newConsoleMess(t)
+			pressed := newConsoleOutbox(t)
 			before := query[string](t, pressed.db, state)
 			pressed.press("confirm?do=" + action)
 			want := query[string](t, pressed.db, state)
 
-			typed := newConsoleMess(t)
+			typed := newConsoleOutbox(t)
 			_, command := typed.inATerminal("confirm?do=" + action)
 			typed.follow(command)
 			if got := query[string](t, typed.db, state); got != want || got == before {
@@ -130,13 +130,13 @@ func TestAdviceDoesWhatTheConsoleDoes(t *testing.T) {
 
 func TestAdviceOnATruncatedPayload(t *testing.T) {
 	t.Parallel()
-	m := newEmptyMess(t, "")
-	m.db.Exec(t, `SELECT events.publish('order', 1, 'Big', data), events.schedule('big', now(), 'order', 1, 'Big', data)
+	b := newEmptyOutbox(t, "")
+	b.db.Exec(t, `SELECT events.publish('order', 1, 'Big', data), events.schedule('big', now(), 'order', 1, 'Big', data)
 		FROM to_jsonb(repeat('x', 1 << 20) || 'the end') data`)
 	hint := regexp.MustCompile(`more bytes(?:: ([^<]*))?`)
-	page, _ := m.inATerminal("event?id=4711")
-	m.follow(hint.FindStringSubmatch(page)[1], "the end")
-	page, _ = m.inATerminal("scheduled?key=big")
+	page, _ := b.inATerminal("event?id=4711")
+	b.follow(hint.FindStringSubmatch(page)[1], "the end")
+	page, _ = b.inATerminal("scheduled?key=big")
 	if command := hint.FindStringSubmatch(page)[1]; command != "" {
 		t.Errorf("%s cannot show a scheduled event", command)
 	}

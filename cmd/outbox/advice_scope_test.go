@@ -20,20 +20,21 @@ import (
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
-// adviceRow is a command that status, doctor or the console suggests. It is followed in a [mess].
+// adviceRow is a command that status, doctor or the console suggests. It is followed in a
+// [brokenOutbox].
 type adviceRow struct {
 	name    string
 	kind    admin.ProblemKind // empty for a finding of doctor
 	command string            // a part of the command, or the link of the console's button
 
-	subscriber, about string   // select among several problems: see [mess.suggested]
+	subscriber, about string   // select among several problems: see [brokenOutbox.suggested]
 	own               []string // the deliveries of the problem; no other one may change
-	sql               string   // causes the problem, if the mess lacks it
-	cause             func(*mess)
-	follow            func(m *mess, command string) // defaults to [drill.follow]
+	sql               string   // causes the problem, if the brokenOutbox lacks it
+	cause             func(*brokenOutbox)
+	follow            func(b *brokenOutbox, command string) // defaults to [drill.follow]
 
-	// drill replaces the mess for a problem that needs a server, a role or a process of its own.
-	// Its bystanders are the unrelated problem.
+	// drill replaces the brokenOutbox for a problem that needs a server, a role or a process of its
+	// own. Its bystanders are the unrelated problem.
 	drill func(*testing.T)
 }
 
@@ -42,7 +43,7 @@ var adviceRows = []adviceRow{
 	{name: "missing", kind: admin.ProblemMissing, command: "outbox subscriber forget", subscriber: "-audit", own: []string{"-audit Audited"}},
 	{
 		name: "renamed", kind: admin.ProblemMissing, command: "outbox subscriber rename", subscriber: "-old name",
-		own: []string{"-old name Moved"}, follow: (*mess).followStopped,
+		own: []string{"-old name Moved"}, follow: (*brokenOutbox).followStopped,
 	},
 	{
 		name: "dropped type", kind: admin.ProblemAwaited, command: "outbox group forget-standby", subscriber: "ledger", about: "dropped",
@@ -59,12 +60,12 @@ var adviceRows = []adviceRow{
 	{name: "failing", kind: admin.ProblemFailing, command: "outbox events retry", subscriber: "mail", about: "Bounced", own: []string{"mail Bounced"}},
 	{
 		name: "failing, in the console", kind: admin.ProblemFailing, command: "confirm?do=retry", subscriber: "mail", about: "Bounced",
-		own: []string{"mail Bounced"}, follow: (*mess).press,
+		own: []string{"mail Bounced"}, follow: (*brokenOutbox).press,
 	},
 	{name: "paused", kind: admin.ProblemPaused, command: "outbox resume", subscriber: "-report", own: []string{"-report Paid"}},
 	{
 		name: "paused, in the console", kind: admin.ProblemPaused, command: "confirm?do=resume", subscriber: "-report",
-		own: []string{"-report Paid"}, follow: (*mess).press,
+		own: []string{"-report Paid"}, follow: (*brokenOutbox).press,
 	},
 	{
 		name: "own poller", kind: admin.ProblemSlow, command: "outbox subscriber forget", about: admin.OwnPoller,
@@ -72,12 +73,14 @@ var adviceRows = []adviceRow{
 	},
 	{
 		name: "locked table", kind: admin.ProblemLocked, command: "pg_terminate_backend",
-		cause: func(m *mess) { m.session("deploy", "BEGIN; LOCK events.outbox IN SHARE MODE") },
+		cause: func(b *brokenOutbox) { b.session("deploy", "BEGIN; LOCK events.outbox IN SHARE MODE") },
 	},
-	{name: "queue of locks", kind: admin.ProblemLocked, command: "pg_cancel_backend", cause: (*mess).queueLock},
+	{name: "queue of locks", kind: admin.ProblemLocked, command: "pg_cancel_backend", cause: (*brokenOutbox).queueLock},
 	{
 		name: "read-only", kind: admin.ProblemReadOnly, command: "ALTER DATABASE",
-		cause: func(m *mess) { m.db.Exec(m.t, "ALTER DATABASE "+m.db.Name+" SET default_transaction_read_only = on") },
+		cause: func(b *brokenOutbox) {
+			b.db.Exec(b.t, "ALTER DATABASE "+b.db.Name+" SET default_transaction_read_only = on")
+		},
 	},
 	{
 		name: "invalid index", kind: admin.ProblemInvalidIndex, command: "INDEX CONCURRENTLY",
@@ -87,7 +90,7 @@ var adviceRows = []adviceRow{
 	{name: "cached ids", command: "ALTER SEQUENCE", sql: "ALTER SEQUENCE events.outbox_id_seq CACHE 100"},
 	{
 		name: "notifications off", command: "outbox migrate notify",
-		cause: func(m *mess) { outboxOn(m.t, m.db, "migrate", "notify", "off").succeeds(m.t) },
+		cause: func(b *brokenOutbox) { outboxOn(b.t, b.db, "migrate", "notify", "off").succeeds(b.t) },
 	},
 
 	{kind: admin.ProblemStuck, command: "pg_terminate_backend", drill: TestDrillFrozenWorker},
@@ -135,42 +138,42 @@ func TestAdviceAffectsOnlyItsProblem(t *testing.T) {
 		for _, group := range groups {
 			t.Run(row.name+"/"+cmp.Or(group, "unnamed"), func(t *testing.T) {
 				t.Parallel()
-				row.run(newMess(t, group, row.about == admin.OwnPoller))
+				row.run(newBrokenOutbox(t, group, row.about == admin.OwnPoller))
 			})
 		}
 	}
 }
 
-func (row adviceRow) run(m *mess) {
-	others := m.problems()
+func (row adviceRow) run(b *brokenOutbox) {
+	others := b.problems()
 	if row.sql != "" {
-		m.db.Exec(m.t, row.sql)
+		b.db.Exec(b.t, row.sql)
 	}
 	if row.cause != nil {
-		row.cause(m)
+		row.cause(b)
 	}
-	solved, command := m.advice(row)
-	m.t.Log(command)
-	m.broken.Store(false)
+	solved, command := b.advice(row)
+	b.t.Log(command)
+	b.broken.Store(false)
 	if row.follow != nil {
-		row.follow(m, command)
+		row.follow(b, command)
 	} else {
-		m.follow(command)
+		b.follow(command)
 	}
 
-	m.wantProblems(slices.DeleteFunc(others, func(p string) bool { return p == solved }))
-	m.wantRetriesPostponed(row.own)
-	m.mend()
-	m.wantDelivered(row.own)
+	b.wantProblems(slices.DeleteFunc(others, func(p string) bool { return p == solved }))
+	b.wantRetriesPostponed(row.own)
+	b.mend()
+	b.wantDelivered(row.own)
 }
 
 // queueLock makes a migration wait for its lock behind a report.
-func (m *mess) queueLock() {
-	m.session("report", "BEGIN; SELECT count(*) FROM events.outbox")
-	deploy := m.session("deploy", "SELECT")
+func (b *brokenOutbox) queueLock() {
+	b.session("report", "BEGIN; SELECT count(*) FROM events.outbox")
+	deploy := b.session("deploy", "SELECT")
 	var migration sync.WaitGroup
-	migration.Go(func() { _, _ = deploy.Exec(m.t.Context(), "ALTER TABLE events.outbox ADD tenant text") })
-	m.t.Cleanup(migration.Wait) // The test's context ends first.
+	migration.Go(func() { _, _ = deploy.Exec(b.t.Context(), "ALTER TABLE events.outbox ADD tenant text") })
+	b.t.Cleanup(migration.Wait) // The test's context ends first.
 }
 
 // adviceSources lists the files that write advice.

@@ -31,7 +31,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// mess is an outbox with many problems at once, so that each stands beside unrelated ones:
+// brokenOutbox is an outbox with many problems at once, so that each stands beside unrelated ones:
 //
 //   - The groups search and stock are down. Each has a subscriber "mail", as the running group has.
 //   - "-audit" is missing, and "-old name" is renamed without a declaration.
@@ -40,7 +40,7 @@ import (
 //   - mail has dead letters, and "-report" and "-digest" are paused.
 //
 // A delivery is written "SUBSCRIBER TYPE", without the name of the running group.
-type mess struct {
+type brokenOutbox struct {
 	*drill
 	group  string
 	stop   func() // stops the running release
@@ -70,9 +70,9 @@ var (
 	lastRelease = canaryRelease.with(release{"ledger": {refund}, "-audit": {"Audited"}, "-old name": {"Moved"}})
 	otherGroup  = release{"mail": {"Paid"}}
 
-	messTypes    = []string{"Paid", "Bounced", "Jammed", "Refused", "VoucherIssued", "VoucherUsed", refund, "Audited", "Moved"}
-	messRetries  = []string{"ledger Bounced", "mail Bounced", "mail Jammed"}
-	messProblems = map[admin.ProblemKind]int{
+	publishedTypes    = []string{"Paid", "Bounced", "Jammed", "Refused", "VoucherIssued", "VoucherUsed", refund, "Audited", "Moved"}
+	failingDeliveries = []string{"ledger Bounced", "mail Bounced", "mail Jammed"}
+	initialProblems   = map[admin.ProblemKind]int{
 		admin.ProblemDown: 2, admin.ProblemMissing: 2, admin.ProblemAwaited: 4, admin.ProblemFailing: 3,
 		admin.ProblemPaused: 2, admin.ProblemDead: 1,
 	}
@@ -88,52 +88,52 @@ func (r release) with(other release) release {
 	return both
 }
 
-func newEmptyMess(t *testing.T, group string) *mess {
+func newEmptyOutbox(t *testing.T, group string) *brokenOutbox {
 	t.Helper()
-	return &mess{drill: newDrill(t, pgtest.Database(t)), group: group, received: make(map[string]map[int64]bool)}
+	return &brokenOutbox{drill: newDrill(t, pgtest.Database(t)), group: group, received: make(map[string]map[int64]bool)}
 }
 
-func newMess(t *testing.T, group string, hasOwnPoller bool) *mess {
+func newBrokenOutbox(t *testing.T, group string, hasOwnPoller bool) *brokenOutbox {
 	t.Helper()
-	m := newEmptyMess(t, group)
+	b := newEmptyOutbox(t, group)
 	if hasOwnPoller {
-		m.db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ($1)", admin.OwnPoller)
+		b.db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ($1)", admin.OwnPoller)
 	}
-	m.broken.Store(true)
-	m.start("search", otherGroup)()
-	m.start("stock", otherGroup)()
-	m.start(group, firstRelease)()
-	m.stop = m.start(group, runningRelease)
-	m.start(group, canaryRelease)()
+	b.broken.Store(true)
+	b.start("search", otherGroup)()
+	b.start("stock", otherGroup)()
+	b.start(group, firstRelease)()
+	b.stop = b.start(group, runningRelease)
+	b.start(group, canaryRelease)()
 	for _, name := range []string{"-report", "-digest"} {
-		outboxOn(t, m.db, "pause", "--", groups.Stored(group, name)).succeeds(t)
+		outboxOn(t, b.db, "pause", "--", groups.Stored(group, name)).succeeds(t)
 	}
-	m.stop() // The next worker knows of the pauses from its start.
-	m.stop = m.start(group, runningRelease)
-	m.db.Exec(t, `SELECT events.publish(t, i, t) FROM unnest($1::text[]) t, generate_series(1, $2) i`, messTypes, eventsPerType)
+	b.stop() // The next worker knows of the pauses from its start.
+	b.stop = b.start(group, runningRelease)
+	b.db.Exec(t, `SELECT events.publish(t, i, t) FROM unnest($1::text[]) t, generate_series(1, $2) i`, publishedTypes, eventsPerType)
 
-	eventually(t, m.db, (len(messRetries)+1)*eventsPerType, "SELECT count(*) FROM events.outbox_owed WHERE subscriber <> '' AND retry_count > 0")
-	m.eventually(func() error {
+	eventually(t, b.db, (len(failingDeliveries)+1)*eventsPerType, "SELECT count(*) FROM events.outbox_owed WHERE subscriber <> '' AND retry_count > 0")
+	b.eventually(func() error {
 		kinds := make(map[admin.ProblemKind]int)
-		for _, p := range m.status() {
+		for _, p := range b.status() {
 			kinds[p.Kind]++
 		}
-		if !maps.Equal(kinds, messProblems) {
-			return fmt.Errorf("the problems are\n%s", strings.Join(m.problems(), "\n"))
+		if !maps.Equal(kinds, initialProblems) {
+			return fmt.Errorf("the problems are\n%s", strings.Join(b.problems(), "\n"))
 		}
 		return nil
 	})
-	return m
+	return b
 }
 
 // start runs a release, and waits until it is ready.
-func (m *mess) start(group string, r release) (stop func()) {
-	m.t.Helper()
-	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: m.db.URL, Group: group, Retry: outbox.Ladder(time.Hour), Log: zerolog.Nop()})
-	m.must(err)
+func (b *brokenOutbox) start(group string, r release) (stop func()) {
+	b.t.Helper()
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: b.db.URL, Group: group, Retry: outbox.Ladder(time.Hour), Log: zerolog.Nop()})
+	b.must(err)
 	for name, types := range r {
 		for _, eventType := range types {
-			m.must(worker.Subscribe(eventType, name, m.handler(groups.Local(m.group, groups.Stored(group, name)))))
+			b.must(worker.Subscribe(eventType, name, b.handler(groups.Local(b.group, groups.Stored(group, name)))))
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -142,52 +142,52 @@ func (m *mess) start(group string, r release) (stop func()) {
 		defer close(ended)
 		err := worker.Run(ctx)
 		if err != nil {
-			m.t.Error(err)
+			b.t.Error(err)
 		}
 	}()
 	stop = func() {
 		cancel()
 		<-ended
 	}
-	m.t.Cleanup(stop)
+	b.t.Cleanup(stop)
 	select {
 	case <-worker.Ready():
 	case <-ended:
-		m.t.FailNow()
+		b.t.FailNow()
 	}
 	return stop
 }
 
-func (m *mess) must(err error) {
-	m.t.Helper()
+func (b *brokenOutbox) must(err error) {
+	b.t.Helper()
 	if err != nil {
-		m.t.Fatal(err)
+		b.t.Fatal(err)
 	}
 }
 
-func (m *mess) handler(subscriber string) outbox.HandlerFunc {
+func (b *brokenOutbox) handler(subscriber string) outbox.HandlerFunc {
 	return func(_ context.Context, e *outbox.Event) error {
 		delivery := subscriber + " " + e.Type
-		switch broken := m.broken.Load(); {
-		case broken && slices.Contains(messRetries, delivery):
+		switch broken := b.broken.Load(); {
+		case broken && slices.Contains(failingDeliveries, delivery):
 			return errors.New("-it's " + e.Type)
 		case broken && e.Type == "Refused":
 			return outbox.Undeliverable(errors.New("-it's Bounced"))
 		}
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		if m.received[delivery] == nil {
-			m.received[delivery] = make(map[int64]bool)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if b.received[delivery] == nil {
+			b.received[delivery] = make(map[int64]bool)
 		}
-		m.received[delivery][e.ID] = true
+		b.received[delivery][e.ID] = true
 		return nil
 	}
 }
 
-func (m *mess) status() []status.ProblemJSON {
-	m.t.Helper()
+func (b *brokenOutbox) status() []status.ProblemJSON {
+	b.t.Helper()
 	var v toolOutputs
-	m.must(json.Unmarshal([]byte(outboxOn(m.t, m.db, "status", "-o", "json").stdout), &v.report))
+	b.must(json.Unmarshal([]byte(outboxOn(b.t, b.db, "status", "-o", "json").stdout), &v.report))
 	return v.report.Problems
 }
 
@@ -200,8 +200,8 @@ func problem(p status.ProblemJSON) string {
 	return fmt.Sprintf("%s: %s (%d) %v", p.Kind, p.Title, p.Holds, p.Remedies)
 }
 
-func (m *mess) problems() (list []string) {
-	for _, p := range m.status() {
+func (b *brokenOutbox) problems() (list []string) {
+	for _, p := range b.status() {
 		list = append(list, problem(p))
 	}
 	slices.Sort(list)
@@ -209,11 +209,11 @@ func (m *mess) problems() (list []string) {
 }
 
 // advice waits until the row's command is suggested, and returns it with its [problem].
-func (m *mess) advice(row adviceRow) (solved, command string) {
-	m.t.Helper()
-	m.eventually(func() error {
+func (b *brokenOutbox) advice(row adviceRow) (solved, command string) {
+	b.t.Helper()
+	b.eventually(func() error {
 		var commands []string
-		solved, commands = m.suggested(row)
+		solved, commands = b.suggested(row)
 		i := slices.IndexFunc(commands, func(c string) bool { return strings.Contains(c, row.command) })
 		if i < 0 {
 			return fmt.Errorf("%q is not among %q", row.command, commands)
@@ -227,21 +227,21 @@ func (m *mess) advice(row adviceRow) (solved, command string) {
 var confirmLink = regexp.MustCompile(`confirm\?[^"]*`)
 
 // suggested returns the row's problem, with its commands and its buttons in the console.
-func (m *mess) suggested(row adviceRow) (found string, commands []string) {
-	m.t.Helper()
+func (b *brokenOutbox) suggested(row adviceRow) (found string, commands []string) {
+	b.t.Helper()
 	if row.kind == "" {
 		var e doctor.Examination
-		m.must(json.Unmarshal([]byte(outboxOn(m.t, m.db, "doctor", "-o", "json").stdout), &e))
+		b.must(json.Unmarshal([]byte(outboxOn(b.t, b.db, "doctor", "-o", "json").stdout), &e))
 		for _, f := range e.Findings {
 			commands = append(commands, f.Do)
 		}
 		return "", commands
 	}
 
-	problems := m.status()
+	problems := b.status()
 	i := slices.IndexFunc(problems, func(p status.ProblemJSON) bool {
 		return p.Kind == row.kind && strings.Contains(p.Title+p.Text+p.Do, row.about) &&
-			(row.subscriber == "" || p.Subscriber == groups.Stored(m.group, row.subscriber))
+			(row.subscriber == "" || p.Subscriber == groups.Stored(b.group, row.subscriber))
 	})
 	if i < 0 {
 		return "", nil
@@ -249,7 +249,7 @@ func (m *mess) suggested(row adviceRow) (found string, commands []string) {
 	for _, remedy := range problems[i].Remedies {
 		commands = append(commands, remedy.Command)
 	}
-	articles := strings.Split(m.console(http.MethodGet, "/", nil).Body.String(), `<article class="problem`)[1:]
+	articles := strings.Split(b.console(http.MethodGet, "/", nil).Body.String(), `<article class="problem`)[1:]
 	if len(articles) == len(problems) {
 		for _, link := range confirmLink.FindAllString(articles[i], -1) {
 			commands = append(commands, html.UnescapeString(link))
@@ -258,11 +258,11 @@ func (m *mess) suggested(row adviceRow) (found string, commands []string) {
 	return problem(problems[i]), commands
 }
 
-func (m *mess) console(method, path string, form url.Values) *httptest.ResponseRecorder {
-	m.t.Helper()
-	c, err := console.New(console.Config{DB: m.db.Pool, Actions: true})
-	m.must(err)
-	request := httptest.NewRequestWithContext(m.t.Context(), method, path, strings.NewReader(form.Encode()))
+func (b *brokenOutbox) console(method, path string, form url.Values) *httptest.ResponseRecorder {
+	b.t.Helper()
+	c, err := console.New(console.Config{DB: b.db.Pool, Actions: true})
+	b.must(err)
+	request := httptest.NewRequestWithContext(b.t.Context(), method, path, strings.NewReader(form.Encode()))
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	response := httptest.NewRecorder()
 	c.ServeHTTP(response, request)
@@ -275,34 +275,34 @@ var (
 )
 
 // press follows a button of the console, and confirms.
-func (m *mess) press(link string) {
-	m.t.Helper()
+func (b *brokenOutbox) press(link string) {
+	b.t.Helper()
 	form := url.Values{}
-	page := m.console(http.MethodGet, "/"+link, nil).Body.String()
+	page := b.console(http.MethodGet, "/"+link, nil).Body.String()
 	if count := countToType.FindStringSubmatch(page); count != nil {
 		form.Set("typed", count[1])
 	}
 	for _, field := range hiddenField.FindAllStringSubmatch(page, -1) {
 		form.Add(field[1], html.UnescapeString(field[2]))
 	}
-	response := m.console(http.MethodPost, "/act", form)
+	response := b.console(http.MethodPost, "/act", form)
 	if response.Code != http.StatusSeeOther {
-		m.t.Fatalf("%s: %d %s", link, response.Code, response.Body)
+		b.t.Fatalf("%s: %d %s", link, response.Code, response.Body)
 	}
 }
 
 // followStopped follows a command while the workers are stopped.
-func (m *mess) followStopped(command string) {
-	m.t.Helper()
-	m.stop()
-	m.follow(command)
-	m.stop = m.start(m.group, runningRelease)
+func (b *brokenOutbox) followStopped(command string) {
+	b.t.Helper()
+	b.stop()
+	b.follow(command)
+	b.stop = b.start(b.group, runningRelease)
 }
 
-func (m *mess) wantProblems(want []string) {
-	m.t.Helper()
-	m.eventually(func() error {
-		got := m.problems()
+func (b *brokenOutbox) wantProblems(want []string) {
+	b.t.Helper()
+	b.eventually(func() error {
+		got := b.problems()
 		if !slices.Equal(got, want) {
 			return fmt.Errorf("the problems are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
@@ -311,47 +311,47 @@ func (m *mess) wantProblems(want []string) {
 }
 
 // wantRetriesPostponed fails if a failure was retried ahead of its time, apart from those in own.
-func (m *mess) wantRetriesPostponed(own []string) {
-	m.t.Helper()
-	for _, delivery := range append([]string{"mail Refused"}, messRetries...) {
+func (b *brokenOutbox) wantRetriesPostponed(own []string) {
+	b.t.Helper()
+	for _, delivery := range append([]string{"mail Refused"}, failingDeliveries...) {
 		subscriber, eventType, _ := strings.Cut(delivery, " ")
-		postponed := query[int](m.t, m.db, `SELECT count(*) FROM events.outbox_owed w JOIN events.outbox e ON e.id = w.outbox_id
-			WHERE w.subscriber = $1 AND e.event_type = $2 AND w.next_retry_at > now()`, groups.Stored(m.group, subscriber), eventType)
+		postponed := query[int](b.t, b.db, `SELECT count(*) FROM events.outbox_owed w JOIN events.outbox e ON e.id = w.outbox_id
+			WHERE w.subscriber = $1 AND e.event_type = $2 AND w.next_retry_at > now()`, groups.Stored(b.group, subscriber), eventType)
 		if postponed != eventsPerType && !slices.Contains(own, delivery) {
-			m.t.Errorf("%s: %d failures are left", delivery, postponed)
+			b.t.Errorf("%s: %d failures are left", delivery, postponed)
 		}
 	}
 }
 
 // mend ends all problems without giving an event up.
-func (m *mess) mend() {
-	m.t.Helper()
-	m.stop()
-	m.start(m.group, lastRelease)
-	m.start("search", otherGroup)
-	m.start("stock", otherGroup)
+func (b *brokenOutbox) mend() {
+	b.t.Helper()
+	b.stop()
+	b.start(b.group, lastRelease)
+	b.start("search", otherGroup)
+	b.start("stock", otherGroup)
 	for _, name := range []string{"-report", "-digest"} {
-		outboxOn(m.t, m.db, "resume", "--", groups.Stored(m.group, name)).succeeds(m.t)
+		outboxOn(b.t, b.db, "resume", "--", groups.Stored(b.group, name)).succeeds(b.t)
 	}
-	outboxOn(m.t, m.db, "events", "retry", "--state", "retrying", "--all", "--yes").succeeds(m.t)
-	outboxOn(m.t, m.db, "dead", "retry", "--type", "Refused", "--yes").succeeds(m.t)
+	outboxOn(b.t, b.db, "events", "retry", "--state", "retrying", "--all", "--yes").succeeds(b.t)
+	outboxOn(b.t, b.db, "dead", "retry", "--type", "Refused", "--yes").succeeds(b.t)
 }
 
 // wantDelivered waits until every subscriber has all its events, apart from the deliveries in own.
-func (m *mess) wantDelivered(own []string) {
-	m.t.Helper()
+func (b *brokenOutbox) wantDelivered(own []string) {
+	b.t.Helper()
 	want := []string{"search/mail Paid", "stock/mail Paid", "mail VoucherUsed", "ledger VoucherUsed"}
 	for name, types := range firstRelease.with(runningRelease) {
 		for _, eventType := range types {
 			want = append(want, name+" "+eventType)
 		}
 	}
-	pgtest.Eventually(m.t, func() error {
-		m.mu.Lock()
-		defer m.mu.Unlock()
+	pgtest.Eventually(b.t, func() error {
+		b.mu.Lock()
+		defer b.mu.Unlock()
 		var errs []error
 		for _, delivery := range want {
-			if n := len(m.received[delivery]); n != eventsPerType && !slices.Contains(own, delivery) {
+			if n := len(b.received[delivery]); n != eventsPerType && !slices.Contains(own, delivery) {
 				errs = append(errs, fmt.Errorf("%s: %d of %d events have arrived", delivery, n, eventsPerType))
 			}
 		}
