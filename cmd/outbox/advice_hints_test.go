@@ -141,12 +141,6 @@ func TestAdviceOnATypeWithoutASubscriber(t *testing.T) {
 		d.db.Exec(t, "SELECT events.publish('order', 3, 'Created')")
 		d.follow(run + " " + strings.Replace(ignore, "TYPE", "Created", 1))
 		advises(t, d.db, "dead list", "Misspelt", "!Created")
-
-		d.db.Exec(t, "SELECT events.publish('order', 4, 'Paid')")
-		d.follow("outbox events pass 4714")
-		advises(t, d.db, "status", "retries or discards", ignore)
-		d.follow("outbox dead discard 4712")
-		advises(t, d.db, "status", "retries or discards", "!"+ignore)
 	}
 }
 

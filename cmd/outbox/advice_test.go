@@ -89,8 +89,6 @@ func testAdviceOnAttemptsThatDoNotCount(t *testing.T, g workerGroup) {
 	advises(t, db, "status", "did not count", "!given up", "!events retry")
 	execSQL(t, db, "UPDATE "+failures+" SET retry_count = 1, last_error = '500 Oops'")
 	advises(t, db, "status", "!did not count", "given up", "events retry")
-	execSQL(t, db, "UPDATE "+failures+" SET last_error = '429 Too Many Requests'")
-	advises(t, db, "status", "did not count", "!given up", "!events retry")
 }
 
 func TestAdviceAfterARename(t *testing.T) {

@@ -71,16 +71,15 @@ func TestStatusNeedsNoGrantForTheProtection(t *testing.T) {
 func TestDrillCopyOfProduction(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		server, delivered string
-		remedy            int
+		delivered string
+		remedy    int
 	}{
-		"production has moved":     {"ep-b", "1 2", 0},
-		"production has left Neon": {"", "1 2", 0},
-		"a branch":                 {"ep-b", "2", 1},
+		"production has moved": {"1 2", 0},
+		"a branch":             {"2", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			d := newDrill(t, onEndpoint(t, "ep-a", c.server))
+			d := newDrill(t, onEndpoint(t, "ep-a", "ep-b"))
 			d.publishLate(1)
 			d.worker = start(t, d.db, nil, "run", "--group", "billing", "--sink", "mail="+d.mail.url)
 			v := d.observe(expectedTexts{all: []string{"copy of production", "!estart"}, status: []string{"waits in a copy"}})

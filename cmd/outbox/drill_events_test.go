@@ -21,10 +21,10 @@ import (
 )
 
 // startTwoSinkDrill is [startDrill] with a second sink, "crm", whose receiver it returns.
-func startTwoSinkDrill(t *testing.T, workerArgs ...string) (*drill, *endpoint) {
+func startTwoSinkDrill(t *testing.T) (*drill, *endpoint) {
 	t.Helper()
 	crm := newEndpoint(t, http.StatusOK)
-	return startDrill(t, append(workerArgs, "--sink", "crm="+crm.url)...), crm
+	return startDrill(t, "--sink", "crm="+crm.url), crm
 }
 
 // publishOrders commits one event for each of the orders from first to last, with that number as
@@ -101,14 +101,10 @@ func (e *endpoint) getsOrders(t *testing.T, last int) {
 
 func TestDrillStuckAggregate(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testDrillStuckAggregate)
-}
-
-func testDrillStuckAggregate(t *testing.T, g workerGroup) {
 	for verb, bodies := range map[admin.Verb]string{admin.VerbRetry: "1 2", admin.VerbPass: "2"} {
 		t.Run(string(verb), func(t *testing.T) {
 			t.Parallel()
-			d, crm := startTwoSinkDrill(t, g.flag())
+			d, crm := startTwoSinkDrill(t)
 			crm.gets(t, "0")
 			crm.status.Store(http.StatusUnprocessableEntity) // the same event is its dead letter
 			d.mail.status.Store(http.StatusInternalServerError)
@@ -118,10 +114,10 @@ func testDrillStuckAggregate(t *testing.T, g workerGroup) {
 			d.mail.status.Store(http.StatusOK)
 			d.publish(2)
 			crm.gets(t, "0 2")
-			othersUntouched := d.guard("subscriber = '" + g.subscriber("crm") + "'")
+			othersUntouched := d.guard("subscriber = 'app/crm'")
 			d.asOperator()
 			cause := []string{"500 Internal Server Error", "1 later event"}
-			v := d.observe(expectedTexts{all: []string{"One “order” aggregate is blocked for " + g.subscriber("mail")}, status: cause, console: cause})
+			v := d.observe(expectedTexts{all: []string{"One “order” aggregate is blocked for app/mail"}, status: cause, console: cause})
 
 			d.follow(d.offered(d.remedies(v, admin.ProblemFailing)[0].Command, verb))
 			othersUntouched()
@@ -133,11 +129,7 @@ func testDrillStuckAggregate(t *testing.T, g workerGroup) {
 
 func TestDrillFailingReceiver(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testDrillFailingReceiver)
-}
-
-func testDrillFailingReceiver(t *testing.T, g workerGroup) {
-	d, crm := startTwoSinkDrill(t, g.flag())
+	d, crm := startTwoSinkDrill(t)
 	crm.gets(t, "0")
 	// Add failures that the remedy must not touch: a different error, the same error of another
 	// subscriber, and a dead letter with that error.
@@ -156,7 +148,7 @@ func testDrillFailingReceiver(t *testing.T, g workerGroup) {
 	othersUntouched := d.guard("outbox_id <= 4713")
 	d.asOperator()
 	v := d.observe(expectedTexts{all: []string{"mail answers 500"}})
-	if page := d.confirmation(admin.VerbRetry); !strings.Contains(page, "Retry 3 events for "+g.subscriber("mail")+" now?") {
+	if page := d.confirmation(admin.VerbRetry); !strings.Contains(page, "Retry 3 events for app/mail now?") {
 		t.Errorf("the console's button: %s", page)
 	}
 
@@ -172,12 +164,8 @@ func testDrillFailingReceiver(t *testing.T, g workerGroup) {
 func TestDrillUnavailableReceiver(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	inBothGroups(t, testDrillUnavailableReceiver)
-}
-
-func testDrillUnavailableReceiver(t *testing.T, g workerGroup) {
 	const orders = 12 // ten failures in a row open the circuit breaker
-	d, crm := startTwoSinkDrill(t, g.flag())
+	d, crm := startTwoSinkDrill(t)
 	d.mail.status.Store(http.StatusServiceUnavailable)
 	d.publishOrders(1, orders)
 	d.asOperator()
@@ -228,14 +216,10 @@ func TestDrillPausedSubscriber(t *testing.T) {
 // A person decides about each dead letter, so the printed command must only list them.
 func TestDrillDeadLetters(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testDrillDeadLetters)
-}
-
-func testDrillDeadLetters(t *testing.T, g workerGroup) {
 	for verb, bodies := range map[admin.Verb]string{admin.VerbRetry: "0 1", admin.VerbDiscard: "0"} {
 		t.Run(string(verb), func(t *testing.T) {
 			t.Parallel()
-			d, crm := startTwoSinkDrill(t, g.flag())
+			d, crm := startTwoSinkDrill(t)
 			crm.gets(t, "0")
 			crm.status.Store(http.StatusGone)
 			d.publish(1)

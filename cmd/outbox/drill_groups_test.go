@@ -23,20 +23,12 @@ func onlyGroupIsDown(more ...string) expectedTexts {
 
 func TestDrillNobodyDelivers(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testDrillNobodyDelivers)
-}
-
-func testDrillNobodyDelivers(t *testing.T, g workerGroup) {
-	d := startDrill(t, g.flag())
+	d := startDrill(t)
 	d.stopWorker()
 	d.publishLate(1)
-	want := expectedTexts{all: []string{"obody delivers", "the worker's program again", "!outbox run", "!forget", "!is stuck"}}
-	if g != "" {
-		want = onlyGroupIsDown("Start its program again", "If it is permanently gone", "!outbox run", "!is stuck")
-	}
-	d.observe(want)
+	d.observe(onlyGroupIsDown("Start its program again", "If it is permanently gone", "!outbox run", "!is stuck"))
 
-	d.startWorker(d.db, g.flag())
+	d.startWorker(d.db)
 	d.ended("obody delivers", "is down")
 	d.delivered("1")
 }

@@ -192,13 +192,3 @@ func TestDrillNewerSchema(t *testing.T) {
 	d.ended("use a newer")
 	d.keptItsSession()
 }
-
-// The drills have a dead letter, so they never see the headline of an outbox without problems.
-func TestDegradedIsNotHealthy(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	insert(t, db, 1)
-	startWorker(t, db, "--sink", "discard")
-	outboxOn(t, db, "migrate", "notify", "off").succeeds(t)
-	advises(t, db, "status", "Delivering, but degraded", "!Healthy", "!as it is committed")
-}

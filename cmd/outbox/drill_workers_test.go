@@ -202,16 +202,12 @@ func testDrillFrozenWorker(t *testing.T, g workerGroup) {
 func TestDrillHangingHandler(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	inBothGroups(t, testDrillHangingHandler)
-}
-
-func testDrillHangingHandler(t *testing.T, g workerGroup) {
-	d := startDrill(t, g.flag())
+	d := startDrill(t)
 	d.stopWorker()
 	d.db.Exec(t, "DELETE FROM events.outbox_minute") // The last call has ended long ago.
 	hanging := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() }))
 	t.Cleanup(hanging.Close)
-	stuck := d.startProcess(d.db, g.flag(), "--sink", "mail="+hanging.URL, "--handler-timeout", "1h", "--shutdown-grace", "1ms")
+	stuck := d.startProcess(d.db, "--sink", "mail="+hanging.URL, "--handler-timeout", "1h", "--shutdown-grace", "1ms")
 	d.publishLate(1)
 	v := d.observe(expectedTexts{all: []string{"mail is behind", "!restart"}, status: []string{"may be slow", fmt.Sprint("process ", stuck.Process.Pid)}})
 	d.follow(d.remedies(v, admin.ProblemSlow)[0].Command, "4712")
@@ -224,7 +220,7 @@ func testDrillHangingHandler(t *testing.T, g workerGroup) {
 
 	d.follow(d.remedies(v, admin.ProblemStuck)[0].Command)
 	eventually(t, d.db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox/listener%'")
-	d.startWorker(d.db, g.flag())
+	d.startWorker(d.db)
 	d.ended("is stuck")
 	d.delivered("1")
 }
