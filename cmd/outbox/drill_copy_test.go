@@ -94,12 +94,19 @@ func TestDrillCopyOfProduction(t *testing.T) {
 	}
 }
 
+// sessionInCopy describes a service's session in a database that is to be reset.
+type sessionInCopy struct {
+	production, sql      string
+	busy, hidden, resets bool
+}
+
 func TestResetCopyBesideSessions(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
-		production, sql      string
-		busy, hidden, resets bool
-	}{
+	// Most cases only wait while the command watches the session for six seconds. With t.Parallel,
+	// each would keep another test from running meanwhile.
+	var cases sync.WaitGroup
+	defer cases.Wait()
+	for name, c := range map[string]sessionInCopy{
 		"idle":                      {production: "ep-a", sql: "SELECT", resets: true},
 		"idle, of another role":     {production: "ep-a", sql: "SELECT", hidden: true, resets: true},
 		"idle, without protect":     {sql: "SELECT"},
@@ -107,42 +114,43 @@ func TestResetCopyBesideSessions(t *testing.T) {
 		"in another's transaction":  {production: "ep-a", sql: "BEGIN", hidden: true},
 		"a production that is used": {production: "ep-a", sql: "SELECT", busy: true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db := onEndpoint(t, c.production, "ep-b")
-			as := db
-			if c.hidden {
-				var role string
-				role, as = db.AsWorker(t)
-				db.Exec(t, "GRANT ALL ON ALL TABLES IN SCHEMA events TO "+role)
-				as.Pool.Reset()
-			}
-			db.Pool.Reset()
-			service := db.At(db.PgBouncers(t, 3).URL).Connect(t)
-			_, err := service.Exec(t.Context(), c.sql)
-			if err != nil {
-				t.Fatal(err)
-			}
-			var serving sync.WaitGroup
-			defer serving.Wait()
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
-			serving.Go(func() {
-				for c.busy && ctx.Err() == nil {
-					_, _ = service.Exec(t.Context(), c.sql)
-					_ = pause.For(ctx, 50*time.Millisecond) // the pace of its requests
-				}
-			})
-
-			reset := func(name string) outcome {
-				return execute(t, "", nil, "reset-copy", "--database-url", as.URL, "--confirm", name)
-			}
-			if !c.resets {
-				reset(db.Name).fails(t, cli.ExitFailure, "may be production", "nothing was changed")
-				return
-			}
-			reset("").fails(t, cli.ExitUsage, `"ep-b"`, "outbox protect")
-			reset(db.Name).succeeds(t)
-		})
+		cases.Go(func() { t.Run(name, c.check) })
 	}
+}
+
+func (c sessionInCopy) check(t *testing.T) {
+	db := onEndpoint(t, c.production, "ep-b")
+	as := db
+	if c.hidden {
+		var role string
+		role, as = db.AsWorker(t)
+		db.Exec(t, "GRANT ALL ON ALL TABLES IN SCHEMA events TO "+role)
+		as.Pool.Reset()
+	}
+	db.Pool.Reset()
+	service := db.At(db.PgBouncers(t, 3).URL).Connect(t)
+	_, err := service.Exec(t.Context(), c.sql)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	serving.Go(func() {
+		for c.busy && ctx.Err() == nil {
+			_, _ = service.Exec(t.Context(), c.sql)
+			_ = pause.For(ctx, 50*time.Millisecond) // the pace of its requests
+		}
+	})
+
+	reset := func(name string) outcome {
+		return execute(t, "", nil, "reset-copy", "--database-url", as.URL, "--confirm", name)
+	}
+	if !c.resets {
+		reset(db.Name).fails(t, cli.ExitFailure, "may be production", "nothing was changed")
+		return
+	}
+	reset("").fails(t, cli.ExitUsage, `"ep-b"`, "outbox protect")
+	reset(db.Name).succeeds(t)
 }
