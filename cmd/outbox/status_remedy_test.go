@@ -40,7 +40,7 @@ func TestPrintedCommandsSurviveTheShell(t *testing.T) {
 
 	o := outboxOn(t, db, append(pasted(t, db, "events retry"), "--dry-run")...).succeeds(t)
 	if o.stdout != "would retry 2 failed events\n" {
-		t.Errorf("it says %s", o.stdout)
+		t.Errorf("the dry run says %q, want the 2 retrying events without the dead letter", o.stdout)
 	}
 	outboxOn(t, db, "pause", "--", name).succeeds(t)
 	outboxOn(t, db, pasted(t, db, "resume")...).succeeds(t)

@@ -27,6 +27,19 @@ func statusOf(t *testing.T, db *pgtest.DB) (s struct {
 	return s
 }
 
+// wantScreen checks the first line of the status, and some parts with their exact spacing.
+func wantScreen(t *testing.T, text, headline string, parts ...string) {
+	t.Helper()
+	if got, _, _ := strings.Cut(text, "\n"); got != headline {
+		t.Errorf("headline = %q, want %q", got, headline)
+	}
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("want %q in\n%s", part, text)
+		}
+	}
+}
+
 func TestStatus(t *testing.T) {
 	t.Parallel()
 
@@ -35,12 +48,16 @@ func TestStatus(t *testing.T) {
 		db := pgtest.Database(t)
 		insert(t, db, 2)
 		text := onTerminal(t, db, 80, "status")
-		if !strings.HasPrefix(text, "Nobody delivers\n") || !strings.Contains(text, "\n    outbox run --group NAME --sink URL\n") || !strings.Contains(text, "PENDING  HELD  ") {
-			t.Errorf("%s", text)
-		}
+		wantScreen(t, text, "Nobody delivers", "\n    outbox run --group NAME --sink URL\n", "PENDING  HELD  ")
 		s := statusOf(t, db)
-		if s.Verdict != "bad" || s.Pending != 2 || s.Database != db.Name || s.SchemaVersion != migrations.Latest || s.Notify != "gated" || len(s.Workers.Owners) != 0 || s.Problems == nil {
-			t.Errorf("%+v", s)
+		const fields = "verdict %s, %d pending, database %s, schema %d, notify %s, %d owners"
+		got := fmt.Sprintf(fields, s.Verdict, s.Pending, s.Database, s.SchemaVersion, s.Notify, len(s.Workers.Owners))
+		want := fmt.Sprintf(fields, "bad", 2, db.Name, migrations.Latest, "gated", 0)
+		if got != want {
+			t.Errorf("the JSON has %q, want %q", got, want)
+		}
+		if s.Problems == nil {
+			t.Error("problems = null, want an empty list that scripts can iterate")
 		}
 	})
 	t.Run("healthy", func(t *testing.T) {
@@ -50,13 +67,11 @@ func TestStatus(t *testing.T) {
 		startWorker(t, db, "--sink", "discard")
 		pgtest.Eventually(t, func() error {
 			if s := statusOf(t, db); s.Headline != "Healthy" || len(s.Workers.Owners) != 1 || s.Workers.Owners[0].Destination != "discard" {
-				return fmt.Errorf("%+v", s)
+				return fmt.Errorf("got %+v, want Healthy with one worker that delivers to discard", s)
 			}
 			return nil
 		})
-		if text := onTerminal(t, db, 80, "status"); !strings.HasPrefix(text, "Healthy\n") || !strings.Contains(text, "  app: discard  64/64       ok\n") {
-			t.Errorf("%s", text)
-		}
+		wantScreen(t, onTerminal(t, db, 80, "status"), "Healthy", "  app: discard  64/64       ok\n")
 	})
 }
 
@@ -95,6 +110,6 @@ func testProblemsComeWithTheCommandThatHelps(t *testing.T, g workerGroup) {
 		}
 	}
 	if o := outboxOn(t, db, "events", "retry", "--state", "retrying", "--error-contains", "503 it's down", "--dry-run").succeeds(t); o.stdout != "would retry 2 failed events\n" {
-		t.Errorf("it says %s", o.stdout)
+		t.Errorf("the dry run says %q, want only the problem's 2 events", o.stdout)
 	}
 }
