@@ -102,7 +102,9 @@ func TestRetryFilter(t *testing.T) {
 // A phrase must stay the same when the CLI sanitises it for a terminal, and when the console trims
 // it as a parameter.
 func FuzzPhrases(f *testing.F) {
-	for _, seed := range []string{"", "503 it's down", "a\x00b\xff   c\u00a0d", strings.Repeat("주문 ", 40), "kafka: produce to a:1: full"} {
+	for _, seed := range []string{
+		"", "503 it's down", "a\x00b\xff   c\u00a0d", strings.Repeat("주문 ", 40), "kafka: produce to a:1: full",
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, lastError string) {
