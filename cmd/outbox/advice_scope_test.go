@@ -32,10 +32,6 @@ type adviceRow struct {
 	sql               string   // causes the problem, if the brokenOutbox lacks it
 	cause             func(*brokenOutbox)
 	follow            func(b *brokenOutbox, command string) // defaults to [drill.follow]
-
-	// drill replaces the brokenOutbox for a problem that needs a server, a role or a process of its
-	// own. Its bystanders are the unrelated problem.
-	drill func(*testing.T)
 }
 
 var adviceRows = []adviceRow{
@@ -92,23 +88,19 @@ var adviceRows = []adviceRow{
 		name: "notifications off", command: "outbox migrate notify",
 		cause: func(b *brokenOutbox) { outboxOn(b.t, b.db, "migrate", "notify", "off").succeeds(b.t) },
 	},
-
-	{kind: admin.ProblemStuck, command: "pg_terminate_backend", drill: TestDrillFrozenWorker},
-	{kind: admin.ProblemStuck, command: "&& kill", drill: TestDrillHangingHandler},
-	{kind: admin.ProblemStuck, command: "kill -9", drill: TestDrillServiceOutlivesItsWorker},
-	{kind: admin.ProblemStuck, command: "pg_terminate_backend", drill: TestDrillLeftoverLocks},
-	{kind: admin.ProblemWorker, command: "outbox protect", drill: TestDrillCopyOfProduction},
-	{kind: admin.ProblemWorker, command: "outbox reset-copy", drill: TestDrillCopyOfProduction},
-	{kind: admin.ProblemLocked, command: "ROLLBACK PREPARED", drill: TestDrillLockOfPreparedTransaction},
-	{kind: admin.ProblemReadOnly, command: "ALTER SYSTEM", drill: TestDrillReadOnly},
-	{kind: admin.ProblemConnections, command: "ALTER ROLE", drill: TestDrillNoFreeConnection},
-	{kind: admin.ProblemMarks, command: "outbox audit create", drill: TestDrillFailingAudit},
-	{kind: admin.ProblemMarks, command: "ALTER TABLE", drill: TestDrillFailingAudit},
-	{kind: admin.ProblemMarks, command: "GRANT", drill: TestDrillMissingPrivilege},
-	{kind: admin.ProblemDegraded, command: "outbox migrate notify", drill: TestDrillNotificationsOff},
-	{command: "CREATE POLICY", drill: TestDrillRowSecurity},
-	{command: "pg_drop_replication_slot", drill: TestDrillTableTooLarge},
 }
+
+// These problems and commands have no row, because they need a server, a role or a process of their
+// own. A drill follows each of them. No test checks that, so write the drill before you add one.
+var (
+	drilledKinds = []admin.ProblemKind{
+		admin.ProblemStuck, admin.ProblemWorker, admin.ProblemConnections, admin.ProblemMarks, admin.ProblemDegraded,
+	}
+	drilledCommands = []string{
+		"&& kill", "kill -9", "outbox protect", "outbox reset-copy", "outbox audit create", "ROLLBACK PREPARED",
+		"ALTER SYSTEM", "ALTER ROLE", "ALTER TABLE", "GRANT", "CREATE POLICY", "pg_drop_replication_slot",
+	}
+)
 
 // harmlessCommands change no event that a subscriber waits for.
 var harmlessCommands = []string{
@@ -128,9 +120,6 @@ func TestAdviceAffectsOnlyItsProblem(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
 	for _, row := range adviceRows {
-		if row.drill != nil {
-			continue
-		}
 		groups := []string{"shop"}
 		if row.own != nil {
 			groups = append(groups, "") // There, an argument can begin with a dash.
@@ -189,13 +178,13 @@ func TestAdviceHasRows(t *testing.T) {
 	t.Parallel()
 	for _, kind := range problemKinds(t) {
 		hasRow := slices.ContainsFunc(adviceRows, func(row adviceRow) bool { return row.kind == kind })
-		if !hasRow && !slices.Contains(harmlessKinds, kind) {
+		if !hasRow && !slices.Contains(harmlessKinds, kind) && !slices.Contains(drilledKinds, kind) {
 			t.Errorf("add the problem %q to adviceRows", kind)
 		}
 	}
 
-	// These are parts of a row's statement, or of a sentence.
-	known := append([]string{"DROP CONSTRAINT", "CREATE INDEX"}, harmlessCommands...)
+	// The first two are parts of a row's statement, or of a sentence.
+	known := slices.Concat([]string{"DROP CONSTRAINT", "CREATE INDEX"}, harmlessCommands, drilledCommands)
 	for _, row := range adviceRows {
 		known = append(known, row.command)
 	}

@@ -154,7 +154,8 @@ func TestMigrate(t *testing.T) {
 			o := outboxOn(t, db, arguments(line)...)
 			text := words.SingleSpaced(o.stdout + o.stderr)
 			warns := strings.Contains(text, "every row without published_at") && strings.Contains(text, "docs/adopting.md")
-			if o.code == cli.ExitOK || !warns || strings.Contains(text, "that can be adopted") {
+			promises := strings.Count(text, "can be adopted") > strings.Count(text, "can be adopted only if")
+			if o.code == cli.ExitOK || !warns || promises {
 				t.Errorf("%s: got %+v, want a failure with the warning and the guide, and no promise", line, o)
 			}
 		}
