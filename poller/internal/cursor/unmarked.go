@@ -67,7 +67,7 @@ func (c *Cursor) advance(ids []int64, exhausted bool) {
 	}
 	for _, s := range c.ahead.spans {
 		if s.First > c.position {
-			break
+			break // The spans are sorted, so the rest cannot add gaps.
 		}
 		after := s.First - 1
 		last := min(s.Last, c.position)

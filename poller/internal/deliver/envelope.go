@@ -14,7 +14,7 @@ import (
 
 // warnIfMisspelt logs a warning if row's payload, which is not a valid envelope, resembles one.
 func (r *Runner) warnIfMisspelt(row *queue.Row) {
-	if !r.misspelt.wants(row.EventType) {
+	if !r.misspelt.wants(row.EventType) { // saves scanning the payload
 		return
 	}
 	problem := event.Misspelt(row.Payload)

@@ -48,7 +48,7 @@ type reloadSet map[*reloadState]struct{}
 
 // set adds a lane to the set or removes it, according to reload.
 func (rs reloadSet) set(l *reloadState, reload bool) {
-	if reload == l.needsReload {
+	if reload == l.needsReload { // the common case, which needs no map access
 		return
 	}
 	l.needsReload = reload

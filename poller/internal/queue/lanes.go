@@ -296,7 +296,7 @@ func (ls *Lanes) SetPartitions(partitions partition.Set) {
 
 // discardPartitions drops the queued and deferred events of the given partitions.
 func (ls *Lanes) discardPartitions(partitions partition.Set) {
-	if partitions == 0 {
+	if partitions == 0 { // saves a pass over all events and lanes
 		return
 	}
 	// No reload is needed: the partition's next holder scans for due events from the start.

@@ -217,7 +217,7 @@ func (ls *Lanes) chooseList(alsoRetries bool) *readyList {
 // start dequeues the head of a lane and makes it the lane's current event.
 func (ls *Lanes) start(l *lane) {
 	r := l.queue[0]
-	l.queue[0] = nil
+	l.queue[0] = nil // lets the garbage collector free the row once it is settled
 	l.queue = l.queue[1:]
 	if len(l.queue) == 0 {
 		l.queue = l.inline[:0]
