@@ -1,185 +1,112 @@
 package cursor
 
-import (
-	"math"
-	"slices"
-	"testing"
-)
+import "testing"
 
 func TestCursor(t *testing.T) {
 	t.Parallel()
-	scan := func(c *Cursor, limit int, ids ...int64) bool {
-		c.SetSpans([]Span{{c.position + 1, math.MaxInt64}}, true)
-		return c.RecordPage(ids, len(ids), limit)
-	}
-	// prove advances the watermark, the id at or below which no more events can be committed. That
-	// takes a read of the id sequence that finds no open publishing transaction, and one more
-	// fetch.
-	prove := func(c *Cursor, lastValue int64) {
-		c.RecordSequence(lastValue, nil)
-		c.RecordPage(nil, 0, 10)
-	}
-	t.Run("a full page says that there may be more", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		if scan(&c, 2, 1, 2) || c.position != 2 {
-			t.Errorf("short, or position %d", c.position)
-		}
-		if !scan(&c, 2, 3) || c.position != 3 {
-			t.Errorf("not short, or position %d", c.position)
+	scenario(t, "a full page says that there may be more", func(t *testing.T, r *reader) {
+		atEnd := r.fetch(1, 2, 3, 4)
+		expect(t, "atEnd", atEnd, false, "the page was full")
+		r.expectPosition(4, "that is the last row")
+		atEnd = r.fetch(5)
+		expect(t, "atEnd", atEnd, true, "the page was short")
+		r.expectPosition(5, "that is the last row")
+	})
+	scenario(t, "rows that did not fit are scanned again", func(t *testing.T, r *reader) {
+		r.SetSpans([]Span{from(1)}, true)
+		atEnd := r.RecordPage([]int64{4, 5, 6}, 1, 10)
+		expect(t, "atEnd", atEnd, false, "two rows are left")
+		r.expectPosition(4, "only the first row was queued")
+		atEnd = r.RecordPage([]int64{5, 6}, 0, 10)
+		expect(t, "atEnd", atEnd, false, "two rows are left")
+		r.expectPosition(4, "no row was queued")
+	})
+	scenario(t, "the cursor returns from an id above the sequence", func(t *testing.T, r *reader) {
+		r.fetch(1, 3, 1000)
+		r.expectNeeds(needs{sequenceRead: true}, "there are gaps")
+		expect(t, "AboveSequence(1000)", r.AboveSequence(1000), false, "such a sequence has allocated the last row's id")
+		r.RecordSequence(3, nil)
+		r.expectPosition(3, "the sequence will allocate 4")
+		r.expectGaps([]Span{{2, 2}}, "ids above the position are not gaps")
+	})
+	scenario(t, "the cursor also returns if the watermark has reached the sequence", func(_ *testing.T, r *reader) {
+		r.fetch(1, 3)
+		r.prove(3)
+		r.fetch(1000)
+		r.expectNeeds(needs{sequenceRead: true}, "there is a new gap")
+		r.RecordSequence(3, nil)
+		r.expectPosition(3, "the sequence will allocate 4")
+		r.expectNeeds(needs{}, "the loop would otherwise fetch id 1000 without a pause")
+	})
+	scenario(t, "pages of ids above the sequence are scanned without raising the watermark", func(_ *testing.T, r *reader) {
+		r.fetch(1000, 1001, 1002, 1003)
+		r.RecordSequence(3, nil)
+		r.expectPosition(1003, "the rest of the table must be read first")
+		r.fetch(1004, 1005, 1006, 1007)
+		r.expectWatermark(3, "the sequence has not reached id 1000")
+		r.expectNeeds(needs{sequenceRead: true}, "the ids from 4 on are still a gap")
+	})
+	scenario(t, "setting the sequence back restarts the scan", func(t *testing.T, r *reader) {
+		r.fetch(100)
+		r.prove(100)
+		r.expectWatermark(100, "no transaction is open")
+		setBack := r.RecordSequence(42, nil)
+		expect(t, "setBack", setBack, true, "the sequence was at 100")
+		r.expectWatermark(0, "any id up to 42 may have been allocated again")
+		r.expectPosition(0, "any id up to 42 may have been allocated again")
+		r.expectGaps(nil, "nothing has been scanned")
+		for _, lastValue := range []int64{42, 43} {
+			setBack = r.RecordSequence(lastValue, nil)
+			expect(t, "setBack", setBack, false, "the sequence was set back only once")
 		}
 	})
-	t.Run("rows that did not fit are scanned again", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		if c.RecordPage([]int64{4, 5, 6}, 1, 10) || c.position != 4 {
-			t.Errorf("short, or position %d", c.position)
-		}
-		if c.RecordPage([]int64{5, 6}, 0, 10) || c.position != 4 {
-			t.Errorf("short, or position %d", c.position)
-		}
+	scenario(t, "setting the sequence back is detected above the watermark too", func(_ *testing.T, r *reader) {
+		r.fetch(50)
+		r.prove(50)
+		r.fetch(100)
+		r.RecordSequence(100, nil)
+		r.prove(60)
+		r.expectWatermark(0, "the proof for id 100 is void")
 	})
-	t.Run("the watermark catches up after a sequence read and one more fetch", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		scan(&c, 10, 1, 3)
-		if c.closed() || c.NeedsFetch() || !c.NeedsSequenceRead() {
-			t.Errorf("after a fetch: %+v", c)
-		}
-		c.RecordSequence(3, nil)
-		if c.closed() || !c.NeedsFetch() || c.NeedsSequenceRead() {
-			t.Errorf("after the reading: %+v", c)
-		}
-		scan(&c, 10)
-		if !c.closed() || c.NeedsFetch() || c.NeedsSequenceRead() {
-			t.Errorf("after the next fetch: %+v", c)
-		}
-	})
-	t.Run("the cursor returns from an id above the sequence", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		scan(&c, 10, 1, 3, 1000)
-		if !c.NeedsSequenceRead() {
-			t.Error("no sequence read is requested")
-		}
-		c.RecordSequence(3, nil)
-		if c.position != 3 || !slices.Equal(c.unseen, gaps{{2, 2}}) {
-			t.Errorf("position %d, gaps %v", c.position, c.unseen)
-		}
-	})
-	t.Run("the cursor also returns if the watermark has reached the sequence", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		scan(&c, 10, 1, 3)
-		prove(&c, 3)
-		scan(&c, 10, 1000)
-		if !c.NeedsSequenceRead() {
-			t.Error("no sequence read is requested")
-		}
-		c.RecordSequence(3, nil)
-		if c.position != 3 {
-			t.Errorf("position %d", c.position)
-		}
-	})
-	t.Run("pages of ids above the sequence are scanned without raising the watermark", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		scan(&c, 2, 1000, 1001)
-		c.RecordSequence(3, nil)
-		if c.position != 1001 {
-			t.Errorf("position %d", c.position)
-		}
-		scan(&c, 2, 1002, 1003)
-		if c.watermark.low > 3 {
-			t.Errorf("the watermark is %d, and the sequence will give out 4", c.watermark.low)
-		}
-	})
-	t.Run("setting the sequence back restarts the scan", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		scan(&c, 10, 100)
-		prove(&c, 100)
-		if c.watermark.low != 100 {
-			t.Fatalf("watermark %d", c.watermark.low)
-		}
-		// The sequence was set back to 40. Id 41 was allocated since, and may be uncommitted.
-		if !c.RecordSequence(42, nil) || c.watermark.low != 0 || c.position != 0 || len(c.unseen) != 0 {
-			t.Errorf("watermark %d, position %d, gaps %v", c.watermark.low, c.position, c.unseen)
-		}
-	})
-	t.Run("setting the sequence back is detected above the watermark too", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		scan(&c, 10, 50)
-		prove(&c, 50)
-		scan(&c, 10, 100)
-		c.RecordSequence(100, nil)
-		c.RecordSequence(60, nil)
-		scan(&c, 10)
-		if c.watermark.low > 60 {
-			t.Errorf("the watermark is %d, and the sequence will give out 61", c.watermark.low)
-		}
-	})
-	t.Run("rewinding lowers the watermark and drops later gaps", func(t *testing.T) {
-		t.Parallel()
-		var c Cursor
-		scan(&c, 10, 2, 4, 6)
-		prove(&c, 6)
-		scan(&c, 10, 7, 9)
-		c.Rewind(3)
-		if c.position != 3 || c.watermark.low != 3 || len(c.unseen) != 0 {
-			t.Errorf("position %d, watermark %d, gaps %v", c.position, c.watermark.low, c.unseen)
-		}
-		c.Rewind(5)
-		if c.position != 3 || c.watermark.low != 3 {
-			t.Errorf("rewinding moved forward: position %d, watermark %d", c.position, c.watermark.low)
+	scenario(t, "rewinding lowers the watermark and drops later gaps", func(t *testing.T, r *reader) {
+		r.fetch(2, 4, 6)
+		r.prove(6)
+		r.fetch(7, 9)
+		for _, id := range []int64{3, 5} {
+			r.Rewind(id)
+			r.expectPosition(3, "rewinding only moves backwards")
+			r.expectWatermark(3, "it follows the position down")
+			r.expectGaps(nil, "ids above the position are not gaps")
+			expect(t, "NeedsSpans", r.NeedsSpans(), true, "the known spans begin at the old position")
 		}
 	})
 }
 
 func TestPageSize(t *testing.T) {
 	t.Parallel()
-	t.Run("doubles after full pages up to the maximum", func(t *testing.T) {
-		t.Parallel()
-		p := pageSize{initial: 50, maximum: 300}
-		var sizes []int
-		for range 5 {
-			sizes = append(sizes, p.size())
-			p.adjust(p.size(), false, false)
+	// A fetch requests limit rows, and gets rows, of which taken fit into memory. size and expected
+	// describe the next fetch.
+	type fetch struct{ limit, rows, taken, size, expected int }
+	for name, fetches := range map[string][]fetch{
+		"it doubles after full pages up to the maximum": {
+			{50, 50, 50, 100, 100}, {100, 100, 100, 200, 200}, {200, 200, 200, 300, 300}, {300, 300, 300, 300, 300},
+		},
+		"it starts again after a short page":           {{50, 50, 50, 100, 100}, {100, 7, 7, 50, 11}},
+		"it stays if the free capacity limited a page": {{50, 50, 50, 100, 100}, {10, 10, 10, 100, 100}},
+		"a truncated page is no sign of a backlog":     {{200, 7, 1, 50, 11}},
+		"it shrinks to one row while rows do not fit":  {{50, 50, 0, 12, 12}, {12, 12, 0, 3, 3}, {3, 3, 0, 1, 1}, {1, 1, 0, 1, 1}},
+	} {
+		c := New(50, 300, false)
+		c.SetSpans([]Span{from(1)}, true)
+		expect(t, "page size", c.PageSize(), 50, "that is the initial size")
+		for _, f := range fetches {
+			ids := make([]int64, f.rows)
+			for i := range ids {
+				ids[i] = c.Position() + 1 + int64(i)
+			}
+			c.RecordPage(ids, f.taken, f.limit)
+			expect(t, "page size", c.PageSize(), f.size, name)
+			expect(t, "expected rows", c.ExpectedRows(f.size), f.expected, name)
 		}
-		if !slices.Equal(sizes, []int{50, 100, 200, 300, 300}) {
-			t.Errorf("sizes %v", sizes)
-		}
-	})
-	t.Run("starts again after a short page", func(t *testing.T) {
-		t.Parallel()
-		p := pageSize{initial: 50, maximum: 300, current: 200}
-		p.adjust(200, true, false)
-		if p.size() != 50 {
-			t.Errorf("size %d", p.size())
-		}
-	})
-	t.Run("does not grow because a page was limited by the free capacity", func(t *testing.T) {
-		t.Parallel()
-		p := pageSize{initial: 50, maximum: 300, current: 200}
-		p.adjust(10, false, false)
-		if p.size() != 200 {
-			t.Errorf("size %d", p.size())
-		}
-	})
-	t.Run("shrinks to one row while rows do not fit", func(t *testing.T) {
-		t.Parallel()
-		p := pageSize{initial: 50, maximum: 300}
-		var sizes []int
-		for range 5 {
-			sizes = append(sizes, p.size())
-			p.adjust(p.size(), false, true)
-		}
-		if !slices.Equal(sizes, []int{50, 12, 3, 1, 1}) {
-			t.Errorf("sizes %v", sizes)
-		}
-	})
+	}
 }
-
-// closed reports whether nothing can appear at or below the position any more.
-func (c *Cursor) closed() bool { return c.watermark.low >= c.position && !c.reopened }
