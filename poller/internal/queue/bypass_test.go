@@ -1,50 +1,46 @@
 package queue
 
 import (
-	"slices"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/dispatch"
 )
 
-// The test stops advancing its fake clock after the receiver has throttled one aggregate. From then
-// on, events can start only by bypassing the adaptive rate limit. The bypass serves the newest
-// aggregate first and keeps each aggregate in order. The throttled aggregate must still wait.
-func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
-	t.Parallel()
-	now := time.Unix(1, 0)
-	limits := Limits{Concurrency: 4, LaneCap: 10, Rows: 100, Bytes: 1 << 20, BlockOnFailure: true, Now: func() time.Time { return now }}
-	ls := New(limits, func(Outcome) {})
-	var id int64
-	offer := func(aggregates ...byte) {
-		for _, a := range aggregates {
-			id++
-			ls.OfferPage([]*Row{{ID: id, Aggregate: Aggregate{ID: uuid.UUID{a}}, Payload: []byte("1")}})
-		}
+// throttleOneAggregate starts the adaptive rate limit, and leaves the refused aggregate 2 queued.
+// While the clock then stands still, events can start only by bypassing the limit.
+func (b *lanesFixture) throttleOneAggregate() {
+	b.t.Helper()
+	b.offerAll(100, 200, 201, 202)
+	// The pause starts the rate limit at once.
+	for _, result := range []dispatch.Outcome{throttled(time.Millisecond), *Delivered, throttled(0), throttled(0)} {
+		b.now = b.now.Add(time.Second)
+		b.endWith(b.startOne(), result)
 	}
-	refused := &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}
-	pausing := *refused // which starts the rate limit at once
-	pausing.Pause = time.Millisecond
-	offer(9, 1, 1, 1)
-	for _, result := range []*dispatch.Outcome{&pausing, Delivered, refused, refused} {
-		now = now.Add(time.Second)
-		ls.End(Outcome{Row: ls.Next(), Result: result}, nil)
-	}
-	if ls.Startable() != 0 || ls.StartAt().IsZero() {
-		t.Fatal("the throttled aggregate does not wait for the rate limit")
-	}
+	b.expectStarts()
+	expect(b.t, "a timer is needed", !b.StartAt().IsZero(), true, "the throttled aggregate waits for the rate limit")
+}
 
-	offer(2, 3, 2, 3, 1)
-	var started []int64
-	for ls.Startable() > 0 {
-		r := ls.Next()
-		started = append(started, r.ID)
-		ls.End(Outcome{Row: r, Result: Delivered}, nil)
-	}
-	if want := []int64{6, 8, 5, 7}; !slices.Equal(started, want) {
-		t.Errorf("started %v, want %v", started, want)
-	}
+func TestBypass(t *testing.T) {
+	t.Parallel()
+	subtest(t, "the newest aggregate goes first, each stays in order, and the throttled one waits", func(t *testing.T) {
+		b := newLanesFixture(t)
+		b.throttleOneAggregate()
+		b.offerAll(300, 400, 301, 401, 203)
+		b.deliver(400, 401, 300, 301)
+		b.expectStarts()
+	})
+	subtest(t, "a bypassing call needs a free slot", func(t *testing.T) {
+		b := newLanesFixture(t, withSlots(1))
+		b.throttleOneAggregate()
+		b.Discard()
+		b.offerAll(300, 400, 500, 600, 700, 800)
+		b.deliver(800, 700, 600, 500, 400, 300) // After four successes, flow control allows two calls.
+	})
+	subtest(t, "a batch handler never bypasses the limit", func(t *testing.T) {
+		b := newLanesFixture(t, withBatches(1))
+		b.throttleOneAggregate()
+		b.offerAll(300)
+		b.expectStarts()
+	})
 }

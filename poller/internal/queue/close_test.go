@@ -24,7 +24,7 @@ func TestClosedLanesIgnoreLateRows(t *testing.T) {
 
 			inFlight, _ := ls.Counts()
 			if inFlight != 0 {
-				t.Errorf("%d events are in flight", inFlight)
+				t.Errorf("%d events are in flight, want none: the lanes are closed", inFlight)
 			}
 		})
 	}

@@ -1,10 +1,6 @@
 package queue
 
-import (
-	"testing"
-
-	"github.com/outbox/outbox/dispatch"
-)
+import "testing"
 
 // A requeued event must be reloaded after an erasure. Otherwise the worker would keep sending the
 // erased event to a receiver that is throttling or unavailable.
@@ -14,9 +10,20 @@ func TestEventThatComesBackAfterAnErasureIsReadAgain(t *testing.T) {
 	b.offerAll(100, 101)
 	b.expectStarts(100)
 	b.NoteErasures(1)
-	b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}}, nil)
+	b.endWith(100, throttled(0))
 	b.expectReloads(100)
-	if inFlight, _ := b.Counts(); inFlight != 0 {
-		t.Errorf("%d events are in memory", inFlight)
-	}
+	b.expectInFlight()
+}
+
+func TestEachErasureUnloadsTheQueuesOnce(t *testing.T) {
+	t.Parallel()
+	b := newLanesFixture(t)
+	b.offerAll(100)
+	changed := b.NoteErasures(1)
+	expect(t, "changed", changed, true, "the counter was 0")
+	b.offerAll(200)
+	changed = b.NoteErasures(1)
+	expect(t, "changed", changed, false, "the counter was 1 already")
+	b.expectStarts(200)
+	b.expectReloads(100)
 }

@@ -3,7 +3,9 @@ package queue
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
+	"reflect"
 	"testing"
 	"time"
 	"unicode/utf8"
@@ -11,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 )
 
@@ -28,20 +31,25 @@ func TestDecode(t *testing.T) {
 	t.Run("an envelope", func(t *testing.T) {
 		t.Parallel()
 		e, isEnvelope, err := sampleRow(`{"version": 3, "data": {"n": 9007199254740993}, "metadata": {"correlation_id": "c"}}`).Decode(testNamespace)
-		if err != nil || !isEnvelope {
-			t.Fatalf("envelope: %t, %v", isEnvelope, err)
+		if err != nil {
+			t.Fatal(err)
 		}
-		if e.ID != 42 || e.AggregateType != "order" || e.AggregateID != (uuid.UUID{15: 7}) || e.Type != "OrderPaid" {
-			t.Errorf("event %+v", e)
+		expect(t, "isEnvelope", isEnvelope, true, "the payload has a version and data")
+		want := &event.Event{
+			ID: 42, PublicID: event.PublicID(testNamespace, 42, noon), AggregateType: "order", AggregateID: uuid.UUID{15: 7},
+			Type: "OrderPaid", OccurredAt: noon, Attempt: 3,
+			Version: 3, Data: []byte(`{"n": 9007199254740993}`), Metadata: event.Metadata{CorrelationID: "c"},
 		}
-		if e.Version != 3 || string(e.Data) != `{"n": 9007199254740993}` || e.Metadata.CorrelationID != "c" {
-			t.Errorf("version %d, data %s, metadata %+v", e.Version, e.Data, e.Metadata)
+		if !reflect.DeepEqual(e, want) {
+			t.Errorf("event = %+v, want %+v", e, want)
 		}
-		if !e.OccurredAt.Equal(noon) || e.OccurredAt.Location() != time.UTC || e.PublicID != event.PublicID(testNamespace, 42, noon) {
-			t.Errorf("occurred at %s, public id %s", e.OccurredAt, e.PublicID)
-		}
-		if e.Attempt != 3 {
-			t.Errorf("attempt %d", e.Attempt)
+	})
+	t.Run("a payload that the server could not send is an error", func(t *testing.T) {
+		t.Parallel()
+		r := sampleRow("")
+		r.Unreadable = errors.New("missing chunk")
+		if _, _, err := r.Decode(testNamespace); !errors.Is(err, r.Unreadable) {
+			t.Errorf("error = %v, want the server's error: a handler would get an empty event", err)
 		}
 	})
 	t.Run("a payload that is not an envelope is delivered whole, with version 0", func(t *testing.T) {
@@ -76,7 +84,7 @@ func TestDecode(t *testing.T) {
 			r.OccurredAt = tc.at
 			e, _, err := r.Decode(testNamespace)
 			if (err == nil) != tc.ok || (err != nil && !errors.Is(err, errInvalidTime)) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: error = %v, want errInvalidTime: %t", name, err, !tc.ok)
 				continue
 			}
 			if _, err := json.Marshal(e); err != nil {
@@ -90,8 +98,60 @@ func TestRowSize(t *testing.T) {
 	t.Parallel()
 	small := sampleRow(`1`)
 	large := sampleRow(string(make([]byte, 1000)))
-	if d := large.size() - small.size(); d != 999 || small.size() <= 1 {
-		t.Errorf("sizes %d and %d", small.size(), large.size())
+	expect(t, "size", small.size(), 1+RowOverhead, "the row itself counts too")
+	expect(t, "size", large.size(), 1000+RowOverhead, "each byte of the payload counts")
+}
+
+func TestCopiesOfARowShareOneDecoding(t *testing.T) {
+	t.Parallel()
+	calls := 0
+	want := &event.Event{ID: 42}
+	decode := func(*Row) (*event.Event, error) {
+		calls++
+		return want, errInvalidTime
+	}
+	shared := sampleRow("1")
+	shared.ShareDecoding()
+	for _, r := range []*Row{sampleRow("1"), new(*shared), new(*shared)} {
+		e, err := r.Event(decode)
+		expect(t, "event", e, want, "decode has returned it")
+		expect(t, "error", err, errInvalidTime, "decode has returned it")
+	}
+	expect(t, "calls of decode", calls, 2, "the lone row needs one, and the copies another")
+}
+
+func TestMomentsKeepTheOrderOfTimes(t *testing.T) {
+	t.Parallel()
+	at := func(when time.Time) Moment { return MomentOf(pgtype.Timestamptz{Time: when, Valid: true}) }
+	infinite := func(sign pgtype.InfinityModifier) Moment {
+		return MomentOf(pgtype.Timestamptz{InfinityModifier: sign, Valid: true})
+	}
+	expect(t, "NULL", MomentOf(pgtype.Timestamptz{}), Never, "it has not happened")
+	expect(t, "infinity", infinite(pgtype.Infinity), Never, "it is after every time")
+	expect(t, "-infinity", infinite(pgtype.NegativeInfinity), Always, "it is before every time")
+	ascending := []Moment{Always, at(time.Unix(-1, 0)), at(noon), at(noon.Add(time.Microsecond)), Never}
+	for i, a := range ascending {
+		for j, b := range ascending {
+			expect(t, fmt.Sprintf("moment %d is before moment %d", i, j), a.Before(b), i < j, "the list is ascending")
+		}
+	}
+}
+
+func TestCostOfOutcomes(t *testing.T) {
+	t.Parallel()
+	receipt := &dispatch.Outcome{Kind: dispatch.Delivered, Receipt: true}
+	for name, tc := range map[string]struct {
+		outcome              Outcome
+		holdsLane, writesRow bool
+	}{
+		"a plain success is only marked": {Outcome{testRow(100, Pending), Delivered}, false, false},
+		"a receipt must be deleted":      {Outcome{testRow(100, Pending), receipt}, false, true},
+		"a failure blocks its aggregate": {Outcome{testRow(100, Pending), &unreachable}, true, true},
+		"a retry was blocking":           {Outcome{testRow(100, Due), Delivered}, true, true},
+		"a replay was blocking":          {Outcome{owedRow(100, Pending), Delivered}, true, true},
+	} {
+		expect(t, "HoldsLane", tc.outcome.HoldsLane(), tc.holdsLane, name)
+		expect(t, "WritesRow", tc.outcome.WritesRow(), tc.writesRow, name)
 	}
 }
 
