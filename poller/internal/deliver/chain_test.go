@@ -68,7 +68,7 @@ func TestStartCallsOneGoroutine(t *testing.T) {
 		runner.Start()
 		runner.Stop()
 		if called.Load() != 1 {
-			t.Errorf("%d goroutines were called", called.Load())
+			t.Errorf("%d goroutines were woken, want 1: the first has yet to poll the queues", called.Load())
 		}
 	})
 }

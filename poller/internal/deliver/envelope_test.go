@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 )
 
@@ -27,6 +28,7 @@ func TestIgnoredMembers(t *testing.T) {
 		`{"data": 1, "version": 1, "actor": null, "metadata": null}`:     "[]",
 		`{"id": 7, "data": {"a": "}"}, "tenant": {}, "version": 1}`:      "[id tenant]",
 		`{"data": null, "version": 1, "Metadata": {"source": "a"}}`:      "[Metadata]",
+		`{"data": 1, "version": 1, "metadata": {"data_base64": false}}`:  "[]",
 		`{"data": 1, "version": 1, "metadata": "text"}`:                  "[metadata]",
 		`{"data": 1, "version": 1, "metadata": {"actor": 0, "b": null}}`: "[metadata.actor]",
 		`{"data": 1, "version": 1, "": 1, "a\"b": 2}`:                    `[ a"b]`,
@@ -52,6 +54,46 @@ func TestIgnoredMembersAgreeWithTheParser(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestEnvelopeWarnings(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		payload string
+		want    logLine
+	}{
+		"a misspelt envelope": {
+			`{"version": 1, "dtaa": {"a": "secret"}}`,
+			logLine{Message: "envelope_misspelt", Problem: `"dtaa" instead of "data"`},
+		},
+		"an ignored member": {
+			`{"version": 1, "data": 1, "tenant": "secret", "metadata": {"actor": "secret"}}`,
+			logLine{Message: "envelope_members_ignored", Members: []string{"tenant", "metadata.actor"}},
+		},
+	} {
+		mistake := withPayload(tc.payload)
+		about := func(id int64) logLine {
+			line := tc.want
+			line.EventID = id
+			return line
+		}
+		scenario(t, name+" is logged once for each type, and is delivered", func(_ *testing.T, w *worker) {
+			foreign := withPayload(`{"amount": 1}`)
+			w.run(w.row(1), w.row(2, foreign), w.row(3, mistake), w.row(4, mistake), w.row(5, mistake, ofType("Sent")))
+			w.expectLog(about(3), about(5))
+			w.expectOutcomes(dispatch.Delivered, 1, 2, 3, 4, 5)
+		})
+		scenario(t, name+" is logged for a limited number of types", func(t *testing.T, w *worker) {
+			for id := range int64(maxWarnedTypes + 1) {
+				w.run(w.row(id, mistake, ofType(fmt.Sprint("Type", id))))
+			}
+			expect(t, "warnings", len(w.log), maxWarnedTypes, "publishers can invent any number of types")
+		})
+	}
+	scenario(t, "payloads that are not envelopes are counted", func(t *testing.T, w *worker) {
+		w.run(w.row(1), w.row(2, withPayload("[]")), w.row(3, undecodable))
+		expect(t, "NotEnvelopes", w.runner.NotEnvelopes(), 1, "only event 2 is delivered whole")
+	})
 }
 
 // FuzzIgnoredMembers checks that skipping the data changes no result.

@@ -26,7 +26,7 @@ func TestGoroutinePool(t *testing.T) {
 			}
 			synctest.Wait()
 			if doing.Load() != many {
-				t.Errorf("%d at once", doing.Load())
+				t.Errorf("%d jobs run at once, want %d: one for each start", doing.Load(), many)
 			}
 			close(release)
 			synctest.Wait()
@@ -35,7 +35,7 @@ func TestGoroutinePool(t *testing.T) {
 			}
 			pool.stop()
 			if done.Load() != 2*many {
-				t.Errorf("done %d times, called %d times", done.Load(), 2*many)
+				t.Errorf("%d jobs are done, want %d: one for each start", done.Load(), 2*many)
 			}
 		})
 	})
@@ -50,19 +50,23 @@ func TestGoroutinePool(t *testing.T) {
 			close(release)
 			synctest.Wait()
 			if pool.idle.Load() != maxIdle {
-				t.Errorf("%d goroutines are idle", pool.idle.Load())
+				t.Errorf("%d goroutines are idle, want %d: the others must exit", pool.idle.Load(), maxIdle)
 			}
 			pool.start()
 			synctest.Wait()
 			if pool.idle.Load() != maxIdle {
-				t.Errorf("after a call %d goroutines are idle", pool.idle.Load())
+				t.Errorf("%d goroutines are idle after another job, want %d", pool.idle.Load(), maxIdle)
 			}
 			pool.stop() // synctest fails the test if a goroutine leaks
+		})
+	})
+	t.Run("runs nothing after it is stopped", func(t *testing.T) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			pool := newGoroutinePool(func() { t.Error("the job runs, want no job after stop") })
+			pool.stop()
 			pool.start()
 			synctest.Wait()
-			if pool.idle.Load() != 0 {
-				t.Errorf("a goroutine was started after stop")
-			}
 		})
 	})
 	t.Run("the job may end its goroutine", func(t *testing.T) {
@@ -78,9 +82,8 @@ func TestGoroutinePool(t *testing.T) {
 				synctest.Wait()
 			}
 			pool.stop()
-			if done.Load() != 3 || pool.idle.Load() != 0 {
-				t.Errorf("done %d times, %d goroutines are idle", done.Load(), pool.idle.Load())
-			}
+			expect(t, "jobs", done.Load(), 3, "each start runs one")
+			expect(t, "idle goroutines", pool.idle.Load(), 0, "each job has ended its goroutine")
 		})
 	})
 }
