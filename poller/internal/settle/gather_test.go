@@ -137,3 +137,45 @@ func TestSharedSkipsFillABatch(t *testing.T) {
 		})
 	}
 }
+
+func TestTimesOfWrites(t *testing.T) {
+	t.Parallel()
+	success := outcome(0, 2, queue.Delivered)
+	sharedSkip := outcome(0, 2, queue.Delivered)
+	sharedSkip.Row.AlsoSkippedBy = queue.NewSubscribers(2)
+	sharedSkip.Row.AlsoSkippedBy.Add(1)
+	// The outcomes arrive during a write of 1 ms, after which the settler would linger for 160 ms.
+	for name, c := range map[string]struct {
+		outcome queue.Outcome
+		n       int
+		want    []time.Duration
+	}{
+		"a batch that is not full lingers":                {success, fullBatch.Outcomes - 1, []time.Duration{160 * ms}},
+		"one that shared skips just fill lingers briefly": {sharedSkip, fullBatch.Outcomes / 2, []time.Duration{10 * ms}},
+		"the rest of an oversized batch does not linger":  {outcome(0, 2, receipt), 1001, []time.Duration{1 * ms, 2 * ms}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				var times []time.Duration
+				write := func(context.Context, []queue.Outcome) ([]queue.Settlement, error) {
+					times = append(times, time.Since(began))
+					time.Sleep(ms)
+					return nil, nil
+				}
+				s := New(write, func([]queue.Settlement) {}, fullBatch, zerolog.Nop())
+				s.Stretch = func(d time.Duration) time.Duration { return 2 * d }
+				s.Add(outcome(0, 1, receipt))
+				time.AfterFunc(ms/2, func() {
+					for range c.n {
+						s.Add(c.outcome)
+					}
+				})
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				s.Run(ctx, nil)
+				wantList(t, "times of the later writes", times[1:], c.want...)
+			})
+		})
+	}
+}

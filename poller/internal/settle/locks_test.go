@@ -1,6 +1,8 @@
 package settle
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -35,4 +37,45 @@ func TestLockedMarkDelaysOnlyItsEvents(t *testing.T) {
 			t.Errorf("a lock on the mark (%s) delays the events %v, want %v (error: %v)", mark, got, want, err)
 		}
 	}
+}
+
+func TestLockDelaysOnlyItsEvent(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, func(run scenario) {
+		run("the others are written, and the store waits for no lock until it has ended", func(t *testing.T, f *fixture) {
+			batch := f.insert(1, 2, 3, 4, 5)
+			unlock := f.lock("outbox WHERE id IN (2, 3)")
+			f.failNext(errLockTimeout)
+			done, err := f.store.Settle(t.Context(), batch[:4])
+			wantError(t, err, errLocked)
+			wantText(t, "error", fmt.Sprint(err), "event 2 and 1 more: locked")
+			wantList(t, "settlements", flagsOf(done), "1", "4")
+
+			f.observed = nil
+			_, err = f.store.Settle(t.Context(), batch[1:2])
+			wantText(t, "error", fmt.Sprint(err), "event 2: locked")
+			wantList(t, "writes of a locked event", f.observed)
+			wantList(t, "marked events during the lock", f.marked(), 1, 4)
+
+			unlock()
+			wantList(t, "settlements after the lock", flagsOf(f.settle(batch[1:3])), "2", "3")
+			f.queries = nil
+			f.settle(batch[4:])
+			wantEqual(t, "queries of the next write", len(f.queries), 1)
+		})
+		run("a locked owed row delays its event, and other errors take precedence", func(t *testing.T, f *fixture) {
+			batch := f.insert(1, 2)
+			f.owe(batch[0].Row)
+			f.lock("outbox_owed")
+			f.FailEach(t, func() error {
+				f.failNext(errLockTimeout)
+				_, err := NewStore(f.store.Target, f.stamper).Settle(t.Context(), batch)
+				if errors.Is(err, errLocked) {
+					return nil
+				}
+				return err
+			})
+			wantList(t, "marked events", f.marked(), 2)
+		})
+	})
 }

@@ -152,3 +152,37 @@ func TestNoOutcomeOvertakesASharedSkip(t *testing.T) {
 		}
 	}
 }
+
+func TestSubscribersShareAWrite(t *testing.T) {
+	t.Parallel()
+	const ample = 1000
+	// Each letter is a success of the subscriber a, b or c, with a payload of 10 bytes.
+	for name, c := range map[string]struct {
+		pending     string
+		cost, bytes int
+		writes      []string
+	}{
+		"outcomes that just fit are written together": {"aaaaab", 6, 60, []string{"aaaaab"}},
+		"the cost is shared equally":                  {"aaaabbbb", 4, ample, []string{"aabb", "aabb"}},
+		"an idle subscriber gets no share":            {"aaaacccc", 4, ample, []string{"aacc", "aacc"}},
+		"a share of bytes ends once it is exceeded":   {"aaaabbbb", ample, 40, []string{"aaabbb", "ab"}},
+		"they take turns if the cost allows only one": {"aabb", 1, ample, []string{"a", "b", "a", "b"}},
+		"they take turns if the bytes allow only one": {"aabb", ample, 10, []string{"a", "b", "a", "b"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var p pending
+			for id, letter := range c.pending {
+				o := outcome(int(letter-'a'), int64(id), queue.Delivered)
+				o.Row.Payload = make([]byte, 10)
+				p.add(o)
+			}
+			writes := make([]string, len(c.writes))
+			for i := range writes {
+				for _, o := range p.take(nil, c.cost, c.bytes) {
+					writes[i] += string(c.pending[o.Row.ID])
+				}
+			}
+			wantList(t, "writes", writes, c.writes...)
+		})
+	}
+}

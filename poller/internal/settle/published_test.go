@@ -2,68 +2,84 @@ package settle
 
 import (
 	"fmt"
+	"slices"
 	"testing"
-
-	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5"
-
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/poller/internal/queue"
+	"time"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m) }
-
-// largeBatch inserts just enough events for a batch to be split, all in one aggregate. It returns a
-// successful outcome for each.
-func largeBatch(t *testing.T, db *pgtest.DB) []queue.Outcome {
-	t.Helper()
-	rows, _ := db.Pool.Query(t.Context(), `
-		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-		SELECT 'order', $2, 'Placed', '{}' FROM generate_series(1, $1)
-		RETURNING id, aggregate_id, occurred_at, pg_postmaster_start_time()`, minSplitBatch, uuid.New())
-	batch, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (queue.Outcome, error) {
-		r := &queue.Row{Origin: &queue.Origin{}}
-		return queue.Outcome{Row: r, Result: queue.Delivered}, row.Scan(&r.ID, &r.Aggregate.ID, &r.OccurredAt, &r.Origin.ServerStart)
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return batch
+// transactions returns the number of transactions that have set published_at.
+func (f *fixture) transactions() int64 {
+	return selectAll[int64](f, "SELECT count(DISTINCT xmin::text) FROM events.outbox WHERE published_at IS NOT NULL")[0]
 }
 
+// The second half never commits unless the first is complete. After a crash, an aggregate's earlier
+// event would otherwise be repeated without its later ones.
 func TestMarkInHalves(t *testing.T) {
 	t.Parallel()
-	const onMark = `CREATE FUNCTION hinder() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN %s; RETURN NEW; END$$;
-		CREATE TRIGGER hinder BEFORE UPDATE ON events.outbox FOR EACH ROW WHEN (OLD.id = %d) EXECUTE FUNCTION hinder()`
-	const half = minSplitBatch / 2
+	run := scenarios(t, loneSubscriber)
+	const (
+		size = minSplitBatch
+		half = size / 2
+	)
 	for name, c := range map[string]struct {
-		prepare      string
-		all, fails   bool
-		marked       int
-		transactions int
+		failing, reused int64 // the last id of a half
+		marked          int
+		transactions    int64
+		err             error
 	}{
-		"both halves":                     {"SELECT", true, false, minSplitBatch, 2},
-		"the first half is slow":          {fmt.Sprintf(onMark, "PERFORM pg_sleep(0.5)", 1), true, false, minSplitBatch, 2},
-		"the first half fails":            {fmt.Sprintf(onMark, "RAISE 'no'", half), false, true, 0, 0},
-		"the second half fails":           {fmt.Sprintf(onMark, "RAISE 'no'", minSplitBatch), false, true, half, 1},
-		"the first half has a reused id":  {"UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = 1", false, false, half - 1, 1},
-		"the second half has a reused id": {fmt.Sprint("UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = ", minSplitBatch), false, false, minSplitBatch - 1, 2},
+		"each half has its own transaction":              {marked: size, transactions: 2},
+		"if the first half fails, nothing is marked":     {failing: half, err: errRejected},
+		"if the second half fails, the first stays":      {failing: size, marked: half, transactions: 1, err: errRejected},
+		"a reused id in the first half stops the second": {reused: half, marked: half - 1, transactions: 1},
+		"a reused id in the second half is left out":     {reused: size, marked: size - 1, transactions: 2},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db := pgtest.Database(t)
-			batch := largeBatch(t, db)
-			db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('only'); UPDATE events.outbox_subscriber SET registration = 0")
-			db.Exec(t, c.prepare)
-			all, err := NewStore(Target{Pool: db.Pool, Subscribers: []string{"only"}}, nil).markPublished(t.Context(), batch)
-			if all != c.all || (err != nil) != c.fails {
-				t.Errorf("all marked: %t, error: %v", all, err)
+		run(name, func(t *testing.T, f *fixture) {
+			batch := f.insert(upTo(size)...)
+			f.exec(fmt.Sprint("UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = ", c.reused))
+			f.before = func(q query) error {
+				if slices.Contains(q.bigints, c.failing) {
+					return errRejected
+				}
+				return nil
 			}
-			var marked, transactions int
-			err = db.Pool.QueryRow(t.Context(), "SELECT count(*), count(DISTINCT xmin::text) FROM events.outbox WHERE published_at IS NOT NULL").Scan(&marked, &transactions)
-			if err != nil || marked != c.marked || transactions != c.transactions {
-				t.Errorf("%d events were marked in %d transactions, want %d in %d (error: %v)", marked, transactions, c.marked, c.transactions, err)
-			}
+			allMarked, err := f.store.markPublished(t.Context(), batch)
+			wantError(t, err, c.err)
+			wantEqual(t, "allMarked", allMarked, c.marked == size)
+			wantEqual(t, "marked events", len(f.marked()), c.marked)
+			wantEqual(t, "transactions", f.transactions(), c.transactions)
+			wantEqual(t, "queries", len(f.queries), 2)
 		})
 	}
+	run("after a slow first half, the second is repeated, and splitting pauses for a minute", func(t *testing.T, f *fixture) {
+		batch := f.insert(upTo(3 * size)...)
+		f.before = func(q query) error {
+			if slices.Contains(q.bigints, half) {
+				time.Sleep(time.Second)
+				wantEqual(t, "connections in use while the first half waits", f.pool.Stat().AcquiredConns(), 1)
+			}
+			return nil
+		}
+		f.settle(batch[:size])
+		wantEqual(t, "marked events", len(f.marked()), size)
+		wantEqual(t, "transactions", f.transactions(), 2)
+		wantEqual(t, "queries", len(f.takeQueries()), 3)
+		f.settle(batch[size : 2*size])
+		wantEqual(t, "queries of the next batch", len(f.takeQueries()), 1)
+		time.Sleep(time.Minute)
+		f.settle(batch[2*size:])
+		wantEqual(t, "queries a minute later", len(f.takeQueries()), 2)
+	})
+	run("a batch is not split if only one connection is free", func(t *testing.T, f *fixture) {
+		f.lock("outbox WHERE false")
+		f.settle(f.insert(upTo(size)...))
+		wantEqual(t, "transactions", f.transactions(), 1)
+	})
+	run("a smaller batch is marked whole, by a range scan if it has half of its range's ids", func(t *testing.T, f *fixture) {
+		const n = minDenseBatch
+		for last, want := range map[int64]string{2 * n: "MarkRecognisedRange", 2*n + 1: "MarkRecognised"} {
+			f.exec("DELETE FROM events.outbox")
+			f.settle(f.insert(append(upTo(n-1), last)...))
+			wantList(t, fmt.Sprintf("queries for %d of %d ids", n, last), f.takeQueries(), want)
+		}
+	})
 }

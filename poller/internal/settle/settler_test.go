@@ -1,210 +1,21 @@
 package settle
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/rs/zerolog"
 	"pgregory.net/rapid"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
-
-var (
-	errUnavailable = errors.New("connection refused")
-	errRejected    = fmt.Errorf("settle: %w", &pgconn.PgError{Code: "22021", Message: "invalid byte sequence"})
-)
-
-// columns holds the columns of events.outbox that an outcome changes.
-type columns struct {
-	published  bool
-	retryCount int32
-	state      queue.State
-}
-
-// fakeTable is an in-memory events.outbox. Like the real statement, it applies a retry only if
-// retry_count is unchanged.
-type fakeTable map[int64]*columns
-
-func (db fakeTable) settle(batch []queue.Outcome) []queue.Settlement {
-	w := PlanWrites(batch, Rules{Subscribers: []string{"only"}, Columns: true})
-	for _, id := range w.Published {
-		db[id].published = true
-	}
-	for i, id := range w.Retries.Ids {
-		if r := db[id]; r.retryCount == w.Retries.RetryCounts[i] {
-			r.retryCount = w.Retries.NewCounts[i]
-			r.state = queue.Waiting
-			w.Retried = append(w.Retried, eventsdb.MarkRetryBatchRow{ID: id, NextRetryAt: timestamp(1)})
-		}
-	}
-	for _, id := range w.Dead.Ids {
-		db[id].retryCount = deadCount
-		db[id].state = queue.Dead
-	}
-	return w.Settlements(time.Now())
-}
-
-// settlerFixture runs a Settler against a fakeTable. Use it inside a synctest bubble.
-type settlerFixture struct {
-	*Settler
-	t        rapid.TB
-	db       fakeTable
-	log      bytes.Buffer
-	added    map[int64]queue.Outcome
-	results  map[int64]queue.Settlement
-	stop     context.CancelFunc
-	drain    chan struct{}
-	finished chan struct{}
-
-	delay time.Duration // duration of each write
-	// faults scripts the next writes: "" succeeds, "unavailable" fails, and "response lost" commits
-	// but returns an error.
-	faults       []string
-	poison       map[int64]bool // events rejected until the settler turns the outcome into a retry
-	unwritable   map[int64]bool // events for which every write is rejected
-	hookFailsFor atomic.Int64   // id of the event for which the hook fails
-	writes       int
-}
-
-func newSettlerFixture(t rapid.TB, events int) *settlerFixture {
-	b := &settlerFixture{
-		t:          t,
-		db:         fakeTable{},
-		added:      map[int64]queue.Outcome{},
-		results:    map[int64]queue.Settlement{},
-		drain:      make(chan struct{}),
-		finished:   make(chan struct{}),
-		poison:     map[int64]bool{},
-		unwritable: map[int64]bool{},
-	}
-	for id := range int64(events) {
-		b.db[id+1] = &columns{}
-	}
-	b.Settler = New(b.writeBatch, b.onSettled, fullBatch, zerolog.New(&b.log))
-	return b
-}
-
-func (b *settlerFixture) start() {
-	ctx, stop := context.WithCancel(context.Background())
-	b.stop = stop
-	go func() {
-		defer close(b.finished)
-		b.Run(ctx, b.drain)
-	}()
-}
-
-// cancelAndWait cancels the settler's context, and waits for Run to return.
-func (b *settlerFixture) cancelAndWait() {
-	b.stop()
-	<-b.finished
-}
-
-// drainAndWait lets the settler write all pending outcomes, and waits for Run to return.
-func (b *settlerFixture) drainAndWait() {
-	close(b.drain)
-	<-b.finished
-	b.stop()
-}
-
-func (b *settlerFixture) handle(id int64, kind dispatch.Kind) {
-	o := queue.Outcome{Row: &queue.Row{ID: id, State: b.db[id].state}, Result: &dispatch.Outcome{Kind: kind, Delay: time.Hour}}
-	b.added[id] = o
-	b.Add(o)
-}
-
-func (b *settlerFixture) writeBatch(ctx context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
-	b.writes++
-	if !slices.IsSortedFunc(batch, func(x, y queue.Outcome) int { return int(x.Row.ID - y.Row.ID) }) {
-		b.t.Errorf("a write is not in id order: %v", ids(batch))
-	}
-	select {
-	case <-time.After(b.delay):
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	fault := ""
-	if len(b.faults) > 0 {
-		fault = b.faults[0]
-		b.faults = b.faults[1:]
-	}
-	if fault == "unavailable" {
-		return nil, errUnavailable
-	}
-	for _, o := range batch {
-		if b.unwritable[o.Row.ID] || (b.poison[o.Row.ID] && !strings.Contains(o.Result.Error, "could not be written")) {
-			return nil, errRejected
-		}
-	}
-	for _, o := range batch {
-		if b.hookFailsFor.Load() == o.Row.ID && o.Result.Kind == dispatch.Delivered {
-			return nil, &hookError{errRejected}
-		}
-	}
-	written := b.db.settle(batch)
-	if fault == "response lost" {
-		return nil, errUnavailable
-	}
-	return written, nil
-}
-
-func (b *settlerFixture) onSettled(list []queue.Settlement) {
-	for _, s := range list {
-		if _, twice := b.results[s.Row.ID]; twice {
-			b.t.Errorf("event %d is settled twice", s.Row.ID)
-		}
-		b.results[s.Row.ID] = s
-	}
-}
-
-// takeUnwritten returns the outcomes that are still pending after the settler has stopped.
-func (b *settlerFixture) takeUnwritten() []queue.Outcome {
-	return b.pending.take(nil, math.MaxInt, math.MaxInt)
-}
-
-func ids(batch []queue.Outcome) (list []int64) {
-	for _, o := range batch {
-		list = append(list, o.Row.ID)
-	}
-	return list
-}
-
-// checkResults compares the reported settlements with the added outcomes and with the table.
-func (b *settlerFixture) checkResults() {
-	for id, s := range b.results {
-		want := b.added[id].Result
-		if b.poison[id] {
-			if s.Result.Kind != dispatch.Retry || s.Result.Delay != rejectedRetryDelay || !strings.Contains(s.Result.Error, "invalid byte sequence") {
-				b.t.Errorf("event %d, which was refused, is settled as %+v", id, s.Result)
-			}
-		} else if s.Result.Kind != want.Kind || s.Result.Delay != want.Delay {
-			b.t.Errorf("event %d is settled as %+v, want %+v", id, s.Result, want)
-		}
-		r := b.db[id]
-		if (s.Result.Kind == dispatch.Delivered) != r.published || (s.Result.Kind == dispatch.Retry) != (r.retryCount == 1) ||
-			(s.Result.Kind == dispatch.Dead) != (r.state == queue.Dead) {
-			b.t.Errorf("event %d is settled as %s, the row is %+v", id, s.Result.Kind, r)
-		}
-	}
-	for id := range b.unwritable {
-		if r := b.db[id]; r.published || r.retryCount != 0 {
-			b.t.Errorf("event %d cannot have been written: %+v", id, r)
-		}
-	}
-}
 
 // TestSettlerSettlesEveryOutcomeOnce adds outcomes at random times, while the database has outages,
 // loses responses and rejects some rows. The settler is either cancelled early or allowed to
@@ -216,8 +27,10 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 			const events = 12
 			b := newSettlerFixture(t, events)
 			b.delay = time.Duration(rapid.IntRange(0, 19).Draw(t, "ms")) * time.Millisecond
+			faults := []string{"", "unavailable", "response lost", "response lost"}
+			kinds := []dispatch.Kind{dispatch.Delivered, dispatch.Delivered, dispatch.Retry, dispatch.Dead}
 			for range rapid.IntRange(0, 9).Draw(t, "faults") {
-				b.faults = append(b.faults, []string{"", "unavailable", "response lost", "response lost"}[rapid.IntRange(0, 3).Draw(t, "fault")])
+				b.faults = append(b.faults, faults[rapid.IntRange(0, 3).Draw(t, "fault")])
 			}
 			for id := int64(1); id <= events; id++ {
 				b.poison[id] = rapid.IntRange(0, 3).Draw(t, "poison") == 3
@@ -227,7 +40,7 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 			}
 			b.start()
 			for _, id := range rapid.Permutation([]int64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}).Draw(t, "order") {
-				b.handle(id, []dispatch.Kind{dispatch.Delivered, dispatch.Delivered, dispatch.Retry, dispatch.Dead}[rapid.IntRange(0, 3).Draw(t, "kind")])
+				b.handle(id, kinds[rapid.IntRange(0, 3).Draw(t, "kind")])
 				time.Sleep(time.Duration(rapid.IntRange(0, 29).Draw(t, "ms")) * time.Millisecond)
 				synctest.Wait()
 			}
@@ -238,23 +51,17 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 				time.Sleep(time.Minute) // outlasts all faults and their backoff
 				synctest.Wait()
 				b.cancelAndWait()
-				if len(b.results) != events-len(b.unwritable) {
-					t.Errorf("%d of %d events are settled, %d of them cannot be", len(b.results), events, len(b.unwritable))
-				}
+				wantEqual(t, "settled events", len(b.results), events-len(b.unwritable))
 			default:
 				b.drainAndWait()
-				if len(b.results) != events {
-					t.Errorf("%d of %d events are settled", len(b.results), events)
-				}
+				wantEqual(t, "settled events after a drain", len(b.results), events)
 			}
 			b.checkResults()
-			if b.Unsettled() != events-len(b.results) {
-				t.Errorf("%d are left of %d, %d are settled", b.Unsettled(), events, len(b.results))
-			}
+			wantEqual(t, "unsettled outcomes", b.Unsettled(), events-len(b.results))
 			for _, o := range b.takeUnwritten() {
-				if _, settled := b.results[o.Row.ID]; settled || o.Result.Kind != b.added[o.Row.ID].Result.Kind {
-					t.Errorf("left is %+v, added was %+v, settled: %t", o.Result, b.added[o.Row.ID].Result, settled)
-				}
+				_, settled := b.results[o.Row.ID]
+				wantEqual(t, fmt.Sprintf("the pending event %d is settled", o.Row.ID), settled, false)
+				wantEqual(t, fmt.Sprint("pending outcome of event ", o.Row.ID), o.Result.Kind, b.added[o.Row.ID].Result.Kind)
 			}
 		})
 	})
@@ -281,9 +88,8 @@ func TestSettler(t *testing.T) {
 		}
 		time.Sleep(2500 * time.Millisecond)
 		synctest.Wait()
-		if b.writes != 2 || len(b.results) != 100 {
-			t.Errorf("%d writes, %d events settled", b.writes, len(b.results))
-		}
+		wantEqual(t, "writes", b.writes, 2)
+		wantEqual(t, "settled events", len(b.results), 100)
 		b.drainAndWait()
 	})
 	run("events that arrive one by one linger for the minimum time", func(t *testing.T, b *settlerFixture) {
@@ -292,9 +98,7 @@ func TestSettler(t *testing.T) {
 			b.handle(id+1, dispatch.Delivered)
 			time.Sleep(minLinger)
 			synctest.Wait()
-			if b.Unsettled() != 0 {
-				t.Errorf("event %d waits longer", id+1)
-			}
+			wantEqual(t, "unsettled outcomes", b.Unsettled(), 0)
 		}
 		b.drainAndWait()
 	})
@@ -317,12 +121,9 @@ func TestSettler(t *testing.T) {
 			b.start()
 			b.handle(1, dispatch.Delivered)
 			synctest.Wait()
-			began := time.Now()
 			add(b)
 			synctest.Wait()
-			if b.Unsettled() != 0 || time.Since(began) != 0 {
-				t.Errorf("%d are left after %s", b.Unsettled(), time.Since(began))
-			}
+			wantEqual(t, "unsettled outcomes", b.Unsettled(), 0)
 			b.drainAndWait()
 		})
 	}
@@ -331,13 +132,9 @@ func TestSettler(t *testing.T) {
 		b.start()
 		b.handle(1, dispatch.Delivered)
 		synctest.Wait()
-		if b.Unsettled() != 1 {
-			t.Errorf("left %d", b.Unsettled())
-		}
+		wantEqual(t, "unsettled outcomes", b.Unsettled(), 1)
 		b.drainAndWait()
-		if b.Unsettled() != 0 {
-			t.Errorf("left %d in the end", b.Unsettled())
-		}
+		wantEqual(t, "unsettled outcomes after the write", b.Unsettled(), 0)
 	})
 	run("an outage and its recovery are each logged once", func(t *testing.T, b *settlerFixture) {
 		b.faults = slices.Repeat([]string{"unavailable"}, 5)
@@ -347,10 +144,7 @@ func TestSettler(t *testing.T) {
 		synctest.Wait()
 		b.handle(2, dispatch.Delivered)
 		b.drainAndWait()
-		log := b.log.String()
-		if strings.Count(log, "settle_failing") != 1 || strings.Count(log, "settle_recovered") != 1 {
-			t.Error(log)
-		}
+		wantList(t, "log", logEvents(&b.log), "settle_failing", "settle_recovered")
 	})
 	run("outcomes accumulate during an outage, and are written together afterwards", func(t *testing.T, b *settlerFixture) {
 		b.faults = slices.Repeat([]string{"unavailable"}, 6)
@@ -359,14 +153,11 @@ func TestSettler(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 		b.handle(1, dispatch.Delivered)
-		if b.Unsettled() != 2 {
-			t.Errorf("left %d", b.Unsettled())
-		}
+		wantEqual(t, "unsettled outcomes during the outage", b.Unsettled(), 2)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if b.writes != 7 || len(b.results) != 2 {
-			t.Errorf("%d writes, %d events settled", b.writes, len(b.results))
-		}
+		wantEqual(t, "writes", b.writes, 7)
+		wantEqual(t, "settled events", len(b.results), 2)
 		b.drainAndWait()
 	})
 	run("only the rejected outcome becomes a retry", func(t *testing.T, b *settlerFixture) {
@@ -380,12 +171,11 @@ func TestSettler(t *testing.T) {
 		}
 		b.drainAndWait()
 		b.checkResults()
-		if len(b.results) != 100 || b.writes > 20 {
-			t.Errorf("%d events settled with %d writes", len(b.results), b.writes)
+		wantEqual(t, "settled events", len(b.results), 100)
+		if b.writes > 20 {
+			t.Errorf("writes = %d, want at most 20: the batch is bisected", b.writes)
 		}
-		if n := strings.Count(b.log.String(), "settle_refused"); n != 1 {
-			t.Errorf("logged %d times", n)
-		}
+		wantList(t, "log", logEvents(&b.log), "settle_refused")
 	})
 	run("an unwritable event delays no other, and is logged once", func(t *testing.T, b *settlerFixture) {
 		b.unwritable[1] = true
@@ -394,16 +184,12 @@ func TestSettler(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		b.handle(2, dispatch.Delivered)
 		synctest.Wait()
-		if _, settled := b.results[2]; !settled {
-			t.Error("event 2 is not settled")
-		}
+		wantList(t, "settled events", slices.Sorted(maps.Keys(b.results)), 2)
 		b.cancelAndWait()
-		if log := b.log.String(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "settle_failing") || !strings.Contains(log, "event 1:") {
-			t.Error(log)
-		}
-		if b.Unsettled() != 1 {
-			t.Errorf("left %d", b.Unsettled())
-		}
+		wantEqual(t, "lines in the log", strings.Count(b.log.String(), "\n"), 1)
+		wantList(t, "log", logEvents(&b.log), "settle_failing")
+		wantText(t, "log", b.log.String(), "event 1:")
+		wantEqual(t, "unsettled outcomes", b.Unsettled(), 1)
 	})
 	run("an outcome that the hook rejects stays pending, and delays no other", func(t *testing.T, b *settlerFixture) {
 		b.hookFailsFor.Store(7)
@@ -414,15 +200,15 @@ func TestSettler(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if r := b.db[7]; len(b.results) != 9 || r.published || r.retryCount != 0 || b.Unsettled() != 1 || !strings.Contains(b.Failure(), "invalid byte sequence") {
-			t.Errorf("%d are settled, %d left, event 7 is %+v, failing: %s", len(b.results), b.Unsettled(), r, b.Failure())
-		}
+		wantEqual(t, "settled events", len(b.results), 9)
+		wantEqual(t, "row of the rejected event", *b.db[7], columns{})
+		wantEqual(t, "unsettled outcomes", b.Unsettled(), 1)
+		wantText(t, "failure", b.Failure(), "invalid byte sequence")
 		b.hookFailsFor.Store(0)
 		b.drainAndWait()
 		b.checkResults()
-		if len(b.results) != 10 || b.Failure() != "" {
-			t.Errorf("%d are settled, failing: %s", len(b.results), b.Failure())
-		}
+		wantEqual(t, "settled events once the hook works", len(b.results), 10)
+		wantEqual(t, "failure once the hook works", b.Failure(), "")
 	})
 	run("a batch is not bisected if the hook fails for every event", func(t *testing.T, b *settlerFixture) {
 		missing := &hookError{&pgconn.PgError{Code: "42P01", Message: "no such table"}}
@@ -435,14 +221,41 @@ func TestSettler(t *testing.T) {
 		}
 		b.start()
 		synctest.Wait()
-		if !strings.Contains(b.Failure(), "the audit or OnPublished failed") {
-			t.Errorf("the failure does not name the hook: %s", b.Failure())
-		}
+		wantText(t, "failure", b.Failure(), "the audit or OnPublished failed")
 		b.cancelAndWait()
-		if b.writes != 1 || b.Unsettled() != 10 {
-			t.Errorf("%d writes, %d left", b.writes, b.Unsettled())
-		}
+		wantEqual(t, "writes", b.writes, 1)
+		wantEqual(t, "unsettled outcomes", b.Unsettled(), 10)
 	})
+	run("only a locked event's outcome is written again, and new outcomes do not wait for it", func(t *testing.T, b *settlerFixture) {
+		var writes []string
+		b.write = func(_ context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
+			writes = append(writes, fmt.Sprint(ids(batch)))
+			return b.db.settle(batch[1:]), errLocked
+		}
+		b.handle(1, dispatch.Delivered)
+		b.handle(2, dispatch.Delivered)
+		b.start()
+		synctest.Wait()
+		b.handle(3, dispatch.Delivered)
+		synctest.Wait()
+		b.cancelAndWait()
+		wantList(t, "writes", writes, "[1 2]", "[1 3]")
+		wantList(t, "unwritten outcomes", ids(b.takeUnwritten()), 1)
+	})
+	for half, faults := range map[string][]string{"first": {"", "unavailable"}, "second": {"", "", "unavailable"}} {
+		run("an outage in the "+half+" half of a rejected batch ends the attempt", func(t *testing.T, b *settlerFixture) {
+			b.faults = faults
+			b.hookFailsFor.Store(1)
+			b.handle(1, dispatch.Delivered)
+			b.handle(2, dispatch.Delivered)
+			b.start()
+			synctest.Wait()
+			b.cancelAndWait()
+			wantError(t, b.Err(), errUnavailable)
+			wantEqual(t, "writes", b.writes, len(faults))
+			wantList(t, "unwritten outcomes", ids(b.takeUnwritten()), 1, 2)
+		})
+	}
 	run("unwritten outcomes stay pending after cancellation", func(t *testing.T, b *settlerFixture) {
 		b.faults = slices.Repeat([]string{"unavailable"}, 1000)
 		b.start()
@@ -454,14 +267,11 @@ func TestSettler(t *testing.T) {
 		b.cancelAndWait()
 		left := ids(b.takeUnwritten())
 		slices.Sort(left)
-		if !slices.Equal(left, []int64{1, 2, 3, 4, 5}) || len(b.results) != 0 {
-			t.Errorf("left %v, settled %v", left, slices.Collect(maps.Keys(b.results)))
-		}
+		wantList(t, "unwritten outcomes", left, 1, 2, 3, 4, 5)
+		wantEqual(t, "settled events", len(b.results), 0)
 	})
 	run("a drain returns immediately if nothing is pending", func(_ *testing.T, b *settlerFixture) {
 		b.start()
 		b.drainAndWait()
 	})
 }
-
-var fullBatch = Batch{Outcomes: 64, Bytes: 1 << 20}

@@ -38,7 +38,7 @@ func TestIsDataFault(t *testing.T) {
 		"53300": false, "25006": false, "0A000": false, "XX000": false, "P0002": false, "": false,
 	} {
 		if got := isDataFault(fmt.Errorf("settle: %w", &pgconn.PgError{Code: code})); got != want {
-			t.Errorf("%q: %t", code, got)
+			t.Errorf("isDataFault(%q) = %t, want %t", code, got, want)
 		}
 	}
 	for _, err := range []error{nil, context.DeadlineExceeded, errors.New("22021")} {

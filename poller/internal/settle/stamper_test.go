@@ -1,12 +1,17 @@
 package settle
 
 import (
+	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 func TestStampsYieldToABacklog(t *testing.T) {
@@ -28,9 +33,120 @@ func TestStampsYieldToABacklog(t *testing.T) {
 			time.Sleep(stampInterval / 2)
 			began := time.Now()
 			s.yieldToBacklog(t.Context(), nil)
-			if time.Since(began) != c.want {
-				t.Errorf("%+v: yielded for %s", c, time.Since(began))
-			}
+			wantEqual(t, fmt.Sprintf("delay of group %q in a backlog of %d intervals", c.group, c.steps), time.Since(began), c.want)
 		})
 	}
+}
+
+const ms = time.Millisecond
+
+// stampDuring runs the stamper while work runs, and then drains it.
+func (f *fixture) stampDuring(work func()) {
+	drain := make(chan struct{})
+	var stamper sync.WaitGroup
+	stamper.Go(func() { f.stamper.Run(f.t.Context(), drain) })
+	defer stamper.Wait()
+	defer close(drain)
+	work()
+}
+
+// stampFor runs the stamper for d, and then cancels it.
+func (f *fixture) stampFor(d time.Duration) {
+	ctx, cancel := context.WithCancel(f.t.Context())
+	defer cancel()
+	time.AfterFunc(d, cancel) // A deadline would also apply to real dials.
+	f.stamper.Run(ctx, nil)
+}
+
+// timesOf returns the times at which a query has run.
+func (f *fixture) timesOf(name string) (times []time.Duration) {
+	for _, q := range f.queries {
+		if q.name == name {
+			times = append(times, q.at)
+		}
+	}
+	return times
+}
+
+func TestStamper(t *testing.T) {
+	t.Parallel()
+	run := scenarios(t, namedGroup)
+	run("it stamps at once when idle, then after its stretched interval, and at a drain", func(t *testing.T, f *fixture) {
+		f.stamper.stretch = func(d time.Duration) time.Duration { return 3 * d }
+		batch := f.insert(1, 2, 3, 4)
+		f.stampDuring(func() {
+			for i, pause := range []time.Duration{1000 * ms, 10 * ms, 300 * ms} {
+				time.Sleep(pause)
+				f.settle(batch[i : i+1])
+			}
+		})
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 1000*ms, 1300*ms, 1310*ms)
+		wantList(t, "published events", f.published(), 1, 2, 3)
+		wantList(t, "log", logEvents(&f.log))
+	})
+	run("in an outage it tries one block a second, and forgets none", func(t *testing.T, f *fixture) {
+		f.settle(f.insert(1, 2, BlockSize))
+		f.observed = nil
+		f.failNext(errUnavailable, errUnavailable)
+		f.stampFor(3 * time.Second)
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, time.Second, 2*time.Second, 2*time.Second)
+		wantList(t, "published events", f.published(), 1, 2, BlockSize)
+		wantList(t, "observed writes", f.observed, Written{Published: 2}, Written{Published: 1})
+		wantList(t, "log", logEvents(&f.log), "settle_failing", "settle_recovered")
+	})
+	run("after a timeout it stamps a block in parts", func(t *testing.T, f *fixture) {
+		f.settle(f.insert(0, 255, 256, BlockSize-1))
+		f.failNext(context.DeadlineExceeded)
+		f.stampFor(1500 * ms)
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, time.Second, time.Second, time.Second, time.Second)
+		wantList(t, "published events", f.published(), 0, 255, 256, BlockSize-1)
+	})
+	run("after a lock timeout it skips locked events", func(t *testing.T, f *fixture) {
+		f.settle(f.insert(1, 2, 3))
+		f.lock("outbox WHERE id = 2")
+		f.failNext(errLockTimeout)
+		f.stampFor(50 * ms)
+		wantList(t, "published events", f.published(), 1, 3)
+		wantError(t, f.stamper.Err(), nil)
+	})
+	run("an event that the hook rejects delays no other, and is tried again", func(t *testing.T, f *fixture) {
+		f.settle(f.insert(1, 2, 3, BlockSize))
+		f.stamper.OnPublished = f.audit(2)
+		f.stampFor(50 * ms)
+		wantList(t, "published events", f.published(), 1, 3, BlockSize)
+		wantList(t, "audited events", f.audited(), 1, 3, BlockSize)
+		wantText(t, "failure", f.stamper.Failure(), "event 2: ")
+
+		f.stamper.OnPublished = f.audit()
+		f.stampFor(50 * ms)
+		wantList(t, "events that a mended hook audits", f.audited(), 2)
+	})
+	for name, c := range map[string]struct {
+		errs   []error
+		resets int
+	}{
+		"an outage ends the search for a rejected event": {errs: []error{errRejected, errUnavailable}},
+		"a missing privilege is not blamed on an event":  {errs: []error{&pgconn.PgError{Code: errtext.InsufficientPrivilege}}},
+		"a read-only server resets the pool":             {errs: []error{errReadOnly}, resets: 1},
+	} {
+		run(name, func(t *testing.T, f *fixture) {
+			pool := &resetCounter{Pool: f.pool}
+			f.stamper.Pool = pool
+			f.stamper.enqueue(0)
+			f.failNext(c.errs...)
+			f.stampFor(50 * ms)
+			wantEqual(t, "queries", len(f.queries), len(c.errs))
+			wantEqual(t, "resets", pool.resets, c.resets)
+			wantError(t, f.stamper.Err(), c.errs[len(c.errs)-1])
+		})
+	}
+	run("a stamp that a shutdown interrupts is not a failure", func(t *testing.T, f *fixture) {
+		f.stamper.enqueue(0)
+		f.before = func(query) error {
+			time.Sleep(time.Second)
+			return nil
+		}
+		f.stampFor(50 * ms)
+		wantList(t, "log", logEvents(&f.log))
+	})
 }

@@ -2,11 +2,18 @@ package settle
 
 import (
 	"context"
+	"fmt"
+	"math"
+	"slices"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 func TestOnlyAServicesHookMayIdleForLonger(t *testing.T) {
@@ -22,4 +29,143 @@ func TestOnlyAServicesHookMayIdleForLonger(t *testing.T) {
 	if hooked.transactionKind(t.Context()) != pgsession.MarkingWithHook {
 		t.Error("a service's hook has the short idle timeout")
 	}
+}
+
+// mixedBatch returns a success, a retry, a dead letter, and the success of an owed event.
+func (f *fixture) mixedBatch() []queue.Outcome {
+	batch := f.insert(1, 2, 3, 4)
+	batch[1].Result = retryLater
+	batch[2].Result = giveUp
+	f.owe(batch[3].Row)
+	return batch
+}
+
+func TestStore(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, func(run scenario) {
+		run("each outcome is stored once, however often its write fails or is repeated", func(t *testing.T, f *fixture) {
+			batch := f.mixedBatch()
+			published := 0 // A named group leaves that to the stamper.
+			if f.store.Lone {
+				published = 2
+			}
+			var done []queue.Settlement
+			f.FailEach(t, func() (err error) {
+				f.observed = nil
+				done, err = f.store.Settle(t.Context(), batch)
+				wantList(t, "observed writes", f.observed, Written{Published: published, Retried: 1, Dead: 1, Err: err})
+				return err
+			})
+			wantList(t, "settlements", flagsOf(done), "1", "2 scheduled", "3 dead", "4")
+			wantList(t, "repeated settlements", flagsOf(f.settle(batch)[:2]), "1", "2 unapplied")
+			wantList(t, "failures", f.failures(), "2 waits after 1: later", "3 is dead after 10: never")
+			if f.store.Lone {
+				wantList(t, "published events", f.published(), 1, 4)
+			} else {
+				wantList(t, "events with a bit", f.marked(), 1, 2, 3, 4)
+			}
+		})
+		run("successes take one query", func(t *testing.T, f *fixture) {
+			f.settle(f.insert(-1, 1, 2, BlockSize-1, BlockSize, math.MaxInt64))
+			wantEqual(t, "queries", len(f.queries), 1)
+			wantList(t, "marked events", f.marked(), -1, 1, 2, BlockSize-1, BlockSize, math.MaxInt64)
+		})
+		run("a batch is dropped if any event's registration has ended", func(t *testing.T, f *fixture) {
+			batch := f.insert(1, 2)
+			batch[1].Row.Origin.Registration--
+			for _, result := range []*dispatch.Outcome{queue.Delivered, retryLater} {
+				batch[1].Result = result
+				wantList(t, "settlements", flagsOf(f.settle(batch)), "1 fenced unapplied", "2 fenced unapplied")
+			}
+			wantList(t, "marked events", f.marked())
+			wantList(t, "failures", f.failures())
+		})
+		run("a write is repeated at once after a changed plan, and escaped after an encoding error", func(t *testing.T, f *fixture) {
+			batch := f.insert(1, 2)
+			for i, code := range []string{cachedPlanChanged, errtext.UntranslatableCharacter} {
+				batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry, Error: "5 €"}
+				f.failNext(&pgconn.PgError{Code: code})
+				f.settle(batch[i : i+1])
+			}
+			wantList(t, "failures", f.failures(), "1 waits after 1: 5 €", `2 waits after 1: 5 \u20ac`)
+		})
+		run("only a server that has become read-only resets the pool", func(t *testing.T, f *fixture) {
+			batch := f.insert(1, 2)
+			for cause, want := range map[error]int{errUnavailable: 0, errReadOnly: 1} {
+				pool := &resetCounter{Pool: f.pool}
+				f.store.Pool = pool
+				f.failNext(cause)
+				_, err := f.store.Settle(t.Context(), batch)
+				wantError(t, err, cause)
+				wantText(t, "error", fmt.Sprint(err), "settle 2 events")
+				wantEqual(t, "resets after "+cause.Error(), pool.resets, want)
+			}
+		})
+	})
+}
+
+var errReadOnly = &pgconn.PgError{Code: errtext.ReadOnlyTransaction}
+
+type resetCounter struct {
+	pgsession.Pool
+	resets int
+}
+
+func (p *resetCounter) Reset() { p.resets++ }
+
+// audit returns a hook that copies ids to the new table audited, and then rejects the given events.
+func (f *fixture) audit(rejected ...int64) func(context.Context, pgx.Tx, []int64) error {
+	f.exec("CREATE TABLE IF NOT EXISTS audited (id bigint); DELETE FROM audited")
+	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+		if len(ids) == 0 {
+			f.t.Error("the hook got no ids, want no call")
+		}
+		_, err := tx.Exec(ctx, "INSERT INTO audited SELECT unnest($1::bigint[])", ids)
+		if slices.ContainsFunc(ids, func(id int64) bool { return slices.Contains(rejected, id) }) {
+			return errRejected
+		}
+		return err
+	}
+}
+
+func (f *fixture) audited() []int64 { return selectAll[int64](f, "SELECT id FROM audited ORDER BY id") }
+
+func TestTransactionOfALoneSubscriber(t *testing.T) {
+	t.Parallel()
+	run := scenarios(t, loneSubscriber)
+	run("the hook's writes and published_at are committed together", func(t *testing.T, f *fixture) {
+		f.store.OnPublished = f.audit(5)
+		f.settle(f.mixedBatch())
+		_, err := f.store.Settle(t.Context(), f.insert(5))
+		wantError(t, err, errRejected)
+		wantText(t, "error", fmt.Sprint(err), "the audit or OnPublished failed")
+		wantList(t, "published events", f.published(), 1, 4)
+		wantList(t, "audited events", f.audited(), 1, 4)
+	})
+	run("no query or hook runs for a kind of outcome that the batch lacks", func(t *testing.T, f *fixture) {
+		f.store.OnPublished = f.audit()
+		batch := f.mixedBatch()
+		for i, want := range []string{"MarkPublishedBatch", "MarkRetryBatch", "MarkDeadBatch"} {
+			f.settle(batch[i : i+1])
+			wantList(t, "queries", f.takeQueries(), "DoubtfulEvents", want, "Fence")
+		}
+	})
+	run("the success of an owed event deletes its owed row", func(t *testing.T, f *fixture) {
+		f.settle(f.mixedBatch()[3:])
+		wantList(t, "failures", f.failures())
+	})
+	run("a commit waits for fsync if it has a failure, or if Durable is set", func(t *testing.T, f *fixture) {
+		f.exec("SET synchronous_commit = on") // The pool has opened only this connection.
+		var setting string
+		f.store.OnPublished = func(ctx context.Context, tx pgx.Tx, _ []int64) error {
+			return tx.QueryRow(ctx, "SHOW synchronous_commit").Scan(&setting)
+		}
+		f.settle(f.mixedBatch())
+		wantEqual(t, "synchronous_commit with failures", setting, "on")
+		f.settle(f.insert(5))
+		wantEqual(t, "synchronous_commit of a success", setting, "off")
+		f.store.Durable = true
+		f.settle(f.insert(6))
+		wantEqual(t, "synchronous_commit of a durable success", setting, "on")
+	})
 }

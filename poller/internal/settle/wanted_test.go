@@ -1,30 +1,41 @@
 package settle
 
 import (
-	"fmt"
 	"testing"
+	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-func TestWantedTypesExpireUnderSteadyTraffic(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	batch := []queue.Outcome{{Row: &queue.Row{EventType: "Placed", Unclaimed: true}}}
-	var cache wantedElsewhere
-	await := func(want bool) {
-		pgtest.Eventually(t, func() error {
-			wanted, err := cache.lookup(t.Context(), eventsdb.New(db.Pool), []string{"own"}, batch)
-			if err != nil || wanted["Placed"] != want {
-				return fmt.Errorf("wanted: %v, error: %v", wanted, err)
-			}
-			return nil
-		})
+// unclaimed inserts events of the type Paid, which this worker does not subscribe to.
+func (f *fixture) unclaimed(ids ...int64) []queue.Outcome {
+	batch := f.insert(ids...)
+	f.exec("UPDATE events.outbox SET event_type = 'Paid'")
+	for _, o := range batch {
+		o.Row.EventType = "Paid"
+		o.Row.Unclaimed = true
 	}
-	db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('other')")
-	await(true)
-	db.Exec(t, "DELETE FROM events.outbox_subscriber")
-	await(false)
+	return batch
+}
+
+func TestUnclaimedEvents(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, func(run scenario) {
+		run("they become dead letters a second after their last subscriber has gone", func(t *testing.T, f *fixture) {
+			batch := f.unclaimed(1, 2, 3)
+			f.exec("INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('bank/ledger', 'bank')")
+			wantList(t, "settlement while another group subscribes", flagsOf(f.settle(batch[:1])), "1")
+			f.exec("DELETE FROM events.outbox_subscriber WHERE group_name = 'bank'")
+
+			time.Sleep(600 * time.Millisecond)
+			f.queries = nil
+			f.settle(batch[1:2])
+			wantEqual(t, "queries of a write while the answer is cached", len(f.queries), 1)
+
+			time.Sleep(600 * time.Millisecond)
+			wantList(t, "settlement without a subscriber", flagsOf(f.settle(batch[2:])), "3 orphaned")
+			wantList(t, "failures", f.failures(), `3 is dead after 10: no subscriber for event type "Paid" in any group`)
+			wantList(t, "marked events", f.marked(), 1, 2, 3)
+		})
+	})
 }

@@ -1,9 +1,11 @@
 package settle
 
 import (
+	"fmt"
 	"math"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,16 +30,14 @@ func TestSortOut(t *testing.T) {
 			newOutcome(3, 9, &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}),
 			newOutcome(4, 1, &dispatch.Outcome{Kind: dispatch.Delivered}),
 		}, Rules{Subscribers: []string{"only"}, Columns: true})
-		if !slices.Equal(m.Published, []int64{1, 4}) {
-			t.Errorf("published %v", m.Published)
-		}
-		if r := m.Retries; !slices.Equal(r.Ids, []int64{2}) || !slices.Equal(r.RetryCounts, []int32{3}) ||
-			!slices.Equal(r.LastErrors, []string{"no"}) || !slices.Equal(r.DelaysUs, []int64{60_000_000}) {
-			t.Errorf("retries %+v", r)
-		}
-		if d := m.Dead; !slices.Equal(d.Ids, []int64{3}) || !slices.Equal(d.RetryCounts, []int32{9}) || !slices.Equal(d.LastErrors, []string{"never"}) {
-			t.Errorf("dead %+v", d)
-		}
+		wantList(t, "published events", m.Published, 1, 4)
+		wantList(t, "retries", m.Retries.Ids, 2)
+		wantList(t, "counts of retries", m.Retries.RetryCounts, 3)
+		wantList(t, "errors of retries", m.Retries.LastErrors, "no")
+		wantList(t, "delays in µs", m.Retries.DelaysUs, 60_000_000)
+		wantList(t, "dead letters", m.Dead.Ids, 3)
+		wantList(t, "counts of dead letters", m.Dead.RetryCounts, 9)
+		wantList(t, "errors of dead letters", m.Dead.LastErrors, "never")
 	})
 	t.Run("delays are clamped so that now() + delay is valid", func(t *testing.T) {
 		t.Parallel()
@@ -76,12 +76,11 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 		}
 		r := m.Retries
 		d := m.Dead
-		if n := len(r.Ids); n != len(r.RetryCounts) || n != len(r.LastErrors) || n != len(r.DelaysUs) {
-			t.Errorf("retries %+v", r)
+		for _, n := range []int{len(r.RetryCounts), len(r.NewCounts), len(r.LastErrors), len(r.DelaysUs)} {
+			wantEqual(t, "length of an array of the retries", n, len(r.Ids))
 		}
-		if n := len(d.Ids); n != len(d.RetryCounts) || n != len(d.LastErrors) {
-			t.Errorf("dead %+v", d)
-		}
+		wantEqual(t, "counts of dead letters", len(d.RetryCounts), len(d.Ids))
+		wantEqual(t, "errors of dead letters", len(d.LastErrors), len(d.Ids))
 
 		// A retry counts as applied only if the statement returns its row.
 		var returned []eventsdb.MarkRetryBatchRow
@@ -95,15 +94,17 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 		m.Retried = returned
 		for i, s := range m.Settlements(noon) {
 			isRetry := kinds[i] == dispatch.Retry
-			if s.Row.ID != int64(i+1) || s.Applied != (!isRetry || applied[s.Row.ID]) {
-				t.Errorf("settlement %+v", s)
+			wantEqual(t, "id of the next settlement", s.Row.ID, int64(i+1))
+			wantEqual(t, fmt.Sprint("Applied of event ", s.Row.ID), s.Applied, !isRetry || applied[s.Row.ID])
+			var want queue.Settlement
+			if applied[s.Row.ID] {
+				want.RetryAt = timestamp(s.Row.ID)
 			}
-			if s.RetryAt.Valid != applied[s.Row.ID] || (s.RetryAt.Valid && s.RetryAt != timestamp(s.Row.ID)) {
-				t.Errorf("event %d: next retry %v", s.Row.ID, s.RetryAt)
+			if isRetry {
+				want.DueAt = noon.Add(time.Duration(i) * time.Second)
 			}
-			if s.DueAt.IsZero() == isRetry || (isRetry && !s.DueAt.Equal(noon.Add(time.Duration(i)*time.Second))) {
-				t.Errorf("event %d: due at %s", s.Row.ID, s.DueAt)
-			}
+			wantEqual(t, fmt.Sprint("RetryAt of event ", s.Row.ID), s.RetryAt, want.RetryAt)
+			wantEqual(t, fmt.Sprint("DueAt of event ", s.Row.ID), s.DueAt, want.DueAt)
 		}
 	})
 }
@@ -135,4 +136,81 @@ func TestLostEventsSetNoBit(t *testing.T) {
 			t.Errorf("the writes are %+v, want %+v", got, want)
 		}
 	})
+}
+
+func TestOwedRows(t *testing.T) {
+	t.Parallel()
+	type owedRow struct {
+		oldCount, newCount int32
+		delayUS            int64
+	}
+	const most = math.MaxInt32
+	hour := time.Hour.Microseconds()
+	owed := func(count int32) queue.Row { return queue.Row{Owed: true, RetryCount: count} }
+	free := &dispatch.Outcome{Kind: dispatch.Retry, Free: true}
+	for name, c := range map[string]struct {
+		row           queue.Row
+		result        *dispatch.Outcome
+		want          []owedRow
+		retried, dead int
+	}{
+		"a plain success needs none":              {queue.Row{}, queue.Delivered, nil, 0, 0},
+		"a success deletes its receipt":           {queue.Row{}, receipt, []owedRow{{notOwed, 0, DelayOfSuccess}}, 0, 0},
+		"a success deletes the row that it saw":   {owed(3), queue.Delivered, []owedRow{{3, 0, DelayOfSuccess}}, 0, 0},
+		"the first failure creates the row":       {queue.Row{}, retryLater, []owedRow{{notOwed, 1, hour}}, 1, 0},
+		"a later failure counts":                  {owed(3), retryLater, []owedRow{{3, 4, hour}}, 1, 0},
+		"a free failure does not count":           {owed(3), free, []owedRow{{3, 3, 0}}, 1, 0},
+		"the count does not overflow":             {owed(most), retryLater, []owedRow{{most, most, hour}}, 1, 0},
+		"a dead letter has at least ten attempts": {owed(3), giveUp, []owedRow{{3, 10, delayOfDead}}, 0, 1},
+		"a dead letter keeps a higher count":      {owed(20), giveUp, []owedRow{{20, 21, delayOfDead}}, 0, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := PlanWrites([]queue.Outcome{{Row: &c.row, Result: c.result}}, Rules{Subscribers: []string{"mail"}})
+			var got []owedRow
+			for i := range w.Settle.OwedIds {
+				got = append(got, owedRow{w.Settle.OldCounts[i], w.Settle.NewCounts[i], w.Settle.DelaysUs[i]})
+			}
+			wantList(t, "owed rows", got, c.want...)
+			retried, dead := w.countFailures()
+			wantEqual(t, "retries", retried, c.retried)
+			wantEqual(t, "dead letters", dead, c.dead)
+		})
+	}
+}
+
+// The owed row then holds the failure, so the event's own row must not cause another delivery.
+func TestLoneSubscriberPublishesAFailedOwedEvent(t *testing.T) {
+	t.Parallel()
+	w := PlanWrites([]queue.Outcome{
+		{Row: &queue.Row{ID: 1, Owed: true}, Result: giveUp},
+		{Row: &queue.Row{ID: 2, Owed: true, Marked: true}, Result: giveUp},
+	}, Rules{Subscribers: []string{"mail"}, Columns: true})
+	wantList(t, "events to publish", w.Published, 1)
+	wantList(t, "owed rows", w.Settle.OwedIds, 1, 2)
+	w.Owed = []eventsdb.SettleRow{{ID: 1, Subscriber: "mail", DueAt: timestamp(1)}}
+	wantList(t, "settlements if only the first row has changed", flagsOf(w.Settlements(noon)), "1 dead", "2 unapplied")
+}
+
+func TestEventWithoutSubscriberIsOneDeadLetter(t *testing.T) {
+	t.Parallel()
+	batch := []queue.Outcome{outcome(0, 1, queue.Delivered), outcome(1, 1, queue.Delivered), outcome(0, 2, queue.Delivered)}
+	for _, o := range batch {
+		o.Row.Unclaimed = true
+	}
+	w := PlanWrites(batch, Rules{Subscribers: []string{"mail", "search"}})
+	wantList(t, "owed rows", w.Settle.OwedIds, 1, 2)
+	w.Owed = []eventsdb.SettleRow{{ID: 1, DueAt: timestamp(1)}}
+	wantList(t, "settlements if only the first row is written", flagsOf(w.Settlements(noon)), "1 orphaned", "1", "2")
+}
+
+func TestOneBitmapPerSubscriberAndBlock(t *testing.T) {
+	t.Parallel()
+	batch := []queue.Outcome{outcome(0, 0, queue.Delivered), outcome(0, 7, failed), outcome(0, BlockSize+1, queue.Delivered)}
+	batch[0].Row.AlsoSkippedBy = queue.NewSubscribers(3)
+	batch[0].Row.AlsoSkippedBy.Add(2)
+	p := PlanWrites(batch, Rules{Subscribers: []string{"a", "b", "c"}}).Settle
+	rest := strings.Repeat("00", BlockSize/8-1)
+	wantList(t, "subscribers", p.MarkSubscribers, "a", "c", "a")
+	wantList(t, "blocks", p.MarkBlocks, 0, 0, 1)
+	wantList(t, "bits", p.MarkBits, "81"+rest, "80"+rest, "40"+rest)
 }
