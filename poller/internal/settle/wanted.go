@@ -45,10 +45,14 @@ func (c *wantedElsewhere) lookup(ctx context.Context, q *eventsdb.Queries, subsc
 	}
 
 	wanted, err := q.WantedElsewhere(ctx, eventsdb.WantedElsewhereParams{EventTypes: unknown, Own: subscribers})
+	if err != nil {
+		clear(c.wanted) // The repeated write would otherwise take the unknown types for unwanted.
+		return nil, err
+	}
 	for _, name := range unknown {
 		c.wanted[name] = slices.Contains(wanted, name)
 	}
-	return c.wanted, err
+	return c.wanted, nil
 }
 
 // NoSubscriber returns the error text for a dead letter whose type has no subscriber.

@@ -37,5 +37,15 @@ func TestUnclaimedEvents(t *testing.T) {
 			wantList(t, "failures", f.failures(), `3 is dead after 10: no subscriber for event type "Paid" in any group`)
 			wantList(t, "marked events", f.marked(), 1, 2, 3)
 		})
+		run("an event of a dropped type does not become a dead letter, even after a failed write", func(t *testing.T, f *fixture) {
+			batch := f.unclaimed(1)
+			f.exec(`INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, known_types)
+				VALUES ('bank/ledger', 'bank', '{Placed}', '{Placed}', '{Placed,Paid}')`)
+			f.failNext(errUnavailable)
+			_, err := f.store.Settle(t.Context(), batch)
+			wantError(t, err, errUnavailable)
+			f.settle(batch)
+			wantList(t, "failures", f.failures())
+		})
 	})
 }
