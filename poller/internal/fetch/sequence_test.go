@@ -1,0 +1,59 @@
+package fetch
+
+import (
+	"context"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+func TestSequence(t *testing.T) {
+	t.Parallel()
+	run := scenarios(t)
+	run("a publisher holds the sequence until its transaction ends", func(t *testing.T, f *fixture) {
+		tx, err := f.db.Connect(t).Begin(t.Context())
+		must(t, err)
+		var id int64
+		var xid, holder string
+		err = tx.QueryRow(t.Context(), `SELECT nextval('events.outbox_id_seq'), pg_current_xact_id()::text, virtualtransaction
+			FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'virtualxid'`).Scan(&id, &xid, &holder)
+		must(t, err)
+
+		sequence, err := f.Sequence(t.Context())
+		must(t, err)
+		wantEqual(t, "LastValue", sequence.LastValue, id)
+		wantList(t, "Holders", sequence.Holders, holder)
+		xids, err := f.Transactions(t.Context(), sequence.Holders)
+		must(t, err)
+		wantEqual(t, "transaction of the holder", xids[holder], xid)
+		ended, err := f.Ended(t.Context(), []string{xid})
+		must(t, err)
+		wantList(t, "ended transactions before the commit", ended)
+
+		must(t, tx.Commit(t.Context()))
+		ended, err = f.Ended(t.Context(), []string{xid})
+		must(t, err)
+		wantList(t, "ended transactions", ended, xid)
+	})
+	run("only holders count as waiting to notify", func(t *testing.T, f *fixture) {
+		// Holding the real lock of NOTIFY would stall the other tests on the server.
+		const locks = `VALUES (9::bigint, '', false), (0, 'waiter', true), (0, 'stranger', true), (0, 'waiter', false)`
+		f.session.Queries = eventsdb.New(replacedQuery{f.conn, locks})
+		sequence, err := f.Sequence(t.Context())
+		must(t, err)
+		wantList(t, "Holders", sequence.Holders, "waiter")
+		wantEqual(t, "Notifying", sequence.Notifying, 1)
+	})
+}
+
+// replacedQuery runs sql in place of each query.
+type replacedQuery struct {
+	*pgx.Conn
+	sql string
+}
+
+func (q replacedQuery) Query(ctx context.Context, _ string, _ ...any) (pgx.Rows, error) {
+	return q.Conn.Query(ctx, q.sql)
+}
