@@ -76,7 +76,8 @@ func newFixture(t *testing.T, f fixture, group, subscriber string) *fixture {
 	f.exec(`DELETE FROM events.outbox_owed; DELETE FROM events.outbox_subscriber;
 		DELETE FROM events.outbox; DELETE FROM events.outbox_action`)
 	f.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
-		VALUES ($1, $2, $3, $3, CASE $2 WHEN '' THEN 'infinity' ELSE '-infinity'::timestamptz END)`, subscriber, group, f.mail.Patterns)
+		VALUES ($1, $2, $3, $3, CASE $2 WHEN '' THEN 'infinity' ELSE '-infinity'::timestamptz END)`,
+		subscriber, group, f.mail.Patterns)
 	origin := &queue.Origin{HandlerContext: t.Context()}
 	err := f.db.Pool.QueryRow(t.Context(), `UPDATE events.outbox_subscriber SET registration = 77 FROM events.outbox_meta m
 		RETURNING registration, m.namespace, m.tableoid::bigint`).Scan(&origin.Registration, &origin.Namespace, &origin.TableOID)

@@ -1,13 +1,18 @@
 package fetch
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
 	"testing"
 	"unsafe"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller/internal/cursor"
 )
 
@@ -110,6 +115,15 @@ func TestPage(t *testing.T) {
 		notify()
 		_, err := f.Page(t.Context(), f.request(0))
 		wantEqual(t, "error after a reset", err, ErrReset)
+	})
+	run("a fetch fails if a proxy has moved the connection", func(t *testing.T, f *fixture) {
+		f.session.Pinned = pgsession.QueryFunc(func(context.Context, string, []any) (pgx.Rows, error) {
+			return nil, pgsession.ErrSessionChanged
+		})
+		_, err := f.Page(t.Context(), f.request(0))
+		if !errors.Is(err, pgsession.ErrSessionChanged) {
+			t.Errorf("error = %v, want %v", err, pgsession.ErrSessionChanged)
+		}
 	})
 	run("rows share the memory of their type's name", func(t *testing.T, f *fixture) {
 		f.insert(order, 1, 2)

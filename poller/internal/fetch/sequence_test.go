@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 func TestSequence(t *testing.T) {
@@ -40,20 +41,12 @@ func TestSequence(t *testing.T) {
 	run("only holders count as waiting to notify", func(t *testing.T, f *fixture) {
 		// Holding the real lock of NOTIFY would stall the other tests on the server.
 		const locks = `VALUES (9::bigint, '', false), (0, 'waiter', true), (0, 'stranger', true), (0, 'waiter', false)`
-		f.session.Queries = eventsdb.New(replacedQuery{f.conn, locks})
+		f.session.Queries = eventsdb.New(pgsession.QueryFunc(func(ctx context.Context, _ string, _ []any) (pgx.Rows, error) {
+			return f.conn.Query(ctx, locks)
+		}))
 		sequence, err := f.Sequence(t.Context())
 		must(t, err)
 		wantList(t, "Holders", sequence.Holders, "waiter")
 		wantEqual(t, "Notifying", sequence.Notifying, 1)
 	})
-}
-
-// replacedQuery runs sql in place of each query.
-type replacedQuery struct {
-	*pgx.Conn
-	sql string
-}
-
-func (q replacedQuery) Query(ctx context.Context, _ string, _ ...any) (pgx.Rows, error) {
-	return q.Conn.Query(ctx, q.sql)
 }

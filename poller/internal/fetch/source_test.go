@@ -18,13 +18,13 @@ func TestStates(t *testing.T) {
 		states int
 		err    error
 	}{
-		"an unchanged outbox has a state for each subscriber": {func(*fixture) {}, 1, nil},
-		"a cleared registration is not a reset":               {func(f *fixture) { f.exec(set + "registration = NULL") }, 1, nil},
-		"another registration is a reset":                     {func(f *fixture) { f.exec(set + "registration = 78") }, 0, ErrReset},
-		"a vanished subscriber is a reset":                    {func(f *fixture) { f.Subscribers = []string{"gone"} }, 0, ErrReset},
-		"another namespace is a reset":                        {func(f *fixture) { f.Origin.Namespace = uuid.Max }, 0, ErrReset},
-		"a restored schema is a reset":                        {func(f *fixture) { f.Origin.TableOID++ }, 0, ErrReset},
-		"a failed query is not a reset":                       {func(f *fixture) { f.FailAt(1) }, 0, pgtest.ErrInjected},
+		"an unchanged outbox is not a reset":    {func(*fixture) {}, 1, nil},
+		"a cleared registration is not a reset": {func(f *fixture) { f.exec(set + "registration = NULL") }, 1, nil},
+		"another registration is a reset":       {func(f *fixture) { f.exec(set + "registration = 78") }, 0, ErrReset},
+		"a vanished subscriber is a reset":      {func(f *fixture) { f.Subscribers = []string{"gone"} }, 0, ErrReset},
+		"another namespace is a reset":          {func(f *fixture) { f.Origin.Namespace = uuid.Max }, 0, ErrReset},
+		"a restored schema is a reset":          {func(f *fixture) { f.Origin.TableOID++ }, 0, ErrReset},
+		"a failed query is not a reset":         {func(f *fixture) { f.FailAt(1) }, 0, pgtest.ErrInjected},
 		"a worker without subscribers is never reset": {func(f *fixture) {
 			f.Subscribers = nil
 			f.Origin.Registration = 0

@@ -39,7 +39,7 @@ var (
 	giveUp     = &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}
 
 	// errLockTimeout spares a test the second for which the server waits for a lock.
-	errLockTimeout = &pgconn.PgError{Code: errtext.LockNotAvailable}
+	errLockTimeout = &pgconn.PgError{Code: errtext.LockNotAvailable, Message: "lock timeout"}
 )
 
 // fixture is a store and a stamper on a real database. Their clock is simulated, and stands still
@@ -134,14 +134,23 @@ func (f *fixture) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.
 		}
 		f.mu.Lock()
 		f.queries = append(f.queries, q)
+		endless := len(f.queries) > 500
 		f.mu.Unlock()
+		if endless {
+			panic(fmt.Sprintf("%s: got over 500 queries, want far fewer: %s runs in an endless loop", f.t.Name(), q.name))
+		}
 		if err := f.before(q); err != nil {
 			done, cancel := context.WithCancel(ctx)
 			cancel()
 			return failedContext{done, err}
 		}
 	}
-	return f.Faults.TraceQueryStart(ctx, conn, data)
+	traced := f.Faults.TraceQueryStart(ctx, conn, data)
+	if data.SQL == "commit" && traced.Err() != nil {
+		// pgx would only close the connection, and the next statement could still meet its locks.
+		_ = conn.PgConn().Exec(ctx, "ROLLBACK").Close()
+	}
+	return traced
 }
 
 // failedContext makes pgx return err instead of sending a statement.

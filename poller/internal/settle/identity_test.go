@@ -97,7 +97,7 @@ func TestOutcomeIsWrittenOnlyForItsOwnEvent(t *testing.T) {
 func TestSubscribersOfOneID(t *testing.T) {
 	t.Parallel()
 	run := scenarios(t, Target{Group: "shop", Subscribers: []string{"shop/mail", "shop/search"}})
-	run("the second may have fetched an event that the first one's has replaced", func(t *testing.T, f *fixture) {
+	run("a subscriber that has fetched the id's former event gets no bit", func(t *testing.T, f *fixture) {
 		for _, first := range f.insert(1, 2, 3) {
 			second := queue.Outcome{Row: new(*first.Row), Result: queue.Delivered}
 			second.Row.Subscriber = 1
@@ -110,13 +110,18 @@ func TestSubscribersOfOneID(t *testing.T) {
 			f.settle([]queue.Outcome{first, second})
 		}
 		wantList(t, "bits of the first", f.marked(), 1, 2, 3)
-		wantList(t, "bits of the second", selectAll[int64](f, "SELECT id FROM events.outbox, events.outbox_bit('shop/search', id)"), 1)
+		bits := selectAll[int64](f, "SELECT id FROM events.outbox, events.outbox_bit('shop/search', id)")
+		wantList(t, "bits of the second", bits, 1)
 	})
 }
 
 func TestConsecutiveIDsShareALookup(t *testing.T) {
 	t.Parallel()
-	first, last := identities{ids: []int64{1, 2, 3, 5, 7, 8}}.ranges()
+	var batch []queue.Outcome
+	for _, id := range []int64{1, 2, 2, 3, 5, 7, 8} { // Event 2 has two subscribers.
+		batch = append(batch, queue.Outcome{Row: &queue.Row{ID: id, Origin: &queue.Origin{}}})
+	}
+	first, last := identify(batch, nil).ranges()
 	wantList(t, "first ids", first, 1, 5, 7)
 	wantList(t, "last ids", last, 3, 5, 8)
 }

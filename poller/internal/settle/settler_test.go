@@ -226,7 +226,7 @@ func TestSettler(t *testing.T) {
 		wantEqual(t, "writes", b.writes, 1)
 		wantEqual(t, "unsettled outcomes", b.Unsettled(), 10)
 	})
-	run("only a locked event's outcome is written again, and new outcomes do not wait for it", func(t *testing.T, b *settlerFixture) {
+	run("only a locked event's outcome is written again, and it delays no other", func(t *testing.T, b *settlerFixture) {
 		var writes []string
 		b.write = func(_ context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
 			writes = append(writes, fmt.Sprint(ids(batch)))
@@ -241,6 +241,15 @@ func TestSettler(t *testing.T) {
 		b.cancelAndWait()
 		wantList(t, "writes", writes, "[1 2]", "[1 3]")
 		wantList(t, "unwritten outcomes", ids(b.takeUnwritten()), 1)
+	})
+	run("a rejection in the second half of a batch is reported", func(t *testing.T, b *settlerFixture) {
+		b.hookFailsFor.Store(2)
+		b.handle(1, dispatch.Delivered)
+		b.handle(2, dispatch.Delivered)
+		b.start()
+		synctest.Wait()
+		b.cancelAndWait()
+		wantError(t, b.Err(), errRejected)
 	})
 	for half, faults := range map[string][]string{"first": {"", "unavailable"}, "second": {"", "", "unavailable"}} {
 		run("an outage in the "+half+" half of a rejected batch ends the attempt", func(t *testing.T, b *settlerFixture) {

@@ -54,7 +54,7 @@ func (f *fixture) stampDuring(work func()) {
 func (f *fixture) stampFor(d time.Duration) {
 	ctx, cancel := context.WithCancel(f.t.Context())
 	defer cancel()
-	time.AfterFunc(d, cancel) // A deadline would also apply to real dials.
+	time.AfterFunc(d, cancel)
 	f.stamper.Run(ctx, nil)
 }
 

@@ -80,7 +80,7 @@ func TestStore(t *testing.T) {
 			wantList(t, "marked events", f.marked())
 			wantList(t, "failures", f.failures())
 		})
-		run("a write is repeated at once after a changed plan, and escaped after an encoding error", func(t *testing.T, f *fixture) {
+		run("a write is repeated after a changed plan, and escaped after an encoding error", func(t *testing.T, f *fixture) {
 			batch := f.insert(1, 2)
 			for i, code := range []string{cachedPlanChanged, errtext.UntranslatableCharacter} {
 				batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry, Error: "5 €"}

@@ -44,7 +44,8 @@ func TestSortOut(t *testing.T) {
 		for delay, want := range map[time.Duration]int64{
 			-time.Second: 0, 0: 0, time.Microsecond: 1, maxDelay: maxDelay.Microseconds(), math.MaxInt64: maxDelay.Microseconds(),
 		} {
-			m := PlanWrites([]queue.Outcome{newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})}, Rules{Subscribers: []string{"only"}, Columns: true})
+			retry := newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})
+			m := PlanWrites([]queue.Outcome{retry}, Rules{Subscribers: []string{"only"}, Columns: true})
 			if got := m.Retries.DelaysUs[0]; got != want {
 				t.Errorf("%s becomes %d µs, want %d", delay, got, want)
 			}
