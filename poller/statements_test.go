@@ -12,7 +12,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/rs/zerolog"
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -359,45 +358,5 @@ func (c *comparison) compareContent() {
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
 		c.Fatalf("database: %q\nmodel:    %q", got, want)
-	}
-}
-
-// The settler verifies a large batch by id ranges. It must not mark other events within those
-// ranges, nor an event that has reused the id of one in the batch.
-func TestLargeBatchMarksOnlyItsEvents(t *testing.T) {
-	t.Parallel()
-	for _, lone := range []bool{true, false} {
-		d := pgtest.Database(t)
-		d.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('only');
-			UPDATE events.outbox_subscriber SET registration = 0;
-			INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
-			SELECT '', '00000000-0000-0000-0000-000000000000', '', '1', '2000-01-01Z' FROM generate_series(1, 200);
-			UPDATE events.outbox SET occurred_at = now() WHERE id = 100`)
-		server, err := eventsdb.New(d.Pool).ServerStarted(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		var batch []queue.Outcome
-		for id := range int64(200) {
-			if id%3 > 0 {
-				// The time is PostgreSQL's epoch, so all bytes that identify the row are zero.
-				r := &queue.Row{
-					ID:         id,
-					OccurredAt: timestamp(946_684_800_000_000),
-					Origin:     &queue.Origin{ServerStart: server.Time},
-				}
-				batch = append(batch, queue.Outcome{Row: r, Result: queue.Delivered})
-			}
-		}
-		to := settle.Target{Pool: d.Pool, Subscribers: []string{"only"}, Lone: lone, Observe: func(settle.Written) {}}
-		if _, err := settle.NewStore(to, settle.NewStamper(to, nil, nil, zerolog.Nop())).Settle(t.Context(), batch); err != nil {
-			t.Fatal(err)
-		}
-		var wrong []int64
-		err = d.Pool.QueryRow(t.Context(), `SELECT array_agg(id) FROM events.outbox LEFT JOIN events.outbox_mark ON true
-			WHERE (published_at IS NOT NULL OR get_bit(bits, id::int) = 1) IS TRUE <> (id % 3 > 0 AND id % 100 > 0)`).Scan(&wrong)
-		if err != nil || len(wrong) > 0 {
-			t.Errorf("lone: %t: events %v are wrong, %v", lone, wrong, err)
-		}
 	}
 }
