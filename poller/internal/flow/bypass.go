@@ -33,8 +33,11 @@ func (b *bypass) hasCapacity() bool {
 
 // MayBypass reports whether e may start under the permit [Newest].
 func (c *Control) MayBypass(e Event) bool {
+	if e.Retry || e.ID <= c.bypass.horizon { // true for most of a backlog, and cheaper than the lookup
+		return false
+	}
 	_, refused := c.bypass.refused[e.Aggregate]
-	return !refused && !e.Retry && e.ID > c.bypass.horizon
+	return !refused
 }
 
 func (b *bypass) start(call Call) {
