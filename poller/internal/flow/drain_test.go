@@ -28,8 +28,8 @@ func TestDrainOutlastsAShortQuota(t *testing.T) {
 			}
 			w.publish(250, "A")
 			w.runUntil(time.Hour, w.givenUp)
-			if len(w.delivered) != 250 {
-				t.Errorf("%s, a window of %s: got %d events, want 250", f.name, window, len(w.delivered))
+			if w.delivered != 250 {
+				t.Errorf("%s, a window of %s: got %d events, want 250", f.name, window, w.delivered)
 			}
 		}
 	}

@@ -37,8 +37,8 @@ func TestAnyReceiver(t *testing.T) {
 		}
 		w.respond = func(Event) dispatch.Outcome { return ok }
 		w.run(3 * time.Hour)
-		if len(w.delivered) != int(w.lastID) || !w.Status().UnavailableSince.IsZero() {
-			t.Fatalf("%d of %d delivered, %+v", len(w.delivered), w.lastID, w.Status())
+		if w.delivered != int(w.lastID) || !w.Status().UnavailableSince.IsZero() {
+			t.Fatalf("%d of %d delivered, %+v", w.delivered, w.lastID, w.Status())
 		}
 	})
 }
@@ -58,8 +58,8 @@ func TestOutageUsesNoAttempts(t *testing.T) {
 			}
 			w.respond = func(Event) dispatch.Outcome { return ok }
 			w.run(2 * time.Second)
-			if len(w.delivered) != int(w.lastID) || w.counted > 0 {
-				t.Fatalf("%+v: %d of %d delivered, %d attempts", answer, len(w.delivered), w.lastID, w.counted)
+			if w.delivered != int(w.lastID) || w.counted > 0 {
+				t.Fatalf("%+v: %d of %d delivered, %d attempts", answer, w.delivered, w.lastID, w.counted)
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func TestGoodEventsPassBadOnes(t *testing.T) {
 			for i := range 50 {
 				w.publish(1, eventType)
 				w.run(3 * time.Second)
-				if len(w.delivered) != i+1 {
+				if w.delivered != i+1 {
 					t.Fatalf("%+v: event %d of type %s has not arrived", answer, i, eventType)
 				}
 			}
@@ -120,8 +120,8 @@ func TestFlappingKeepsTheLadder(t *testing.T) {
 			return ok
 		}
 		w.run(3 * time.Second)
-		if len(w.delivered) != int(w.lastID)-1 || w.stored[0].Failures != 1 || w.stored[0].at != w.notBefore[1] {
-			t.Fatalf("%d of %d delivered; %+v", len(w.delivered), w.lastID, w.stored)
+		if w.delivered != int(w.lastID)-1 || w.stored[0].Failures != 1 || w.stored[0].at != w.notBefore[1] {
+			t.Fatalf("%d of %d delivered; %+v", w.delivered, w.lastID, w.stored)
 		}
 	}
 }
@@ -152,8 +152,8 @@ func TestRecoversFromShortOutages(t *testing.T) {
 			w.run(seconds * time.Second)
 			w.respond = func(Event) dispatch.Outcome { return ok }
 			w.run(4 * time.Second)
-			if len(w.delivered) != 200 {
-				t.Errorf("%d slots, after %d s: %d delivered", slots, seconds, len(w.delivered))
+			if w.delivered != 200 {
+				t.Errorf("%d slots, after %d s: %d delivered", slots, seconds, w.delivered)
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -73,10 +74,11 @@ func newExperiment(t *testing.T, r receiver, workload string, seed uint64) *expe
 		if x.now < x.pauseEnd {
 			x.pausedCalls++
 		}
-		for i, f := range r {
+		for i := range r {
 			if x.healthy || !fails[i](e, x.now) {
 				continue
 			}
+			f := r[i]
 			took = x.latency + time.Duration(random.Int64N(int64(x.latency)))
 			if f.hangs {
 				took = timeout
@@ -113,13 +115,13 @@ func newExperiment(t *testing.T, r receiver, workload string, seed uint64) *expe
 
 // deliveries runs the workload for d, and returns the number of events delivered in that time.
 func (x *experiment) deliveries(d time.Duration) int {
-	before := len(x.delivered)
+	before := x.delivered
 	for range d / tick {
 		end := x.now + tick
 		x.workload(x.simulation)
 		x.runUntil(end-x.now, never)
 	}
-	return len(x.delivered) - before
+	return x.delivered - before
 }
 
 // speedAfterRecovery ends the faults, waits for as long as a recovery may take, and returns the
@@ -164,6 +166,20 @@ func (r receiver) with502() receiver {
 	return twin
 }
 
+// baselines caches the results of deliveredTo, because many receivers have the same twin with 502.
+var baselines sync.Map
+
+// deliveredTo returns the number of events that r accepts while its faults last.
+func deliveredTo(t *testing.T, r receiver, workload string, seed uint64) int {
+	key := fmt.Sprintf("%#v, %s, %d", r, workload, seed)
+	delivered, known := baselines.Load(key)
+	if !known {
+		delivered = newExperiment(t, r, workload, seed).delivered
+		baselines.Store(key, delivered)
+	}
+	return delivered.(int)
+}
+
 // TestProperties checks the five properties of the package comment. With -v it prints a table.
 func TestProperties(t *testing.T) {
 	t.Parallel()
@@ -180,7 +196,7 @@ func TestProperties(t *testing.T) {
 func checkProperties(t *testing.T, r receiver, workload string, seed uint64, fullSpeed int) {
 	name := fmt.Sprintf("seed %d, %s, %v", seed, workload, r)
 	x := newExperiment(t, r, workload, seed)
-	delivered := len(x.delivered)
+	delivered := x.delivered
 	calls := x.requests
 	refusals := x.refusals
 	speed := x.speedAfterRecovery()
@@ -196,7 +212,7 @@ func checkProperties(t *testing.T, r receiver, workload string, seed uint64, ful
 		t.Errorf("pause: %s: %d calls started during a pause", name, x.pausedCalls)
 	}
 	if twin := r.with502(); twin != nil {
-		with502 := len(newExperiment(t, twin, workload, seed).delivered)
+		with502 := deliveredTo(t, twin, workload, seed)
 		if delivered < with502*8/10 {
 			t.Errorf("slowdown: %s: %d delivered, but %d with 502", name, delivered, with502)
 		}
@@ -239,9 +255,9 @@ func TestUnrelated503sKeepTheRate(t *testing.T) {
 	for seed := range 6 * *seeds {
 		for _, status := range []failure{status429, pausing429, status503} {
 			limit := fault{overLimit, status, 50}
-			alone := len(newExperiment(t, receiver{limit}, "backlog", seed).delivered)
+			alone := newExperiment(t, receiver{limit}, "backlog", seed).delivered
 			for _, r := range []receiver{{limit, {atRandom, status503, 25}}, {{ofTenant, status503, 10}, limit}} {
-				delivered := len(newExperiment(t, r, "backlog", seed).delivered)
+				delivered := newExperiment(t, r, "backlog", seed).delivered
 				if delivered < alone/2 {
 					t.Errorf("seed %d, %v: %d delivered, but %d with the limit alone", seed, r, delivered, alone)
 				}

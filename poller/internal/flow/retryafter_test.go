@@ -54,14 +54,14 @@ func TestRetryAfterOfOneTenant(t *testing.T) {
 	for seed := range *seeds {
 		for _, workload := range []string{"steady", "backlog"} {
 			healthy := newExperiment(t, nil, workload, seed)
-			events := len(healthy.delivered)
+			events := healthy.delivered
 			fullSpeed := healthy.speedAfterRecovery()
 			for _, f := range append([]failure{postponed}, delaying503s...) {
 				for _, share := range []int{50, 80, 90} {
 					r := receiver{{ofTenant, f, share}}
 					name := fmt.Sprintf("seed %d, %s, %v", seed, workload, r)
 					x := newExperiment(t, r, workload, seed)
-					delivered := len(x.delivered)
+					delivered := x.delivered
 					t.Logf("%-40s %6d delivered, %6d calls", name, delivered, x.requests)
 
 					others := events * (100 - share) / 100

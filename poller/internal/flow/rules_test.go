@@ -139,7 +139,7 @@ func (s *scenario) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outc
 // waiting returns the number of undelivered healthy events. It excludes aggregates that wait for a
 // retry after a counted attempt.
 func (s *scenario) waiting() int {
-	n := int(s.lastID) - len(s.classes) - len(s.delivered)
+	n := int(s.lastID) - len(s.classes) - s.delivered
 	for _, e := range s.stored {
 		if s.classes[e.ID] == healthy && e.Failures > 0 {
 			n -= 1 + len(s.behind[e.Aggregate])
@@ -228,8 +228,8 @@ func TestRestartsInAnOutageUseNoAttempts(t *testing.T) {
 				}
 				w.respond = func(Event) dispatch.Outcome { return ok }
 				w.run(2 * time.Second)
-				if w.counted > 0 || len(w.delivered) != events {
-					t.Errorf("%+v, %d slots: %d attempts, %d of %d delivered", answer, slots, w.counted, len(w.delivered), events)
+				if w.counted > 0 || w.delivered != events {
+					t.Errorf("%+v, %d slots: %d attempts, %d of %d delivered", answer, slots, w.counted, w.delivered, events)
 				}
 			}
 		}
@@ -279,8 +279,8 @@ func TestCrashLoopUsesNoAttempts(t *testing.T) {
 		w.run(3 * time.Second)
 		up = true
 		w.run(time.Hour)
-		if w.counted > 0 || len(w.delivered) != 1 {
-			t.Errorf("%d events: %d attempts, %d delivered", events, w.counted, len(w.delivered))
+		if w.counted > 0 || w.delivered != 1 {
+			t.Errorf("%d events: %d attempts, %d delivered", events, w.counted, w.delivered)
 		}
 	}
 }

@@ -2,13 +2,21 @@ package flow
 
 import (
 	"encoding/binary"
+	"runtime/debug"
 	"slices"
+	"sort"
+	"testing"
 	"time"
 
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
 )
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800) // The simulations keep so little memory that the collector would never rest.
+	m.Run()
+}
 
 // These are the outcomes that the dispatcher produces for typical responses of a receiver.
 var (
@@ -42,13 +50,14 @@ type simulation struct {
 	now, pausedUntil time.Duration
 	fresh, retries   []Event              // events that are ready to start
 	behind           map[[16]byte][]Event // events behind each aggregate's first one
-	running, stored  []timedEvent         // calls and stored retries, sorted by time
+	running, stored  []*timedEvent        // calls and stored retries, sorted by time
+	spare            []*timedEvent        // for reuse, because the tests make millions of calls
 	turn             int
 	lastID           int64
 	requests         int
 	counted          int                     // number of counted attempts
 	notBefore        map[int64]time.Duration // earliest next counted attempt, by event id
-	delivered        map[int64]time.Duration
+	delivered        int
 }
 
 // timedEvent is either a running call with its end time, or a stored retry with its due time.
@@ -66,7 +75,6 @@ func newSimulation(t rapid.TB) *simulation {
 		latency:   5 * time.Millisecond,
 		behind:    make(map[[16]byte][]Event),
 		notBefore: make(map[int64]time.Duration),
-		delivered: make(map[int64]time.Duration),
 	}
 }
 
@@ -114,7 +122,7 @@ func (w *simulation) restart() {
 
 // run advances the simulation by d, or until all events are delivered.
 func (w *simulation) run(d time.Duration) {
-	w.runUntil(d, func() bool { return len(w.delivered) == int(w.lastID) })
+	w.runUntil(d, func() bool { return w.delivered == int(w.lastID) })
 }
 
 func (w *simulation) runUntil(d time.Duration, done func() bool) {
@@ -124,9 +132,11 @@ func (w *simulation) runUntil(d time.Duration, done func() bool) {
 			c := w.running[0]
 			w.running = w.running[1:]
 			w.end(c)
+			w.spare = append(w.spare, c)
 		}
 		for len(w.stored) > 0 && w.stored[0].at <= w.now {
 			w.enqueue(w.stored[0].Event)
+			w.spare = append(w.spare, w.stored[0])
 			w.stored = w.stored[1:]
 		}
 		if done() {
@@ -139,7 +149,7 @@ func (w *simulation) runUntil(d time.Duration, done func() bool) {
 		} else if len(w.fresh)+len(w.retries) > 0 && len(w.running) == 0 {
 			w.t.Fatalf("events wait, and nothing will start them")
 		}
-		for _, list := range [][]timedEvent{w.running, w.stored} {
+		for _, list := range [][]*timedEvent{w.running, w.stored} {
 			if len(list) > 0 {
 				next = min(next, list[0].at)
 			}
@@ -150,8 +160,9 @@ func (w *simulation) runUntil(d time.Duration, done func() bool) {
 
 // start starts every permitted call. It returns the time at which more may start, if that is known.
 func (w *simulation) start() (later time.Time) {
+	now := noon.Add(w.now)
 	for len(w.fresh)+len(w.retries) > 0 && len(w.running) < w.slots {
-		p, later := w.Permit(noon.Add(w.now))
+		p, later := w.Permit(now)
 		e, found := w.take(p)
 		if !found {
 			return later
@@ -160,13 +171,13 @@ func (w *simulation) start() (later time.Time) {
 			w.t.Fatalf("a call at %s, in a pause until %s", w.now, w.pausedUntil)
 		}
 		w.requests++
-		call := w.Start(p, noon.Add(w.now))
+		call := w.Start(p, now)
 		outcome := w.respond(e)
 		c := timedEvent{Event: e, at: w.now + w.latency, call: call, outcome: outcome}
 		if w.delay != nil {
 			c.at += w.delay()
 		}
-		w.running = insert(w.running, c)
+		w.running = w.insert(w.running, c)
 	}
 	return later
 }
@@ -201,17 +212,27 @@ func (w *simulation) take(p Permit) (e Event, found bool) {
 		list = &w.retries
 	}
 	e = (*list)[i]
-	copy((*list)[1:], (*list)[:i])
-	*list = (*list)[1:]
+	*list = without(*list, i)
 	return e, true
+}
+
+// without removes the event at index i, and moves only the shorter side of the list.
+func without(list []Event, i int) []Event {
+	if i >= len(list)/2 {
+		return slices.Delete(list, i, i+1)
+	}
+	copy(list[1:], list[:i])
+	return list[1:]
 }
 
 // ready yields the events that can start. Like the real queue, it holds a limited number in memory.
 func (w *simulation) ready(yield func(int, Event) bool) {
 	const memory = 2000
-	for i, e := range w.fresh {
-		inMemory := i < memory || i >= len(w.fresh)-w.slots
-		if inMemory && !yield(i, e) {
+	for i := 0; i < len(w.fresh); i++ {
+		if i == memory {
+			i = max(i, len(w.fresh)-w.slots) // the newest events are in memory too
+		}
+		if !yield(i, w.fresh[i]) {
 			return
 		}
 	}
@@ -222,7 +243,7 @@ func (w *simulation) ready(yield func(int, Event) bool) {
 	}
 }
 
-func (w *simulation) end(c timedEvent) {
+func (w *simulation) end(c *timedEvent) {
 	e := c.Event
 	o := c.outcome
 	now := noon.Add(w.now)
@@ -233,7 +254,9 @@ func (w *simulation) end(c timedEvent) {
 	if c.outcome != o {
 		w.t.Fatalf("%+v was changed to %+v", o, c.outcome)
 	}
-	w.pausedUntil = max(w.pausedUntil, w.throttle.pausedUntil.Sub(noon))
+	if !w.throttle.pausedUntil.IsZero() {
+		w.pausedUntil = max(w.pausedUntil, w.throttle.pausedUntil.Sub(noon))
+	}
 	if w.ended != nil {
 		w.ended(e, o, stored)
 	}
@@ -253,7 +276,7 @@ func (w *simulation) end(c timedEvent) {
 }
 
 func (w *simulation) deliver(e Event) {
-	w.delivered[e.ID] = w.now
+	w.delivered++
 	waiting := w.behind[e.Aggregate]
 	if len(waiting) == 0 {
 		delete(w.behind, e.Aggregate)
@@ -276,11 +299,11 @@ func (w *simulation) store(e Event, o dispatch.Outcome, stored *dispatch.Outcome
 		e.Failures++
 		w.counted++
 	}
-	w.stored = insert(w.stored, timedEvent{Event: e, at: w.now + stored.Delay, outcome: o})
+	w.stored = w.insert(w.stored, timedEvent{Event: e, at: w.now + stored.Delay, outcome: o})
 }
 
 func (w *simulation) recall(r Recall) {
-	i := slices.IndexFunc(w.stored, func(s timedEvent) bool { return r == Recall{s.ID, s.Failures} })
+	i := slices.IndexFunc(w.stored, func(s *timedEvent) bool { return r == Recall{s.ID, s.Failures} })
 	if i < 0 {
 		return
 	}
@@ -292,10 +315,14 @@ func (w *simulation) recall(r Recall) {
 	w.enqueue(s.Event)
 }
 
-func insert(list []timedEvent, t timedEvent) []timedEvent {
-	i := len(list)
-	for i > 0 && list[i-1].at > t.at {
-		i--
+// insert adds t to a sorted list, after the entries of the same time.
+func (w *simulation) insert(list []*timedEvent, t timedEvent) []*timedEvent {
+	if len(w.spare) == 0 {
+		w.spare = append(w.spare, new(timedEvent))
 	}
-	return slices.Insert(list, i, t)
+	entry := w.spare[len(w.spare)-1]
+	w.spare = w.spare[:len(w.spare)-1]
+	*entry = t
+	i := sort.Search(len(list), func(i int) bool { return list[i].at > t.at })
+	return slices.Insert(list, i, entry)
 }

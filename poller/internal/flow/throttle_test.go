@@ -192,8 +192,8 @@ func TestThrottlingEnds(t *testing.T) {
 		}
 		w.respond = func(Event) dispatch.Outcome { return ok }
 		w.run(15 * time.Second)
-		if len(w.delivered) < 4990 {
-			t.Errorf("pause %s: %d delivered", pause, len(w.delivered))
+		if w.delivered < 4990 {
+			t.Errorf("pause %s: %d delivered", pause, w.delivered)
 		}
 		for range 2 {
 			w.now += maxWait
@@ -273,7 +273,7 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 				tenant := func(aggregate int64) { throttled[w.publishFor(aggregate, "A")] = true }
 				publish(w, others, tenant, func() { w.publish(1, "A") })
 				began := w.now
-				w.runUntil(time.Hour, func() bool { return len(w.delivered) == others })
+				w.runUntil(time.Hour, func() bool { return w.delivered == others })
 
 				pause := refusal.Pause
 				if pause == 0 { // allow time for a probe and its retest
@@ -392,8 +392,8 @@ func TestInheritedRetryPausesNoOthers(t *testing.T) {
 	w.run(time.Minute)
 	w.restart()
 	w.run(5 * time.Second)
-	if len(w.delivered) != 499 {
-		t.Errorf("%d delivered", len(w.delivered))
+	if w.delivered != 499 {
+		t.Errorf("%d delivered", w.delivered)
 	}
 }
 
@@ -417,8 +417,8 @@ func TestProbesFindOthersAmongATenantsEvents(t *testing.T) {
 			w.publish(1, "A")
 			w.run(250 * time.Millisecond)
 		}
-		if len(w.delivered) < len(others)-4 {
-			t.Errorf("%+v: %d of %d live events have arrived", refusal, len(w.delivered), len(others))
+		if w.delivered < len(others)-4 {
+			t.Errorf("%+v: %d of %d live events have arrived", refusal, w.delivered, len(others))
 		}
 
 		w = newSimulation(t)
@@ -429,9 +429,9 @@ func TestProbesFindOthersAmongATenantsEvents(t *testing.T) {
 			return refusal
 		}
 		w.publish(220, "A")
-		w.runUntil(2*time.Minute, func() bool { return len(w.delivered) == 20 })
-		if len(w.delivered) < 20 {
-			t.Errorf("%+v: %d of 20 events of the backlog have arrived", refusal, len(w.delivered))
+		w.runUntil(2*time.Minute, func() bool { return w.delivered == 20 })
+		if w.delivered < 20 {
+			t.Errorf("%+v: %d of 20 events of the backlog have arrived", refusal, w.delivered)
 		}
 	}
 }
@@ -457,7 +457,7 @@ func TestQuickRefusalsAmongSlowSuccesses(t *testing.T) {
 					return took > 0
 				}, tooMany(0))
 				w.publish(events, "A")
-				w.runUntil(time.Hour, func() bool { return len(w.delivered) >= events*99/100 })
+				w.runUntil(time.Hour, func() bool { return w.delivered >= events*99/100 })
 				least := events * success / time.Duration(w.slots)
 				if w.now > least*10/8+time.Second {
 					t.Errorf("seed %d, %d%%: %s, but %s without refusals", seed, percent, w.now, least)
@@ -526,9 +526,11 @@ func TestTenantWithAQuotaPausesNoOthers(t *testing.T) {
 	for range 200 {
 		began := w.now
 		id := w.publishFor(-w.lastID, "A")
+		arrived := false
+		w.ended = func(e Event, o dispatch.Outcome, _ *dispatch.Outcome) { arrived = arrived || (e.ID == id && o == ok) }
 		w.run(500 * time.Millisecond)
-		if _, arrived := w.delivered[id]; !arrived && began > 3*pause {
-			t.Fatalf("the event of %s waits", began)
+		if !arrived && began > 3*pause {
+			t.Fatalf("another tenant's event of %s still waits, want it delivered within 500 ms", began)
 		}
 	}
 }
