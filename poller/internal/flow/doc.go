@@ -96,6 +96,8 @@
 // failures; the subscriber is at full speed within 10 seconds of a recovery; and the refusals per
 // delivered event are bounded, also if they cost the receiver work.
 //
+// The examples of single rules make their calls one by one, with the fixture in driver_test.go.
+//
 // Invariants:
 //
 //  1. No call starts during a pause, or in excess of the configured rate.

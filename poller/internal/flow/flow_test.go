@@ -26,7 +26,7 @@ func TestAnyReceiver(t *testing.T) {
 			list := rapid.SliceOfN(answers, 1, 3).Draw(t, "answers")
 			w.respond = func(e Event) dispatch.Outcome {
 				if limit > 0 && (w.now-last).Seconds() < 0.999/limit {
-					t.Fatalf("calls at %s and %s", last, w.now)
+					t.Fatalf("calls start at %s and %s, want at most %g a second (invariant 1)", last, w.now, limit)
 				}
 				last = w.now
 				return list[int(e.ID)%len(list)]
@@ -37,8 +37,11 @@ func TestAnyReceiver(t *testing.T) {
 		}
 		w.respond = func(Event) dispatch.Outcome { return ok }
 		w.run(3 * time.Hour)
-		if w.delivered != int(w.lastID) || !w.Status().UnavailableSince.IsZero() {
-			t.Fatalf("%d of %d delivered, %+v", w.delivered, w.lastID, w.Status())
+		if w.delivered != int(w.lastID) {
+			t.Fatalf("%d delivered, want all %d: the receiver works again; status %+v", w.delivered, w.lastID, w.Status())
+		}
+		if !w.Status().UnavailableSince.IsZero() {
+			t.Fatalf("status = %+v, want an available receiver: it has accepted all events", w.Status())
 		}
 	})
 }
@@ -53,13 +56,19 @@ func TestOutageUsesNoAttempts(t *testing.T) {
 			w.publish(250, "A")
 			w.publish(250, "B")
 			w.run(time.Minute)
-			if w.requests > most || w.Status().UnavailableSince.IsZero() {
-				t.Fatalf("%+v: %d requests, %+v", answer, w.requests, w.Status())
+			if w.requests > most {
+				t.Fatalf("%+v: got %d requests in a minute of outage, want at most %d", answer, w.requests, most)
+			}
+			if w.Status().UnavailableSince.IsZero() {
+				t.Fatalf("%+v: status = %+v, want an unavailable receiver", answer, w.Status())
 			}
 			w.respond = func(Event) dispatch.Outcome { return ok }
 			w.run(2 * time.Second)
-			if w.delivered != int(w.lastID) || w.counted > 0 {
-				t.Fatalf("%+v: %d of %d delivered, %d attempts", answer, w.delivered, w.lastID, w.counted)
+			if w.delivered != int(w.lastID) {
+				t.Fatalf("%+v: %d delivered 2 s after the outage, want all %d", answer, w.delivered, w.lastID)
+			}
+			if w.counted > 0 {
+				t.Fatalf("%+v: the outage used %d attempts, want 0", answer, w.counted)
 			}
 		}
 	}
@@ -84,8 +93,11 @@ func TestGoodEventsPassBadOnes(t *testing.T) {
 					t.Fatalf("%+v: event %d of type %s has not arrived", answer, i, eventType)
 				}
 			}
-			if !answer.Free && (!w.Unrestricted() || w.counted != 500) {
-				t.Errorf("%+v, type %s: %d attempts of 500 bad events, %+v", answer, eventType, w.counted, w.Status())
+			if !answer.Free && w.counted != 500 {
+				t.Errorf("%+v, type %s: got %d attempts, want one for each of 500 bad events", answer, eventType, w.counted)
+			}
+			if !answer.Free && !w.Unrestricted() {
+				t.Errorf("%+v, type %s: calls are restricted (%+v), want full speed", answer, eventType, w.Status())
 			}
 		}
 	}
@@ -97,8 +109,11 @@ func TestFailuresOfTwoAggregatesAreNoOutage(t *testing.T) {
 	w.respond = func(Event) dispatch.Outcome { return badGateway }
 	w.publish(2, "A")
 	w.run(20 * time.Hour)
-	if !w.Unrestricted() || w.counted != 40 {
-		t.Errorf("%d attempts, %+v", w.counted, w.Status())
+	if w.counted != 40 {
+		t.Errorf("got %d attempts, want 40: one an hour for each event", w.counted)
+	}
+	if !w.Unrestricted() {
+		t.Errorf("calls are restricted (%+v), want a closed breaker", w.Status())
 	}
 }
 
@@ -120,8 +135,14 @@ func TestFlappingKeepsTheLadder(t *testing.T) {
 			return ok
 		}
 		w.run(3 * time.Second)
-		if w.delivered != int(w.lastID)-1 || w.stored[0].Failures != 1 || w.stored[0].at != w.notBefore[1] {
-			t.Fatalf("%d of %d delivered; %+v", w.delivered, w.lastID, w.stored)
+		if w.delivered != int(w.lastID)-1 {
+			t.Fatalf("%d of %d delivered, want all but the bad event", w.delivered, w.lastID)
+		}
+		if w.stored[0].Failures != 1 {
+			t.Fatalf("the bad event has used %d attempts, want 1: its retry delay has not elapsed", w.stored[0].Failures)
+		}
+		if w.stored[0].at != w.notBefore[1] {
+			t.Fatalf("the bad event is due at %s, want its original time, %s", w.stored[0].at, w.notBefore[1])
 		}
 	}
 }
@@ -135,7 +156,7 @@ func TestParkedEventGetsNoErrorOfAnother(t *testing.T) {
 	w.publish(20, "Paid")
 	w.run(time.Second)
 	if o := w.Park(Event{ID: 21, Kind: Kind{Type: "Paid"}}, noon); o == nil || o.Error != parkedError {
-		t.Errorf("%+v", o)
+		t.Errorf("parked as %+v, want the error %q: the real one can quote another aggregate", o, parkedError)
 	}
 }
 
@@ -153,7 +174,7 @@ func TestRecoversFromShortOutages(t *testing.T) {
 			w.respond = func(Event) dispatch.Outcome { return ok }
 			w.run(4 * time.Second)
 			if w.delivered != 200 {
-				t.Errorf("%d slots, after %d s: %d delivered", slots, seconds, w.delivered)
+				t.Errorf("%d slots, an outage of %d s: %d delivered 4 s later, want all 200", slots, seconds, w.delivered)
 			}
 		}
 	}
@@ -202,8 +223,12 @@ func TestOutageIsNotReportedAsALimit(t *testing.T) {
 			w.limit(func(now time.Duration) bool { return now > time.Minute }, overloaded)
 			w.publish(events, "A")
 			w.runUntil(2*time.Minute, func() bool { return w.Status().Rate > 0 })
-			if s := w.Status(); s.Rate > 0 || s.Recoveries != 1 {
-				t.Errorf("%d slots, %d events: %+v after %s", slots, events, s, w.now)
+			s := w.Status()
+			if s.Rate > 0 {
+				t.Errorf("%d slots, %d events: a limit of %g is reported after %s, want none", slots, events, s.Rate, w.now)
+			}
+			if s.Recoveries != 1 {
+				t.Errorf("%d slots, %d events: got %d recoveries, want 1", slots, events, s.Recoveries)
 			}
 		}
 	}

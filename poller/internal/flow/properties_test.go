@@ -205,23 +205,27 @@ func checkProperties(t *testing.T, r receiver, workload string, seed uint64, ful
 	}
 
 	if x.counted > 0 && !r.mayUseAttempts() {
-		t.Errorf("attempts: %s: %d were used", name, x.counted)
+		t.Errorf("attempts: %s: %d were used, want 0", name, x.counted)
 	}
 	// The simulation itself checks that each refused event waits for its own pause.
 	if x.pausedCalls > 0 {
-		t.Errorf("pause: %s: %d calls started during a pause", name, x.pausedCalls)
+		t.Errorf("pause: %s: %d calls started during a pause, want 0", name, x.pausedCalls)
 	}
 	if twin := r.with502(); twin != nil {
 		with502 := deliveredTo(t, twin, workload, seed)
 		if delivered < with502*8/10 {
-			t.Errorf("slowdown: %s: %d delivered, but %d with 502", name, delivered, with502)
+			t.Errorf("slowdown: %s: %d delivered, want at least 80%% of the %d with 502", name, delivered, with502)
 		}
 	}
 	if refusals > refusalsPerEvent*delivered+spareRefusals {
-		t.Errorf("pressure: %s: %d refusals for %d events", name, refusals, delivered)
+		t.Errorf("pressure: %s: %d refusals for %d events, want at most %d each and %d more",
+			name, refusals, delivered, refusalsPerEvent, spareRefusals)
 	}
-	if speed < fullSpeed*8/10 || len(x.stored) > 0 {
-		t.Errorf("recovery: %s: %d events a second of %d, and %d retries are not due", name, speed, fullSpeed, len(x.stored))
+	if speed < fullSpeed*8/10 {
+		t.Errorf("recovery: %s: %d events a second, want at least 80%% of %d", name, speed, fullSpeed)
+	}
+	if len(x.stored) > 0 {
+		t.Errorf("recovery: %s: %d retries are not due yet, want 0", name, len(x.stored))
 	}
 }
 

@@ -124,8 +124,12 @@ func (s *scenario) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outc
 		must = s.failedBefore[e.ID] && len(s.failing) < downAggregates && !inOutage && !early && stored != nil
 		mustNot = !s.everFailed[e.ID] && !e.Retry || inOutage || early
 	}
-	if must && !counts || mustNot && counts {
-		s.t.Fatalf("at %s, %+v of %+v is stored as %+v", s.now, o, e, stored)
+	if must && !counts {
+		s.t.Fatalf("at %s, %+v of %+v is stored as %+v, want a counted attempt (rules 1 and 5)", s.now, o, e, stored)
+	}
+	if mustNot && counts {
+		s.t.Fatalf("at %s, %+v of %+v counts, want a free retry (rules 2 to 5; in an outage: %t, recalled: %t)",
+			s.now, o, e, inOutage, early)
 	}
 	if o.Unavailable && !o.Free {
 		s.everFailed[e.ID] = true
@@ -187,7 +191,7 @@ func TestRules(t *testing.T) {
 			s.runUntil(time.Duration(rapid.IntRange(1, 30).Draw(t, "seconds"))*time.Second, never)
 		}
 		if unclearOutages == 0 && s.healthyAttempts() > 0 {
-			t.Fatalf("healthy events have used %d attempts", s.healthyAttempts())
+			t.Fatalf("healthy events have used %d attempts, want 0: no outage was ambiguous", s.healthyAttempts())
 		}
 
 		s.outage = nil
@@ -202,10 +206,10 @@ func TestRules(t *testing.T) {
 			s.runUntil(time.Minute, never)
 		}
 		if s.waiting() > 0 {
-			t.Fatalf("%d healthy events have not arrived, %+v", s.waiting(), s.Status())
+			t.Fatalf("%d healthy events still wait, want 0: the receiver accepts them; status %+v", s.waiting(), s.Status())
 		}
 		if s.uncharged() > 0 {
-			t.Fatalf("%d bad events have used no attempt, %+v", s.uncharged(), s.Status())
+			t.Fatalf("%d bad events have used no attempt, want 0: they would never be dead; status %+v", s.uncharged(), s.Status())
 		}
 	})
 }
@@ -228,8 +232,11 @@ func TestRestartsInAnOutageUseNoAttempts(t *testing.T) {
 				}
 				w.respond = func(Event) dispatch.Outcome { return ok }
 				w.run(2 * time.Second)
-				if w.counted > 0 || w.delivered != events {
-					t.Errorf("%+v, %d slots: %d attempts, %d of %d delivered", answer, slots, w.counted, w.delivered, events)
+				if w.counted > 0 {
+					t.Errorf("%+v, %d slots: the outage used %d attempts, want 0", answer, slots, w.counted)
+				}
+				if w.delivered != events {
+					t.Errorf("%+v, %d slots: %d delivered after the outage, want %d", answer, slots, w.delivered, events)
 				}
 			}
 		}
@@ -256,7 +263,7 @@ func TestRestartsCountTheAttemptsOfBadEvents(t *testing.T) {
 				w.run(2 * time.Second)
 			}
 			if w.counted != badEvents {
-				t.Errorf("%+v: %d attempts of %d events", answer, w.counted, badEvents)
+				t.Errorf("%+v: got %d attempts, want one for each of %d bad events", answer, w.counted, badEvents)
 			}
 		}
 	}
@@ -279,8 +286,11 @@ func TestCrashLoopUsesNoAttempts(t *testing.T) {
 		w.run(3 * time.Second)
 		up = true
 		w.run(time.Hour)
-		if w.counted > 0 || w.delivered != 1 {
-			t.Errorf("%d events: %d attempts, %d delivered", events, w.counted, w.delivered)
+		if w.counted > 0 {
+			t.Errorf("%d events: got %d attempts, want 0: the receiver is down", events, w.counted)
+		}
+		if w.delivered != 1 {
+			t.Errorf("%d events: %d delivered, want the one between the crashes", events, w.delivered)
 		}
 	}
 }
@@ -298,8 +308,11 @@ func TestTypeThatAlwaysFailsIsNoOutage(t *testing.T) {
 	w.publish(1, "A")
 	w.publish(99, "Broken")
 	w.run(5 * time.Second)
-	if w.counted != 100 || !w.Unrestricted() {
-		t.Errorf("%d attempts, %+v", w.counted, w.Status())
+	if w.counted != 100 {
+		t.Errorf("got %d attempts, want one for each of 100 broken events", w.counted)
+	}
+	if !w.Unrestricted() {
+		t.Errorf("calls are restricted (%+v), want full speed: another type succeeds", w.Status())
 	}
 }
 
@@ -313,10 +326,13 @@ func TestForgottenFailuresCount(t *testing.T) {
 	}
 	for id := range int64(maxTracked + 1) {
 		if fail(Event{ID: 1 + id}) {
-			t.Fatalf("the first failure of event %d counts", 1+id)
+			t.Fatalf("the first failure of event %d counts, want it free (rule 5)", 1+id)
 		}
 	}
-	if !fail(Event{ID: 1, Retry: true}) {
-		t.Error("the second failure does not count")
+	for id := range int64(maxTracked + 1) { // The history has dropped a random one.
+		counts := fail(Event{ID: 1 + id, Retry: true})
+		if !counts {
+			t.Fatalf("the second failure of event %d is free, want it counted: other events succeed", 1+id)
+		}
 	}
 }

@@ -147,7 +147,7 @@ func (w *simulation) runUntil(d time.Duration, done func() bool) {
 		if !later.IsZero() {
 			next = min(next, later.Sub(noon))
 		} else if len(w.fresh)+len(w.retries) > 0 && len(w.running) == 0 {
-			w.t.Fatalf("events wait, and nothing will start them")
+			w.t.Fatalf("at %s, events wait without a running call or a time to ask again, want one of them (invariant 3)", w.now)
 		}
 		for _, list := range [][]*timedEvent{w.running, w.stored} {
 			if len(list) > 0 {
@@ -168,7 +168,7 @@ func (w *simulation) start() (later time.Time) {
 			return later
 		}
 		if w.now < w.pausedUntil {
-			w.t.Fatalf("a call at %s, in a pause until %s", w.now, w.pausedUntil)
+			w.t.Fatalf("a call starts at %s, want none before the pause ends at %s (invariant 1)", w.now, w.pausedUntil)
 		}
 		w.requests++
 		call := w.Start(p, now)
@@ -252,7 +252,7 @@ func (w *simulation) end(c *timedEvent) {
 	}
 	stored := w.Ended(c.call, e, &c.outcome, now)
 	if c.outcome != o {
-		w.t.Fatalf("%+v was changed to %+v", o, c.outcome)
+		w.t.Fatalf("Ended changed its argument to %+v, want it to remain %+v", c.outcome, o)
 	}
 	if !w.throttle.pausedUntil.IsZero() {
 		w.pausedUntil = max(w.pausedUntil, w.throttle.pausedUntil.Sub(noon))
@@ -262,7 +262,7 @@ func (w *simulation) end(c *timedEvent) {
 	}
 	switch {
 	case stored == nil && o.Pause > 0:
-		w.t.Fatalf("%+v is repeated without its pause", o)
+		w.t.Fatalf("%+v is requeued, want a stored retry: the event must wait for its pause", o)
 	case stored == nil:
 		w.enqueue(e)
 	case stored.Kind == dispatch.Delivered:
@@ -288,12 +288,12 @@ func (w *simulation) deliver(e Event) {
 
 func (w *simulation) store(e Event, o dispatch.Outcome, stored *dispatch.Outcome) {
 	if stored.Delay < o.Pause {
-		w.t.Fatalf("%+v is retried after %s", o, stored.Delay)
+		w.t.Fatalf("%+v is retried after %s, want at least its pause", o, stored.Delay)
 	}
 	e.Retry = true
 	if !stored.Free {
 		if w.now < w.notBefore[e.ID] {
-			w.t.Fatalf("an attempt of %+v counts at %s, before %s", e, w.now, w.notBefore[e.ID])
+			w.t.Fatalf("an attempt of %+v counts at %s, want none before %s (invariant 2)", e, w.now, w.notBefore[e.ID])
 		}
 		w.notBefore[e.ID] = w.now + stored.Delay
 		e.Failures++
@@ -309,7 +309,7 @@ func (w *simulation) recall(r Recall) {
 	}
 	s := w.stored[i]
 	if !s.outcome.Unavailable && w.notBefore[s.ID] == s.at && w.history.events[s.ID].notBefore != noon.Add(s.at) {
-		w.t.Fatalf("the event's own failure is recalled: %+v", s)
+		w.t.Fatalf("%+v is recalled, want it to wait: the event caused the failure", s)
 	}
 	w.stored = slices.Delete(w.stored, i, i+1)
 	w.enqueue(s.Event)

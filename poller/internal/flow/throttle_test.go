@@ -121,8 +121,14 @@ func (w *simulation) checkRate(name string, perSecond int) {
 	if w.pausedUntil > 2*time.Second { // each trial of a higher rate costs a pause
 		longest = 1.7
 	}
-	if requests > 1.3 || took > longest || w.counted > 0 {
-		w.t.Errorf("%s: %.2f requests per event, %.2f × the least time, %d attempts", name, requests, took, w.counted)
+	if requests > 1.3 {
+		w.t.Errorf("%s: got %.2f requests per event, want at most 1.3", name, requests)
+	}
+	if took > longest {
+		w.t.Errorf("%s: took %.2f times as long as the limit requires, want at most %.1f", name, took, longest)
+	}
+	if w.counted > 0 {
+		w.t.Errorf("%s: got %d attempts, want 0: refusals are free", name, w.counted)
 	}
 }
 
@@ -175,7 +181,7 @@ func TestLimitEndsAmongRandomRefusals(t *testing.T) {
 		w.limit(func(time.Duration) bool { return random.IntN(100) >= percent }, tooMany(0))
 		w.runUntil(time.Minute, w.Unrestricted)
 		if !w.Unrestricted() {
-			t.Errorf("%d%%: %+v", percent, w.Status())
+			t.Errorf("%d%% refused at random: status = %+v after a minute, want no limit", percent, w.Status())
 		}
 	}
 }
@@ -187,13 +193,16 @@ func TestThrottlingEnds(t *testing.T) {
 		w.respond = func(Event) dispatch.Outcome { return tooMany(pause) }
 		w.publish(5000, "A")
 		w.run(2 * time.Minute)
-		if w.Status().UnavailableSince.IsZero() || w.requests > 200 {
-			t.Errorf("pause %s: %d requests, %+v", pause, w.requests, w.Status())
+		if w.requests > 200 {
+			t.Errorf("pause %s: got %d requests in two minutes of refusals, want at most 200", pause, w.requests)
+		}
+		if w.Status().UnavailableSince.IsZero() {
+			t.Errorf("pause %s: status = %+v, want an unavailable receiver", pause, w.Status())
 		}
 		w.respond = func(Event) dispatch.Outcome { return ok }
 		w.run(15 * time.Second)
 		if w.delivered < 4990 {
-			t.Errorf("pause %s: %d delivered", pause, w.delivered)
+			t.Errorf("pause %s: %d delivered 15 s after the recovery, want at least 4990", pause, w.delivered)
 		}
 		for range 2 {
 			w.now += maxWait
@@ -201,7 +210,7 @@ func TestThrottlingEnds(t *testing.T) {
 			w.run(time.Second)
 		}
 		if !w.Unrestricted() {
-			t.Errorf("pause %s: %+v", pause, w.Status())
+			t.Errorf("pause %s: status = %+v, want no limit: the refusals have ended", pause, w.Status())
 		}
 	}
 }
@@ -288,8 +297,12 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 				if len(w.behind) > 128 {
 					most += 5 * latency
 				}
-				if took > most || w.counted > 0 {
-					t.Errorf("%s, %+v, latency %s: %s, at most %s; %d attempts", layout, refusal.Pause, latency, took, most, w.counted)
+				name := fmt.Sprintf("%s, pause %s, overloaded %t, latency %s", layout, refusal.Pause, refusal.Overloaded, latency)
+				if took > most {
+					t.Errorf("%s: the other events took %s, want at most %s: only the tenant must wait", name, took, most)
+				}
+				if w.counted > 0 {
+					t.Errorf("%s: got %d attempts, want 0: refusals are free", name, w.counted)
 				}
 			}
 		}
@@ -370,8 +383,12 @@ func TestClosureAfterATenant(t *testing.T) {
 	w.requests = 0
 	w.publish(5000, "A")
 	w.run(50 * time.Second)
-	if w.requests > maxDebt+w.slots+60 || w.Status().UnavailableSince.IsZero() {
-		t.Errorf("%d requests, %+v", w.requests, w.Status())
+	most := maxDebt + w.slots + 60
+	if w.requests > most {
+		t.Errorf("got %d requests, want at most %d: one burst, and then a probe a second", w.requests, most)
+	}
+	if w.Status().UnavailableSince.IsZero() {
+		t.Errorf("status = %+v, want an unavailable receiver", w.Status())
 	}
 }
 
@@ -393,7 +410,7 @@ func TestInheritedRetryPausesNoOthers(t *testing.T) {
 	w.restart()
 	w.run(5 * time.Second)
 	if w.delivered != 499 {
-		t.Errorf("%d delivered", w.delivered)
+		t.Errorf("%d delivered, want all 499 that are not throttled", w.delivered)
 	}
 }
 
