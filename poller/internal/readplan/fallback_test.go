@@ -15,7 +15,7 @@ func TestFallback(t *testing.T) {
 	t.Run("the first poll is at once", func(t *testing.T) {
 		t.Parallel()
 		if at := fresh().nextAt(true, noon); at.After(noon) {
-			t.Errorf("at %s", at)
+			t.Errorf("the poll is at %s, want it due by %s", at, noon)
 		}
 	})
 	t.Run("it polls slowly while notifications arrive", func(t *testing.T) {
@@ -24,7 +24,7 @@ func TestFallback(t *testing.T) {
 		f.restart(noon, true)
 		for _, later := range []time.Duration{0, slow / 2, slow - 1, slow} {
 			if at := f.nextAt(true, noon.Add(later)); !at.Equal(noon.Add(slow)) {
-				t.Errorf("%s later it polls at %s", later, at)
+				t.Errorf("%s after a fetch, the interval is %s, want %s", later, at.Sub(noon), slow)
 			}
 		}
 	})
@@ -33,7 +33,7 @@ func TestFallback(t *testing.T) {
 		f := fresh()
 		f.restart(noon, false)
 		if at := f.nextAt(false, noon); !at.Equal(noon.Add(fast)) {
-			t.Errorf("at %s", at)
+			t.Errorf("the poll is in %s, want %s", at.Sub(noon), fast)
 		}
 	})
 	t.Run("a listener that fails brings the poll forward", func(t *testing.T) {
@@ -42,10 +42,10 @@ func TestFallback(t *testing.T) {
 		f.restart(noon, true)
 		failed := noon.Add(slow / 10)
 		if at := f.nextAt(false, failed); !at.Equal(failed.Add(fast)) {
-			t.Errorf("at %s", at)
+			t.Errorf("the poll is %s after the failure, want %s", at.Sub(failed), fast)
 		}
 		if at := f.nextAt(false, failed.Add(fast/2)); !at.Equal(failed.Add(fast)) {
-			t.Errorf("asking again moved it to %s", at)
+			t.Errorf("asking again moved the poll to %s after the failure, want %s", at.Sub(failed), fast)
 		}
 	})
 	t.Run("a listener that fails never postpones the poll", func(t *testing.T) {
@@ -55,7 +55,7 @@ func TestFallback(t *testing.T) {
 		late := noon.Add(slow - fast/2)
 		for _, listening := range []bool{false, true} {
 			if at := f.nextAt(listening, late); !at.Equal(noon.Add(slow)) {
-				t.Errorf("listening: %t: at %s", listening, at)
+				t.Errorf("listening %t: the interval is %s, want %s", listening, at.Sub(noon), slow)
 			}
 		}
 	})
@@ -65,7 +65,7 @@ func TestFallback(t *testing.T) {
 		f.restart(noon, true)
 		f.restart(noon.Add(slow/2), true)
 		if at := f.nextAt(true, noon.Add(slow/2)); !at.Equal(noon.Add(slow * 3 / 2)) {
-			t.Errorf("at %s", at)
+			t.Errorf("the poll is %s after the first fetch, want %s", at.Sub(noon), slow*3/2)
 		}
 	})
 	t.Run("it polls fast from when a poll finds an event until a wake does", func(t *testing.T) {
@@ -86,13 +86,13 @@ func TestFallback(t *testing.T) {
 			{0, false, false, slow},
 		} {
 			if first := f.recordFound(step.events, step.byWake); first != step.pollFirst {
-				t.Errorf("%+v: poll first: %t", step, first)
+				t.Errorf("%+v: the poll was first: %t, want %t", step, first, step.pollFirst)
 			}
 			if in := f.interval(true); in != step.then {
-				t.Errorf("%+v: interval %s", step, in)
+				t.Errorf("%+v: the interval is %s, want %s", step, in, step.then)
 			}
 			if in := f.interval(false); in != fast {
-				t.Errorf("%+v: interval without notifications %s", step, in)
+				t.Errorf("%+v: the interval without a listener is %s, want %s", step, in, fast)
 			}
 		}
 	})
@@ -103,7 +103,25 @@ func TestFallback(t *testing.T) {
 		f.recordFound(0, false)
 		f.recordFound(2, false)
 		if f.missed != 2 {
-			t.Errorf("%d polls", f.missed)
+			t.Errorf("counted %d polls, want the 2 that found events", f.missed)
 		}
 	})
+}
+
+func TestUnannounced(t *testing.T) {
+	t.Parallel()
+	p := NewPace(DefaultPace, time.Hour, time.Hour)
+	for _, step := range []struct {
+		why          string
+		byWake, want bool
+	}{
+		{"one poll can win the race against a notification", false, false},
+		{"two polls in a row have found events first", false, true},
+		{"a wake-up has announced events again", true, false},
+	} {
+		p.RecordFound(1, step.byWake)
+		if p.Unannounced() != step.want {
+			t.Errorf("Unannounced() = %t, want %t: %s", p.Unannounced(), step.want, step.why)
+		}
+	}
 }

@@ -7,13 +7,17 @@ import (
 
 // pollsUnderLoad returns the number of polls in ten seconds of load. Successive polls take the
 // given times, in rotation.
-func pollsUnderLoad(fleet Fleet, took ...time.Duration) (polls int) {
+func pollsUnderLoad(t *testing.T, fleet Fleet, took ...time.Duration) (polls int) {
+	t.Helper()
 	p := NewPace(DefaultPace, time.Hour, time.Hour)
 	p.Fleet = fleet
 	now := time.Unix(1, 0)
 	end := now.Add(10 * time.Second)
 	p.RecordNotifications(now, DefaultPace.OpenAt)
 	for ; now.Before(end); polls++ {
+		if polls == 100_000 {
+			t.Fatalf("got %d polls within ten seconds, want them at least %s apart", polls, DefaultPace.MinInterval)
+		}
 		d := took[polls%len(took)]
 		now = now.Add(d)
 		p.RecordFetch(now, d, 100, 0)
@@ -25,9 +29,9 @@ func pollsUnderLoad(fleet Fleet, took ...time.Duration) (polls int) {
 func TestFleetSharesOneBudget(t *testing.T) {
 	t.Parallel()
 	for _, took := range [][]time.Duration{{1}, {1, time.Millisecond, time.Millisecond, time.Millisecond}} {
-		alone := pollsUnderLoad(1, took...)
+		alone := pollsUnderLoad(t, 1, took...)
 		for fleet := range Fleet(largeFleet + 1) {
-			polls := pollsUnderLoad(fleet, took...)
+			polls := pollsUnderLoad(t, fleet, took...)
 			if fleet <= smallFleet && polls != alone || polls*int(fleet) > alone*(smallFleet+2) {
 				t.Errorf("polls of %v: each of %d workers polls %d times, and a single one %d", took, fleet, polls, alone)
 			}
@@ -44,7 +48,7 @@ func TestDistantWorkerPollsBackToBack(t *testing.T) {
 	t.Parallel()
 	for _, trip := range []time.Duration{time.Millisecond, 2 * time.Millisecond, 20 * time.Millisecond} {
 		slower := trip + 300*time.Microsecond
-		if polls := pollsUnderLoad(1, trip, slower, slower, slower); polls < int(10*time.Second/slower) {
+		if polls := pollsUnderLoad(t, 1, trip, slower, slower, slower); polls < int(10*time.Second/slower) {
 			t.Errorf("with a round trip of %s: %d polls in ten seconds", trip, polls)
 		}
 	}
@@ -66,10 +70,13 @@ func TestRelayStartsPolls(t *testing.T) {
 			if why == ForFallbackPoll {
 				break
 			}
+			if want := fleet.Stretch(relayedPollInterval); next.Sub(now) != want {
+				t.Fatalf("%d workers: the next poll is in %s, want %s while the relay lasts", fleet, next.Sub(now), want)
+			}
 			now = next
 		}
 		if lasted := now.Sub(relayed); lasted <= fleet.Stretch(RelayInterval) || lasted > 2*time.Second {
-			t.Errorf("%d workers: the polls lasted for %s", fleet, lasted)
+			t.Errorf("%d workers: the polls lasted for %s, want them to outlast the next relay, and end within 2 s", fleet, lasted)
 		}
 	}
 }

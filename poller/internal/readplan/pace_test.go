@@ -26,7 +26,7 @@ func TestPace(t *testing.T) {
 		p := Pace{limits: l}
 		notify(&p, start, 1000, l.OpenWithin/time.Duration(l.OpenAt-1)+time.Microsecond)
 		if p.Open {
-			t.Error("open")
+			t.Error("the gate is open, want it closed")
 		}
 	})
 	t.Run("frequent notifications open the gate", func(t *testing.T) {
@@ -34,11 +34,11 @@ func TestPace(t *testing.T) {
 		p := Pace{limits: l}
 		notify(&p, start, l.OpenAt-1, time.Millisecond)
 		if p.Open {
-			t.Error("open too early")
+			t.Errorf("the gate is open after %d notifications, want it closed until %d", l.OpenAt-1, l.OpenAt)
 		}
 		notify(&p, start.Add(l.OpenWithin), 1, 0)
 		if !p.Open {
-			t.Error("closed")
+			t.Error("the gate is closed, want it open")
 		}
 	})
 	t.Run("persistent contention opens the gate at any rate", func(t *testing.T) {
@@ -55,7 +55,7 @@ func TestPace(t *testing.T) {
 			p.RecordContention(start, contendedPublishers)
 		}
 		if !p.Open {
-			t.Error("closed")
+			t.Error("the gate is closed, want it open")
 		}
 	})
 	t.Run("contention keeps it open until the other groups have followed", func(t *testing.T) {
@@ -149,7 +149,7 @@ func TestPace(t *testing.T) {
 		for range 20 {
 			p.RecordFetch(start, 0, 0, 0)
 			if interval() < last {
-				t.Fatalf("%s after %s", interval(), last)
+				t.Fatalf("the interval fell to %s after an empty poll, want at least %s", interval(), last)
 			}
 			last = interval()
 		}
@@ -187,7 +187,7 @@ func TestPace(t *testing.T) {
 				p.RecordFetch(now, 0, 0, 0)
 			}
 			if p.Open {
-				t.Fatal("open")
+				t.Fatal("the gate is open, want it closed")
 			}
 		})
 	})
@@ -220,5 +220,64 @@ func TestWhyToFetch(t *testing.T) {
 				t.Errorf("at %s for %d, want %s for %d", at, why, tc.at, tc.why)
 			}
 		})
+	}
+}
+
+func TestWhatKeepsTheGateOpen(t *testing.T) {
+	t.Parallel()
+	l := DefaultPace
+	nothing := func(*Pace, time.Time) {}
+	notify := func(p *Pace, now time.Time) { p.RecordNotifications(now, l.KeepAt) }
+	contend := func(p *Pace, now time.Time) { p.RecordContention(now, contendedPublishers) }
+	lag := func(p *Pace, now time.Time) { p.RecordServed(now, 2) }
+	for _, tc := range []struct {
+		name      string
+		meanwhile func(*Pace, time.Time)
+		events    int
+		open      bool
+	}{
+		{"just enough events", nothing, l.KeepAt, true},
+		{"one event too few", nothing, l.KeepAt - 1, false},
+		{"notifications do not count as events", notify, 1, false},
+		{"contention may hold the rate down", contend, 1, true},
+		{"lag may hold the rate down", lag, 1, true},
+		{"contention without events", contend, 0, false},
+		{"lag without events", lag, 0, false},
+	} {
+		p := NewPace(l, time.Hour, time.Hour)
+		p.RecordNotifications(noon, l.OpenAt)
+		end := noon.Add(l.KeepWithin)
+		for range conclusive {
+			tc.meanwhile(&p, end)
+		}
+		p.RecordFetch(end, 0, tc.events, 0)
+		if !p.Open {
+			t.Errorf("%s: the gate is closed, want it open until the window has passed", tc.name)
+		}
+		p.RecordFetch(end.Add(1), 0, 0, 0)
+		if p.Open != tc.open {
+			t.Errorf("%s: Open = %t after the window, want %t", tc.name, p.Open, tc.open)
+		}
+	}
+}
+
+func TestZeroNotificationsAreNotFrequent(t *testing.T) {
+	t.Parallel()
+	p := NewPace(DefaultPace, time.Hour, time.Hour)
+	p.RecordNotifications(noon, 1)
+	p.RecordNotifications(noon, 0)
+	if p.Frequent {
+		t.Error("Frequent = true, want false: only one notification has arrived")
+	}
+}
+
+func TestContended(t *testing.T) {
+	t.Parallel()
+	p := NewPace(DefaultPace, time.Hour, time.Hour)
+	for _, publishers := range []int{1, 2, 0} {
+		p.RecordContention(noon, publishers)
+		if want := publishers == 2; p.Contended() != want {
+			t.Errorf("Contended() = %t after a sample of %d waiting publishers, want %t", p.Contended(), publishers, want)
+		}
 	}
 }

@@ -19,8 +19,14 @@ func TestRetries(t *testing.T) {
 		}
 		r.RecordScan(noon, DuePage{Rows: []Due{{ID: 5, At: at(5)}}}, false)
 		r.Restart(noon)
-		if !r.Due(noon) || r.AfterTime != (pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.NegativeInfinity}) || r.AfterID != 0 {
-			t.Errorf("%+v", r)
+		if !r.Due(noon) {
+			t.Errorf("the scan is at %s, want it due at %s", r.Next, noon)
+		}
+		if r.AfterTime != (pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.NegativeInfinity}) {
+			t.Errorf("AfterTime = %+v, want -infinity", r.AfterTime)
+		}
+		if r.AfterID != 0 {
+			t.Errorf("AfterID = %d, want 0", r.AfterID)
 		}
 	})
 	t.Run("a scan sets the timer", func(t *testing.T) {
@@ -35,13 +41,13 @@ func TestRetries(t *testing.T) {
 			{"the next retry sets the timer", false, true, noon.Add(time.Hour)},
 			{"without one there is no timer", false, false, time.Time{}},
 		} {
-			r := Retries{Next: noon}
+			r := Retries{Next: noon.Add(time.Minute)}
 			r.RecordScan(noon, DuePage{NextIn: time.Hour, HasWaiting: tc.waits}, tc.full)
 			if !r.Next.Equal(tc.next) {
-				t.Errorf("%s: timer %s", tc.name, r.Next)
+				t.Errorf("%s: Next = %s, want %s", tc.name, r.Next, tc.next)
 			}
 			if r.Due(noon) != tc.full {
-				t.Errorf("%s: due %t", tc.name, r.Due(noon))
+				t.Errorf("%s: Due() = %t, want %t", tc.name, r.Due(noon), tc.full)
 			}
 		}
 	})
@@ -59,7 +65,7 @@ func TestRetries(t *testing.T) {
 			r.Expect(noon.Add(in*time.Minute), at(1))
 		}
 		if !r.Next.Equal(noon.Add(time.Minute)) {
-			t.Errorf("timer %s", r.Next)
+			t.Errorf("the scan is in %s, want a minute", r.Next.Sub(noon))
 		}
 	})
 	t.Run("an expected retry at or before the position rewinds the scan", func(t *testing.T) {
@@ -79,7 +85,8 @@ func TestRetries(t *testing.T) {
 			r.RecordScan(noon, DuePage{Rows: []Due{{ID: 3, At: at(90)}, {ID: 7, At: at(100)}}}, false)
 			r.Expect(noon, tc.expected)
 			if r.AfterTime.Time.UnixMicro() != tc.afterUS || r.AfterID != tc.after {
-				t.Errorf("%s: position %d, %d", tc.name, r.AfterTime.Time.UnixMicro(), r.AfterID)
+				t.Errorf("%s: the position is (%d, %d), want (%d, %d)",
+					tc.name, r.AfterTime.Time.UnixMicro(), r.AfterID, tc.afterUS, tc.after)
 			}
 		}
 	})
@@ -117,7 +124,7 @@ func TestRetries(t *testing.T) {
 			}},
 		} {
 			if got := none(tc.change); got != tc.want {
-				t.Errorf("%s: %t", name, got)
+				t.Errorf("%s: None() = %t, want %t", name, got, tc.want)
 			}
 		}
 	})
@@ -140,8 +147,11 @@ func TestRetries(t *testing.T) {
 		} {
 			r := Retries{Next: tc.next, AfterTime: at(3), AfterID: 7, mayExist: true, restartedAt: tc.started}
 			r.Poll(noon, tc.stored, tc.idle)
-			if r.Due(noon) != tc.scans || (r.AfterTime != at(3)) != tc.fromStart {
-				t.Errorf("%s: %+v", name, r)
+			if r.Due(noon) != tc.scans {
+				t.Errorf("%s: Due() = %t, want %t", name, r.Due(noon), tc.scans)
+			}
+			if fromStart := r.AfterTime != at(3); fromStart != tc.fromStart {
+				t.Errorf("%s: the scan starts over: %t, want %t", name, fromStart, tc.fromStart)
 			}
 		}
 		var r Retries
@@ -156,9 +166,40 @@ func TestRetries(t *testing.T) {
 		r.Restart(noon)
 		r.Expect(noon, at(5))
 		if r.AfterTime.InfinityModifier != pgtype.NegativeInfinity {
-			t.Errorf("%+v", r)
+			t.Errorf("AfterTime = %+v, want -infinity", r.AfterTime)
 		}
 	})
+}
+
+func TestRestartedScan(t *testing.T) {
+	t.Parallel()
+	type state struct{ unchecked, due, none bool }
+	for _, tc := range []struct {
+		name string
+		want state
+		then func(r *Retries)
+	}{
+		{"it may be unnecessary", state{unchecked: true, due: true}, func(*Retries) {}},
+		{"an empty database replaces it", state{none: true}, func(r *Retries) { r.RecordStored(noon, false) }},
+		{"a stored retry makes it necessary", state{due: true}, func(r *Retries) { r.RecordStored(noon, true) }},
+		{"nothing replaces it once it has begun", state{due: true}, func(r *Retries) {
+			r.RecordScan(noon, DuePage{Rows: []Due{{ID: 1, At: timestamp(1)}}}, true)
+			r.RecordStored(noon, false)
+		}},
+		{"a failure overrules its empty result, whatever is seen later", state{}, func(r *Retries) {
+			r.RecordScan(noon, DuePage{}, false)
+			r.RecordFailures(true)
+			r.RecordFailures(false)
+		}},
+	} {
+		var r Retries
+		r.Restart(noon)
+		tc.then(&r)
+		got := state{r.Unchecked(), r.Due(noon), r.None()}
+		if got != tc.want {
+			t.Errorf("%s: got %+v, want %+v", tc.name, got, tc.want)
+		}
+	}
 }
 
 var noon = time.Date(2024, 5, 17, 12, 0, 0, 0, time.UTC)
