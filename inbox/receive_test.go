@@ -184,11 +184,11 @@ func TestReceiveAtOnce(t *testing.T) {
 	}
 	for range receivers {
 		if err := <-results; err != nil {
-			t.Error(err)
+			t.Errorf("Receive: %v, want success: transactions with the same events must wait for each other", err)
 		}
 	}
 	if n := len(events(t, db)); n != each {
-		t.Errorf("stored %d events, want %d", n, each)
+		t.Errorf("stored %d events, want %d: all %d transactions received the same ones", n, each, receivers)
 	}
 }
 

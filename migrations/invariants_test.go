@@ -21,11 +21,20 @@ func TestInvariants(t *testing.T) {
 			before := events(t, db)
 			_, err := db.Pool.Exec(t.Context(), sql)
 			pg, ok := err.(*pgconn.PgError)
-			if !ok || pg.Code != checkViolation || pg.Message != message || pg.Hint != hint {
-				t.Fatalf("%s: %#v, want SQLSTATE %s, %q and hint %q", sql, err, checkViolation, message, hint)
+			if !ok {
+				t.Fatalf("%s: got %v, want the server to refuse it", sql, err)
+			}
+			if pg.Code != checkViolation {
+				t.Fatalf("%s: got %v, want SQLSTATE %s", sql, err, checkViolation)
+			}
+			if pg.Message != message {
+				t.Fatalf("%s: got the message %q, want %q", sql, pg.Message, message)
+			}
+			if pg.Hint != hint {
+				t.Fatalf("%s: got the hint %q, want %q", sql, pg.Hint, hint)
 			}
 			if after := events(t, db); after != before {
-				t.Errorf("rows were\n%s\nand are\n%s", before, after)
+				t.Errorf("after the refusal, the rows are\n%s\nwant them unchanged:\n%s", after, before)
 			}
 		}
 	}
@@ -42,11 +51,14 @@ func TestInvariants(t *testing.T) {
 
 	t.Run("marking twice keeps the first time, silently, and the rest of the update", func(t *testing.T) {
 		tag, err := db.Pool.Exec(t.Context(), "UPDATE events.outbox SET published_at = now(), last_error = 'late' WHERE id = 1")
-		if err != nil || tag.RowsAffected() != 1 {
-			t.Fatalf("%v, %v", tag, err)
+		if err != nil {
+			t.Fatalf("the second mark failed with %v, want success: an outcome can be written twice", err)
+		}
+		if tag.RowsAffected() != 1 {
+			t.Fatalf("the second mark updated %d rows, want 1", tag.RowsAffected())
 		}
 		if !query[bool](t, db, "SELECT published_at = '2026-01-01' AND last_error = 'late' FROM events.outbox WHERE id = 1") {
-			t.Errorf("rows: %s", events(t, db))
+			t.Errorf("the rows are\n%s\nwant event 1 published on 2026-01-01, with the error 'late'", events(t, db))
 		}
 	})
 
@@ -85,13 +97,13 @@ func TestInvariants(t *testing.T) {
 	} {
 		t.Run(name+" calls no trigger", func(t *testing.T) {
 			if names := called(t, update); len(names) > 0 {
-				t.Errorf("called %q", names)
+				t.Errorf("called the triggers %q, want none: a routine update must not pay for one", names)
 			}
 		})
 	}
 	t.Run("marking twice without the guard calls one", func(t *testing.T) {
 		if names := called(t, "UPDATE events.outbox SET published_at = now() WHERE id = 1"); len(names) != 1 || names[0] != "outbox_keep_published" {
-			t.Errorf("called %q, want outbox_keep_published", names)
+			t.Errorf("called the triggers %q, want only outbox_keep_published, which keeps the first time", names)
 		}
 	})
 }

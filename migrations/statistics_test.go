@@ -166,7 +166,8 @@ func TestColumnsWithStatisticsHoldOnlyNames(t *testing.T) {
 		isText := strings.HasPrefix(column.Definition, "text") || strings.HasPrefix(column.Definition, "json")
 		off := schema.Object{Kind: schema.KindStatistics, Relation: column.Relation, Name: column.Name, Valid: true, Definition: "0"}
 		if column.Kind == schema.KindColumn && isText && !slices.Contains(names, column.Name) && !slices.Contains(expected.Objects, off) {
-			t.Errorf("pg_stats would keep values of %s.%s after an erasure", column.Relation, column.Name)
+			t.Errorf("%s.%s has statistics, want SET STATISTICS 0 unless it holds only names: pg_stats outlasts an erasure",
+				column.Relation, column.Name)
 		}
 	}
 }

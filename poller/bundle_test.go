@@ -163,7 +163,7 @@ func (b *bundle) run() {
 	})
 	b.t.Cleanup(func() {
 		if err := b.stop(); err != nil {
-			b.t.Errorf("stop: %v", err)
+			b.t.Errorf("stop: %v, want a clean shutdown", err)
 		}
 		if b.t.Failed() {
 			b.t.Logf("log:\n%s", b.log)
@@ -172,7 +172,7 @@ func (b *bundle) run() {
 	select {
 	case <-b.Started():
 	case <-time.After(waitTimeout):
-		b.t.Fatalf("not started:\n%s", b.log)
+		b.t.Fatalf("the poller has not started after %s, want an owner or a standby:\n%s", waitTimeout, b.log)
 	}
 }
 
@@ -253,7 +253,7 @@ func (b *bundle) queryInt(sql string) (n int) {
 	b.t.Helper()
 	err := b.pool.QueryRow(context.Background(), sql).Scan(&n)
 	if err != nil {
-		b.t.Fatal(err)
+		b.t.Fatalf("%s: %v", sql, err)
 	}
 	return n
 }
@@ -299,7 +299,7 @@ func (b *bundle) adoptOutcomes() {
 func (b *bundle) exec(sql string, args ...any) {
 	b.t.Helper()
 	if _, err := b.pool.Exec(context.Background(), sql, args...); err != nil {
-		b.t.Fatal(err)
+		b.t.Fatalf("%s: %v", sql, err)
 	}
 }
 

@@ -162,7 +162,7 @@ func (c *cluster) finish() {
 	idleRounds := 0
 	for rounds := 0; idleRounds < 4; rounds++ {
 		if rounds > 5000 {
-			c.workers[0].Fatal("never becomes idle")
+			c.workers[0].Fatalf("the workers are busy after %d rounds, want them idle: nothing new is published", rounds)
 		}
 		db.now++
 		idle := true
@@ -237,11 +237,11 @@ func (s *simulation) Release(_ context.Context, partitions partition.Set) error 
 			continue
 		}
 		if s.cluster.locks[n] != s {
-			s.Fatalf("released partition %d without holding it", n)
+			s.Fatalf("released partition %d without holding it, want only the worker's own partitions released", n)
 		}
 		in := func(r *queue.Row) bool { return partition.Of(r.Aggregate.ID) == n }
 		if slices.ContainsFunc(s.running, in) || slices.ContainsFunc(slices.Concat(s.handled, s.unconfirmed), func(o queue.Outcome) bool { return in(o.Row) }) {
-			s.Fatalf("released partition %d with a running handler or an unwritten outcome", n)
+			s.Fatalf("released partition %d with a running handler or an unwritten outcome, want it held: events would repeat", n)
 		}
 		s.cluster.locks[n] = nil
 	}

@@ -95,8 +95,12 @@ func TestUnwantedEventIsSkippedOnce(t *testing.T) {
 			}
 			for _, r := range l.readers {
 				rows, bytes := r.lanes.Capacity()
-				if limits := r.lanes.Limits(); rows != limits.Rows || bytes != limits.Bytes {
-					t.Errorf("%s has room for %d rows and %d bytes at rest, want %d and %d", r.Name, rows, bytes, limits.Rows, limits.Bytes)
+				limits := r.lanes.Limits()
+				if rows != limits.Rows {
+					t.Errorf("%s has room for %d rows, want %d: all events are settled", r.Name, rows, limits.Rows)
+				}
+				if bytes != limits.Bytes {
+					t.Errorf("%s has room for %d bytes, want %d: all events are settled", r.Name, bytes, limits.Bytes)
 				}
 			}
 		})

@@ -51,7 +51,7 @@ func (s *simulation) erase() {
 func (s *simulation) checkErased(r *queue.Row) bool {
 	erasure, erased := s.erased[r.ID]
 	if erased && erasure <= s.erasuresRead {
-		s.Fatalf("event %d was started after the loop had read of its erasure", r.ID)
+		s.Fatalf("event %d was started, want it dropped: the loop had read of its erasure", r.ID)
 	}
 	return erased
 }

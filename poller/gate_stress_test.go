@@ -78,7 +78,7 @@ func stressGate(t *testing.T, groups ...string) {
 			group.Go(func() {
 				n, err := sessions[i].publish(1 + sessions[i].random.IntN(4))
 				if err != nil {
-					t.Error(err)
+					t.Errorf("publish: %v, want success in every state of the gate", err)
 				}
 				committed.Add(int64(n))
 			})
@@ -103,12 +103,12 @@ func stressGate(t *testing.T, groups ...string) {
 	seen := stop()
 	for _, w := range workers {
 		if n := w.Stats().Rescues; n != 0 {
-			t.Errorf("%d events were left to the sweep", n)
+			t.Errorf("the sweep rescued %d events, want 0: a fetch must find each event", n)
 		}
 	}
 	for _, s := range []GateState{GateLost, GateOpen, GateClosing, GateClosed} {
 		if seen[s] == 0 && len(groups) == 1 {
-			t.Errorf("the gate was never seen in state %d: %v", s, seen)
+			t.Errorf("the gate was never in state %d (seen: %v), want every state: the test proves little otherwise", s, seen)
 		}
 	}
 	t.Logf("%d rounds, %d events, %d calls; states seen %v", rounds, published, len(b.seen()), seen)

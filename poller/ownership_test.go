@@ -26,7 +26,7 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		t.Parallel()
 		for range 10 { // Each worker has a database of its own.
 			if b := start(t, pgtest.Database(t), nil, inGroup); !b.Owner() {
-				t.Fatal("it is not the owner")
+				t.Fatal("Owner() = false after the start, want true: there is no other worker")
 			}
 		}
 	})
@@ -37,23 +37,23 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		first := start(t, db, nil, inGroup)
 		second := start(t, db, nil, inGroup)
 		if first.Stats().Owner == second.Stats().Owner {
-			t.Fatal("both or none is the owner")
+			t.Fatalf("Owner = %t for both workers, want exactly one owner", first.Stats().Owner)
 		}
 		insertMany(t, db.Pool, 10, 2)
 		first.Wake()
 		first.waitRows(20, delivered)
 		if n := len(second.seen()); n != 0 {
-			t.Fatalf("the standby handled %d events", n)
+			t.Fatalf("the standby handled %d events, want 0: only the owner fetches", n)
 		}
 		first.wait("a sweep", func() bool { return !first.Stats().LastSweep.IsZero() })
 		if s := second.Stats(); !s.LastSweep.IsZero() {
-			t.Errorf("the standby has swept: %+v", s)
+			t.Errorf("the standby's LastSweep = %s, want zero: only the owner sweeps", s.LastSweep)
 		}
 		if err := first.stop(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("stop: %v, want a clean shutdown", err)
 		}
 		if s := first.Stats(); !s.LastSweep.IsZero() {
-			t.Errorf("the owner's statistics were not reset: %+v", s)
+			t.Errorf("LastSweep = %s after the stop, want zero: the worker is no longer the owner", s.LastSweep)
 		}
 		insert(t, db.Pool, 1)
 		second.waitCalls(1)
@@ -92,8 +92,15 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		close(release)
 		b.waitRows(40, delivered)
 		b.checkOrder(40)
-		if log := b.log.String(); strings.Contains(log, "owner_lost") || strings.Count(log, "fetch_failing") != 1 || b.Stats().FetchError != "" {
-			t.Errorf("it is %+v after:\n%s", b.Stats(), log)
+		log := b.log.String()
+		if strings.Contains(log, "owner_lost") {
+			t.Error("the log has owner_lost, want the lock kept: the session has survived")
+		}
+		if n := strings.Count(log, "fetch_failing"); n != 1 {
+			t.Errorf("the log has fetch_failing %d times, want once: one fetch was cancelled", n)
+		}
+		if got := b.Stats().FetchError; got != "" {
+			t.Errorf("FetchError = %q, want none after the recovery", got)
 		}
 	})
 
@@ -105,8 +112,12 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
 		b.waitCalls(1)
 		b.exec(replaceTable)
-		if other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), b.ownerLock()); err != nil || other.Owned {
-			t.Fatalf("there is a second owner: %+v, error %v", other, err)
+		other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), b.ownerLock())
+		if err != nil {
+			t.Fatalf("try the owner's lock: %v", err)
+		}
+		if other.Owned {
+			t.Fatal("another session got the owner's lock, want it refused: the lock must not depend on the table")
 		}
 		close(release)
 		insert(t, db.Pool, 1)
@@ -219,7 +230,7 @@ func testOutages(t *testing.T, inGroup func(*Config)) {
 		seen := b.seen()
 		slices.Sort(seen)
 		if distinct := len(slices.Compact(seen)); distinct != n {
-			t.Errorf("%d events were handled, want %d", distinct, n)
+			t.Errorf("%d events were handled, want %d: a crash may repeat events, but not lose them", distinct, n)
 		}
 	})
 
@@ -251,7 +262,7 @@ func testOutages(t *testing.T, inGroup func(*Config)) {
 		b.waitRows(200, delivered)
 		b.wait("the recovery to be noted", func() bool { return b.Stats().SettleError == "" })
 		if calls := len(b.seen()); calls != 201 {
-			t.Errorf("%d calls, want one for each event and one retry", calls)
+			t.Errorf("got %d calls, want 201: one for each event, and one retry", calls)
 		}
 	})
 

@@ -492,12 +492,12 @@ func (b *bundle) checkOrder(n int) {
 	last := make(map[string]int64)
 	ids := b.seen()
 	if len(ids) != n {
-		b.t.Errorf("%d calls, want %d", len(ids), n)
+		b.t.Errorf("got %d calls, want %d: one for each event", len(ids), n)
 	}
 	for _, id := range ids {
 		aggregate := aggregates[id]
 		if id <= last[aggregate] {
-			b.t.Fatalf("event %d of %s was handled after %d", id, aggregate, last[aggregate])
+			b.t.Fatalf("event %d of %s was handled after %d, want each once and in id order", id, aggregate, last[aggregate])
 		}
 		last[aggregate] = id
 	}

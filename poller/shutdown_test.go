@@ -31,11 +31,11 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 		b.wait("the queues to be dropped", func() bool { return b.Stats().InFlight == 4 })
 		close(release)
 		if err := <-stopped; err != nil {
-			t.Fatal(err)
+			t.Fatalf("stop: %v, want a clean shutdown", err)
 		}
 		b.waitRows(4, delivered)
 		if n := len(b.seen()); n != 4 {
-			t.Errorf("%d calls, want 4", n)
+			t.Errorf("got %d calls, want the 4 that were running: none may start during a shutdown", n)
 		}
 	})
 
@@ -57,16 +57,20 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 			state := b.sessionState(pid)
 			return state != "active" && state != "blocked"
 		})
-		if other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), b.ownerLock()); err != nil || other.Owned {
-			t.Fatalf("the outbox is free while handlers run: %+v, error %v", other, err)
+		other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), b.ownerLock())
+		if err != nil {
+			t.Fatalf("try the owner's lock: %v", err)
+		}
+		if other.Owned {
+			t.Fatal("another session got the owner's lock, want it refused: handlers are still running")
 		}
 		close(release)
 		if err := <-stopped; err != nil {
-			t.Fatal(err)
+			t.Fatalf("stop: %v, want a clean shutdown", err)
 		}
 		standby.waitRows(40, delivered)
 		if calls := len(b.seen()) + len(standby.seen()); calls != 40 {
-			t.Errorf("%d calls for 40 events", calls)
+			t.Errorf("got %d calls, want 40: a clean handover repeats no event", calls)
 		}
 	})
 
@@ -76,7 +80,7 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 		b := start(t, db, nil, inGroup)
 		b.fetchUnderLock(db) // The lock is held until the test ends.
 		if err := b.stop(); err != nil {
-			t.Error(err)
+			t.Errorf("stop: %v, want a clean shutdown although the fetch is blocked", err)
 		}
 	})
 
@@ -88,7 +92,7 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 			func(c *Config) { c.ShutdownGrace = time.Millisecond }, inGroup)
 		b.waitCalls(1)
 		if err := b.stop(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("stop: %v, want a clean shutdown: the handler returns when it is cancelled", err)
 		}
 		b.waitRows(1, "published_at IS NULL AND retry_count = 0 AND next_retry_at IS NULL AND last_error IS NULL")
 		b.waitFailures(0, "true")
@@ -107,7 +111,7 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 		b.waitCalls(1)
 		cancel()
 		if err := <-ended; !errors.Is(err, ErrHandlersRemain) {
-			t.Errorf("Run returned %v", err)
+			t.Errorf("Run returned %v, want ErrHandlersRemain: the handler is still running", err)
 		}
 		close(release)
 		b.wait("the handler to return", func() bool { return b.Stats().Handling == 0 })

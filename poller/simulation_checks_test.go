@@ -38,7 +38,7 @@ func (s *simulation) finish() {
 	polls := 0
 	for rounds := 0; polls < 3; rounds++ {
 		if rounds > 10_000 {
-			s.Fatalf("never becomes idle: turns %v; %s", s.loop.turns, s.describe())
+			s.Fatalf("the loop is busy after %d rounds, want it idle: turns %v; %s", rounds, s.loop.turns, s.describe())
 		}
 		s.deliverAll()
 		s.checkInvariants()
@@ -65,10 +65,11 @@ func (s *simulation) finish() {
 	s.checkInvariants()
 	for _, r := range s.loop.readers {
 		if !s.foreignIDs && r.cursor.SafeWatermark() != r.cursor.Position() {
-			s.Errorf("at rest the watermark is %d, the cursor %d", r.cursor.SafeWatermark(), r.cursor.Position())
+			s.Errorf("watermark = %d, want the cursor, %d: no transaction is open", r.cursor.SafeWatermark(), r.cursor.Position())
 		}
 		if inFlight, _ := r.lanes.Counts(); inFlight+r.lanes.WaitingReloads() != 0 {
-			s.Errorf("at rest something is left in the lanes: %s", s.describe())
+			s.Errorf("%d events are in flight and %d reloads wait, want none at rest: %s",
+				inFlight, r.lanes.WaitingReloads(), s.describe())
 		}
 	}
 }
@@ -79,7 +80,8 @@ func (s *simulation) checkNothingIsLeft() {
 	for _, r := range s.db.records {
 		for _, name := range s.names() {
 			if r.retryAt != deadLetter && (!r.published || s.db.undelivered(name, r) != nil) {
-				s.Fatalf("event %d of %d was lost for %s: %s", r.id, r.key.ID[15], name, s.describe())
+				s.Fatalf("event %d of aggregate %d was lost for %s, want it delivered or dead at rest: %s",
+					r.id, r.key.ID[15], name, s.describe())
 			}
 		}
 	}
@@ -127,7 +129,7 @@ func (s *simulation) advanceToNextRetry() (moved bool) {
 			return
 		}
 		if r.Next.IsZero() {
-			s.Fatal("a retry waits and the timer is not set")
+			s.Fatalf("the retry timer is not set, want it set: a retry is due in %s", d.NextIn)
 		}
 		s.db.now += d.NextIn.Microseconds()
 		r.Next = time.Now()
@@ -147,7 +149,7 @@ func (s *simulation) advanceToNextRetry() (moved bool) {
 // checkInvariants verifies that the loop's queues and cursors agree with the simulation.
 func (s *simulation) checkInvariants() {
 	if n := s.loop.stats.rescues.Load(); n > 0 && !s.foreignIDs && !s.overlap {
-		s.Fatalf("the sweep rescued %d events: %s", n, s.describe())
+		s.Fatalf("the sweep rescued %d events, want 0: a cursor or a lane must cover each: %s", n, s.describe())
 	}
 	s.checkMarks()
 	for _, r := range s.loop.readers {
@@ -164,7 +166,7 @@ func (s *simulation) checkInvariants() {
 			}
 		}
 		if err := r.lanes.Audit(running, others); err != nil {
-			s.Fatal(err)
+			s.Fatalf("the lanes of %s are inconsistent: %v", r.Name, err)
 		}
 		if !s.foreignIDs {
 			s.checkCursor(r)
@@ -177,13 +179,13 @@ func (s *simulation) checkInvariants() {
 // has passed.
 func (s *simulation) checkCursor(r *reader) {
 	if id, passed := s.db.skippedOpenID(&r.cursor); passed {
-		s.Fatalf("%s has passed %d, which is not committed", r.Name, id)
+		s.Fatalf("%s has passed id %d, want it kept as a gap: its transaction can still commit", r.Name, id)
 	}
 	for _, e := range s.db.records {
 		seen := e.id <= r.cursor.Position() && len(r.cursor.LateCommits([]int64{e.id})) == 0
 		free := seen && !s.db.marked(e, r.Name) && s.db.state(e) == queue.Pending && !s.db.mustWait(r.Name, e)
 		if free && !s.overlap && s.partitions.Has(partition.Of(e.key.ID)) && !s.loop.memory.Covers(r.index, e.key, e.id) {
-			s.Fatalf("%s has seen event %d, and nothing covers it: %s", r.Name, e.id, s.describe())
+			s.Fatalf("%s has passed event %d and forgotten it, want it queued or awaiting a reload: %s", r.Name, e.id, s.describe())
 		}
 	}
 }
@@ -198,7 +200,7 @@ func (s *simulation) checkMarks() {
 				continue
 			}
 			if s.db.wants(name, r) && s.db.undelivered(name, r) == nil && !s.deadAfterOverlap(r.id, name) && !slices.ContainsFunc(s.db.owed, onward) {
-				s.Fatalf("%s has not received event %d, but it is no longer pending", name, r.id)
+				s.Fatalf("event %d is recorded as processed, want it pending: %s has not received it", r.id, name)
 			}
 		}
 	}

@@ -343,7 +343,7 @@ func (s *simulation) must(err error) {
 	case errors.Is(err, errRejected):
 		s.restartLoop()
 	case err != nil:
-		s.Fatal(err)
+		s.Fatalf("the loop failed with %v, want no error but a simulated rejection", err)
 	}
 }
 
@@ -458,7 +458,7 @@ func (s *simulation) startHandler() bool {
 		r := run[0]
 		for _, other := range s.cluster.running(s) {
 			if other.Aggregate == r.Aggregate && other.Subscriber == r.Subscriber {
-				s.Fatalf("event %d was started while %d of its aggregate was running", r.ID, other.ID)
+				s.Fatalf("event %d was started while %d was running, want one call at a time for an aggregate", r.ID, other.ID)
 			}
 		}
 		s.checkStart(r)
@@ -478,17 +478,18 @@ func (s *simulation) checkStart(r *queue.Row) {
 	if !s.overlap {
 		known := s.db.undelivered(name, s.db.record(r.ID))
 		if known == nil || known.RetryCount != r.RetryCount || !known.Owed && s.db.state(s.db.record(r.ID)) > queue.Due {
-			s.Fatalf("event %d was started as it had been before it was settled", r.ID)
+			s.Fatalf("event %d was started with %d failures from a stale read, want it undelivered, due and as stored: %+v",
+				r.ID, r.RetryCount, known)
 		}
 	}
 	if slices.ContainsFunc(s.cluster.unsettled(s), func(o queue.Outcome) bool { return o.Row.ID == r.ID && o.Row.Subscriber == r.Subscriber }) {
-		s.Fatalf("event %d was started again for %s before its outcome was settled", r.ID, name)
+		s.Fatalf("event %d was started again for %s, want it to wait until its outcome is settled", r.ID, name)
 	}
 	if s.foreignIDs || r.Unwanted {
 		return
 	}
 	if !s.overlap && !s.rejected[r.ID] && s.lastOutcome[deliveryKey{name, r.ID}] == dispatch.Delivered {
-		s.Fatalf("%s gets event %d again: %s", name, r.ID, s.describe())
+		s.Fatalf("%s gets event %d again, want it once: no outcome was lost: %s", name, r.ID, s.describe())
 	}
 	for _, earlier := range s.db.records {
 		if earlier.key != r.Aggregate || earlier.id >= r.ID || !s.db.wants(name, earlier) || s.rejected[earlier.id] {
@@ -500,7 +501,8 @@ func (s *simulation) checkStart(r *queue.Row) {
 		outcome, ended := s.lastOutcome[deliveryKey{name, earlier.id}]
 		unordered := !s.db.blockOnFailure && (ended || r.Owed || s.db.marked(earlier, name) || s.absentee == name)
 		if !unordered && (!ended || outcome == dispatch.Retry) {
-			s.Fatalf("event %d was started for %s before %d of its aggregate (%s): %s", r.ID, name, earlier.id, outcome, s.describe())
+			s.Fatalf("event %d was started for %s, want %d of its aggregate (%s) to finish first: %s",
+				r.ID, name, earlier.id, outcome, s.describe())
 		}
 	}
 }

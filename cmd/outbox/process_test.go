@@ -294,20 +294,24 @@ func testReaderThatPauses(t *testing.T, g workerGroup) {
 		lines := bufio.NewReader(stdout)
 		for range events {
 			if _, err := lines.ReadString('\n'); err != nil {
-				t.Fatal(err)
+				t.Fatalf("read a line: %v, want one for each of %d events", err, events)
 			}
 		}
 		eventually(t, db, events, deliveredEvents)
 		stderr.waitFor(t, contains(`"receiver_resumed"`))
 		send(t, cmd, syscall.SIGTERM)
 		if code := exitCode(t, cmd); code != cli.ExitOK {
-			t.Errorf("exit code %d: %s", code, stderr)
+			t.Errorf("exit code %d after SIGTERM, want 0: %s", code, stderr)
 		}
-		if rest, err := io.ReadAll(lines); err != nil || len(rest) > 0 {
-			t.Errorf("printed again: %s (%v)", rest, err)
+		rest, err := io.ReadAll(lines)
+		if err != nil {
+			t.Errorf("read the remaining output: %v", err)
+		}
+		if len(rest) > 0 {
+			t.Errorf("got the further output %s, want none: each event has been printed", rest)
 		}
 		if n := query[int](t, db, neverFailed); n != events {
-			t.Errorf("%d of %d events used up no attempt", n, events)
+			t.Errorf("%d events used no attempt, want all %d: a full pipe is not their fault", n, events)
 		}
 	})
 	t.Run("does not keep a worker from stopping in order", func(t *testing.T) {
@@ -316,7 +320,7 @@ func testReaderThatPauses(t *testing.T, g workerGroup) {
 		cmd, stdout, stderr := stalled(t, db, "--shutdown-grace", "50ms")
 		send(t, cmd, syscall.SIGTERM)
 		if code := exitCode(t, cmd); code != cli.ExitOK {
-			t.Errorf("exit code %d: %s", code, stderr)
+			t.Errorf("exit code %d after SIGTERM, want 0: %s", code, stderr)
 		}
 		printed, err := io.ReadAll(stdout)
 		if err != nil {
@@ -324,11 +328,14 @@ func testReaderThatPauses(t *testing.T, g workerGroup) {
 		}
 		lines := bytes.Count(printed, []byte("\n"))
 		marked := query[int](t, db, deliveredEvents)
-		if lines != marked || lines == 0 || lines == events {
-			t.Errorf("%d lines, and %d events are marked", lines, marked)
+		if lines != marked {
+			t.Errorf("%d events are marked as delivered, want the %d that were printed", marked, lines)
+		}
+		if lines == 0 || lines == events {
+			t.Errorf("got %d lines, want some but not all of %d: the worker stopped at a full pipe", lines, events)
 		}
 		if n := query[int](t, db, neverFailed); n != events {
-			t.Errorf("%d of %d events used up no attempt", n, events)
+			t.Errorf("%d events used no attempt, want all %d: a full pipe is not their fault", n, events)
 		}
 	})
 }

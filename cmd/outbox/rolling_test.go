@@ -65,7 +65,7 @@ func testRollingRestarts(t *testing.T, g workerGroup) {
 				pgtest.Eventually(t, func() error { return received.atLeast(before + 20) })
 				send(t, older, syscall.SIGTERM)
 				if code := exitCode(t, older); code != 0 {
-					t.Errorf("exit code %d", code)
+					t.Errorf("exit code %d after SIGTERM, want 0: a replica stops gracefully under load", code)
 				}
 				older = newer
 				newer = replica()
@@ -96,7 +96,7 @@ func publishSlowly(ctx context.Context, t *testing.T, db *pgtest.DB) {
 			SELECT 'invoice', ('00000000-0000-0000-0000-0000000000' || to_char((random() * 99)::int, 'FM00'))::uuid, 'InvoicePaid', '{"version": 1, "data": {}}'
 			FROM generate_series(1, 3)`)
 		if err != nil {
-			t.Error(err)
+			t.Errorf("publish: %v", err)
 			return
 		}
 	}
@@ -107,7 +107,7 @@ func lockNowAndThen(ctx context.Context, t *testing.T, db *pgtest.DB) {
 	for ctx.Err() == nil {
 		_, err := db.Pool.Exec(context.WithoutCancel(ctx), "LOCK TABLE events.outbox; SELECT pg_sleep(0.2)")
 		if err != nil {
-			t.Error(err)
+			t.Errorf("lock the table: %v", err)
 			return
 		}
 		select {
@@ -158,11 +158,11 @@ func (r *receiver) check(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	published := query[int](t, db, "SELECT count(*)::int FROM events.outbox")
 	if r.calls != published {
-		t.Errorf("%d requests for %d events", r.calls, published)
+		t.Errorf("got %d requests, want %d: a graceful restart neither repeats nor loses an event", r.calls, published)
 	}
 	for aggregate, ids := range r.order {
 		if !slices.IsSorted(ids) {
-			t.Errorf("the events of %s came as %v", aggregate, ids)
+			t.Errorf("the events of %s came as %v, want them in id order across restarts", aggregate, ids)
 		}
 	}
 	t.Logf("%d events, %d requests, %d restarts", published, r.calls, *restarts)

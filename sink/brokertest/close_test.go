@@ -132,17 +132,17 @@ func abandonDelivery(t *testing.T, s sink.Sink) {
 	worker, stop := context.WithCancel(t.Context())
 	stop()
 	if err := s.Handle(stopping.When(worker, worker), newEvent("customer")); err == nil {
-		t.Fatal("a silent broker has confirmed an event")
+		t.Fatal("Handle succeeded, want an error: a silent broker confirms nothing")
 	}
 }
 
 func wantClosed(t *testing.T, err error) {
 	t.Helper()
 	if !regexp.MustCompile(`closed|canceled`).MatchString(fmt.Sprint(err)) {
-		t.Errorf("Close has not ended the delivery: %v", err)
+		t.Errorf("the delivery ended with %v, want it closed or canceled by Close", err)
 	}
 	if err != nil && dispatch.ScopeOf(err) != dispatch.ScopeReceiver {
-		t.Errorf("the event would lose an attempt: %v", err)
+		t.Errorf("%v has the scope %v, want ScopeReceiver: the event must not lose an attempt", err, dispatch.ScopeOf(err))
 	}
 }
 

@@ -43,7 +43,7 @@ func open(t *testing.T, address string) sink.Sink {
 	}
 	t.Cleanup(s.(sink.Closer).Close)
 	if err := s.(sink.Checker).Check(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Check: %v, want a sink that is ready", err)
 	}
 	return s
 }
@@ -69,7 +69,7 @@ func deliverAndLog(t *testing.T, db *pgtest.DB, s sink.Sink, log zerolog.Logger)
 	t.Cleanup(func() {
 		stop()
 		if err := <-ended; err != nil {
-			t.Error(err)
+			t.Errorf("Run: %v, want a clean shutdown", err)
 		}
 	})
 }
@@ -86,7 +86,8 @@ func waitUntil(t *testing.T, db *pgtest.DB, want int, condition string) {
 		if err == nil && n < want {
 			var others string
 			_ = db.Pool.QueryRow(t.Context(), "SELECT concat_ws(', ', count(*), min(next_retry_at - now()), min(last_error)) FROM events.outbox WHERE published_at IS NULL").Scan(&others)
-			err = fmt.Errorf("%d events %s, want %d; the others: %s", n, condition, want, others)
+			err = fmt.Errorf("got %d events with %s, want at least %d; the unpublished ones (count, next retry, error): %s",
+				n, condition, want, others)
 		}
 		return err
 	})
@@ -107,17 +108,20 @@ func checkArrived(t *testing.T, messages []Message, want int) {
 			seen[id] = true
 		}
 		n, err := strconv.Atoi(m.Attribute("outboxid"))
-		if key := m.Attribute("subject"); err != nil || n <= last[key] {
-			t.Fatalf("event %d of %s came after %d, %v", n, key, last[key], err)
+		if err != nil {
+			t.Fatalf("outboxid = %q, want the event's id", m.Attribute("outboxid"))
+		}
+		if key := m.Attribute("subject"); n <= last[key] {
+			t.Fatalf("event %d of %s came after %d, want each aggregate in id order", n, key, last[key])
 		} else {
 			last[key] = n
 		}
 		if want := fmt.Sprintf(`{"n": %d}`, n); m.Body != want {
-			t.Fatalf("event %d has the body %s", n, m.Body)
+			t.Fatalf("event %d has the body %s, want %s as published", n, m.Body, want)
 		}
 	}
 	if len(seen) != want {
-		t.Errorf("%d events arrived, want %d", len(seen), want)
+		t.Errorf("%d distinct events arrived, want the %d that were published", len(seen), want)
 	}
 	t.Logf("%d repeats", repeats)
 }

@@ -161,7 +161,7 @@ func (r *receiver) checkOrder(t *testing.T) {
 		var data struct{ N int }
 		must(t, json.Unmarshal(e.Data, &data))
 		if data.N <= last[e.Subject] {
-			t.Fatalf("event %d of %s came after %d", data.N, e.Subject, last[e.Subject])
+			t.Fatalf("event %d of %s came after %d, want each once and in the order of sending", data.N, e.Subject, last[e.Subject])
 		}
 		last[e.Subject] = data.N
 	}

@@ -34,8 +34,12 @@ func wantNotReady(t *testing.T, address, reason string) {
 func wantReady(t *testing.T, address string, unchecked ...string) {
 	t.Helper()
 	s, err := dryRun(t, address)
-	if got := s.(sink.PartialChecker).Unchecked(); err != nil || !slices.EqualFunc(got, unchecked, strings.Contains) {
-		t.Errorf("%s: %v; not checked: %q, want %q", address, err, got, unchecked)
+	got := s.(sink.PartialChecker).Unchecked()
+	if err != nil {
+		t.Errorf("%s: the dry run failed with %v, want it to pass", address, err)
+	}
+	if !slices.EqualFunc(got, unchecked, strings.Contains) {
+		t.Errorf("%s: got the unchecked conditions %q, want %q", address, got, unchecked)
 	}
 }
 

@@ -151,8 +151,10 @@ func wrongPassword(t *testing.T, name string, b *Broker) {
 	_, rest, _ := strings.Cut(b.Address, "127.0.0.1")
 	scheme, _, _ := strings.Cut(b.Address, "://")
 	s := openUnchecked(t, scheme+"://outbox:"+password+"@127.0.0.1"+rest)
-	if err := s.(sink.Checker).Check(t.Context()); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), password) || strings.Contains(err.Error(), "\n") {
-		t.Errorf("check: %v", err)
+	err := s.(sink.Checker).Check(t.Context())
+	wantError(t, err, want)
+	if err != nil && strings.Contains(err.Error(), password) {
+		t.Errorf("Check returned %q, want an error without the password: it is logged", err)
 	}
 	db := pgtest.Database(t)
 	publishEvents(t, db, "customer", 20)
@@ -366,11 +368,15 @@ func endure(t *testing.T, b *Broker, o outage) {
 		t.Logf("%s: %d warnings; everything had arrived %.1f s after the end", kind, len(logs[i].warnings(began)), took[i].Seconds())
 		// After a minute, the backoff has had time to grow.
 		if *faultsFor >= time.Minute && took[i] > 20*time.Second {
-			t.Errorf("%s: that is long", kind)
+			t.Errorf("%s: the recovery took %s, want at most 20 s: the backoff must be bounded", kind, took[i])
 		}
 		var attempts int
-		if err := db.Pool.QueryRow(t.Context(), "SELECT max(retry_count) FROM events.outbox").Scan(&attempts); err != nil || attempts > 0 {
-			t.Errorf("%s: %d attempts were used up, %v", kind, attempts, err)
+		err := db.Pool.QueryRow(t.Context(), "SELECT max(retry_count) FROM events.outbox").Scan(&attempts)
+		if err != nil {
+			t.Errorf("%s: read the attempts: %v", kind, err)
+		}
+		if attempts > 0 {
+			t.Errorf("%s: an event used %d attempts, want 0: an outage is not its fault", kind, attempts)
 		}
 	}
 	messages := b.Read(t)
@@ -381,7 +387,7 @@ func endure(t *testing.T, b *Broker, o outage) {
 		}
 	}
 	if singles == 0 {
-		t.Error("the single event is lost")
+		t.Error("the broker lacks the single event, want it there: it is marked as published")
 	}
 	checkArrived(t, messages, before+during+1)
 }

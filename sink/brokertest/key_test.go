@@ -41,15 +41,19 @@ func TestKeysReachTheInbox(t *testing.T) {
 				WHERE o.id IS NULL
 				   OR o.payload #>> '{metadata,aggregate_key}' IS DISTINCT FROM CASE WHEN k = ANY ($1) THEN k END)`,
 				carried, leftOut).Scan(&wrong)
-			if err != nil || len(wrong) > 0 {
-				t.Errorf("these keys have not arrived as they should: %q, %v", wrong, err)
+			if err != nil {
+				t.Errorf("compare the keys: %v", err)
+			}
+			if len(wrong) > 0 {
+				t.Errorf("the keys %q arrived wrongly, want each under its aggregate id, and kept exactly if a header can carry it",
+					wrong)
 			}
 			if name != "nats" {
 				return
 			}
 			for _, m := range b.Read(t) {
 				if key := m.Attribute("aggregatekey"); utf8.RuneCountInString(key) != len(key) {
-					t.Errorf("the header %q is not ASCII", key)
+					t.Errorf("got the header %q, want ASCII: keys are percent-encoded for NATS", key)
 				}
 			}
 		})

@@ -87,7 +87,7 @@ func renewedFiles(t *testing.T, name string, b *Broker) {
 	briefly, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if s.(sink.Checker).Check(briefly) == nil {
-		t.Error("the sink is ready without TLS")
+		t.Error("Check succeeded, want an error: the broker offers no TLS yet")
 	}
 	config := writeCertificate(t, certificate)
 	must(t, os.WriteFile(password, []byte("guest\n"), 0o600))

@@ -51,14 +51,14 @@ func sendAndReceive(t *testing.T, sender, inbox string) {
 	for _, r := range []*receiver{first, second} {
 		r.checkOrder(t)
 		if len(r.log.warnings(time.Time{})) != r.log.count("store_failed") {
-			t.Errorf("the inbox has logged %v", r.log.lines)
+			t.Errorf("the inbox has logged %v, want no warning but store_failed: its privileges suffice", r.log.lines)
 		}
 	}
 	if id := events[half-1].PublicID.String(); second.ids[id] {
-		t.Errorf("the event %s was not acknowledged", id)
+		t.Errorf("the second inbox got event %s again, want it acknowledged by the first", id)
 	}
 	if len(sent.lines) > 0 {
-		t.Errorf("the sender has logged %v", sent.lines)
+		t.Errorf("the sender has logged %v, want nothing: its privileges suffice", sent.lines)
 	}
 }
 
@@ -204,7 +204,7 @@ func rabbitMQPrivileges(t *testing.T, b *Broker) {
 	binding := receive(t, "amqp://reader"+at)
 	binding.log.await(t, "broker_away")
 	if reason := binding.log.warnings(time.Time{})[0].Error; !strings.Contains(reason, "add an empty ?key=") {
-		t.Errorf("without the permission to bind, the log says: %s", reason)
+		t.Errorf("without the permission to bind, the log says %q, want the advice to add an empty ?key=", reason)
 	}
 }
 

@@ -31,7 +31,7 @@ func awaitQueue(t *testing.T, b *Broker, host, name string, messages, consumers 
 		defer channel.Close()
 		queue, err := channel.QueueDeclarePassive(name, true, false, false, false, nil)
 		if err == nil && (queue.Messages != messages || queue.Consumers != consumers) {
-			err = fmt.Errorf("the queue is %+v", queue)
+			err = fmt.Errorf("the queue is %+v, want %d messages and %d consumers", queue, messages, consumers)
 		}
 		return err
 	})
@@ -64,8 +64,11 @@ func forbiddenCopy(t *testing.T, b *Broker) {
 		r.await(t, events)
 		r.log.await(t, "refused_not_copied")
 		r.end()
-		if r.log.count("broker_away") > 0 || !strings.Contains(fmt.Sprint(r.log.lines), "ACCESS_REFUSED") {
-			t.Errorf("the inbox has logged %v", r.log.lines)
+		if r.log.count("broker_away") > 0 {
+			t.Errorf("the inbox has logged %v, want no broker_away: a reconnect would lose events", r.log.lines)
+		}
+		if !strings.Contains(fmt.Sprint(r.log.lines), "ACCESS_REFUSED") {
+			t.Errorf("the inbox has logged %v, want ACCESS_REFUSED as the reason for the missing copy", r.log.lines)
 		}
 		awaitQueue(t, b, "least", "billing", 0, 0)
 	}
@@ -84,7 +87,7 @@ func copyWithCC(t *testing.T, b *Broker) {
 		r.await(t, n+1)
 	}
 	if n := r.log.count("message_skipped"); n != 1 {
-		t.Fatalf("the message has arrived %d times", n)
+		t.Fatalf("the message has arrived %d times, want once: its copy must not follow the header CC", n)
 	}
 	awaitQueue(t, b, "", "cc.refused", 1, 0)
 }
@@ -180,8 +183,11 @@ func sharedQueue(t *testing.T, b *Broker) {
 		must(t, s.Handle(t.Context(), newEvent("order")))
 		second.await(t, 1)
 		second.end()
-		if first.log.count("order_at_risk") > 0 || !shares && second.log.count("order_at_risk") > 0 {
-			t.Errorf("%v: the replicas have logged %v and %v", args, first.log.lines, second.log.lines)
+		if first.log.count("order_at_risk") > 0 {
+			t.Errorf("%v: the first replica has logged %v, want no order_at_risk: it started alone", args, first.log.lines)
+		}
+		if !shares && second.log.count("order_at_risk") > 0 {
+			t.Errorf("%v: the second replica has logged %v, want no order_at_risk: only one is active", args, second.log.lines)
 		}
 	}
 }

@@ -31,16 +31,18 @@ func lostBinding(t *testing.T, b *Broker) {
 	_, err := channel.QueueDeclare("unbound", true, false, false, false, nil)
 	must(t, err)
 	if err := open(t, "amqp://"+b.server+"?exchange=hiding&create=true").Handle(t.Context(), e); err != nil {
-		t.Errorf("the queue outbox does not take the event: %v", err)
+		t.Errorf("Handle: %v, want success: create=true binds the queue outbox", err)
 	}
 	s := open(t, "amqp://"+b.server+"?exchange=bare&create=exchange")
 	if err := s.Handle(t.Context(), e); err == nil || !strings.Contains(err.Error(), "no queue gets") {
-		t.Errorf("without a binding: %v", err)
+		t.Errorf("Handle returned %v, want 'no queue gets': the exchange has no binding", err)
 	}
 	must(t, channel.QueueBind("unbound", "#", "bare", false, nil))
 	must(t, s.Handle(t.Context(), e))
-	if d, _, err := channel.Get("unbound", true); err != nil || d.MessageId != e.PublicID.String() {
-		t.Errorf("the queue has %q, %v", d.MessageId, err)
+	d, _, err := channel.Get("unbound", true)
+	must(t, err)
+	if d.MessageId != e.PublicID.String() {
+		t.Errorf("the queue has the message %q, want %s: it is bound now", d.MessageId, e.PublicID)
 	}
 }
 
@@ -68,10 +70,12 @@ func fullQueue(t *testing.T, b *Broker) {
 	for range 100 {
 		wantError(t, s.Handle(t.Context(), newEvent("order")), "is a queue full?")
 	}
-	if n, err := channel.QueuePurge("neighbour", false); err != nil || n > 10 {
-		t.Errorf("the neighbour has %d messages, %v", n, err)
+	n, err := channel.QueuePurge("neighbour", false)
+	must(t, err)
+	if n > 10 {
+		t.Errorf("the neighbour has %d messages, want at most 10: it must not get a duplicate for each retry", n)
 	}
-	_, err := channel.QueuePurge("full", false)
+	_, err = channel.QueuePurge("full", false)
 	must(t, err)
 	sendUntilTaken(t, s, newEvent("order"))
 }

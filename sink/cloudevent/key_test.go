@@ -49,8 +49,11 @@ func TestWhichKeysAreSent(t *testing.T) {
 	} {
 		for _, attributes := range sent(t, eventWithKey(key)) {
 			value, there := attributes["aggregatekey"]
-			if there != want || there && textOf(value) != key {
-				t.Errorf("%.40q is sent as %.40s", key, value)
+			if there != want {
+				t.Errorf("the key %.40q is sent: %t, want %t: only a key that a header can carry, and no UUID", key, there, want)
+			}
+			if there && textOf(value) != key {
+				t.Errorf("the key arrives as %.40s, want it unchanged: %.40q", value, key)
 			}
 		}
 	}

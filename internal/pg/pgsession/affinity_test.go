@@ -99,14 +99,20 @@ func TestSeveralPoolersNeverPass(t *testing.T) {
 			for range 8 {
 				conn := connectWithHabit(t, address, habit)
 				if err := pgsession.Affinity(conn); !errors.Is(err, pgsession.ErrPooled) {
-					t.Errorf("got %v, want ErrPooled", err)
+					t.Errorf("Affinity() = %v, want ErrPooled: the address leads to %d poolers", err, processes)
 				}
 				var timeout string
 				var channels int
 				const leftovers = "SELECT current_setting('statement_timeout'), count(*) FROM pg_listening_channels()"
 				err := conn.QueryRow(t.Context(), leftovers).Scan(&timeout, &channels)
-				if err != nil || timeout != "7s" || channels != 0 {
-					t.Errorf("the pooler's session has statement_timeout %s and %d channels (%v), want 7s and none", timeout, channels, err)
+				if err != nil {
+					t.Fatalf("read the session's state: %v", err)
+				}
+				if timeout != "7s" {
+					t.Errorf("statement_timeout = %s, want 7s: the check must leave a pooler's session unchanged", timeout)
+				}
+				if channels != 0 {
+					t.Errorf("the session listens on %d channels, want 0: the pooler gives it to other clients", channels)
 				}
 			}
 		})
