@@ -2,6 +2,7 @@ package dispatch_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,109 +46,89 @@ func TestBackPressure(t *testing.T) {
 		return d, p, logs
 	}
 
-	t.Run("has no timeout, and a stall is logged once", func(t *testing.T) {
-		t.Parallel()
-		synctest.Test(t, func(t *testing.T) {
-			d, p, logs := subscribed(t)
-			began := time.Now()
-			outcomes := offer(t.Context(), d, 3)
-			time.Sleep(4 * time.Second)
-			synctest.Wait()
-			if s := d.Stalled(); len(s) != 0 {
-				t.Errorf("after 4 s: %v", s)
-			}
-			time.Sleep(time.Hour)
-			synctest.Wait()
-			if s := d.Stalled(); len(s) != 1 || s[0] != (dispatch.Stalled{Subscriber: "printer", Since: began}) {
-				t.Errorf("after an hour: %v", s)
-			}
-			if lines := logs.lines(t, "receiver_stalled"); len(lines) != 1 || lines[0]["subscriber"] != "shop/printer" || len(logs.lines(t, "receiver_resumed")) != 0 {
-				t.Errorf("log: %s", logs)
-			}
-			for range 3 {
-				p <- struct{}{}
-				if out := <-outcomes; out.Kind != dispatch.Delivered {
-					t.Errorf("%+v", out)
-				}
-				if s := d.Stalled(); len(s) != 0 {
-					t.Errorf("while it reads: %v", s)
-				}
-			}
-			time.Sleep(time.Hour) // an idle receiver is not stalled
-			synctest.Wait()
-			if s := d.Stalled(); len(s) != 0 {
-				t.Errorf("while idle: %v", s)
-			}
-			if lines := logs.lines(t, "receiver_resumed"); len(lines) != 1 || lines[0]["stalled_for_ms"] != 3604000.0 ||
-				len(logs.lines(t, "receiver_stalled")) != 1 || len(logs.lines(t, "handler_exceeds_its_timeout")) != 0 {
-				t.Errorf("log: %s", logs)
-			}
-		})
+	stalledAfter := func(d *dispatch.Dispatcher, wait time.Duration) []dispatch.Stalled {
+		time.Sleep(wait)
+		synctest.Wait()
+		return d.Stalled()
+	}
+
+	inFakeTime(t, "has no timeout, and a stall is logged once", func(t *testing.T) {
+		d, p, logs := subscribed(t)
+		stall := []dispatch.Stalled{{Subscriber: "printer", Since: time.Now()}}
+		first := offer(t.Context(), d, 1)
+		wantEqual(t, "stalls after 4 s", stalledAfter(d, 4*time.Second), nil)
+		second := offer(t.Context(), d, 1)
+		wantEqual(t, "stalls 5 s after the first call", stalledAfter(d, time.Second), stall)
+		third := offer(t.Context(), d, 1)
+		wantEqual(t, "stalls after an hour", stalledAfter(d, time.Hour), stall)
+		wantContains(t, "lines of receiver_stalled", fmt.Sprint(logs.lines(t, "receiver_stalled")), "subscriber:shop/printer")
+		wantEqual(t, "lines of receiver_resumed during the stall", logs.levels(t, "receiver_resumed"), "")
+		for range 3 {
+			p <- struct{}{}
+			wantEqual(t, "stalls while the receiver reads", stalledAfter(d, 0), nil)
+		}
+		wantEqual(t, "outcomes", kindsOf([]dispatch.Outcome{<-first, <-second, <-third}), "delivered delivered delivered")
+		wantEqual(t, "stalls while no call waits", stalledAfter(d, time.Hour), nil)
+		wantEqual(t, "lines of receiver_stalled", logs.levels(t, "receiver_stalled"), "warn")
+		wantEqual(t, "lines of receiver_resumed", logs.levels(t, "receiver_resumed"), "info")
+		wantContains(t, "log", logs.String(), `"stalled_for_ms":3605000,`)
+		wantEqual(t, "lines of handler_exceeds_its_timeout", logs.levels(t, "handler_exceeds_its_timeout"), "")
 	})
 
-	t.Run("a slow receiver is not stalled", func(t *testing.T) {
-		t.Parallel()
-		synctest.Test(t, func(t *testing.T) {
-			d, p, logs := subscribed(t)
-			outcomes := offer(t.Context(), d, 100)
-			for range 100 {
-				time.Sleep(4900 * time.Millisecond)
-				p <- struct{}{}
-				if out := <-outcomes; out.Kind != dispatch.Delivered {
-					t.Errorf("%+v", out)
-				}
-			}
-			if logs.String() != "" {
-				t.Errorf("log: %s", logs)
-			}
-		})
+	inFakeTime(t, "a slow receiver is not stalled until it stops", func(t *testing.T) {
+		d, p, logs := subscribed(t)
+		outcomes := offer(t.Context(), d, 101)
+		for range 100 {
+			time.Sleep(4900 * time.Millisecond)
+			p <- struct{}{}
+			wantEqual(t, "outcome", (<-outcomes).Kind, dispatch.Delivered)
+		}
+		wantEqual(t, "log", logs.String(), "")
+		wantEqual(t, "stalls 5 s after the last progress", len(stalledAfter(d, 5*time.Second)), 1)
 	})
 
-	t.Run("each new stall is logged", func(t *testing.T) {
-		t.Parallel()
-		synctest.Test(t, func(t *testing.T) {
-			d, p, logs := subscribed(t)
-			outcomes := offer(t.Context(), d, 3)
-			for range 3 {
-				time.Sleep(time.Minute)
-				p <- struct{}{}
-				<-outcomes
-			}
-			if len(logs.lines(t, "receiver_stalled")) != 3 || len(logs.lines(t, "receiver_resumed")) != 3 {
-				t.Errorf("log: %s", logs)
-			}
-		})
-	})
-
-	t.Run("leaves events untouched at shutdown", func(t *testing.T) {
-		t.Parallel()
-		synctest.Test(t, func(t *testing.T) {
-			d, _, logs := subscribed(t)
-			ctx, shutdown := context.WithCancel(t.Context())
-			outcomes := offer(ctx, d, 2)
+	inFakeTime(t, "each new stall is logged", func(t *testing.T) {
+		d, p, logs := subscribed(t)
+		outcomes := offer(t.Context(), d, 3)
+		for range 3 {
 			time.Sleep(time.Minute)
-			shutdown()
-			for range 2 {
-				if out := <-outcomes; out.Kind != dispatch.Untouched {
-					t.Errorf("%+v", out)
-				}
-			}
-			if len(logs.lines(t, "receiver_resumed")) != 0 || len(d.Stalled()) != 0 {
-				t.Errorf("%v, log: %s", d.Stalled(), logs)
-			}
-		})
+			p <- struct{}{}
+			<-outcomes
+		}
+		wantEqual(t, "lines of receiver_stalled", logs.levels(t, "receiver_stalled"), "warn warn warn")
+		wantEqual(t, "lines of receiver_resumed", logs.levels(t, "receiver_resumed"), "info info info")
 	})
 
-	t.Run("WithTimeout overrides it", func(t *testing.T) {
-		t.Parallel()
-		synctest.Test(t, func(t *testing.T) {
-			d, _, logs := subscribed(t, dispatch.WithTimeout(time.Minute))
-			if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Retry || out.Error != "timed out after 1m0s: context deadline exceeded" {
-				t.Errorf("%+v", out)
-			}
-			if len(logs.lines(t, "receiver_stalled")) != 0 || len(d.Stalled()) != 0 {
-				t.Errorf("log: %s", logs)
-			}
-		})
+	inFakeTime(t, "a subscriber's types stall as one", func(t *testing.T) {
+		d := newDispatcher(t, dispatch.Config{})
+		p := make(pipe)
+		must(t, d.Subscribe("Other", "printer", p))
+		must(t, d.Subscribe(eventType, "printer", p))
+		must(t, d.Subscribe(eventType, "idle", p))
+		stall := []dispatch.Stalled{{Subscriber: "printer", Since: time.Now()}}
+		offer(t.Context(), d, 1)
+		wantEqual(t, "stalls", stalledAfter(d, time.Minute), stall)
+	})
+
+	inFakeTime(t, "leaves events untouched at shutdown", func(t *testing.T) {
+		d, _, logs := subscribed(t)
+		ctx, shutdown := context.WithCancel(t.Context())
+		outcomes := offer(ctx, d, 2)
+		time.Sleep(time.Minute)
+		shutdown()
+		for range 2 {
+			wantEqual(t, "outcome", (<-outcomes).Kind, dispatch.Untouched)
+		}
+		wantEqual(t, "lines of receiver_resumed", logs.levels(t, "receiver_resumed"), "")
+		wantEqual(t, "stalls", d.Stalled(), nil)
+	})
+
+	inFakeTime(t, "WithTimeout overrides it", func(t *testing.T) {
+		d, _, logs := subscribed(t, dispatch.WithTimeout(time.Minute))
+		out := d.Dispatch(t.Context(), 0, newEvent())
+		wantEqual(t, "outcome", out.Kind, dispatch.Retry)
+		wantEqual(t, "error", out.Error, "timed out after 1m0s: context deadline exceeded")
+		wantEqual(t, "lines of receiver_stalled", logs.levels(t, "receiver_stalled"), "")
+		wantEqual(t, "stalls", d.Stalled(), nil)
 	})
 }

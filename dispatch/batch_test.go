@@ -54,17 +54,20 @@ func TestSubscriptionsShareBatchCalls(t *testing.T) {
 		*batchHolder
 		n int
 	}
+	waiting := &backPressuredBatches{funcs[0]}
 	holder := &batchHolder{funcs[0]}
 	for name, c := range map[string]struct {
 		a, b    dispatch.Handler
 		timeout time.Duration
 		want    []int
 	}{
-		"one function":    {funcs[0], funcs[0], dispatch.DefaultTimeout, []int{4}},
-		"one pointer":     {pointer, pointer, dispatch.DefaultTimeout, []int{4}},
-		"equal values":    {value{holder, 1}, value{holder, 1}, dispatch.DefaultTimeout, []int{4}},
-		"two functions":   {funcs[0], funcs[1], dispatch.DefaultTimeout, []int{1, -2, 1}},
-		"another timeout": {pointer, pointer, time.Hour, []int{1, 2, 1}},
+		"one function":       {funcs[0], funcs[0], dispatch.DefaultTimeout, []int{4}},
+		"one pointer":        {pointer, pointer, dispatch.DefaultTimeout, []int{4}},
+		"equal values":       {value{holder, 1}, value{holder, 1}, dispatch.DefaultTimeout, []int{4}},
+		"other values":       {value{holder, 1}, value{holder, 2}, dispatch.DefaultTimeout, []int{1, 2, 1}},
+		"one has no timeout": {waiting, waiting, dispatch.DefaultTimeout, []int{1, 2, 1}},
+		"two functions":      {funcs[0], funcs[1], dispatch.DefaultTimeout, []int{1, -2, 1}},
+		"another timeout":    {pointer, pointer, time.Hour, []int{1, 2, 1}},
 	} {
 		sizes = nil
 		d := newDispatcher(t, dispatch.Config{})
@@ -115,8 +118,9 @@ func TestBatchesFollowTheRulesOfCalls(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
 				for _, o := range deliverBatch(ctx, d, "A", "A") {
-					if o.Kind != c.kind || !strings.HasPrefix(o.Error, c.text) {
-						t.Errorf("%+v", o)
+					wantEqual(t, "outcome", o.Kind, c.kind)
+					if !strings.HasPrefix(o.Error, c.text) {
+						t.Errorf("error = %q, want it to begin with %q", o.Error, c.text)
 					}
 				}
 				if len(log.lines(t, c.logged)) == 0 {
@@ -125,4 +129,90 @@ func TestBatchesFollowTheRulesOfCalls(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Events 1 to 3 go to one handler, and events 4 and 5 to another. Events 1, 2 and 4 have the same
+// aggregate.
+func TestFailureInABatchHoldsBackItsAggregate(t *testing.T) {
+	t.Parallel()
+	failAt := func(index int, err error) error {
+		var failed dispatch.BatchError
+		failed.Fail(index, err)
+		return failed.Err()
+	}
+	for _, tc := range []struct {
+		name    string
+		first   error // the result of the first handler
+		kinds   string
+		second  []int64 // the events that the second handler gets
+		ofBatch bool
+	}{
+		{"nothing fails", nil, "delivered delivered delivered delivered delivered", []int64{4, 5}, false},
+		{"event 1 fails", failAt(0, errBoom), "retry untouched delivered untouched delivered", []int64{5}, false},
+		{"event 2 is dead", failAt(1, dispatch.Permanent(errBoom)), "delivered dead delivered untouched delivered", []int64{5}, false},
+		{"another aggregate fails", failAt(2, errBoom), "delivered delivered retry delivered delivered", []int64{4, 5}, false},
+		{"the whole call fails", errBoom, "retry untouched retry untouched delivered", []int64{5}, true},
+		{"the receiver fails", dispatch.Unavailable(errBoom), "retry untouched retry untouched delivered", []int64{5}, false},
+	} {
+		inFakeTime(t, tc.name, func(t *testing.T) {
+			d, seen := newObserved(t, dispatch.Config{})
+			var second broker
+			must(t, d.Subscribe(eventType, "s", &refusing{tc.first}))
+			must(t, d.Subscribe("Other", "s", &second))
+			events := newEvents(5)
+			events[1].AggregateID = events[0].AggregateID
+			events[3].AggregateID = events[0].AggregateID
+			events[3].Type = "Other"
+			events[4].Type = "Other"
+			var outcomes []dispatch.Outcome
+			d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) { outcomes = o })
+			wantEqual(t, "outcomes", kindsOf(outcomes), tc.kinds)
+			wantEqual(t, "events of the second handler", second.got, tc.second)
+			wantEqual(t, "OfBatch of event 1", outcomes[0].OfBatch, tc.ofBatch)
+			wantEqual(t, "reported calls, one for each event that a handler got", len(seen.calls), 3+len(tc.second))
+		})
+	}
+}
+
+func TestBatchErrorIgnoresNil(t *testing.T) {
+	t.Parallel()
+	var failed dispatch.BatchError
+	failed.Fail(0, nil)
+	wantEqual(t, "error without a failure", failed.Err(), nil)
+	failed.Fail(0, errBoom)
+	failed.Fail(0, nil)
+	wantEqual(t, "error of the failed event", failed.Of(0), errBoom)
+}
+
+func TestBatchCall(t *testing.T) {
+	t.Parallel()
+	inFakeTime(t, "does not start after a shutdown", func(t *testing.T) {
+		ctx, shutdown := context.WithCancel(t.Context())
+		defer shutdown()
+		d := newDispatcher(t, dispatch.Config{})
+		must(t, d.Subscribe("A", "s", batchFunc(func(context.Context, []*event.Event) error {
+			shutdown()
+			return nil
+		})))
+		must(t, d.Subscribe("B", "s", new(broker)))
+		wantEqual(t, "outcomes", kindsOf(deliverBatch(ctx, d, "A", "B")), "delivered untouched")
+	})
+	inFakeTime(t, "writes no receipt", func(t *testing.T) {
+		d := newDispatcher(t, dispatch.Config{})
+		must(t, d.Subscribe("A", "s", new(broker), dispatch.Transactional()))
+		wantEqual(t, "outcomes", deliverBatch(t.Context(), d, "A"), []dispatch.Outcome{{Kind: dispatch.Delivered}})
+	})
+	inFakeTime(t, "runs inside a BatchWrapper", func(t *testing.T) {
+		d, seen := newObserved(t, dispatch.Config{})
+		d.Use(aroundBatches(func(ctx context.Context, events []*event.Event, next dispatch.BatchFunc) error {
+			time.Sleep(time.Second)
+			return next(ctx, events)
+		}))
+		must(t, d.Subscribe("A", "s", new(broker)))
+		subscribe(t, d, "s", succeed)
+		wantEqual(t, "a wrapped batch handler takes batches", d.TakesBatches(0, "A"), true)
+		wantEqual(t, "a wrapped plain handler takes batches", d.TakesBatches(0, eventType), false)
+		deliverBatch(t.Context(), d, "A")
+		wantEqual(t, "duration of the call with its middleware", seen.calls[0].Took, time.Second)
+	})
 }

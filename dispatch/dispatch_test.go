@@ -2,7 +2,6 @@ package dispatch_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"runtime"
@@ -76,16 +75,19 @@ func TestTheHandlersContext(t *testing.T) {
 	t.Parallel()
 	d := newDispatcher(t, dispatch.Config{Timeout: time.Hour})
 	event42 := newEvent()
+	var kept context.Context
 	subscribe(t, d, "a", func(ctx context.Context, e *event.Event) error {
+		kept = ctx
 		if carried, ok := event.FromContext(ctx); !ok || carried != event42 || e != event42 {
 			t.Error("the context does not carry the event")
 		}
 		if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > time.Hour {
-			t.Errorf("the deadline is %v (%v)", deadline, ok)
+			t.Errorf("deadline = %v (set: %t), want one within the timeout of an hour", deadline, ok)
 		}
 		return nil
 	})
 	d.Dispatch(t.Context(), 0, event42)
+	wantEqual(t, "error of the context after the call", kept.Err(), context.Canceled)
 }
 
 func TestAttempts(t *testing.T) {
@@ -102,6 +104,9 @@ func TestAttempts(t *testing.T) {
 		{"RetryAfter uses up no attempt", 0, 9, dispatch.RetryAfter(time.Second, errBoom), dispatch.Retry},
 		{"Unavailable uses up no attempt", 0, 9, dispatch.Unavailable(errBoom), dispatch.Retry},
 		{"PerhapsUnavailable uses up an attempt", 0, 10, dispatch.PerhapsUnavailable(errBoom), dispatch.Dead},
+		{"Impatient makes every attempt count", 0, 9, dispatch.Impatient(dispatch.Unavailable(errBoom)), dispatch.Dead},
+		{"Impatient keeps an error permanent", 0, 0, dispatch.Impatient(dispatch.Permanent(errBoom)), dispatch.Dead},
+		{"Impatient keeps a success", 0, 0, dispatch.Impatient(nil), dispatch.Delivered},
 		{"a redriven event that fails is dead again", 0, 14, errBoom, dispatch.Dead},
 		{"a redriven event that succeeds is published", 0, 14, nil, dispatch.Delivered},
 		{"the only failure is dead with one attempt", 1, 0, errBoom, dispatch.Dead},
@@ -112,9 +117,7 @@ func TestAttempts(t *testing.T) {
 			d := newDispatcher(t, dispatch.Config{MaxAttempts: tc.maxAttempts})
 			subscribe(t, d, "a", failWith(tc.err))
 			out := d.Dispatch(t.Context(), 0, attempt(tc.retryCount+1))
-			if out.Kind != tc.kind {
-				t.Fatalf("%+v", out)
-			}
+			wantEqual(t, "outcome", out.Kind, tc.kind)
 		})
 	}
 }
@@ -196,18 +199,15 @@ func TestAudience(t *testing.T) {
 
 func TestUnclaimed(t *testing.T) {
 	t.Parallel()
-	logs := &logBuffer{}
-	var calls []dispatch.Call
-	d := newDispatcher(t, dispatch.Config{Log: logs.logger(), Called: func(c dispatch.Call) { calls = append(calls, c) }})
+	d, seen := newObserved(t, dispatch.Config{})
+	e := newEvent()
 	for range 2 {
-		d.Unclaimed(newEvent())
+		d.Unclaimed(e)
 	}
-	if len(calls) != 2 || calls[0].Result != dispatch.ResultNoHandler {
-		t.Errorf("calls %+v", calls)
-	}
-	if lines := logs.lines(t, "no_subscriber"); len(lines) != 1 || lines[0]["event_type"] != eventType {
-		t.Errorf("log: %s", logs)
-	}
+	wantEqual(t, "calls", seen.calls, slices.Repeat([]dispatch.Call{{Event: e, Result: dispatch.ResultNoHandler}}, 2))
+	wantEqual(t, "failures", seen.failures, []dispatch.Failure{{Event: e}, {Event: e}})
+	wantEqual(t, "lines of no_subscriber for one type", seen.levels(t, "no_subscriber"), "warn")
+	wantContains(t, "log", seen.String(), `"event_type":"`+eventType+`"`)
 }
 
 func TestConcurrentEventsKeepTheirResultsApart(t *testing.T) {
@@ -278,7 +278,7 @@ func TestLog(t *testing.T) {
 		t.Parallel()
 		logs, _ := run(t, 0, succeed)
 		if logs.String() != "" {
-			t.Errorf("log: %s", logs)
+			t.Errorf("log = %s, want none", logs)
 		}
 	})
 
@@ -287,7 +287,7 @@ func TestLog(t *testing.T) {
 		logs, e := run(t, 2, failWith(errBoom))
 		lines := logs.lines(t, "event_failed")
 		if len(lines) != 1 || strings.Count(logs.String(), "\n") != 1 {
-			t.Fatalf("log: %s", logs)
+			t.Fatalf("log = %s, want only one event_failed", logs)
 		}
 		fields(t, lines[0], map[string]any{
 			"level": "warn", "event_id": 42, "public_id": e.PublicID, "event_type": eventType,
@@ -301,7 +301,7 @@ func TestLog(t *testing.T) {
 		logs, _ := run(t, 9, failWith(errBoom))
 		lines := logs.lines(t, "event_dead")
 		if len(lines) != 1 || strings.Count(logs.String(), "\n") != 1 {
-			t.Fatalf("log: %s", logs)
+			t.Fatalf("log = %s, want only one event_dead", logs)
 		}
 		fields(t, lines[0], map[string]any{"level": "error", "attempt": 10, "error": "boom"})
 	})
@@ -323,7 +323,7 @@ func TestLog(t *testing.T) {
 			lines = append(lines, fmt.Sprint(line["level"], " ", line["error"]))
 		}
 		if want := []string{"warn no topic for order", "warn no topic for customer"}; !slices.Equal(lines[:min(2, len(lines))], want) || slices.Contains(lines[2:], want[0]) {
-			t.Errorf("log: %q", lines)
+			t.Errorf("lines = %q, want no warnings but %q", lines, want)
 		}
 	})
 
@@ -332,12 +332,10 @@ func TestLog(t *testing.T) {
 		logs, _ := run(t, 0, panicsDeepInside)
 		lines := logs.lines(t, "handler_panicked")
 		if len(lines) != 1 || len(logs.lines(t, "event_failed")) != 1 || strings.Count(logs.String(), "panicsDeepInside") != 1 {
-			t.Fatalf("log: %s", logs)
+			t.Fatalf("log = %s, want one handler_panicked with the stack, and one event_failed without it", logs)
 		}
 		fields(t, lines[0], map[string]any{"level": "error", "event_id": 42, "subscriber": "a", "error": "panic: deep"})
-		if _, err := json.Marshal(lines[0]["stack"]); err != nil || !strings.Contains(fmt.Sprint(lines[0]["stack"]), "panicsDeepInside") {
-			t.Errorf("stack: %v", lines[0]["stack"])
-		}
+		wantContains(t, "stack", fmt.Sprint(lines[0]["stack"]), "panicsDeepInside")
 	})
 }
 
@@ -363,6 +361,6 @@ func TestReportLogsWhatIsStored(t *testing.T) {
 	counted := strings.Count(log.String(), `"counted":true`)
 	free := strings.Count(log.String(), `"counted":false`)
 	if counted != 20 || free != 5 {
-		t.Errorf("%d lines of counted attempts and %d of free ones", counted, free)
+		t.Errorf("%d lines of counted attempts and %d of free ones, want 20 and 5", counted, free)
 	}
 }

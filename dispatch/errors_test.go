@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
@@ -31,6 +32,7 @@ func TestScopesOfFailure(t *testing.T) {
 		"throttled":           {dispatch.Throttled(-1, no), dispatch.ScopeRate, time.Second, 0},
 		"throttled for long":  {dispatch.Throttled(time.Hour, no), dispatch.ScopeRate, time.Hour, time.Hour},
 		"unavailable":         {dispatch.Unavailable(no), dispatch.ScopeReceiver, time.Second, 0},
+		"down for long":       {dispatch.RetryAfter(time.Hour, dispatch.Unavailable(no)), dispatch.ScopeReceiver, time.Hour, time.Hour},
 		"network":             {&net.OpError{Op: "read", Err: no}, dispatch.ScopeReceiver, 0, 0},
 	} {
 		d, err := dispatch.New(dispatch.Config{})
@@ -41,11 +43,49 @@ func TestScopesOfFailure(t *testing.T) {
 			t.Fatal(err)
 		}
 		o := d.Dispatch(t.Context(), 0, &event.Event{Type: "Paid", Attempt: 1})
-		if o.Scope != c.scope || dispatch.ScopeOf(c.err) != c.scope || o.Free != (c.free > 0) || o.Free && o.Delay != c.free || o.Pause != c.pause {
-			t.Errorf("%s: %+v", name, o)
+		wantEqual(t, name+": scope of the outcome", o.Scope, c.scope)
+		wantEqual(t, name+": scope of the error", dispatch.ScopeOf(c.err), c.scope)
+		wantEqual(t, name+": free", o.Free, c.free > 0)
+		wantEqual(t, name+": pause", o.Pause, c.pause)
+		if o.Free {
+			wantEqual(t, name+": delay", o.Delay, c.free)
 		}
 	}
 	if err := errors.Join(dispatch.Blocked(nil), dispatch.Overloaded(nil), dispatch.Throttled(time.Second, nil)); err != nil {
 		t.Errorf("a wrapper turned nil into an error: %v", err)
 	}
+}
+
+func TestOutcomeSaysWhetherTheReceiverIsAtFault(t *testing.T) {
+	t.Parallel()
+	type blame struct{ unavailable, surely, overloaded bool }
+	for name, tc := range map[string]struct {
+		wrap func(error) error
+		want blame
+	}{
+		"Permanent":          {dispatch.Permanent, blame{}},
+		"Undeliverable":      {dispatch.Undeliverable, blame{surely: true}},
+		"Unavailable":        {dispatch.Unavailable, blame{unavailable: true, surely: true}},
+		"PerhapsUnavailable": {dispatch.PerhapsUnavailable, blame{unavailable: true}},
+		"Overloaded":         {dispatch.Overloaded, blame{unavailable: true, overloaded: true}},
+		"Blocked":            {dispatch.Blocked, blame{surely: true}},
+		"PerhapsBlocked":     {dispatch.PerhapsBlocked, blame{unavailable: true}},
+	} {
+		d := newDispatcher(t, dispatch.Config{})
+		subscribe(t, d, "mail", failWith(tc.wrap(errBoom)))
+		out := d.Dispatch(t.Context(), 0, newEvent())
+		wantEqual(t, "flags after "+name, blame{out.Unavailable, out.Surely, out.Overloaded}, tc.want)
+		wantEqual(t, name+"(nil)", tc.wrap(nil), nil)
+	}
+}
+
+func TestRequestedRetriesAreSpreadToAThousandASecond(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := newDispatcher(t, dispatch.Config{})
+		subscribe(t, d, "mail", failWith(dispatch.RetryAfter(time.Minute, errBoom)))
+		for i := range time.Duration(3) {
+			wantEqual(t, "delay", d.Dispatch(t.Context(), 0, newEvent()).Delay, time.Minute+i*time.Millisecond)
+		}
+	})
 }

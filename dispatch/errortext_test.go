@@ -15,6 +15,7 @@ func TestCleanError(t *testing.T) {
 		{"an ordinary text stays", "connection refused: größer, 中文", "connection refused: größer, 中文"},
 		{"nothing stays nothing", "", ""},
 		{"NUL is dropped", "a\x00b\x00", "ab"},
+		{"a leading NUL is dropped", "\x00a", "a"},
 		{"an invalid byte is replaced", "a\xffb", "a\uFFFDb"},
 		{"a lone surrogate is replaced", "a\xed\xa0\x80b", "a\uFFFD\uFFFD\uFFFDb"},
 		{"a text that just fits stays", long, long},

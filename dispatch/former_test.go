@@ -57,3 +57,12 @@ func TestDeclarations(t *testing.T) {
 		}
 	}
 }
+
+func TestFormerNamesAreCollectedBySubscriber(t *testing.T) {
+	t.Parallel()
+	d := newDispatcher(t, dispatch.Config{})
+	subscribe(t, d, "mail", succeed, dispatch.WithFormerName("post"), dispatch.WithFormerName("letters"))
+	subscribe(t, d, "stock", succeed)
+	must(t, d.Subscribe("Other", "mail", dispatch.HandlerFunc(succeed), dispatch.WithFormerName("fax")))
+	wantEqual(t, "former names", d.FormerNames(), map[string][]string{"mail": {"post", "letters", "fax"}})
+}

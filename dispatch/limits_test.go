@@ -1,7 +1,6 @@
 package dispatch_test
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,7 +27,5 @@ func TestLimitsBelongToTheSubscriber(t *testing.T) {
 	if err := d.Subscribe("Other", "slow", h, dispatch.WithConcurrency(2)); err != nil {
 		t.Fatal(err)
 	}
-	if got := d.Limits(); !slices.Equal(got, []dispatch.Limits{{Concurrency: 2, Rate: 0.5}, {}}) {
-		t.Errorf("%+v", got)
-	}
+	wantEqual(t, "limits", d.Limits(), []dispatch.Limits{{Concurrency: 2, Rate: 0.5}, {}})
 }

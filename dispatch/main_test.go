@@ -4,8 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -85,7 +89,7 @@ func (b *logBuffer) String() string {
 	return b.buf.String()
 }
 
-// lines returns the lines whose event name is msg.
+// lines returns the lines whose event name is msg. Advice after the name is ignored.
 func (b *logBuffer) lines(t testing.TB, msg string) []map[string]any {
 	t.Helper()
 	var found []map[string]any
@@ -95,9 +99,93 @@ func (b *logBuffer) lines(t testing.TB, msg string) []map[string]any {
 		if err := dec.Decode(&line); err != nil {
 			t.Fatalf("log is not JSON: %v", err)
 		}
-		if line["message"] == msg {
+		if name, _, _ := strings.Cut(fmt.Sprint(line["message"]), ":"); name == msg {
 			found = append(found, line)
 		}
 	}
 	return found
+}
+
+// levels returns the level of each line of one log event, as in "warn debug".
+func (b *logBuffer) levels(t testing.TB, name string) string {
+	t.Helper()
+	var levels []string
+	for _, line := range b.lines(t, name) {
+		levels = append(levels, fmt.Sprint(line["level"]))
+	}
+	return strings.Join(levels, " ")
+}
+
+// observer records what a dispatcher reports.
+type observer struct {
+	logBuffer
+	calls    []dispatch.Call
+	failures []dispatch.Failure
+}
+
+// newObserved returns a dispatcher that reports to an observer.
+func newObserved(t testing.TB, cfg dispatch.Config) (*dispatch.Dispatcher, *observer) {
+	t.Helper()
+	o := new(observer)
+	cfg.Log = o.logger()
+	cfg.Called = func(c dispatch.Call) { o.calls = append(o.calls, c) }
+	cfg.Failed = func(f dispatch.Failure) { o.failures = append(o.failures, f) }
+	return newDispatcher(t, cfg), o
+}
+
+// newEvents returns n events of different aggregates, with ids from 1.
+func newEvents(n int) []*event.Event {
+	events := make([]*event.Event, n)
+	for i := range events {
+		events[i] = newEvent()
+		events[i].ID = int64(i + 1)
+	}
+	return events
+}
+
+// kindsOf returns the kinds of outcomes, as in "delivered retry".
+func kindsOf(outcomes []dispatch.Outcome) string {
+	var kinds []string
+	for _, o := range outcomes {
+		kinds = append(kinds, o.Kind.String())
+	}
+	return strings.Join(kinds, " ")
+}
+
+// inFakeTime runs a parallel subtest with the clock of package synctest.
+func inFakeTime(t *testing.T, name string, test func(t *testing.T)) {
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		synctest.Test(t, test)
+	})
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatalf("error = %v, want none", err)
+	}
+}
+
+func wantEqual[T any](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%s = %s, want %s", what, show(got), show(want))
+	}
+}
+
+// show formats a value for a failure message. It quotes a string, which may be empty.
+func show[T any](value T) string {
+	text := fmt.Sprintf("%+v", value)
+	if reflect.TypeFor[T]().Kind() == reflect.String {
+		return `"` + text + `"`
+	}
+	return text
+}
+
+func wantContains(t testing.TB, what, got, want string) {
+	t.Helper()
+	if !strings.Contains(got, want) {
+		t.Errorf("%s = %q, want it to contain %q", what, got, want)
+	}
 }

@@ -46,7 +46,7 @@ func TestOverlappingPatternsNeedOneHandler(t *testing.T) {
 		d := newDispatcher(t, dispatch.Config{})
 		err := errors.Join(d.Subscribe(types[0], "s", dispatch.HandlerFunc(succeed)), d.Subscribe(types[1], "s", failWith(nil)))
 		if (err != nil) != overlap {
-			t.Errorf("%q: %v", types, err)
+			t.Errorf("%q with two handlers: error = %v, want an error: %t", types, err, overlap)
 		}
 	}
 	d := newDispatcher(t, dispatch.Config{})
@@ -79,7 +79,7 @@ func TestRefusedMessagesNeedTheirTypeNamed(t *testing.T) {
 		e.Type = event.RefusedType
 		e.Metadata.Source = "/elsewhere"
 		if o := d.Dispatch(t.Context(), 0, e); o.Kind != want {
-			t.Errorf("%q: %+v", types, o)
+			t.Errorf("outcome with the types %q = %s, want %s", types, o.Kind, want)
 		}
 	}
 }

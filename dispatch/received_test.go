@@ -2,6 +2,7 @@ package dispatch_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -95,37 +96,31 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 				case e.Version == 2:
 					kind = dispatch.Retry
 				}
-				if got.Kind != kind || got.Passed != passed || (got.Error == "") != (kind == dispatch.Delivered) {
-					t.Errorf("event %d alone: %+v", i+1, got)
-				}
+				what := fmt.Sprintf("event %d alone: ", i+1)
+				wantEqual(t, what+"outcome", got.Kind, kind)
+				wantEqual(t, what+"skipped", got.Passed, passed)
+				wantEqual(t, what+"has an error", got.Error != "", kind != dispatch.Delivered)
 			}
 			want := []int64{1, 2, 3, 4, 5, 6}
 			if tt.own {
 				want = []int64{2, 4, 6}
 			}
 			if !slices.Equal(sink.got, want) {
-				t.Errorf("it got %v, want %v", sink.got, want)
+				t.Errorf("the sink got %v, want %v", sink.got, want)
 			}
-			if lines := log.lines(t, "received_events_are_not_sent_on: name their types to send them"); (len(lines) == 1) != tt.own {
-				t.Errorf("the log says %v", lines)
-			}
+			wantEqual(t, "skipping is logged once", log.levels(t, "received_events_are_not_sent_on") == "info", tt.own)
+			wantEqual(t, "types that get received events", d.Received()[0], map[string]bool{tt.eventType: !tt.own})
 			if tt.handler != nil {
 				return // this handler does not support batches
 			}
 			sink.got = nil
-			d.DeliverBatch(t.Context(), 0, events, func(outcomes []dispatch.Outcome) {
-				var kinds []dispatch.Kind
-				for _, o := range outcomes {
-					kinds = append(kinds, o.Kind)
-				}
-				// Event 5 is not attempted, because event 4 of the same aggregate has failed.
-				const ok = dispatch.Delivered
-				if want := []dispatch.Kind{passedBy, ok, passedBy, dispatch.Retry, dispatch.Untouched, ok}; !slices.Equal(kinds, want) {
-					t.Errorf("in a batch: %v, want %v", kinds, want)
-				}
-			})
+			var outcomes []dispatch.Outcome
+			d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) { outcomes = o })
+			// Event 5 is not attempted, because event 4 of the same aggregate has failed.
+			kinds := fmt.Sprintf("%[1]s delivered %[1]s retry untouched delivered", passedBy)
+			wantEqual(t, "outcomes in a batch", kindsOf(outcomes), kinds)
 			if !slices.Equal(sink.got, want) {
-				t.Errorf("in a batch it got %v, want %v", sink.got, want)
+				t.Errorf("in a batch the sink got %v, want %v", sink.got, want)
 			}
 		})
 	}
@@ -164,5 +159,31 @@ func TestRefusedMessages(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestReceivedEventThatOnlyASinkMatches(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name      string
+		elsewhere string // the type that another group handles
+		options   []dispatch.SubscribeOption
+		kind      dispatch.Kind
+		reports   int
+	}{
+		{"is a dead letter, and observers learn of it", "Other", nil, dispatch.Dead, 1},
+		{"is passed if another group handles it", eventType, nil, dispatch.Delivered, 0},
+		{"is passed if the sink declines it", "Other", []dispatch.SubscribeOption{dispatch.WithReceived(false)}, dispatch.Delivered, 0},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			d, seen := newObserved(t, dispatch.Config{HandledElsewhere: func(name string) bool { return name == tc.elsewhere }})
+			must(t, d.Subscribe(dispatch.AnyType, "sink", new(broker), tc.options...))
+			e := newEvent()
+			e.Metadata.Source = "/elsewhere"
+			wantEqual(t, "outcome", d.Dispatch(t.Context(), 0, e).Kind, tc.kind)
+			wantEqual(t, "reported calls", len(seen.calls), tc.reports)
+			wantEqual(t, "reported failures", len(seen.failures), tc.reports)
+		})
 	}
 }

@@ -2,6 +2,7 @@ package dispatch_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -16,7 +17,7 @@ func TestNewReportsEveryWrongField(t *testing.T) {
 	t.Parallel()
 	_, err := dispatch.New(dispatch.Config{MaxAttempts: -1, Timeout: -1, Retry: dispatch.BackOff(nil)})
 	if err == nil {
-		t.Fatal("accepted")
+		t.Fatal("got no error, want one that names each invalid field")
 	}
 	for _, field := range []string{"MaxAttempts", "Timeout", "Retry"} {
 		if !strings.Contains(err.Error(), field) {
@@ -36,6 +37,8 @@ func TestSubscribeRefuses(t *testing.T) {
 		wantInError    []string
 	}{
 		{name: "an empty event type", sub: "a", handler: ok, wantInError: []string{"event type is empty"}},
+		{name: "a type that is not UTF-8", eventType: "T\xff", sub: "a", handler: ok, wantInError: []string{"type must be UTF-8"}},
+		{name: "a type with NUL", eventType: "T\x00", sub: "a", handler: ok, wantInError: []string{"without NUL"}},
 		{name: "an empty subscriber", eventType: "T", handler: ok, wantInError: []string{"subscriber is empty"}},
 		{name: "a nil handler", eventType: "T", sub: "a", wantInError: []string{"handler is nil"}},
 		{name: "a nil function", eventType: "T", sub: "a", handler: dispatch.HandlerFunc(nil), wantInError: []string{"handler is nil"}},
@@ -50,7 +53,7 @@ func TestSubscribeRefuses(t *testing.T) {
 			t.Parallel()
 			err := newDispatcher(t, dispatch.Config{}).Subscribe(tc.eventType, tc.sub, tc.handler, tc.opts...)
 			if err == nil {
-				t.Fatal("accepted")
+				t.Fatal("got no error, want the subscription refused")
 			}
 			for _, want := range tc.wantInError {
 				if !strings.Contains(err.Error(), want) {
@@ -72,6 +75,7 @@ func TestSubscribeNames(t *testing.T) {
 		{"two names of one type", registration{"T", "a"}, registration{"T", "b"}, true},
 		{"one name for two types", registration{"T", "a"}, registration{"U", "a"}, true},
 		{"two names for every type", registration{"*", "a"}, registration{"*", "b"}, true},
+		{"a name of 200 bytes", registration{"T", "a"}, registration{"T", strings.Repeat("x", 200)}, true},
 		{"the same twice", registration{"T", "a"}, registration{"T", "a"}, false},
 		{"every type twice", registration{"*", "a"}, registration{"*", "a"}, false},
 		{"a type, then every type", registration{"T", "a"}, registration{"*", "a"}, false},
@@ -85,7 +89,7 @@ func TestSubscribeNames(t *testing.T) {
 			}
 			err := d.Subscribe(tc.second.eventType, tc.second.name, dispatch.HandlerFunc(succeed))
 			if accepted := err == nil; accepted != tc.accepted {
-				t.Fatalf("accepted %v: %v", accepted, err)
+				t.Fatalf("accepted = %t (%v), want %t", accepted, err, tc.accepted)
 			}
 		})
 	}
@@ -120,7 +124,7 @@ func TestAnEventGoesToTheSubscribersOfItsTypeAndOfEveryType(t *testing.T) {
 		e.Type = eventType
 		for _, subscriber := range d.Audience(eventType) {
 			if out := d.Dispatch(t.Context(), subscriber, e); out.Kind != dispatch.Delivered {
-				t.Fatalf("%s: %+v", eventType, out)
+				t.Fatalf("outcome of %s = %+v, want delivered", eventType, out)
 			}
 		}
 		slices.Sort(called)
@@ -190,9 +194,8 @@ func TestMiddleware(t *testing.T) {
 			})
 		})
 		subscribe(t, d, "a", failWith(errBoom))
-		if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Dead {
-			t.Fatalf("%+v", out)
-		}
+		out := d.Dispatch(t.Context(), 0, newEvent())
+		wantEqual(t, "outcome", out.Kind, dispatch.Dead)
 	})
 
 	t.Run("that panics or returns no handler fails the event only", func(t *testing.T) {
@@ -207,7 +210,7 @@ func TestMiddleware(t *testing.T) {
 			d.Use(mw)
 			subscribe(t, d, "a", succeed)
 			if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Retry || !strings.Contains(out.Error, "panic: ") {
-				t.Fatalf("%+v", out)
+				t.Fatalf("outcome = %+v, want a retry after a panic", out)
 			}
 		}
 	})
@@ -241,13 +244,28 @@ func TestFirstEventsMayArriveTogether(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Delivered {
-				t.Errorf("%+v", out)
-			}
+			out := d.Dispatch(t.Context(), 0, newEvent())
+			wantEqual(t, "outcome", out.Kind, dispatch.Delivered)
 		})
 	}
 	wg.Wait()
 	if wrapped != 1 {
 		t.Fatalf("middleware was built %d times", wrapped)
+	}
+}
+
+// webhook is a handler with a timeout for its requests.
+type webhook time.Duration
+
+func (webhook) Handle(context.Context, *event.Event) error { return nil }
+func (w webhook) RequestTimeout() time.Duration            { return time.Duration(w) }
+
+func TestSubscribeWarnsOnceOfAShorterRequestTimeout(t *testing.T) {
+	t.Parallel()
+	for own, want := range map[time.Duration]string{0: "", time.Second: "warn", time.Minute: "", time.Hour: ""} {
+		d, seen := newObserved(t, dispatch.Config{Timeout: time.Minute})
+		must(t, d.Subscribe("A", "hook", webhook(own)))
+		must(t, d.Subscribe("B", "hook", webhook(own)))
+		wantEqual(t, fmt.Sprintf("lines for %s within a minute", own), seen.levels(t, "webhook_timeout_shorter"), want)
 	}
 }

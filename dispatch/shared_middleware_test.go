@@ -2,6 +2,7 @@ package dispatch_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -52,9 +53,8 @@ func TestSharingNeverSkipsMiddleware(t *testing.T) {
 		d.Use(middleware...)
 		shares := d.SharedTx(0, eventType) != nil
 		warned := strings.Count(log.String(), "sharing_off") == 1
-		if shares != want || warned == want {
-			t.Errorf("%s: shares = %t and warned = %t, want %t and %t", name, shares, warned, want, !want)
-		}
+		wantEqual(t, name+" shares transactions", shares, want)
+		wantEqual(t, name+" logs sharing_off once", warned, !want)
 	}
 	for a, outer := range kinds {
 		for b, inner := range kinds {
@@ -63,5 +63,77 @@ func TestSharingNeverSkipsMiddleware(t *testing.T) {
 			chain := func(next handler) handler { return outer(inner(next)) }
 			check("Use(chain("+a+", "+b+"))", both && (a == "none" || b == "none"), chain)
 		}
+	}
+}
+
+type interceptor func(ctx context.Context, events []*event.Event, next dispatch.BatchFunc) error
+
+type interceptingWrapper struct {
+	dispatch.Handler
+	intercept interceptor
+}
+
+func (w interceptingWrapper) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
+	return func(ctx context.Context, events []*event.Event) error { return w.intercept(ctx, events, next) }
+}
+
+// aroundBatches returns middleware for batches and shared transactions.
+func aroundBatches(intercept interceptor) dispatch.Middleware {
+	return func(next dispatch.Handler) dispatch.Handler { return interceptingWrapper{next, intercept} }
+}
+
+// The handler of event 2 fails, so no event may count as delivered.
+func TestMiddlewareCannotFakeASharedCommit(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		logged, reason string
+		middleware     interceptor
+	}{
+		"by skipping the transaction": {
+			"batch_split", "did not run to its end",
+			func(context.Context, []*event.Event, dispatch.BatchFunc) error { return nil },
+		},
+		"by panicking": {
+			"batch_split", "panic: oh",
+			func(context.Context, []*event.Event, dispatch.BatchFunc) error { panic("oh") },
+		},
+		"by dropping the error": {
+			"batch_split", "did not run to its end",
+			func(ctx context.Context, events []*event.Event, next dispatch.BatchFunc) error {
+				_ = next(ctx, events)
+				return nil
+			},
+		},
+		"by replacing an event": {
+			"sharing_off", "has replaced the context or the events",
+			func(ctx context.Context, events []*event.Event, next dispatch.BatchFunc) error {
+				events[1] = newEvent()
+				return next(ctx, events)
+			},
+		},
+		"by replacing the context": {
+			"sharing_off", "has replaced the context or the events",
+			func(_ context.Context, events []*event.Event, next dispatch.BatchFunc) error {
+				return next(context.Background(), events)
+			},
+		},
+	} {
+		inFakeTime(t, name, func(t *testing.T) {
+			l := newLedger(t, onSecond(failWith(errBoom)), aroundBatches(tc.middleware))
+			wantEqual(t, "outcomes", l.deliver(t.Context(), newEvents(2)), nil)
+			wantEqual(t, "committed events", l.committed, nil)
+			wantContains(t, "lines of "+tc.logged, fmt.Sprint(l.seen.lines(t, tc.logged)), tc.reason)
+		})
+	}
+}
+
+func TestSharingOffNamesTheMiddlewaresFault(t *testing.T) {
+	t.Parallel()
+	for reason, wrapped := range map[string]dispatch.Handler{
+		"does not return a BatchWrapper":        dispatch.HandlerFunc(succeed),
+		"funcWrapper may hide other middleware": funcWrapper(succeed),
+	} {
+		l := newLedger(t, succeed, func(dispatch.Handler) dispatch.Handler { return wrapped })
+		wantContains(t, "log", l.seen.String(), reason)
 	}
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"math"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/overdue"
 )
 
 // The tests in this file use synctest's fake clock, so they never wait in real time.
@@ -40,11 +40,10 @@ func TestTimeout(t *testing.T) {
 			began := time.Now()
 			out := d.Dispatch(t.Context(), 0, newEvent())
 			if took := time.Since(began); took != 5*time.Second {
-				t.Errorf("took %s", took)
+				t.Errorf("the call took %s, want its timeout of 5s", took)
 			}
-			if out.Kind != dispatch.Retry || out.Error != "timed out after 5s: context deadline exceeded" {
-				t.Errorf("%+v", out)
-			}
+			wantEqual(t, "outcome", out.Kind, dispatch.Retry)
+			wantEqual(t, "error", out.Error, "timed out after 5s: context deadline exceeded")
 			if n := len(logs.lines(t, "handler_exceeds_its_timeout")); n != 0 {
 				t.Errorf("a handler that obeys was warned about %d times", n)
 			}
@@ -56,9 +55,7 @@ func TestTimeout(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			d := newDispatcher(t, dispatch.Config{})
 			subscribe(t, d, "a", untilCancelled)
-			if out := d.Dispatch(t.Context(), 0, newEvent()); !strings.Contains(out.Error, "timed out after 30s") {
-				t.Errorf("%+v", out)
-			}
+			wantContains(t, "error", d.Dispatch(t.Context(), 0, newEvent()).Error, "timed out after 30s")
 		})
 	})
 
@@ -76,10 +73,10 @@ func TestTimeout(t *testing.T) {
 				}
 			}, dispatch.WithTimeout(time.Minute))
 			if out := d.Dispatch(t.Context(), 0, newEvent()); out.Error != "timed out after 1s: boom" {
-				t.Errorf("short: %+v", out)
+				t.Errorf("outcome = %+v, want a failure at the default timeout of 1s", out)
 			}
 			if out := d.Dispatch(t.Context(), 1, newEvent()); out.Kind != dispatch.Delivered {
-				t.Errorf("long: %+v", out)
+				t.Errorf("outcome = %+v, want it delivered within its own timeout", out)
 			}
 		})
 	})
@@ -89,9 +86,8 @@ func TestTimeout(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			d := newDispatcher(t, dispatch.Config{Timeout: time.Second})
 			subscribe(t, d, "a", ignoreContextFor(2*time.Second, dispatch.Permanent(errBoom)))
-			if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Dead {
-				t.Errorf("%+v", out)
-			}
+			out := d.Dispatch(t.Context(), 0, newEvent())
+			wantEqual(t, "outcome", out.Kind, dispatch.Dead)
 		})
 	})
 }
@@ -117,12 +113,10 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 				if took := time.Since(began); took != time.Hour {
 					t.Errorf("Dispatch returned after %s", took)
 				}
-				if out.Kind != tc.kind {
-					t.Errorf("%+v", out)
-				}
+				wantEqual(t, "outcome", out.Kind, tc.kind)
 				lines := logs.lines(t, "handler_exceeds_its_timeout")
 				if len(lines) != 1 || lines[0]["subscriber"] != "shop/deaf" || lines[0]["timeout"] != "1s" || lines[0]["event_id"] != 42.0 {
-					t.Errorf("log: %s", logs)
+					t.Errorf("log = %s, want one warning with the subscriber, its timeout and the event", logs)
 				}
 			})
 		})
@@ -139,7 +133,7 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			if len(logs.lines(t, "handler_exceeds_its_timeout")) != 1 {
-				t.Errorf("log: %s", logs)
+				t.Errorf("log = %s, want one handler_exceeds_its_timeout", logs)
 			}
 			close(release)
 		})
@@ -165,7 +159,7 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 			}
 			lines := logs.lines(t, "handler_exceeds_its_timeout")
 			if len(lines) != 10 {
-				t.Fatalf("%d warnings", len(lines))
+				t.Fatalf("got %d warnings, want one for each of the 10 slow calls", len(lines))
 			}
 			for i, line := range lines {
 				if line["event_id"] != float64(2*i+1) {
@@ -207,13 +201,10 @@ func TestShutdown(t *testing.T) {
 				ctx, shutdown := context.WithCancelCause(t.Context())
 				defer time.AfterFunc(10*time.Second, func() { shutdown(errors.New("shutting down")) }).Stop()
 				out := d.Dispatch(ctx, 0, newEvent())
-				if out.Kind != tc.kind {
-					t.Fatalf("%+v", out)
-				}
+				wantEqual(t, "outcome", out.Kind, tc.kind)
 				if out.Kind == dispatch.Untouched {
-					if len(logs.lines(t, "event_interrupted")) != 1 || len(logs.lines(t, "event_failed")) != 0 {
-						t.Errorf("log: %s", logs)
-					}
+					wantEqual(t, "lines of event_interrupted", logs.levels(t, "event_interrupted"), "info")
+					wantEqual(t, "lines of event_failed", logs.levels(t, "event_failed"), "")
 				}
 			})
 		})
@@ -223,14 +214,13 @@ func TestShutdown(t *testing.T) {
 		t.Parallel()
 		d := newDispatcher(t, dispatch.Config{})
 		subscribe(t, d, "a", func(context.Context, *event.Event) error {
-			t.Error("called")
+			t.Error("the handler was called, want no call during a shutdown")
 			return nil
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if out := d.Dispatch(ctx, 0, newEvent()); out.Kind != dispatch.Untouched {
-			t.Fatalf("%+v", out)
-		}
+		out := d.Dispatch(ctx, 0, newEvent())
+		wantEqual(t, "outcome", out.Kind, dispatch.Untouched)
 	})
 
 	t.Run("a deadline of the caller's that is earlier than the timeout is a shutdown", func(t *testing.T) {
@@ -240,9 +230,8 @@ func TestShutdown(t *testing.T) {
 			subscribe(t, d, "a", untilCancelled)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			if out := d.Dispatch(ctx, 0, newEvent()); out.Kind != dispatch.Untouched {
-				t.Fatalf("%+v", out)
-			}
+			out := d.Dispatch(ctx, 0, newEvent())
+			wantEqual(t, "outcome", out.Kind, dispatch.Untouched)
 		})
 	})
 }
@@ -260,5 +249,25 @@ func TestLongestTimeoutIsNeverExceeded(t *testing.T) {
 		if got := log.String(); got != "" {
 			t.Errorf("got the log %s, want none for a call within its timeout", got)
 		}
+	})
+}
+
+func TestCallIsOverdueFromItsTimeoutUntilItsEnd(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var calls overdue.Calls
+		d := newDispatcher(t, dispatch.Config{Group: "shop"})
+		subscribe(t, d, "quick", succeed)
+		subscribe(t, d, "deaf", func(context.Context, *event.Event) error {
+			time.Sleep(time.Hour)
+			call, _ := calls.Oldest()
+			wantEqual(t, "overdue subscriber", call.Subscriber, "shop/deaf")
+			return nil
+		})
+		for _, subscriber := range []int{0, 1, 0} {
+			d.Dispatch(calls.NewContext(t.Context()), subscriber, newEvent())
+		}
+		_, listed := calls.Oldest()
+		wantEqual(t, "overdue after its end", listed, false)
 	})
 }

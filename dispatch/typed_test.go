@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/jsontype"
 )
 
 func TestTyped(t *testing.T) {
@@ -58,9 +59,8 @@ func TestTyped(t *testing.T) {
 		if err := d.Subscribe(eventType, "a", h); err != nil {
 			t.Fatal(err)
 		}
-		if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Retry {
-			t.Fatalf("%+v", out)
-		}
+		out := d.Dispatch(t.Context(), 0, newEvent())
+		wantEqual(t, "outcome", out.Kind, dispatch.Retry)
 	})
 
 	t.Run("passes the function's error on", func(t *testing.T) {
@@ -118,7 +118,7 @@ func accepts[T any](t *testing.T, data string, version int) (accepted bool, err 
 		return nil
 	}).Handle(t.Context(), e)
 	if accepted != (err == nil) || !accepted && !errors.Is(err, dispatch.ErrDecode) {
-		t.Errorf("called: %t, error: %v", accepted, err)
+		t.Errorf("called = %t and error = %v, want either a call or ErrDecode", accepted, err)
 	}
 	return accepted, err
 }
@@ -201,7 +201,7 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 		}
 		_, err = accepts[amounts](t, `{}`, 1)
 		if want := "(version 1): none of the expected fields (amount, currency) is present"; !strings.HasSuffix(err.Error(), want) {
-			t.Errorf("%v", err)
+			t.Errorf("error = %v, want it to end with %q", err, want)
 		}
 	})
 	t.Run("the error truncates many or long keys", func(t *testing.T) {
@@ -215,8 +215,11 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := accepts[amounts](t, string(data), 0); len(err.Error()) > 400 || !strings.HasSuffix(err.Error(), " and 991 more") {
-			t.Errorf("%v", err)
+			t.Errorf("error = %v, want at most 400 bytes, with 10 of the 1,001 keys", err)
 		}
+		longest := strings.Repeat("é", 40)
+		_, err = accepts[amounts](t, `{"`+longest+`": 0, "`+longest+`x": 0}`, 0)
+		wantContains(t, "error for keys of 40 and 41 characters", err.Error(), "only "+longest+", "+longest+"…")
 	})
 }
 
@@ -255,7 +258,7 @@ func TestTypedErrorNamesFieldsButNoMapKeys(t *testing.T) {
 		_, err := accepts[data](t, text, 1)
 		said := strings.ToLower(fmt.Sprint(err))
 		if !strings.Contains(said, ".price") || strings.Contains(said, "jane") || strings.Contains(said, "4711") {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("%s: error = %v, want the field price, and no key of a map", text, err)
 		}
 	}
 }
@@ -318,4 +321,22 @@ func TestTypedRefusesTypes(t *testing.T) {
 
 func typed[T any]() dispatch.Handler {
 	return dispatch.Typed(func(context.Context, *event.Event, T) error { return nil })
+}
+
+func TestWrappedTypedHandlerStillRefusesItsType(t *testing.T) {
+	t.Parallel()
+	err := typed[struct{ upper }]().Handle(t.Context(), newEvent())
+	wantContains(t, "error", fmt.Sprint(err), "no field of struct { dispatch_test.upper } is exported")
+}
+
+// The test is not parallel, because a process warns of each type only once.
+func TestSubscribeWarnsOfAFieldThatStaysEmpty(t *testing.T) {
+	jsontype.ForgetWarnings()
+	type invoice struct {
+		Number int
+		Name   struct{ upper }
+	}
+	d, seen := newObserved(t, dispatch.Config{})
+	must(t, d.Subscribe(eventType, "mail", typed[invoice]()))
+	wantEqual(t, "lines of data_type_lossy", seen.levels(t, "data_type_lossy"), "warn")
 }
