@@ -13,7 +13,7 @@ const MaxErrorBytes = 2048
 // truncates s to [MaxErrorBytes], at a rune boundary.
 func CleanError(s string) string {
 	if len(s) <= MaxErrorBytes && utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 {
-		return s
+		return s // The usual text needs no copy.
 	}
 	var b strings.Builder
 	for _, r := range s { // an invalid byte arrives as utf8.RuneError, which is U+FFFD

@@ -30,7 +30,7 @@ func publisherOn(db Querier) (p publisher) {
 	if tx, ok := db.(interface{ Conn() *pgx.Conn }); ok {
 		conn = tx.Conn()
 	}
-	if conn == nil {
+	if conn == nil { // This is usual for a pool, and a recovered panic would be slow.
 		return p
 	}
 	if name := conn.PgConn().ParameterStatus("application_name"); name != "" && !strings.HasPrefix(name, pgnames.Application) {

@@ -90,7 +90,7 @@ func inheritTrace(ctx context.Context) (context.Context, trace.SpanContext) {
 		return ctx, trace.SpanContext{}
 	}
 	inherited := spans.Parse(event.TraceParent(ctx), event.TraceState(ctx))
-	if !inherited.IsValid() {
+	if !inherited.IsValid() { // An untraced call needs no new context.
 		return ctx, inherited
 	}
 	return trace.ContextWithRemoteSpanContext(ctx, inherited), inherited
@@ -124,7 +124,7 @@ func commonType(rows []Row) string {
 
 // failPublishSpan records err on the span and returns it.
 func failPublishSpan(span trace.Span, err error) error {
-	if !span.IsRecording() {
+	if !span.IsRecording() { // Nobody would read the description.
 		return err
 	}
 	errorType := semconv.ErrorType(err).Value.AsString()

@@ -31,7 +31,7 @@ var reservedAttributes = strings.Fields(`
 // Attributes validates the attributes of a context and of a message, and returns them as they
 // are stored.
 func Attributes(ofContext, ofMessage event.Attributes) (event.Attributes, error) {
-	if ofContext == "" && ofMessage == "" {
+	if ofContext == "" && ofMessage == "" { // Most events have none, and need no map.
 		return "", nil
 	}
 	values := make(map[string]string)

@@ -38,7 +38,7 @@ func ExactJSON(text []byte) error {
 
 // unquote returns the text of a valid JSON string.
 func unquote(quoted []byte) string {
-	if bytes.IndexByte(quoted, '\\') < 0 {
+	if bytes.IndexByte(quoted, '\\') < 0 { // Decoding is slow, and only escapes need it.
 		return string(quoted[1 : len(quoted)-1])
 	}
 	var text string
