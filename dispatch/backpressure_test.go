@@ -75,16 +75,24 @@ func TestBackPressure(t *testing.T) {
 		wantEqual(t, "lines of handler_exceeds_its_timeout", logs.levels(t, "handler_exceeds_its_timeout"), "")
 	})
 
-	inFakeTime(t, "a slow receiver is not stalled until it stops", func(t *testing.T) {
+	inFakeTime(t, "a slow receiver is not stalled", func(t *testing.T) {
 		d, p, logs := subscribed(t)
-		outcomes := offer(t.Context(), d, 101)
+		outcomes := offer(t.Context(), d, 100)
 		for range 100 {
 			time.Sleep(4900 * time.Millisecond)
 			p <- struct{}{}
 			wantEqual(t, "outcome", (<-outcomes).Kind, dispatch.Delivered)
 		}
 		wantEqual(t, "log", logs.String(), "")
-		wantEqual(t, "stalls 5 s after the last progress", len(stalledAfter(d, 5*time.Second)), 1)
+	})
+
+	inFakeTime(t, "a stall begins at the last progress", func(t *testing.T) {
+		d, p, _ := subscribed(t)
+		offer(t.Context(), d, 2)
+		time.Sleep(time.Second)
+		p <- struct{}{}
+		stall := []dispatch.Stalled{{Subscriber: "printer", Since: time.Now()}}
+		wantEqual(t, "stalls after 5 s", stalledAfter(d, 5*time.Second), stall)
 	})
 
 	inFakeTime(t, "each new stall is logged", func(t *testing.T) {
@@ -102,11 +110,11 @@ func TestBackPressure(t *testing.T) {
 	inFakeTime(t, "a subscriber's types stall as one", func(t *testing.T) {
 		d := newDispatcher(t, dispatch.Config{})
 		p := make(pipe)
+		must(t, d.Subscribe(eventType, "idle", p))
 		must(t, d.Subscribe("Other", "printer", p))
 		must(t, d.Subscribe(eventType, "printer", p))
-		must(t, d.Subscribe(eventType, "idle", p))
 		stall := []dispatch.Stalled{{Subscriber: "printer", Since: time.Now()}}
-		offer(t.Context(), d, 1)
+		go d.Dispatch(t.Context(), 1, newEvent())
 		wantEqual(t, "stalls", stalledAfter(d, time.Minute), stall)
 	})
 

@@ -202,8 +202,9 @@ func TestBatchCall(t *testing.T) {
 		must(t, d.Subscribe("A", "s", new(broker), dispatch.Transactional()))
 		wantEqual(t, "outcomes", deliverBatch(t.Context(), d, "A"), []dispatch.Outcome{{Kind: dispatch.Delivered}})
 	})
-	inFakeTime(t, "runs inside a BatchWrapper", func(t *testing.T) {
+	inFakeTime(t, "runs inside a BatchWrapper, and bypasses other middleware", func(t *testing.T) {
 		d, seen := newObserved(t, dispatch.Config{})
+		d.Use(func(dispatch.Handler) dispatch.Handler { return failWith(errBoom) })
 		d.Use(aroundBatches(func(ctx context.Context, events []*event.Event, next dispatch.BatchFunc) error {
 			time.Sleep(time.Second)
 			return next(ctx, events)
@@ -212,7 +213,7 @@ func TestBatchCall(t *testing.T) {
 		subscribe(t, d, "s", succeed)
 		wantEqual(t, "a wrapped batch handler takes batches", d.TakesBatches(0, "A"), true)
 		wantEqual(t, "a wrapped plain handler takes batches", d.TakesBatches(0, eventType), false)
-		deliverBatch(t.Context(), d, "A")
+		wantEqual(t, "outcome", kindsOf(deliverBatch(t.Context(), d, "A")), "delivered")
 		wantEqual(t, "duration of the call with its middleware", seen.calls[0].Took, time.Second)
 	})
 }

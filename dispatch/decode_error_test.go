@@ -3,6 +3,7 @@ package dispatch_test
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -28,6 +29,8 @@ func TestDecodeErrorKeepsOnlyFieldNamesInItsPath(t *testing.T) {
 	before := jsonengine.V2
 	t.Cleanup(func() { jsonengine.V2 = before })
 	jsonengine.V2 = true
+	_, err := accepts[basket](t, `{`, 1)
+	wantContains(t, "error without a path", fmt.Sprint(err), "does not decode")
 	for path, want := range map[string]string{
 		"ByMail.jane.0.price":       "ByMail.*.*.price",
 		"parent.BYMAIL.example.org": "parent.BYMAIL.*.*",

@@ -14,6 +14,7 @@ func TestFormerNameStandsForOneSubscriber(t *testing.T) {
 	handler := dispatch.HandlerFunc(func(context.Context, *event.Event) error { return nil })
 	for subscribers, want := range map[string]string{
 		"b<a b<a b": "<nil>",
+		"b<a b<a":   "<nil>",
 		"b<":        "former name: subscriber is empty",
 		"b<b":       "is the subscriber's present name",
 		"a b<a":     `the former name "a" is still a subscriber`,

@@ -83,3 +83,24 @@ func TestRefusedMessagesNeedTheirTypeNamed(t *testing.T) {
 		}
 	}
 }
+
+// The lookup runs for every event. The test is not parallel, because it counts allocations.
+func TestAudienceIsNotRecomputed(t *testing.T) {
+	for name, tc := range map[string]struct {
+		pattern string
+		types   []string
+	}{
+		"a pattern remembers a type that it has matched": {"Order*", slices.Repeat([]string{"OrderPaid"}, 26)},
+		"without a pattern, new types need no matching":  {"OrderPaid", strings.Split("abcdefghijklmnopqrstuvwxyz", "")},
+	} {
+		d := newDispatcher(t, dispatch.Config{})
+		must(t, d.Subscribe(tc.pattern, "mail", dispatch.HandlerFunc(succeed)))
+		allocations := testing.AllocsPerRun(len(tc.types)-1, func() {
+			d.Audience(tc.types[0])
+			tc.types = tc.types[1:]
+		})
+		if allocations != 0 {
+			t.Errorf("allocations per lookup = %v, want 0: %s", allocations, name)
+		}
+	}
+}

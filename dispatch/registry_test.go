@@ -239,18 +239,26 @@ func TestFirstEventsMayArriveTogether(t *testing.T) {
 	t.Parallel()
 	d := newDispatcher(t, dispatch.Config{Timeout: time.Minute})
 	wrapped := 0
-	d.Use(func(next dispatch.Handler) dispatch.Handler { wrapped++; return next })
+	var arrived sync.WaitGroup
+	arrived.Add(8)
+	d.Use(func(next dispatch.Handler) dispatch.Handler {
+		arrived.Wait()
+		wrapped++
+		return next
+	})
 	subscribe(t, d, "a", succeed)
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			out := d.Dispatch(t.Context(), 0, newEvent())
+			e := newEvent()
+			arrived.Done()
+			out := d.Dispatch(t.Context(), 0, e)
 			wantEqual(t, "outcome", out.Kind, dispatch.Delivered)
 		})
 	}
 	wg.Wait()
 	if wrapped != 1 {
-		t.Fatalf("middleware was built %d times", wrapped)
+		t.Fatalf("middleware was built %d times, want once for the subscription", wrapped)
 	}
 }
 

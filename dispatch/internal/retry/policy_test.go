@@ -30,12 +30,16 @@ func TestBackOff(t *testing.T) {
 		{"the interval is capped", exponential, 9, 10 * time.Second, true},
 		{"an absurd attempt ends too", exponential, 1 << 40, 10 * time.Second, true},
 		{"an attempt below one counts as the first", exponential, 0, time.Second, true},
+		{"a delay of zero retries at once", func() backoff.BackOff { return &backoff.ZeroBackOff{} }, 1, 0, true},
 		{"Stop ends the retries", func() backoff.BackOff { return &backoff.StopBackOff{} }, 1, 0, false},
 		{"a limited policy retries as often as it says", limited(3), 3, time.Second, true},
 		{"and then no more", limited(3), 4, 0, false},
 		{"any negative delay ends the retries", func() backoff.BackOff { return backoff.NewConstantBackOff(-time.Hour) }, 1, 0, false},
 		{"a struct literal that nobody reset works", func() backoff.BackOff {
-			return &backoff.ExponentialBackOff{InitialInterval: time.Second, Multiplier: 2, MaxInterval: time.Hour, Clock: backoff.SystemClock, Stop: backoff.Stop}
+			return &backoff.ExponentialBackOff{
+				InitialInterval: time.Second, Multiplier: 2, MaxInterval: time.Hour,
+				Clock: backoff.SystemClock, Stop: backoff.Stop,
+			}
 		}, 2, 2 * time.Second, true},
 		{"the library's MaxElapsedTime ends the retries at a longer delay", func() backoff.BackOff {
 			return backoff.NewExponentialBackOff(backoff.WithInitialInterval(16*time.Minute), backoff.WithRandomizationFactor(0))
