@@ -29,7 +29,7 @@ func FuzzCheckExactJSON(f *testing.F) {
 		again, _ := json.Marshal(value)
 		wantValid := JSON(text) == nil && tokens(text) == tokens(again)
 		if err := ExactJSON(text); (err == nil) != wantValid {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("ExactJSON(%s) = %v, want it accepted: %t", text, err, wantValid)
 		}
 	})
 }

@@ -27,6 +27,7 @@ func TestCheckJSONB(t *testing.T) {
 		text     string
 		want     string // a substring of the error, or "" if the text is valid
 		stricter bool   // true if PostgreSQL accepts the text anyway
+		varies   bool   // true if only some versions of PostgreSQL accept the text
 	}{
 		"scalars":                         {text: `[null, true, false, 0, -1, "", {}, []]`},
 		"an escaped backslash before u":   {text: `"\\u0000 \\\\u0000 \\ud800"`},
@@ -59,6 +60,8 @@ func TestCheckJSONB(t *testing.T) {
 		"too many decimals":               {text: `0.` + strings.Repeat("0", 16384), want: "has more than"},
 		"trailing zeros count":            {text: `1.0e-16383`, want: "has more than"},
 		"zero may have a great exponent":  {text: `[0e131073, 0.00e1073741822, -0e0]`},
+		"the limit of PostgreSQL 15":      {text: `0e1073741823`, want: "has more than", varies: true},
+		"nines in an exponent":            {text: `1e199999`, want: "has more than"},
 		"zero with a greater exponent":    {text: `0e1073741824`, want: "has more than"},
 		"an exponent beyond int64":        {text: `1e99999999999999999999`, want: "has more than"},
 		"a negative one":                  {text: `1e-99999999999999999999`, want: "has more than"},
@@ -78,16 +81,29 @@ func TestCheckJSONB(t *testing.T) {
 			}
 			err := validate.JSONB([]byte(tt.text))
 			if tt.want == "" && err != nil {
-				t.Fatalf("rejected: %v", err)
+				t.Fatalf("error = %v, want none", err)
 			}
 			if tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
 				t.Fatalf("got %v, want %q", err, tt.want)
 			}
-			if refused := refusedByPostgreSQL(t, pool, tt.text); refused != (tt.want != "" && !tt.stricter) {
-				t.Fatalf("refused by PostgreSQL: %t", refused)
+			if tt.varies {
+				return
+			}
+			want := tt.want != "" && !tt.stricter
+			if refused := refusedByPostgreSQL(t, pool, tt.text); refused != want {
+				t.Fatalf("refused by PostgreSQL = %t, want %t", refused, want)
 			}
 		})
 	}
+}
+
+func TestLargestJSONB(t *testing.T) {
+	t.Parallel()
+	const numbers = 2047 // of 131,072 digits each
+	text := "[" + strings.Repeat("1e131071,", numbers) + "null]"
+	text += strings.Repeat(" ", 1<<28-1-numbers*131072-len(text))
+	wantError(t, "the size limit of jsonb", validate.JSONB([]byte(text)), "")
+	wantError(t, "one byte more", validate.JSONB([]byte(text+" ")), "as text, more than")
 }
 
 // An accepted payload is stored as PostgreSQL itself would store it. A rejected payload is one that
