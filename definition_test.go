@@ -12,7 +12,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -173,40 +172,6 @@ func TestDefinitionMessage(t *testing.T) {
 		invalid, ok := errors.AsType[*InvalidMessageError](err)
 		if !ok || len(invalid.Fields) != 1 || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v: %v", key, err)
-		}
-	}
-}
-
-func TestDefinitionTakesEveryUUID(t *testing.T) {
-	t.Parallel()
-	type (
-		named     uuid.UUID
-		namedNull pgtype.UUID
-		embedding struct{ named }
-		composite struct {
-			uuid.UUID
-			Line int
-		}
-	)
-	id := uuid.New()
-	for key, valid := range map[any]bool{
-		named(id):                            true,
-		[16]byte(id):                         true,
-		embedding{named(id)}:                 true,
-		pgtype.UUID{Bytes: id, Valid: true}:  true,
-		namedNull{Bytes: id, Valid: true}:    true,
-		uuid.NullUUID{UUID: id, Valid: true}: true,
-		pgtype.UUID{Bytes: id}:               false,
-		uuid.NullUUID{UUID: id}:              false,
-		named{}:                              false,
-		composite{id, 1}:                     false,
-		[12]byte{1}:                          false,
-		(*uuid.UUID)(nil):                    false,
-	} {
-		var batch pgx.Batch
-		err := Queue(t.Context(), &batch, placed3.Message(key, total3{}))
-		if (err == nil) != valid || valid && batch.QueuedQueries[0].Arguments[1] != id.String() {
-			t.Errorf("%#v: %+v, %v", key, batch.QueuedQueries, err)
 		}
 	}
 }

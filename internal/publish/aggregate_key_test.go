@@ -3,10 +3,13 @@ package publish_test
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
@@ -49,13 +52,13 @@ func TestOwnKeyIsStored(t *testing.T) {
 		}
 		envelope, _ := event.ParseEnvelope(payload)
 		e.Metadata = envelope.Metadata
-		if e.AggregateID != c.id || e.Metadata.AggregateKey != c.key || e.Aggregate() != "order/"+cmp.Or(c.key, c.id.String()) {
-			t.Errorf("%s: %s, %s", name, e.Aggregate(), payload)
-		}
+		wantEqual(t, name+": aggregate id", e.AggregateID, c.id)
+		wantEqual(t, name+": stored key", e.Metadata.AggregateKey, c.key)
+		wantEqual(t, name+": aggregate", e.Aggregate(), "order/"+cmp.Or(c.key, c.id.String()))
 	}
 	for _, m := range []outbox.Message{message(id, "17"), message(uuid.Nil, "a\x00"), message(uuid.Nil, "\xff"), message(uuid.Nil, uuid.Nil.String())} {
 		if _, err := outbox.PublishWithoutTransaction(t.Context(), db.Pool, m); !errors.Is(err, outbox.ErrInvalidMessage) {
-			t.Errorf("key %q: %v", m.AggregateKey, err)
+			t.Errorf("key %q: error = %v, want ErrInvalidMessage", m.AggregateKey, err)
 		}
 	}
 }
@@ -66,5 +69,53 @@ func TestScheduledEventKeepsItsKey(t *testing.T) {
 	db.Exec(t, "SELECT events.schedule('k', now(), 'order', 17, 'Reminded'); SELECT events.outbox_move_due()")
 	if err := db.Pool.QueryRow(t.Context(), "SELECT FROM events.outbox WHERE payload #>> '{metadata,aggregate_key}' = '17'").Scan(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDefinitionTakesEveryKindOfKey(t *testing.T) {
+	t.Parallel()
+	type (
+		named     uuid.UUID
+		namedNull pgtype.UUID
+		embedding struct{ named }
+		composite struct {
+			uuid.UUID
+			Line int
+		}
+	)
+	id := uuid.New()
+	paid := outbox.Define[int]("Paid", "order")
+	for name, tc := range map[string]struct {
+		message outbox.Message
+		id      uuid.UUID
+		refusal string
+	}{
+		"a UUID":                {paid.Message(id, 0), id, ""},
+		"a named UUID":          {paid.Message(named(id), 0), id, ""},
+		"16 bytes":              {paid.Message([16]byte(id), 0), id, ""},
+		"an embedded UUID":      {paid.Message(embedding{named(id)}, 0), id, ""},
+		"a pgtype.UUID":         {paid.Message(pgtype.UUID{Bytes: id, Valid: true}, 0), id, ""},
+		"a named pgtype.UUID":   {paid.Message(namedNull{Bytes: id, Valid: true}, 0), id, ""},
+		"a NullUUID":            {paid.Message(uuid.NullUUID{UUID: id, Valid: true}, 0), id, ""},
+		"a negative number":     {paid.Message(-7, 0), event.AggregateID("order", "-7"), ""},
+		"an unsigned number":    {paid.Message(uint8(7), 0), event.AggregateID("order", "7"), ""},
+		"NULL in a pgtype.UUID": {paid.Message(pgtype.UUID{Bytes: id}, 0), uuid.Nil, "is the nil UUID"},
+		"NULL in a NullUUID":    {paid.Message(uuid.NullUUID{UUID: id}, 0), uuid.Nil, "is the nil UUID"},
+		"a zero UUID":           {paid.Message(named{}, 0), uuid.Nil, "is the nil UUID"},
+		"a composite key":       {paid.Message(composite{id, 1}, 0), uuid.Nil, "is a publish_test.composite"},
+		"12 bytes":              {paid.Message([12]byte{1}, 0), uuid.Nil, "is a [12]uint8"},
+		"a pointer":             {paid.Message((*uuid.UUID)(nil), 0), uuid.Nil, "is a *uuid.UUID"},
+		"nil":                   {paid.Message(nil, 0), uuid.Nil, "is a <nil>"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var batch pgx.Batch
+			err := outbox.Queue(t.Context(), &batch, tc.message)
+			if tc.refusal != "" {
+				wantText(t, err, tc.refusal)
+				return
+			}
+			must(t, err)
+			wantEqual(t, "aggregate id", fmt.Sprint(batch.QueuedQueries[0].Arguments[1]), tc.id.String())
+		})
 	}
 }

@@ -73,8 +73,11 @@ func wantWaiting(t *testing.T, db *pgtest.DB, publish func() error) {
 	done := make(chan error, 1)
 	go func() { done <- publish() }()
 	pgtest.Eventually(t, func() error {
+		if len(done) > 0 {
+			t.Fatalf("the publisher has returned %v, want it to wait for the aggregate's lock", <-done)
+		}
 		if n := aggregateLocks(t, db, false); n != 1 {
-			return fmt.Errorf("%d sessions wait, and %d have ended", n, len(done))
+			return fmt.Errorf("%d sessions wait for the aggregate's lock, want 1", n)
 		}
 		return nil
 	})
@@ -86,7 +89,7 @@ func wantWaiting(t *testing.T, db *pgtest.DB, publish func() error) {
 	must(t, holder.Commit(ctx))
 	must(t, <-done)
 	if n := aggregateLocks(t, db, true); n != 1 {
-		t.Errorf("%d locks, want 1", n)
+		t.Errorf("got %d locks, want 1: only one message has asked for a lock", n)
 	}
 }
 
@@ -133,7 +136,7 @@ func TestAggregateLockIsOptional(t *testing.T) {
 	execute(t, tx, `SELECT events.publish('a', 1, 'E'), events.publish('a', 1, 'E', attributes => '{}'),
 		events.publish('a', 1, 'E', lock_aggregate => false)`)
 	if n := aggregateLocks(t, db, true); n != 0 {
-		t.Errorf("%d locks", n)
+		t.Errorf("got %d locks, want none: no published event has asked for one", n)
 	}
 }
 

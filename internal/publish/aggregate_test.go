@@ -76,7 +76,7 @@ func TestPublishFromSQL(t *testing.T) {
 	} {
 		var id int64
 		if err := conn.QueryRow(t.Context(), call).Scan(&id); err != nil {
-			t.Errorf("%s: %v", call, err)
+			t.Errorf("%s: error = %v, want none", call, err)
 			continue
 		}
 		var aggregate uuid.UUID
@@ -87,7 +87,7 @@ func TestPublishFromSQL(t *testing.T) {
 		got, err := event.ParseEnvelope(payload)
 		want.Metadata.Publisher = "shop"
 		if err != nil || aggregate != want.aggregate || string(got.Data) != string(want.Data) || got.Version != want.Version || got.Metadata != want.Metadata {
-			t.Errorf("%s: %s, %s, %v", call, aggregate, payload, err)
+			t.Errorf("%s stored %s, %s (%v), want %+v", call, aggregate, payload, err, want)
 		}
 	}
 	for _, call := range []string{
@@ -95,7 +95,7 @@ func TestPublishFromSQL(t *testing.T) {
 		`SELECT events.publish('customer', '', 'CustomerRenamed')`, `SELECT events.publish('customer', 42, '')`, `SELECT events.publish('customer', 42, 'CustomerRenamed', version => 0)`,
 	} {
 		if _, err := conn.Exec(t.Context(), call, pgx.QueryExecModeSimpleProtocol); err == nil || !strings.Contains(err.Error(), "events.publish needs") {
-			t.Errorf("%s: %v", call, err)
+			t.Errorf("%s: error = %v, want it to say what events.publish needs", call, err)
 		}
 	}
 }

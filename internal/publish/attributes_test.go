@@ -162,7 +162,7 @@ func TestEveryWayToPublishHasAttributes(t *testing.T) {
 	for id := range int64(7) {
 		got, err := event.ParseEnvelope([]byte(read(t, db.Pool, id+1).payload))
 		if err != nil || got.Metadata.Attributes != want || got.Metadata.AggregateKey != "1" || string(got.Data) != "7" {
-			t.Errorf("event %d: %+v, %v", id+1, got, err)
+			t.Errorf("event %d = %+v (%v), want the key 1, the data 7 and the attributes %s", id+1, got, err, want)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package publish_test
 import (
 	"context"
 	"database/sql"
-	"strings"
 	"testing"
 
 	"github.com/outbox/outbox"
@@ -34,9 +33,7 @@ func TestPublishExplainsDroppedArguments(t *testing.T) {
 			}
 			defer func() { _ = tx.Rollback() }()
 			_, err = outbox.PublishSQL(t.Context(), bunTx{tx}, placed(1))
-			if err == nil || !strings.Contains(err.Error(), "with bun, pass tx.Tx") {
-				t.Errorf("got %v", err)
-			}
+			wantText(t, err, "with bun, pass tx.Tx")
 		})
 	}
 }
@@ -70,7 +67,5 @@ func TestCompleteExplainsDroppedArguments(t *testing.T) {
 	db.Exec(t, "SELECT events.publish('order', 1, 'OrderPlaced', '{}')")
 
 	err = <-result
-	if err == nil || !strings.Contains(err.Error(), "with bun, pass tx.Tx") {
-		t.Errorf("got %v", err)
-	}
+	wantText(t, err, "with bun, pass tx.Tx")
 }

@@ -3,6 +3,7 @@ package publish_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -39,8 +40,21 @@ func TestPublishNeedsOnlyTheMethodsOfTx(t *testing.T) {
 			readErr := tx.QueryRow(ctx, "SELECT payload #>> '{metadata,publisher}' FROM events.outbox WHERE id = $1", id).Scan(&publisher)
 			return errors.Join(oneErr, batchErr, scheduleErr, readErr)
 		})
-		if err != nil || publisher != "publish.test" {
+		if err != nil || publisher != executable {
 			t.Errorf("if Conn %s: got the publisher %q and the error %v, want the executable's name", name, publisher, err)
 		}
+	}
+}
+
+func TestMetadataDependsOnTheConnection(t *testing.T) {
+	t.Parallel()
+	conn := pgtest.Database(t).Connect(t)
+	for application, want := range map[string]string{"shop": "shop", "": executable, "outbox/owner": executable} {
+		execute(t, conn, "SET application_name = '"+application+"'")
+		ids, err := publishAll(t.Context(), conn, booked.Message("東京", 0))
+		must(t, err)
+		got := metadataOf(t, conn, ids[0])
+		wantEqual(t, fmt.Sprintf("publisher for the application_name %q", application), got.Publisher, want)
+		wantEqual(t, "key in a database that is known to use UTF-8", got.AggregateKey, "東京")
 	}
 }

@@ -77,7 +77,7 @@ func TestQueue(t *testing.T) {
 		must(t, results.QueryRow().Scan(&next))
 		must(t, results.Close())
 		if tag.String() != "INSERT 0 1" || next != 7 {
-			t.Errorf("got %q and %d", tag, next)
+			t.Errorf("results = %q and %d, want the insert's tag and then 7", tag, next)
 		}
 	})
 }
@@ -130,7 +130,7 @@ func TestQueueErrors(t *testing.T) {
 		err := conn.SendBatch(t.Context(), &batch).Close()
 		wantSQLState(t, err, errtext.UndefinedTable)
 		if strings.Contains(err.Error(), "outbox") {
-			t.Errorf("got %v", err)
+			t.Errorf("error = %v, want no mention of the outbox", err)
 		}
 	})
 	t.Run("a trigger that skips the row is reported", func(t *testing.T) {
@@ -173,7 +173,7 @@ func TestQueueKeepsTheContextAsPublishDoes(t *testing.T) {
 			must(t, err)
 			send(t, db.Pool, batchOf(tt.ctx, t, m))
 			want := event.Metadata{
-				CorrelationID: "workflow", CausationID: cause, Publisher: "publish.test",
+				CorrelationID: "workflow", CausationID: cause, Publisher: executable,
 				TraceParent: tt.traceParent, TraceState: tt.traceState,
 			}
 			published := metadataOf(t, db.Pool, id)
@@ -185,7 +185,7 @@ func TestQueueKeepsTheContextAsPublishDoes(t *testing.T) {
 	}
 }
 
-func TestQueueInLatin1(t *testing.T) {
+func TestBatchesInLatin1(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Encoded(t, "LATIN1")
 	must(t, migrations.Apply(t.Context(), db.URL))
@@ -204,12 +204,16 @@ func TestQueueInLatin1(t *testing.T) {
 			id++
 			got := read(t, reader, id)
 			if got.aggregateType != "Käufer" || got.eventType != "Geändert" || !strings.Contains(got.payload, `"Müller"`) {
-				t.Errorf("%s: got %+v", mode, got)
+				t.Errorf("%s: stored %+v, want all umlauts unchanged", mode, got)
 			}
 			if got.aggregateID != outbox.AggregateID("Käufer", key) || metadataOf(t, reader, id).AggregateKey != storedKey {
-				t.Errorf("%s: key %s: got %+v", mode, key, got)
+				t.Errorf("%s: stored %+v, want the id for %q and the key %q", mode, got, key, storedKey)
 			}
 		}
+		_, err := publishAll(t.Context(), conn, renamed.Message(42, "Müller"))
+		must(t, err)
+		id++
+		wantEqual(t, mode.String()+": type stored by PublishBatch", read(t, reader, id).eventType, "Geändert")
 	}
 }
 
@@ -237,7 +241,7 @@ func TestQueueNeedsNoRoundTripOfItsOwn(t *testing.T) {
 		send(t, conn, batch)
 	}
 	if writes.Load() != 1 {
-		t.Errorf("%d writes to the connection", writes.Load())
+		t.Errorf("got %d writes to the connection, want 1 for the whole batch", writes.Load())
 	}
 	wantEvents(t, db.Pool, 4)
 }
@@ -333,6 +337,13 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func wantEqual[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s = %q, want %q", what, fmt.Sprint(got), fmt.Sprint(want))
 	}
 }
 

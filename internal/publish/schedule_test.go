@@ -86,7 +86,7 @@ func TestScheduleReplacesTimesAndRefusal(t *testing.T) {
 	err = db.Pool.QueryRow(ctx, `SELECT concat(string_agg(s::text, ' ')) FROM events.outbox_scheduled s
 		WHERE 'epoch' IN (due_at, scheduled_at) OR num_nonnulls(retry_at, last_error) > 0`).Scan(&left)
 	if err != nil || left != "" {
-		t.Errorf("%s, %v", left, err)
+		t.Errorf("rows with an old time or refusal = %q (%v), want none", left, err)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestScheduleSQLInLatin1(t *testing.T) {
 		err = schedule()
 		for _, want := range []bool{true, false} {
 			if got, err := outbox.CancelSQL(ctx, tx, "Müller's"); err != nil || got != want {
-				t.Errorf("%s: cancelled: %t, %v", driver, got, err)
+				t.Errorf("%s: cancelled = %t (%v), want %t", driver, got, err, want)
 			}
 		}
 		if err := errors.Join(err, schedule(), schedule(), tx.Commit()); err != nil {
@@ -121,7 +121,7 @@ func TestScheduleSQLInLatin1(t *testing.T) {
 		}
 		list, err := admin.ListScheduled(ctx, db.Pool, admin.ScheduledFilter{})
 		if err != nil || len(list) != 1 || list[0].Key != "Müller's" || list[0].EventType != "Fällig" || !list[0].DueAt.Equal(time.Unix(60, 1000)) {
-			t.Errorf("%s: %+v, %v", driver, list, err)
+			t.Errorf("%s: scheduled = %+v (%v), want one event with its umlauts, due at the next microsecond", driver, list, err)
 		}
 	}
 }

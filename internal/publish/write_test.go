@@ -185,7 +185,8 @@ var awkwardStored = stored{
 	aggregateID:   orderID,
 	eventType:     awkward.EventType,
 	payload: `{"data": {"n": [9007199254740993, 1.10, -0.00000005], "s": "\"\\ 'é\n\\u0000 $1 ?", "nested": {"": [[], {}, null]}}, ` +
-		`"version": 3, "metadata": {"publisher": "publish.test", "traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", ` +
+		`"version": 3, "metadata": {"publisher": "` + executable + `", ` +
+		`"traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", ` +
 		`"causation_id": "11111111-1111-5111-8111-111111111111", "correlation_id": "req \"1\""}}`,
 	occurredAt: time.Date(2025, 3, 29, 21, 0, 0, 123456000, time.UTC),
 }
@@ -232,7 +233,7 @@ func TestPublish(t *testing.T) {
 			t.Run("continues after a rejected message", func(t *testing.T) {
 				s := begin(t, db.URL)
 				if _, err := s.publish(t.Context(), placed("\x00")); !errors.Is(err, outbox.ErrInvalidMessage) {
-					t.Fatalf("got %v", err)
+					t.Fatalf("error = %v, want ErrInvalidMessage", err)
 				}
 				id, err := s.publish(t.Context(), placed("fine"))
 				if err != nil {
@@ -241,9 +242,8 @@ func TestPublish(t *testing.T) {
 				if err := s.commit(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				if got := read(t, db.Pool, id).payload; got != `{"data": "fine", "version": 1, "metadata": {"publisher": "publish.test"}}` {
-					t.Fatalf("got %s", got)
-				}
+				wantEqual(t, "payload", read(t, db.Pool, id).payload,
+					`{"data": "fine", "version": 1, "metadata": {"publisher": "`+executable+`"}}`)
 			})
 			t.Run("stores a batch as single messages", func(t *testing.T) {
 				s := begin(t, db.URL)
@@ -255,17 +255,15 @@ func TestPublish(t *testing.T) {
 					t.Fatal(err)
 				}
 				if len(ids) != 3 {
-					t.Fatalf("got ids %v", ids)
+					t.Fatalf("ids = %v, want one for each of 3 messages", ids)
 				}
-				if got := read(t, db.Pool, ids[0]).payload; got != `{"data": null, "version": 1, "metadata": {"publisher": "publish.test"}}` {
-					t.Fatalf("got %s", got)
-				}
+				wantEqual(t, "payload", read(t, db.Pool, ids[0]).payload,
+					`{"data": null, "version": 1, "metadata": {"publisher": "`+executable+`"}}`)
 				if got := read(t, db.Pool, ids[1]); got != awkwardStored {
 					t.Fatalf("got  %+v\nwant %+v", got, awkwardStored)
 				}
-				if got := read(t, db.Pool, ids[2]).payload; got != `{"data": "{\"", "version": 1, "metadata": {"publisher": "publish.test"}}` {
-					t.Fatalf("got %s", got)
-				}
+				wantEqual(t, "payload", read(t, db.Pool, ids[2]).payload,
+					`{"data": "{\"", "version": 1, "metadata": {"publisher": "`+executable+`"}}`)
 			})
 			t.Run("finds the public id inside the transaction", func(t *testing.T) {
 				s := begin(t, db.URL)
@@ -292,7 +290,7 @@ func TestPublish(t *testing.T) {
 				s := begin(t, db.URL)
 				_, err := s.publicID(t.Context(), -7)
 				if !errors.Is(err, sql.ErrNoRows) || !strings.Contains(err.Error(), "event -7") {
-					t.Fatalf("got %v", err)
+					t.Fatalf("error = %v, want sql.ErrNoRows with the event's id", err)
 				}
 				if err := s.rollback(t.Context()); err != nil {
 					t.Fatal(err)
@@ -408,7 +406,8 @@ func TestPublishInsideAHandlerNamesItsCause(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (event.Metadata{CausationID: handled.PublicID.String(), CorrelationID: "workflow", Publisher: "publish.test"}); got.Metadata != want {
+	want := event.Metadata{CausationID: handled.PublicID.String(), CorrelationID: "workflow", Publisher: executable}
+	if got.Metadata != want {
 		t.Fatalf("got %+v, want %+v", got.Metadata, want)
 	}
 }
@@ -452,7 +451,7 @@ func TestPublishBatch(t *testing.T) {
 		}
 		publishers.Wait()
 		if n := count(t, db.Pool); n != 4*1500 {
-			t.Errorf("%d events", n)
+			t.Errorf("got %d events, want 1,500 from each of 4 publishers", n)
 		}
 	})
 
@@ -468,7 +467,7 @@ func TestPublishBatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		if counting.queries != 1 {
-			t.Fatalf("%d queries", counting.queries)
+			t.Fatalf("got %d queries, want 1", counting.queries)
 		}
 	})
 
@@ -477,7 +476,7 @@ func TestPublishBatch(t *testing.T) {
 		counting := &countingTx{}
 		ids, err := outbox.PublishBatch(t.Context(), counting, nil)
 		if err != nil || len(ids) != 0 || counting.queries != 0 {
-			t.Fatalf("got %v, %v, %d queries", ids, err, counting.queries)
+			t.Fatalf("got the ids %v, the error %v and %d queries, want none of them", ids, err, counting.queries)
 		}
 	})
 
@@ -490,10 +489,10 @@ func TestPublishBatch(t *testing.T) {
 		_, err := publishAll(t.Context(), db.Pool, placed(1), refused, placed(3))
 		var pg *pgconn.PgError
 		if !errors.As(err, &pg) || pg.Code != errtext.CheckViolation {
-			t.Fatalf("got %v", err)
+			t.Fatalf("error = %v, want a check violation", err)
 		}
 		if n := count(t, db.Pool); n != 0 {
-			t.Fatalf("%d events", n)
+			t.Fatalf("got %d events, want none of a failed batch", n)
 		}
 	})
 
@@ -583,7 +582,7 @@ func TestPublishErrors(t *testing.T) {
 			t.Helper()
 			var pg *pgconn.PgError
 			if !errors.As(err, &pg) || pg.Code != errtext.UndefinedTable || !strings.Contains(err.Error(), "outbox migrate up") {
-				t.Errorf("got %v", err)
+				t.Errorf("error = %v, want undefined_table with the advice to migrate", err)
 			}
 		}
 		_, err := outbox.PublishWithoutTransaction(t.Context(), db.Pool, placed(1))
@@ -592,6 +591,13 @@ func TestPublishErrors(t *testing.T) {
 		want(err)
 		_, err = outbox.LookupPublicID(t.Context(), db.Pool, 1)
 		want(err)
+		want(pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
+			return outbox.Schedule(t.Context(), tx, "k", time.Now(), placed(1))
+		}))
+		want(pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
+			_, err := outbox.Cancel(t.Context(), tx, "k")
+			return err
+		}))
 
 		lib, err := sql.Open("postgres", db.URL)
 		if err != nil {
@@ -612,11 +618,11 @@ func TestPublishErrors(t *testing.T) {
 		_, err := outbox.PublishWithoutTransaction(t.Context(), conn, placed(1))
 		var pg *pgconn.PgError
 		if !errors.As(err, &pg) || pg.Code != errtext.InsufficientPrivilege || !strings.Contains(err.Error(), "USAGE ON SEQUENCE events.outbox_id_seq") {
-			t.Errorf("got %v", err)
+			t.Errorf("error = %v, want insufficient_privilege with the grants for publishing", err)
 		}
 		_, err = outbox.LookupPublicID(t.Context(), conn, 1)
 		if !errors.As(err, &pg) || pg.Code != errtext.InsufficientPrivilege || !strings.Contains(err.Error(), "SELECT ON events.outbox_meta") {
-			t.Errorf("got %v", err)
+			t.Errorf("error = %v, want insufficient_privilege with the grants for the lookup", err)
 		}
 	})
 
@@ -625,7 +631,7 @@ func TestPublishErrors(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, err := outbox.PublishWithoutTransaction(ctx, pgtest.Database(t).Pool, placed(1)); !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v", err)
+			t.Errorf("error = %v, want context.Canceled", err)
 		}
 	})
 }
