@@ -656,6 +656,13 @@ func ExampleMessage_WithAttribute() {
 	// Output: acme
 }
 
+// A definition names an event once, for its publishers and its subscribers.
+func ExampleDefine() {
+	paid := outbox.Define[payment]("PaymentSucceeded", "subscription")
+	fmt.Println(paid.Type(), "is about a", paid.AggregateType(), "and has version", paid.Version())
+	// Output: PaymentSucceeded is about a subscription and has version 1
+}
+
 // publishPayment publishes the event that the examples handle.
 func publishPayment(databaseURL string) {
 	ctx := context.Background()

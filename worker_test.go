@@ -99,3 +99,23 @@ func TestDestinationIsStable(t *testing.T) {
 		}
 	}
 }
+
+func TestWorkerReportsItsGroupAndClockOffset(t *testing.T) {
+	t.Parallel()
+	w, _ := runWorker(t, Config{DatabaseURL: pgtest.Database(t).ClockAhead(t, "3 hours"), Group: "billing"}, Typed(ignore[int]))
+	if got := w.Group(); got != "billing" {
+		t.Errorf("group = %q, want billing, as configured", got)
+	}
+	if got := w.ClockOffset(); got.Round(time.Hour) != 3*time.Hour {
+		t.Errorf("clock offset = %s, want about 3h: the database's clock is that far ahead", got)
+	}
+}
+
+func TestSubscriberIsEitherFormerOrUnrelated(t *testing.T) {
+	t.Parallel()
+	w, _ := unstartedWorker(t)
+	err := w.Subscribe("Paid", "ledger", Typed(ignore[int]), WithFormerSubscriber("mail"), WithUnrelatedSubscriber("mail"))
+	if want := `"mail" cannot be both`; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("error = %v, want %s: the two options contradict each other", err, want)
+	}
+}
