@@ -76,11 +76,16 @@ func (f *Faults) FailEach(t testing.TB, operation func() error) {
 }
 
 // TraceQueryStart implements [pgx.QueryTracer].
-func (f *Faults) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+func (f *Faults) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
 	if strings.EqualFold(data.SQL, "rollback") {
 		return ctx
 	}
-	return f.count(ctx, data.SQL)
+	traced := f.count(ctx, data.SQL)
+	if data.SQL == "commit" && traced.Err() != nil {
+		// pgx would only close the connection, and the next statement could still meet its locks.
+		_ = conn.PgConn().Exec(ctx, "ROLLBACK").Close()
+	}
+	return traced
 }
 
 // TraceBatchStart implements [pgx.BatchTracer].

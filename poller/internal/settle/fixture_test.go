@@ -145,12 +145,7 @@ func (f *fixture) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.
 			return failedContext{done, err}
 		}
 	}
-	traced := f.Faults.TraceQueryStart(ctx, conn, data)
-	if data.SQL == "commit" && traced.Err() != nil {
-		// pgx would only close the connection, and the next statement could still meet its locks.
-		_ = conn.PgConn().Exec(ctx, "ROLLBACK").Close()
-	}
-	return traced
+	return f.Faults.TraceQueryStart(ctx, conn, data)
 }
 
 // failedContext makes pgx return err instead of sending a statement.
