@@ -8,6 +8,8 @@
 //     subscriber, that subscriber uses the columns of events.outbox instead.
 //   - events.outbox_owed holds owed rows: the retries, dead letters and replays of individual
 //     subscribers. An onward row is an owed row that also covers the aggregate's later events.
+//
+// The examples in event_test.go are the specification. notation_test.go explains how to read them.
 package states
 
 import (
@@ -96,6 +98,16 @@ type stateInputs struct {
 	wanted map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow
 }
 
+func newStateInputs() *stateInputs {
+	return &stateInputs{
+		owed:         make(map[Part]eventsdb.OwedOfRow),
+		firstOwed:    make(map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow),
+		firstInRetry: make(map[aggregate.Ref]int64),
+		marks:        make(map[bySubscriber[int64]]bitmap),
+		wanted:       make(map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow),
+	}
+}
+
 // blockBits is log2 of the block size. One row of events.outbox_mark covers a block of 1,024 ids.
 const blockBits = 10
 
@@ -131,13 +143,7 @@ func (r *Roster) ForEachState(ctx context.Context, ids []int64, withPayloads boo
 
 // readStateInputs loads everything that [Roster.deriveState] needs for a batch of events.
 func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
-	inputs := &stateInputs{
-		owed:         make(map[Part]eventsdb.OwedOfRow),
-		firstOwed:    make(map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow),
-		firstInRetry: make(map[aggregate.Ref]int64),
-		marks:        make(map[bySubscriber[int64]]bitmap),
-		wanted:       make(map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow),
-	}
+	inputs := newStateInputs()
 	if err := r.readBlockers(ctx, rows, inputs); err != nil {
 		return nil, err
 	}
