@@ -65,7 +65,9 @@ type EventTime struct {
 
 // KeepEarlier replaces e if at is earlier. The lower id wins a tie, and a zero at is ignored.
 func (e *EventTime) KeepEarlier(id int64, at time.Time) {
-	if !at.IsZero() && (e.At.IsZero() || at.Before(e.At) || at.Equal(e.At) && id < e.ID) {
+	winsTie := at.Equal(e.At) && id < e.ID
+	isEarliest := e.At.IsZero() || at.Before(e.At) || winsTie
+	if !at.IsZero() && isEarliest {
 		*e = EventTime{id, at}
 	}
 }
@@ -98,7 +100,8 @@ func (c *Counts) add(s *Derived, deliveries []Delivery, now time.Time) {
 		anyNotOwed = anyNotOwed || !l.fromOwedRow
 		c.LongestDue.KeepEarlier(s.ID, s.dueAt(l))
 		// A failure stored in events.outbox counts once, however many subscribers share it.
-		if l.State != Retrying || l.FromEventRow && rowCounted {
+		alreadyCounted := l.FromEventRow && rowCounted
+		if l.State != Retrying || alreadyCounted {
 			continue
 		}
 		c.Retrying++
@@ -118,7 +121,7 @@ func (c *Counts) add(s *Derived, deliveries []Delivery, now time.Time) {
 	c.BlocksPublishedAt = c.BlocksPublishedAt || anyNotOwed && s.PublishedAt == nil
 	c.Oldest.KeepEarlier(s.ID, s.OccurredAt)
 	if c.Aggregates != nil {
-		c.Aggregates[aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}] = true
+		c.Aggregates[s.aggregateRef()] = true
 	}
 	switch worst {
 	case Waiting:
@@ -128,7 +131,8 @@ func (c *Counts) add(s *Derived, deliveries []Delivery, now time.Time) {
 	default:
 		return
 	}
-	if anyNotOwed && !s.OccurredAt.IsZero() && (c.FirstPending.At.IsZero() || s.ID < c.FirstPending.ID) {
+	hasLowestID := c.FirstPending.At.IsZero() || s.ID < c.FirstPending.ID
+	if anyNotOwed && !s.OccurredAt.IsZero() && hasLowestID {
 		c.FirstPending = EventTime{s.ID, s.OccurredAt}
 	}
 }
@@ -172,7 +176,8 @@ func (c *Counter) add(s *Derived) {
 	}
 	c.seen[s.ID] = true
 	c.Total.add(s, s.Outstanding, c.now)
-	if len(s.Outstanding) == 1 && s.Outstanding[0].Subscriber == "" && s.Outstanding[0].State == Waiting {
+	nobodyWaits := len(s.Outstanding) == 1 && s.Outstanding[0].Subscriber == ""
+	if nobodyWaits && s.Outstanding[0].State == Waiting {
 		c.Unstamped.add(s, s.Outstanding, c.now)
 	}
 
@@ -258,7 +263,8 @@ func (c *Counter) countScan(ctx context.Context, scan markScan) (err error) {
 		}
 		found := len(ids)
 		scanned += int64(found)
-		if scan.state == Unpublished && !slices.ContainsFunc(scan.subscribers, ignoresEventRow) {
+		deadRowsApplyToAll := scan.state == Unpublished && !slices.ContainsFunc(scan.subscribers, ignoresEventRow)
+		if deadRowsApplyToAll {
 			ids, err = c.withoutDead(ctx, ids)
 			if err != nil {
 				return err
@@ -356,9 +362,10 @@ func (c *Counter) countOwed(ctx context.Context) error {
 		}
 
 		capped := int64(len(live)) > c.limit
+		retryingCapped := capped && c.PerSubscriber[m.Name].Retrying > 0
 		for _, counts := range c.countsFor(m) {
 			counts.Capped = counts.Capped || capped || !complete
-			counts.RetryingCapped = counts.RetryingCapped || capped && c.PerSubscriber[m.Name].Retrying > 0
+			counts.RetryingCapped = counts.RetryingCapped || retryingCapped
 		}
 	}
 	return nil

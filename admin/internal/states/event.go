@@ -76,6 +76,10 @@ type Derived struct {
 	uniform bool
 }
 
+func (s *Derived) aggregateRef() aggregate.Ref {
+	return aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}
+}
+
 // bySubscriber is a map key that pairs a subscriber's name with a second key.
 type bySubscriber[K comparable] struct {
 	subscriber string
@@ -224,6 +228,15 @@ func (in *stateInputs) isMarked(m *Member, id int64) bool {
 	return in.marks[bySubscriber[int64]{m.Name, id >> blockBits}].isSet(id)
 }
 
+// wants reports whether m subscribes to an event of the given type.
+func (in *stateInputs) wants(m *Member, eventType string, published bool) bool {
+	subscription, subscribed := in.wanted[bySubscriber[string]{m.Name, eventType}]
+	// Workers built for schema version 15 register no types, so their subscribers appear to want
+	// all of them. PassedOver means that such a worker delivered this type only to others.
+	wentToOthers := published && subscription.PassedOver
+	return subscribed && !wentToOthers
+}
+
 // deriveState computes the state of the event in row.
 func (r *Roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *Derived {
 	s := &Derived{Event: Event{
@@ -251,14 +264,16 @@ func (r *Roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 	if !row.PublishedAt.Valid && !r.namedGroupOnly {
 		s.NextRetryAt = fromRow.NextRetryAt
 		rowListed := slices.ContainsFunc(s.Outstanding, func(l Delivery) bool { return l.FromEventRow })
-		if len(s.Outstanding) == 0 || fromRow.State != Waiting && !rowListed {
+		hasUnlistedFailure := fromRow.State != Waiting && !rowListed
+		if len(s.Outstanding) == 0 || hasUnlistedFailure {
 			s.Outstanding = slices.Insert(s.Outstanding, 0, fromRow)
 		}
 	}
 
 	differsFromRow := func(l Delivery) bool {
 		othersAreDone := l.Subscriber != "" && len(s.DoneBy) > 0
-		return l.fromOwedRow || l.State != fromRow.State || l.Behind != fromRow.Behind || othersAreDone
+		hasOwnState := l.fromOwedRow || l.State != fromRow.State || l.Behind != fromRow.Behind
+		return hasOwnState || othersAreDone
 	}
 	s.uniform = !row.PublishedAt.Valid && !slices.ContainsFunc(s.Outstanding, differsFromRow)
 	s.Event = s.eventFor(s.Outstanding)
@@ -277,7 +292,7 @@ func (s *Derived) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInput
 		l.State = Retrying
 		l.NextRetryAt = pgvalue.FiniteOrNil(nextRetryAt)
 	}
-	if first, ok := inputs.firstInRetry[aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}]; ok && first < s.ID {
+	if first, ok := inputs.firstInRetry[s.aggregateRef()]; ok && first < s.ID {
 		l.Behind = first
 		l.Held = true
 	}
@@ -287,34 +302,37 @@ func (s *Derived) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInput
 // addSubscriber derives the event's state for m, and records it in s. fromRow is the result of
 // [Derived.rowDelivery].
 func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromRow Delivery, inputs *stateInputs) {
-	subscribed, wants := inputs.wanted[bySubscriber[string]{m.Name, s.EventType}]
-	// Workers built for schema version 15 register no types, so their subscribers appear to want
-	// all of them. PassedOver means that such a worker delivered this type only to others.
-	if publishedAt.Valid && subscribed.PassedOver {
-		wants = false
-	}
+	published := publishedAt.Valid
+	wants := inputs.wants(m, s.EventType, published)
 	unmarked := m.needsMark(publishedAt) && !inputs.isMarked(m, s.ID)
 	if unmarked {
 		s.UnmarkedBy = append(s.UnmarkedBy, m.Name)
 	}
+	unprocessed := wants && unmarked
 
 	owedRow, isOwed := inputs.owed[Part{s.ID, m.Name}]
-	key := bySubscriber[aggregate.Ref]{m.Name, aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}}
-	first, aggregateIsOwed := inputs.firstOwed[key]
+	first, aggregateIsOwed := inputs.firstOwed[bySubscriber[aggregate.Ref]{m.Name, s.aggregateRef()}]
+	followsOwedRow := aggregateIsOwed && first.OutboxID < s.ID
+	followsOnwardRow := aggregateIsOwed && first.LacksAfter < s.ID
+	// The types of an unregistered subscriber are unknown, so any published event counts.
+	mayWant := wants || !m.Registered && published
+	coveredByReplay := followsOnwardRow && mayWant
+
 	l := Delivery{State: Waiting}
 	switch {
 	case isOwed:
 		l = owedDelivery(owedRow)
-	case wants && unmarked && m.IsFormer():
+	case unprocessed && m.IsFormer():
 		s.KeptFor = append(s.KeptFor, Delivery{Subscriber: m.Name, State: Waiting})
 		return
-	case wants && unmarked:
-		failedOrHeld := fromRow.State != Waiting || fromRow.Held && !inputs.isMarked(m, fromRow.Behind)
-		if m.usesEventRow() && !publishedAt.Valid && failedOrHeld {
+	case unprocessed:
+		rowApplies := m.usesEventRow() && !published
+		rowFailed := fromRow.State != Waiting
+		heldByEarlierRow := fromRow.Held && !inputs.isMarked(m, fromRow.Behind)
+		if rowApplies && (rowFailed || heldByEarlierRow) {
 			l = fromRow
 		}
-	case aggregateIsOwed && first.LacksAfter < s.ID && (wants || !m.Registered && publishedAt.Valid):
-		// The onward row of an earlier event covers this one.
+	case coveredByReplay:
 		l.fromOwedRow = true
 	default:
 		if wants && !m.IsFormer() {
@@ -323,7 +341,8 @@ func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromR
 		return
 	}
 
-	if aggregateIsOwed && first.OutboxID < s.ID && l.State != Dead && !l.Held {
+	// A dead letter waits for nothing, and a held delivery already names its blocker.
+	if followsOwedRow && l.State != Dead && !l.Held {
 		l.Behind = first.OutboxID
 		l.Held = first.Failed
 	}

@@ -74,7 +74,8 @@ func (f Filter) apply(s *Derived) (e Event, matches bool) {
 	switch worst := s.eventFor(deliveries).State; state {
 	case Pending, Waiting, Held:
 		// These states match only if they are the event's worst state. Pending includes Waiting.
-		if worst != state && (state != Pending || worst != Waiting) {
+		isWorst := worst == state || state == Pending && worst == Waiting
+		if !isWorst {
 			return e, false
 		}
 		if state == Pending {

@@ -128,11 +128,17 @@ func (m *Merger) Position() *int64 {
 // Done reports whether the scan is complete, or its slowest source has used up its budget.
 func (m *Merger) Done() bool {
 	for i, s := range m.remaining {
-		if m.budgets[i] == 0 && !s.empty() && !m.unscanned.startsBefore(s) {
+		if m.budgets[i] == 0 && m.isSlowest(s) {
 			return true
 		}
 	}
 	return m.unscanned.empty()
+}
+
+// isSlowest reports whether a source with the given remaining span is unfinished, and no other
+// source is behind it.
+func (m *Merger) isSlowest(remaining Span) bool {
+	return !remaining.empty() && !m.unscanned.startsBefore(remaining)
 }
 
 // Next advances the slowest sources by up to limit events each. It returns the ids that all sources
@@ -140,7 +146,7 @@ func (m *Merger) Done() bool {
 func (m *Merger) Next(ctx context.Context, limit int64) (ids []int64, err error) {
 	slowest := noIDs
 	for i, find := range m.sources {
-		if s := m.remaining[i]; !s.empty() && !m.unscanned.startsBefore(s) {
+		if s := m.remaining[i]; m.isSlowest(s) {
 			step := min(limit, m.budgets[i])
 			m.budgets[i] -= step
 			ids, m.remaining[i], err = find(ctx, s, step)
@@ -252,7 +258,8 @@ func (r *Roster) idsFromOwed(
 	ctx context.Context, members []*Member, fromFailed bool, limit int64,
 ) (ids []int64, complete bool, err error) {
 	for _, m := range members {
-		if !m.Owed || !fromFailed && !m.Onward {
+		mayHaveSuchRows := m.Owed && (fromFailed || m.Onward)
+		if !mayHaveSuchRows {
 			continue
 		}
 		more, err := r.Queries.Followers(ctx, eventsdb.FollowersParams{
@@ -301,7 +308,8 @@ func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 		_, rowFailed := slices.BinarySearch(failedRows, row.OutboxID)
 		l := owedDelivery(row)
 		otherSubscriber := f.Subscriber != "" && f.Subscriber != l.Subscriber
-		if rowFailed || otherSubscriber || l.State != f.State || !f.matchesError(l.LastError) {
+		matches := !otherSubscriber && l.State == f.State && f.matchesError(l.LastError)
+		if rowFailed || !matches {
 			continue
 		}
 

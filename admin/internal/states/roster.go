@@ -76,15 +76,17 @@ func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 
 	r := &Roster{Queries: q, hasRowInRetry: len(inRetry) > 0}
 	for _, row := range rows {
-		if row.Served && row.MissingSince.Valid && row.GroupName == "" {
+		servedBySchema15 := row.Served && row.MissingSince.Valid && row.GroupName == ""
+		if servedBySchema15 {
 			// missing_since was not cleared, so the worker that now serves the subscriber is built
 			// for schema version 15. Such a worker does not record progress in events.outbox_mark,
 			// so only unpublished events count as outstanding.
 			row.Since.InfinityModifier = pgtype.Infinity
 		}
+		groupHasStartedWithout := !row.Served && (row.MissingSince.Valid || groupRunning[row.GroupName])
 		r.Members = append(r.Members, &Member{
 			KnownSubscribersRow: row,
-			Missing:             row.Registered && !row.Served && (row.MissingSince.Valid || groupRunning[row.GroupName]),
+			Missing:             row.Registered && groupHasStartedWithout,
 		})
 	}
 	return r, nil

@@ -173,9 +173,12 @@ func (r *Roster) planMarkScans(ctx context.Context, members []*Member) (scans []
 	unpublished := markScan{state: Unpublished, firstID: math.MinInt64}
 	anyState := markScan{state: All, firstID: math.MinInt64}
 	for _, m := range members {
+		needsWholeHistory := m.Since.InfinityModifier == pgtype.NegativeInfinity
+		// The checkpoints of the unnamed group ignore published events.
+		checkpointCoversPublished := m.GroupName != "" && m.checkpoint != nil
 		switch {
 		case !m.Registered:
-		case m.Since.InfinityModifier == pgtype.NegativeInfinity, m.GroupName != "" && m.checkpoint != nil:
+		case needsWholeHistory, checkpointCoversPublished:
 			anyState.subscribers = append(anyState.subscribers, m.Name)
 		case m.Since.InfinityModifier == pgtype.Finite:
 			// This subscriber needs the events published since m.Since, besides the unpublished
