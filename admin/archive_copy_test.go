@@ -57,8 +57,11 @@ func idsInFile(t *testing.T, path string) (ids []int64) {
 	}
 	for line := range bytes.Lines(text) {
 		var e struct{ ID int64 }
-		if err := json.Unmarshal(line, &e); err != nil || line[len(line)-1] != '\n' {
-			t.Fatalf("%q: %v", line, err)
+		if err := json.Unmarshal(line, &e); err != nil {
+			t.Fatalf("line = %q (%v), want an event in JSON", line, err)
+		}
+		if line[len(line)-1] != '\n' {
+			t.Fatalf("line = %q, want a final newline: the next batch is appended to it", line)
 		}
 		ids = append(ids, e.ID)
 	}
@@ -96,7 +99,7 @@ func TestFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := idsInFile(t, path); !slices.Equal(got, append(first, second...)) {
-				t.Fatalf("kept %v", got)
+				t.Fatalf("the file has the events %v, want %v and %v: each batch is appended", got, first, second)
 			}
 
 			t.Run("recovers from truncation at any byte", func(t *testing.T) {
@@ -106,13 +109,17 @@ func TestFile(t *testing.T) {
 					}
 					file, err := admin.OpenFile(path)
 					if err != nil {
-						t.Fatalf("the first %d bytes: %v", n, err)
+						t.Fatalf("OpenFile of the first %d bytes returned %v, want no error: a crash can cut the file anywhere", n, err)
 					}
 					if err := file.Close(); err != nil {
 						t.Fatal(err)
 					}
-					if same, err := os.ReadFile(path); err != nil || !bytes.Equal(same, twoBatches[:n]) {
-						t.Fatalf("opening the first %d bytes has changed them: %v", n, err)
+					same, err := os.ReadFile(path)
+					if err != nil {
+						t.Fatal(err)
+					}
+					if !bytes.Equal(same, twoBatches[:n]) {
+						t.Fatalf("content = %q, want %q: opening a file does not change it", same, twoBatches[:n])
 					}
 					// The remaining checks need the database, so run them for only a sample of the
 					// lengths.
@@ -121,16 +128,25 @@ func TestFile(t *testing.T) {
 					}
 					id := addDead(1)
 					if err := discardToFile(t, db, path, id...); err != nil {
-						t.Fatalf("the first %d bytes: %v", n, err)
+						t.Fatalf("appending to the first %d bytes returned %v, want no error: a torn end is moved away", n, err)
 					}
 					got := idsInFile(t, path)
-					if n >= len(oneBatch) && !slices.Equal(got[:len(first)], first) || got[len(got)-1] != id[0] {
-						t.Fatalf("of the first %d bytes and %v, %v is left", n, id, got)
+					if n >= len(oneBatch) && !slices.Equal(got[:len(first)], first) {
+						t.Fatalf("cut at byte %d: events = %v, want %v first: that batch was complete", n, got, first)
+					}
+					if got[len(got)-1] != id[0] {
+						t.Fatalf("cut at byte %d: events = %v, want %d last: it was appended afterwards", n, got, id[0])
 					}
 					torn, err := os.ReadFile(path + ".torn")
-					if int64(len(torn)) != file.Torn() || !bytes.HasSuffix(twoBatches[:n], torn) ||
-						errors.Is(err, fs.ErrNotExist) != (file.Torn() == 0) {
-						t.Fatalf("of the first %d bytes %d are torn, and %d moved: %v", n, file.Torn(), len(torn), err)
+					if int64(len(torn)) != file.Torn() {
+						t.Fatalf("cut at byte %d: the .torn file has %d bytes (%v), want the %d that Torn reports",
+							n, len(torn), err, file.Torn())
+					}
+					if !bytes.HasSuffix(twoBatches[:n], torn) {
+						t.Fatalf("cut at byte %d: the .torn file has %q, want the end of %q", n, torn, twoBatches[:n])
+					}
+					if exists := !errors.Is(err, fs.ErrNotExist); exists != (file.Torn() != 0) {
+						t.Fatalf("cut at byte %d: the .torn file exists = %t, want %t: %d bytes are torn", n, exists, !exists, file.Torn())
 					}
 					if err := os.Remove(path + ".torn"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 						t.Fatal(err)
@@ -152,19 +168,19 @@ func TestFile(t *testing.T) {
 					return file.Copy(ctx, tx, append(ids, 4711_4711))
 				}, admin.Order{})
 				if err == nil {
-					t.Error("an event that does not exist was kept")
+					t.Error("Discard succeeded, want an error: one event of the copy does not exist")
 				}
 				if err := file.Close(); err != nil {
 					t.Fatal(err)
 				}
 				if after := idsInFile(t, path); !slices.Equal(before, after) {
-					t.Errorf("%v, was %v", after, before)
+					t.Errorf("the file has the events %v, want %v: a failed batch is removed", after, before)
 				}
 				if err := discardToFile(t, db, path, ids...); err != nil {
 					t.Fatal(err)
 				}
 				if after := idsInFile(t, path); len(after) != len(before)+60 {
-					t.Errorf("%d, were %d", len(after), len(before))
+					t.Errorf("the file has %d events, want %d: the repeated batch is written once", len(after), len(before)+60)
 				}
 			})
 
@@ -174,11 +190,11 @@ func TestFile(t *testing.T) {
 					t.Fatal(err)
 				}
 				if err := admin.CheckFile(path); err != nil {
-					t.Errorf("CheckFile on an open file: %v", err)
+					t.Errorf("CheckFile of an open file returned %v, want no error: it is not a writer", err)
 				}
-				other, err := admin.OpenFile(path)
-				if err == nil || !strings.Contains(err.Error(), "another process is writing events to it") {
-					t.Errorf("%v, %v", other, err)
+				_, err = admin.OpenFile(path)
+				if want := "another process is writing events to it"; !strings.Contains(fmt.Sprint(err), want) {
+					t.Errorf("the second OpenFile returned %v, want an error with %q", err, want)
 				}
 				if err := file.Close(); err != nil {
 					t.Fatal(err)
@@ -204,11 +220,14 @@ func TestFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), file.Copy, admin.Order{})
-			if n != 0 || err == nil || !strings.Contains(err.Error(), "moved or removed") {
-				t.Errorf("%s: %d, %v", name, n, err)
+			if n != 0 {
+				t.Errorf("%s: discarded %d events, want 0: their copy is not at its path", name, n)
+			}
+			if want := "moved or removed"; !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s: Discard returned %v, want an error with %q", name, err, want)
 			}
 			if err := file.Close(); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: Close returned %v, want no error", name, err)
 			}
 		}
 	})
@@ -217,10 +236,14 @@ func TestFile(t *testing.T) {
 		t.Parallel()
 		directory := t.TempDir()
 		if err := admin.CheckFile(filepath.Join(directory, "new.ndjson")); err != nil {
-			t.Error(err)
+			t.Errorf("CheckFile returned %v, want no error: the file can be created", err)
 		}
-		if left, err := os.ReadDir(directory); err != nil || len(left) > 0 {
-			t.Errorf("%v, %v", left, err)
+		left, err := os.ReadDir(directory)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(left) > 0 {
+			t.Errorf("the directory has %v, want it to stay empty", left)
 		}
 	})
 
@@ -240,7 +263,7 @@ func TestFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := os.Stat(path); (err == nil) != want {
-				t.Errorf("%s: %v", path, err)
+				t.Errorf("%s exists = %t (error: %v), want %t", path, err == nil, err, want)
 			}
 		}
 	})
@@ -278,21 +301,25 @@ func TestFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := admin.OpenFile(path); err == nil {
-				t.Errorf("%s: no error", name)
+				t.Errorf("OpenFile accepts %s, want an error: it is not an intact file of events", name)
 			}
 			if err := admin.CheckFile(path); err == nil {
-				t.Errorf("%s: no error when it is checked", name)
+				t.Errorf("CheckFile accepts %s, want an error: it is not an intact file of events", name)
 			}
-			if after, err := os.ReadFile(path); err != nil || string(after) != text {
-				t.Errorf("%s was changed: %v", name, err)
+			after, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if string(after) != text {
+				t.Errorf("%s contains %q, want %q: a rejected file stays unchanged", name, after, text)
 			}
 		}
 		for _, path := range []string{t.TempDir(), os.DevNull, filepath.Join(t.TempDir(), "no", "such")} {
 			if _, err := admin.OpenFile(path); err == nil {
-				t.Errorf("%s: no error", path)
+				t.Errorf("OpenFile accepts %s, want an error: no regular file can be written there", path)
 			}
 			if err := admin.CheckFile(path); err == nil {
-				t.Errorf("%s: no error when it is checked", path)
+				t.Errorf("CheckFile accepts %s, want an error: no regular file can be written there", path)
 			}
 		}
 	})
@@ -315,7 +342,7 @@ func TestFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := idsInFile(t, path); !slices.Equal(got, []int64{1, id}) {
-			t.Errorf("%v", got)
+			t.Errorf("the file has the events %v, want [1 %d]: the other program's event stays readable", got, id)
 		}
 	})
 }

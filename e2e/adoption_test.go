@@ -48,8 +48,11 @@ func (p *programs) giveUp(where string) {
 func (p *programs) deadLetters(n int) []admin.Part {
 	p.t.Helper()
 	parts, err := admin.Find(p.t.Context(), p.db.Pool, admin.Filter{State: admin.Dead})
-	if err != nil || len(parts) != n {
-		p.t.Fatalf("want %d dead letters, got %v, error %v", n, parts, err)
+	if err != nil {
+		p.t.Fatalf("find the dead letters: %v", err)
+	}
+	if len(parts) != n {
+		p.t.Fatalf("dead letters = %v, want %d of them", parts, n)
 	}
 	return parts
 }
@@ -72,8 +75,11 @@ func TestAdoptedDeadLettersStayDead(t *testing.T) {
 	p.retirePoller()
 	search := p.start(outbox.Config{Group: "search", Since: time.Now().AddDate(0, 0, -30)}, "search=Paid")
 	replayed, err := admin.Replay(t.Context(), p.db.Pool, "billing/billing", admin.ReplayOptions{Since: time.Now().AddDate(0, 0, -30)})
-	if err != nil || replayed.Events != 0 {
-		t.Fatalf("replayed %+v, error %v", replayed, err)
+	if err != nil {
+		t.Fatalf("replay: %v", err)
+	}
+	if replayed.Events != 0 {
+		t.Fatalf("replayed %d events, want 0: a replay leaves adopted dead letters alone", replayed.Events)
 	}
 	// This event has the same aggregate, so a redelivered dead letter would arrive before it.
 	p.publishType("Paid", 1)
@@ -84,8 +90,14 @@ func TestAdoptedDeadLettersStayDead(t *testing.T) {
 	p.rows(3, untouchedDead)
 
 	retried, err := admin.Retry(t.Context(), p.db.Pool, p.deadLetters(3), admin.Order{})
-	if err != nil || retried.Parts != 2 || retried.Unclaimed != 1 {
-		t.Fatalf("retried %+v, error %v", retried, err)
+	if err != nil {
+		t.Fatalf("retry: %v", err)
+	}
+	if retried.Parts != 2 {
+		t.Fatalf("retried %d dead letters, want 2: those of the type Paid have subscribers", retried.Parts)
+	}
+	if retried.Unclaimed != 1 {
+		t.Fatalf("%d dead letters are unclaimed, want 1: nobody subscribes to the type Odd", retried.Unclaimed)
 	}
 	p.rows(0, "id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber <> '')")
 	p.stop(search)

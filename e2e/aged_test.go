@@ -133,12 +133,15 @@ func TestCostDoesNotGrowWithHistory(t *testing.T) {
 			allowed.rows += 4 * (deadLetters[1] - deadLetters[0])
 			allowed.buffers += 5 * (deadLetters[1] - deadLetters[0])
 		}
-		report := t.Logf
-		if large.statements > allowed.statements || large.rows > allowed.rows || large.buffers > allowed.buffers {
-			report = t.Errorf
+		check := func(unit string, small, large, allowed int64) {
+			t.Logf("%s: %s %d → %d (at most %d)", s.name, unit, small, large, allowed)
+			if large > allowed {
+				t.Errorf("%s: %d %s, want at most %d: a tenth of the history took %d", s.name, large, unit, allowed, small)
+			}
 		}
-		report("%s: statements %d → %d (at most %d), rows %d → %d (%d), buffers %d → %d (%d)", s.name,
-			small.statements, large.statements, allowed.statements, small.rows, large.rows, allowed.rows, small.buffers, large.buffers, allowed.buffers)
+		check("statements", small.statements, large.statements, allowed.statements)
+		check("rows", small.rows, large.rows, allowed.rows)
+		check("buffers", small.buffers, large.buffers, allowed.buffers)
 	}
 }
 

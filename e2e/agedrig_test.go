@@ -152,7 +152,7 @@ func (o *oldOutbox) disconnect() {
 			o.t.Error(err)
 		}
 		if n := w.Health().Rescues; n > 0 {
-			o.t.Errorf("only the sweep has found %d events", n)
+			o.t.Errorf("the sweep has rescued %d events, want 0: the checkpoints must cover every undelivered event", n)
 		}
 	}
 	for _, pool := range o.pools {
@@ -188,7 +188,7 @@ func (o *oldOutbox) counters() cost {
 		o.must(conn.QueryRow(o.t.Context(), `SELECT count(*) FROM pg_stat_activity
 			WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()`).Scan(&others))
 		if others > 0 {
-			return fmt.Errorf("%d sessions have not ended", others)
+			return fmt.Errorf("%d other sessions are open, want 0: a session reports its counters when it ends", others)
 		}
 		return nil
 	})

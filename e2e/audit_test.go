@@ -58,11 +58,17 @@ func testWorkerAudits(t *testing.T, group string) {
 					count(*) FILTER (WHERE (o.published_at IS NULL) <> (a.outbox_id IS NULL))
 				FROM events.outbox o FULL JOIN audit.events a ON a.outbox_id = o.id AND a.occurred_at = o.occurred_at AND a.published_at = o.published_at`).
 				Scan(&published, &dead, &copied, &apart)
-			if err != nil || apart > 0 {
-				t.Fatalf("%d are published without a copy, or the other way round (%v)", apart, err)
+			if err != nil {
+				t.Fatalf("count the copies: %v", err)
 			}
-			if published != wantPublished || dead != events/10 {
-				return fmt.Errorf("%d published, %d dead; want %d and %d", published, dead, wantPublished, events/10)
+			if apart > 0 {
+				t.Fatalf("%d events have only one of published_at and a copy, want 0: both are committed together", apart)
+			}
+			if published != wantPublished {
+				return fmt.Errorf("%d events are published, want %d: a failed hook is repeated", published, wantPublished)
+			}
+			if dead != events/10 {
+				return fmt.Errorf("%d events are dead, want %d: the handler rejects every tenth", dead, events/10)
 			}
 			return nil
 		})
@@ -86,8 +92,14 @@ func testWorkerAudits(t *testing.T, group string) {
 			unsettled = 1
 		}
 		pgtest.Eventually(t, func() error {
-			if h := w.Health(); !h.Degraded || h.Unsettled != unsettled || !strings.Contains(h.Reason, "audit.events") {
-				return fmt.Errorf("%+v", h)
+			switch h := w.Health(); {
+			case !h.Degraded:
+				return fmt.Errorf("health = %+v, want it degraded: the audit table is gone", h)
+			case h.Unsettled != unsettled:
+				return fmt.Errorf("%d outcomes are unsettled, want %d: only a lone subscriber needs published_at",
+					h.Unsettled, unsettled)
+			case !strings.Contains(h.Reason, "audit.events"):
+				return fmt.Errorf("reason = %q, want it to name the missing table audit.events", h.Reason)
 			}
 			return nil
 		})
@@ -99,13 +111,13 @@ func testWorkerAudits(t *testing.T, group string) {
 		eventually(t, db.Pool, 1, isDelivered+" AND EXISTS (SELECT FROM audit.events a WHERE a.outbox_id = outbox.id)")
 		pgtest.Eventually(t, func() error {
 			if h := w.Health(); h.Degraded {
-				return fmt.Errorf("%+v", h)
+				return fmt.Errorf("the worker is degraded (%s), want it healthy: the audit table is back", h.Reason)
 			}
 			return nil
 		})
 		w.checkNoAttemptUsed(db)
 		if len(events) > 0 {
-			t.Error("it was delivered again")
+			t.Errorf("the event came %d more times, want 0: a failed copy does not repeat the handler", len(events))
 		}
 	})
 
@@ -118,7 +130,7 @@ func testWorkerAudits(t *testing.T, group string) {
 		}
 		subscribeByName("test")(w)
 		if err := w.Run(t.Context()); !errors.Is(err, audit.ErrNoTable) {
-			t.Error(err)
+			t.Errorf("Run returned %v, want ErrNoTable: the audit table was never created", err)
 		}
 	})
 }

@@ -29,8 +29,11 @@ func (p *programs) checkpointsEndAt(id int64) {
 	var all bool
 	err := p.db.Pool.QueryRow(p.t.Context(),
 		"SELECT bool_and(events.outbox_checkpoint(name) = int8multirange(int8range($1::bigint + 1, NULL))) FROM events.outbox_subscriber", id).Scan(&all)
-	if err != nil || !all {
-		p.t.Fatalf("not all checkpoints begin after id %d (%v)", id, err)
+	if err != nil {
+		p.t.Fatalf("read the checkpoints: %v", err)
+	}
+	if !all {
+		p.t.Fatalf("a checkpoint is not [%d,), want that for all subscribers: they have processed every event", id+1)
 	}
 }
 

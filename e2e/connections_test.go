@@ -25,7 +25,7 @@ func (r *running) waitForLog(text string) {
 	r.t.Helper()
 	pgtest.Eventually(r.t, func() error {
 		if !strings.Contains(r.log.String(), text) {
-			return fmt.Errorf("no %q in the log", text)
+			return fmt.Errorf("want %q in the log, got:\n%s", text, r.log)
 		}
 		return nil
 	})

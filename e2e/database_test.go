@@ -44,8 +44,15 @@ func testPooler(t *testing.T, through func(*testing.T, *pgtest.DB) string) {
 		// Run would block if the worker did not reject the pooler.
 		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
-		if err := w.Run(ctx); !errors.Is(err, outbox.ErrPooled) || !strings.Contains(err.Error(), "--listen-url") || strings.Contains(err.Error(), "\n") {
-			t.Fatalf("error %v, want ErrPooled with what to do on one line", err)
+		err = w.Run(ctx)
+		if !errors.Is(err, outbox.ErrPooled) {
+			t.Fatalf("Run returned %v, want ErrPooled: the locks need a direct session", err)
+		}
+		if !strings.Contains(err.Error(), "--listen-url") {
+			t.Fatalf("error = %q, want it to name the remedy, --listen-url", err)
+		}
+		if strings.Contains(err.Error(), "\n") {
+			t.Fatalf("error = %q, want a single line", err)
 		}
 	}
 
@@ -70,7 +77,7 @@ func testPooler(t *testing.T, through func(*testing.T, *pgtest.DB) string) {
 		startWorker(t, outbox.Config{DatabaseURL: unprepared(through(t, db)), ListenURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 		id := publish1(t, db.Pool, newMessage("Placed"))
 		if e := receive(t, events); e.ID != id {
-			t.Errorf("delivered %d, want %d", e.ID, id)
+			t.Errorf("got event %d, want %d: no other was published", e.ID, id)
 		}
 		eventually(t, db.Pool, 1, isDelivered)
 	})
@@ -121,8 +128,12 @@ func TestDirectAddressOfAnotherDatabase(t *testing.T) {
 				t.Fatal(err)
 			}
 			subscribeByName("test")(w)
-			if err := w.Run(t.Context()); !errors.Is(err, outbox.ErrOtherDatabase) || strings.Contains(err.Error(), "\n") {
-				t.Errorf("error %v, want ErrOtherDatabase on one line", err)
+			err = w.Run(t.Context())
+			if !errors.Is(err, outbox.ErrOtherDatabase) {
+				t.Fatalf("Run returned %v, want ErrOtherDatabase: both addresses must lead to the same database", err)
+			}
+			if strings.Contains(err.Error(), "\n") {
+				t.Errorf("error = %q, want a single line", err)
 			}
 		})
 	}

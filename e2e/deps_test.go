@@ -37,12 +37,14 @@ func TestDependencies(t *testing.T) {
 				t.Fatalf("go list: %v", err)
 			}
 			linked := strings.Fields(string(out))
-			if !slices.Contains(linked, "github.com/jackc/pgx/v5") || !slices.Contains(linked, tt.linked) {
-				t.Fatalf("go list has not listed what is linked: %d packages", len(linked))
+			for _, needed := range []string{"github.com/jackc/pgx/v5", tt.linked} {
+				if !slices.Contains(linked, needed) {
+					t.Fatalf("go list names %d packages, want %s among them: an incomplete list proves nothing", len(linked), needed)
+				}
 			}
 			for _, p := range linked {
 				if slices.ContainsFunc(tt.not, func(part string) bool { return strings.Contains(p, part) }) {
-					t.Errorf("%s is linked", p)
+					t.Errorf("%s is linked, want none of %q: %v must not pull in unused libraries", p, tt.not, tt.packages)
 				}
 			}
 		})

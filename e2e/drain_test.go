@@ -35,7 +35,7 @@ func drain(t *testing.T, w *outbox.Worker) outbox.Drained {
 	defer cancel()
 	got, err := w.Drain(ctx)
 	if err != nil {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("Drain returned the error %v after %+v, want none", err, got)
 	}
 	return got
 }

@@ -103,7 +103,7 @@ func (r *reissue) start(t *testing.T, address string) {
 					return r.lostWith
 				}
 				if e.Attempt != 1 {
-					t.Errorf("the new event %d came at attempt %d, want 1", e.ID, e.Attempt)
+					t.Errorf("the new event %d came at attempt %d, want 1: it must not inherit a lost event's failure", e.ID, e.Attempt)
 				}
 				r.mu.Lock()
 				defer r.mu.Unlock()
@@ -126,8 +126,9 @@ func (r *reissue) hold(t *testing.T, pool *pgxpool.Pool) {
 	t.Helper()
 	publishNumbered(t, pool, true, "2026-01-01")
 	pgtest.Eventually(t, func() error {
-		if n := r.held.Load(); int(n) < reissueAggregates*len(r.subscribers) {
-			return fmt.Errorf("%d calls", n)
+		want := reissueAggregates * len(r.subscribers)
+		if n := r.held.Load(); int(n) < want {
+			return fmt.Errorf("%d calls are held, want %d: one for each aggregate and subscriber", n, want)
 		}
 		return nil
 	})
@@ -144,11 +145,11 @@ func (r *reissue) check(t *testing.T, name string, pool *pgxpool.Pool, inOrder b
 	for key, numbers := range r.got {
 		came += len(numbers)
 		if inOrder && !slices.IsSorted(numbers) {
-			t.Errorf("%s: %s got %v", name, key, numbers)
+			t.Errorf("%s: %s got %v, want ascending numbers: reused ids must not reorder an aggregate", name, key, numbers)
 		}
 	}
 	if want := reissueEvents * len(r.subscribers); came != want {
-		t.Errorf("%s: %d of %d deliveries arrived", name, came, want)
+		t.Errorf("%s: %d deliveries arrived, want %d: each new event comes once, even with a lost event's id", name, came, want)
 	}
 }
 
@@ -237,7 +238,7 @@ func waitForRegistration(t *testing.T, pool *pgxpool.Pool, subscribers int) {
 		var n int
 		err := pool.QueryRow(t.Context(), "SELECT count(registration) FROM events.outbox_subscriber").Scan(&n)
 		if n != subscribers {
-			return fmt.Errorf("%d subscribers are registered: %v", n, err)
+			return fmt.Errorf("%d subscribers are registered, want %d (error: %v)", n, subscribers, err)
 		}
 		return nil
 	})

@@ -42,7 +42,8 @@ func TestFence(t *testing.T) {
 
 			_, err = p.db.Pool.Exec(t.Context(), "SET LOCAL lock_timeout = '50ms'; "+change)
 			if waited := errtext.SQLState(err) == errtext.LockNotAvailable; waited != ends {
-				t.Fatalf("the change beside a write: %v", err)
+				t.Fatalf("the change waited = %t (error: %v), want %t: only a change that ends the registration waits for writes",
+					waited, err, ends)
 			}
 			if _, err := settler.Exec(t.Context(), "COMMIT"); err != nil {
 				t.Fatal(err)
@@ -52,7 +53,8 @@ func TestFence(t *testing.T) {
 			}
 			_, err = handler.Exec(t.Context(), "COMMIT")
 			if refused := errtext.SQLState(err) == errtext.Fenced; refused != ends {
-				t.Errorf("the handler's commit: %v", err)
+				t.Errorf("the commit was refused = %t (error: %v), want %t: a receipt is valid for as long as its registration",
+					refused, err, ends)
 			}
 		})
 	}

@@ -92,6 +92,6 @@ func (r *running) checkNoAttemptUsed(db *pgtest.DB) {
 	_ = r.stop() // The cleanup reports the error.
 	err := compareRows(r.t, db.Pool, "events.outbox_attempt", 0, "free IS NOT TRUE")
 	if err != nil {
-		r.t.Error(err)
+		r.t.Errorf("%v: no failed call may count as an attempt", err)
 	}
 }

@@ -257,7 +257,7 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 			most := 2*without + 2*time.Duration(pause)*time.Second
 			t.Logf("%d aggregates with Retry-After: %d: %.2f s, against %.2f s without them", tenantEvents, pause, took.Seconds(), without.Seconds())
 			if took > most {
-				t.Errorf("want at most %s", most)
+				t.Errorf("the other tenants took %s, want at most %s: a throttled tenant must not stop them", took, most)
 			}
 		}
 	}

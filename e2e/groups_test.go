@@ -60,8 +60,11 @@ func (p *programs) rows(n int, where string) { p.t.Helper(); eventually(p.t, p.d
 // Call it after the workers have stopped.
 func (p *programs) exactly(subscriber string, n int) {
 	p.t.Helper()
-	if have, _ := p.total(subscriber); have != n || p.again != 0 {
-		p.t.Errorf("%s got %d events, want %d; %d came again", subscriber, have, n, p.again)
+	if have, _ := p.total(subscriber); have != n {
+		p.t.Errorf("%s got %d events, want exactly %d", subscriber, have, n)
+	}
+	if p.again != 0 {
+		p.t.Errorf("%d deliveries were repeated, want 0: each subscriber gets an event once", p.again)
 	}
 }
 
@@ -98,7 +101,7 @@ func (p *programs) gotInOrder(w *running, subscriber string, n int) {
 	p.stop(w)
 	p.exactly(subscriber, n)
 	if _, inOrder := p.total(subscriber); !inOrder {
-		p.t.Errorf("%s got events out of order", subscriber)
+		p.t.Errorf("%s got the events %v of one aggregate, want them in ascending order", subscriber, p.outOfOrder(subscriber))
 	}
 }
 

@@ -124,8 +124,11 @@ func TestStatementsShrinkAfterTimeouts(t *testing.T) {
 			p.db.Exec(p.t, "UPDATE events.outbox SET occurred_at = now() - interval '60 days', published_at = now() - interval '60 days'")
 			limit(p, "DELETE", "outbox", "OLD")
 			archived, err := admin.Archive(p.t.Context(), p.db.Pool, admin.ArchiveOptions{Pause: -1})
-			if err != nil || archived.Events != events {
-				p.t.Errorf("%+v, %v", archived, err)
+			if err != nil {
+				p.t.Errorf("Archive returned %v, want no error: a timeout only makes its batches smaller", err)
+			}
+			if archived.Events != events {
+				p.t.Errorf("archived %d events, want %d: all are old enough", archived.Events, events)
 			}
 		},
 	} {

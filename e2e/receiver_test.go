@@ -147,7 +147,7 @@ func testReceiverSetUpWrong(t *testing.T, group string) {
 				defer r.mu.Unlock()
 				for id := range published {
 					if n := len(r.refused[id]); n < 2 {
-						return fmt.Errorf("the first event of %s was tried %d times", id, n)
+						return fmt.Errorf("the first event of %s was tried %d times, want 2 or more: a wrong set-up is retried", id, n)
 					}
 				}
 				return nil
@@ -165,10 +165,10 @@ func testReceiverSetUpWrong(t *testing.T, group string) {
 			defer r.mu.Unlock()
 			for id, ids := range published {
 				if !slices.Equal(r.accepted[id], ids) {
-					t.Errorf("aggregate %s: accepted %v, published %v", id, r.accepted[id], ids)
+					t.Errorf("aggregate %s: accepted %v, want %v: a wrong set-up loses and reorders nothing", id, r.accepted[id], ids)
 				}
 				if others := slices.DeleteFunc(r.refused[id], func(refused int64) bool { return refused == ids[0] }); len(others) > 0 {
-					t.Errorf("aggregate %s: %v were tried before %d had arrived", id, others, ids[0])
+					t.Errorf("aggregate %s: %v were tried early, want none: the failed event %d blocks them", id, others, ids[0])
 				}
 			}
 		})

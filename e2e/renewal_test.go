@@ -68,10 +68,10 @@ func (r *busyReplicas) checkDelivery(t *testing.T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !slices.Equal(r.handled, r.published) {
-		t.Errorf("handled %v, want %v", r.handled, r.published)
+		t.Errorf("handled %v, want %v: each published event, once and in order", r.handled, r.published)
 	}
 	if strings.Contains(r.standby.log.String(), `"owner"`) {
-		t.Error("the standby has taken over")
+		t.Errorf("the standby has taken over, want the owner to keep its role; the standby's log:\n%s", r.standby.log)
 	}
 }
 
@@ -92,7 +92,7 @@ func nextHold(t *testing.T, db *pgtest.DB, last hold) (next hold) {
 	pgtest.Eventually(t, func() error {
 		err := db.Pool.QueryRow(t.Context(), sql).Scan(&next.transaction, &next.locks)
 		if err == nil && next.transaction == last.transaction {
-			return errors.New("the transaction is still the same")
+			return fmt.Errorf("the owner is still in transaction %v, want a new one: it renews every second", last.transaction)
 		}
 		return err
 	})
@@ -118,13 +118,19 @@ func testPooledOwnerRenewsItsTransaction(t *testing.T, group string) {
 
 	before := nextHold(t, r.db, hold{})
 	after := nextHold(t, r.db, before)
-	if after.locks != before.locks || strings.Count(after.locks, "Lock") != 4 {
-		t.Errorf("the locks were %s, and are %s", before.locks, after.locks)
+	if after.locks != before.locks {
+		t.Errorf("locks = %s, want %s: a renewal keeps the same locks", after.locks, before.locks)
+	}
+	if n := strings.Count(after.locks, "Lock"); n != 4 {
+		t.Errorf("the owner holds %d locks (%s), want all 4 of a pooled owner", n, after.locks)
 	}
 	r.finish()
 	r.checkDelivery(t)
-	if log := r.owner.log.String() + r.standby.log.String(); len(rivalEnded) > 0 || strings.Contains(log, `"warn"`) {
-		t.Fatal("the renewal has disturbed the ownership")
+	if len(rivalEnded) > 0 {
+		t.Fatalf("the rival has stopped waiting (error: %v), want it blocked: a renewal never frees the lock", <-rivalEnded)
+	}
+	if log := r.owner.log.String() + r.standby.log.String(); strings.Contains(log, `"warn"`) {
+		t.Fatalf("the logs have a warning, want none: a renewal is routine\n%s", log)
 	}
 
 	err := errors.Join(r.standby.stop(), r.owner.stop())
@@ -183,7 +189,7 @@ func waitForCleanSessions(t *testing.T, db *pgtest.DB, except uint32) {
 		var count int
 		err := db.Pool.QueryRow(t.Context(), sql, except).Scan(&count)
 		if err == nil && count > 0 {
-			return fmt.Errorf("%d sessions have kept a lock or the owner's name", count)
+			return fmt.Errorf("%d sessions have kept a lock or the owner's name, want 0: the pooler's next client gets them", count)
 		}
 		return err
 	})

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -74,12 +73,12 @@ func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker))
 		case err := <-ended:
 			return err
 		case <-time.After(waitTimeout):
-			return errors.New("Run did not return")
+			return fmt.Errorf("the worker still runs %s after it was stopped, want Run to return", waitTimeout)
 		}
 	})
 	t.Cleanup(func() {
 		if err := r.stop(); err != nil {
-			t.Errorf("stop: %v", err)
+			t.Errorf("stopping the worker returned %v, want no error", err)
 		}
 		if t.Failed() {
 			t.Logf("log:\n%s", r.log)
@@ -89,9 +88,9 @@ func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker))
 	case <-w.Ready():
 	case err := <-ended:
 		ended <- nil // The cleanup waits for Run too.
-		t.Fatalf("Run returned early: %v", err)
+		t.Fatalf("Run returned %v, want the worker to become ready", err)
 	case <-time.After(waitTimeout):
-		t.Fatal("not ready")
+		t.Fatalf("health = %+v after %s, want the worker to be ready", w.Health(), waitTimeout)
 	}
 	return r
 }
@@ -108,7 +107,7 @@ func receive(t *testing.T, events <-chan *outbox.Event) *outbox.Event {
 	case e := <-events:
 		return e
 	case <-time.After(waitTimeout):
-		t.Fatal("timed out waiting for an event")
+		t.Fatalf("the handler got no event in %s, want one", waitTimeout)
 		return nil
 	}
 }

@@ -43,7 +43,7 @@ func reaches(t *testing.T, n *atomic.Int64, want int64) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {
 		if got := n.Load(); got < want {
-			return fmt.Errorf("%d of %d", got, want)
+			return fmt.Errorf("the count is %d, want at least %d", got, want)
 		}
 		return nil
 	})

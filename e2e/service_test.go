@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -68,7 +67,7 @@ var servicePools = []servicePool{
 	{name: "plain", setUp: func(s *service) {
 		s.hooks = func(config *pgxpool.Config) {
 			config.ConnConfig.OnNotification = func(_ *pgconn.PgConn, n *pgconn.Notification) {
-				s.t.Errorf("the service got the worker's notification on %s", n.Channel)
+				s.t.Errorf("the service got a notification on %s, want none: the worker's sessions are its own", n.Channel)
 			}
 		}
 	}},
@@ -357,13 +356,22 @@ func (s *service) check() {
 		(SELECT count(*) - count(DISTINCT event) FROM ledger),
 		(SELECT count(*) FROM ledger WHERE $1 AND tableoid <> (tenant || '.ledger')::regclass)`,
 		s.hasSchemas).Scan(&missing, &repeated, &astray)
-	if err != nil || cmp.Or(missing, astray) > 0 || s.handler.once && repeated > 0 {
-		s.t.Errorf("%d payments are missing, %d repeated, and %d in another tenant's schema (%v)", missing, repeated, astray, err)
+	if err != nil {
+		s.t.Errorf("read the ledger: %v", err)
+	}
+	if missing > 0 {
+		s.t.Errorf("%d payments are missing from the ledger, want 0: their events count as delivered", missing)
+	}
+	if astray > 0 {
+		s.t.Errorf("%d payments are in another tenant's schema, want 0: a handler's context chooses its connection", astray)
+	}
+	if s.handler.once && repeated > 0 {
+		s.t.Errorf("%d payments are repeated, want 0: this handler takes effect exactly once", repeated)
 	}
 	if s.handler.shared && s.sharedCalls.Load() == 0 {
-		s.t.Error("no events have shared a transaction")
+		s.t.Error("no events have shared a transaction, want some: this variant is meant to test sharing")
 	}
 	if s.handler.managed && s.retried.Load() {
-		s.t.Error("an innocent event has used an attempt")
+		s.t.Error("an event has used an attempt, want none: the disturbance is not the event's fault")
 	}
 }

@@ -176,7 +176,7 @@ func fillPool(s *service) {
 	eventually(s.t, s.db.Pool, 1, "event_type = 'Viewed' AND published_at IS NOT NULL")
 	<-deadline
 	if failed := s.failedCalls.Load(); s.handler.managed && failed > 0 {
-		s.t.Errorf("%d calls have lost their place in the queue for a connection", failed)
+		s.t.Errorf("%d calls have failed, want 0: a call keeps its place in the queue for a connection", failed)
 	}
 }
 
@@ -215,15 +215,24 @@ func stopDuringLongCall(s *service) {
 		s.view() // Ordinary traffic wakes the stopping worker.
 	}
 	overview, err := admin.Look(s.t.Context(), s.db.Pool)
+	if err != nil {
+		s.t.Fatalf("read the status: %v", err)
+	}
 	problems := fmt.Sprintf("%+v", overview.Problems)
-	if err != nil || len(overview.Problems) != 1 || !strings.Contains(problems, "is stopping") || !strings.Contains(problems, "1 call") {
-		s.t.Errorf("the problems are %s (%v), want only a stopping worker", problems, err)
+	if len(overview.Problems) != 1 {
+		s.t.Errorf("the problems are %s, want only a stopping worker", problems)
+	}
+	for _, want := range []string{"is stopping", "1 call"} {
+		if !strings.Contains(problems, want) {
+			s.t.Errorf("the problems are %s, want %q in them: the worker waits for its long call", problems, want)
+		}
 	}
 	awaitLog(s.t, old.running, `"stopping"`)
 	held.release()
 	stopped.Wait()
 	if overlaps := s.overlaps.Load(); overlaps > 0 {
-		s.t.Errorf("%d calls began while the same event was being handled", overlaps)
+		s.t.Errorf("%d calls began while the same event was being handled, want 0: a stopping worker keeps its events",
+			overlaps)
 	}
 }
 

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -32,10 +31,10 @@ func newJournal() *journal {
 func (j *journal) Handle(_ context.Context, e *outbox.Event) error {
 	j.mu.Lock()
 	if j.busy[e.AggregateID] {
-		j.problems = append(j.problems, fmt.Sprintf("event %d while another of its aggregate was handled", e.ID))
+		j.problems = append(j.problems, fmt.Sprintf("event %d came while another of its aggregate was handled", e.ID))
 	}
 	if last := j.last[e.AggregateID]; e.ID < last {
-		j.problems = append(j.problems, fmt.Sprintf("event %d after %d", e.ID, last))
+		j.problems = append(j.problems, fmt.Sprintf("event %d came after the later event %d", e.ID, last))
 	}
 	j.busy[e.AggregateID] = true
 	j.last[e.AggregateID] = e.ID
@@ -76,8 +75,11 @@ func waitEqualParts(t *testing.T, workers []*running) {
 			most = max(most, n)
 			sum += n
 		}
-		if sum != 64 || most > least+1 {
-			return fmt.Errorf("the workers have %d to %d partitions, and %d together", least, most, sum)
+		if sum != 64 {
+			return fmt.Errorf("the workers have %d partitions together, want 64: each has exactly one owner", sum)
+		}
+		if most > least+1 {
+			return fmt.Errorf("the workers have %d to %d partitions, want shares that differ by at most 1", least, most)
 		}
 		return nil
 	})
@@ -136,12 +138,15 @@ func testReplicasShare(t *testing.T, group string) {
 				j.problems = append(j.problems, fmt.Sprintf("event %d was handled %d times", id, times))
 			}
 		}
-		if len(j.handled) != total || len(j.problems) > 0 {
-			t.Errorf("%d events of %d\n%s", len(j.handled), total, strings.Join(j.problems, "\n"))
+		if len(j.handled) != total {
+			t.Errorf("%d events were handled, want all %d: a handover loses none", len(j.handled), total)
+		}
+		if len(j.problems) > 0 {
+			t.Errorf("want each event once and each aggregate in order, got:\n%s", strings.Join(j.problems, "\n"))
 		}
 		for i, w := range workers {
 			if n := w.Health().Rescues; n > 0 {
-				t.Errorf("worker %d found %d events only by its sweep", i, n)
+				t.Errorf("the sweep of worker %d has rescued %d events, want 0: a partition's new owner reads its backlog", i, n)
 			}
 		}
 	})
@@ -175,7 +180,7 @@ func testReplicasShare(t *testing.T, group string) {
 		}
 		for i, w := range workers {
 			if n := w.Health().Rescues; n > 0 {
-				t.Errorf("worker %d found %d events only by its sweep", i, n)
+				t.Errorf("the sweep of worker %d has rescued %d events, want 0: each commit must wake a fetch", i, n)
 			}
 		}
 	})
@@ -212,8 +217,15 @@ func testReplicasShare(t *testing.T, group string) {
 			w.Subscribe("Placed", "mail", j)
 			w.Subscribe("Placed", "stock", j)
 		})
-		if h := newer.Health(); h.Owner || h.Partitions != 0 || !strings.Contains(newer.log.String(), "other_workers_differ") {
-			t.Errorf("%+v\n%s", h, newer.log)
+		h := newer.Health()
+		if h.Owner {
+			t.Error("the newer worker is an owner, want a standby: its subscribers differ")
+		}
+		if h.Partitions != 0 {
+			t.Errorf("the newer worker has %d partitions, want 0: its subscribers differ", h.Partitions)
+		}
+		if !strings.Contains(newer.log.String(), "other_workers_differ") {
+			t.Errorf("want other_workers_differ in the log as the reason to stand by, got:\n%s", newer.log)
 		}
 		if err := old.stop(); err != nil {
 			t.Fatal(err)
@@ -233,7 +245,7 @@ func testReplicasShare(t *testing.T, group string) {
 		waitPartitions(t, []*running{alone, sharing}, "[64 0]")
 		pgtest.Eventually(t, func() error {
 			if log := sharing.log.String(); !strings.Contains(log, "some work alone (--single) and some share") {
-				return errors.New(log)
+				return fmt.Errorf("want --single in the log as the reason to stand by, got:\n%s", log)
 			}
 			return nil
 		})

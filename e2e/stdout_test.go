@@ -47,19 +47,24 @@ func TestReaderThatPauses(t *testing.T) {
 	lines := bufio.NewReader(reader)
 	for range events {
 		line, err := lines.ReadBytes('\n')
+		if err != nil {
+			t.Fatalf("read %q and the error %v, want a whole line", line, err)
+		}
 		var e struct{ OutboxID string }
-		if err != nil || json.Unmarshal(line, &e) != nil {
-			t.Fatalf("%v: %s", err, line)
+		if err := json.Unmarshal(line, &e); err != nil {
+			t.Fatalf("line = %q (%v), want JSON: a timeout must not tear a line", line, err)
 		}
 		seen[e.OutboxID]++
 	}
 	if len(seen) != events {
-		t.Errorf("%d lines are about %d events", events, len(seen))
+		t.Errorf("the lines have %d different events, want %d: a full pipe repeats none", len(seen), events)
 	}
 	eventually(t, db.Pool, events, isDelivered)
 	waitHealth(t, w, "well", func(h outbox.Health) bool { return !h.Degraded })
-	if log := w.log.String(); strings.Count(log, `"receiver_stalled"`) != 1 || strings.Count(log, `"receiver_resumed"`) != 1 {
-		t.Error("the log does not say once that the reader has stopped, and once that it goes on")
+	for _, name := range []string{`"receiver_stalled"`, `"receiver_resumed"`} {
+		if n := strings.Count(w.log.String(), name); n != 1 {
+			t.Errorf("%s is logged %d times, want 1: the reader has paused once", name, n)
+		}
 	}
 	w.checkNoAttemptUsed(db)
 }

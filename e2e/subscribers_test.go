@@ -59,6 +59,18 @@ func (g *got) total(subscriber string) (n int, inOrder bool) {
 	return n, inOrder
 }
 
+// outOfOrder returns the ids of an aggregate whose events the subscriber got out of order, or nil.
+func (g *got) outOfOrder(subscriber string) []int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, list := range g.first[subscriber] {
+		if !slices.IsSorted(list) {
+			return slices.Clone(list)
+		}
+	}
+	return nil
+}
+
 // wait returns when the subscriber has n events. Each delivery restarts the timeout, so a stalled
 // worker fails the test and a slow machine does not.
 func (g *got) wait(t *testing.T, subscriber string, n int) {
@@ -69,14 +81,14 @@ func (g *got) wait(t *testing.T, subscriber string, n int) {
 		have, inOrder := g.total(subscriber)
 		switch {
 		case !inOrder:
-			t.Fatalf("%s got events out of order", subscriber)
+			t.Fatalf("%s got the events %v of one aggregate, want them in ascending order", subscriber, g.outOfOrder(subscriber))
 		case have >= n:
 			return
 		case have > had:
 			had = have
 			deadline = time.Now().Add(waitTimeout)
 		case time.Now().After(deadline):
-			t.Fatalf("%s got %d events, want %d", subscriber, have, n)
+			t.Fatalf("%s got %d events, want %d: no more have come for %s", subscriber, have, n, waitTimeout)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

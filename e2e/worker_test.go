@@ -294,7 +294,7 @@ func waitHealth(t *testing.T, w *running, what string, condition func(outbox.Hea
 	t.Helper()
 	pgtest.Eventually(t, func() error {
 		if h := w.Health(); !condition(h) {
-			return fmt.Errorf("for the worker to be %s: %+v\n%s", what, h, w.log)
+			return fmt.Errorf("health = %+v, want the worker to be %s\n%s", h, what, w.log)
 		}
 		return nil
 	})

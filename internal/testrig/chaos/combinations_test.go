@@ -112,7 +112,7 @@ func TestFrozenReplicaStopsNoOther(t *testing.T) {
 		var failedWrites atomic.Int64
 		settled := func(b outbox.SettledBatch) {
 			if b.Err != nil && failedWrites.Add(1) == 3 { // one can time out on a busy machine
-				s.Errorf("the other replica cannot write: %v", b.Err)
+				s.Errorf("3 writes of the other replica have failed (%v), want at most 2: a frozen replica holds no row lock", b.Err)
 			}
 		}
 		s.awaitShares(

@@ -97,7 +97,7 @@ func (r *run) follow(p *process, output io.Reader) {
 	}
 	close(p.ended)
 	if !p.exitExpected.Load() {
-		r.fail("%s has ended by itself: %v", p.name, p.result)
+		r.fail("%s has ended by itself (%v), want it to run until the schedule stops it", p.name, p.result)
 	}
 }
 

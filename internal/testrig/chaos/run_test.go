@@ -198,7 +198,7 @@ func (r *run) judge(violations []Violation) {
 			}
 		}
 	}
-	r.fail("violations: %d\n%s", len(violations), &text)
+	r.fail("%d violations of the guarantees, want none:\n%s", len(violations), &text)
 }
 
 // catchUp waits until the subscribers have received all events committed so far, except in

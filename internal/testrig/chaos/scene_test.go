@@ -147,7 +147,7 @@ func (s scene) start(cfg outbox.Config, subscribers ...*subscriber) worker {
 	go func() {
 		defer close(ended)
 		if err := w.Run(ctx); err != nil {
-			s.Error(err)
+			s.Errorf("Run returned %v, want no error", err)
 		}
 	}()
 	stop := func() { interrupt(); <-ended }
@@ -164,7 +164,7 @@ func (s scene) await(what string, done func() bool) {
 	s.Helper()
 	pgtest.Eventually(s, func() error {
 		if !done() {
-			return errors.New(what)
+			return errors.New("still waiting for " + what)
 		}
 		return nil
 	})
@@ -173,27 +173,39 @@ func (s scene) await(what string, done func() bool) {
 func (s scene) awaitShares(workers ...worker) {
 	s.Helper()
 	for _, w := range workers {
-		s.await("an equal share of the partitions", func() bool { return w.Health().Partitions == 64/len(workers) })
+		pgtest.Eventually(s, func() error {
+			want := 64 / len(workers)
+			if got := w.Health().Partitions; got != want {
+				return fmt.Errorf("a worker has %d partitions, want %d: replicas take equal shares", got, want)
+			}
+			return nil
+		})
 	}
 }
 
 func (s scene) awaitCalls(u *subscriber, n int) {
 	s.Helper()
-	s.await(fmt.Sprintf("%d calls of %s", n, u.name), func() bool {
+	pgtest.Eventually(s, func() error {
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		return u.calls >= n
+		if u.calls < n {
+			return fmt.Errorf("%s got %d calls, want at least %d", u.name, u.calls, n)
+		}
+		return nil
 	})
 }
 
 // awaitStatus returns the first status that passes a test.
 func (s scene) awaitStatus(what string, passes func(*admin.Overview) bool) (o *admin.Overview) {
 	s.Helper()
-	s.await("a status with "+what, func() bool {
+	pgtest.Eventually(s, func() error {
 		var err error
 		o, err = admin.Look(s.Context(), s.db.Pool)
 		s.must(err)
-		return passes(o)
+		if !passes(o) {
+			return fmt.Errorf("status = %q with the problems %+v, want a status with %s", o.Summary, o.Problems, what)
+		}
+		return nil
 	})
 	return o
 }
@@ -214,10 +226,12 @@ func (s scene) expectIn(u *subscriber, aggregate int, want ...int) {
 		defer u.mu.Unlock()
 		got := u.got[aggregate]
 		if len(got) > len(want) || !slices.Equal(got, want[:len(got)]) {
-			s.Fatalf("%s got %v in aggregate %d, want %v", u.name, got, aggregate, want)
+			s.Fatalf("%s got %v in aggregate %d, want %v: an event is skipped, surplus or out of order",
+				u.name, got, aggregate, want)
 		}
 		if len(got) < len(want) {
-			return fmt.Errorf("%s got %d of %d events in aggregate %d", u.name, len(got), len(want), aggregate)
+			return fmt.Errorf("%s got %d events in aggregate %d, want %d: the rest is lost or held up",
+				u.name, len(got), aggregate, len(want))
 		}
 		return nil
 	})

@@ -113,7 +113,7 @@ func (p *player) checkDead(s *subscriber, e *event) error {
 	}
 	outcome := outcomeFor(detail, p.stored(s.name))
 	if !isDead(outcome) {
-		return fmt.Errorf("%w: %s is no dead letter of %s, but %s", errLost, e, s.name, outcome.Answer)
+		return fmt.Errorf("%w: %s is %s for %s, want a dead letter", errLost, e, outcome.Answer, s.name)
 	}
 	s.debts[e] = debt{duty: must, dead: true}
 	return nil
@@ -130,9 +130,9 @@ func (p *player) checkRelay() error {
 	case err != nil:
 		return err
 	case rows > events:
-		return fmt.Errorf("%w: the relay has %d rows for %d events", errTwice, rows, events)
+		return fmt.Errorf("%w: the relay has %d rows, want %d: one for each event", errTwice, rows, events)
 	case events < len(p.events):
-		return fmt.Errorf("%w: the relay has %d of %d events", errLost, events, len(p.events))
+		return fmt.Errorf("%w: the relay has %d events, want all %d", errLost, events, len(p.events))
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ func (p *player) checkStatus() error {
 	}
 	i := slices.IndexFunc(overview.Groups, func(g admin.Group) bool { return g.Name == p.config.Group })
 	if i < 0 {
-		return fmt.Errorf("%w: the group is not listed", errStatus)
+		return fmt.Errorf("%w: it lists %d groups, want %q among them", errStatus, len(overview.Groups), p.config.Group)
 	}
 	statuses := map[string]admin.SubscriberStatus{}
 	for _, status := range overview.Groups[i].Subscribers {
@@ -41,10 +41,10 @@ func (p *player) checkStatus() error {
 		delete(waits, name)
 	}
 	if len(statuses)+len(waits) > 0 {
-		return fmt.Errorf("%w: it lists former subscribers: %v %v", errStatus, statuses, waits)
+		return fmt.Errorf("%w: it also lists %v and the waits %v, want no former subscribers", errStatus, statuses, waits)
 	}
 	if overview.Verdict != admin.Well && p.areOnlyDrops(overview.Problems) {
-		return fmt.Errorf("%w: a dropped type makes the verdict %q", errStatus, overview.Verdict)
+		return fmt.Errorf("%w: verdict = %q, want %q: a dropped type is no fault", errStatus, overview.Verdict, admin.Well)
 	}
 	return p.checkAwaited(overview.Groups[i].Awaited, overview.Problems)
 }
@@ -60,7 +60,7 @@ func (p *player) checkAwaited(waits []admin.Awaited, problems []admin.Problem) e
 		return pr.Subscriber == a.Subscriber && pr.Events == a.Events.N
 	}
 	if !slices.EqualFunc(problems, waits, reports) {
-		return fmt.Errorf("%w: %+v wait, but the problems are %+v", errStatus, waits, problems)
+		return fmt.Errorf("%w: the problems are %+v, want one for each of the waits %+v", errStatus, problems, waits)
 	}
 	return nil
 }
@@ -79,11 +79,12 @@ func (p *player) areOnlyDrops(problems []admin.Problem) bool {
 func (m *model) compareStatus(s *subscriber, status admin.SubscriberStatus, awaited admin.Awaited) error {
 	switch listed := status.Name != ""; {
 	case listed != s.registered:
-		return fmt.Errorf("listed is %t", listed)
+		return fmt.Errorf("listed = %t, want %t: exactly the registered subscribers are listed", listed, s.registered)
 	case listed && status.Missing == s.running:
-		return fmt.Errorf("missing is %t", status.Missing)
+		return fmt.Errorf("missing = %t, want %t: a subscriber is missing unless the release runs it",
+			status.Missing, !s.running)
 	case s.paused != (status.PausedAt != nil):
-		return fmt.Errorf("paused is %t", !s.paused)
+		return fmt.Errorf("paused = %t, want %t, as the history has left it", !s.paused, s.paused)
 	}
 
 	var owed, possible []int64

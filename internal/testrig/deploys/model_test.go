@@ -148,7 +148,7 @@ func (m *model) book(e *event, name string, r release) error {
 	case s.handled[e]:
 		return fmt.Errorf("%w: %s by %s", errTwice, e, name)
 	case !r.subscribesLike(m.release):
-		return fmt.Errorf("%w: %s by %s of %q", errUnfenced, e, name, r)
+		return fmt.Errorf("%w: %s by %s of %q, want only bookings of %q", errUnfenced, e, name, r, m.release)
 	case s.debts[e].duty == mustNot:
 		return fmt.Errorf("%w: %s by %s", errNotOwed, e, name)
 	case s.halted:
@@ -159,7 +159,7 @@ func (m *model) book(e *event, name string, r release) error {
 	for _, earlier := range m.events[:slices.Index(m.events, e)] {
 		ordered := earlier.aggregate == e.aggregate && earlier.eventType == e.eventType && earlier.id < e.id
 		if ordered && s.debts[earlier].duty == must && !earlier.rejected && !e.rejected {
-			return fmt.Errorf("%w: %s by %s, before %s", errOrder, e, name, earlier)
+			return fmt.Errorf("%w: %s by %s, want the aggregate's earlier %s first", errOrder, e, name, earlier)
 		}
 	}
 	delete(s.debts, e)

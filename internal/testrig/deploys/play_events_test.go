@@ -85,7 +85,7 @@ func (p *player) pass() error {
 			WHERE s.group_name <> '' AND s.missing_since IS NULL AND s.since <= published_at
 			AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, id)))`)
 		if len(ids) > 0 {
-			return fmt.Errorf("%w: events %v are not passed", errLost, ids)
+			return fmt.Errorf("%w: the workers have not processed the events %v, want none left", errLost, ids)
 		}
 		return err
 	})

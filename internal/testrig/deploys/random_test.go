@@ -51,12 +51,13 @@ func TestHistories(t *testing.T) {
 	t.Logf("%d histories have ended early: %v", surprises.Load(), errSurprise)
 	t.Logf("%d bookings have shared a transaction", sharedBookings.Load())
 	if played >= 100 && sharedBookings.Load() == 0 {
-		t.Error("the histories do not cover shared transactions")
+		t.Errorf("no booking of %d histories has shared a transaction, want some: sharing would go untested", played)
 	}
 	if played >= 100 && surprises.Load() > played/20 {
-		t.Error("more than 5% of the histories have ended early")
+		t.Errorf("%d of %d histories have ended early, want at most 5%%: their other steps go untested",
+			surprises.Load(), played)
 	}
 	if answers >= 1000 && unknown > answers/20 { // A single history can be far above the average.
-		t.Error("more than 5% of the answers of admin.Show are unknown")
+		t.Errorf("%d of %d answers of admin.Show are unknown, want at most 5%%: they tell operators nothing", unknown, answers)
 	}
 }
