@@ -64,6 +64,14 @@ func TestCounts(t *testing.T) {
 	}
 }
 
+func TestRetryWithoutFiniteTimeIsDue(t *testing.T) {
+	t.Parallel()
+	c := countInMemory([]*Derived{{Outstanding: []Delivery{{State: Retrying}}}})
+	if c.Due != 1 {
+		t.Errorf("Due = %d, want 1: a retry at -infinity has no NextRetryAt", c.Due)
+	}
+}
+
 func TestCountsNameTheEarliestEvents(t *testing.T) {
 	t.Parallel()
 	type ids struct{ oldest, firstPending, longestDue, nextRetry int64 }
@@ -157,6 +165,11 @@ func TestCountEvents(t *testing.T) {
 		},
 		{"a dead letter in the row is pending for a named group", "shop/mail; 1 dead", counts{"shop/mail": onePending}},
 		{"a dead letter in the row is kept for a former subscriber", "old missing; 1 dead", counts{"old": onePending}},
+		{
+			"a retry of an event without a subscriber counts under the empty name",
+			"1 published :due",
+			counts{"": "1 undelivered, 1 retrying, 1 due"},
+		},
 		{"a backfill counts published events", "mail since=-1h; 1 published=-2h; 2 published; 3", counts{"mail": twoPending}},
 
 		// Counts are exact up to the limit.
@@ -168,6 +181,14 @@ func TestCountEvents(t *testing.T) {
 		},
 		{"retries in the row at the limit", "mail; 1..2 retrying", counts{"total": "2 undelivered, 2 retrying"}},
 		{"a replay at the limit", "mail; 1 published mail:replayed; 2 published", counts{"mail": twoPending}},
+		{
+			"each subscriber has a limit of its own",
+			`shop/a; shop/b; shop/c;
+				1..2 published shop/a:marked shop/b:marked;
+				3..4 published shop/a:marked shop/c:marked;
+				5 published shop/b:marked shop/c:marked`,
+			counts{"total": "5 undelivered, 5 pending"},
+		},
 		{"a backfill may examine twice the limit", "mail since=-1h; 1..3 published=-2h; 4 published", counts{"mail": onePending}},
 
 		// Above the limit, they are lower bounds.
@@ -192,6 +213,16 @@ func TestCountEvents(t *testing.T) {
 			counts{"shop/crm": "3+ dead", "shop/mail": "", "group shop": "3+ dead", "total": "3+ dead"},
 		},
 		{"too many owed retries", "shop/mail; 1..3 published shop/mail:retrying", counts{"total": "3+ undelivered, 3+ retrying"}},
+		{
+			"a lower bound stays one when the next subscriber is counted",
+			"crm; mail; 1..3 published crm:retrying; 4 published mail:resent",
+			counts{"total": "4+ undelivered, 1 pending, 3+ retrying"},
+		},
+		{
+			"a lower bound stays one when a former subscriber is counted",
+			"crm since=-1h; old missing since=-1h; 1..9 published",
+			counts{"total": manyPending},
+		},
 		{"too many resends", "shop/mail; 1..3 published shop/mail:resent", counts{"total": manyPending}},
 		{"too long a replay", "mail; 1 published mail:replayed; 2..9 published", counts{"mail": manyPending}},
 		{"too many retries in the row", "mail; 1..3 retrying", counts{"mail": "3+ undelivered, 3+ retrying"}},
@@ -222,6 +253,12 @@ func TestCountEvents(t *testing.T) {
 		r := given.load(t, db.Pool)
 		counts{"total": onePending + ", 1 dead"}.check(t, countUpToTwo(t, r.ForGroup("shop")))
 		counts{"total": "2+ undelivered, 1 held, 1 retrying, 3 dead"}.check(t, countUpToTwo(t, r.ForGroup("")))
+	})
+
+	t.Run("a retry in the row holds none of a named group's backlog", func(t *testing.T) {
+		if countUpToTwo(t, outbox("shop/mail; 1 retrying; 2..9").load(t, db.Pool).ForGroup("shop")).HeldCapped() {
+			t.Error("HeldCapped() = true, want false")
+		}
 	})
 
 	t.Run("each event is visited once, and dead letters in the row are not read", func(t *testing.T) {

@@ -63,7 +63,7 @@ var stateExamples = []struct {
 	{"a dead letter waits for nothing", "shop/mail; 1 shop/mail:retrying; 2 shop/mail:dead", "dead: shop/mail dead"},
 	{
 		"a retry waits behind an earlier retry",
-		"shop/mail; 1..2 shop/mail:retrying; 3 shop/mail:retrying", "retrying by 1: shop/mail retrying behind 1",
+		"shop/mail; 1 shop/mail:retrying; 2 shop/mail:retrying", "retrying by 1: shop/mail retrying behind 1",
 	},
 	{
 		"the first subscriber's blocker stands for the event",

@@ -63,7 +63,12 @@ func (o outbox) insert(t *testing.T, pool *pgxpool.Pool) pgx.Tx {
 // load inserts o, and reads its roster.
 func (o outbox) load(t *testing.T, pool *pgxpool.Pool) *Roster {
 	t.Helper()
-	r, err := ReadRoster(t.Context(), transaction.Queries(o.insert(t, pool)))
+	return readRoster(t, o.insert(t, pool))
+}
+
+func readRoster(t *testing.T, tx pgx.Tx) *Roster {
+	t.Helper()
+	r, err := ReadRoster(t.Context(), transaction.Queries(tx))
 	noError(t, "read the roster", err)
 	return r
 }

@@ -16,7 +16,7 @@ import (
 
 // everyState has an event for each way in which a state can be stored.
 const everyState outbox = `mail unread={[11,)}; shop/crm wants=Paid;
-	1 published retrying;
+	1 published retrying shop/crm:marked;
 	2 of=order/2 dead;
 	3 of=order/3 retrying;
 	4 of=order/4 type=Paid published shop/crm:dead;
@@ -80,6 +80,20 @@ func TestScanPage(t *testing.T) {
 		}
 	})
 
+	t.Run("an aggregate id is looked up under each type that uses it", func(t *testing.T) {
+		var got []string
+		r := outbox("1 of=order/3; 2 of=shop/1; 3 of=user/3").load(t, db.Pool)
+		record := func(_ context.Context, f Filter) ([]Source, error) {
+			got = append(got, f.AggregateType)
+			return nil, nil
+		}
+		_, err := r.PerAggregateType(t.Context(), Filter{AggregateID: aggregate3}, record)
+		noError(t, "choose the sources", err)
+		if want := []string{"order", "user"}; !slices.Equal(got, want) {
+			t.Errorf("types = %q, want %q: no index starts with the id", got, want)
+		}
+	})
+
 	const (
 		extremeIDs outbox = "shop/mail; -9223372036854775808; 0; 9223372036854775807"
 		rareType   outbox = "1..4 type=Paid; 5"
@@ -120,7 +134,10 @@ func TestScanParts(t *testing.T) {
 		3 published dead mail:dead;
 		4 retrying mail:dead tax:retrying;
 		5 of=order/2 published mail:resent`
-	r := given.load(t, pgtest.Database(t).Pool)
+	tx := given.insert(t, pgtest.Database(t).Pool)
+	_, err := tx.Exec(t.Context(), "UPDATE events.outbox_owed SET last_error = 'Sold out' WHERE subscriber = 'Stock'")
+	noError(t, "change an error", err)
+	r := readRoster(t, tx)
 	for _, tc := range []struct {
 		filter Filter
 		want   [][]Part // for each event
@@ -128,7 +145,7 @@ func TestScanParts(t *testing.T) {
 		{Filter{State: Dead}, [][]Part{{{1, "Stock"}, {1, "mail"}}, {{2, ""}, {2, "mail"}}, {{3, "mail"}}, {{4, "mail"}}}},
 		{Filter{State: Dead, Subscriber: "Stock"}, [][]Part{{{1, "Stock"}}, {{2, ""}}}},
 		{Filter{State: Retrying}, [][]Part{{{1, "tax"}}, {{4, ""}, {4, "tax"}}}},
-		{Filter{State: Retrying, ErrorContains: "refused"}, nil},
+		{Filter{State: Dead, ErrorContains: "sold"}, [][]Part{{{1, "Stock"}}}},
 		{Filter{State: Pending}, [][]Part{{{5, "mail"}}}},
 	} {
 		var got [][]Part
@@ -143,6 +160,27 @@ func TestScanParts(t *testing.T) {
 		if !slices.EqualFunc(got, tc.want, slices.Equal) {
 			t.Errorf("parts = %v, want %v for the filter %+v", got, tc.want, tc.filter)
 		}
+	}
+}
+
+// A source that is ahead waits, so that its ids do not pile up in memory.
+func TestMergerAdvancesOnlyTheSlowestSource(t *testing.T) {
+	t.Parallel()
+	var found []int64
+	source := func(ids ...int64) Source {
+		return func(_ context.Context, s Span, limit int64) ([]int64, Span, error) {
+			next, rest := s.take(ids, limit)
+			found = append(found, next...)
+			return next, rest, nil
+		}
+	}
+	m := NewMerger([]Source{source(1, 2, 3), source(10, 20, 30)}, allIDs, Limit)
+	for range 3 {
+		_, err := m.Next(t.Context(), 1)
+		noError(t, "advance", err)
+	}
+	if want := []int64{1, 10, 2, 3}; !slices.Equal(found, want) {
+		t.Errorf("the sources have found %v, want %v: the second waits for the first to pass id 10", found, want)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -88,6 +87,12 @@ func TestSources(t *testing.T) {
 			[]int64{1, 3},
 		},
 		{"the backlog of other subscribers is skipped", "crm; mail; 1 mail:marked; 2", forMail, []int64{2}},
+		{
+			"all events of a subscriber are only its undelivered ones",
+			"mail; 1 published; 2",
+			Filter{State: All, Subscriber: "mail"},
+			[]int64{2},
+		},
 		{"the unnamed group skips published events", "mail; 1; 2 published; 3", forMail, []int64{1, 3}},
 		{"an unregistered name has only its owed rows", "1 mail:dead; 2", forMail, []int64{1}},
 		{"kept events are skipped unless their subscriber is named", "mail missing since=-1h; 1 published", undelivered, nil},
@@ -123,8 +128,13 @@ func TestSources(t *testing.T) {
 		// Backfills.
 		{
 			"a backfill begins a margin before its time, and includes all unpublished events",
-			"mail since=-1h; 1; 2 published=-2h; 50000 published=-2h; 50001 published; 90000 published", forMail,
+			"mail since=-1h unread={[1,)}; 1; 2 published=-2h; 50000 published=-2h; 50001 published; 90000 published", forMail,
 			[]int64{1, 50000, 50001, 90000},
+		},
+		{
+			"without a checkpoint, a named group's backfill skips old events too",
+			"shop/mail since=-1h; 1 published=-2h; 50000 published=-2h", undelivered,
+			[]int64{50000},
 		},
 		{
 			"a named group's backfill relies on its checkpoint instead",
@@ -140,9 +150,7 @@ func TestSources(t *testing.T) {
 			tx := outbox("shop/mail unread={[2,)}; 1..2 published").insert(t, db.Pool)
 			_, err := tx.Exec(t.Context(), "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS int RETURN "+version)
 			noError(t, "set the version", err)
-			r, err := ReadRoster(t.Context(), transaction.Queries(tx))
-			noError(t, "read the roster", err)
-			checkCandidates(t, r, undelivered, want)
+			checkCandidates(t, readRoster(t, tx), undelivered, want)
 		})
 	}
 }

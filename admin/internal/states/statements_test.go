@@ -16,7 +16,7 @@ import (
 type operation func(context.Context, *Roster) error
 
 func counting(ctx context.Context, r *Roster) error {
-	_, err := r.CountEvents(ctx, now, Limit, nil)
+	_, err := r.CountEvents(ctx, now, 2, nil)
 	return err
 }
 
@@ -43,6 +43,7 @@ func TestEveryFailedStatementIsReported(t *testing.T) {
 	}{
 		{"counting failures in the row", "mail; 1 dead; 2 retrying", counting},
 		{"counting a replay and an unstamped event", "1 published old:replayed; 2 of=order/2", counting},
+		{"counting beyond the limit", "1..9", counting},
 		{"scanning a backfill", "mail since=-1h; 1 published; 3000", scanning(Filter{State: Pending, Subscriber: "mail"})},
 		{"scanning a replay", "1 old:replayed", scanning(Filter{State: Pending})},
 		{"scanning held events", "1 old:retrying", scanning(Filter{State: Held})},
@@ -83,6 +84,12 @@ func TestNeedlessQueriesAreSkipped(t *testing.T) {
 			[]string{eventsdb.LookOldest},
 		},
 		{"a list of all events searches no owed rows", "1", scanning(Filter{State: All}), []string{eventsdb.MatchOwedOldest}},
+		{"without owed rows, nothing is held", "shop/mail; 1", scanning(Filter{State: Held}), []string{eventsdb.Followers}},
+		{
+			"owed retries need no full state",
+			"shop/mail; 1 shop/mail:retrying", scanning(Filter{State: Retrying}),
+			[]string{eventsdb.EventsByID},
+		},
 		{
 			"owed dead letters need no full state",
 			"shop/mail; 1 shop/mail:dead", scanning(Filter{State: Dead}),
