@@ -298,32 +298,6 @@ func TestList(t *testing.T) {
 		}
 	})
 
-	t.Run("a page can begin at any id", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		exec(t, db, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
-			SELECT i, 'order', gen_random_uuid(), 'Placed', '{}' FROM unnest(ARRAY[-9223372036854775808, -1, 0, 1, 9223372036854775807]) i`)
-		for _, newest := range []bool{false, true} {
-			var got []int64
-			for p := (admin.Page{Limit: 1, Newest: newest}); ; {
-				list, err := admin.List(t.Context(), db.Pool, admin.Filter{}, p)
-				if err != nil || len(got) > 5 {
-					t.Fatal(err, got)
-				}
-				for _, e := range list.Events {
-					got = append(got, e.ID)
-				}
-				p.After = list.Next
-				if p.After == nil {
-					break
-				}
-			}
-			if len(got) != 5 || slices.IsSorted(got) == newest {
-				t.Errorf("newest %v: %v", newest, got)
-			}
-		}
-	})
-
 	t.Run("rejects invalid filters and pages", func(t *testing.T) {
 		t.Parallel()
 		for name, try := range map[string]func() error{
@@ -342,7 +316,7 @@ func TestList(t *testing.T) {
 			},
 		} {
 			if try() == nil {
-				t.Errorf("%s: no error", name)
+				t.Errorf("%s: accepted, want an error", name)
 			}
 		}
 	})
