@@ -58,6 +58,7 @@ func (list moves) unmoved(name string, types periods.Set) periods.Set {
 // crossings finds the types that one subscriber drops and another gains, and decides about them.
 // All declarations come first, because they limit what is assumed for other pairs.
 func (p *Program) crossings(all changes) (list []crossing) {
+	// An unchanged subscriber has no crossing, and the number of pairs grows quadratically.
 	all = all.where(func(c change) bool { return !slices.Equal(c.before.activeTypes, c.after.activeTypes) })
 	for _, addForPair := range []func([]crossing, change, change) []crossing{p.addStated, p.addUnstated} {
 		for _, giver := range all {
