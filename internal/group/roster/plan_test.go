@@ -19,23 +19,39 @@ import (
 var update = flag.Bool("update", false, "rewrite the results in testdata")
 
 // programOf parses a release. testdata/1_adding_and_dropping.txt explains the notation.
-func programOf(text string) *Program {
-	p := &Program{}
+func programOf(group, text string) *Program {
+	p := &Program{Group: group}
 	for field := range strings.FieldsSeq(text) {
 		left, right, _ := strings.Cut(field, "=")
 		names := strings.Split(left, "<")
-		sub := Subscriber{Name: names[0], FormerNames: names[1:]}
+		var types []string
 		for subscription := range strings.SplitSeq(right, ",") {
 			parts := strings.Split(subscription, "<")
-			sub.Types = periods.Union(sub.Types, parts[:1])
+			types = append(types, parts[0])
 			for _, giver := range parts[1:] {
 				giver, isUnrelated := strings.CutPrefix(giver, "!")
-				p.Declarations = append(p.Declarations, dispatch.Declaration{Giver: giver, Taker: sub.Name, EventType: parts[0], Unrelated: isUnrelated})
+				d := dispatch.Declaration{Giver: giver, Taker: names[0], EventType: parts[0], Unrelated: isUnrelated}
+				p.Declarations = append(p.Declarations, d)
 			}
 		}
-		p.Subscribers = append(p.Subscribers, sub)
+		formerNames := map[string][]string{names[0]: names[1:]}
+		p.Subscribers = append(p.Subscribers, Subscribers(group, names[:1], [][]string{types}, formerNames)...)
 	}
 	return p
+}
+
+// planOf returns the plan of the last of a group's releases, which are separated by semicolons.
+func planOf(t *testing.T, group, releases string) (next state, w work) {
+	t.Helper()
+	next = state{group: group, records: map[string]record{}}
+	for release := range strings.SplitSeq(releases, ";") {
+		var err error
+		next, w, err = programOf(group, release).plan(next)
+		if err != nil {
+			t.Fatalf("plan of %q: %v", release, err)
+		}
+	}
+	return next, w
 }
 
 func describe(s periods.Set) string {
@@ -44,7 +60,7 @@ func describe(s periods.Set) string {
 
 // deploy returns the state after a release, and what has happened in words.
 func deploy(s state, release string) (next state, lines []string, err error) {
-	p := programOf(release)
+	p := programOf(unnamed, release)
 	next, w, err := p.plan(s)
 	if err != nil {
 		return s, []string{"error: " + err.Error()}, err
@@ -114,10 +130,17 @@ func TestExamples(t *testing.T) {
 			}
 		}
 		if *update {
-			err = os.WriteFile(file, []byte(got.String()), 0o644)
+			if err := os.WriteFile(file, []byte(got.String()), 0o644); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if err != nil || got.String() != string(want) {
-			t.Errorf("%s differs (%v); see how with -args -update", file, err)
+		const end = "(the end of the file)"
+		wantLines := strings.Split(string(want)+end, "\n")
+		for i, line := range strings.Split(got.String()+end, "\n") {
+			if line != wantLines[i] {
+				t.Errorf("%s:%d: got %q, want %q; -args -update writes all results to the file", file, i+1, line, wantLines[i])
+				break
+			}
 		}
 	}
 }
@@ -137,13 +160,17 @@ func TestPlanOfAnyReleases(t *testing.T) {
 			for _, name := range slices.Sorted(maps.Keys(drawn)) {
 				release += " " + name + drawn[name]
 			}
-			p := programOf(release)
+			p := programOf(unnamed, release)
 			if p.conflict(s) != nil {
 				continue
 			}
+			before := fmt.Sprint(s)
 			next, w, err := p.plan(s)
 			if err != nil {
 				t.Fatal(err)
+			}
+			if after := fmt.Sprint(s); after != before {
+				t.Fatalf("the given state has become %s, want %s: a plan has no side effects", after, before)
 			}
 			for _, m := range w.moves() {
 				if m.verdict == assumed && strings.Contains(describe(m.types), "*") {
@@ -165,41 +192,42 @@ func TestLinksStaySmall(t *testing.T) {
 	for _, release := range []string{"a=X,*.a.*", "a=X b=Y,*.b.*<a", "a=X b=Y c=*.c.*<b", "a=X,*.a.*"} {
 		s, _, _ = deploy(s, release)
 	}
-	if size := len(fmt.Sprint(s.find("a").links)); size == 0 || size > 2000 {
-		t.Errorf("the links take %d bytes", size)
+	links := s.find("a").links
+	if len(links) == 0 {
+		t.Error("a has no links, want those of the types that have moved back")
+	}
+	if size := len(fmt.Sprint(links)); size > 2000 {
+		t.Errorf("the links take %d bytes, want at most 2000", size)
 	}
 }
 
-// TestReassign tries every pair of states that a giver and a taker can have for an event.
-func TestReassign(t *testing.T) {
-	states := map[string]struct {
-		progress
-		pending, handled bool
-	}{
-		"skipped":        {},
-		"not subscribed": {progress: progress{unread: true}},
-		"pending":        {progress: progress{unread: true, subscribed: true, readsBefore: true}, pending: true},
-		"queued":         {progress: progress{owed: true}, pending: true},
-		"failed":         {progress: progress{owed: true, failed: true, subscribed: true, readsBefore: true}, pending: true},
-		"replayed":       {progress: progress{owed: true, replayed: true, subscribed: true, readsBefore: true}, pending: true},
-		"handled":        {progress: progress{subscribed: true}, handled: true},
-		"committed":      {progress: progress{unread: true, receipt: true, subscribed: true, readsBefore: true}, handled: true},
+func TestFailureRecipients(t *testing.T) {
+	tests := []struct{ name, group, releases, want string }{
+		{"a restart leaves the row failures alone", unnamed, "a=P; a=P", ""},
+		{"a lone subscriber's successor finds them in the rows", unnamed, "a=P; b=P", ""},
+		{"all pass to a lone subscriber when another one joins", unnamed, "a=P,R; a=P,S b=P", "a[P R S]"},
+		{"all pass when a missing subscriber returns", unnamed, "a=P b=P; a=P; a=P b=P", "a[P]"},
+		{"those of a dropped type pass to all who had it", unnamed, "a=P,R b=R c=S; a=P b=R c=S", "a[R]b[R]"},
+		{"a missing subscriber gets none", unnamed, "a=P,R b=R; a=P,R; a=P", "a[R]"},
+		{"those that move to a registered subscriber pass to the giver first", unnamed, "a=P b=R; a=P; b=R,P<a", "a[P]"},
+		{"a named group has none", named, "a=P; a=P b=P", ""},
 	}
-	gets := func(p progress, e edit) bool {
-		return p.unread && !e.mark && p.readsNow || e.owe || p.owed && !e.finish
-	}
-	list := moves{{"giver", "taker", periods.NewSet([]string{"R"}, nil), declared}}
-	for giverState, g := range states {
-		for takerState, k := range states {
-			g.subscriber = "giver"
-			k.readsNow = true
-			all := list.reassign(map[int64]movingEvent{1: {"R", map[string]progress{"giver": g.progress, "taker": k.progress}}}, false)
-
-			want := (g.pending || k.pending) && !g.handled && !k.handled || g.replayed || k.replayed
-			copied := all["taker"][1].failureFrom == "giver"
-			if gets(g.progress, all["giver"][1]) || gets(k.progress, all["taker"][1]) != want || copied != (want && g.failed && !k.failed) {
-				t.Errorf("giver %s, taker %s: %+v", giverState, takerState, all)
-			}
+	for _, test := range tests {
+		_, w := planOf(t, test.group, test.releases)
+		var got string
+		for _, sub := range w.failureRecipients {
+			got += fmt.Sprint(sub.Name, sub.Patterns)
 		}
+		if got != test.want {
+			t.Errorf("%s: recipients = %q, want %q: %s", test.releases, got, test.want, test.name)
+		}
+	}
+}
+
+// An event of a known type is not reported as having no subscriber.
+func TestKnownTypes(t *testing.T) {
+	next, _ := planOf(t, named, "a=A,B b=C,D; a=A b=C; b<a=A,C,E")
+	if got, want := next.find("shop/b").knownTypes, strings.Fields("A B C D E"); !slices.Equal(got, want) {
+		t.Errorf("known types = %v, want %v: all that either of the merged subscribers has had", got, want)
 	}
 }

@@ -2,129 +2,161 @@ package roster
 
 import (
 	"context"
-	"fmt"
-	"net"
+	"errors"
+	"strings"
 	"testing"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m) }
-
-// countingConn counts round trips. pgx sends each request with one write.
-type countingConn struct {
-	net.Conn
-	requests *int
+// wantFenced checks from another session whether a worker of shop/ledger can write its outcomes.
+func (f *fixture) wantFenced(registration int64, want bool, why string) {
+	f.Helper()
+	_, err := f.db.Pool.Exec(f.Context(), "SELECT events.outbox_fence('shop/ledger', $1)", registration)
+	got := errtext.SQLState(err) == "55X01"
+	if !got {
+		f.must(err)
+	}
+	if got != want {
+		f.Errorf("fenced = %t, want %t: %s", got, want, why)
+	}
 }
 
-func (c countingConn) Write(p []byte) (int, error) {
-	*c.requests++
-	return c.Conn.Write(p)
-}
-
-// start is the start of a release, whose number of subscribers is a multiple of some base.
-type start struct {
-	name            string
-	multiple, types int
-	standby         bool
-}
-
-// roundTrips runs the start on a new connection. Each subscriber has its own types.
-func (s start) roundTrips(t *testing.T, d *pgtest.DB, group string, base int) (requests int) {
-	t.Helper()
-	config := d.Pool.Config().ConnConfig
-	dial := config.DialFunc
-	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := dial(ctx, network, address)
-		return countingConn{conn, &requests}, err
-	}
-	conn, err := pgx.ConnectConfig(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close(t.Context()) }()
-
-	var names []string
-	var types [][]string
-	for i := range s.multiple * base {
-		names = append(names, fmt.Sprint("s", i))
-		types = append(types, []string{fmt.Sprint("Placed", i), fmt.Sprint("Paid", i)}[:s.types])
-	}
-	program := Program{Group: group, Subscribers: Subscribers(group, names, types, nil)}
-	r := Registrar{Program: program, Sequence: "events.outbox_id_seq", Log: zerolog.Nop()}
-	if s.standby {
-		err = r.StandBy(t.Context(), conn)
-	} else {
-		_, err = r.Register(t.Context(), conn, map[string]int16{"shop": 1}[group])
-	}
-	if err != nil {
-		t.Fatalf("%s: %v", s.name, err)
-	}
-	var backfills int
-	err = d.Pool.QueryRow(t.Context(), "SELECT count(walked) FROM events.outbox_subscriber").Scan(&backfills)
-	if err != nil || backfills > 0 {
-		t.Errorf("%s leaves %d backfills to the fetch loop, want none without published events (%v)", s.name, backfills, err)
-	}
-	return requests
-}
-
-func TestRoundTripsDoNotGrowWithSubscribers(t *testing.T) {
+func TestRegister(t *testing.T) {
 	t.Parallel()
-	starts := []start{
-		{name: "the first start", multiple: 1, types: 1},
-		{name: "a restart", multiple: 1, types: 1},
-		{name: "a standby with more types and subscribers", multiple: 2, types: 2, standby: true},
-		{name: "its takeover", multiple: 2, types: 2},
-		{name: "a rollback", multiple: 1, types: 1},
-		{name: "a deploy without a standby", multiple: 3, types: 2},
+	check := func(f *fixture, release string, options ...option) error {
+		return f.worker(release, options...).Check(f.Context(), eventsdb.New(f.conn))
 	}
-	for _, group := range []string{"shop", ""} {
-		for _, events := range []int{0, 60} {
-			t.Run(fmt.Sprintf("group %q, %d events", group, events), func(t *testing.T) {
-				t.Parallel()
-				few := pgtest.Database(t)
-				many := pgtest.Database(t)
-				for _, d := range []*pgtest.DB{few, many} {
-					d.Exec(t, "INSERT INTO events.outbox_group (name, number) VALUES ('shop', 1)")
-					d.Exec(t, "SELECT events.publish('Placed' || i, i, 'Placed' || i, '{}') FROM generate_series(0, $1::int - 1) i", events)
-				}
-				for _, s := range starts {
-					want := s.roundTrips(t, few, group, 2)
-					got := s.roundTrips(t, many, group, 20)
-					if got > want {
-						t.Errorf("%s took %d round trips with 20 subscribers, want the %d of two", s.name, got, want)
-					}
-				}
-			})
-		}
-	}
-}
-
-// The session holds the group's lock, so it must survive a statement that the server rejects.
-func TestFailedPipelineKeepsItsSession(t *testing.T) {
-	t.Parallel()
-	ctx := t.Context()
-	conn := pgtest.Database(t).Connect(t)
-	for _, documents := range [][]string{{"x", "{}", "{}"}, {"{}", "x", "{}"}, {"{}", "{}", "x"}} {
-		err := withRosterLock(ctx, conn, func(tx pgx.Tx, _ *eventsdb.Queries) error {
-			return pipelined(ctx, tx, documents, func(q *eventsdb.Queries, links string) error {
-				if err := q.AddGroup(ctx, "shop"); err != nil {
-					return err
-				}
-				return q.SaveLineage(ctx, eventsdb.SaveLineageParams{Links: []byte(links)})
-			})
-		})
-		if errtext.SQLState(err) != "22P02" {
-			t.Errorf("%v: got %v, want the server's error about the invalid JSON", documents, err)
-		}
-		groups, err := eventsdb.New(conn).RosterGroups(ctx)
-		if err != nil || len(groups) > 0 {
-			t.Errorf("%v: the session then reads %v and %v, want nothing after a rollback", documents, groups, err)
-		}
-	}
+	playStories(t, []story{
+		{"replicas of one release share a registration", named, func(f *fixture) {
+			first := f.deploy("ledger=Paid")
+			second := f.deploy("ledger=Paid")
+			f.wantNoStatement("HoldRoster", "the roster already matches the program")
+			f.wantFenced(first, false, "the first replica keeps working")
+			f.wantFenced(second, false, "the second replica has just registered")
+		}},
+		{"a new release fences the old one before it reads any progress", named, func(f *fixture) {
+			old := f.deploy("ledger=Paid")
+			f.wire.fails = func(statement string) bool { return statement == "NextOwed" }
+			_, err := f.register(f.worker("ledger=Refund"))
+			wantError(f.T, err, injected)
+			f.wantFenced(old, true, "the takeover would miss a late outcome")
+			f.wire.fails = nil
+			f.wantFenced(f.deploy("ledger=Paid"), false, "the old release has registered again")
+		}},
+		{"a change of WithReceived is recorded, and fences nobody", named, func(f *fixture) {
+			const received = "SELECT concat(received) FROM events.outbox_subscriber"
+			old := f.deploy("ledger=Paid")
+			f.standBy("ledger=Paid mail=Paid") // A standby's subscriber is no change either.
+			f.deploy("ledger=Paid", func(r *Registrar) { r.Received = []map[string]bool{{"Paid": true}} })
+			f.wantRows(received, `{"Paid": true}`)
+			f.deploy("ledger=Paid")
+			f.wantRows(received, "")
+			f.wantFenced(old, false, "the subscriptions are the same")
+		}},
+		{"a timeout makes the next takeover use smaller pages", named, func(f *fixture) {
+			f.publish(strings.Repeat("Paid ", pageRows/2))
+			worker := f.worker("ledger=Paid")
+			expired, cancel := context.WithTimeout(f.Context(), 0)
+			defer cancel()
+			_, err := worker.Register(expired, f.conn, groupNumbers[named])
+			wantError(f.T, err, context.DeadlineExceeded.Error())
+			f.takeOver(worker)
+			f.wantLogs("subscriber_begins_with_backlog at_least:true") // It counts only one page.
+		}},
+		{"a worker without subscribers needs no registration", unnamed, func(f *fixture) {
+			if got := f.deploy(""); got != 0 {
+				f.Errorf("registration = %d, want 0", got)
+			}
+		}},
+		{"a group's hook keeps other hooks out until a release removes it", "crm", func(f *fixture) {
+			f.deploy("sync=Paid", hooked)
+			f.group = named
+			wantError(f.T, check(f, "ledger=Paid", hooked), "group crm audits events")
+			_, err := f.register(f.worker("ledger=Paid", hooked))
+			wantError(f.T, err, "group crm audits events")
+			f.standBy("ledger=Paid", hooked)
+			f.wantRows("SELECT subscriber FROM events.outbox_period", "")
+			f.deployIn("crm", "sync=Paid")
+			f.must(check(f, "ledger=Paid", hooked))
+		}},
+		{"only a move or a rename needs the history of subscriptions", named, func(f *fixture) {
+			f.revoke("SELECT ON events.outbox_subscription")
+			f.deploy("ledger=Paid")
+			f.must(check(f, "ledger=Refund mail=Login"))
+			wantError(f.T, check(f, "books<ledger=Paid"), "docs/roles.md")
+			wantError(f.T, check(f, "books=Paid<ledger"), "docs/roles.md")
+		}},
+		{"a group that was forgotten meanwhile registers nothing", named, func(f *fixture) {
+			f.exec("DELETE FROM events.outbox_group")
+			_, err := f.register(f.worker("ledger=Paid"))
+			if !errors.Is(err, ErrGroupGone) {
+				f.Errorf("error = %v, want ErrGroupGone", err)
+			}
+			f.wantUndelivered("")
+		}},
+		{"an unreadable subscriber stops only its own group", named, func(f *fixture) {
+			f.deploy("ledger=Paid")
+			f.exec("UPDATE events.outbox_subscriber SET links = '7'")
+			wantError(f.T, check(f, "ledger=Paid"), `read the subscriber "shop/ledger"`)
+			f.deployIn("crm", "sync=Paid")
+		}},
+		{"checkpoints are forgotten if the sequence was set back", named, func(f *fixture) {
+			f.publish("Login Login")
+			f.deploy("ledger=Paid")
+			f.exec("SELECT setval('events.outbox_id_seq', 1)")
+			f.deploy("ledger=Paid")
+			f.wantLogs("checkpoints_forgotten")
+		}},
+		{"the receipts of events that are gone are deleted, and a failure of that is only logged", named, func(f *fixture) {
+			f.publish("Login")
+			f.exec("INSERT INTO events.outbox_receipt SELECT generate_series(1, 4), 'shop/ledger'")
+			f.wire.fails = func(statement string) bool { return statement == "ForgetStaleReceipts" }
+			f.deploy("ledger=Paid")
+			f.wantLogs("take_over_failed " + injected)
+			f.wire.fails = nil
+			f.deploy("ledger=Paid", pagesOfTwo)
+			f.wantRows("SELECT outbox_id::text FROM events.outbox_receipt", "1")
+		}},
+		{"a hook warns about the service's own poller", named, func(f *fixture) {
+			f.addOwnPoller()
+			f.deploy("ledger=Paid")
+			f.wantLogs()
+			f.deploy("ledger=Paid", hooked)
+			f.wantLogs("own_poller_publishes")
+		}},
+		{"the unnamed group retires the service's own poller, and cannot continue it", unnamed, func(f *fixture) {
+			f.addOwnPoller()
+			f.deploy("ledger<own-poller=Paid mail=Paid")
+			f.wantLogs("own_poller_retired")
+			f.wantUndelivered("ledger:; mail:")
+		}},
+		{"a namesake in the unnamed group is reported once it has stopped", unnamed, func(f *fixture) {
+			other := f.db.Connect(f)
+			_, err := f.worker("ledger=Paid").Register(f.Context(), other, 0)
+			f.must(err)
+			f.deployIn(named, "ledger=Paid")
+			f.wantLogs("group_may_be_renamed subscriber:shop/ledger from:ledger")
+			_, err = other.Exec(f.Context(), "SELECT pg_advisory_unlock_all()")
+			f.must(err)
+			f.deployIn(named, "ledger=Paid")
+			f.wantLogs("unnamed_group_remains subscriber:ledger")
+		}},
+		{"a subscriber of schema 15 gets its types from the takeover, not from a standby", unnamed, func(f *fixture) {
+			f.exec("INSERT INTO events.outbox_subscriber (name) VALUES ('ledger')")
+			f.standBy("ledger=Paid")
+			f.publish("Paid Paid Login")
+			f.stamp(1)
+			f.deploy("ledger=Paid")
+			f.wantUndelivered("ledger: 2")
+		}},
+		{"a type that a worker of schema 25 was dropping is still read", named, func(f *fixture) {
+			f.deploy("ledger=Paid")
+			f.exec("UPDATE events.outbox_subscriber SET patterns = '{Paid,Refund}'")
+			f.publish("Refund")
+			f.deploy("ledger=Paid,Login")
+			f.wantUndelivered("ledger: 1")
+		}},
+	})
 }

@@ -18,9 +18,9 @@ func TestLinksOfSchema26(t *testing.T) {
 	taker := record{name: "taker", types: []string{"*"}}
 	taker.links = linksOfSchema26(taker, rows[0], rows)
 	if got := fmt.Sprint(taker.links); got != "[{giver {[Order*] []} true}]" {
-		t.Errorf("the links are %s", got)
+		t.Errorf("the links are %s, want only the move of Order* from the giver in the same group", got)
 	}
 	if again := linksOfSchema26(taker, rows[0], rows); len(again) > 0 {
-		t.Errorf("a move that has its link gets %v", again)
+		t.Errorf("a move that has its link gets %v, want no second one", again)
 	}
 }
