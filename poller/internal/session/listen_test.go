@@ -2,7 +2,6 @@ package session
 
 import (
 	"context"
-	"errors"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -32,14 +31,27 @@ func TestListenKeepsNoNotifications(t *testing.T) {
 	for role, want := range map[string]int{"owner": 2, "other": 0} {
 		s, conn := openSession(t, db, role)
 		var channels int
-		err := errors.Join(s.Listen(t.Context()),
-			conn.QueryRow(t.Context(), "SELECT count(*), pg_notify($1, '') FROM pg_listening_channels()", pgnames.WakeChannel).Scan(&channels, nil))
+		must(t, s.Listen(t.Context()))
+		const notify = "SELECT count(*), pg_notify($1, '') FROM pg_listening_channels()"
+		must(t, conn.QueryRow(t.Context(), notify, pgnames.WakeChannel).Scan(&channels, nil))
+		expect(t, "channels of the role "+role, channels, want)
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		if kept, _ := conn.WaitForNotification(ended); err != nil || channels != want || kept != nil {
-			t.Errorf("%s: %d channels, kept %v, error %v", role, channels, kept, err)
-		}
+		kept, _ := conn.WaitForNotification(ended)
+		expect(t, "the notification that nobody would read, of the role "+role, kept, nil)
 	}
+}
+
+func TestListenThatFails(t *testing.T) {
+	t.Parallel()
+	simulate(t, pgtest.EmptyDatabase(t), "only a rejection by the server is tolerated", func(t *testing.T, o *owner) {
+		o.watch()
+		expectError(t, o.run("BEGIN; SELECT 1/0"), "22012") // The server now rejects each statement.
+		must(t, o.Listen(t.Context()))
+		expect(t, "ListensForRetries after a rejection", o.ListensForRetries(), false)
+		must(t, o.run("ROLLBACK"))
+		o.faults.FailEach(t, func() error { return o.Listen(t.Context()) })
+	})
 }
 
 func TestRetryIsHeardBeforeTheNextAnswer(t *testing.T) {
@@ -50,10 +62,8 @@ func TestRetryIsHeardBeforeTheNextAnswer(t *testing.T) {
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT id, 'mail', aggregate_type, aggregate_id, false FROM events.outbox`)
 	s, conn := openSession(t, db, "owner")
-	err := s.Listen(t.Context())
-	if err != nil || !s.ListensForRetries() {
-		t.Fatalf("the session does not listen: %v", err)
-	}
+	must(t, s.Listen(t.Context()))
+	expect(t, "ListensForRetries", s.ListensForRetries(), true)
 	for round := range 200 {
 		table := []string{"events.outbox", "events.outbox_owed"}[round%2]
 		for _, change := range []struct {
@@ -61,9 +71,12 @@ func TestRetryIsHeardBeforeTheNextAnswer(t *testing.T) {
 			retried bool
 		}{{"'infinity'", false}, {"now()", true}} {
 			db.Exec(t, "UPDATE "+table+" SET next_retry_at = "+change.to)
-			_, err = conn.Exec(t.Context(), "SELECT 1")
-			if err != nil || s.TakeRetryNotice() != change.retried {
-				t.Fatalf("%s, set to %s: want retried to be %t (%v)", table, change.to, change.retried, err)
+			_, err := conn.Exec(t.Context(), "SELECT 1")
+			must(t, err)
+			noticed := s.TakeRetryNotice()
+			if noticed != change.retried {
+				t.Fatalf("TakeRetryNotice = %t, want %t: %s.next_retry_at became %s before the last statement",
+					noticed, change.retried, table, change.to)
 			}
 		}
 	}

@@ -1,34 +1,86 @@
 package session
 
 import (
-	"strings"
+	"context"
+	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-func TestLeaseEndsWithoutAnswers(t *testing.T) {
-	s := &Session{}
-	s.respondedAt.Store(int64(time.Since(epoch) - 2*Lease))
-	if s.Alive() {
-		t.Error("handlers may start although the server has not answered for long")
-	}
-}
-
-func TestWaitsWhileTheServerWorks(t *testing.T) {
-	var late error
-	s := &Session{onSlow: func(err error) { late = err }}
-	s.handleSilence(t.Context(), 24*time.Hour, "active", nil)
-	if late == nil || s.abortCause.Load() != nil {
-		t.Errorf("reported %v, given up: %t", late, s.abortCause.Load() != nil)
-	}
-}
-
-func TestLateStatementBlamesOnlyAPossibleLock(t *testing.T) {
+func TestStatements(t *testing.T) {
 	t.Parallel()
-	for state, want := range map[string]string{"active": "waits for no lock", "blocked": "hold a lock", "hidden": "hold a lock"} {
-		err := slowStatementError(time.Minute, state)
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", state, err)
+	db := pgtest.EmptyDatabase(t)
+
+	simulate(t, db, "handlers may start for one lease after the last success", func(t *testing.T, o *owner) {
+		o.watch()
+		pass(Lease - 1)
+		expect(t, "Alive just before the lease ends", o.Alive(), true)
+		pass(1)
+		expect(t, "Alive when the lease ends", o.Alive(), false)
+		expectError(t, o.run("SELECT 1/0"), "fetch: ")
+		expect(t, "Alive after a failed statement", o.Alive(), false)
+		must(t, o.Heartbeat(t.Context()))
+		expect(t, "Alive after a heartbeat", o.Alive(), true)
+	})
+
+	simulate(t, db, "Query returns the result or the error", func(t *testing.T, o *owner) {
+		o.watch()
+		var state string
+		o.faults.FailEach(t, func() (err error) {
+			state, err = Query(t.Context(), o.Session, "inspect", o.Queries.SessionState, o.PID)
+			return err
+		})
+		expect(t, "the session's own state", state, "active")
+	})
+
+	simulate(t, db, "only an SQL error that leaves the session intact is a rejection", func(t *testing.T, o *owner) {
+		o.watch()
+		expect(t, "Rejected(a division by zero)", o.Rejected(o.run("SELECT 1/0")), true)
+		expect(t, "Rejected(an error of the client)", o.Rejected(errors.New("timeout")), false)
+		expect(t, "Rejected(a lost prepared statement)", o.Rejected(o.run("EXECUTE missing")), false)
+		err := o.run("SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(60)")
+		expect(t, "Rejected(the end of the session)", o.Rejected(err), false)
+	})
+
+	simulate(t, db, "Abort fails the next statement with its cause", func(t *testing.T, o *owner) {
+		o.watch()
+		o.Abort(errors.New("the locks are unknown"))
+		expectError(t, o.run("SELECT"), "fetch: the locks are unknown")
+	})
+
+	simulate(t, db, "a shutdown interrupts a running statement", func(t *testing.T, o *owner) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		t.Cleanup(o.StartWatchdog(ctx))
+		o.wire.delay(2 * time.Millisecond)
+		expectError(t, o.run("SELECT"), "fetch: ")
+	})
+
+	simulate(t, db, "a shutdown leaves an idle connection usable, to release the lock", func(t *testing.T, o *owner) {
+		ctx, cancel := context.WithCancel(t.Context())
+		end := o.StartWatchdog(ctx)
+		cancel()
+		synctest.Wait()
+		end()
+		must(t, o.Queries.ReleaseAll(t.Context()))
+	})
+
+	simulate(t, db, "writes discard the cached plans once a second", func(t *testing.T, o *owner) {
+		o.watch()
+		discardsAfter := func(d time.Duration) int {
+			pass(d)
+			must(t, o.RunWrite(t.Context(), "write", o.Queries.ReleaseAll))
+			return o.wire.count("DISCARD PLANS")
 		}
-	}
+		expect(t, "discards after the first write", discardsAfter(0), 1)
+		expect(t, "discards within a second", discardsAfter(time.Second-1), 1)
+		expect(t, "discards after a second", discardsAfter(1), 2)
+		o.faults.FailEach(t, func() error {
+			pass(time.Second)
+			return o.RunWrite(t.Context(), "write", o.Queries.ReleaseAll)
+		})
+	})
 }
