@@ -2,14 +2,172 @@ package partitionlock
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/poller/internal/session"
 )
+
+func TestHandover(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	for _, c := range []struct {
+		owner, standby mode
+		log            string
+	}{
+		{single, single, "info standby"},
+		{single, sharing, "info standby, warn other_workers_differ"},
+		{sharing, single, "info standby, warn other_workers_differ"},
+		{pooled, pooled, "info standby"},
+	} {
+		simulate(t, db, fmt.Sprintf("from a %s worker to a %s one", c.owner, c.standby), func(t *testing.T, g *group) {
+			owner := g.owner(c.owner)
+			standby := g.worker(c.standby)
+			for range 2 {
+				standby.expectToStandBy(oneAttempt, "the lock is taken")
+			}
+			standby.expectLog("after two attempts", c.log)
+			standby.expectDisconnected()
+
+			standby.OnLockBusy = func() {
+				standby.OnLockBusy = func() {}
+				owner.release()
+				standby.Nudge()
+			}
+			standby.expectToOwn(oneAttempt, "a nudge makes it try at once")
+			standby.expectLog("after the handover", "info owner")
+			expect(t, "the release was announced", g.notified(), true)
+			owner.expectDisconnected()
+
+			var reported error
+			standby.OnFailure = func(err error) { reported = err }
+			standby.Abandon(t.Context(), standby.held, session.ErrSilent)
+			expect(t, "the failure that Abandon reports", reported, session.ErrSilent)
+			standby.expectLog("after Abandon", "warn owner_lost")
+			standby.expectDisconnected()
+		})
+	}
+}
+
+func TestAcquire(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+
+	simulate(t, db, "each group has a number and a lock of its own", func(t *testing.T, g *group) {
+		for number, name := range []string{"", "billing", "shipping"} {
+			g.name = name
+			expect(t, fmt.Sprintf("the number of group %q", name), g.owner(single).held.GroupNumber, int16(number))
+		}
+	})
+
+	simulate(t, db, "a standby calls StandBy first, and then every five seconds", func(t *testing.T, g *group) {
+		g.owner(single)
+		w := g.worker(single)
+		var calls int
+		w.StandBy = func(context.Context, *pgx.Conn) error {
+			calls++
+			return nil
+		}
+		w.OnLockBusy = func() { expect(t, "StandBy precedes OnLockBusy", calls > 0, true) }
+		w.expectToStandBy(6*time.Second, "the lock is taken")
+		expect(t, "calls in six seconds", calls, 2)
+	})
+
+	simulate(t, db, "a replica warns once each time that another setup keeps it out", func(_ *testing.T, g *group) {
+		w := g.worker(sharing)
+		w.Setup++
+		for range 2 {
+			other := g.owner(sharing)
+			w.expectToStandBy(time.Second, "the setups differ")
+			other.release()
+			w.expectToOwn(oneAttempt, "the other replica has stopped")
+			w.expectLog("of one wait", "warn other_workers_differ, info standby, info owner")
+			w.release()
+		}
+	})
+
+	simulate(t, db, "the delay before a reconnect grows, until a session has worked", func(t *testing.T, g *group) {
+		g.owner(single)
+		w := g.worker(single)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var attempts []time.Time
+		connect := w.Connect
+		w.Connect = func(ctx context.Context) (*pgx.Conn, error) {
+			attempts = append(attempts, time.Now())
+			switch len(attempts) {
+			case 10:
+				return connect(ctx)
+			case 11:
+				cancel()
+			}
+			return nil, errors.New("connection refused")
+		}
+		w.OnLockBusy = func() { w.FailAt(1) }
+		w.OnFailure = func(error) {}
+		w.Acquire(ctx)
+		if delay := attempts[9].Sub(attempts[8]); delay < time.Second {
+			t.Errorf("delay = %s, want at least 1s: nine attempts have failed", delay)
+		}
+		if delay := attempts[10].Sub(attempts[9]); delay > 200*time.Millisecond {
+			t.Errorf("delay = %s, want about 100ms: the worker has just been a standby", delay)
+		}
+		w.expectLog("of two outages", "warn owner_unreachable, info standby, warn owner_unreachable")
+	})
+
+	simulate(t, db, "no worker waits on a server in recovery", func(t *testing.T, g *group) {
+		g.replace("pg_is_in_recovery()", "boolean", "true")
+		for _, m := range modes {
+			w := g.worker(m)
+			var busy bool
+			w.OnLockBusy = func() { busy = true }
+			expectError(t, w.acquire(oneAttempt), "in recovery")
+			expect(t, "OnLockBusy was called", busy, true)
+		}
+	})
+
+	simulate(t, db, "replicas cannot share on a server that computes other partitions", func(t *testing.T, g *group) {
+		g.replace("uuid_hash(uuid)", "int", "replaced($1) + 1")
+		expectError(t, g.worker(sharing).acquire(oneAttempt), "start all with --single")
+	})
+}
+
+func TestFailedStatements(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	for _, m := range modes {
+		simulate(t, db, fmt.Sprintf("a %s worker reports each, and drops its locks", m), func(t *testing.T, g *group) {
+			w := g.worker(m)
+			w.FailEach(t, func() error {
+				w.expectDisconnected()
+				w.Group = newName()
+				return w.acquire(oneAttempt)
+			})
+		})
+	}
+
+	simulate(t, db, "a standby reports each", func(t *testing.T, g *group) {
+		g.owner(single)
+		w := g.worker(single)
+		w.StandBy = func(ctx context.Context, conn *pgx.Conn) error { return conn.QueryRow(ctx, "SELECT").Scan() }
+		w.FailEach(t, func() error { return w.acquire(oneAttempt) })
+	})
+
+	simulate(t, db, "a failed release closes the session instead", func(t *testing.T, g *group) {
+		w := g.owner(single)
+		w.FailAt(1)
+		w.release()
+		w.expectDisconnected()
+		expect(t, "a release was announced while the lock was held", g.notified(), false)
+	})
+}
 
 // afterStatement is a tracer that calls a function after each statement of a connection.
 type afterStatement struct{ call func() }
@@ -85,11 +243,7 @@ func TestStandbyNeverLooksLikeAnOwner(t *testing.T) {
 			statements := 0
 			standby.tracer.call = func() {
 				statements++
-				workers, err := admin.FindWorkers(t.Context(), db.Pool)
-				if err != nil || len(workers.Owners) != 1 || workers.Standbys != 1 {
-					t.Errorf("after statement %d: %d owners and %d standbys, error %v",
-						statements, len(workers.Owners), workers.Standbys, err)
-				}
+				expectOneOwnerAndOneStandby(t, db, fmt.Sprint("after statement ", statements))
 			}
 			if standby.try(t) {
 				t.Error("the second worker is an owner too")
@@ -117,8 +271,13 @@ func TestDifferentSetupsTryAtOnce(t *testing.T) {
 	if slow.try(t) {
 		t.Error("both workers are owners")
 	}
+	expectOneOwnerAndOneStandby(t, db, "after both attempts")
+}
+
+func expectOneOwnerAndOneStandby(t *testing.T, db *pgtest.DB, when string) {
+	t.Helper()
 	workers, err := admin.FindWorkers(t.Context(), db.Pool)
-	if err != nil || len(workers.Owners) != 1 || workers.Standbys != 1 {
-		t.Errorf("%+v, error %v", workers, err)
-	}
+	must(t, err)
+	expect(t, "owners "+when, len(workers.Owners), 1)
+	expect(t, "standbys "+when, workers.Standbys, 1)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
@@ -16,9 +17,9 @@ import (
 
 func TestFaultOf(t *testing.T) {
 	t.Parallel()
-	// Idle times in seconds, on either side of StalledAfter.
+	// Idle times in seconds, at and below StalledAfter.
 	const (
-		long  = 31
+		long  = 30
 		short = 29
 	)
 	for _, tt := range []struct {
@@ -36,7 +37,7 @@ func TestFaultOf(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			if got := faultOf(&tt.holder).name; got != tt.want {
-				t.Errorf("%q, want %q", got, tt.want)
+				t.Errorf("fault = %q, want %q", got, tt.want)
 			}
 		})
 	}
@@ -49,9 +50,9 @@ func holdLock(t *testing.T, db *pgtest.DB, application string) *pgx.Conn {
 	if _, err := conn.Exec(t.Context(), "SET application_name = '"+application+"'"); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := eventsdb.New(conn).TryOwn(t.Context(), pgnames.OwnerLock); err != nil || !got.Owned {
-		t.Fatalf("owned: %+v, error %v", got, err)
-	}
+	got, err := eventsdb.New(conn).TryOwn(t.Context(), pgnames.OwnerLock)
+	must(t, err)
+	expect(t, "the new session has the lock", got.Owned, true)
 	return conn
 }
 
@@ -83,8 +84,42 @@ func TestWarnsOnceOfEachSession(t *testing.T) {
 	worker := holdLock(t, db, "outbox/owner")
 	inspect(1)
 	release(worker)
-	holdLock(t, db, "psql")
+	second := holdLock(t, db, "psql")
 	inspect(2)
+	release(second)
+	inspect(2)
+	_, err := eventsdb.New(second).TryOwn(t.Context(), pgnames.OwnerLock)
+	must(t, err)
+	inspect(3) // The lock was free in between, so this is a new problem.
+}
+
+func TestInspection(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+
+	simulate(t, db, "a replica terminates a frozen one", func(t *testing.T, g *group) {
+		frozen := g.member()
+		healthy := g.member()
+		g.replace("clock_timestamp()", "timestamptz", "replaced() + interval '31s'")
+		must(t, healthy.TerminateStalled(t.Context()))
+		healthy.worker.expectLog("of the healthy replica", "info owner, warn owner_stalled_terminated")
+		expect(t, "the frozen replica's session works", frozen.sess.Heartbeat(t.Context()) == nil, false)
+	})
+
+	simulate(t, db, "a standby warns once if the owner delivers elsewhere", func(_ *testing.T, g *group) {
+		owner := g.worker(single)
+		owner.Destination = "https://example.com/secret"
+		owner.expectToOwn(oneAttempt, "the lock is free")
+		for destination, want := range map[string]string{
+			owner.Destination: "info standby",
+			"stdout":          "info standby, warn owner_delivers_elsewhere",
+		} {
+			w := g.worker(single)
+			w.Destination = destination
+			w.expectToStandBy(InspectInterval+time.Second, "the lock is taken")
+			w.expectLog("of a standby for "+destination, want)
+		}
+	})
 }
 
 // After SET ROLE, PostgreSQL hides the login role's other sessions and forbids terminating them.
@@ -97,10 +132,11 @@ func TestWorkersSeeEachOtherAfterSetRole(t *testing.T) {
 	holdLock(t, db, "outbox/owner")
 	other := db.Connect(t)
 	holders, err := (&Elector{keys: pgnames.KeysOf(0)}).lockHolders(t.Context(), other)
-	if err != nil || len(holders) != 1 || !holders[0].Ours || holders[0].IdleS <= 0 {
-		t.Fatalf("%+v, %v, want an idle owner of ours", holders, err)
-	}
-	if ended, err := session.AsLogin(t.Context(), other, (*eventsdb.Queries).TerminateSession, holders[0].Pid); err != nil || !ended {
-		t.Errorf("ended: %t, %v", ended, err)
-	}
+	must(t, err)
+	expect(t, "holders", len(holders), 1)
+	expect(t, "the holder is ours", holders[0].Ours, true)
+	expect(t, "the holder's idle time is visible", holders[0].IdleS > 0, true)
+	ended, err := session.AsLogin(t.Context(), other, (*eventsdb.Queries).TerminateSession, holders[0].Pid)
+	must(t, err)
+	expect(t, "the holder was terminated", ended, true)
 }

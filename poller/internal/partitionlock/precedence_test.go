@@ -28,6 +28,7 @@ func TestPrecedence(t *testing.T) {
 		"after a stall the owner comes first": {[]round{owned, {time.Minute, free}}, reclaimWindow},
 		"an owner may be about to let go":     {[]round{owned, {stallThreshold, taken}}, tryInterval + reclaimWindow},
 		"the owner is back":                   {[]round{owned, {time.Minute, free}, owned}, tryInterval},
+		"each stall opens a new window":       {[]round{owned, {time.Minute, free}, owned, {time.Minute, free}}, reclaimWindow},
 		"a short stall follows at once":       {[]round{owned, {time.Minute, free}, {session.StallLimit, free}}, reclaimWindow - session.StallLimit},
 		"a longer stall follows at once":      {[]round{owned, {time.Minute, free}, {reclaimWindow - time.Second, free}}, reclaimWindow - session.StallLimit},
 		"a long stall follows at once":        {[]round{owned, {time.Minute, free}, {time.Hour, free}}, reclaimWindow - session.StallLimit},

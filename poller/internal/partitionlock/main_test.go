@@ -1,9 +1,0 @@
-package partitionlock
-
-import (
-	"testing"
-
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-)
-
-func TestMain(m *testing.M) { pgtest.Main(m) }
