@@ -29,8 +29,10 @@ func TestCommitCountsOnlyIfItWasOne(t *testing.T) {
 					_ = exec(ctx, ignored[e.ID-1])
 					return err
 				}))
-				l.await(3, "events.outbox_failures JOIN account USING (id) WHERE id <= 3 AND retry_count = 1 AND balance = 0")
-				l.await(2, "events.outbox JOIN account USING (id) WHERE published_at IS NOT NULL AND balance = 1")
+				l.await(3, "events.outbox_failures JOIN account USING (id) WHERE id <= 3 AND retry_count = 1 AND balance = 0",
+					"a transaction that the server has rolled back is a failed attempt")
+				l.await(2, "events.outbox JOIN account USING (id) WHERE published_at IS NOT NULL AND balance = 1",
+					"a committed transaction is a delivery")
 			})
 		}
 	}
@@ -43,7 +45,8 @@ func TestCommitWithOpenRows(t *testing.T) {
 	l.start(outbox.TypedSQLTx(l.open("lenient"), func(ctx context.Context, tx *sql.Tx, e *outbox.Event, _ struct{}) error {
 		return tx.QueryRowContext(ctx, credit(e)+" RETURNING id").Err()
 	}))
-	l.await(1, "events.outbox JOIN account USING (id) WHERE published_at IS NOT NULL AND balance = 1")
+	l.await(1, "events.outbox JOIN account USING (id) WHERE published_at IS NOT NULL AND balance = 1",
+		"open rows do not fail a commit")
 }
 
 // repeatLines receives the log's lines about repeated calls.
@@ -58,7 +61,6 @@ func (lines repeatLines) Write(line []byte) (int, error) {
 
 func TestRepeatedCallLeavesOneLine(t *testing.T) {
 	t.Parallel()
-	const deadlock = "DO 'BEGIN RAISE deadlock_detected; END'"
 	for name, c := range map[string]struct {
 		abort         string
 		aborts, tries int
@@ -67,7 +69,7 @@ func TestRepeatedCallLeavesOneLine(t *testing.T) {
 		"no repeat":       {deadlock, 0, 1, ""},
 		"then succeeds":   {deadlock, 3, 4, "40P01"},
 		"never succeeds":  {deadlock, 99, 10, "40P01"},
-		"lost connection": {"SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(60)", 1, 2, "57P01"},
+		"lost connection": {loseConnection, 1, 2, "57P01"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

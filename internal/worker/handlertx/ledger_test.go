@@ -34,6 +34,23 @@ type ledger struct {
 // execFunc runs a statement in a handler's transaction.
 type execFunc func(ctx context.Context, statement string) error
 
+// bookFunc is a handler's function for any driver.
+type bookFunc func(context.Context, execFunc, *outbox.Event) error
+
+func (book bookFunc) onPGX(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ struct{}) error {
+	return book(ctx, func(ctx context.Context, statement string) error {
+		_, err := tx.Exec(ctx, statement)
+		return err
+	}, e)
+}
+
+func (book bookFunc) onSQL(ctx context.Context, tx *sql.Tx, e *outbox.Event, _ struct{}) error {
+	return book(ctx, func(ctx context.Context, statement string) error {
+		_, err := tx.ExecContext(ctx, statement)
+		return err
+	}, e)
+}
+
 func newLedger(t *testing.T, accounts int) *ledger {
 	db := pgtest.Database(t)
 	db.Exec(t, fmt.Sprintf(`CREATE TABLE account AS SELECT generate_series(1, %d) AS id, 0 AS balance;
@@ -47,18 +64,12 @@ func credit(e *outbox.Event) string {
 }
 
 // handler runs book on a pgx pool, or on a driver of database/sql.
-func (l *ledger) handler(driver string, shared bool, book func(context.Context, execFunc, *outbox.Event) error) outbox.Handler {
+func (l *ledger) handler(driver string, shared bool, book bookFunc) outbox.Handler {
 	if driver != "pool" {
-		onSQL := func(ctx context.Context, tx *sql.Tx, e *outbox.Event, _ struct{}) error {
-			return book(ctx, func(ctx context.Context, statement string) error {
-				_, err := tx.ExecContext(ctx, statement)
-				return err
-			}, e)
-		}
 		if shared {
-			return outbox.TypedSQLTxBatch(l.open(driver), onSQL)
+			return outbox.TypedSQLTxBatch(l.open(driver), book.onSQL)
 		}
-		return outbox.TypedSQLTx(l.open(driver), onSQL)
+		return outbox.TypedSQLTx(l.open(driver), book.onSQL)
 	}
 
 	pool, err := pgxpool.New(l.t.Context(), l.address+unprepared)
@@ -66,16 +77,10 @@ func (l *ledger) handler(driver string, shared bool, book func(context.Context, 
 		l.t.Fatal(err)
 	}
 	l.t.Cleanup(pool.Close)
-	onPGX := func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ struct{}) error {
-		return book(ctx, func(ctx context.Context, statement string) error {
-			_, err := tx.Exec(ctx, statement)
-			return err
-		}, e)
-	}
 	if shared {
-		return outbox.TypedTxBatch(pool, onPGX)
+		return outbox.TypedTxBatch(pool, book.onPGX)
 	}
-	return outbox.TypedTx(pool, onPGX)
+	return outbox.TypedTx(pool, book.onPGX)
 }
 
 const unprepared = "&default_query_exec_mode=exec"
@@ -105,13 +110,13 @@ func (l *ledger) start(h outbox.Handler, middleware ...outbox.Middleware) *outbo
 }
 
 // await waits until from, a table with its conditions, has the wanted number of rows.
-func (l *ledger) await(want int, from string) {
+func (l *ledger) await(want int, from, why string) {
 	l.t.Helper()
 	pgtest.Eventually(l.t, func() error {
 		var got int
 		err := l.Pool.QueryRow(l.t.Context(), "SELECT count(*) FROM "+from).Scan(&got)
 		if err == nil && got != want {
-			return fmt.Errorf("%d rows in %s, want %d", got, from, want)
+			return fmt.Errorf("%d rows in %s, want %d: %s", got, from, want, why)
 		}
 		return err
 	})
@@ -122,7 +127,16 @@ func (l *ledger) await(want int, from string) {
 type lenientDriver struct{}
 
 func (lenientDriver) Open(address string) (driver.Conn, error) {
-	conn, err := stdlib.GetDefaultDriver().Open(address)
+	return lenient(stdlib.GetDefaultDriver().Open(address))
+}
+
+type lenientConnector struct{ driver.Connector }
+
+func (c lenientConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	return lenient(c.Connector.Connect(ctx))
+}
+
+func lenient(conn driver.Conn, err error) (driver.Conn, error) {
 	if err != nil {
 		return nil, err
 	}

@@ -1,10 +1,15 @@
 package handlertx
 
 import (
+	"errors"
 	"fmt"
+	"runtime"
 	"testing"
+	"weak"
 
 	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func (w waiter) hasSlot() bool {
@@ -33,6 +38,17 @@ func TestShareOf(t *testing.T) {
 	}
 }
 
+func TestShareEndsWithItsPool(t *testing.T) {
+	share := weak.Make(shareOf(new([64]byte)))
+	pgtest.Eventually(t, func() error {
+		runtime.GC()
+		if share.Value() != nil {
+			return errors.New("the share is still in memory, want it freed: nobody has its pool")
+		}
+		return nil
+	})
+}
+
 func TestCapacity(t *testing.T) {
 	for _, c := range []struct{ size, subscribers, slots, lacking int }{
 		{1, 1, 1, 0},
@@ -46,14 +62,26 @@ func TestCapacity(t *testing.T) {
 		{20, 15, 5, 0},
 		{64, 8, 32, 0},
 	} {
-		share := newShare(c.size, c.subscribers)
-		for range c.size {
-			share.enqueue("0")
-		}
-		slots, lacking := share.Capacity()
-		if slots != c.slots || lacking != c.lacking || share.taken["0"] != slots {
-			t.Errorf("%+v: Capacity is %d and %d, and a busy subscriber gets %d", c, slots, lacking, share.taken["0"])
-		}
+		t.Run(fmt.Sprintf("%d connections for %d subscribers", c.size, c.subscribers), func(t *testing.T) {
+			slots, lacking := newShare(c.size, c.subscribers).Capacity()
+			if slots != c.slots {
+				t.Errorf("slots = %d, want %d", slots, c.slots)
+			}
+			if lacking != c.lacking {
+				t.Errorf("lacking connections = %d, want %d", lacking, c.lacking)
+			}
+			for _, initial := range []int{c.size, 1} { // A pool that grows grants many slots at once.
+				share := newShare(initial, c.subscribers)
+				for range c.size {
+					share.enqueue("0")
+				}
+				share.Join("0", c.size)
+				share.enqueue("0")
+				if got := share.taken["0"]; got != c.slots {
+					t.Errorf("slots of a busy subscriber = %d, want %d: the pool began with %d connections", got, c.slots, initial)
+				}
+			}
+		})
 	}
 }
 
@@ -126,6 +154,6 @@ func TestCancelledTakeLeavesNothingBehind(t *testing.T) {
 		}
 	}
 	if share.taken["0"] != 0 || len(share.waiting) != 0 {
-		t.Errorf("%d slots are taken and %d calls wait", share.taken["0"], len(share.waiting))
+		t.Errorf("%d slots are taken and %d calls wait, want none: all calls have ended", share.taken["0"], len(share.waiting))
 	}
 }

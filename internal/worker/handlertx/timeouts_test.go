@@ -47,8 +47,8 @@ func TestGivenUpTransactionEndsOnTheServer(t *testing.T) {
 							CREATE TABLE child (id int REFERENCES parent INITIALLY DEFERRED)`)
 						l.SetDefaults(t, "client_connection_check_interval = '5min'")
 						l.address = l.At(l.LikeNeon(t)).PgBouncers(t, 2, "ignore_startup_parameters = extra_float_digits").URL
-						l.config.HandlerTimeout = 2 * time.Second
-						l.config.Retry = outbox.Ladder(time.Second)
+						l.config.HandlerTimeout = time.Second // just above the timeout of a shared transaction
+						l.config.Retry = outbox.Ladder(100 * time.Millisecond)
 						l.config.MaxAttempts = 1000
 						failures := make(chan time.Time, l.config.MaxAttempts)
 						l.config.Observer.Called = func(call outbox.Call) {
@@ -67,14 +67,13 @@ func TestGivenUpTransactionEndsOnTheServer(t *testing.T) {
 							}
 							return exec(ctx, credit(e))
 						}))
-						l.await(2, "account WHERE id < 3 AND balance = 1") // The shared transaction has ended.
+						l.await(2, "account WHERE id < 3 AND balance = 1", "the shared transaction must end, and free these rows")
 
-						// So does the event's own transaction, while the lock is still held.
 						failed := <-failures
 						l.await(0, "pg_stat_activity WHERE datname = current_database() AND state = 'active' AND xact_start < '"+
-							failed.Format(time.RFC3339Nano)+"'")
+							failed.Format(time.RFC3339Nano)+"'", "the event's own transaction must end while the lock is held")
 						release()
-						l.await(3, "account WHERE balance = 1")
+						l.await(3, "account WHERE balance = 1", "each event must take effect once")
 					})
 				})
 			}
@@ -109,7 +108,8 @@ func TestTimeoutsOfATransaction(t *testing.T) {
 			l.start(l.handler("pool", false, func(ctx context.Context, exec execFunc, _ *outbox.Event) error {
 				return exec(ctx, recordSeen)
 			}), c.middleware...)
-			l.await(1, fmt.Sprintf("seen WHERE statement %s AND lock %[1]s AND client_check = '50ms'", c.want))
+			l.await(1, fmt.Sprintf("seen WHERE statement %s AND lock %[1]s AND client_check = '50ms'", c.want),
+				"the shorter of the two timeouts applies")
 		})
 	}
 }
@@ -136,10 +136,11 @@ func TestSharedTimeoutsShrink(t *testing.T) {
 				}
 				return exec(ctx, recordSeen)
 			}))
-			l.await(2, "seen")
+			l.await(2, "seen", "both events must be handled")
 			// On an overloaded machine the events end up in separate transactions.
 			l.await(0, `seen first JOIN seen second USING (tx) WHERE first.place < second.place
-				AND NOT (second.statement BETWEEN '1ms' AND '700ms' AND second.lock BETWEEN '1ms' AND '700ms')`)
+				AND NOT (second.statement BETWEEN '1ms' AND '700ms' AND second.lock BETWEEN '1ms' AND '700ms')`,
+				"the first handler has used 250 ms of the transaction's time")
 		})
 	}
 }
