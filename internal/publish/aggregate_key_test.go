@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -52,9 +53,9 @@ func TestOwnKeyIsStored(t *testing.T) {
 		}
 		envelope, _ := event.ParseEnvelope(payload)
 		e.Metadata = envelope.Metadata
-		wantEqual(t, name+": aggregate id", e.AggregateID, c.id)
-		wantEqual(t, name+": stored key", e.Metadata.AggregateKey, c.key)
-		wantEqual(t, name+": aggregate", e.Aggregate(), "order/"+cmp.Or(c.key, c.id.String()))
+		expect.Equal(t, name+": aggregate id", e.AggregateID, c.id)
+		expect.Equal(t, name+": stored key", e.Metadata.AggregateKey, c.key)
+		expect.Equal(t, name+": aggregate", e.Aggregate(), "order/"+cmp.Or(c.key, c.id.String()))
 	}
 	for _, m := range []outbox.Message{message(id, "17"), message(uuid.Nil, "a\x00"), message(uuid.Nil, "\xff"), message(uuid.Nil, uuid.Nil.String())} {
 		if _, err := outbox.PublishWithoutTransaction(t.Context(), db.Pool, m); !errors.Is(err, outbox.ErrInvalidMessage) {
@@ -114,8 +115,8 @@ func TestDefinitionTakesEveryKindOfKey(t *testing.T) {
 				wantText(t, err, tc.refusal)
 				return
 			}
-			must(t, err)
-			wantEqual(t, "aggregate id", fmt.Sprint(batch.QueuedQueries[0].Arguments[1]), tc.id.String())
+			expect.NoError(t, err)
+			expect.Equal(t, "aggregate id", fmt.Sprint(batch.QueuedQueries[0].Arguments[1]), tc.id.String())
 		})
 	}
 }

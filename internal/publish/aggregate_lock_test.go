@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -53,7 +54,7 @@ func sqlLocker(id string) func(ctx context.Context, tx pgx.Tx, account, data int
 
 func aggregateLocks(t *testing.T, db *pgtest.DB, granted bool) (n int) {
 	t.Helper()
-	must(t, db.Pool.QueryRow(t.Context(), `
+	expect.NoError(t, db.Pool.QueryRow(t.Context(), `
 		SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
 		WHERE datname = current_database() AND classid = $1::int::oid AND granted = $2`,
 		pgnames.AggregateLock, granted).Scan(&n))
@@ -66,10 +67,10 @@ func wantWaiting(t *testing.T, db *pgtest.DB, publish func() error) {
 	t.Helper()
 	ctx := t.Context()
 	holder, err := db.Pool.Begin(ctx)
-	must(t, err)
+	expect.NoError(t, err)
 	defer func() { _ = holder.Rollback(ctx) }()
 	first, err := outbox.Publish(ctx, holder, bookedLocked.Message(42, 0))
-	must(t, err)
+	expect.NoError(t, err)
 	done := make(chan error, 1)
 	go func() { done <- publish() }()
 	pgtest.Eventually(t, func() error {
@@ -82,12 +83,12 @@ func wantWaiting(t *testing.T, db *pgtest.DB, publish func() error) {
 		return nil
 	})
 	next, err := outbox.PublishWithoutTransaction(ctx, db.Pool, bookedLocked.Message(43, 0))
-	must(t, err)
+	expect.NoError(t, err)
 	if next != first+1 {
 		t.Errorf("the waiting publisher has drawn an id between %d and %d", first, next)
 	}
-	must(t, holder.Commit(ctx))
-	must(t, <-done)
+	expect.NoError(t, holder.Commit(ctx))
+	expect.NoError(t, <-done)
 	if n := aggregateLocks(t, db, true); n != 1 {
 		t.Errorf("got %d locks, want 1: only one message has asked for a lock", n)
 	}
@@ -96,15 +97,15 @@ func wantWaiting(t *testing.T, db *pgtest.DB, publish func() error) {
 func TestAggregateLockPrecedesTheID(t *testing.T) {
 	t.Parallel()
 	latin1 := pgtest.Encoded(t, "LATIN1")
-	must(t, migrations.Up(t.Context(), latin1.Pool.Config().ConnConfig, nil))
+	expect.NoError(t, migrations.Up(t.Context(), latin1.Pool.Config().ConnConfig, nil))
 	db := pgtest.Database(t)
 	for name, publish := range lockers {
 		t.Run(name, func(t *testing.T) {
 			for _, db := range []*pgtest.DB{db, latin1} {
 				tx, err := db.Connect(t).Begin(t.Context())
-				must(t, err)
+				expect.NoError(t, err)
 				wantWaiting(t, db, func() error { return publish(t.Context(), tx, 42, 0) })
-				must(t, tx.Rollback(t.Context()))
+				expect.NoError(t, tx.Rollback(t.Context()))
 			}
 		})
 	}
@@ -116,11 +117,11 @@ func TestAggregateLockPrecedesTheID(t *testing.T) {
 				return err
 			})
 			_, err := s.batch(t.Context(), []outbox.Message{bookedLocked.Message(1, 0), booked.Message(2, 0)})
-			must(t, err)
+			expect.NoError(t, err)
 			if n := aggregateLocks(t, db, true); n != 2 {
 				t.Errorf("%d locks after a batch, want 2", n)
 			}
-			must(t, s.commit(t.Context()))
+			expect.NoError(t, s.commit(t.Context()))
 		})
 	}
 }
@@ -129,10 +130,10 @@ func TestAggregateLockIsOptional(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	tx, err := db.Connect(t).Begin(t.Context())
-	must(t, err)
+	expect.NoError(t, err)
 	_, err = outbox.Publish(t.Context(), tx, booked.Message(1, 0))
-	must(t, err)
-	must(t, outbox.Schedule(t.Context(), tx, "", time.Now(), bookedLocked.Message(1, 0)))
+	expect.NoError(t, err)
+	expect.NoError(t, outbox.Schedule(t.Context(), tx, "", time.Now(), bookedLocked.Message(1, 0)))
 	execute(t, tx, `SELECT events.publish('a', 1, 'E'), events.publish('a', 1, 'E', attributes => '{}'),
 		events.publish('a', 1, 'E', lock_aggregate => false)`)
 	if n := aggregateLocks(t, db, true); n != 0 {
@@ -170,7 +171,7 @@ func TestLockedEventsHaveTheOrderOfTheirUpdates(t *testing.T) {
 	}
 	writers.Wait()
 	var agreeing int
-	must(t, db.Pool.QueryRow(t.Context(), `SELECT count(*) FROM accounts a WHERE history = (
+	expect.NoError(t, db.Pool.QueryRow(t.Context(), `SELECT count(*) FROM accounts a WHERE history = (
 		SELECT jsonb_agg(payload -> 'data' ORDER BY id) FROM events.outbox
 		WHERE aggregate_id = events.aggregate_id('kontö', a.id))`).Scan(&agreeing))
 	if agreeing != 2 {
@@ -184,8 +185,8 @@ func TestBatchesLockInAFixedOrder(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	holder, err := db.Connect(t).Begin(t.Context())
-	must(t, err)
-	must(t, lockers["Publish"](t.Context(), holder, 0, 0))
+	expect.NoError(t, err)
+	expect.NoError(t, lockers["Publish"](t.Context(), holder, 0, 0))
 	const batches = 4
 	random := rand.New(rand.NewPCG(1, 2))
 	done := make(chan error, batches)
@@ -206,9 +207,9 @@ func TestBatchesLockInAFixedOrder(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, holder.Rollback(t.Context()))
+	expect.NoError(t, holder.Rollback(t.Context()))
 	for range batches {
-		must(t, <-done)
+		expect.NoError(t, <-done)
 	}
 	wantEvents(t, db.Pool, batches*60)
 }

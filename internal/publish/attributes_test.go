@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/outboxtest"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -88,7 +89,7 @@ func TestAttributeRules(t *testing.T) {
 	}
 	largest := manyAttributes(16, strings.Repeat("€", 21))
 	_, err, _ := publish(t, largest)
-	must(t, err)
+	expect.NoError(t, err)
 
 	refused := map[outbox.Attributes]string{
 		`"{}"`:                  "not a JSON object",
@@ -144,11 +145,11 @@ func TestEveryWayToPublishHasAttributes(t *testing.T) {
 	m := booked.Message(1, 7).WithAttribute("actor", "bo").WithAttribute("region", "")
 	const want = `{"actor": "bo", "tenant": "äcme"}`
 
-	must(t, pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error {
+	expect.NoError(t, pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error {
 		_, err := outbox.Publish(ctx, tx, m)
-		must(t, err)
+		expect.NoError(t, err)
 		_, err = outbox.PublishBatch(ctx, tx, []outbox.Message{m})
-		must(t, err)
+		expect.NoError(t, err)
 		send(t, tx, batchOf(ctx, t, m))
 		return outbox.Schedule(ctx, tx, "", time.Unix(1, 0), m)
 	}))

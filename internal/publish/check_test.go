@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/publish"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 type message = publish.Message
@@ -241,7 +242,7 @@ func TestMessageRejections(t *testing.T) {
 			if len(problems) != 1 {
 				t.Fatalf("problems = %v, want one with %s", problems, tt.field)
 			}
-			wantEqual(t, "invalid field", problems[0].Field, tt.field)
+			expect.Equal(t, "invalid field", problems[0].Field, tt.field)
 			wantText(t, problems[0].Err, tt.text)
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -52,9 +53,9 @@ func TestMetadataDependsOnTheConnection(t *testing.T) {
 	for application, want := range map[string]string{"shop": "shop", "": executable, "outbox/owner": executable} {
 		execute(t, conn, "SET application_name = '"+application+"'")
 		ids, err := publishAll(t.Context(), conn, booked.Message("東京", 0))
-		must(t, err)
+		expect.NoError(t, err)
 		got := metadataOf(t, conn, ids[0])
-		wantEqual(t, fmt.Sprintf("publisher for the application_name %q", application), got.Publisher, want)
-		wantEqual(t, "key in a database that is known to use UTF-8", got.AggregateKey, "東京")
+		expect.Equal(t, fmt.Sprintf("publisher for the application_name %q", application), got.Publisher, want)
+		expect.Equal(t, "key in a database that is known to use UTF-8", got.AggregateKey, "東京")
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/spans"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -35,11 +36,11 @@ func TestQueue(t *testing.T) {
 	inEveryMode(t, "joins the transaction", func(t *testing.T, db *pgtest.DB, conn *pgx.Conn) {
 		for committed, end := range []func(pgx.Tx, context.Context) error{pgx.Tx.Rollback, pgx.Tx.Commit} {
 			tx, err := conn.Begin(t.Context())
-			must(t, err)
+			expect.NoError(t, err)
 			send(t, tx, batchOf(t.Context(), t, placed(1)))
 			wantEvents(t, tx, 1)
 			wantEvents(t, db.Pool, 0)
-			must(t, end(tx, t.Context()))
+			expect.NoError(t, end(tx, t.Context()))
 			wantEvents(t, db.Pool, committed)
 		}
 	})
@@ -72,10 +73,10 @@ func TestQueue(t *testing.T) {
 		batch.Queue("SELECT 7")
 		results := conn.SendBatch(t.Context(), batch)
 		tag, err := results.Exec()
-		must(t, err)
+		expect.NoError(t, err)
 		var next int
-		must(t, results.QueryRow().Scan(&next))
-		must(t, results.Close())
+		expect.NoError(t, results.QueryRow().Scan(&next))
+		expect.NoError(t, results.Close())
 		if tag.String() != "INSERT 0 1" || next != 7 {
 			t.Errorf("results = %q and %d, want the insert's tag and then 7", tag, next)
 		}
@@ -126,7 +127,7 @@ func TestQueueErrors(t *testing.T) {
 	inEveryMode(t, "an earlier statement's error is not blamed on the outbox", func(t *testing.T, _ *pgtest.DB, conn *pgx.Conn) {
 		var batch pgx.Batch
 		batch.Queue("DELETE FROM missing")
-		must(t, outbox.Queue(t.Context(), &batch, placed(1)))
+		expect.NoError(t, outbox.Queue(t.Context(), &batch, placed(1)))
 		err := conn.SendBatch(t.Context(), &batch).Close()
 		wantSQLState(t, err, errtext.UndefinedTable)
 		if strings.Contains(err.Error(), "outbox") {
@@ -170,7 +171,7 @@ func TestQueueKeepsTheContextAsPublishDoes(t *testing.T) {
 			m := placed(1)
 			m.TraceParent = tt.own
 			id, err := outbox.PublishWithoutTransaction(tt.ctx, db.Pool, m)
-			must(t, err)
+			expect.NoError(t, err)
 			send(t, db.Pool, batchOf(tt.ctx, t, m))
 			want := event.Metadata{
 				CorrelationID: "workflow", CausationID: cause, Publisher: executable,
@@ -188,7 +189,7 @@ func TestQueueKeepsTheContextAsPublishDoes(t *testing.T) {
 func TestBatchesInLatin1(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Encoded(t, "LATIN1")
-	must(t, migrations.Apply(t.Context(), db.URL))
+	expect.NoError(t, migrations.Apply(t.Context(), db.URL))
 	renamed := outbox.Define[string]("Geändert", "Käufer")
 	reader := connectInMode(t, db.URL+"&client_encoding=UTF8", pgx.QueryExecModeExec)
 	var id int64
@@ -211,9 +212,9 @@ func TestBatchesInLatin1(t *testing.T) {
 			}
 		}
 		_, err := publishAll(t.Context(), conn, renamed.Message(42, "Müller"))
-		must(t, err)
+		expect.NoError(t, err)
 		id++
-		wantEqual(t, mode.String()+": type stored by PublishBatch", read(t, reader, id).eventType, "Geändert")
+		expect.Equal(t, mode.String()+": type stored by PublishBatch", read(t, reader, id).eventType, "Geändert")
 	}
 }
 
@@ -221,7 +222,7 @@ func TestQueueNeedsNoRoundTripOfItsOwn(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	config, err := pgx.ParseConfig(db.URL)
-	must(t, err)
+	expect.NoError(t, err)
 	var writes atomic.Int64
 	dial := config.DialFunc
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -232,7 +233,7 @@ func TestQueueNeedsNoRoundTripOfItsOwn(t *testing.T) {
 		return countingConn{conn, &writes}, nil
 	}
 	conn, err := pgx.ConnectConfig(t.Context(), config)
-	must(t, err)
+	expect.NoError(t, err)
 	defer conn.Close(t.Context())
 	for range 2 { // the first batch also prepares its statements
 		batch := batchOf(t.Context(), t, placed(1), placed(2))
@@ -253,17 +254,17 @@ func TestQueuedEventsAreDeliveredInOrder(t *testing.T) {
 	want := []int{5, 3, 9, 1, 7}
 	delivered := make(chan int, len(want))
 	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL})
-	must(t, err)
+	expect.NoError(t, err)
 	err = counted.Subscribe(worker, "test", func(_ context.Context, _ *outbox.Event, n int) error {
 		delivered <- n
 		return nil
 	})
-	must(t, err)
+	expect.NoError(t, err)
 	pgtest.Run(t, worker)
 
 	var batch pgx.Batch
 	for _, n := range want {
-		must(t, outbox.Queue(t.Context(), &batch, counted.Message(42, n)))
+		expect.NoError(t, outbox.Queue(t.Context(), &batch, counted.Message(42, n)))
 	}
 	send(t, db.Pool, &batch)
 	pgtest.Eventually(t, func() error {
@@ -300,10 +301,10 @@ func inEveryMode(t *testing.T, name string, test func(t *testing.T, db *pgtest.D
 func connectInMode(t *testing.T, url string, mode pgx.QueryExecMode) *pgx.Conn {
 	t.Helper()
 	config, err := pgx.ParseConfig(url)
-	must(t, err)
+	expect.NoError(t, err)
 	config.DefaultQueryExecMode = mode
 	conn, err := pgx.ConnectConfig(t.Context(), config)
-	must(t, err)
+	expect.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
 	return conn
 }
@@ -312,7 +313,7 @@ func batchOf(ctx context.Context, t *testing.T, messages ...outbox.Message) *pgx
 	t.Helper()
 	var batch pgx.Batch
 	for _, m := range messages {
-		must(t, outbox.Queue(ctx, &batch, m))
+		expect.NoError(t, outbox.Queue(ctx, &batch, m))
 	}
 	return &batch
 }
@@ -323,28 +324,14 @@ type batchSender interface {
 
 func send(t *testing.T, sender batchSender, batch *pgx.Batch) {
 	t.Helper()
-	must(t, sender.SendBatch(t.Context(), batch).Close())
+	expect.NoError(t, sender.SendBatch(t.Context(), batch).Close())
 }
 
 func metadataOf(t *testing.T, db outbox.Querier, id int64) event.Metadata {
 	t.Helper()
 	envelope, err := event.ParseEnvelope([]byte(read(t, db, id).payload))
-	must(t, err)
+	expect.NoError(t, err)
 	return envelope.Metadata
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func wantEqual[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s = %q, want %q", what, fmt.Sprint(got), fmt.Sprint(want))
-	}
 }
 
 func wantEvents(t *testing.T, db outbox.Querier, want int) {

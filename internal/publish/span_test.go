@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/spans"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -76,7 +77,7 @@ func TestSpans(t *testing.T) {
 			ctx := spans.WithProvider(t.Context(), recorder{facts: span})
 			test(event.WithTraceParent(ctx, ofHandledEvent), t, span)
 			for fact, value := range want {
-				wantEqual(t, "the span's "+fact, span[fact], value)
+				expect.Equal(t, "the span's "+fact, span[fact], value)
 			}
 		})
 	}
@@ -86,24 +87,24 @@ func TestSpans(t *testing.T) {
 		"messaging.destination.name": "OrderPlaced", "messaging.batch.message_count": "",
 	}, func(ctx context.Context, t *testing.T, span facts) {
 		id, err := outbox.PublishWithoutTransaction(ctx, conn, placed(1))
-		must(t, err)
-		wantEqual(t, "the span's event id", span["outbox.event_id"], fmt.Sprint(id))
-		wantEqual(t, "stored traceparent", metadataOf(t, conn, id).TraceParent, ofNewSpan)
+		expect.NoError(t, err)
+		expect.Equal(t, "the span's event id", span["outbox.event_id"], fmt.Sprint(id))
+		expect.Equal(t, "stored traceparent", metadataOf(t, conn, id).TraceParent, ofNewSpan)
 	})
 	run("a message's own trace is kept and linked", facts{
 		"kind": "client", "link": ofMessage,
 	}, func(ctx context.Context, t *testing.T, _ facts) {
 		id, err := outbox.PublishWithoutTransaction(ctx, conn, traced)
-		must(t, err)
-		wantEqual(t, "stored traceparent", metadataOf(t, conn, id).TraceParent, ofMessage)
+		expect.NoError(t, err)
+		expect.Equal(t, "stored traceparent", metadataOf(t, conn, id).TraceParent, ofMessage)
 	})
 	run("a batch of several types names none", facts{
 		"name": "publish", "kind": "producer", "ended": "yes",
 		"messaging.destination.name": "", "messaging.batch.message_count": "2",
 	}, func(ctx context.Context, t *testing.T, _ facts) {
 		ids, err := publishAll(ctx, conn, traced, placed(1))
-		must(t, err)
-		wantEqual(t, "stored traceparent", metadataOf(t, conn, ids[1]).TraceParent, ofNewSpan)
+		expect.NoError(t, err)
+		expect.Equal(t, "stored traceparent", metadataOf(t, conn, ids[1]).TraceParent, ofNewSpan)
 	})
 	run("Queue ends its span before the batch is sent", facts{
 		"name": "create OrderPlaced", "ended": "yes",
@@ -119,7 +120,7 @@ func TestSpans(t *testing.T) {
 
 	t.Run("without a provider, even a malformed traceparent is passed on", func(t *testing.T) {
 		id, err := outbox.PublishWithoutTransaction(event.WithTraceParent(t.Context(), "malformed"), conn, placed(1))
-		must(t, err)
-		wantEqual(t, "stored traceparent", metadataOf(t, conn, id).TraceParent, "malformed")
+		expect.NoError(t, err)
+		expect.Equal(t, "stored traceparent", metadataOf(t, conn, id).TraceParent, "malformed")
 	})
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -242,7 +243,7 @@ func TestPublish(t *testing.T) {
 				if err := s.commit(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				wantEqual(t, "payload", read(t, db.Pool, id).payload,
+				expect.Equal(t, "payload", read(t, db.Pool, id).payload,
 					`{"data": "fine", "version": 1, "metadata": {"publisher": "`+executable+`"}}`)
 			})
 			t.Run("stores a batch as single messages", func(t *testing.T) {
@@ -257,12 +258,12 @@ func TestPublish(t *testing.T) {
 				if len(ids) != 3 {
 					t.Fatalf("ids = %v, want one for each of 3 messages", ids)
 				}
-				wantEqual(t, "payload", read(t, db.Pool, ids[0]).payload,
+				expect.Equal(t, "payload", read(t, db.Pool, ids[0]).payload,
 					`{"data": null, "version": 1, "metadata": {"publisher": "`+executable+`"}}`)
 				if got := read(t, db.Pool, ids[1]); got != awkwardStored {
 					t.Fatalf("got  %+v\nwant %+v", got, awkwardStored)
 				}
-				wantEqual(t, "payload", read(t, db.Pool, ids[2]).payload,
+				expect.Equal(t, "payload", read(t, db.Pool, ids[2]).payload,
 					`{"data": "{\"", "version": 1, "metadata": {"publisher": "`+executable+`"}}`)
 			})
 			t.Run("finds the public id inside the transaction", func(t *testing.T) {

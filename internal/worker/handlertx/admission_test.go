@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // occupySlot subscribes a handler whose only slot is taken for 50 seconds, by the second event.
@@ -33,21 +34,21 @@ func TestWaitForASlot(t *testing.T) {
 		l.simulate(database+": calls take turns", 2, func(t *testing.T, s *service) {
 			await := s.occupySlot(database, unwrapped)
 			defer await()
-			expect(t, "the wait", s.deliver(delivered, ""), 50*time.Second)
+			expect.Equal(t, "the wait", s.deliver(delivered, ""), 50*time.Second)
 		})
 	}
 
 	l.simulate("a wrapped handler waits for a tenth of its timeout", 1, func(t *testing.T, s *service) {
 		await := s.occupySlot("pool", wrapped)
 		defer await()
-		expect(t, "the wait", s.deliver(free, "no connection was free"), 6*time.Second)
+		expect.Equal(t, "the wait", s.deliver(free, "no connection was free"), 6*time.Second)
 	})
 
 	l.simulate("a shutdown ends the wait", 1, func(t *testing.T, s *service) {
 		await := s.occupySlot("pool", unwrapped)
 		defer await()
 		time.AfterFunc(time.Second, s.stop)
-		expect(t, "the wait", s.deliver(untouched, ""), time.Second)
+		expect.Equal(t, "the wait", s.deliver(untouched, ""), time.Second)
 	})
 
 	l.simulate("a worker that stops leaves a free slot to the next worker", 1, func(t *testing.T, s *service) {
@@ -78,14 +79,14 @@ func TestWaitForAConnection(t *testing.T) {
 	l.simulate("a server that does not respond gets 30 seconds", 0, func(t *testing.T, s *service) {
 		s.subscribe(s.handler("pool", succeed))
 		s.silent.Store(true)
-		expect(t, "the wait", s.deliver(free, "wait for a connection"), 30*time.Second)
+		expect.Equal(t, "the wait", s.deliver(free, "wait for a connection"), 30*time.Second)
 	})
 
 	l.simulate("a shutdown ends the wait after a second", 0, func(t *testing.T, s *service) {
 		s.subscribe(s.handler("pool", succeed))
 		s.fill(time.Minute)
 		time.AfterFunc(time.Second, s.stop)
-		expect(t, "the wait", s.deliver(untouched, ""), 2*time.Second)
+		expect.Equal(t, "the wait", s.deliver(untouched, ""), 2*time.Second)
 	})
 
 	l.simulate("a shutdown also ends the wait of a wrapped handler", 0, func(_ *testing.T, s *service) {

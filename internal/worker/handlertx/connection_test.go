@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -33,7 +34,7 @@ func TestEachKindOfDatabase(t *testing.T) {
 			}))
 			s.FailAt(1)
 			s.deliver(counted, pgtest.ErrInjected.Error())
-			expect(t, "calls after a failed BEGIN", s.calls.Load(), 0)
+			expect.Equal(t, "calls after a failed BEGIN", s.calls.Load(), 0)
 			s.deliver(counted, "22012")
 			rest = run("ROLLBACK")
 			s.deliver(counted, c.rolledBack)
@@ -41,10 +42,10 @@ func TestEachKindOfDatabase(t *testing.T) {
 			rest = succeed
 			s.roundTrips.Store(0)
 			s.deliver(delivered, "")
-			expect(t, "round trips of a delivery", s.roundTrips.Load(), c.roundTrips)
+			expect.Equal(t, "round trips of a delivery", s.roundTrips.Load(), c.roundTrips)
 			s.deliver(delivered, "")
-			expect(t, "calls for two failures, a success and a duplicate", s.calls.Load(), 3)
-			expect(t, "log", s.logged(), "")
+			expect.Equal(t, "calls for two failures, a success and a duplicate", s.calls.Load(), 3)
+			expect.Equal(t, "log", s.logged(), "")
 		})
 	}
 }
@@ -58,7 +59,7 @@ func TestTroubleWithConnections(t *testing.T) {
 			s.subscribe(s.handler(database, succeed))
 			s.refusing.Store(true)
 			s.deliver(outage, "refused")
-			expect(t, "log of a call that need not be repeated", s.logged(), "")
+			expect.Equal(t, "log of a call that need not be repeated", s.logged(), "")
 		})
 	}
 

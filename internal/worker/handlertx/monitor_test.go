@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/worker/handlertx"
 )
 
@@ -26,11 +27,11 @@ func TestMonitors(t *testing.T) {
 			s.fill(5500 * time.Millisecond)
 			go monitors.Run(t.Context())
 			time.Sleep(4500 * time.Millisecond)
-			expectError(t, monitors.Err(), "all its connections (2) are in use; raise "+setting)
-			expect(t, "error of the worker's own pool", monitors.Main().Err(), nil)
+			expect.Error(t, monitors.Err(), "all its connections (2) are in use; raise "+setting)
+			expect.Equal(t, "error of the worker's own pool", monitors.Main().Err(), nil)
 			time.Sleep(5 * time.Second)
-			expect(t, "error after the recovery", monitors.Err(), nil)
-			expect(t, "log", s.logged(), "pool_full, pool_recovered")
+			expect.Equal(t, "error after the recovery", monitors.Err(), nil)
+			expect.Equal(t, "log", s.logged(), "pool_full, pool_recovered")
 		})
 	}
 
@@ -38,27 +39,27 @@ func TestMonitors(t *testing.T) {
 		s.subscribe(s.handler("pool", succeed))
 		s.ServicePool = s.pool
 		monitors := s.NewMonitors(s.pool)
-		expect(t, "monitors for one pool", len(monitors), 1)
+		expect.Equal(t, "monitors for one pool", len(monitors), 1)
 		s.fill(time.Minute)
-		expectError(t, monitors.Main().Update(s.ctx), "pool is full")
+		expect.Error(t, monitors.Main().Update(s.ctx), "pool is full")
 		ended, cancel := context.WithCancel(s.ctx)
 		cancel()
-		expectError(t, monitors.Main().Update(ended), "pool is full")
+		expect.Error(t, monitors.Main().Update(ended), "pool is full")
 	})
 
 	l.simulate("a sql.DB is full only if it stays so while the server responds", 0, func(t *testing.T, s *service) {
 		m := monitor(s, "pgx")[1]
 		for _, limit := range []int{0, 2} {
 			s.db.SetMaxOpenConns(limit)
-			expect(t, "error for an unused pool", m.Update(s.ctx), nil)
-			expect(t, "connections that its check has opened", s.db.Stats().OpenConnections, 0)
+			expect.Equal(t, "error for an unused pool", m.Update(s.ctx), nil)
+			expect.Equal(t, "connections that its check has opened", s.db.Stats().OpenConnections, 0)
 		}
 		s.fill(500 * time.Millisecond)
-		expect(t, "error for a pool that is briefly full", m.Update(s.ctx), nil)
+		expect.Equal(t, "error for a pool that is briefly full", m.Update(s.ctx), nil)
 		synctest.Wait()
-		expect(t, "connections that the check has kept", s.db.Stats().InUse, 0)
+		expect.Equal(t, "connections that the check has kept", s.db.Stats().InUse, 0)
 		s.fill(time.Minute)
 		s.silent.Store(true)
-		expect(t, "error while the server is silent", m.Update(s.ctx), nil)
+		expect.Equal(t, "error while the server is silent", m.Update(s.ctx), nil)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/worker/handlertx"
 )
@@ -69,8 +70,8 @@ func TestComplete(t *testing.T) {
 
 	l.simulate("a receipt that a later transaction has found needs no confirmation", 1, func(t *testing.T, s *service) {
 		s.subscribeWithOwnTx(func(ctx context.Context, e *outbox.Event) error {
-			expect(t, "error of the first transaction", s.complete(ctx, e, pgx.Tx.Commit), nil)
-			expect(t, "error of the second", s.complete(ctx, e, pgx.Tx.Commit), outbox.ErrAlreadyDelivered)
+			expect.Equal(t, "error of the first transaction", s.complete(ctx, e, pgx.Tx.Commit), nil)
+			expect.Equal(t, "error of the second", s.complete(ctx, e, pgx.Tx.Commit), outbox.ErrAlreadyDelivered)
 			s.FailAt(1)
 			return nil
 		})
@@ -78,7 +79,7 @@ func TestComplete(t *testing.T) {
 	})
 
 	l.simulate("it needs the context of a transactional handler", 0, func(t *testing.T, s *service) {
-		expectError(t, handlertx.Complete(event.NewContext(s.ctx, s.events[0]), nil), "subscribed with outbox.Transactional")
+		expect.Error(t, handlertx.Complete(event.NewContext(s.ctx, s.events[0]), nil), "subscribed with outbox.Transactional")
 	})
 
 	for timeout, want := range map[time.Duration]string{time.Minute: "61s", 0: "0"} {
@@ -92,7 +93,7 @@ func TestComplete(t *testing.T) {
 				})
 			})
 			s.deliver(delivered, "")
-			expect(t, "the idle timeout", idle, want)
+			expect.Equal(t, "the idle timeout", idle, want)
 		})
 	}
 }
@@ -110,7 +111,7 @@ func TestReceiptBelongsToItsEvent(t *testing.T) {
 	l.simulate("the server must be the one of the fetch", 1, func(t *testing.T, s *service) {
 		s.subscribe(s.handler("pool", succeed))
 		var started time.Time
-		must(t, s.pool.QueryRow(s.ctx, "SELECT pg_postmaster_start_time()").Scan(&started))
+		expect.NoError(t, s.pool.QueryRow(s.ctx, "SELECT pg_postmaster_start_time()").Scan(&started))
 		s.ctx = pgsession.WithServer(s.ctx, started.Add(-time.Microsecond))
 		s.deliver(free, "the event is read again")
 		s.ctx = pgsession.WithServer(s.ctx, started)
@@ -120,7 +121,7 @@ func TestReceiptBelongsToItsEvent(t *testing.T) {
 	l.simulate("the event's time identifies it, even without a namespace", 1, func(t *testing.T, s *service) {
 		s.subscribe(s.handler("pool", succeed))
 		_, err := s.pool.Exec(s.ctx, "TRUNCATE events.outbox_meta")
-		must(t, err)
+		expect.NoError(t, err)
 		occurred := s.events[0].OccurredAt
 		s.events[0].OccurredAt = occurred.Add(-time.Microsecond)
 		s.deliver(free, "the event is read again")

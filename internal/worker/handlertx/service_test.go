@@ -24,6 +24,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/stopping"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/worker/handlertx"
 )
@@ -55,8 +56,8 @@ func (l *ledger) simulate(name string, credits int, test func(*testing.T, *servi
 		events := []*outbox.Event{l.publish(t), l.publish(t)}
 		synctest.Test(t, func(t *testing.T) { test(t, newService(t, l.Pool.Config(), events)) })
 		var got int
-		must(t, l.Pool.QueryRow(t.Context(), "SELECT sum(balance) FROM account WHERE id >= $1", events[0].ID).Scan(&got))
-		expect(t, "committed credits", got, credits)
+		expect.NoError(t, l.Pool.QueryRow(t.Context(), "SELECT sum(balance) FROM account WHERE id >= $1", events[0].ID).Scan(&got))
+		expect.Equal(t, "committed credits", got, credits)
 	})
 }
 
@@ -66,7 +67,7 @@ func (l *ledger) publish(t *testing.T) *outbox.Event {
 	e := &outbox.Event{Type: "Paid", Data: []byte("{}"), Attempt: 1}
 	var namespace uuid.UUID
 	const latest = "SELECT id, occurred_at, (SELECT namespace FROM events.outbox_meta) FROM events.outbox ORDER BY id DESC"
-	must(t, l.Pool.QueryRow(t.Context(), latest).Scan(&e.ID, &e.OccurredAt, &namespace))
+	expect.NoError(t, l.Pool.QueryRow(t.Context(), latest).Scan(&e.ID, &e.OccurredAt, &namespace))
 	e.PublicID = event.PublicID(namespace, e.ID, e.OccurredAt)
 	return e
 }
@@ -74,7 +75,7 @@ func (l *ledger) publish(t *testing.T) *outbox.Event {
 func newService(t *testing.T, config *pgxpool.Config, events []*outbox.Event) *service {
 	t.Cleanup(func() { time.Sleep(time.Second) }) // A closed pool can leave a sleeping goroutine.
 	dispatcher, err := dispatch.New(dispatch.Config{Timeout: time.Minute})
-	must(t, err)
+	expect.NoError(t, err)
 	s := &service{t: t, dispatcher: dispatcher, config: config, events: events}
 	s.Subscribers = &handlertx.Subscribers{Group: "billing", Log: zerolog.New(io.Discard).Hook(zerolog.HookFunc(s.record))}
 	shutdown, stop := context.WithCancel(t.Context())
@@ -120,7 +121,7 @@ func (s *service) logged() string {
 
 func (s *service) newPool() *pgxpool.Pool {
 	pool, err := pgxpool.NewWithConfig(s.t.Context(), s.config.Copy())
-	must(s.t, err)
+	expect.NoError(s.t, err)
 	s.t.Cleanup(pool.Close)
 	return pool
 }
@@ -148,7 +149,7 @@ func (s *service) handler(database string, rest bookFunc) outbox.Handler {
 		return outbox.TypedTx(ownType{s.pool}, book.onPGX)
 	case "connection":
 		conn, err := s.pool.Acquire(s.ctx)
-		must(s.t, err)
+		expect.NoError(s.t, err)
 		s.t.Cleanup(conn.Release)
 		return outbox.TypedTx(conn.Conn(), book.onPGX)
 	case "lenient":
@@ -186,11 +187,11 @@ func (s *service) fill(d time.Duration) {
 	for range 2 {
 		if s.db != nil {
 			conn, err := s.db.Conn(ctx)
-			must(s.t, err)
+			expect.NoError(s.t, err)
 			context.AfterFunc(ctx, func() { _ = conn.Close() })
 		} else {
 			conn, err := s.pool.Acquire(ctx)
-			must(s.t, err)
+			expect.NoError(s.t, err)
 			context.AfterFunc(ctx, conn.Release)
 		}
 	}
@@ -201,7 +202,7 @@ func (s *service) subscribe(h outbox.Handler, options ...dispatch.SubscribeOptio
 }
 
 func (s *service) subscribeTo(eventType, subscriber string, h outbox.Handler, options ...dispatch.SubscribeOption) {
-	must(s.t, s.dispatcher.Subscribe(eventType, subscriber, h, s.WithAdmission(subscriber, h, options)...))
+	expect.NoError(s.t, s.dispatcher.Subscribe(eventType, subscriber, h, s.WithAdmission(subscriber, h, options)...))
 }
 
 // wrapped hides h from Subscribe.
@@ -247,25 +248,4 @@ func (s *service) deliver(want verdict, errorText string) (took time.Duration) {
 		s.t.Fatalf("error = %q, want one with %q", outcome.Error, errorText)
 	}
 	return time.Since(began)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("error = %v, want none", err)
-	}
-}
-
-func expect[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s = %v, want %v", what, got, want)
-	}
-}
-
-func expectError(t *testing.T, err error, text string) {
-	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), text) {
-		t.Errorf("error = %v, want one with %q", err, text)
-	}
 }

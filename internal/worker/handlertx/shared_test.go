@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/worker/handlertx"
 )
@@ -60,7 +61,7 @@ func TestSharedTransactionIsAllOrNothing(t *testing.T) {
 	l.simulate("any failed statement undoes it, and a commit records each event", 2, func(t *testing.T, s *service) {
 		share := s.sharing(s.handler("pool", succeed), ample)
 		s.refusing.Store(true)
-		expectError(t, share(), "refused")
+		expect.Error(t, share(), "refused")
 		s.refusing.Store(false)
 		s.FailEach(t, share)
 		s.deliver(delivered, "")
@@ -71,7 +72,7 @@ func TestSharedTransactionIsAllOrNothing(t *testing.T) {
 	l.simulate("it does not run if one event has a receipt", 1, func(t *testing.T, s *service) {
 		share := s.sharing(s.handler("pool", succeed), ample)
 		s.deliver(delivered, "")
-		expect(t, "error", share(), outbox.ErrAlreadyDelivered)
+		expect.Equal(t, "error", share(), outbox.ErrAlreadyDelivered)
 	})
 
 	for database, text := range map[string]string{"pool": "must not commit or roll back", "lenient": "outbox_shared"} {
@@ -82,15 +83,15 @@ func TestSharedTransactionIsAllOrNothing(t *testing.T) {
 				return nil
 			}), ample)
 			for _, statement = range []string{"COMMIT", "ROLLBACK"} {
-				expectError(t, share(), text)
+				expect.Error(t, share(), text)
 			}
-			expect(t, "calls in two transactions", s.calls.Load(), 2)
+			expect.Equal(t, "calls in two transactions", s.calls.Load(), 2)
 		})
 	}
 
 	l.simulate("a nested handler cannot join it", 0, func(t *testing.T, s *service) {
 		share := s.sharing(s.handler("pool", s.callNested()), ample)
-		expectError(t, share(), "nested handler")
+		expect.Error(t, share(), "nested handler")
 	})
 }
 
@@ -116,17 +117,17 @@ func TestConnectionOfASharedTransaction(t *testing.T) {
 				return true, nil
 			}
 			share := s.sharing(s.handler(database, succeed), ample)
-			expectError(t, share(), "unsupported operation: a hook of the pool reads the event")
+			expect.Error(t, share(), "unsupported operation: a hook of the pool reads the event")
 		})
 	}
 
 	l.simulate("it is awaited while the pool is full, and stays usable afterwards", 2, func(t *testing.T, s *service) {
 		share := s.sharing(s.handler("pool", succeed), ample)
 		s.fill(100 * time.Second)
-		must(t, share())
+		expect.NoError(t, share())
 		time.Sleep(500 * time.Millisecond)
 		s.deliver(delivered, "")
-		expect(t, "log of the next call", s.logged(), "")
+		expect.Equal(t, "log of the next call", s.logged(), "")
 	})
 
 	l.simulate("the timeout closes it, even if the handler ignores its context", 0, func(t *testing.T, s *service) {
@@ -134,16 +135,16 @@ func TestConnectionOfASharedTransaction(t *testing.T) {
 			time.Sleep(ample + time.Second)
 			return exec(context.WithoutCancel(ctx), "SELECT")
 		}), ample)
-		expectError(t, share(), net.ErrClosed.Error())
+		expect.Error(t, share(), net.ErrClosed.Error())
 	})
 
 	l.simulate("after the timeout no other call gets it, since it is about to close", 2, func(t *testing.T, s *service) {
 		s.config.ConnConfig.Tracer = lateCommit{s}
 		share := s.sharing(s.handler("pool", succeed), ample)
-		must(t, share())
+		expect.NoError(t, share())
 		time.Sleep(500 * time.Millisecond)
 		s.deliver(delivered, "")
-		expect(t, "log of the next call", s.logged(), "")
+		expect.Equal(t, "log of the next call", s.logged(), "")
 	})
 }
 
@@ -195,8 +196,8 @@ func TestSharedTimeoutIsLoweredOnlyIfNeeded(t *testing.T) {
 				s.roundTrips.Store(0)
 				return share()
 			})
-			expect(t, "the handlers' statement timeouts", strings.Join(timeouts, " "), c.timeouts)
-			expect(t, "round trips", s.roundTrips.Load(), c.roundTrips)
+			expect.Equal(t, "the handlers' statement timeouts", strings.Join(timeouts, " "), c.timeouts)
+			expect.Equal(t, "round trips", s.roundTrips.Load(), c.roundTrips)
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestSharePools(t *testing.T) {
@@ -46,8 +47,8 @@ func TestSharePools(t *testing.T) {
 			for _, limit := range s.SharePools(s.dispatcher, c.concurrency) {
 				limits = append(limits, limit.Concurrency)
 			}
-			expect(t, "the subscribers' concurrency", fmt.Sprint(limits), c.limits)
-			expect(t, "log", s.logged(), c.log)
+			expect.Equal(t, "the subscribers' concurrency", fmt.Sprint(limits), c.limits)
+			expect.Equal(t, "log", s.logged(), c.log)
 		})
 	}
 }
@@ -62,9 +63,9 @@ func TestWhichHandlersShareTransactions(t *testing.T) {
 		s.subscribeTo("Refunded", "ledger", outbox.TypedTxBatch(pool, book))
 		s.subscribeTo("Elsewhere", "ledger", outbox.TypedTxBatch(s.newPool(), book))
 		paid := s.dispatcher.SharedTx(0, "Paid")
-		expect(t, "TypedTx shares", s.dispatcher.SharedTx(0, "Alone") != nil, false)
-		expect(t, "TypedTxBatch shares", paid != nil, true)
-		expect(t, "handlers of one pool share with each other", s.dispatcher.SharedTx(0, "Refunded") == paid, true)
-		expect(t, "handlers of two pools share with each other", s.dispatcher.SharedTx(0, "Elsewhere") == paid, false)
+		expect.Equal(t, "TypedTx shares", s.dispatcher.SharedTx(0, "Alone") != nil, false)
+		expect.Equal(t, "TypedTxBatch shares", paid != nil, true)
+		expect.Equal(t, "handlers of one pool share with each other", s.dispatcher.SharedTx(0, "Refunded") == paid, true)
+		expect.Equal(t, "handlers of two pools share with each other", s.dispatcher.SharedTx(0, "Elsewhere") == paid, false)
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/worker/handlertx"
 )
 
@@ -51,8 +52,8 @@ func TestWhichFailuresAreRepeated(t *testing.T) {
 		l.simulate(name, 0, func(t *testing.T, s *service) {
 			s.subscribe(s.handler("pool", c.rest))
 			s.deliver(counted, c.err)
-			expect(t, "calls", s.calls.Load(), c.calls)
-			expect(t, "connections acquired", s.pool.Stat().AcquireCount(), c.connections)
+			expect.Equal(t, "calls", s.calls.Load(), c.calls)
+			expect.Equal(t, "connections acquired", s.pool.Stat().AcquireCount(), c.connections)
 		})
 	}
 }
@@ -81,13 +82,13 @@ func TestTries(t *testing.T) {
 			return err
 		}))
 		s.deliver(delivered, "")
-		expect(t, "the decodings that the tries got", fmt.Sprint(seen), "[1 2 3]")
-		expect(t, "log", s.logged(), "transaction_repeated")
+		expect.Equal(t, "the decodings that the tries got", fmt.Sprint(seen), "[1 2 3]")
+		expect.Equal(t, "log", s.logged(), "transaction_repeated")
 	})
 
 	l.simulate("a connection that broke while it was idle costs no attempt", 1, func(_ *testing.T, s *service) {
 		s.subscribe(s.handler("pool", succeed))
-		must(s.t, s.pool.AcquireFunc(s.ctx, func(conn *pgxpool.Conn) error { return conn.Conn().PgConn().Conn().Close() }))
+		expect.NoError(s.t, s.pool.AcquireFunc(s.ctx, func(conn *pgxpool.Conn) error { return conn.Conn().PgConn().Conn().Close() }))
 		s.deliver(delivered, "")
 	})
 
@@ -98,7 +99,7 @@ func TestTries(t *testing.T) {
 			return errors.Join(err, errors.New("careless"))
 		}))
 		s.deliver(counted, "careless")
-		expect(t, "calls", s.calls.Load(), 1)
+		expect.Equal(t, "calls", s.calls.Load(), 1)
 	})
 
 	l.simulate("an event may have brought the server down", 0, func(_ *testing.T, s *service) {
@@ -136,8 +137,8 @@ func TestTries(t *testing.T) {
 		first := s.handler("pool", succeed)
 		second := s.handler("pool", succeed)
 		s.subscribe(outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-			expect(t, "error of the first handler", first.Handle(ctx, e), nil)
-			expect(t, "error of its repetition", first.Handle(ctx, e), nil)
+			expect.Equal(t, "error of the first handler", first.Handle(ctx, e), nil)
+			expect.Equal(t, "error of its repetition", first.Handle(ctx, e), nil)
 			return second.Handle(ctx, e)
 		}))
 		s.deliver(counted, "a subscriber of its own")
@@ -168,14 +169,14 @@ func TestWarnings(t *testing.T) {
 			s.subscribe(s.handler("pool", succeed))
 			s.deliver(delivered, "")
 			s.deliver(delivered, "")
-			expect(t, "log", s.logged(), "isolation_lowered")
+			expect.Equal(t, "log", s.logged(), "isolation_lowered")
 		})
 	}
 
 	l.simulate("a wrapped handler cannot share transactions", 1, func(t *testing.T, s *service) {
 		s.subscribe(wrapped(handlertx.Shared(s.handler("own type", succeed))))
 		s.deliver(delivered, "")
-		expect(t, "log", s.logged(), "sharing_off")
+		expect.Equal(t, "log", s.logged(), "sharing_off")
 	})
 
 	l.simulate("a dispatcher without a worker has no log", 1, func(t *testing.T, s *service) {

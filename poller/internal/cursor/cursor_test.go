@@ -1,30 +1,34 @@
 package cursor
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
+)
 
 func TestCursor(t *testing.T) {
 	t.Parallel()
 	scenario(t, "a full page says that there may be more", func(t *testing.T, r *reader) {
 		atEnd := r.fetch(1, 2, 3, 4)
-		expect(t, "atEnd", atEnd, false, "the page was full")
+		expect.Equal(t, "atEnd", atEnd, false, "the page was full")
 		r.expectPosition(4, "that is the last row")
 		atEnd = r.fetch(5)
-		expect(t, "atEnd", atEnd, true, "the page was short")
+		expect.Equal(t, "atEnd", atEnd, true, "the page was short")
 		r.expectPosition(5, "that is the last row")
 	})
 	scenario(t, "rows that did not fit are scanned again", func(t *testing.T, r *reader) {
 		r.SetSpans([]Span{from(1)}, true)
 		atEnd := r.RecordPage([]int64{4, 5, 6}, 1, 10)
-		expect(t, "atEnd", atEnd, false, "two rows are left")
+		expect.Equal(t, "atEnd", atEnd, false, "two rows are left")
 		r.expectPosition(4, "only the first row was queued")
 		atEnd = r.RecordPage([]int64{5, 6}, 0, 10)
-		expect(t, "atEnd", atEnd, false, "two rows are left")
+		expect.Equal(t, "atEnd", atEnd, false, "two rows are left")
 		r.expectPosition(4, "no row was queued")
 	})
 	scenario(t, "the cursor returns from an id above the sequence", func(t *testing.T, r *reader) {
 		r.fetch(1, 3, 1000)
 		r.expectNeeds(needs{sequenceRead: true}, "there are gaps")
-		expect(t, "AboveSequence(1000)", r.AboveSequence(1000), false, "such a sequence has allocated the last row's id")
+		expect.Equal(t, "AboveSequence(1000)", r.AboveSequence(1000), false, "such a sequence has allocated the last row's id")
 		r.RecordSequence(3, nil)
 		r.expectPosition(3, "the sequence will allocate 4")
 		r.expectGaps([]Span{{2, 2}}, "ids above the position are not gaps")
@@ -51,13 +55,13 @@ func TestCursor(t *testing.T) {
 		r.prove(100)
 		r.expectWatermark(100, "no transaction is open")
 		setBack := r.RecordSequence(42, nil)
-		expect(t, "setBack", setBack, true, "the sequence was at 100")
+		expect.Equal(t, "setBack", setBack, true, "the sequence was at 100")
 		r.expectWatermark(0, "any id up to 42 may have been allocated again")
 		r.expectPosition(0, "any id up to 42 may have been allocated again")
 		r.expectGaps(nil, "nothing has been scanned")
 		for _, lastValue := range []int64{42, 43} {
 			setBack = r.RecordSequence(lastValue, nil)
-			expect(t, "setBack", setBack, false, "the sequence was set back only once")
+			expect.Equal(t, "setBack", setBack, false, "the sequence was set back only once")
 		}
 	})
 	scenario(t, "setting the sequence back is detected above the watermark too", func(_ *testing.T, r *reader) {
@@ -77,7 +81,7 @@ func TestCursor(t *testing.T) {
 			r.expectPosition(3, "rewinding only moves backwards")
 			r.expectWatermark(3, "it follows the position down")
 			r.expectGaps(nil, "ids above the position are not gaps")
-			expect(t, "NeedsSpans", r.NeedsSpans(), true, "the known spans begin at the old position")
+			expect.Equal(t, "NeedsSpans", r.NeedsSpans(), true, "the known spans begin at the old position")
 		}
 	})
 }
@@ -98,15 +102,15 @@ func TestPageSize(t *testing.T) {
 	} {
 		c := New(50, 300, false)
 		c.SetSpans([]Span{from(1)}, true)
-		expect(t, "page size", c.PageSize(), 50, "that is the initial size")
+		expect.Equal(t, "page size", c.PageSize(), 50, "that is the initial size")
 		for _, f := range fetches {
 			ids := make([]int64, f.rows)
 			for i := range ids {
 				ids[i] = c.Position() + 1 + int64(i)
 			}
 			c.RecordPage(ids, f.taken, f.limit)
-			expect(t, "page size", c.PageSize(), f.size, name)
-			expect(t, "expected rows", c.ExpectedRows(f.size), f.expected, name)
+			expect.Equal(t, "page size", c.PageSize(), f.size, name)
+			expect.Equal(t, "expected rows", c.ExpectedRows(f.size), f.expected, name)
 		}
 	}
 }

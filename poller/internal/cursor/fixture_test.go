@@ -2,8 +2,9 @@ package cursor
 
 import (
 	"math"
-	"slices"
 	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // fullPage is the row limit of a [reader]'s fetches.
@@ -45,17 +46,17 @@ func (r *reader) prove(lastValue int64, holders ...string) {
 
 func (r *reader) expectPosition(want int64, why string) {
 	r.t.Helper()
-	expect(r.t, "position", r.Position(), want, why)
+	expect.Equal(r.t, "position", r.Position(), want, why)
 }
 
 func (r *reader) expectWatermark(want int64, why string) {
 	r.t.Helper()
-	expect(r.t, "watermark", r.SafeWatermark(), want, why)
+	expect.Equal(r.t, "watermark", r.SafeWatermark(), want, why)
 }
 
 func (r *reader) expectGaps(want []Span, why string) {
 	r.t.Helper()
-	expectList(r.t, "gaps", r.Gaps(), want, why)
+	expect.List(r.t, "gaps", r.Gaps(), want, why)
 }
 
 // needs lists the statements that would advance the watermark.
@@ -63,19 +64,5 @@ type needs struct{ fetch, sequenceRead bool }
 
 func (r *reader) expectNeeds(want needs, why string) {
 	r.t.Helper()
-	expect(r.t, "needs", needs{r.NeedsFetch(), r.NeedsSequenceRead()}, want, why)
-}
-
-func expect[T comparable](t *testing.T, what string, got, want T, why string) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s = %+v, want %+v: %s", what, got, want, why)
-	}
-}
-
-func expectList[T comparable](t *testing.T, what string, got, want []T, why string) {
-	t.Helper()
-	if !slices.Equal(got, want) {
-		t.Errorf("%s = %v, want %v: %s", what, got, want, why)
-	}
+	expect.Equal(r.t, "needs", needs{r.NeedsFetch(), r.NeedsSequenceRead()}, want, why)
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // TestGaps compares the gaps with the set of ids that have not been seen.
@@ -92,13 +94,13 @@ func TestManyGapsAreMerged(t *testing.T) {
 
 			got := r.Gaps()
 			last := int64(2*tc.gaps - 1)
-			expect(t, "number of ranges", len(got), tc.fetched, name)
-			expect(t, "extent of the ranges", Span{got[0].First, got[len(got)-1].Last}, Span{1, last}, "no gap may be lost")
+			expect.Equal(t, "number of ranges", len(got), tc.fetched, name)
+			expect.Equal(t, "extent of the ranges", Span{got[0].First, got[len(got)-1].Last}, Span{1, last}, "no gap may be lost")
 			want := []int64{1, 3, last}
 			if tc.repeated {
 				want = []int64{1, 2, 3, last}
 			}
-			expectList(t, "late commits", r.LateCommits([]int64{1, 2, 3, 4, last}), want, name)
+			expect.List(t, "late commits", r.LateCommits([]int64{1, 2, 3, 4, last}), want, name)
 		})
 	}
 }
@@ -109,12 +111,12 @@ func TestLastingGap(t *testing.T) {
 	r.fetch(2, 4)
 	for _, gap := range []int64{1, 3} {
 		for range lastingGapFetches {
-			expect(t, "HasLastingGap", r.HasLastingGap(), false, "the lowest gap may be a commit in progress")
+			expect.Equal(t, "HasLastingGap", r.HasLastingGap(), false, "the lowest gap may be a commit in progress")
 			r.fetch()
 		}
-		expect(t, "HasLastingGap", r.HasLastingGap(), true, "the lowest gap has survived many fetches")
+		expect.Equal(t, "HasLastingGap", r.HasLastingGap(), true, "the lowest gap has survived many fetches")
 		r.FillGaps([]int64{gap})
 		r.fetch()
 	}
-	expect(t, "HasLastingGap", r.HasLastingGap(), false, "all gaps are filled")
+	expect.Equal(t, "HasLastingGap", r.HasLastingGap(), false, "all gaps are filled")
 }

@@ -1,6 +1,10 @@
 package cursor
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
+)
 
 func TestFetchOfUnmarkedSpans(t *testing.T) {
 	t.Parallel()
@@ -34,11 +38,11 @@ func TestFetchOfUnmarkedSpans(t *testing.T) {
 		scenario(t, name, func(t *testing.T, r *reader) {
 			r.SetSpans(tc.spans, tc.complete)
 			atEnd := r.fetch(tc.fetched...)
-			expect(t, "atEnd", atEnd, tc.atEnd, name)
+			expect.Equal(t, "atEnd", atEnd, tc.atEnd, name)
 			r.expectPosition(tc.position, name)
 			r.expectGaps(tc.gaps, name)
-			expectList(t, "spans", r.Spans(), tc.left, name)
-			expect(t, "NeedsSpans", r.NeedsSpans(), tc.needsSpans, name)
+			expect.List(t, "spans", r.Spans(), tc.left, name)
+			expect.Equal(t, "NeedsSpans", r.NeedsSpans(), tc.needsSpans, name)
 		})
 	}
 }
@@ -50,12 +54,12 @@ func TestMarks(t *testing.T) {
 	r.RecordMark(2)
 	r.RecordMark(4)
 	r.expectGaps([]Span{{1, 1}, {3, 3}}, "a fetch would repeat the marked event 2")
-	expect(t, "NeedsSpans", r.NeedsSpans(), false, "no id above the position was marked")
+	expect.Equal(t, "NeedsSpans", r.NeedsSpans(), false, "no id above the position was marked")
 	r.RecordMark(5)
-	expect(t, "NeedsSpans", r.NeedsSpans(), true, "a fetch would repeat the marked event 5")
+	expect.Equal(t, "NeedsSpans", r.NeedsSpans(), true, "a fetch would repeat the marked event 5")
 	r.fetch()
 	r.ForgetSpans()
-	expect(t, "NeedsSpans", r.NeedsSpans(), true, "the spans were forgotten")
+	expect.Equal(t, "NeedsSpans", r.NeedsSpans(), true, "the spans were forgotten")
 }
 
 func TestTail(t *testing.T) {
@@ -74,8 +78,8 @@ func TestTail(t *testing.T) {
 		var c Cursor
 		c.SetSpans(tc.spans, true)
 		after, ok := c.Tail()
-		expect(t, "ok", ok, tc.ok, name)
-		expect(t, "after", after, tc.after, name)
+		expect.Equal(t, "ok", ok, tc.ok, name)
+		expect.Equal(t, "after", after, tc.after, name)
 	}
 }
 
@@ -87,6 +91,6 @@ func TestUnion(t *testing.T) {
 		"overlapping spans are merged":   {[]Span{{1, 3}, {2, 4}}, []Span{{1, 4}}},
 		"a span within another vanishes": {[]Span{from(1), {2, 4}}, []Span{from(1)}},
 	} {
-		expectList(t, "union", Union(tc.spans), tc.want, name)
+		expect.List(t, "union", Union(tc.spans), tc.want, name)
 	}
 }

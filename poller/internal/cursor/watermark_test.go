@@ -3,6 +3,8 @@ package cursor
 import (
 	"slices"
 	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestWatermark(t *testing.T) {
@@ -21,7 +23,7 @@ func TestWatermark(t *testing.T) {
 		r.fetch()
 		r.expectWatermark(3, "id 2 was rolled back")
 		r.expectNeeds(needs{}, "the proof is complete")
-		expectList(t, "late commits", r.LateCommits([]int64{2}), nil, "gaps below the watermark are dropped")
+		expect.List(t, "late commits", r.LateCommits([]int64{2}), nil, "gaps below the watermark are dropped")
 	})
 	scenario(t, "it waits for every transaction that held the sequence, and for no other", func(_ *testing.T, r *reader) {
 		r.fetch(10)
@@ -51,7 +53,7 @@ func TestWatermark(t *testing.T) {
 			r.RecordSequence(10, nil)
 			r.Rewind(to)
 			r.expectWatermark(min(to, 5), "no fetch has confirmed id 8")
-			expect(t, "NeedsFetch", r.NeedsFetch(), to >= 8, "the proof for id 8 needs a position of 8")
+			expect.Equal(t, "NeedsFetch", r.NeedsFetch(), to >= 8, "the proof for id 8 needs a position of 8")
 			r.fetch()
 			r.expectWatermark(want, "the proof for id 8 needs a position of 8")
 		}
@@ -70,10 +72,10 @@ func TestSlowTransaction(t *testing.T) {
 		r.fetch(5, 7)
 		for _, slow := range []string{"old", "night"} {
 			for range slowAfterReads {
-				expectList(t, "slow holders", r.SlowHolders(), nil, "the proof has not waited long")
+				expect.List(t, "slow holders", r.SlowHolders(), nil, "the proof has not waited long")
 				r.prove(9, "old", "night")
 			}
-			expectList(t, "slow holders", r.SlowHolders(), []string{slow}, "the proof waits only for that one")
+			expect.List(t, "slow holders", r.SlowHolders(), []string{slow}, "the proof waits only for that one")
 			r.Detach(xids)
 			r.expectNeeds(needs{fetch: true}, "the proof no longer waits for any transaction")
 			r.fetch()
@@ -82,7 +84,7 @@ func TestSlowTransaction(t *testing.T) {
 	}
 	scenario(t, "the gaps of detached transactions are not fetched", func(t *testing.T, r *reader) {
 		detachBoth(t, r)
-		expectList(t, "detached", slices.Sorted(slices.Values(r.Detached())), []string{"100", "101"}, "both are open")
+		expect.List(t, "detached", slices.Sorted(slices.Values(r.Detached())), []string{"100", "101"}, "both are open")
 		r.expectGaps(nil, "only detached transactions can fill them")
 		r.expectNeeds(needs{}, "no proof waits for a detached transaction")
 		r.expectWatermark(0, "old can still commit any id")
@@ -99,7 +101,7 @@ func TestSlowTransaction(t *testing.T) {
 		r.fetch()
 		r.expectWatermark(7, "both transactions have ended")
 		r.expectNeeds(needs{}, "both transactions have ended")
-		expectList(t, "late commits", r.LateCommits([]int64{3, 6}), nil, "gaps below the watermark are dropped")
+		expect.List(t, "late commits", r.LateCommits([]int64{3, 6}), nil, "gaps below the watermark are dropped")
 	})
 	scenario(t, "a second end before the fetch keeps the gaps of the first open", func(t *testing.T, r *reader) {
 		detachBoth(t, r)
@@ -114,7 +116,7 @@ func TestSlowTransaction(t *testing.T) {
 		}
 		r.RecordSequence(2, nil)
 		r.RecordSequence(3, []string{"new"})
-		expectList(t, "slow holders", r.SlowHolders(), nil, "new has only just begun")
+		expect.List(t, "slow holders", r.SlowHolders(), nil, "new has only just begun")
 	})
 	scenario(t, "a transaction that is open when the sequence is set back may hold any id", func(_ *testing.T, r *reader) {
 		r.RecordSequence(100, nil)

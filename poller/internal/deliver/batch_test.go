@@ -7,6 +7,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -43,7 +44,7 @@ func TestWhichEventsShareACall(t *testing.T) {
 		check := func(w *worker, want string) {
 			w.run(w.row(100), w.row(101), w.row(102, tc.third...))
 			w.expectCalls(want, name)
-			expect(w.t, "outcomes", len(w.outcomes), 3, "each event needs one")
+			expect.Equal(w.t, "outcomes", len(w.outcomes), 3, "each event needs one")
 		}
 		scenario(t, "batch: "+name, func(_ *testing.T, w *worker) {
 			w.takeBatches()
@@ -65,7 +66,7 @@ func TestBatches(t *testing.T) {
 		w.expectCalls("[100 200 201 202 300 301]", "all events were ready")
 		w.expectOutcomes(dispatch.Delivered, 100, 200)
 		w.expectOutcomes(dispatch.Retry, 201, 300)
-		expect(t, "reported events", fmt.Sprint(w.reported), "[201 300]", "those have failed")
+		expect.Equal(t, "reported events", fmt.Sprint(w.reported), "[201 300]", "those have failed")
 	})
 	scenario(t, "the events after an undecodable one wait for its outcome", func(_ *testing.T, w *worker) {
 		w.takeBatches()

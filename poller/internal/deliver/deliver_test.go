@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -38,8 +39,8 @@ func TestSingleEvents(t *testing.T) {
 		w.expectCalls("100 101", "the failure blocks event 102")
 		w.expectOutcomes(dispatch.Delivered, 100)
 		w.expectOutcomes(dispatch.Retry, 101)
-		expect(t, "reported events", fmt.Sprint(w.reported), "[101]", "only that one has failed")
-		expect(t, "result is shared", w.outcomes[100] == queue.Delivered, true, "a plain success must not allocate")
+		expect.Equal(t, "reported events", fmt.Sprint(w.reported), "[101]", "only that one has failed")
+		expect.Equal(t, "result is shared", w.outcomes[100] == queue.Delivered, true, "a plain success must not allocate")
 		w.expectWake(false, "it has nothing to do before the settlements")
 	})
 	scenario(t, "Report is optional", func(_ *testing.T, w *worker) {
@@ -52,21 +53,21 @@ func TestSingleEvents(t *testing.T) {
 		w.handle = func(int64) dispatch.Outcome { return dispatch.Outcome{Kind: dispatch.Delivered, Receipt: true} }
 		w.run(w.row(100))
 		w.expectOutcomes(dispatch.Delivered, 100)
-		expect(t, "Receipt", w.outcomes[100].Receipt, true, "the settler must delete the receipt")
+		expect.Equal(t, "Receipt", w.outcomes[100].Receipt, true, "the settler must delete the receipt")
 	})
 	scenario(t, "an unwanted event reaches no handler, and is a dead letter if it was owed", func(t *testing.T, w *worker) {
 		w.run(w.row(100, unwanted, owed), w.row(200, unwanted, retry), w.row(300, owed))
 		w.expectCalls("300", "the subscriber wants only that event")
 		w.expectOutcomes(dispatch.Dead, 100)
 		w.expectOutcomes(dispatch.Delivered, 200, 300)
-		expect(t, "stored error", w.outcomes[100].Error, roster.Unwanted, "operators must see the reason")
+		expect.Equal(t, "stored error", w.outcomes[100].Error, roster.Unwanted, "operators must see the reason")
 		w.expectLog(logLine{Message: "event_dead", EventID: 100})
 	})
 	scenario(t, "an undecodable event is a dead letter", func(t *testing.T, w *worker) {
 		w.run(w.row(100, undecodable), w.row(101))
 		w.expectCalls("101", "no handler can get event 100")
 		w.expectOutcomes(dispatch.Dead, 100)
-		expect(t, "Passed", w.outcomes[100].Passed, true, "the failure says nothing about the receiver")
+		expect.Equal(t, "Passed", w.outcomes[100].Passed, true, "the failure says nothing about the receiver")
 		w.expectLog(logLine{Message: "event_dead", EventID: 100})
 	})
 	scenario(t, "an unclaimed event is reported if it can be decoded", func(t *testing.T, w *worker) {
@@ -75,8 +76,8 @@ func TestSingleEvents(t *testing.T) {
 		w.run()
 		w.runner.ReportUnclaimed(w.row(100, unwanted, undecodable))
 		w.runner.ReportUnclaimed(w.row(101, unwanted, withPayload(`{"data": {}}`)))
-		expect(t, "unclaimed events", fmt.Sprint(ids), "[101]", "event 100 cannot be decoded")
-		expect(t, "NotEnvelopes", w.runner.NotEnvelopes(), 0, "no subscriber gets these payloads")
+		expect.Equal(t, "unclaimed events", fmt.Sprint(ids), "[101]", "event 100 cannot be decoded")
+		expect.Equal(t, "NotEnvelopes", w.runner.NotEnvelopes(), 0, "no subscriber gets these payloads")
 	})
 	scenario(t, "no goroutine is woken while no event can start", func(t *testing.T, w *worker) {
 		w.cfg.Owns = func() bool {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func ignoredIn(t *testing.T, payload []byte) []member {
@@ -87,12 +88,12 @@ func TestEnvelopeWarnings(t *testing.T) {
 			for id := range int64(maxWarnedTypes + 1) {
 				w.run(w.row(id, mistake, ofType(fmt.Sprint("Type", id))))
 			}
-			expect(t, "warnings", len(w.log), maxWarnedTypes, "publishers can invent any number of types")
+			expect.Equal(t, "warnings", len(w.log), maxWarnedTypes, "publishers can invent any number of types")
 		})
 	}
 	scenario(t, "payloads that are not envelopes are counted", func(t *testing.T, w *worker) {
 		w.run(w.row(1), w.row(2, withPayload("[]")), w.row(3, undecodable))
-		expect(t, "NotEnvelopes", w.runner.NotEnvelopes(), 1, "only event 2 is delivered whole")
+		expect.Equal(t, "NotEnvelopes", w.runner.NotEnvelopes(), 1, "only event 2 is delivered whole")
 	})
 }
 

@@ -21,6 +21,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -180,7 +181,7 @@ func (w *worker) expectCalls(want, why string) {
 	w.t.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	expect(w.t, "calls", strings.Join(w.calls, " "), want, why)
+	expect.Equal(w.t, "calls", strings.Join(w.calls, " "), want, why)
 }
 
 // expectOutcomes checks which events have reached the settler with an outcome of the given kind.
@@ -205,12 +206,5 @@ func (w *worker) expectLog(want ...logLine) {
 func (w *worker) expectWake(want bool, why string) {
 	w.t.Helper()
 	wakes := w.wakes.Swap(0)
-	expect(w.t, "loop was woken", wakes > 0, want, why)
-}
-
-func expect[T comparable](t *testing.T, what string, got, want T, why string) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s = %+v, want %+v: %s", what, got, want, why)
-	}
+	expect.Equal(w.t, "loop was woken", wakes > 0, want, why)
 }

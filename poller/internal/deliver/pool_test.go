@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestGoroutinePool(t *testing.T) {
@@ -82,8 +84,8 @@ func TestGoroutinePool(t *testing.T) {
 				synctest.Wait()
 			}
 			pool.stop()
-			expect(t, "jobs", done.Load(), 3, "each start runs one")
-			expect(t, "idle goroutines", pool.idle.Load(), 0, "each job has ended its goroutine")
+			expect.Equal(t, "jobs", done.Load(), 3, "each start runs one")
+			expect.Equal(t, "idle goroutines", pool.idle.Load(), 0, "each job has ended its goroutine")
 		})
 	})
 }

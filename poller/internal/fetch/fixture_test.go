@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/partition"
@@ -57,11 +58,11 @@ func scenarios(t *testing.T) scenario {
 	config := pgsession.Config(shared.db.Pool.Config().ConnConfig, "owner")
 	config.Tracer = shared.tracer
 	conn, err := pgx.ConnectConfig(t.Context(), config)
-	must(t, err)
+	expect.NoError(t, err)
 	t.Cleanup(func() { session.Close(t.Context(), conn) })
 	shared.conn = conn
 	_, err = eventsdb.New(conn).TuneSession(t.Context())
-	must(t, err)
+	expect.NoError(t, err)
 	return func(name string, test func(*testing.T, *fixture)) {
 		t.Run(name, func(t *testing.T) {
 			t.Run("named", func(t *testing.T) { test(t, newFixture(t, shared, "shop", "shop/mail")) })
@@ -81,7 +82,7 @@ func newFixture(t *testing.T, f fixture, group, subscriber string) *fixture {
 	origin := &queue.Origin{HandlerContext: t.Context()}
 	err := f.db.Pool.QueryRow(t.Context(), `UPDATE events.outbox_subscriber SET registration = 77 FROM events.outbox_meta m
 		RETURNING registration, m.namespace, m.tableoid::bigint`).Scan(&origin.Registration, &origin.Namespace, &origin.TableOID)
-	must(t, err)
+	expect.NoError(t, err)
 
 	sess := session.New(f.conn, int32(f.conn.PgConn().PID()), f.db.Pool, func(error) {})
 	t.Cleanup(sess.StartWatchdog(context.Background()))
@@ -122,10 +123,10 @@ func (f *fixture) exec(sql string) {
 func (f *fixture) set(name, value string) {
 	f.t.Helper()
 	_, err := f.conn.Exec(f.t.Context(), "SELECT set_config($1, $2, false)", name, value)
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	f.t.Cleanup(func() {
 		_, err := f.conn.Exec(context.Background(), "RESET "+name)
-		must(f.t, err)
+		expect.NoError(f.t, err)
 	})
 }
 
@@ -170,7 +171,7 @@ func (f *fixture) request(after int64) Request {
 func (f *fixture) page(req Request) Page {
 	f.t.Helper()
 	page, err := f.Page(f.t.Context(), req)
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	return page
 }
 
@@ -233,20 +234,6 @@ func describe(rows []*queue.Row) (list []string) {
 		list = append(list, strings.Join(append([]string{fmt.Sprint(r.ID)}, slices.Sorted(maps.Keys(flags))...), " "))
 	}
 	return list
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("error = %v, want none", err)
-	}
-}
-
-func wantEqual[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s = %+v, want %+v", what, got, want)
-	}
 }
 
 // wantList ends the test if it fails, so that later checks can index the list.

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
@@ -28,7 +29,7 @@ func (f *fixture) wantDue(want ...int64) {
 	var got []int64
 	err := f.db.Pool.QueryRow(f.t.Context(), `SELECT ARRAY(SELECT id FROM events.outbox WHERE next_retry_at <= now()
 		UNION SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at <= now() ORDER BY 1)`).Scan(&got)
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	wantList(f.t, "due retries", got, want...)
 }
 
@@ -48,26 +49,26 @@ func TestOwed(t *testing.T) {
 			return page
 		}
 		page := next(1)
-		wantEqual(t, "HasWaiting while all are due", page.HasWaiting, false)
-		wantEqual(t, "HasDead while all are due", page.HasDead, false)
+		expect.Equal(t, "HasWaiting while all are due", page.HasWaiting, false)
+		expect.Equal(t, "HasDead while all are due", page.HasDead, false)
 
 		f.owe(waiting, 3)
 		f.owe(dead, 4)
 		page = next(2)
-		wantEqual(t, "HasWaiting", page.HasWaiting, true)
-		wantEqual(t, "rounded NextIn", page.NextIn.Round(time.Hour), time.Hour)
-		wantEqual(t, "HasDead", page.HasDead, true)
+		expect.Equal(t, "HasWaiting", page.HasWaiting, true)
+		expect.Equal(t, "rounded NextIn", page.NextIn.Round(time.Hour), time.Hour)
+		expect.Equal(t, "HasDead", page.HasDead, true)
 	})
 	run("MakeDue ends the wait of the group's own retries, and counts them", func(t *testing.T, f *fixture) {
 		f.waitingRetries()
 		n, err := f.MakeDue(t.Context(), f.mail.Name, ample)
-		must(t, err)
+		expect.NoError(t, err)
 		f.wantDue(1, 2)
 		want := int64(3)
 		if f.Named {
 			want = 2
 		}
-		wantEqual(t, "count", n, want)
+		expect.Equal(t, "count", n, want)
 		f.FailEach(t, func() error {
 			_, err := f.MakeDue(t.Context(), f.mail.Name, ample)
 			return err
@@ -101,8 +102,8 @@ func TestOwed(t *testing.T) {
 				progress, progressed, err = f.Backfill(t.Context(), f.mail, 0, 2)
 				return err
 			})
-			wantEqual(t, fmt.Sprint("progress of step ", step), progress, want)
-			wantEqual(t, fmt.Sprint("progressed in step ", step), progressed, step < 2)
+			expect.Equal(t, fmt.Sprint("progress of step ", step), progress, want)
+			expect.Equal(t, fmt.Sprint("progressed in step ", step), progressed, step < 2)
 		}
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/cursor"
 )
 
@@ -35,10 +36,10 @@ func TestTail(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			after, lateIDs, ok := Request{Spans: c.spans, Gaps: c.gaps, Limit: 3}.Tail()
-			wantEqual(t, "ok", ok, c.ok)
+			expect.Equal(t, "ok", ok, c.ok)
 			wantList(t, "lateIDs", lateIDs, c.lateIDs...)
 			if ok {
-				wantEqual(t, "after", after, 10)
+				expect.Equal(t, "after", after, 10)
 			}
 		})
 	}
@@ -46,8 +47,8 @@ func TestTail(t *testing.T) {
 
 func TestBytesPerRow(t *testing.T) {
 	t.Parallel()
-	wantEqual(t, "bytes for each of four rows", BytesPerRow(4, 100), 25)
-	wantEqual(t, "bytes for a single row, which may have any size", BytesPerRow(1, 100), math.MaxInt64)
+	expect.Equal(t, "bytes for each of four rows", BytesPerRow(4, 100), 25)
+	expect.Equal(t, "bytes for a single row, which may have any size", BytesPerRow(1, 100), math.MaxInt64)
 }
 
 func TestPage(t *testing.T) {
@@ -98,23 +99,23 @@ func TestPage(t *testing.T) {
 		wantList(t, "rows", describe(f.page(f.request(0)).Rows), want...)
 	})
 	run("a notice of a retry is reported once, and reveals a reset", func(t *testing.T, f *fixture) {
-		must(t, f.session.Listen(t.Context()))
-		wantEqual(t, "ListensForRetries", f.ListensForRetries(), true)
+		expect.NoError(t, f.session.Listen(t.Context()))
+		expect.Equal(t, "ListensForRetries", f.ListensForRetries(), true)
 		notify := func() {
 			_, err := f.conn.Exec(t.Context(), "NOTIFY "+pgnames.RetryChannel)
-			must(t, err)
+			expect.NoError(t, err)
 		}
 		notify()
 		f.FailAt(1)
 		page, _ := f.Page(t.Context(), f.request(0))
-		wantEqual(t, "Retried of a failed fetch", page.Retried, false)
-		wantEqual(t, "Retried of the next page", f.page(f.request(0)).Retried, true)
-		wantEqual(t, "Retried of a later page", f.page(f.request(0)).Retried, false)
+		expect.Equal(t, "Retried of a failed fetch", page.Retried, false)
+		expect.Equal(t, "Retried of the next page", f.page(f.request(0)).Retried, true)
+		expect.Equal(t, "Retried of a later page", f.page(f.request(0)).Retried, false)
 
 		f.exec("DELETE FROM events.outbox_subscriber")
 		notify()
 		_, err := f.Page(t.Context(), f.request(0))
-		wantEqual(t, "error after a reset", err, ErrReset)
+		expect.Equal(t, "error after a reset", err, ErrReset)
 	})
 	run("a fetch fails if a proxy has moved the connection", func(t *testing.T, f *fixture) {
 		f.session.Pinned = pgsession.QueryFunc(func(context.Context, string, []any) (pgx.Rows, error) {
@@ -129,7 +130,7 @@ func TestPage(t *testing.T) {
 		f.insert(order, 1, 2)
 		rows := f.page(f.request(0)).Rows
 		wantList(t, "rows", describe(rows), "1", "2")
-		wantEqual(t, "address of the second name", unsafe.StringData(rows[1].EventType), unsafe.StringData(rows[0].EventType))
+		expect.Equal(t, "address of the second name", unsafe.StringData(rows[1].EventType), unsafe.StringData(rows[0].EventType))
 	})
 	run("a column that cannot be decoded fails the page", func(t *testing.T, f *fixture) {
 		f.insert(order, 1)

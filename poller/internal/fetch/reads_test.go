@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -16,13 +17,13 @@ func TestReads(t *testing.T) {
 		f.insert(order, 3)
 		for name, read := range f.reads() {
 			rows := despiteFaults(f, func() ([]*queue.Row, error) { return read(ample) })
-			wantEqual(t, name+": queries", len(f.queries), 1)
+			expect.Equal(t, name+": queries", len(f.queries), 1)
 			wantList(t, name+": rows", describe(rows), "3")
-			wantEqual(t, name+": aggregate", rows[0].Aggregate, order)
-			wantEqual(t, name+": type", rows[0].EventType, "Placed")
-			wantEqual(t, name+": payload", string(rows[0].Payload), "3")
-			wantEqual(t, name+": time", rows[0].OccurredAt.Time.UTC(), noon)
-			wantEqual(t, name+": origin", rows[0].Origin, f.Origin)
+			expect.Equal(t, name+": aggregate", rows[0].Aggregate, order)
+			expect.Equal(t, name+": type", rows[0].EventType, "Placed")
+			expect.Equal(t, name+": payload", string(rows[0].Payload), "3")
+			expect.Equal(t, name+": time", rows[0].OccurredAt.Time.UTC(), noon)
+			expect.Equal(t, name+": origin", rows[0].Origin, f.Origin)
 		}
 	})
 	run("payloads end once their uncompressed size has exceeded the budget", func(t *testing.T, f *fixture) {
@@ -30,7 +31,7 @@ func TestReads(t *testing.T) {
 		f.exec("UPDATE events.outbox SET payload = to_jsonb(repeat('x', 9998))") // 10,000 bytes of JSON
 		for name, read := range f.reads() {
 			rows, err := read(20_000)
-			must(t, err)
+			expect.NoError(t, err)
 			wantList(t, name+": rows", describe(rows), "1", "2", "3", "4 without payload")
 		}
 	})
@@ -39,7 +40,7 @@ func TestReads(t *testing.T) {
 		f.mark(1, 3)
 		f.owe(waiting, 3)
 		rows, err := f.ByID(t.Context(), []roster.Subscriber{f.mail}, []int64{1, 2, 4}, ample)
-		must(t, err)
+		expect.NoError(t, err)
 		wantList(t, "rows", describe(rows), "1 marked", "2", "4 blocked")
 	})
 	run("Reload reads each lane from its own position", func(t *testing.T, f *fixture) {
@@ -48,13 +49,13 @@ func TestReads(t *testing.T) {
 		f.mark(1, 2, 4)
 		f.owe(due, 1, 4)
 		lanes, err := f.Reload(t.Context(), f.mail, []queue.Reload{{Key: user}, {Key: order, From: 3}}, 0, 2, ample)
-		must(t, err)
+		expect.NoError(t, err)
 		wantList(t, "rows of the lane that begins with a retry", describe(lanes[0].Rows), "4 due marked owed")
-		wantEqual(t, "attempts of that retry", lanes[0].Rows[0].RetryCount, 3)
-		wantEqual(t, "that lane is blocked", lanes[0].Blocked, false)
+		expect.Equal(t, "attempts of that retry", lanes[0].Rows[0].RetryCount, 3)
+		expect.Equal(t, "that lane is blocked", lanes[0].Blocked, false)
 		wantList(t, "rows of the lane behind a retry", describe(lanes[1].Rows), "3", "5")
-		wantEqual(t, "aggregate of those rows", lanes[1].Rows[0].Aggregate, order)
-		wantEqual(t, "the lane behind a retry is blocked", lanes[1].Blocked, true)
+		expect.Equal(t, "aggregate of those rows", lanes[1].Rows[0].Aggregate, order)
+		expect.Equal(t, "the lane behind a retry is blocked", lanes[1].Blocked, true)
 	})
 	run("Unmarked is complete unless its limit may have cut off a range", func(t *testing.T, f *fixture) {
 		f.insert(order, 1, 2, 3, 4, 5)
@@ -64,7 +65,7 @@ func TestReads(t *testing.T) {
 		unread := despiteFaults(f, func() ([]Unread, error) { return f.Unmarked(t.Context(), positions, 2) })
 		for i, want := range []Unread{{nil, true}, {spans(1, 1, 3, 3), false}, {spans(3, 3, 5, last), true}} {
 			wantList(t, fmt.Sprint("ranges after ", positions[i].After), unread[i].Spans, want.Spans...)
-			wantEqual(t, fmt.Sprint("Complete after ", positions[i].After), unread[i].Complete, want.Complete)
+			expect.Equal(t, fmt.Sprint("Complete after ", positions[i].After), unread[i].Complete, want.Complete)
 		}
 	})
 }

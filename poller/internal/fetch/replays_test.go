@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/internal/lib/replays"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -37,8 +38,8 @@ func TestReplays(t *testing.T) {
 		f.BlockOnFailure = false
 		rows := despiteFaults(f, func() ([]*queue.Row, error) { return f.reload(ample) })
 		wantList(t, "actions", actionsOf(rows), "", "", first, second, first)
-		wantEqual(t, "the rows of one action share their origin", rows[2].Origin == rows[4].Origin, true)
-		wantEqual(t, "registration of a resent event", rows[2].Origin.Registration, f.Origin.Registration)
+		expect.Equal(t, "the rows of one action share their origin", rows[2].Origin == rows[4].Origin, true)
+		expect.Equal(t, "registration of a resent event", rows[2].Origin.Registration, f.Origin.Registration)
 	})
 	run("a role that may not read the actions gets the events, and asks only once", func(t *testing.T, f *fixture) {
 		f.insert(order, 1)
@@ -48,7 +49,7 @@ func TestReplays(t *testing.T) {
 		f.set("role", role)
 		for range 2 {
 			rows, err := f.reload(ample)
-			must(t, err)
+			expect.NoError(t, err)
 			wantList(t, "actions", actionsOf(rows), "")
 		}
 		wantList(t, "queries", f.queries, "ReloadLanes", "ReplaysOf", "ReloadLanes")

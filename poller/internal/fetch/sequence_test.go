@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestSequence(t *testing.T) {
@@ -15,27 +16,27 @@ func TestSequence(t *testing.T) {
 	run := scenarios(t)
 	run("a publisher holds the sequence until its transaction ends", func(t *testing.T, f *fixture) {
 		tx, err := f.db.Connect(t).Begin(t.Context())
-		must(t, err)
+		expect.NoError(t, err)
 		var id int64
 		var xid, holder string
 		err = tx.QueryRow(t.Context(), `SELECT nextval('events.outbox_id_seq'), pg_current_xact_id()::text, virtualtransaction
 			FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'virtualxid'`).Scan(&id, &xid, &holder)
-		must(t, err)
+		expect.NoError(t, err)
 
 		sequence, err := f.Sequence(t.Context())
-		must(t, err)
-		wantEqual(t, "LastValue", sequence.LastValue, id)
+		expect.NoError(t, err)
+		expect.Equal(t, "LastValue", sequence.LastValue, id)
 		wantList(t, "Holders", sequence.Holders, holder)
 		xids, err := f.Transactions(t.Context(), sequence.Holders)
-		must(t, err)
-		wantEqual(t, "transaction of the holder", xids[holder], xid)
+		expect.NoError(t, err)
+		expect.Equal(t, "transaction of the holder", xids[holder], xid)
 		ended, err := f.Ended(t.Context(), []string{xid})
-		must(t, err)
+		expect.NoError(t, err)
 		wantList(t, "ended transactions before the commit", ended)
 
-		must(t, tx.Commit(t.Context()))
+		expect.NoError(t, tx.Commit(t.Context()))
 		ended, err = f.Ended(t.Context(), []string{xid})
-		must(t, err)
+		expect.NoError(t, err)
 		wantList(t, "ended transactions", ended, xid)
 	})
 	run("only holders count as waiting to notify", func(t *testing.T, f *fixture) {
@@ -45,8 +46,8 @@ func TestSequence(t *testing.T) {
 			return f.conn.Query(ctx, locks)
 		}))
 		sequence, err := f.Sequence(t.Context())
-		must(t, err)
+		expect.NoError(t, err)
 		wantList(t, "Holders", sequence.Holders, "waiter")
-		wantEqual(t, "Notifying", sequence.Notifying, 1)
+		expect.Equal(t, "Notifying", sequence.Notifying, 1)
 	})
 }

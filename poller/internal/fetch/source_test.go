@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -36,7 +37,7 @@ func TestStates(t *testing.T) {
 			if !errors.Is(err, c.err) {
 				t.Errorf("error = %v, want %v", err, c.err)
 			}
-			wantEqual(t, "states", len(states), c.states)
+			expect.Equal(t, "states", len(states), c.states)
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/group/checkpoint"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestSweep(t *testing.T) {
@@ -17,7 +18,7 @@ func TestSweep(t *testing.T) {
 		f.owe(waiting, 5)
 		slice := despiteFaults(f, func() (Slice, error) { return f.Sweep(t.Context(), f.mail.Name, 1, 6, ample) })
 		wantList(t, "events", slice.Events, Unmarked{ID: 3, Aggregate: order, Type: "Placed"})
-		wantEqual(t, "Next at the end", slice.Next, checkpoint.BeforeAll)
+		expect.Equal(t, "Next at the end", slice.Next, checkpoint.BeforeAll)
 	})
 	run("a checkpoint takes missed ids back, and is forgotten if the sequence is behind it", func(t *testing.T, f *fixture) {
 		f.insert(order, 5)
@@ -25,14 +26,14 @@ func TestSweep(t *testing.T) {
 		checkpointAfter := func(change func() error) (ids string) {
 			f.FailEach(t, change)
 			err := f.db.Pool.QueryRow(t.Context(), "SELECT unread::text FROM events.outbox_subscriber").Scan(&ids)
-			must(t, err)
+			expect.NoError(t, err)
 			return ids
 		}
 		got := checkpointAfter(func() error { return f.ReopenCheckpoints(t.Context(), []int64{2}) })
-		wantEqual(t, "reopened checkpoint", got, "{[2,3),[6,)}")
+		expect.Equal(t, "reopened checkpoint", got, "{[2,3),[6,)}")
 		got = checkpointAfter(func() error { return f.ForgetCheckpoints(t.Context(), 5) })
-		wantEqual(t, "checkpoint if no id is reused", got, "{[2,3),[6,)}")
+		expect.Equal(t, "checkpoint if no id is reused", got, "{[2,3),[6,)}")
 		got = checkpointAfter(func() error { return f.ForgetCheckpoints(t.Context(), 4) })
-		wantEqual(t, "checkpoint if id 5 will be reused", got, "{(,)}")
+		expect.Equal(t, "checkpoint if id 5 will be reused", got, "{(,)}")
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -24,8 +25,8 @@ func TestUnreadablePayload(t *testing.T) {
 		for name, read := range f.reads() {
 			rows := despiteFaults(f, func() ([]*queue.Row, error) { return read(1000) })
 			wantList(t, name+": rows", describe(rows), "1 unreadable", "2", "3", "4 without payload")
-			wantEqual(t, name+": cause", errtext.SQLState(rows[0].Unreadable), errtext.UntranslatableCharacter)
-			wantEqual(t, name+": payload of event 3", string(rows[2].Payload), "3")
+			expect.Equal(t, name+": cause", errtext.SQLState(rows[0].Unreadable), errtext.UntranslatableCharacter)
+			expect.Equal(t, name+": payload of event 3", string(rows[2].Payload), "3")
 		}
 	})
 	run("a retry gets its payload only if it is due", func(t *testing.T, f *fixture) {
@@ -35,7 +36,7 @@ func TestUnreadablePayload(t *testing.T) {
 		f.makeUnreadable(1)
 		f.BlockOnFailure = false
 		rows, err := f.reload(ample)
-		must(t, err)
+		expect.NoError(t, err)
 		wantList(t, "rows", describe(rows), "1 unreadable", "2 due owed", "3 owed waiting without payload")
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/session"
 )
@@ -43,13 +44,13 @@ func TestHandover(t *testing.T) {
 			}
 			standby.expectToOwn(oneAttempt, "a nudge makes it try at once")
 			standby.expectLog("after the handover", "info owner")
-			expect(t, "the release was announced", g.notified(), true)
+			expect.MustEqual(t, "the release was announced", g.notified(), true)
 			owner.expectDisconnected()
 
 			var reported error
 			standby.OnFailure = func(err error) { reported = err }
 			standby.Abandon(t.Context(), standby.held, session.ErrSilent)
-			expect(t, "the failure that Abandon reports", reported, session.ErrSilent)
+			expect.MustEqual(t, "the failure that Abandon reports", reported, session.ErrSilent)
 			standby.expectLog("after Abandon", "warn owner_lost")
 			standby.expectDisconnected()
 		})
@@ -63,7 +64,7 @@ func TestAcquire(t *testing.T) {
 	simulate(t, db, "each group has a number and a lock of its own", func(t *testing.T, g *group) {
 		for number, name := range []string{"", "billing", "shipping"} {
 			g.name = name
-			expect(t, fmt.Sprintf("the number of group %q", name), g.owner(single).held.GroupNumber, int16(number))
+			expect.MustEqual(t, fmt.Sprintf("the number of group %q", name), g.owner(single).held.GroupNumber, int16(number))
 		}
 	})
 
@@ -75,9 +76,9 @@ func TestAcquire(t *testing.T) {
 			calls++
 			return nil
 		}
-		w.OnLockBusy = func() { expect(t, "StandBy precedes OnLockBusy", calls > 0, true) }
+		w.OnLockBusy = func() { expect.MustEqual(t, "StandBy precedes OnLockBusy", calls > 0, true) }
 		w.expectToStandBy(6*time.Second, "the lock is taken")
-		expect(t, "calls in six seconds", calls, 2)
+		expect.MustEqual(t, "calls in six seconds", calls, 2)
 	})
 
 	simulate(t, db, "a replica warns once each time that another setup keeps it out", func(_ *testing.T, g *group) {
@@ -128,14 +129,14 @@ func TestAcquire(t *testing.T) {
 			w := g.worker(m)
 			var busy bool
 			w.OnLockBusy = func() { busy = true }
-			expectError(t, w.acquire(oneAttempt), "in recovery")
-			expect(t, "OnLockBusy was called", busy, true)
+			expect.Error(t, w.acquire(oneAttempt), "in recovery")
+			expect.MustEqual(t, "OnLockBusy was called", busy, true)
 		}
 	})
 
 	simulate(t, db, "replicas cannot share on a server that computes other partitions", func(t *testing.T, g *group) {
 		g.replace("uuid_hash(uuid)", "int", "replaced($1) + 1")
-		expectError(t, g.worker(sharing).acquire(oneAttempt), "start all with --single")
+		expect.Error(t, g.worker(sharing).acquire(oneAttempt), "start all with --single")
 	})
 }
 
@@ -165,7 +166,7 @@ func TestFailedStatements(t *testing.T) {
 		w.FailAt(1)
 		w.release()
 		w.expectDisconnected()
-		expect(t, "a release was announced while the lock was held", g.notified(), false)
+		expect.MustEqual(t, "a release was announced while the lock was held", g.notified(), false)
 	})
 }
 
@@ -277,7 +278,7 @@ func TestDifferentSetupsTryAtOnce(t *testing.T) {
 func expectOneOwnerAndOneStandby(t *testing.T, db *pgtest.DB, when string) {
 	t.Helper()
 	workers, err := admin.FindWorkers(t.Context(), db.Pool)
-	must(t, err)
-	expect(t, "owners "+when, len(workers.Owners), 1)
-	expect(t, "standbys "+when, workers.Standbys, 1)
+	expect.NoError(t, err)
+	expect.MustEqual(t, "owners "+when, len(workers.Owners), 1)
+	expect.MustEqual(t, "standbys "+when, workers.Standbys, 1)
 }

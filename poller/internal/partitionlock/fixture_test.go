@@ -15,6 +15,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/session"
 )
@@ -48,7 +49,7 @@ func newName() string { return "g" + strings.ToLower(rand.Text()) }
 func (g *group) exec(sql string) {
 	g.t.Helper()
 	_, err := g.side.Exec(context.Background(), sql)
-	must(g.t, err)
+	expect.NoError(g.t, err)
 }
 
 // replace gives a built-in function another result, in the test's database and until the subtest
@@ -75,7 +76,7 @@ func (g *group) notified() bool {
 // secondKeys returns those of the advisory locks with a first key that a session holds in a mode.
 func (g *group) secondKeys(pid, firstKey int32, mode string) (keys []int32) {
 	g.t.Helper()
-	must(g.t, g.side.QueryRow(g.t.Context(), `SELECT array_agg(objid::int ORDER BY objid) FROM pg_locks
+	expect.NoError(g.t, g.side.QueryRow(g.t.Context(), `SELECT array_agg(objid::int ORDER BY objid) FROM pg_locks
 		WHERE locktype = 'advisory' AND pid = $1 AND classid::int = $2 AND mode = $3`, pid, firstKey, mode).Scan(&keys))
 	return keys
 }
@@ -139,7 +140,7 @@ func (w *worker) connect(ctx context.Context, db *pgtest.DB, m mode) (conn *pgx.
 	} else {
 		conn, err = pgx.ConnectConfig(ctx, pgsession.Config(config, pgnames.OwnerRole(w.Destination)))
 	}
-	must(w.t, err)
+	expect.NoError(w.t, err)
 	w.t.Cleanup(func() { session.Close(ctx, conn) })
 	w.conns = append(w.conns, conn)
 	return conn, nil
@@ -172,7 +173,7 @@ func (w *worker) release() { w.Release(w.t.Context(), w.held) }
 
 func (w *worker) expectToOwn(limit time.Duration, why string) {
 	w.t.Helper()
-	must(w.t, w.acquire(limit))
+	expect.NoError(w.t, w.acquire(limit))
 	if w.held == nil {
 		w.t.Fatalf("the worker is a standby after %s, want an owner: %s", limit, why)
 	}
@@ -180,7 +181,7 @@ func (w *worker) expectToOwn(limit time.Duration, why string) {
 
 func (w *worker) expectToStandBy(limit time.Duration, why string) {
 	w.t.Helper()
-	must(w.t, w.acquire(limit))
+	expect.NoError(w.t, w.acquire(limit))
 	if w.held != nil {
 		w.t.Fatalf("the worker is an owner within %s, want a standby: %s", limit, why)
 	}
@@ -201,26 +202,5 @@ func (w *worker) expectDisconnected() {
 		if !conn.IsClosed() {
 			w.t.Fatalf("connection %d is open, want it closed: the worker has no ownership", i+1)
 		}
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("error = %v, want none", err)
-	}
-}
-
-func expect[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Fatalf("%s = %v, want %v", what, got, want)
-	}
-}
-
-func expectError(t *testing.T, err error, text string) {
-	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), text) {
-		t.Fatalf("error = %v, want one with %q", err, text)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/session"
 )
@@ -51,8 +52,8 @@ func holdLock(t *testing.T, db *pgtest.DB, application string) *pgx.Conn {
 		t.Fatal(err)
 	}
 	got, err := eventsdb.New(conn).TryOwn(t.Context(), pgnames.OwnerLock)
-	must(t, err)
-	expect(t, "the new session has the lock", got.Owned, true)
+	expect.NoError(t, err)
+	expect.MustEqual(t, "the new session has the lock", got.Owned, true)
 	return conn
 }
 
@@ -89,7 +90,7 @@ func TestWarnsOnceOfEachSession(t *testing.T) {
 	release(second)
 	inspect(2)
 	_, err := eventsdb.New(second).TryOwn(t.Context(), pgnames.OwnerLock)
-	must(t, err)
+	expect.NoError(t, err)
 	inspect(3) // The lock was free in between, so this is a new problem.
 }
 
@@ -101,9 +102,9 @@ func TestInspection(t *testing.T) {
 		frozen := g.member()
 		healthy := g.member()
 		g.replace("clock_timestamp()", "timestamptz", "replaced() + interval '31s'")
-		must(t, healthy.TerminateStalled(t.Context()))
+		expect.NoError(t, healthy.TerminateStalled(t.Context()))
 		healthy.worker.expectLog("of the healthy replica", "info owner, warn owner_stalled_terminated")
-		expect(t, "the frozen replica's session works", frozen.sess.Heartbeat(t.Context()) == nil, false)
+		expect.MustEqual(t, "the frozen replica's session works", frozen.sess.Heartbeat(t.Context()) == nil, false)
 	})
 
 	simulate(t, db, "a standby warns once if the owner delivers elsewhere", func(_ *testing.T, g *group) {
@@ -132,11 +133,11 @@ func TestWorkersSeeEachOtherAfterSetRole(t *testing.T) {
 	holdLock(t, db, "outbox/owner")
 	other := db.Connect(t)
 	holders, err := (&Elector{keys: pgnames.KeysOf(0)}).lockHolders(t.Context(), other)
-	must(t, err)
-	expect(t, "holders", len(holders), 1)
-	expect(t, "the holder is ours", holders[0].Ours, true)
-	expect(t, "the holder's idle time is visible", holders[0].IdleS > 0, true)
+	expect.NoError(t, err)
+	expect.MustEqual(t, "holders", len(holders), 1)
+	expect.MustEqual(t, "the holder is ours", holders[0].Ours, true)
+	expect.MustEqual(t, "the holder's idle time is visible", holders[0].IdleS > 0, true)
 	ended, err := session.AsLogin(t.Context(), other, (*eventsdb.Queries).TerminateSession, holders[0].Pid)
-	must(t, err)
-	expect(t, "the holder was terminated", ended, true)
+	expect.NoError(t, err)
+	expect.MustEqual(t, "the holder was terminated", ended, true)
 }

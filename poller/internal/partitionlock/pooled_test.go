@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/session"
 )
@@ -22,14 +23,14 @@ func TestPooledWorker(t *testing.T) {
 		w := g.owner(pooled)
 		time.Sleep(1200 * time.Millisecond)
 		keys := pgnames.KeysOf(w.held.GroupNumber)
-		expect(t, "ownership locks", len(g.secondKeys(w.held.PID, keys.Owner, "ExclusiveLock")), 1)
-		expect(t, "locks against workers of schema 10", len(g.secondKeys(w.held.PID, keys.Owner, "ShareLock")), 1)
-		expect(t, "subscribers' locks", len(g.secondKeys(w.held.PID, pgnames.SubscriberLock, "ShareLock")), 2)
+		expect.MustEqual(t, "ownership locks", len(g.secondKeys(w.held.PID, keys.Owner, "ExclusiveLock")), 1)
+		expect.MustEqual(t, "locks against workers of schema 10", len(g.secondKeys(w.held.PID, keys.Owner, "ShareLock")), 1)
+		expect.MustEqual(t, "subscribers' locks", len(g.secondKeys(w.held.PID, pgnames.SubscriberLock, "ShareLock")), 2)
 		var programs []int32
 		for _, conn := range w.conns {
 			programs = append(programs, g.secondKeys(int32(conn.PgConn().PID()), keys.Program, "ShareLock")...)
 		}
-		expect(t, "the programs that its sessions advertise", fmt.Sprint(programs), "[7]")
+		expect.MustEqual(t, "the programs that its sessions advertise", fmt.Sprint(programs), "[7]")
 	})
 
 	simulate(t, db, "a standby leaves no connection idle, which a pooler might close", func(t *testing.T, g *group) {
@@ -38,7 +39,7 @@ func TestPooledWorker(t *testing.T) {
 		used := make(map[*pgx.Conn]bool)
 		w.afterStatement = func(conn *pgx.Conn) { used[conn] = true }
 		w.expectToStandBy(3*tryInterval, "the lock is taken")
-		expect(t, "connections in use", len(used), 3)
+		expect.MustEqual(t, "connections in use", len(used), 3)
 	})
 
 	simulate(t, db, "it needs three connections", func(t *testing.T, g *group) {
@@ -50,7 +51,7 @@ func TestPooledWorker(t *testing.T) {
 			}
 			return connect(ctx)
 		}
-		expectError(t, w.acquire(oneAttempt), "too many clients")
+		expect.Error(t, w.acquire(oneAttempt), "too many clients")
 		w.expectDisconnected()
 	})
 
@@ -63,7 +64,7 @@ func TestPooledWorker(t *testing.T) {
 				}
 			}
 		}
-		expect(t, "a failure is reported", w.acquire(oneAttempt) != nil, true)
+		expect.MustEqual(t, "a failure is reported", w.acquire(oneAttempt) != nil, true)
 		w.expectDisconnected()
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/session"
@@ -26,21 +27,21 @@ func (g *group) member() member {
 	sess := session.New(w.held.Conn, w.held.PID, nil, nil)
 	g.t.Cleanup(sess.StartWatchdog(context.Background()))
 	m := member{w.NewReplica(w.held, sess), g, w, sess}
-	must(g.t, m.Join(g.t.Context()))
+	expect.NoError(g.t, m.Join(g.t.Context()))
 	return m
 }
 
 func (m member) members(leader bool) Membership {
 	m.t.Helper()
 	membership, err := m.Members(m.t.Context(), leader)
-	must(m.t, err)
+	expect.NoError(m.t, err)
 	return membership
 }
 
 func (m member) expectToTake(candidates partition.Set, limit int, want partition.Set, why string) {
 	m.t.Helper()
 	got, err := m.Acquire(m.t.Context(), candidates, limit)
-	must(m.t, err)
+	expect.NoError(m.t, err)
 	if got != want {
 		m.t.Fatalf("partitions taken = %v, want %v: %s", got.Numbers(), want.Numbers(), why)
 	}
@@ -48,8 +49,8 @@ func (m member) expectToTake(candidates partition.Set, limit int, want partition
 
 func (m member) give(partitions partition.Set) {
 	m.t.Helper()
-	must(m.t, m.Release(m.t.Context(), partitions))
-	expect(m.t, "the other replicas are notified of a release", m.notified(), true)
+	expect.NoError(m.t, m.Release(m.t.Context(), partitions))
+	expect.MustEqual(m.t, "the other replicas are notified of a release", m.notified(), true)
 }
 
 // locks counts the locks that stand for the member's partitions.
@@ -81,15 +82,15 @@ func TestPartitions(t *testing.T) {
 		a := g.member()
 		a.expectToTake(all, 64, all, "all are free")
 		a.give(0)
-		expect(t, "locks at first", a.locks(), 1)
+		expect.MustEqual(t, "locks at first", a.locks(), 1)
 		for range 2 {
 			a.give(0b11)
 			a.expectToTake(0b01, 1, 0b01, "it is free")
 			a.members(true)
-			expect(t, "locks for 63 partitions, with the shared one,", a.locks(), 64)
+			expect.MustEqual(t, "locks for 63 partitions, with the shared one,", a.locks(), 64)
 			a.expectToTake(0b10, 1, 0b10, "it is free")
 			a.members(true)
-			expect(t, "locks once it has all again", a.locks(), 1)
+			expect.MustEqual(t, "locks once it has all again", a.locks(), 1)
 		}
 	})
 
@@ -97,7 +98,7 @@ func TestPartitions(t *testing.T) {
 		a := g.member()
 		b := g.member()
 		b.expectToTake(0, 1, 0, "there is no candidate")
-		must(t, b.Leave(t.Context(), false))
+		expect.NoError(t, b.Leave(t.Context(), false))
 		a.expectToTake(all, 64, all, "all are free")
 		a.members(false)
 		b.expectToTake(all, 1, 0, "the other replica has all")
@@ -105,7 +106,7 @@ func TestPartitions(t *testing.T) {
 
 	simulate(t, db, "a release succeeds although the server rejects its NOTIFY", func(t *testing.T, g *group) {
 		g.replace("pg_notify(text, text)", "int", "1/0")
-		must(t, g.member().Release(t.Context(), 0))
+		expect.NoError(t, g.member().Release(t.Context(), 0))
 	})
 
 	simulate(t, db, "after a failed change the locks are unknown, so the session ends", func(t *testing.T, g *group) {
@@ -116,13 +117,13 @@ func TestPartitions(t *testing.T) {
 			err := changeLocksInEachWay(t.Context(), a.Replica)
 			failed := a.worker.Failed()
 			if failed == "" {
-				must(t, err)
+				expect.NoError(t, err)
 				return
 			}
 			t.Log("failed:", failed)
-			expectError(t, err, pgtest.ErrInjected.Error())
+			expect.Error(t, err, pgtest.ErrInjected.Error())
 			onlyListed := failed == "-- name: Members :one"
-			expect(t, "the session is usable", a.sess.Heartbeat(t.Context()) == nil, onlyListed)
+			expect.MustEqual(t, "the session is usable", a.sess.Heartbeat(t.Context()) == nil, onlyListed)
 			a.worker.release()
 		}
 	})
@@ -155,16 +156,16 @@ func TestMembers(t *testing.T) {
 		second := both[1]
 		expectView := func(whose string, got, want Membership) {
 			t.Helper()
-			expect(t, "the view of "+whose, fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want))
+			expect.MustEqual(t, "the view of "+whose, fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want))
 		}
 		leading := Membership{Rank: 0, Count: 2, Leader: true, Peers: []int32{second.sess.PID}}
 		expectView("the first to ask", first.members(false), leading)
 		expectView("the leader", first.members(true), leading)
 		expectView("the other", second.members(false), Membership{Rank: 1, Count: 2, Peers: []int32{first.sess.PID}})
 
-		must(t, first.Leave(t.Context(), true))
+		expect.NoError(t, first.Leave(t.Context(), true))
 		expectView("the one that stays", second.members(false), Membership{Rank: 0, Count: 1, Leader: true})
 		_, err := first.Members(t.Context(), false)
-		expectError(t, err, "no longer among them")
+		expect.Error(t, err, "no longer among them")
 	})
 }

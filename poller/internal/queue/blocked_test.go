@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestHeadOfLineBlocking(t *testing.T) {
@@ -220,8 +221,8 @@ func TestBlockedAggregatesUseBoundedMemory(t *testing.T) {
 	for i := range maxBlocked + 1 {
 		blocked.add(Aggregate{Type: strconv.Itoa(i)}, 5)
 	}
-	expect(t, "aggregates", len(blocked), maxBlocked, "further ones are left to the sweep")
+	expect.Equal(t, "aggregates", len(blocked), maxBlocked, "further ones are left to the sweep")
 	blocked.add(Aggregate{Type: "0"}, 4)
 	from, _ := blocked.take(Aggregate{Type: "0"})
-	expect(t, "first blocked id", from, 4, "a known aggregate is still updated")
+	expect.Equal(t, "first blocked id", from, 4, "a known aggregate is still updated")
 }

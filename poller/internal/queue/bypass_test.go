@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // throttleOneAggregate starts the adaptive rate limit, and leaves the refused aggregate 2 queued.
@@ -18,7 +19,7 @@ func (b *lanesFixture) throttleOneAggregate() {
 		b.endWith(b.startOne(), result)
 	}
 	b.expectStarts()
-	expect(b.t, "a timer is needed", !b.StartAt().IsZero(), true, "the throttled aggregate waits for the rate limit")
+	expect.Equal(b.t, "a timer is needed", !b.StartAt().IsZero(), true, "the throttled aggregate waits for the rate limit")
 }
 
 func TestBypass(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestCapacity(t *testing.T) {
@@ -123,8 +124,8 @@ func TestCapacity(t *testing.T) {
 	subtest(t, "only long queues limit the size of a page", func(t *testing.T) {
 		b := newLanesFixture(t, withRows(90))
 		b.offerAll(100, 101, 200, 201)
-		expect(t, "LaneCapacity", b.LaneCapacity(), 90, "most events open a new lane")
+		expect.Equal(t, "LaneCapacity", b.LaneCapacity(), 90, "most events open a new lane")
 		b.offerAll(102)
-		expect(t, "LaneCapacity", b.LaneCapacity(), 55, "two lanes can queue a third of the rows each, and have five")
+		expect.Equal(t, "LaneCapacity", b.LaneCapacity(), 55, "two lanes can queue a third of the rows each, and have five")
 	})
 }

@@ -1,6 +1,10 @@
 package queue
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
+)
 
 // A requeued event must be reloaded after an erasure. Otherwise the worker would keep sending the
 // erased event to a receiver that is throttling or unavailable.
@@ -20,10 +24,10 @@ func TestEachErasureUnloadsTheQueuesOnce(t *testing.T) {
 	b := newLanesFixture(t)
 	b.offerAll(100)
 	changed := b.NoteErasures(1)
-	expect(t, "changed", changed, true, "the counter was 0")
+	expect.Equal(t, "changed", changed, true, "the counter was 0")
 	b.offerAll(200)
 	changed = b.NoteErasures(1)
-	expect(t, "changed", changed, false, "the counter was 1 already")
+	expect.Equal(t, "changed", changed, false, "the counter was 1 already")
 	b.expectStarts(200)
 	b.expectReloads(100)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
@@ -206,7 +207,7 @@ func (b *lanesFixture) expectEmpty() {
 	b.t.Helper()
 	b.expectInFlight()
 	b.expectReloads()
-	expect(b.t, "lanes", len(b.byKey), 0, "an idle lane must not use memory")
+	expect.Equal(b.t, "lanes", len(b.byKey), 0, "an idle lane must not use memory")
 }
 
 func (b *lanesFixture) audit() {
@@ -243,18 +244,4 @@ func subtest(t *testing.T, name string, test func(*testing.T)) {
 		t.Parallel()
 		test(t)
 	})
-}
-
-func expect[T comparable](t *testing.T, what string, got, want T, why string) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s = %+v, want %+v: %s", what, got, want, why)
-	}
-}
-
-func expectList[T comparable](t *testing.T, what string, got, want []T, why string) {
-	t.Helper()
-	if !slices.Equal(got, want) {
-		t.Errorf("%s = %+v, want %+v: %s", what, got, want, why)
-	}
 }

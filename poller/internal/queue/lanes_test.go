@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestLanes(t *testing.T) {
@@ -23,7 +24,7 @@ func TestLanes(t *testing.T) {
 	subtest(t, "aggregates run side by side up to the concurrency", func(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offerAll(100, 200, 300, 400, 500, 600)
-		expect(t, "Startable", b.Startable(), 4, "there are four slots")
+		expect.Equal(t, "Startable", b.Startable(), 4, "there are four slots")
 		b.expectStarts(100, 200, 300, 400)
 		b.end(200, dispatch.Delivered)
 		b.expectStarts(500)
@@ -84,7 +85,7 @@ func TestLanes(t *testing.T) {
 		for id := int64(100); id <= 102; id++ {
 			b.expectStarts(id)
 			wakeLoop := b.end(id, dispatch.Delivered)
-			expect(t, "wakeLoop", wakeLoop, id == 102, "the loop must reload the lane after its last queued event")
+			expect.Equal(t, "wakeLoop", wakeLoop, id == 102, "the loop must reload the lane after its last queued event")
 		}
 	})
 	subtest(t, "after a complete reload new events are queued again", func(t *testing.T) {
@@ -134,8 +135,8 @@ func TestLanes(t *testing.T) {
 			{ID: 400, Aggregate: testKey(4)},
 			testRow(500, Pending),
 		})
-		expect(t, "taken", taken, 4, "event 400 needs its payload, but the deferred event 201 does not")
-		expect(t, "fresh", fresh, 1, "only event 101 is neither in flight, deferred nor a retry")
+		expect.Equal(t, "taken", taken, 4, "event 400 needs its payload, but the deferred event 201 does not")
+		expect.Equal(t, "fresh", fresh, 1, "only event 101 is neither in flight, deferred nor a retry")
 		b.expectInFlight(100, 101)
 		b.expectReloads(200)
 	})
@@ -160,7 +161,7 @@ func TestLanes(t *testing.T) {
 			}
 			b.offer(r)
 		}
-		expect(t, "Oldest", b.Oldest(), noon.Add(2*time.Hour), "the first event is owed, and the second has no time")
+		expect.Equal(t, "Oldest", b.Oldest(), noon.Add(2*time.Hour), "the first event is owed, and the second has no time")
 	})
 }
 
@@ -194,8 +195,8 @@ func TestSettlerGetsALaneInOrder(t *testing.T) {
 		})
 	}
 	handlers.Wait()
-	expect(t, "outcomes", len(settled), events, "each event has one")
-	expect(t, "outcomes are sorted", slices.IsSorted(settled), true, "they belong to one lane")
+	expect.Equal(t, "outcomes", len(settled), events, "each event has one")
+	expect.Equal(t, "outcomes are sorted", slices.IsSorted(settled), true, "they belong to one lane")
 }
 
 // This test is not parallel, because it counts the allocations of the whole process.

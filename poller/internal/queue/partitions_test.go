@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
@@ -41,9 +42,9 @@ func TestPartitions(t *testing.T) {
 		b.expectInFlight(100, 200)
 		b.expectStarts(200)
 		b.end(100, dispatch.Retry)
-		expect(t, "idle partitions", b.Idle(lost), partitionOf(3), "event 100 is not settled")
+		expect.Equal(t, "idle partitions", b.Idle(lost), partitionOf(3), "event 100 is not settled")
 		b.settleAs(100, dispatch.Retry, false)
-		expect(t, "idle partitions", b.Idle(lost), lost, "event 100 is settled")
+		expect.Equal(t, "idle partitions", b.Idle(lost), lost, "event 100 is settled")
 		b.expectReloads()
 	})
 	subtest(t, "a throttled event of a lost partition is left to the next holder", func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/flow"
 )
 
@@ -71,13 +72,13 @@ func TestRateLimits(t *testing.T) {
 		b := newLanesFixture(t, withOnePerSecond)
 		b.offerAll(100)
 		b.expectStarts(100)
-		expect(t, "Paced", b.taken[100].Paced, true, "the next call has to wait")
-		expect(t, "StartAt", b.StartAt(), time.Time{}, "no event waits")
+		expect.Equal(t, "Paced", b.taken[100].Paced, true, "the next call has to wait")
+		expect.Equal(t, "StartAt", b.StartAt(), time.Time{}, "no event waits")
 		b.offerAll(200)
 		b.expectStarts()
-		expect(t, "StartAt", b.StartAt().Sub(noon).Round(time.Second), time.Second, "one event may start each second")
+		expect.Equal(t, "StartAt", b.StartAt().Sub(noon).Round(time.Second), time.Second, "one event may start each second")
 		b.Pause(true)
-		expect(t, "StartAt", b.StartAt(), time.Time{}, "the subscriber is paused")
+		expect.Equal(t, "StartAt", b.StartAt(), time.Time{}, "the subscriber is paused")
 		b.Pause(false)
 		b.now = b.StartAt()
 		b.expectStarts(200)
@@ -94,7 +95,7 @@ func TestRateLimits(t *testing.T) {
 		b.offer(testRow(400, Due))
 		b.now = b.now.Add(time.Second)
 		retested := b.startOne()
-		expect(t, "next event", retested, 100, "its result shows whether all events share the limit")
+		expect.Equal(t, "next event", retested, 100, "its result shows whether all events share the limit")
 	})
 	subtest(t, "failures are reported as they are stored", func(t *testing.T) {
 		b := newLanesFixture(t)
@@ -105,11 +106,11 @@ func TestRateLimits(t *testing.T) {
 		refusal.Delay = time.Minute
 		b.endWith(200, refusal)
 		wakeLoop := b.endWith(300, throttled(time.Hour))
-		expect(t, "wakeLoop", wakeLoop, true, "the loop must set a timer for the end of the pause")
+		expect.Equal(t, "wakeLoop", wakeLoop, true, "the loop must set a timer for the end of the pause")
 		b.expectOutcomes(100, 300)
-		expect(t, "stored delay", b.outcomes[1].Result.Delay, time.Hour, "the receiver has asked for that pause")
+		expect.Equal(t, "stored delay", b.outcomes[1].Result.Delay, time.Hour, "the receiver has asked for that pause")
 		want := []dispatch.Outcome{throttled(0), *b.outcomes[1].Result}
-		expectList(t, "reports", b.reports, want, "event 200 is requeued without a delay, and 300 is stored")
+		expect.List(t, "reports", b.reports, want, "event 200 is requeued without a delay, and 300 is stored")
 	})
 }
 
@@ -126,7 +127,7 @@ func TestOpenBreaker(t *testing.T) {
 			b.wait()
 			b.expectStarts(300) // The first probe is the newest event.
 			wakeLoop := b.end(300, dispatch.Delivered)
-			expect(t, "wakeLoop", wakeLoop, true, "the loop must start the other events")
+			expect.Equal(t, "wakeLoop", wakeLoop, true, "the loop must start the other events")
 			b.expectStarts(100, 200)
 		})
 	}
@@ -165,22 +166,22 @@ func TestOpenBreaker(t *testing.T) {
 			}
 		}
 		b.openBreaker(ambiguous)
-		expectList(t, "recalls", b.TakeRecalls(), nil, "the failure may not be committed")
+		expect.List(t, "recalls", b.TakeRecalls(), nil, "the failure may not be committed")
 		b.settleAs(100, dispatch.Retry, true)
-		expectList(t, "recalls", b.TakeRecalls(), []flow.Recall{{ID: 100, Failures: 1}}, "the failure is committed")
-		expectList(t, "recalls", b.TakeRecalls(), nil, "the recall has been taken")
+		expect.List(t, "recalls", b.TakeRecalls(), []flow.Recall{{ID: 100, Failures: 1}}, "the failure is committed")
+		expect.List(t, "recalls", b.TakeRecalls(), nil, "the recall has been taken")
 	})
 	subtest(t, "retries are loaded during a partial outage only if none is left to probe with", func(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offer(testRow(100, Due))
-		expect(t, "WantsRetries", b.WantsRetries(), true, "the receiver is available")
+		expect.Equal(t, "WantsRetries", b.WantsRetries(), true, "the receiver is available")
 		b.Discard()
 		b.openBreaker(ambiguous)
-		expect(t, "WantsRetries", b.WantsRetries(), true, "no retry is in memory")
+		expect.Equal(t, "WantsRetries", b.WantsRetries(), true, "no retry is in memory")
 		b.Defer(testKey(1), 100)
-		expect(t, "WantsRetries", b.WantsRetries(), false, "a reload waits")
+		expect.Equal(t, "WantsRetries", b.WantsRetries(), false, "a reload waits")
 		b.ApplyReload(b.expectReloads(100)[0], []*Row{testRow(100, Due)}, 4, false)
-		expect(t, "WantsRetries", b.WantsRetries(), false, "a retry is ready")
+		expect.Equal(t, "WantsRetries", b.WantsRetries(), false, "a retry is ready")
 	})
 }
 
@@ -214,10 +215,10 @@ func TestParking(t *testing.T) {
 			probe := b.startOne()
 			b.endWith(probe, tc.failure)
 			parked := slices.DeleteFunc(b.outcomes, func(o Outcome) bool { return o.Row.ID == probe })
-			expect(t, "parked events", len(parked), tc.parked, name)
+			expect.Equal(t, "parked events", len(parked), tc.parked, name)
 			for _, o := range parked {
-				expect(t, "outcome", o.Result.Kind, dispatch.Retry, "a parked event is delivered later")
-				expect(t, "Free", o.Result.Free, true, "no handler was called")
+				expect.Equal(t, "outcome", o.Result.Kind, dispatch.Retry, "a parked event is delivered later")
+				expect.Equal(t, "Free", o.Result.Free, true, "no handler was called")
 			}
 		})
 	}

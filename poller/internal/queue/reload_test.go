@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestReloads(t *testing.T) {
@@ -99,16 +100,16 @@ func TestReloads(t *testing.T) {
 		}
 		first := b.TakeReloads(2)
 		rest := b.TakeReloads(10)
-		expect(t, "requests", len(first), 2, "that is the limit")
-		expect(t, "further requests", len(rest), 3, "five lanes were waiting")
+		expect.Equal(t, "requests", len(first), 2, "that is the limit")
+		expect.Equal(t, "further requests", len(rest), 3, "five lanes were waiting")
 	})
 	subtest(t, "a deferred range includes both of its ends, and only grows", func(t *testing.T) {
 		b := newLanesFixture(t, withoutBlocking)
 		b.DeferRange(testKey(1), 102, 105)
-		expect(t, "WaitingReloads", b.WaitingReloads(), 1, "the lane has nothing else to do")
+		expect.Equal(t, "WaitingReloads", b.WaitingReloads(), 1, "the lane has nothing else to do")
 		b.Defer(testKey(1), 103)
 		for id, want := range map[int64]bool{101: false, 102: true, 105: true, 106: false} {
-			expect(t, fmt.Sprintf("Covers(%d)", id), b.Covers(testKey(1), id), want, "the range is 102 to 105")
+			expect.Equal(t, fmt.Sprintf("Covers(%d)", id), b.Covers(testKey(1), id), want, "the range is 102 to 105")
 		}
 		b.expectReloads(102)
 	})

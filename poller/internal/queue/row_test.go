@@ -15,6 +15,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 var testNamespace = uuid.MustParse("6ba7b810-9dad-11d1-80b4-00c04fd430c8")
@@ -34,7 +35,7 @@ func TestDecode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		expect(t, "isEnvelope", isEnvelope, true, "the payload has a version and data")
+		expect.Equal(t, "isEnvelope", isEnvelope, true, "the payload has a version and data")
 		want := &event.Event{
 			ID: 42, PublicID: event.PublicID(testNamespace, 42, noon), AggregateType: "order", AggregateID: uuid.UUID{15: 7},
 			Type: "OrderPaid", OccurredAt: noon, Attempt: 3,
@@ -98,8 +99,8 @@ func TestRowSize(t *testing.T) {
 	t.Parallel()
 	small := sampleRow(`1`)
 	large := sampleRow(string(make([]byte, 1000)))
-	expect(t, "size", small.size(), 1+RowOverhead, "the row itself counts too")
-	expect(t, "size", large.size(), 1000+RowOverhead, "each byte of the payload counts")
+	expect.Equal(t, "size", small.size(), 1+RowOverhead, "the row itself counts too")
+	expect.Equal(t, "size", large.size(), 1000+RowOverhead, "each byte of the payload counts")
 }
 
 func TestCopiesOfARowShareOneDecoding(t *testing.T) {
@@ -114,10 +115,10 @@ func TestCopiesOfARowShareOneDecoding(t *testing.T) {
 	shared.ShareDecoding()
 	for _, r := range []*Row{sampleRow("1"), new(*shared), new(*shared)} {
 		e, err := r.Event(decode)
-		expect(t, "event", e, want, "decode has returned it")
-		expect(t, "error", err, errInvalidTime, "decode has returned it")
+		expect.Equal(t, "event", e, want, "decode has returned it")
+		expect.Equal(t, "error", err, errInvalidTime, "decode has returned it")
 	}
-	expect(t, "calls of decode", calls, 2, "the lone row needs one, and the copies another")
+	expect.Equal(t, "calls of decode", calls, 2, "the lone row needs one, and the copies another")
 }
 
 func TestMomentsKeepTheOrderOfTimes(t *testing.T) {
@@ -126,13 +127,13 @@ func TestMomentsKeepTheOrderOfTimes(t *testing.T) {
 	infinite := func(sign pgtype.InfinityModifier) Moment {
 		return MomentOf(pgtype.Timestamptz{InfinityModifier: sign, Valid: true})
 	}
-	expect(t, "NULL", MomentOf(pgtype.Timestamptz{}), Never, "it has not happened")
-	expect(t, "infinity", infinite(pgtype.Infinity), Never, "it is after every time")
-	expect(t, "-infinity", infinite(pgtype.NegativeInfinity), Always, "it is before every time")
+	expect.Equal(t, "NULL", MomentOf(pgtype.Timestamptz{}), Never, "it has not happened")
+	expect.Equal(t, "infinity", infinite(pgtype.Infinity), Never, "it is after every time")
+	expect.Equal(t, "-infinity", infinite(pgtype.NegativeInfinity), Always, "it is before every time")
 	ascending := []Moment{Always, at(time.Unix(-1, 0)), at(noon), at(noon.Add(time.Microsecond)), Never}
 	for i, a := range ascending {
 		for j, b := range ascending {
-			expect(t, fmt.Sprintf("moment %d is before moment %d", i, j), a.Before(b), i < j, "the list is ascending")
+			expect.Equal(t, fmt.Sprintf("moment %d is before moment %d", i, j), a.Before(b), i < j, "the list is ascending")
 		}
 	}
 }
@@ -150,8 +151,8 @@ func TestCostOfOutcomes(t *testing.T) {
 		"a retry was blocking":           {Outcome{testRow(100, Due), Delivered}, true, true},
 		"a replay was blocking":          {Outcome{owedRow(100, Pending), Delivered}, true, true},
 	} {
-		expect(t, "HoldsLane", tc.outcome.HoldsLane(), tc.holdsLane, name)
-		expect(t, "WritesRow", tc.outcome.WritesRow(), tc.writesRow, name)
+		expect.Equal(t, "HoldsLane", tc.outcome.HoldsLane(), tc.holdsLane, name)
+		expect.Equal(t, "WritesRow", tc.outcome.WritesRow(), tc.writesRow, name)
 	}
 }
 

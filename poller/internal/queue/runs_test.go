@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func acceptAll(*Row) bool { return true }
@@ -44,7 +45,7 @@ func TestSplitLeavesTheSlotToTheRunningHandler(t *testing.T) {
 
 		for range 6 {
 			id := b.startOne()
-			expect(t, "Suspect", b.taken[id].Suspect, true, "the events of a split batch run alone")
+			expect.Equal(t, "Suspect", b.taken[id].Suspect, true, "the events of a split batch run alone")
 			if id%100 == 1 && b.taken[id-1] == nil {
 				t.Errorf("event %d has started, want %d first", id, id-1)
 			}
@@ -84,7 +85,7 @@ func TestGather(t *testing.T) {
 		b := newLanesFixture(t)
 		b.offerAll(-1, 0)
 		b.expectBatch(9, []int64{-1, 0})
-		expect(t, "Suspect", b.taken[-1].Suspect, false, "no batch has failed")
+		expect.Equal(t, "Suspect", b.taken[-1].Suspect, false, "no batch has failed")
 	})
 	subtest(t, "a batch uses one slot, and leaves the lanes above its limit", func(t *testing.T) {
 		b := newLanesFixture(t, withSlots(2))
@@ -118,7 +119,7 @@ func TestGather(t *testing.T) {
 		first := b.Next()
 		b.Pause(true)
 		runs := b.Gather(first, 9, acceptAll)
-		expect(t, "runs", len(runs), 1, "the subscriber is paused")
+		expect.Equal(t, "runs", len(runs), 1, "the subscriber is paused")
 	})
 	subtest(t, "a run that empties its queue requests the deferred events", func(t *testing.T) {
 		b := newLanesFixture(t)
@@ -136,8 +137,8 @@ func TestEndOfARun(t *testing.T) {
 		b.expectBatch(9, []int64{100, 101, 102})
 		b.endWith(100, dispatch.Outcome{Kind: dispatch.Delivered, Receipt: true}, *Delivered, *Delivered)
 		b.expectOutcomes(100, 101, 102)
-		expect(t, "Receipt", b.outcomes[0].Result.Receipt, true, "the settler must delete the receipt")
-		expect(t, "result is shared", b.outcomes[1].Result == Delivered, true, "the batch's outcomes must not stay in memory")
+		expect.Equal(t, "Receipt", b.outcomes[0].Result.Receipt, true, "the settler must delete the receipt")
+		expect.Equal(t, "result is shared", b.outcomes[1].Result == Delivered, true, "the batch's outcomes must not stay in memory")
 	})
 	subtest(t, "the events after a failure count as not attempted", func(t *testing.T) {
 		b := newLanesFixture(t)
@@ -146,7 +147,7 @@ func TestEndOfARun(t *testing.T) {
 		b.endWith(100, *Delivered, dispatch.Outcome{Kind: dispatch.Dead}, *Delivered)
 		b.expectOutcomes(100, 101)
 		b.expectStarts(102)
-		expect(t, "Suspect", b.taken[102].Suspect, false, "the failure concerned only event 101")
+		expect.Equal(t, "Suspect", b.taken[102].Suspect, false, "the failure concerned only event 101")
 	})
 	subtest(t, "a throttled run returns even to a lane that is full again", func(t *testing.T) {
 		b := newLanesFixture(t)
@@ -191,10 +192,10 @@ func TestEndOfARun(t *testing.T) {
 		b.expectBatch(9, []int64{200})
 		b.endWith(b.startOne(), throttled(0))
 		b.deliver(101)
-		expect(t, "Suspect", b.taken[101].Suspect, true, "being throttled does not clear the event")
+		expect.Equal(t, "Suspect", b.taken[101].Suspect, true, "being throttled does not clear the event")
 		b.offer(owedRow(101, Pending))
 		b.deliver(101)
-		expect(t, "Suspect", b.taken[101].Suspect, false, "the replayed event has succeeded alone")
+		expect.Equal(t, "Suspect", b.taken[101].Suspect, false, "the replayed event has succeeded alone")
 	})
 	subtest(t, "the events after the suspects share batches again", func(t *testing.T) {
 		b := newLanesFixture(t)
@@ -202,7 +203,7 @@ func TestEndOfARun(t *testing.T) {
 		b.endWith(b.startOne(), dispatch.Outcome{Kind: dispatch.Dead, OfBatch: true})
 		b.offerAll(200, 101)
 		runs := b.expectBatch(9, []int64{200}, []int64{101})
-		expect(t, "Suspect", runs[1][0].Suspect, false, "the event was not in the failed batch")
+		expect.Equal(t, "Suspect", runs[1][0].Suspect, false, "the event was not in the failed batch")
 	})
 }
 

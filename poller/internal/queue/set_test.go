@@ -3,6 +3,7 @@ package queue
 import (
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
@@ -40,19 +41,19 @@ func TestSet(t *testing.T) {
 		}
 		previous := -1
 		for range 4 {
-			expect(t, "CanStart", s.CanStart(), true, "events are ready")
+			expect.Equal(t, "CanStart", s.CanStart(), true, "events are ready")
 			r := s.Next()
 			if r.Subscriber == previous {
 				t.Errorf("subscriber %d was served twice in a row, want the other one in between", previous)
 			}
 			previous = r.Subscriber
 		}
-		expect(t, "CanStart", s.CanStart(), false, "all events are running")
+		expect.Equal(t, "CanStart", s.CanStart(), false, "all events are running")
 		inFlight, running := s.Counts()
-		expect(t, "events in flight", inFlight, 2, "that is the most of any one subscriber")
-		expect(t, "running lanes", running, 4, "that is the total")
+		expect.Equal(t, "events in flight", inFlight, 2, "that is the most of any one subscriber")
+		expect.Equal(t, "running lanes", running, 4, "that is the total")
 		busy := partitionOf(1) | partitionOf(2) | partitionOf(3)
-		expect(t, "idle partitions", s.Idle(partition.All), partition.All.Without(busy), "any subscriber keeps one busy")
+		expect.Equal(t, "idle partitions", s.Idle(partition.All), partition.All.Without(busy), "any subscriber keeps one busy")
 
 		for _, r := range s.InFlight() {
 			r.Queue().End(Outcome{r, Delivered}, nil)

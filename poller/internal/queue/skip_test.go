@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func subscribersOf(indexes ...int) Subscribers {
@@ -24,19 +25,19 @@ func TestSkip(t *testing.T) {
 		s, subs := newSet(t, 4)
 		r := unwantedRow(100, Pending)
 		fresh := s.Skip(r, subscribersOf(1, 2))
-		expect(t, "fresh", fresh, true, "the event was not in flight")
+		expect.Equal(t, "fresh", fresh, true, "the event was not in flight")
 		subs[1].expectOutcomes(100)
 		subs[2].expectOutcomes()
-		expect(t, "Subscriber", r.Subscriber, 1, "the first subscriber owns the row")
-		expectList(t, "AlsoSkippedBy", slices.Collect(r.AlsoSkippedBy.All()), []int{2}, "the outcome sets that bit too")
+		expect.Equal(t, "Subscriber", r.Subscriber, 1, "the first subscriber owns the row")
+		expect.List(t, "AlsoSkippedBy", slices.Collect(r.AlsoSkippedBy.All()), []int{2}, "the outcome sets that bit too")
 
 		expectUse := func(rows []int, why string) {
 			t.Helper()
 			for i, n := range rows {
 				subs[i].expectCapacity(subs[i].Limits().Rows - n)
 				_, bytes := subs[i].Capacity()
-				expect(t, fmt.Sprint("bytes used by subscriber ", i), subs[i].Limits().Bytes-bytes, n*rowBytes, why)
-				expect(t, fmt.Sprint("covered for subscriber ", i), s.Covers(i, testKey(1), 100), n == 1, why)
+				expect.Equal(t, fmt.Sprint("bytes used by subscriber ", i), subs[i].Limits().Bytes-bytes, n*rowBytes, why)
+				expect.Equal(t, fmt.Sprint("covered for subscriber ", i), s.Covers(i, testKey(1), 100), n == 1, why)
 			}
 		}
 		expectUse([]int{0, 1, 1, 0}, "the subscribers 1 and 2 skip the event")
@@ -47,7 +48,7 @@ func TestSkip(t *testing.T) {
 		s, subs := newSet(t, 3)
 		s.Skip(unwantedRow(100, Pending), subscribersOf(0, 1))
 		fresh := s.Skip(unwantedRow(100, Pending), subscribersOf(0, 1))
-		expect(t, "fresh", fresh, false, "the event is in flight for both subscribers")
+		expect.Equal(t, "fresh", fresh, false, "the event is in flight for both subscribers")
 		s.Skip(unwantedRow(100, Pending), subscribersOf(0, 1, 2))
 		subs[0].expectOutcomes(100)
 		subs[1].expectOutcomes()
@@ -65,7 +66,7 @@ func TestSkip(t *testing.T) {
 		b.offer(unwantedRow(100, Pending))
 		b.offerAll(200)
 		b.expectOutcomes(100)
-		expectList(t, "busy aggregates", b.BusyAggregates(), []uuid.UUID{testKey(2).ID}, "no handler gets event 100")
+		expect.List(t, "busy aggregates", b.BusyAggregates(), []uuid.UUID{testKey(2).ID}, "no handler gets event 100")
 		b.deliver(200)
 		b.settleAs(100, dispatch.Delivered, false) // The bit was set already.
 		b.expectEmpty()
@@ -84,9 +85,9 @@ func TestSubscribers(t *testing.T) {
 	t.Parallel()
 	want := []int{0, 63, 64, 127}
 	s := subscribersOf(want...)
-	expectList(t, "indexes", slices.Collect(s.All()), want, "those were added")
-	expect(t, "Len", s.Len(), len(want), "four indexes were added")
+	expect.List(t, "indexes", slices.Collect(s.All()), want, "those were added")
+	expect.Equal(t, "Len", s.Len(), len(want), "four indexes were added")
 	for i := range 200 {
-		expect(t, fmt.Sprintf("Has(%d)", i), s.Has(i), slices.Contains(want, i), "only added indexes are members")
+		expect.Equal(t, fmt.Sprintf("Has(%d)", i), s.Has(i), slices.Contains(want, i), "only added indexes are members")
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -43,7 +44,7 @@ func simulate(t *testing.T, db *pgtest.DB, name string, test func(*testing.T, *o
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(epoch) + time.Hour) // Simulated time begins in the year 2000.
 			pool, err := pgxpool.NewWithConfig(t.Context(), db.Pool.Config())
-			must(t, err)
+			expect.NoError(t, err)
 			t.Cleanup(pool.Close)
 			o := &owner{t: t, db: db, side: pool, slow: make(chan error, 1000)}
 			o.wire = o.connect()
@@ -66,7 +67,7 @@ func (o *owner) run(sql string) error {
 // ask returns the result of a query in another session.
 func (o *owner) ask(query string, pid int32) (result string) {
 	o.t.Helper()
-	must(o.t, o.side.QueryRow(o.t.Context(), "SELECT ("+query+")::text", pid).Scan(&result))
+	expect.NoError(o.t, o.side.QueryRow(o.t.Context(), "SELECT ("+query+")::text", pid).Scan(&result))
 	return result
 }
 
@@ -79,7 +80,7 @@ func (o *owner) connect() *wire {
 		return w, nil
 	}
 	conn, err := pgx.ConnectConfig(o.t.Context(), pgsession.Config(config, "owner"))
-	must(o.t, err)
+	expect.NoError(o.t, err)
 	o.t.Cleanup(func() { _ = w.Conn.Close() })
 	w.conn = conn
 	w.pid = int32(conn.PgConn().PID())
@@ -161,28 +162,4 @@ func (w *wire) Close() error {
 func pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("error = %v, want none", err)
-	}
-}
-
-func expect[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Fatalf("%s = %v, want %v", what, got, want)
-	}
-}
-
-// expectError checks that err contains text, or is nil if text is empty.
-func expectError(t *testing.T, err error, text string) {
-	t.Helper()
-	if text == "" {
-		must(t, err)
-	} else if err == nil || !strings.Contains(err.Error(), text) {
-		t.Fatalf("error = %v, want one with %q", err, text)
-	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -25,12 +26,12 @@ func (o *owner) hold(statements ...string) (holder, probe *wire) {
 	holder = o.connect()
 	probe = o.connect()
 	tx, err := pgsession.Begin(ctx, holder.conn, pgsession.Owning)
-	must(o.t, err)
+	expect.NoError(o.t, err)
 	locks := HoldLocks{LockKey: holder.pid, FirstKeys: []int32{holder.pid}, SecondKeys: []int32{1}}
-	must(o.t, eventsdb.New(tx).HoldInTransaction(ctx, locks))
+	expect.NoError(o.t, eventsdb.New(tx).HoldInTransaction(ctx, locks))
 	for _, sql := range statements {
 		_, err = tx.Exec(ctx, sql)
-		must(o.t, err)
+		expect.NoError(o.t, err)
 	}
 	o.Hold = NewHold(ctx, HoldConns{Holder: holder.conn, Probe: probe.conn, Work: o.wire.conn}, locks)
 	o.t.Cleanup(o.Hold.End)
@@ -43,9 +44,9 @@ func (o *owner) hold(statements ...string) (holder, probe *wire) {
 func (o *owner) expectLoss(text string) {
 	o.t.Helper()
 	err := o.run("SELECT")
-	expectError(o.t, err, text)
-	expect(o.t, "Rejected, after which the worker would keep the session,", o.Rejected(err), false)
-	expect(o.t, "Alive without the locks", o.Alive(), false)
+	expect.Error(o.t, err, text)
+	expect.MustEqual(o.t, "Rejected, after which the worker would keep the session,", o.Rejected(err), false)
+	expect.MustEqual(o.t, "Alive without the locks", o.Alive(), false)
 }
 
 func TestHold(t *testing.T) {
@@ -56,19 +57,19 @@ func TestHold(t *testing.T) {
 		holder, probe := o.hold()
 		holder.keepsSession.Store(true)
 		for range 3 {
-			expect(t, "the transaction has a snapshot", o.ask(hasSnapshot, holder.pid), "false")
+			expect.MustEqual(t, "the transaction has a snapshot", o.ask(hasSnapshot, holder.pid), "false")
 			before := o.ask(transaction, holder.pid)
 			pass(time.Second - 1)
-			expect(t, "the transaction within a second", o.ask(transaction, holder.pid), before)
+			expect.MustEqual(t, "the transaction within a second", o.ask(transaction, holder.pid), before)
 			pass(1)
-			expect(t, "the transaction is new after a second", o.ask(transaction, holder.pid) != before, true)
-			expect(t, "locks after a renewal", o.ask(countLocks, holder.pid), "2")
+			expect.MustEqual(t, "the transaction is new after a second", o.ask(transaction, holder.pid) != before, true)
+			expect.MustEqual(t, "locks after a renewal", o.ask(countLocks, holder.pid), "2")
 		}
 		o.Hold.End()
-		expect(t, "locks left in the pooler's session", o.ask(countLocks, holder.pid), "0")
-		expect(t, "the holder's connection is closed", holder.conn.IsClosed(), true)
-		expect(t, "the probe's connection is closed", probe.conn.IsClosed(), true)
-		must(t, o.wire.conn.Ping(t.Context())) // The worker still has to notify the standbys.
+		expect.MustEqual(t, "locks left in the pooler's session", o.ask(countLocks, holder.pid), "0")
+		expect.MustEqual(t, "the holder's connection is closed", holder.conn.IsClosed(), true)
+		expect.MustEqual(t, "the probe's connection is closed", probe.conn.IsClosed(), true)
+		expect.NoError(t, o.wire.conn.Ping(t.Context())) // The worker still has to notify the standbys.
 		o.expectLoss("the worker has released its lock")
 	})
 
@@ -77,7 +78,7 @@ func TestHold(t *testing.T) {
 			CREATE FUNCTION pg_advisory_lock_shared(int, int) RETURNS int LANGUAGE sql AS 'SELECT $1 / 0'`)
 		holder.keepsSession.Store(true)
 		pass(time.Second)
-		expect(t, "locks left", o.ask(countLocks, holder.pid), "0")
+		expect.MustEqual(t, "locks left", o.ask(countLocks, holder.pid), "0")
 		o.expectLoss("the transaction with the worker's lock has ended")
 	})
 
@@ -90,25 +91,25 @@ func TestHold(t *testing.T) {
 
 	simulate(t, db, "a statement that the server rejects leaves it intact", func(t *testing.T, o *owner) {
 		o.hold()
-		expect(t, "Rejected(a division by zero)", o.Rejected(o.run("SELECT 1/0")), true)
-		must(t, o.run("SELECT"))
+		expect.MustEqual(t, "Rejected(a division by zero)", o.Rejected(o.run("SELECT 1/0")), true)
+		expect.NoError(t, o.run("SELECT"))
 	})
 
 	simulate(t, db, "a late confirmation does not extend the lease", func(t *testing.T, o *owner) {
 		holder, _ := o.hold()
 		holder.delay(100 * ms)
-		must(t, o.run("SELECT"))
+		expect.NoError(t, o.run("SELECT"))
 		holder.delay(0)
 		pass(Lease - 100*ms)
-		expect(t, "Alive one lease after the statement", o.Alive(), false)
+		expect.MustEqual(t, "Alive one lease after the statement", o.Alive(), false)
 	})
 
 	simulate(t, db, "a pooled session neither listens nor discards plans", func(t *testing.T, o *owner) {
 		o.hold()
-		must(t, o.Listen(t.Context()))
-		expect(t, "ListensForRetries", o.ListensForRetries(), false)
-		must(t, o.RunWrite(t.Context(), "write", o.Queries.ReleaseAll))
-		expect(t, "discards", o.wire.count("DISCARD PLANS"), 0)
+		expect.NoError(t, o.Listen(t.Context()))
+		expect.MustEqual(t, "ListensForRetries", o.ListensForRetries(), false)
+		expect.NoError(t, o.RunWrite(t.Context(), "write", o.Queries.ReleaseAll))
+		expect.MustEqual(t, "discards", o.wire.count("DISCARD PLANS"), 0)
 	})
 
 	t.Run("a session without a hold may end it", func(*testing.T) { new(Session).Hold.End() })
@@ -122,11 +123,11 @@ func TestProbe(t *testing.T) {
 		_, probe := o.hold()
 		probe.delay(2 * time.Second)
 		pass(probeInterval + time.Second - 1)
-		expect(t, "Alive within the second", o.Alive(), true)
+		expect.MustEqual(t, "Alive within the second", o.Alive(), true)
 		pass(1)
-		expect(t, "Alive after the second", o.Alive(), false)
+		expect.MustEqual(t, "Alive after the second", o.Alive(), false)
 		pass(time.Second)
-		expect(t, "Alive after the response", o.Alive(), true)
+		expect.MustEqual(t, "Alive after the response", o.Alive(), true)
 	})
 
 	simulate(t, db, "a pooler that pauses gets its session back, and a queued statement ends", func(t *testing.T, o *owner) {
@@ -135,14 +136,14 @@ func TestProbe(t *testing.T) {
 		o.wire.delay(never)
 		began := time.Now()
 		o.expectLoss(ErrStalled.Error())
-		expect(t, "the statement's duration", time.Since(began), probeInterval+StallLimit)
+		expect.MustEqual(t, "the statement's duration", time.Since(began), probeInterval+StallLimit)
 		synctest.Wait()
-		expect(t, "locks left", o.ask(countLocks, holder.pid), "0")
+		expect.MustEqual(t, "locks left", o.ask(countLocks, holder.pid), "0")
 	})
 
 	simulate(t, db, "a failed probe ends the hold", func(t *testing.T, o *owner) {
 		_, probe := o.hold()
-		must(t, probe.Close())
+		expect.NoError(t, probe.Close())
 		pass(probeInterval)
 		o.expectLoss("the pooler has failed a probe")
 	})

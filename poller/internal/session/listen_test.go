@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -31,14 +32,14 @@ func TestListenKeepsNoNotifications(t *testing.T) {
 	for role, want := range map[string]int{"owner": 2, "other": 0} {
 		s, conn := openSession(t, db, role)
 		var channels int
-		must(t, s.Listen(t.Context()))
+		expect.NoError(t, s.Listen(t.Context()))
 		const notify = "SELECT count(*), pg_notify($1, '') FROM pg_listening_channels()"
-		must(t, conn.QueryRow(t.Context(), notify, pgnames.WakeChannel).Scan(&channels, nil))
-		expect(t, "channels of the role "+role, channels, want)
+		expect.NoError(t, conn.QueryRow(t.Context(), notify, pgnames.WakeChannel).Scan(&channels, nil))
+		expect.MustEqual(t, "channels of the role "+role, channels, want)
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		kept, _ := conn.WaitForNotification(ended)
-		expect(t, "the notification that nobody would read, of the role "+role, kept, nil)
+		expect.MustEqual(t, "the notification that nobody would read, of the role "+role, kept, nil)
 	}
 }
 
@@ -46,10 +47,10 @@ func TestListenThatFails(t *testing.T) {
 	t.Parallel()
 	simulate(t, pgtest.EmptyDatabase(t), "only a rejection by the server is tolerated", func(t *testing.T, o *owner) {
 		o.watch()
-		expectError(t, o.run("BEGIN; SELECT 1/0"), "22012") // The server now rejects each statement.
-		must(t, o.Listen(t.Context()))
-		expect(t, "ListensForRetries after a rejection", o.ListensForRetries(), false)
-		must(t, o.run("ROLLBACK"))
+		expect.Error(t, o.run("BEGIN; SELECT 1/0"), "22012") // The server now rejects each statement.
+		expect.NoError(t, o.Listen(t.Context()))
+		expect.MustEqual(t, "ListensForRetries after a rejection", o.ListensForRetries(), false)
+		expect.NoError(t, o.run("ROLLBACK"))
 		o.faults.FailEach(t, func() error { return o.Listen(t.Context()) })
 	})
 }
@@ -62,8 +63,8 @@ func TestRetryIsHeardBeforeTheNextAnswer(t *testing.T) {
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT id, 'mail', aggregate_type, aggregate_id, false FROM events.outbox`)
 	s, conn := openSession(t, db, "owner")
-	must(t, s.Listen(t.Context()))
-	expect(t, "ListensForRetries", s.ListensForRetries(), true)
+	expect.NoError(t, s.Listen(t.Context()))
+	expect.MustEqual(t, "ListensForRetries", s.ListensForRetries(), true)
 	for round := range 200 {
 		table := []string{"events.outbox", "events.outbox_owed"}[round%2]
 		for _, change := range []struct {
@@ -72,7 +73,7 @@ func TestRetryIsHeardBeforeTheNextAnswer(t *testing.T) {
 		}{{"'infinity'", false}, {"now()", true}} {
 			db.Exec(t, "UPDATE "+table+" SET next_retry_at = "+change.to)
 			_, err := conn.Exec(t.Context(), "SELECT 1")
-			must(t, err)
+			expect.NoError(t, err)
 			noticed := s.TakeRetryNotice()
 			if noticed != change.retried {
 				t.Fatalf("TakeRetryNotice = %t, want %t: %s.next_retry_at became %s before the last statement",

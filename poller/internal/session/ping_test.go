@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -61,12 +62,12 @@ func TestPings(t *testing.T) {
 			for range 3 { // The interval takes two pings to adapt.
 				idle, _ = ping()
 			}
-			expect(t, "the idle time "+c.when, idle, c.idle)
+			expect.MustEqual(t, "the idle time "+c.when, idle, c.idle)
 		}
 		pass(50 * ms)
-		must(t, o.run("SELECT"))
+		expect.NoError(t, o.run("SELECT"))
 		idle, _ := ping()
-		expect(t, "the idle time after a statement", idle, 100*ms)
+		expect.MustEqual(t, "the idle time after a statement", idle, 100*ms)
 	})
 
 	simulate(t, db, "a dead connection is found one second after its last response", func(t *testing.T, o *owner) {
@@ -74,16 +75,16 @@ func TestPings(t *testing.T) {
 		o.wire.delay(never)
 		began := time.Now()
 		_, ok := ping()
-		expect(t, "Ping", ok, false)
-		expect(t, "the time of the failure", time.Since(began), SilenceTimeout)
-		expectError(t, o.run("SELECT"), ErrSilent.Error())
+		expect.MustEqual(t, "Ping", ok, false)
+		expect.MustEqual(t, "the time of the failure", time.Since(began), SilenceTimeout)
+		expect.Error(t, o.run("SELECT"), ErrSilent.Error())
 	})
 
 	simulate(t, db, "the next statement reports why a ping has failed", func(t *testing.T, o *owner) {
 		ping := o.startPings()
-		must(t, o.wire.Close())
+		expect.NoError(t, o.wire.Close())
 		ping()
-		expectError(t, o.run("SELECT"), net.ErrClosed.Error())
+		expect.Error(t, o.run("SELECT"), net.ErrClosed.Error())
 	})
 
 	simulate(t, db, "a slow network is not silence", func(t *testing.T, o *owner) {
@@ -91,14 +92,14 @@ func TestPings(t *testing.T) {
 		for _, latency := range []time.Duration{500 * ms, ms, 1500 * ms} {
 			o.wire.delay(latency)
 			_, ok := ping()
-			expect(t, "Ping with a latency of "+latency.String(), ok, true)
+			expect.MustEqual(t, "Ping with a latency of "+latency.String(), ok, true)
 		}
 	})
 
 	simulate(t, db, "Ping sends nothing without StartPings", func(t *testing.T, o *owner) {
-		must(t, o.wire.Close())
+		expect.NoError(t, o.wire.Close())
 		pass(time.Minute)
-		expect(t, "Ping", o.Ping(t.Context()), true)
+		expect.MustEqual(t, "Ping", o.Ping(t.Context()), true)
 	})
 }
 
@@ -150,5 +151,5 @@ func TestPingFindsSilence(t *testing.T) {
 	if !errors.Is(err, ErrSilent) {
 		t.Errorf("error of the next statement = %v, want ErrSilent: the pooler cannot reach the server", err)
 	}
-	expect(t, "Rejected(the error of a dead connection)", s.Rejected(err), false)
+	expect.MustEqual(t, "Rejected(the error of a dead connection)", s.Rejected(err), false)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -27,7 +28,7 @@ func TestLateResponse(t *testing.T) {
 		"only the wait for the server is silence":     {sentAt: 300 * ms, latency: never, endsAt: 1350 * ms, err: dead},
 		"a response in transit is awaited":            {latency: 1025 * ms, endsAt: 1025 * ms},
 		"a later statement is watched too": {
-			prepare: func(o *owner) { must(o.t, o.run("SELECT")) },
+			prepare: func(o *owner) { expect.NoError(o.t, o.run("SELECT")) },
 			latency: never, endsAt: 1050 * ms, err: dead,
 		},
 		"a backend that is gone cannot respond": {
@@ -58,13 +59,13 @@ func TestLateResponse(t *testing.T) {
 				time.Sleep(c.sentAt)
 				return o.Queries.ReleaseAll(ctx)
 			})
-			expectError(t, err, c.err)
-			expect(t, "the statement's duration", time.Since(began), c.endsAt)
-			expect(t, "reports that the server is still working", len(o.slow), 0)
+			expect.Error(t, err, c.err)
+			expect.MustEqual(t, "the statement's duration", time.Since(began), c.endsAt)
+			expect.MustEqual(t, "reports that the server is still working", len(o.slow), 0)
 
 			pass(time.Minute)
 			o.wire.delay(0)
-			expectError(t, o.run("SELECT"), c.err)
+			expect.Error(t, o.run("SELECT"), c.err)
 		})
 	}
 }
@@ -77,9 +78,9 @@ func TestWatchdog(t *testing.T) {
 		o.watch()
 		o.wire.keepsSession.Store(true)
 		o.wire.delay(never)
-		expectError(t, o.run("SELECT pg_advisory_lock(1)"), ErrSilent.Error())
+		expect.Error(t, o.run("SELECT pg_advisory_lock(1)"), ErrSilent.Error())
 		_, err := o.side.Exec(t.Context(), "SET lock_timeout = '30s'; SELECT pg_advisory_xact_lock(1)")
-		must(t, err)
+		expect.NoError(t, err)
 	})
 
 	simulate(t, db, "it waits while the server works, and reports that after the lease", func(t *testing.T, o *owner) {
@@ -89,26 +90,26 @@ func TestWatchdog(t *testing.T) {
 		go func() { ended <- o.run("DO $$ BEGIN RAISE WARNING 'begun'; PERFORM pg_sleep(600); END $$") }()
 		defer o.Abort(context.Canceled)
 		pass(Lease - 1)
-		expect(t, "reports within the lease", len(o.slow), 0)
+		expect.MustEqual(t, "reports within the lease", len(o.slow), 0)
 		pass(1)
-		expect(t, "reports at the end of the lease", len(o.slow), 1)
-		expectError(t, <-o.slow, "working on a statement for 5s")
+		expect.MustEqual(t, "reports at the end of the lease", len(o.slow), 1)
+		expect.Error(t, <-o.slow, "working on a statement for 5s")
 		pass(unreachableTimeout)
-		expect(t, "statements that were given up", len(ended), 0)
+		expect.MustEqual(t, "statements that were given up", len(ended), 0)
 	})
 
 	simulate(t, db, "it aborts nothing after its end", func(t *testing.T, o *owner) {
 		time.AfterFunc(1025*ms, o.StartWatchdog(t.Context()))
 		o.wire.delay(never)
-		must(t, o.run("SELECT"))
+		expect.NoError(t, o.run("SELECT"))
 	})
 
 	simulate(t, db, "behind a pooler it reports after the lease, and aborts after a minute", func(t *testing.T, o *owner) {
 		o.hold()
 		o.wire.delay(never)
-		expectError(t, o.run("SELECT"), "the pooler has not answered for 1m0s")
-		expect(t, "reports, one a second", len(o.slow), 55)
-		expectError(t, <-o.slow, "the pooler has not answered for 5s")
+		expect.Error(t, o.run("SELECT"), "the pooler has not answered for 1m0s")
+		expect.MustEqual(t, "reports, one a second", len(o.slow), 55)
+		expect.Error(t, <-o.slow, "the pooler has not answered for 5s")
 	})
 }
 

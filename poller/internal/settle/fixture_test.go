@@ -24,6 +24,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -76,7 +77,7 @@ func scenarios(t *testing.T, target Target) scenario {
 	t.Helper()
 	db := pgtest.Database(t)
 	started, err := eventsdb.New(db.Pool).ServerStarted(t.Context())
-	must(t, err)
+	expect.NoError(t, err)
 	origin := queue.Origin{ServerStart: started.Time, Registration: 77}
 	return func(name string, test func(*testing.T, *fixture)) {
 		t.Run(name, func(t *testing.T) {
@@ -104,7 +105,7 @@ func newFixture(t *testing.T, config *pgxpool.Config, target Target, origin queu
 	config.MaxConns = 2
 	config.ConnConfig.Tracer = f
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
-	must(t, err)
+	expect.NoError(t, err)
 	t.Cleanup(func() {
 		pool.Close()
 		time.Sleep(time.Second) // pgxpool leaves a sleeping goroutine for each broken connection.
@@ -179,18 +180,18 @@ func (f *fixture) takeQueries() (names []string) {
 func (f *fixture) exec(sql string) {
 	f.t.Helper()
 	_, err := f.pool.Exec(f.t.Context(), sql)
-	must(f.t, err)
+	expect.NoError(f.t, err)
 }
 
 // lock locks rows, such as "outbox WHERE id = 1", on one of the pool's two connections.
 func (f *fixture) lock(rows string) (unlock func()) {
 	f.t.Helper()
 	tx, err := f.pool.Begin(f.t.Context())
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	unlock = func() { _ = tx.Rollback(context.Background()) }
 	f.t.Cleanup(unlock)
 	_, err = tx.Exec(f.t.Context(), "SELECT FROM events."+rows+" FOR UPDATE")
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	return unlock
 }
 
@@ -200,7 +201,7 @@ func (f *fixture) insert(ids ...int64) (batch []queue.Outcome) {
 	_, err := f.pool.Exec(f.t.Context(), `
 		INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at)
 		SELECT unnest($1::bigint[]), $2, $3, 'Placed', '{}', $4`, ids, order.Type, order.ID, noon)
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	for _, id := range ids {
 		batch = append(batch, queue.Outcome{Result: queue.Delivered, Row: &queue.Row{
 			ID: id, Aggregate: order, EventType: "Placed", Payload: []byte("{}"),
@@ -215,7 +216,7 @@ func (f *fixture) owe(r *queue.Row) {
 	f.t.Helper()
 	_, err := f.pool.Exec(f.t.Context(), "INSERT INTO events.outbox_owed VALUES ($1, $2, $3, $4, false, 3, 'earlier')",
 		r.ID, f.store.Subscribers[r.Subscriber], order.Type, order.ID)
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	r.Owed = true
 	r.RetryCount = 3
 }
@@ -223,7 +224,7 @@ func (f *fixture) owe(r *queue.Row) {
 func (f *fixture) settle(batch []queue.Outcome) []queue.Settlement {
 	f.t.Helper()
 	done, err := f.store.Settle(f.t.Context(), batch)
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	return done
 }
 
@@ -251,7 +252,7 @@ func (f *fixture) failures() []string {
 func selectAll[T int64 | string](f *fixture, sql string) []T {
 	rows, _ := f.pool.Query(f.t.Context(), sql)
 	list, err := pgx.CollectRows(rows, pgx.RowTo[T])
-	must(f.t, err)
+	expect.NoError(f.t, err)
 	return list
 }
 
@@ -278,20 +279,6 @@ func upTo(last int64) (ids []int64) {
 		ids = append(ids, id+1)
 	}
 	return ids
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("error = %v, want none", err)
-	}
-}
-
-func wantEqual[T comparable](t rapid.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s = %+v, want %+v", what, got, want)
-	}
 }
 
 func wantList[T comparable](t rapid.TB, what string, got []T, want ...T) {

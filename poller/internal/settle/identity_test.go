@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -40,9 +41,9 @@ func TestFindLost(t *testing.T) {
 			row := new(*stored)
 			c.fetched(row)
 			lost, err := FindLost(t.Context(), eventsdb.New(f.pool), []*queue.Row{stored, row})
-			must(t, err)
-			wantEqual(t, "loss of "+name, lost[row], c.want)
-			wantEqual(t, "loss of the event before "+name, lost[stored], 0)
+			expect.NoError(t, err)
+			expect.Equal(t, "loss of "+name, lost[row], c.want)
+			expect.Equal(t, "loss of the event before "+name, lost[stored], 0)
 		}
 	})
 }
@@ -77,7 +78,7 @@ func TestOutcomeIsWrittenOnlyForItsOwnEvent(t *testing.T) {
 			batch[1].Row.OccurredAt = pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.NegativeInfinity}
 			f.settle(batch)
 			wantList(t, "marked events", f.marked(), 1, 2)
-			wantEqual(t, "queries", len(f.queries), 1)
+			expect.Equal(t, "queries", len(f.queries), 1)
 		})
 		run("a large batch marks no other event within its range of ids", func(t *testing.T, f *fixture) {
 			batch := slices.DeleteFunc(f.insert(upTo(200)...), func(o queue.Outcome) bool { return o.Row.ID%3 == 0 })

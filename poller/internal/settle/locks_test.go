@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -61,7 +62,7 @@ func TestLockDelaysOnlyItsEvent(t *testing.T) {
 			wantList(t, "settlements after the lock", flagsOf(f.settle(batch[1:3])), "2", "3")
 			f.queries = nil
 			f.settle(batch[4:])
-			wantEqual(t, "queries of the next write", len(f.queries), 1)
+			expect.Equal(t, "queries of the next write", len(f.queries), 1)
 		})
 		run("a locked owed row delays its event, and other errors take precedence", func(t *testing.T, f *fixture) {
 			batch := f.insert(1, 2)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // transactions returns the number of transactions that have set published_at.
@@ -44,10 +46,10 @@ func TestMarkInHalves(t *testing.T) {
 			}
 			allMarked, err := f.store.markPublished(t.Context(), batch)
 			wantError(t, err, c.err)
-			wantEqual(t, "allMarked", allMarked, c.marked == size)
-			wantEqual(t, "marked events", len(f.marked()), c.marked)
-			wantEqual(t, "transactions", f.transactions(), c.transactions)
-			wantEqual(t, "queries", len(f.queries), 2)
+			expect.Equal(t, "allMarked", allMarked, c.marked == size)
+			expect.Equal(t, "marked events", len(f.marked()), c.marked)
+			expect.Equal(t, "transactions", f.transactions(), c.transactions)
+			expect.Equal(t, "queries", len(f.queries), 2)
 		})
 	}
 	run("after a slow first half, the second is repeated, and splitting pauses for a minute", func(t *testing.T, f *fixture) {
@@ -55,24 +57,24 @@ func TestMarkInHalves(t *testing.T) {
 		f.before = func(q query) error {
 			if slices.Contains(q.bigints, half) {
 				time.Sleep(time.Second)
-				wantEqual(t, "connections in use while the first half waits", f.pool.Stat().AcquiredConns(), 1)
+				expect.Equal(t, "connections in use while the first half waits", f.pool.Stat().AcquiredConns(), 1)
 			}
 			return nil
 		}
 		f.settle(batch[:size])
-		wantEqual(t, "marked events", len(f.marked()), size)
-		wantEqual(t, "transactions", f.transactions(), 2)
-		wantEqual(t, "queries", len(f.takeQueries()), 3)
+		expect.Equal(t, "marked events", len(f.marked()), size)
+		expect.Equal(t, "transactions", f.transactions(), 2)
+		expect.Equal(t, "queries", len(f.takeQueries()), 3)
 		f.settle(batch[size : 2*size])
-		wantEqual(t, "queries of the next batch", len(f.takeQueries()), 1)
+		expect.Equal(t, "queries of the next batch", len(f.takeQueries()), 1)
 		time.Sleep(time.Minute)
 		f.settle(batch[2*size:])
-		wantEqual(t, "queries a minute later", len(f.takeQueries()), 2)
+		expect.Equal(t, "queries a minute later", len(f.takeQueries()), 2)
 	})
 	run("a batch is not split if only one connection is free", func(t *testing.T, f *fixture) {
 		f.lock("outbox WHERE false")
 		f.settle(f.insert(upTo(size)...))
-		wantEqual(t, "transactions", f.transactions(), 1)
+		expect.Equal(t, "transactions", f.transactions(), 1)
 	})
 	run("a smaller batch is marked whole, by a range scan if it has half of its range's ids", func(t *testing.T, f *fixture) {
 		const n = minDenseBatch

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // abandon inserts and marks events like a worker that is killed before it stamps them.
@@ -15,7 +17,7 @@ func (f *fixture) abandon(ids ...int64) {
 	f.t.Helper()
 	killed := NewStore(f.store.Target, NewStamper(f.store.Target, nil, nil, zerolog.Nop()))
 	_, err := killed.Settle(f.t.Context(), f.insert(ids...))
-	must(f.t, err)
+	expect.NoError(f.t, err)
 }
 
 // unfinishedBlocks gives each of the first n blocks an event that cannot be stamped yet.
@@ -64,7 +66,7 @@ func TestWhenReviewsRun(t *testing.T) {
 		f.stamper.Review()
 		time.AfterFunc(10*ms, f.stamper.Review)
 		f.stampFor(790 * ms)
-		wantEqual(t, "reviews", len(f.reviews()), 2)
+		expect.Equal(t, "reviews", len(f.reviews()), 2)
 	})
 	run("two slow searches in a row limit reviews to 2% of the time, until one is fast", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
@@ -103,12 +105,12 @@ func TestReview(t *testing.T) {
 			return nil
 		}
 		wantError(t, f.stamper.ReviewAll(t.Context()), context.DeadlineExceeded)
-		must(t, f.stamper.ReviewAll(t.Context()))
+		expect.NoError(t, f.stamper.ReviewAll(t.Context()))
 	})
 	run("ReviewAll never pauses", func(t *testing.T, f *fixture) {
 		f.unfinishedBlocks(3)
 		f.abandon(3 * BlockSize)
-		must(t, f.stamper.ReviewAll(t.Context()))
+		expect.NoError(t, f.stamper.ReviewAll(t.Context()))
 		wantList(t, "published events", f.published(), 3*BlockSize)
 		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, 0, 0, 0)
 	})

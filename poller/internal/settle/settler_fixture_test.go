@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -193,14 +194,14 @@ func (b *settlerFixture) checkResults() {
 			want = &dispatch.Outcome{Kind: dispatch.Retry, Delay: rejectedRetryDelay}
 			wantText(b.t, "error of the rejected "+event, s.Result.Error, "invalid byte sequence")
 		}
-		wantEqual(b.t, "outcome of "+event, s.Result.Kind, want.Kind)
-		wantEqual(b.t, "delay of "+event, s.Result.Delay, want.Delay)
+		expect.Equal(b.t, "outcome of "+event, s.Result.Kind, want.Kind)
+		expect.Equal(b.t, "delay of "+event, s.Result.Delay, want.Delay)
 		r := b.db[id]
-		wantEqual(b.t, event+" is published", r.published, want.Kind == dispatch.Delivered)
-		wantEqual(b.t, event+" has one failure", r.retryCount == 1, want.Kind == dispatch.Retry)
-		wantEqual(b.t, event+" is dead", r.state == queue.Dead, want.Kind == dispatch.Dead)
+		expect.Equal(b.t, event+" is published", r.published, want.Kind == dispatch.Delivered)
+		expect.Equal(b.t, event+" has one failure", r.retryCount == 1, want.Kind == dispatch.Retry)
+		expect.Equal(b.t, event+" is dead", r.state == queue.Dead, want.Kind == dispatch.Dead)
 	}
 	for id := range b.unwritable {
-		wantEqual(b.t, fmt.Sprint("row of the unwritable event ", id), *b.db[id], columns{})
+		expect.Equal(b.t, fmt.Sprint("row of the unwritable event ", id), *b.db[id], columns{})
 	}
 }

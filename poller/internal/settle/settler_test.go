@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -51,17 +52,17 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 				time.Sleep(time.Minute) // outlasts all faults and their backoff
 				synctest.Wait()
 				b.cancelAndWait()
-				wantEqual(t, "settled events", len(b.results), events-len(b.unwritable))
+				expect.Equal(t, "settled events", len(b.results), events-len(b.unwritable))
 			default:
 				b.drainAndWait()
-				wantEqual(t, "settled events after a drain", len(b.results), events)
+				expect.Equal(t, "settled events after a drain", len(b.results), events)
 			}
 			b.checkResults()
-			wantEqual(t, "unsettled outcomes", b.Unsettled(), events-len(b.results))
+			expect.Equal(t, "unsettled outcomes", b.Unsettled(), events-len(b.results))
 			for _, o := range b.takeUnwritten() {
 				_, settled := b.results[o.Row.ID]
-				wantEqual(t, fmt.Sprintf("the pending event %d is settled", o.Row.ID), settled, false)
-				wantEqual(t, fmt.Sprint("pending outcome of event ", o.Row.ID), o.Result.Kind, b.added[o.Row.ID].Result.Kind)
+				expect.Equal(t, fmt.Sprintf("the pending event %d is settled", o.Row.ID), settled, false)
+				expect.Equal(t, fmt.Sprint("pending outcome of event ", o.Row.ID), o.Result.Kind, b.added[o.Row.ID].Result.Kind)
 			}
 		})
 	})
@@ -88,8 +89,8 @@ func TestSettler(t *testing.T) {
 		}
 		time.Sleep(2500 * time.Millisecond)
 		synctest.Wait()
-		wantEqual(t, "writes", b.writes, 2)
-		wantEqual(t, "settled events", len(b.results), 100)
+		expect.Equal(t, "writes", b.writes, 2)
+		expect.Equal(t, "settled events", len(b.results), 100)
 		b.drainAndWait()
 	})
 	run("events that arrive one by one linger for the minimum time", func(t *testing.T, b *settlerFixture) {
@@ -98,7 +99,7 @@ func TestSettler(t *testing.T) {
 			b.handle(id+1, dispatch.Delivered)
 			time.Sleep(minLinger)
 			synctest.Wait()
-			wantEqual(t, "unsettled outcomes", b.Unsettled(), 0)
+			expect.Equal(t, "unsettled outcomes", b.Unsettled(), 0)
 		}
 		b.drainAndWait()
 	})
@@ -123,7 +124,7 @@ func TestSettler(t *testing.T) {
 			synctest.Wait()
 			add(b)
 			synctest.Wait()
-			wantEqual(t, "unsettled outcomes", b.Unsettled(), 0)
+			expect.Equal(t, "unsettled outcomes", b.Unsettled(), 0)
 			b.drainAndWait()
 		})
 	}
@@ -132,9 +133,9 @@ func TestSettler(t *testing.T) {
 		b.start()
 		b.handle(1, dispatch.Delivered)
 		synctest.Wait()
-		wantEqual(t, "unsettled outcomes", b.Unsettled(), 1)
+		expect.Equal(t, "unsettled outcomes", b.Unsettled(), 1)
 		b.drainAndWait()
-		wantEqual(t, "unsettled outcomes after the write", b.Unsettled(), 0)
+		expect.Equal(t, "unsettled outcomes after the write", b.Unsettled(), 0)
 	})
 	run("an outage and its recovery are each logged once", func(t *testing.T, b *settlerFixture) {
 		b.faults = slices.Repeat([]string{"unavailable"}, 5)
@@ -153,11 +154,11 @@ func TestSettler(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 		b.handle(1, dispatch.Delivered)
-		wantEqual(t, "unsettled outcomes during the outage", b.Unsettled(), 2)
+		expect.Equal(t, "unsettled outcomes during the outage", b.Unsettled(), 2)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		wantEqual(t, "writes", b.writes, 7)
-		wantEqual(t, "settled events", len(b.results), 2)
+		expect.Equal(t, "writes", b.writes, 7)
+		expect.Equal(t, "settled events", len(b.results), 2)
 		b.drainAndWait()
 	})
 	run("only the rejected outcome becomes a retry", func(t *testing.T, b *settlerFixture) {
@@ -171,7 +172,7 @@ func TestSettler(t *testing.T) {
 		}
 		b.drainAndWait()
 		b.checkResults()
-		wantEqual(t, "settled events", len(b.results), 100)
+		expect.Equal(t, "settled events", len(b.results), 100)
 		if b.writes > 20 {
 			t.Errorf("writes = %d, want at most 20: the batch is bisected", b.writes)
 		}
@@ -186,10 +187,10 @@ func TestSettler(t *testing.T) {
 		synctest.Wait()
 		wantList(t, "settled events", slices.Sorted(maps.Keys(b.results)), 2)
 		b.cancelAndWait()
-		wantEqual(t, "lines in the log", strings.Count(b.log.String(), "\n"), 1)
+		expect.Equal(t, "lines in the log", strings.Count(b.log.String(), "\n"), 1)
 		wantList(t, "log", logEvents(&b.log), "settle_failing")
 		wantText(t, "log", b.log.String(), "event 1:")
-		wantEqual(t, "unsettled outcomes", b.Unsettled(), 1)
+		expect.Equal(t, "unsettled outcomes", b.Unsettled(), 1)
 	})
 	run("an outcome that the hook rejects stays pending, and delays no other", func(t *testing.T, b *settlerFixture) {
 		b.hookFailsFor.Store(7)
@@ -200,15 +201,15 @@ func TestSettler(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		wantEqual(t, "settled events", len(b.results), 9)
-		wantEqual(t, "row of the rejected event", *b.db[7], columns{})
-		wantEqual(t, "unsettled outcomes", b.Unsettled(), 1)
+		expect.Equal(t, "settled events", len(b.results), 9)
+		expect.Equal(t, "row of the rejected event", *b.db[7], columns{})
+		expect.Equal(t, "unsettled outcomes", b.Unsettled(), 1)
 		wantText(t, "failure", b.Failure(), "invalid byte sequence")
 		b.hookFailsFor.Store(0)
 		b.drainAndWait()
 		b.checkResults()
-		wantEqual(t, "settled events once the hook works", len(b.results), 10)
-		wantEqual(t, "failure once the hook works", b.Failure(), "")
+		expect.Equal(t, "settled events once the hook works", len(b.results), 10)
+		expect.Equal(t, "failure once the hook works", b.Failure(), "")
 	})
 	run("a batch is not bisected if the hook fails for every event", func(t *testing.T, b *settlerFixture) {
 		missing := &hookError{&pgconn.PgError{Code: "42P01", Message: "no such table"}}
@@ -223,8 +224,8 @@ func TestSettler(t *testing.T) {
 		synctest.Wait()
 		wantText(t, "failure", b.Failure(), "the audit or OnPublished failed")
 		b.cancelAndWait()
-		wantEqual(t, "writes", b.writes, 1)
-		wantEqual(t, "unsettled outcomes", b.Unsettled(), 10)
+		expect.Equal(t, "writes", b.writes, 1)
+		expect.Equal(t, "unsettled outcomes", b.Unsettled(), 10)
 	})
 	run("only a locked event's outcome is written again, and it delays no other", func(t *testing.T, b *settlerFixture) {
 		var writes []string
@@ -261,7 +262,7 @@ func TestSettler(t *testing.T) {
 			synctest.Wait()
 			b.cancelAndWait()
 			wantError(t, b.Err(), errUnavailable)
-			wantEqual(t, "writes", b.writes, len(faults))
+			expect.Equal(t, "writes", b.writes, len(faults))
 			wantList(t, "unwritten outcomes", ids(b.takeUnwritten()), 1, 2)
 		})
 	}
@@ -277,7 +278,7 @@ func TestSettler(t *testing.T) {
 		left := ids(b.takeUnwritten())
 		slices.Sort(left)
 		wantList(t, "unwritten outcomes", left, 1, 2, 3, 4, 5)
-		wantEqual(t, "settled events", len(b.results), 0)
+		expect.Equal(t, "settled events", len(b.results), 0)
 	})
 	run("a drain returns immediately if nothing is pending", func(_ *testing.T, b *settlerFixture) {
 		b.start()

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestStampsYieldToABacklog(t *testing.T) {
@@ -33,7 +34,7 @@ func TestStampsYieldToABacklog(t *testing.T) {
 			time.Sleep(stampInterval / 2)
 			began := time.Now()
 			s.yieldToBacklog(t.Context(), nil)
-			wantEqual(t, fmt.Sprintf("delay of group %q in a backlog of %d intervals", c.group, c.steps), time.Since(began), c.want)
+			expect.Equal(t, fmt.Sprintf("delay of group %q in a backlog of %d intervals", c.group, c.steps), time.Since(began), c.want)
 		})
 	}
 }
@@ -135,8 +136,8 @@ func TestStamper(t *testing.T) {
 			f.stamper.enqueue(0)
 			f.failNext(c.errs...)
 			f.stampFor(50 * ms)
-			wantEqual(t, "queries", len(f.queries), len(c.errs))
-			wantEqual(t, "resets", pool.resets, c.resets)
+			expect.Equal(t, "queries", len(f.queries), len(c.errs))
+			expect.Equal(t, "resets", pool.resets, c.resets)
 			wantError(t, f.stamper.Err(), c.errs[len(c.errs)-1])
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -67,7 +68,7 @@ func TestStore(t *testing.T) {
 		})
 		run("successes take one query", func(t *testing.T, f *fixture) {
 			f.settle(f.insert(-1, 1, 2, BlockSize-1, BlockSize, math.MaxInt64))
-			wantEqual(t, "queries", len(f.queries), 1)
+			expect.Equal(t, "queries", len(f.queries), 1)
 			wantList(t, "marked events", f.marked(), -1, 1, 2, BlockSize-1, BlockSize, math.MaxInt64)
 		})
 		run("a batch is dropped if any event's registration has ended", func(t *testing.T, f *fixture) {
@@ -98,7 +99,7 @@ func TestStore(t *testing.T) {
 				_, err := f.store.Settle(t.Context(), batch)
 				wantError(t, err, cause)
 				wantText(t, "error", fmt.Sprint(err), "settle 2 events")
-				wantEqual(t, "resets after "+cause.Error(), pool.resets, want)
+				expect.Equal(t, "resets after "+cause.Error(), pool.resets, want)
 			}
 		})
 	})
@@ -161,11 +162,11 @@ func TestTransactionOfALoneSubscriber(t *testing.T) {
 			return tx.QueryRow(ctx, "SHOW synchronous_commit").Scan(&setting)
 		}
 		f.settle(f.mixedBatch())
-		wantEqual(t, "synchronous_commit with failures", setting, "on")
+		expect.Equal(t, "synchronous_commit with failures", setting, "on")
 		f.settle(f.insert(5))
-		wantEqual(t, "synchronous_commit of a success", setting, "off")
+		expect.Equal(t, "synchronous_commit of a success", setting, "off")
 		f.store.Durable = true
 		f.settle(f.insert(6))
-		wantEqual(t, "synchronous_commit of a durable success", setting, "on")
+		expect.Equal(t, "synchronous_commit of a durable success", setting, "on")
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -30,7 +31,7 @@ func TestUnclaimedEvents(t *testing.T) {
 			time.Sleep(600 * time.Millisecond)
 			f.queries = nil
 			f.settle(batch[1:2])
-			wantEqual(t, "queries of a write while the answer is cached", len(f.queries), 1)
+			expect.Equal(t, "queries of a write while the answer is cached", len(f.queries), 1)
 
 			time.Sleep(600 * time.Millisecond)
 			wantList(t, "settlement without a subscriber", flagsOf(f.settle(batch[2:])), "3 orphaned")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -78,10 +79,10 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 		r := m.Retries
 		d := m.Dead
 		for _, n := range []int{len(r.RetryCounts), len(r.NewCounts), len(r.LastErrors), len(r.DelaysUs)} {
-			wantEqual(t, "length of an array of the retries", n, len(r.Ids))
+			expect.Equal(t, "length of an array of the retries", n, len(r.Ids))
 		}
-		wantEqual(t, "counts of dead letters", len(d.RetryCounts), len(d.Ids))
-		wantEqual(t, "errors of dead letters", len(d.LastErrors), len(d.Ids))
+		expect.Equal(t, "counts of dead letters", len(d.RetryCounts), len(d.Ids))
+		expect.Equal(t, "errors of dead letters", len(d.LastErrors), len(d.Ids))
 
 		// A retry counts as applied only if the statement returns its row.
 		var returned []eventsdb.MarkRetryBatchRow
@@ -95,8 +96,8 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 		m.Retried = returned
 		for i, s := range m.Settlements(noon) {
 			isRetry := kinds[i] == dispatch.Retry
-			wantEqual(t, "id of the next settlement", s.Row.ID, int64(i+1))
-			wantEqual(t, fmt.Sprint("Applied of event ", s.Row.ID), s.Applied, !isRetry || applied[s.Row.ID])
+			expect.Equal(t, "id of the next settlement", s.Row.ID, int64(i+1))
+			expect.Equal(t, fmt.Sprint("Applied of event ", s.Row.ID), s.Applied, !isRetry || applied[s.Row.ID])
 			var want queue.Settlement
 			if applied[s.Row.ID] {
 				want.RetryAt = timestamp(s.Row.ID)
@@ -104,8 +105,8 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 			if isRetry {
 				want.DueAt = noon.Add(time.Duration(i) * time.Second)
 			}
-			wantEqual(t, fmt.Sprint("RetryAt of event ", s.Row.ID), s.RetryAt, want.RetryAt)
-			wantEqual(t, fmt.Sprint("DueAt of event ", s.Row.ID), s.DueAt, want.DueAt)
+			expect.Equal(t, fmt.Sprint("RetryAt of event ", s.Row.ID), s.RetryAt, want.RetryAt)
+			expect.Equal(t, fmt.Sprint("DueAt of event ", s.Row.ID), s.DueAt, want.DueAt)
 		}
 	})
 }
@@ -173,8 +174,8 @@ func TestOwedRows(t *testing.T) {
 			}
 			wantList(t, "owed rows", got, c.want...)
 			retried, dead := w.countFailures()
-			wantEqual(t, "retries", retried, c.retried)
-			wantEqual(t, "dead letters", dead, c.dead)
+			expect.Equal(t, "retries", retried, c.retried)
+			expect.Equal(t, "dead letters", dead, c.dead)
 		})
 	}
 }
