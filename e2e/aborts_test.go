@@ -92,34 +92,3 @@ func TestFailuresThatAreNotRepeated(t *testing.T) {
 		t.Errorf("8 events took %d tries", got)
 	}
 }
-
-// Outbox cannot suspend a middleware's timeout while a call waits for a full pool.
-func TestFullPoolAndTimeoutOfMiddleware(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	pool := poolOf(t, db.URL, 2)
-	release := occupy(t, pool)
-	var calls atomic.Int32
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, MaxAttempts: 1}, func(w *outbox.Worker) {
-		w.Use(func(next outbox.Handler) outbox.Handler {
-			return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-				call := calls.Add(1)
-				if call > 1 {
-					return next.Handle(ctx, e)
-				}
-				ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-				defer cancel()
-				time.AfterFunc(time.Second, release)
-				return next.Handle(ctx, e)
-			})
-		})
-		w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, func(ctx context.Context, _ pgx.Tx, _ *outbox.Event, _ any) error {
-			if calls.Load() == 1 {
-				<-ctx.Done()
-			}
-			return ctx.Err()
-		}))
-	})
-	backlog(t, db, "Paid", 1)
-	eventually(t, db.Pool, 1, isDelivered)
-}

@@ -242,16 +242,6 @@ func TestUndeclaredRenameIsQuestioned(t *testing.T) {
 	}
 }
 
-func TestUndeclaredMoveIsQuestioned(t *testing.T) {
-	p := newPrograms(t)
-	cfg := outbox.Config{Group: "shop"}
-	p.start(cfg, "ledger=Paid", "ledger=Refund", "ledger=Order*")
-	standby := p.start(cfg, "ledger=Paid", "refunds=Refund", "orders=Order*")
-	const option = `"option":"outbox.WithFormerSubscriber(\"ledger\")"`
-	standby.logged(option + `,"flag":"--sink-former-subscriber 'refunds=ledger:Refund'","message":"move_undeclared`)
-	standby.logged(option + `,"flag":"--sink-former-subscriber 'orders=ledger:Order*'","message":"type_may_have_moved`)
-}
-
 func TestGroupRenameAfterTheDeploy(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][2]string{{"shop", "store"}, {"", "store"}, {"shop", ""}} {

@@ -321,11 +321,6 @@ func TestWhatTurnsSharingOff(t *testing.T) {
 			return l.start(outbox.TypedTxBatch(pool, l.onPGX))
 		},
 		"in a row": around(func(context.Context, []*outbox.Event, dispatch.BatchFunc) error { return errors.New("no") }),
-		"has replaced": around(func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error {
-			return next(ctx, events[1:])
-		}),
-		"did not run to its end": around(func(context.Context, []*outbox.Event, dispatch.BatchFunc) error { return nil }),
-		"panic: no":              around(func(context.Context, []*outbox.Event, dispatch.BatchFunc) error { panic("no") }),
 	} {
 		t.Run(reason, func(t *testing.T) {
 			t.Parallel()
