@@ -240,14 +240,14 @@ func TestRiskyAddressesWarn(t *testing.T) {
 		"redis://%s?primary=a&replicas=1": "",
 		"amqp://%s?create=exchange":       "",
 	} {
-		if _, book := openWith(t, fmt.Sprintf(address, nobody), schemes...); (book.count(want) > 0) != (want != "") {
-			t.Errorf("%s: %v", address, book.lines)
+		if _, logs := openWith(t, fmt.Sprintf(address, nobody), schemes...); (logs.count(want) > 0) != (want != "") {
+			t.Errorf("%s: %v", address, logs.lines)
 		}
 	}
 	for group, want := range map[string]int{"": 1, "billing": 0} {
-		var book logBook
-		if _, err := openSource("redis://"+nobody+"?group="+group, zerolog.New(&book)); err != nil || book.count("default_group") != want {
-			t.Errorf("group %q: %v, %v", group, book.lines, err)
+		var logs recordedLog
+		if _, err := openSource("redis://"+nobody+"?group="+group, zerolog.New(&logs)); err != nil || logs.count("default_group") != want {
+			t.Errorf("group %q: %v, %v", group, logs.lines, err)
 		}
 	}
 }

@@ -75,18 +75,18 @@ func wantError(t *testing.T, err error, text string) {
 }
 
 // openWith returns the unchecked sink of an address, and its log.
-func openWith(t *testing.T, address string, schemes ...sink.Scheme) (sink.Sink, *logBook) {
+func openWith(t *testing.T, address string, schemes ...sink.Scheme) (sink.Sink, *recordedLog) {
 	t.Helper()
-	book := new(logBook)
-	s, err := sink.Parse(address, sink.Options{Source: "/outbox/test", Schemes: schemes, Log: zerolog.New(book)})
+	logs := new(recordedLog)
+	s, err := sink.Parse(address, sink.Options{Source: "/outbox/test", Schemes: schemes, Log: zerolog.New(logs)})
 	must(t, err)
 	t.Cleanup(s.(sink.Closer).Close)
-	return s, book
+	return s, logs
 }
 
 // receiver is a running source.
 type receiver struct {
-	log logBook
+	log recordedLog
 	end func()
 
 	mu       sync.Mutex

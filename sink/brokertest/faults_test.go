@@ -46,8 +46,8 @@ func openUnchecked(t *testing.T, address string) sink.Sink {
 	return s
 }
 
-// logBook keeps a worker's log.
-type logBook struct {
+// recordedLog keeps a worker's log.
+type recordedLog struct {
 	mu    sync.Mutex
 	lines []logLine
 }
@@ -57,20 +57,20 @@ type logLine struct {
 	Level, Message, Error string
 }
 
-func (b *logBook) Write(line []byte) (int, error) {
+func (r *recordedLog) Write(line []byte) (int, error) {
 	l := logLine{At: time.Now()}
 	err := json.Unmarshal(line, &l)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.lines = append(b.lines, l)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lines = append(r.lines, l)
 	return len(line), err
 }
 
 // warnings returns the warnings and errors since a time.
-func (b *logBook) warnings(since time.Time) (list []logLine) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, l := range b.lines {
+func (r *recordedLog) warnings(since time.Time) (list []logLine) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, l := range r.lines {
 		if l.At.After(since) && (l.Level == "warn" || l.Level == "error") {
 			list = append(list, l)
 		}
@@ -79,15 +79,15 @@ func (b *logBook) warnings(since time.Time) (list []logLine) {
 }
 
 // count returns the number of warnings whose message starts with name.
-func (b *logBook) count(name string) int {
-	return len(slices.DeleteFunc(b.warnings(time.Time{}), func(l logLine) bool { return !strings.HasPrefix(l.Message, name) }))
+func (r *recordedLog) count(name string) int {
+	return len(slices.DeleteFunc(r.warnings(time.Time{}), func(l logLine) bool { return !strings.HasPrefix(l.Message, name) }))
 }
 
-func (b *logBook) await(t *testing.T, name string) {
+func (r *recordedLog) await(t *testing.T, name string) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {
-		if b.count(name) == 0 {
-			return fmt.Errorf("the log lacks %s: %v", name, b.warnings(time.Time{}))
+		if r.count(name) == 0 {
+			return fmt.Errorf("the log lacks %s: %v", name, r.warnings(time.Time{}))
 		}
 		return nil
 	})
@@ -328,7 +328,7 @@ func TestOutages(t *testing.T) {
 
 func endure(t *testing.T, b *Broker, o outage) {
 	proxy := b.Behind(t)
-	var logs [2]logBook
+	var logs [2]recordedLog
 	many := pgtest.Database(t)
 	single := pgtest.Database(t)
 	for i, db := range []*pgtest.DB{many, single} {

@@ -107,12 +107,12 @@ func TestKafkaWithoutProducerIDs(t *testing.T) {
 			}
 			return &kmsg.InitProducerIDResponse{Version: request.GetVersion(), ErrorCode: reason.Code}, nil, true
 		})
-		s, book := openWith(t, b.Address, kafka.Scheme)
+		s, logs := openWith(t, b.Address, kafka.Scheme)
 		for _, e := range numbered(10, 2, "order") {
 			must(t, s.Handle(t.Context(), e))
 		}
 		checkArrived(t, b.Read(t), 10)
-		if n := book.count("no_producer_id"); n != 1 {
+		if n := logs.count("no_producer_id"); n != 1 {
 			t.Errorf("%v: %d warnings", reason, n)
 		}
 	}

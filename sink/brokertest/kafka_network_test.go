@@ -161,7 +161,7 @@ func checkLateRequests(t *testing.T, b *Broker, seed uint64) {
 	const aggregates = 24
 	random := rand.New(rand.NewPCG(seed, 0))
 	network := &badNetwork{random: rand.New(rand.NewPCG(seed, 1))}
-	s, book := openWith(t, b.Address, kafka.SchemeWith(kgo.Dialer(network.dial),
+	s, logs := openWith(t, b.Address, kafka.SchemeWith(kgo.Dialer(network.dial),
 		kgo.ProduceRequestTimeout(100*time.Millisecond), kgo.RequestTimeoutOverhead(time.Second)))
 	// inCalls deals the aggregates to concurrent calls, differently each time.
 	inCalls := func(count int, events []*event.Event, send func([]*event.Event)) {
@@ -198,7 +198,7 @@ func checkLateRequests(t *testing.T, b *Broker, seed uint64) {
 		late += network.release(100)
 		t.Logf("%d requests arrived late", late)
 
-		if book.count("records_may_be_lost") > 0 {
+		if logs.count("records_may_be_lost") > 0 {
 			t.Error("the sink reports a loss")
 		}
 

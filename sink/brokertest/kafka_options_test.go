@@ -101,13 +101,13 @@ func produceWith(t *testing.T, query string, opts ...kgo.Opt) (all []produced) {
 		return nil, nil, false
 	})
 	scheme := kafka.SchemeWith(append(opts, kgo.AllowAutoTopicCreation())...)
-	s, book := openWith(t, "kafka://"+b.server+"/outbox.event.{aggregate_type}"+query, scheme)
+	s, logs := openWith(t, "kafka://"+b.server+"/outbox.event.{aggregate_type}"+query, scheme)
 	must(t, cmp.Or(sendAll(t, s, numbered(200, 20, "order", strings.Repeat("x", 200))...)...))
 	pgtest.Eventually(t, func() error {
 		mu.Lock()
 		defer mu.Unlock()
-		if missing != 0 || book.count("option_ignored") > 0 {
-			return fmt.Errorf("%d records are missing; log: %v", missing, book.warnings(time.Time{}))
+		if missing != 0 || logs.count("option_ignored") > 0 {
+			return fmt.Errorf("%d records are missing; log: %v", missing, logs.warnings(time.Time{}))
 		}
 		return nil
 	})
@@ -228,7 +228,7 @@ func TestKafkaDataLoss(t *testing.T) {
 	// lose lets the broker miss the record before the second event, and returns that event's result.
 	lose := func(code *kerr.Error, logStart int64, option kgo.Opt) (_ sink.Sink, warnings int, _ error) {
 		b := startFakeKafka(t)
-		s, book := openWith(t, b.Address, kafka.SchemeWith(option))
+		s, logs := openWith(t, b.Address, kafka.SchemeWith(option))
 		events := numbered(2, 1, "order")
 		sendUntilTaken(t, s, events[0])
 		b.kafka.Control(func(request kmsg.Request) (kmsg.Response, error, bool) {
@@ -241,7 +241,7 @@ func TestKafkaDataLoss(t *testing.T) {
 			return response, nil, true
 		})
 		err := s.Handle(t.Context(), events[1])
-		return s, book.count("records_may_be_lost"), err
+		return s, logs.count("records_may_be_lost"), err
 	}
 	for _, code := range []*kerr.Error{kerr.OutOfOrderSequenceNumber, kerr.UnknownProducerID} {
 		topics := make(chan string)

@@ -83,7 +83,7 @@ func sinkForgottenProducer(t *testing.T, c cluster, name string) {
 	for seed := range uint64(9) {
 		topic := fmt.Sprint(name, seed)
 		c.createTopic(t, topic, 1, "max.message.bytes=20000", "message.timestamp.after.max.ms=3600000")
-		s, book := openWith(t, strings.Replace(address, "TOPIC", topic, 1), kafka.Scheme)
+		s, logs := openWith(t, strings.Replace(address, "TOPIC", topic, 1), kafka.Scheme)
 		old := numbered(10, 1, "old")
 		for _, e := range old {
 			e.OccurredAt = time.Now().Add(-48 * time.Hour)
@@ -106,7 +106,7 @@ func sinkForgottenProducer(t *testing.T, c cluster, name string) {
 		postdate(early)
 		wantError(t, s.Handle(t.Context(), early), "?timestamp=sent")
 		wantError(t, s.Handle(t.Context(), early), "is out of range") // the broker's own text
-		if book.count("records_may_be_lost") > 0 {
+		if logs.count("records_may_be_lost") > 0 {
 			t.Error("a forgotten producer is reported as a loss")
 		}
 	}
@@ -299,11 +299,11 @@ func sinkCompactedTopic(t *testing.T, c cluster, name string) {
 	for i, policy := range []string{"delete", "compact", "delete,compact"} {
 		topic := fmt.Sprint(name, i)
 		c.createTopic(t, topic, 1, "cleanup.policy="+policy)
-		s, book := openWith(t, c.url(topic), kafka.Scheme)
+		s, logs := openWith(t, c.url(topic), kafka.Scheme)
 		sendUntilTaken(t, s, newEvent("order"))
 		sendUntilTaken(t, s, newEvent("order"))
-		if book.count("topic_compacted") != min(i, 1) {
-			t.Errorf("%s: %v", policy, book.warnings(time.Time{}))
+		if logs.count("topic_compacted") != min(i, 1) {
+			t.Errorf("%s: %v", policy, logs.warnings(time.Time{}))
 		}
 	}
 }

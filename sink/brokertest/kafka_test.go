@@ -111,7 +111,7 @@ func TestKafkaTimestamp(t *testing.T) {
 	e := newEvent("order")
 	e.OccurredAt = time.Now().Add(-5 * 24 * time.Hour).Truncate(time.Second)
 	for topic, option := range map[string]string{"old": "", "new": "&timestamp=sent"} {
-		s, book := openWith(t, "kafka://"+b.server+"/"+topic+"?create=true"+option, kafka.Scheme)
+		s, logs := openWith(t, "kafka://"+b.server+"/"+topic+"?create=true"+option, kafka.Scheme)
 		sendUntilTaken(t, s, e)
 		client, err := kgo.NewClient(kgo.SeedBrokers(b.server), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond))
 		must(t, err)
@@ -120,8 +120,8 @@ func TestKafkaTimestamp(t *testing.T) {
 		must(t, fetched.Err())
 		at := fetched.Records()[0].Timestamp
 		old := topic == "old"
-		if at.Equal(e.OccurredAt) != old || (book.count("old_timestamp") == 1) != old {
-			t.Errorf("%s: the timestamp is %s; log: %v", topic, at, book.lines)
+		if at.Equal(e.OccurredAt) != old || (logs.count("old_timestamp") == 1) != old {
+			t.Errorf("%s: the timestamp is %s; log: %v", topic, at, logs.lines)
 		}
 	}
 }

@@ -82,9 +82,9 @@ func TestRedisCluster(t *testing.T) {
 		addRedisUsers(t, b, "+cluster|slots +command")
 	}
 	awaitAnswer(t, nodes[1], "OK", "config", "set", "maxmemory", "1gb", "maxmemory-policy", "allkeys-lru")
-	s, book := openWith(t, first.Address, redis.Scheme)
+	s, logs := openWith(t, first.Address, redis.Scheme)
 	must(t, s.(sink.Checker).Check(t.Context()))
-	book.await(t, "streams_evictable")
+	logs.await(t, "streams_evictable")
 	must(t, cmp.Or(sendAll(t, open(t, "redis://sender:secret@"+first.server), numbered(4, 1, "a", "b", "c", "d")...)...))
 	receive(t, "redis://inbox:secret@"+first.server+"?group=billing").await(t, 604)
 	wantNotReady(t, "redis://sender:secret@"+first.server+"?replicas=1", "'watch' command")
@@ -236,15 +236,15 @@ func TestRedisEviction(t *testing.T) {
 		must(t, operator.ConfigSet(t.Context(), "maxmemory", c.limit).Err())
 		must(t, operator.ACLSetUser(t.Context(), "app", strings.Fields("on >pw ~* +@all "+c.rules)...).Err())
 		address := "redis://app:pw@" + b.server + "?group=billing"
-		s, book := openWith(t, address, redis.Scheme)
+		s, logs := openWith(t, address, redis.Scheme)
 		must(t, s.Handle(t.Context(), newEvent("order")))
 		must(t, s.(sink.Checker).Check(t.Context()))
 		r := receive(t, address)
 		r.await(t, 1)
 		r.end()
 		awaitAnswer(t, b, "blocked_clients:0", "info", "clients")
-		if book.count("streams_evictable") != c.warnings || r.log.count("streams_evictable") != c.warnings {
-			t.Errorf("%+v: the sender has logged %v, and the inbox %v", c, book.lines, r.log.lines)
+		if logs.count("streams_evictable") != c.warnings || r.log.count("streams_evictable") != c.warnings {
+			t.Errorf("%+v: the sender has logged %v, and the inbox %v", c, logs.lines, r.log.lines)
 		}
 	}
 }

@@ -249,9 +249,9 @@ func TestSourceSkips(t *testing.T) {
 			db := pgtest.Database(t)
 			b := start(t)
 			s := open(t, b.Address+map[bool]string{true: "&", false: "?"}[strings.Contains(b.Address, "?")]+"format=structured")
-			var book logBook
+			var logs recordedLog
 			run := func(store func(events []*cloudevent.Event) error) (end func()) {
-				source, err := openSource(b.Address, zerolog.New(&book))
+				source, err := openSource(b.Address, zerolog.New(&logs))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -300,7 +300,7 @@ func TestSourceSkips(t *testing.T) {
 				}
 				return nil
 			})
-			book.await(t, "message_skipped") // In Kafka, the skipped message can arrive last.
+			logs.await(t, "message_skipped") // In Kafka, the skipped message can arrive last.
 			end()
 			t.Run("an inbox keeps refused messages", func(t *testing.T) { testKept(t, name, b) })
 		})
