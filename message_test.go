@@ -25,8 +25,9 @@ func TestInvalidMessageError(t *testing.T) {
 	t.Parallel()
 	t.Run("lists every problem", func(t *testing.T) {
 		t.Parallel()
-		_, err := Publish(t.Context(), neverQueried{t: t}, Message{Data: func() {}, Version: -1})
-		_, reason := json.Marshal(func() {}) // Its wording depends on the release of Go.
+		invalid := Message{Data: func() {}, Version: -1}
+		_, err := Publish(t.Context(), neverQueried{t: t}, invalid)
+		_, reason := json.Marshal(invalid.Data) // Its wording depends on the release of Go.
 		want := "invalid message: aggregate_type: is empty; aggregate_id: is the nil UUID; event_type: is empty; " +
 			"data: " + reason.Error() + "; version: -1 is less than 1"
 		if err.Error() != want {

@@ -71,7 +71,10 @@ func TestAddingAndDropping(t *testing.T) {
 			f.deploy("ledger=Paid")
 			f.wantNoStatement("NextFailedRows", "a named group has no row failures")
 			f.wantUndelivered("ledger: 1=retry 2=due 3=dead")
-			f.exec("UPDATE events.outbox_owed SET next_retry_at = 'infinity', last_error = $1 WHERE outbox_id = 2", Unwanted)
+			// Released workers have stored this text, so Unwanted must not be reworded.
+			const stored = "the subscriber lacked this event when it stopped subscribing to the type; " +
+				"the event comes when it subscribes again"
+			f.exec("UPDATE events.outbox_owed SET next_retry_at = 'infinity', last_error = $1 WHERE outbox_id = 2", stored)
 			f.deploy("ledger=Paid,Refund")
 			f.wantUndelivered("ledger: 1=retry 2=due 3=dead")
 		}},
