@@ -49,9 +49,12 @@ type DB struct {
 	Pool *pgxpool.Pool
 }
 
-// CacheInitdb sets [temppg.Options.CacheInitdb] for the server of [Shared]. Set it before the first
-// test runs.
-var CacheInitdb bool
+// These are the [temppg.Options] of the same names for the server of [Shared]. Set them before the
+// first test runs.
+var (
+	CacheInitdb bool
+	Folder      string
+)
 
 // Shared returns the server that all tests of this binary use.
 var Shared = sync.OnceValues(func() (*Server, error) {
@@ -68,7 +71,7 @@ var Shared = sync.OnceValues(func() (*Server, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	server, err := temppg.Start(ctx, temppg.Options{Progress: Progress, Instead: urlVariable, CacheInitdb: CacheInitdb})
+	server, err := temppg.Start(ctx, temppg.Options{Progress: Progress, Instead: urlVariable, CacheInitdb: CacheInitdb, Folder: Folder})
 	if err != nil {
 		return nil, err
 	}

@@ -21,10 +21,14 @@ import (
 // startTimeout bounds the start of a server, which may need a download first.
 const startTimeout = 5 * time.Minute
 
+// serverFolder replaces /tmp as the parent of the servers' folders. The gate names one in memory.
+var serverFolder = os.Getenv("PGTEST_FOLDER")
+
 // Main runs the tests of a package, stops their shared server, and exits. If all tests passed, it
 // also checks for leaked goroutines. Use opts to ignore goroutines of third-party packages.
 func Main(m *testing.M, opts ...goleak.Option) {
 	testdb.CacheInitdb = true
+	testdb.Folder = serverFolder
 	os.Exit(run(m, opts...))
 }
 
@@ -75,7 +79,7 @@ func EmptyDatabase(t testing.TB) *DB {
 // server stops when the test ends. Cluster ignores OUTBOX_TEST_DATABASE_URL.
 func Cluster(t testing.TB, opts ...func(*temppg.Options)) *temppg.Server {
 	t.Helper()
-	o := temppg.Options{Progress: testdb.Progress, CacheInitdb: true}
+	o := temppg.Options{Progress: testdb.Progress, CacheInitdb: true, Folder: serverFolder}
 	for _, opt := range opts {
 		opt(&o)
 	}
