@@ -273,6 +273,7 @@ func TestRoles(t *testing.T) {
 		for revoke, want := range map[string]string{
 			"SELECT ON events.outbox":                  "SELECT ON events.outbox",
 			"UPDATE (next_retry_at) ON events.outbox":  "UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox",
+			"SELECT ON events.outbox_meta":             "SELECT ON events.outbox_meta",
 			"SELECT ON events.outbox_owed":             "SELECT ON events.outbox_owed",
 			"INSERT ON events.outbox_owed":             "INSERT ON events.outbox_owed",
 			"UPDATE ON events.outbox_owed":             "UPDATE ON events.outbox_owed",

@@ -118,6 +118,10 @@ FROM (
         (
             'DELETE ON events.outbox',
             NOT $2::boolean OR has_table_privilege('events.outbox', 'DELETE')
+        ),
+        (
+            'SELECT ON events.outbox_meta',
+            has_any_column_privilege(to_regclass('events.outbox_meta')::oid, 'SELECT')
         )
 ) AS p (privilege, granted)
 WHERE NOT p.granted

@@ -338,6 +338,10 @@ FROM (
         (
             'DELETE ON events.outbox',
             NOT sqlc.arg(archives)::boolean OR has_table_privilege('events.outbox', 'DELETE')
+        ),
+        (
+            'SELECT ON events.outbox_meta',
+            has_any_column_privilege(to_regclass('events.outbox_meta')::oid, 'SELECT')
         )
 ) AS p (privilege, granted)
 WHERE NOT p.granted
