@@ -188,7 +188,7 @@ func waitGone(t *testing.T, escaped string) {
 func runChild(t *testing.T, what string, env ...string) (string, int) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestChild$", "-test.v")
-	cmd.Env = append(append(os.Environ(), "OUTBOX_TEST_DATABASE_URL=", childVariable+"="+what), env...)
+	cmd.Env = append(append(os.Environ(), "OUTBOX_TEST_DATABASE_URL=", "PGTEST_FOLDER=", childVariable+"="+what), env...)
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil {
 		t.Fatal(err)
