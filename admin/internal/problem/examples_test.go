@@ -19,7 +19,7 @@ type examples map[string]struct {
 
 const noProblem = ""
 
-// given lists how an outbox differs from [healthyOutbox].
+// given lists how an outbox differs from [healthyOutbox]. facts_test.go has the common facts.
 type given []fact
 
 // says lists parts of the report, as [render] writes it. In a part, "…" matches any text within a

@@ -47,13 +47,18 @@ var stateExamples = []struct {
 
 	// Owed rows.
 	{
+		"a retry is worse than a held delivery",
+		"shop/crm; shop/mail; 1 shop/crm:retrying; 2 shop/mail:retrying",
+		"retrying, blocked by 1: shop/crm held behind 1, shop/mail retrying",
+	},
+	{
 		"the worst delivery decides the state",
 		"shop/ads; shop/crm; shop/mail; 1 published shop/ads:retrying shop/crm:dead",
 		"dead: shop/ads retrying, shop/crm dead, shop/mail waiting",
 	},
 	{
 		"a retry holds later events only for its subscriber",
-		"shop/crm; shop/mail; 1 shop/mail:retrying; 2", "held by 1: shop/crm waiting, shop/mail held behind 1",
+		"shop/crm; shop/mail; 1 shop/mail:retrying; 2", "held, blocked by 1: shop/crm waiting, shop/mail held behind 1",
 	},
 	{
 		"a retry holds no other aggregate",
@@ -63,12 +68,12 @@ var stateExamples = []struct {
 	{"a dead letter waits for nothing", "shop/mail; 1 shop/mail:retrying; 2 shop/mail:dead", "dead: shop/mail dead"},
 	{
 		"a retry waits behind an earlier retry",
-		"shop/mail; 1 shop/mail:retrying; 2 shop/mail:retrying", "retrying by 1: shop/mail retrying behind 1",
+		"shop/mail; 1 shop/mail:retrying; 2 shop/mail:retrying", "retrying, blocked by 1: shop/mail retrying behind 1",
 	},
 	{
 		"the first subscriber's blocker stands for the event",
 		"shop/crm; shop/mail; 1 shop/crm:retrying; 2 shop/mail:retrying; 3",
-		"held by 1: shop/crm held behind 1, shop/mail held behind 2",
+		"held, blocked by 1: shop/crm held behind 1, shop/mail held behind 2",
 	},
 	{"a resent event is waiting", "shop/mail; 1 shop/mail:resent", "waiting: shop/mail waiting"},
 	{"a resend goes first, but is no failure", "shop/mail; 1 shop/mail:resent; 2", "waiting: shop/mail waiting behind 1"},
@@ -89,7 +94,7 @@ var stateExamples = []struct {
 	},
 	{
 		"a retry holds the replay behind it",
-		"shop/mail; 1 shop/mail:retrying; 2 shop/mail:replayed; 3 shop/mail:marked", "held by 1: shop/mail held behind 1",
+		"shop/mail; 1 shop/mail:retrying; 2 shop/mail:replayed; 3 shop/mail:marked", "held, blocked by 1: shop/mail held behind 1",
 	},
 	{
 		"a replay for an unregistered name covers published events",
@@ -108,15 +113,15 @@ var stateExamples = []struct {
 	{"a named group ignores a failure in the row", "shop/mail; 1 dead", "dead: (event) dead in the row, shop/mail waiting"},
 	{
 		"a retry in the row holds only the unnamed group",
-		"mail; shop/mail; 1 retrying; 2", "held by 1: mail held behind 1 in the row, shop/mail waiting",
+		"mail; shop/mail; 1 retrying; 2", "held, blocked by 1: mail held behind 1 in the row, shop/mail waiting",
 	},
 	{
 		"a retry in the row does not hold a subscriber that has handled that event",
-		"crm; mail; 1 retrying crm:marked; 2000", "held by 1: crm waiting, mail held behind 1 in the row",
+		"crm; mail; 1 retrying crm:marked; 2000", "held, blocked by 1: crm waiting, mail held behind 1 in the row",
 	},
 	{
 		"a retry in the row takes precedence over a resend as the blocker",
-		"mail; 1 mail:resent; 2 retrying; 3", "held by 2 for all: mail held behind 2 in the row",
+		"mail; 1 mail:resent; 2 retrying; 3", "held, blocked by 2 for all: mail held behind 2 in the row",
 	},
 	{"a dead letter in the row holds nothing", "mail; 1 dead; 2", "pending for all: mail waiting"},
 	{"a dead letter in the row waits for nothing", "mail; 1 retrying; 2 dead", "dead for all: mail dead in the row"},
@@ -145,7 +150,7 @@ var stateExamples = []struct {
 func describe(s *Derived) string {
 	summary := string(s.State)
 	if s.BlockedBy != 0 {
-		summary += fmt.Sprint(" by ", s.BlockedBy)
+		summary += fmt.Sprint(", blocked by ", s.BlockedBy)
 	}
 	if len(s.LackedBy) == 0 && len(s.Outstanding) > 0 {
 		summary += " for all"

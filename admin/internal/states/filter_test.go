@@ -23,7 +23,7 @@ func TestFilter(t *testing.T) {
 		{"waiting excludes pending", fresh, Filter{State: Waiting}, ""},
 		{"pending must be the worst state", heldForMail, Filter{State: Pending}, ""},
 		{"held must be the worst state", "crm; mail; 1 mail:retrying; 2 crm:dead", Filter{State: Held}, ""},
-		{"held shows only held deliveries", heldForMail, Filter{State: Held}, "held by 1: mail held behind 1"},
+		{"held shows only held deliveries", heldForMail, Filter{State: Held}, "held, blocked by 1: mail held behind 1"},
 		{
 			"a subscriber hides the others' states and blockers",
 			heldForMail,

@@ -65,6 +65,24 @@ func TestRename(t *testing.T) {
 			f.deploy("books<ledger=Paid,Refund")
 			f.wantUndelivered("books: 2=due")
 		}},
+		{"a merge across groups fences the other group before it reads any progress", named, func(f *fixture) {
+			f.deployIn("crm", "ledger=Paid")
+			old := f.deploy("ledger=Refund")
+			var previous string
+			checked := false
+			f.wire.fails = func(statement string) bool {
+				if previous == "EndRegistration" {
+					f.wantFenced(old, true, "the merge would miss a late outcome")
+					checked = true
+				}
+				previous = statement
+				return false
+			}
+			f.must(f.edit(func(e Editor) error { return e.Merge(f.Context(), "crm", "crm/ledger", named, "shop/ledger") }))
+			if !checked {
+				f.Error("the merge has ended no registration, want those of both groups ended")
+			}
+		}},
 		{"a merge across groups keeps the types of both", named, func(f *fixture) {
 			f.deployIn("crm", "ledger=Paid")
 			f.deploy("ledger=Refund")
