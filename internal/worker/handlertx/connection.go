@@ -38,6 +38,7 @@ func hasEnded(err error) bool {
 	return errors.Is(err, pgx.ErrTxClosed) || errors.Is(err, sql.ErrTxDone)
 }
 
+// unlessEnded keeps the rollback that follows every commit from looking like a failure.
 func unlessEnded(err error) error {
 	if hasEnded(err) {
 		return nil

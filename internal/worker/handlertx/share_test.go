@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -156,4 +157,15 @@ func TestCancelledTakeLeavesNothingBehind(t *testing.T) {
 	if share.taken["0"] != 0 || len(share.waiting) != 0 {
 		t.Errorf("%d slots are taken and %d calls wait, want none: all calls have ended", share.taken["0"], len(share.waiting))
 	}
+}
+
+func TestWithdrawnWaiterLosesItsTurn(t *testing.T) {
+	share := newShare(1, 1)
+	holder := share.enqueue("0")
+	first := share.enqueue("0")
+	second := share.enqueue("0")
+	expect.Equal(t, "withdrawal of the holder", share.withdraw(holder), false, "it has its slot already")
+	expect.Equal(t, "withdrawal of the first waiter", share.withdraw(first), true, "it still waits")
+	share.Release("0")
+	expect.Equal(t, "the second waiter has the slot", second.hasSlot(), true, "the first has withdrawn")
 }
