@@ -68,6 +68,20 @@ func TestWhenReviewsRun(t *testing.T) {
 		f.stampFor(790 * ms)
 		expect.Equal(t, "reviews", len(f.reviews()), 2)
 	})
+	run("a request during a review does not wait for the rest that follows slow searches", func(t *testing.T, f *fixture) {
+		f.unfinishedBlocks(10) // A review makes 11 searches.
+		f.before = func(q query) error {
+			if slices.Contains(q.bigints, reviewRows) {
+				time.Sleep(time.Second)
+			}
+			return nil
+		}
+		f.stamper.Review()
+		time.AfterFunc(500*ms, f.stamper.Review)
+		time.AfterFunc(11500*ms, f.stamper.Review)
+		f.stampFor(24 * time.Second)
+		expect.Equal(t, "reviews", len(f.reviews()), 3, "each request is served once the running review ends")
+	})
 	run("two slow searches in a row limit reviews to 2% of the time, until one is fast", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
 		f.before = func(q query) error {

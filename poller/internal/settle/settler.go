@@ -146,7 +146,7 @@ func (s *Settler) gather(ctx context.Context, drain <-chan struct{}) {
 	for {
 		select {
 		case <-soon:
-			soon = nil
+			soon = nil // further signals would only set the same time again
 			timer.Reset(time.Until(s.lastWriteAt.Add(minLinger)))
 			continue
 		case <-timer.C:

@@ -160,7 +160,7 @@ func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
 			return
 		}
 		running := sleepUntil(ctx, time.Now().Add(stampInterval), nil, drain)
-		if !running {
+		if !running { // a shutdown does not wait, even if blocks keep arriving
 			return
 		}
 		before = blocks

@@ -36,7 +36,7 @@ func (c *wantedElsewhere) lookup(ctx context.Context, q *eventsdb.Queries, subsc
 			continue
 		}
 		if _, known := c.wanted[o.Row.EventType]; !known {
-			c.wanted[o.Row.EventType] = false
+			c.wanted[o.Row.EventType] = false // so that the query lists each type only once
 			unknown = append(unknown, o.Row.EventType)
 		}
 	}
