@@ -419,7 +419,7 @@ func (l Limits) deferredUpTo(id int64) int64 {
 // drop removes a row from memory without an outcome, and detaches it from its lane.
 func (ls *Lanes) drop(r *Row) {
 	ls.forget(r)
-	r.lane = nil
+	r.lane = nil // the lane may be deleted, so a stale row must not reach it
 }
 
 // forget removes a row from the in-flight set and from the counters that include it.

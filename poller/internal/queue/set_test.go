@@ -3,6 +3,7 @@ package queue
 import (
 	"testing"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/partition"
 )
@@ -61,6 +62,21 @@ func TestSet(t *testing.T) {
 		settleAll(s, subs...)
 		subs[0].expectEmpty()
 		subs[1].expectEmpty()
+	})
+	subtest(t, "a settlement applies once, although its subscriber recurs in the list", func(t *testing.T) {
+		s, subs := newSet(t, 2)
+		var list []Settlement
+		for i, id := range []int64{100, 200, 300} {
+			r := owedRow(id, Due)
+			r.Subscriber = i % 2
+			b := subs[r.Subscriber]
+			b.offer(r)
+			b.end(b.startOne(), dispatch.Retry)
+			list = append(list, Settlement{Outcome: b.outcomes[len(b.outcomes)-1], Applied: false})
+		}
+		subs[0].outcomes = nil
+		s.ApplySettlements(list)
+		subs[0].expectReloads(100, 300) // Each write without an effect calls for one reload.
 	})
 	for name, drop := range map[string]func(*Set){
 		"closing":            (*Set).Close,

@@ -252,7 +252,7 @@ func (ls *Lanes) freeSlot(r *Row) *lane {
 	}
 	l.current = nil
 	l.joined = false
-	l.isProbe = false
+	l.isProbe = false // a lane that joins a batch does not set this anew
 	return l
 }
 
