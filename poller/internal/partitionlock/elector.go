@@ -284,7 +284,7 @@ func (e *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (resu
 		return result, errors.New("this server hashes in another byte order, so workers cannot share: start all with --single")
 	}
 	result = eventsdb.TryOwnRow{InRecovery: shared.InRecovery, Pid: shared.Pid, Owned: shared.Owned}
-	if !result.Owned {
+	if !result.Owned { // saves the second check, which only an owner needs
 		return result, nil
 	}
 

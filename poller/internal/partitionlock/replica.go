@@ -157,7 +157,7 @@ func (r *Replica) mergeLocks(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.held.locks.wholeShared = false
+		r.held.locks.wholeShared = false // keeps the record true until splitLock shares the lock again
 		_, err = r.session.Queries.UnshareWhole(ctx, r.elector.keys.Partition)
 		return err
 	})
