@@ -144,7 +144,7 @@ func (h *Hold) confirm(ctx context.Context) error {
 func (h *Hold) send(ctx context.Context, roundTrip func(context.Context) error) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.err(); err != nil {
+	if err := h.err(); err != nil { // saves a round trip, which could block until holdTimeout
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTimeout)
