@@ -188,6 +188,26 @@ func TestTrials(t *testing.T) {
 		d.endAll(ok, running[1])
 		d.wantAllowance(4)
 	})
+	example(t, "a close refusal with a pause starts no trial, so running calls still count", func(d *driver) {
+		d.limitBy429()
+		d.calls(1, ok)
+		running := d.startMany(2)
+		d.endAll(waitASecond, running[0])
+		d.wait(time.Second)
+		before := d.status().Rate
+		d.endAll(ok, running[1])
+		check(d, "the success has raised the rate", d.status().Rate > before, true)
+	})
+	example(t, "a success from before the trial causes no wait for a retest", func(d *driver) {
+		d.limitBy429()
+		d.calls(1, ok)
+		running := d.startMany(3)
+		d.endAll(slowDown, running[0])    // starts the trial
+		d.endAll(waitASecond, running[1]) // ends it
+		d.wait(time.Second)
+		d.endAll(ok, running[2])
+		d.wantPermit("after the pause", Probe, 0)
+	})
 	example(t, "a trial that outlasts five seconds ends the limit", func(d *driver) {
 		d.beginTrial()
 		d.wait(5 * time.Second)
