@@ -161,7 +161,7 @@ func (t *takeover) save(ctx context.Context, w work) error {
 		return err
 	}
 	err = t.forEach(ctx, w.changes.where(change.affectsEvents), func(e Editor, c change) error {
-		if retires[c.after.name] {
+		if retires[c.after.name] { // saves work: the move has settled its receipts, and retire deletes its periods
 			return nil
 		}
 		// A handled event of a dropped type must not seem to wait for the type's return.
@@ -192,7 +192,7 @@ func (t *takeover) save(ctx context.Context, w work) error {
 			return err
 		}
 	}
-	if !w.hookChanged {
+	if !w.hookChanged { // saves rewriting the group's row with the same value
 		return nil
 	}
 	return t.Queries.SetGroupStamps(ctx, eventsdb.SetGroupStampsParams{Name: t.Group, Stamps: t.Hooked})
