@@ -161,7 +161,7 @@ func (t *takeover) save(ctx context.Context, w work) error {
 		return err
 	}
 	err = t.forEach(ctx, w.changes.where(change.affectsEvents), func(e Editor, c change) error {
-		if retires[c.after.name] { // saves work: the move has settled its receipts, and retire deletes its periods
+		if retires[c.after.name] { // retire is about to delete its receipts and periods
 			return nil
 		}
 		// A handled event of a dropped type must not seem to wait for the type's return.
