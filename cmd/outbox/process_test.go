@@ -203,6 +203,22 @@ func TestCutLine(t *testing.T) {
 	}
 }
 
+// breakPipe closes the reader, and waits until writes fail. A process that a parallel test is
+// starting holds a copy of the reader from its fork until its exec.
+func breakPipe(t *testing.T, reader, writer *os.File) {
+	t.Helper()
+	if err := reader.Close(); err != nil {
+		t.Fatal(err)
+	}
+	pgtest.Eventually(t, func() error {
+		_, err := writer.WriteString("\n")
+		if err == nil {
+			return errors.New("a write succeeds, want a broken pipe: another process still has the reader")
+		}
+		return nil
+	})
+}
+
 func TestReaderThatGoesAway(t *testing.T) {
 	t.Parallel()
 
@@ -210,10 +226,13 @@ func TestReaderThatGoesAway(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", "--sink", "stdout")
-		stdout, err := cmd.StdoutPipe()
+		stdout, writer, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer writer.Close()
+		_ = stdout.SetReadDeadline(time.Now().Add(time.Minute)) // Our writer prevents an EOF.
+		cmd.Stdout = writer
 		stderr := begin(t, cmd)
 		insert(t, db, 1)
 		if _, err := bufio.NewReader(stdout).ReadString('\n'); err != nil {
@@ -221,16 +240,14 @@ func TestReaderThatGoesAway(t *testing.T) {
 		}
 		// The exit cancels a handler that has written its line but not yet returned.
 		eventually(t, db, 0, undeliveredEvents)
-		if err := stdout.Close(); err != nil {
-			t.Fatal(err)
-		}
+		breakPipe(t, stdout, writer)
 		insert(t, db, 5)
 		if code := exitCode(t, cmd); code != cli.ExitFailure {
-			t.Errorf("exit code %d", code)
+			t.Errorf("exit code = %d, want %d: nobody reads the events", code, cli.ExitFailure)
 		}
 		if text := stderr.String(); !strings.Contains(text, "outbox: standard output is gone; events that were not printed stay for the next run: ") ||
 			!strings.Contains(text, "broken pipe") || strings.Contains(text, "goroutine ") {
-			t.Errorf("%s", text)
+			t.Errorf("want one line about the broken pipe, and no stack, in:\n%s", text)
 		}
 		if n := query[int](t, db, untouchedEvents); n != 5 {
 			t.Errorf("%d of 5 events that nobody read are left", n)
@@ -246,9 +263,7 @@ func TestReaderThatGoesAway(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := reader.Close(); err != nil {
-				t.Fatal(err)
-			}
+			breakPipe(t, reader, writer)
 			cmd := process(t, os.Environ(), strings.Fields(line)...)
 			cmd.Stdout = writer
 			stderr := begin(t, cmd)
