@@ -1,6 +1,7 @@
 package main
 
 import (
+	_ "embed"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -12,14 +13,19 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// otherVersions returns a line for each Outbox module whose version differs from the CLI's. `go
-// install` of an unreleased commit uses the latest version of the other modules.
-func otherVersions(info *debug.BuildInfo) string {
+//go:embed go.mod
+var goMod string
+
+// otherVersions returns a line for each Outbox module that does not belong to the CLI's version.
+// `go install` of an unreleased commit uses the latest version of the other modules. A release
+// without a tag requires them at its parent commit, which has the same code.
+func otherVersions(info *debug.BuildInfo, requirements string) string {
 	ours := strings.TrimSuffix(info.Main.Path, "cmd/outbox")
 	var lines strings.Builder
 	for _, m := range info.Deps {
 		downloaded := m.Sum != "" // A module in the same checkout has no checksum.
-		if downloaded && strings.HasPrefix(m.Path+"/", ours) && m.Version != info.Main.Version {
+		belongs := m.Version == info.Main.Version || strings.Contains(requirements, m.Path+" "+m.Version+"\n")
+		if downloaded && strings.HasPrefix(m.Path+"/", ours) && !belongs {
 			fmt.Fprintf(&lines, "with   %s %s\n", m.Path, m.Version)
 		}
 	}
@@ -35,7 +41,7 @@ func newVersionCommand(app *cli.App) *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			info, _ := debug.ReadBuildInfo()
 			return app.Printf("outbox %s\ngo     %s %s/%s\nschema %d\n%s",
-				cli.Version(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info))
+				cli.Version(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info, goMod))
 		},
 	}
 }
