@@ -7,7 +7,31 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/fstest"
+
+	"github.com/outbox/outbox/internal/testrig/documented"
 )
+
+var siblingRequirement = regexp.MustCompile(`(?m)^(?:\t|require )(github\.com/outbox/outbox\S* v\S+).*\n`)
+
+// TestSiblingsAreNotPinned fails after a plain `go mod tidy`, which would give @latest a stale
+// engine. Only the commit of a release has such requirements, and its go.work replaces them.
+func TestSiblingsAreNotPinned(t *testing.T) {
+	t.Parallel()
+	workspace := documented.Read(t, "../go.work")
+	folders := regexp.MustCompile(`(?m)^\t(\.\S*)$`).FindAllStringSubmatch(workspace, -1)
+	if len(folders) == 0 {
+		t.Fatal("found no modules in go.work")
+	}
+	for _, folder := range folders {
+		file := documented.Read(t, filepath.Join("..", folder[1], "go.mod"))
+		for _, requirement := range siblingRequirement.FindAllStringSubmatch(file, -1) {
+			if !strings.Contains(workspace, requirement[1]+" =>") {
+				t.Errorf("%s/go.mod requires %s, want none of our modules: run `make tidy`", folder[1], requirement[1])
+			}
+		}
+	}
+}
 
 // TestVersionFloors checks that a module which services import raises none of their dependencies
 // without a reason. It also covers tracing/sdktest, which must test the oldest OpenTelemetry.
@@ -19,12 +43,8 @@ func TestVersionFloors(t *testing.T) {
 		".", "asynqarchive", "metrics", "tracing/sdktest",
 		"sink/kafka", "sink/nats", "sink/rabbitmq", "sink/redis", "sink/watermill",
 	} {
-		file, err := os.ReadFile(filepath.Join("..", folder, "go.mod"))
-		if err != nil {
-			t.Fatal(err)
-		}
 		graph := moduleGraph(t, folder)
-		for _, match := range requirement.FindAllStringSubmatch(string(file), -1) {
+		for _, match := range requirement.FindAllStringSubmatch(unpinnedGoMod(t, folder), -1) {
 			text := match[0]
 			module := match[1]
 			version := match[2]
@@ -43,10 +63,24 @@ func TestVersionFloors(t *testing.T) {
 	}
 }
 
+// unpinnedGoMod returns a module's go.mod without the requirements that a release adds.
+func unpinnedGoMod(t *testing.T, folder string) string {
+	t.Helper()
+	return siblingRequirement.ReplaceAllString(documented.Read(t, filepath.Join("..", folder, "go.mod")), "")
+}
+
 // moduleGraph returns the output of `go mod graph` for a module outside the workspace.
 func moduleGraph(t *testing.T, folder string) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "-C", filepath.Join("..", folder), "mod", "graph")
+	module := t.TempDir()
+	err := os.CopyFS(module, fstest.MapFS{
+		"go.mod": {Data: []byte(unpinnedGoMod(t, folder))},
+		"go.sum": {Data: []byte(documented.Read(t, filepath.Join("..", folder, "go.sum")))},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), "go", "-C", module, "mod", "graph")
 	cmd.Env = append(cmd.Environ(), "GOWORK=off")
 	graph, err := cmd.CombinedOutput()
 	if err != nil {
