@@ -1,4 +1,5 @@
-# Binaries and release notes: CONTRIBUTING.md says how to make a release.
+# The archives of a release with a tag. `make release` prints the command, which passes the
+# changelog's section as the notes. Disabling `changelog` here would discard them.
 version: 2
 project_name: outbox
 
@@ -21,10 +22,6 @@ archives:
 
 checksum:
   name_template: checksums.txt
-
-changelog:
-  use: git
-  sort: asc
 
 release:
   draft: true # a person reads the notes before they are published

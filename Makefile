@@ -9,9 +9,12 @@ SEEDS     ?= new
 AT_ONCE   ?= 3
 HISTORIES ?= 500
 STRESS    ?= 5m
-# Only the command line changes these, so that the environment cannot narrow a run of CI.
+FUZZ      ?= 500000x
+# Only the command line changes these, so that the environment cannot narrow a run of CI, or tag a
+# release.
 PACKAGES = ./...
 TIER     = gate
+VERSION  =
 
 # The tools are a module of their own. Without cgo, sqlc builds in a quarter of the time.
 TOOL = GOWORK=off CGO_ENABLED=0 go tool -modfile=tools/go.mod
@@ -104,7 +107,7 @@ generate/check: ## fail if the generated files are not up to date
 	$(TOOL) sqlc diff -f examples/adopting/sqlc.yaml
 
 lint/ci: ## actionlint and shellcheck, which `make test/install` installs
-	PATH="$${XDG_CACHE_HOME:-$$HOME/.cache}/outbox-tests/conda/bin:$$PATH"; actionlint .github/workflows/* && shellcheck --severity=warning .ci/env .ci/full .ci/install .ci/run tools/*.sh
+	PATH="$${XDG_CACHE_HOME:-$$HOME/.cache}/outbox-tests/conda/bin:$$PATH"; actionlint .github/workflows/* && shellcheck --external-sources --severity=warning .ci/env .ci/full .ci/install .ci/run tools/*.sh
 
 # `go run` would replace the exit code. Go knows whether the program is up to date.
 bin/testreport:
@@ -124,6 +127,9 @@ stress: bin/testreport ## look for lost wake-ups, and for repetitions in 20 roll
 test/deploys: FOR = 0
 test/deploys: bin/testreport ## play random histories of deploys against a model (HISTORIES=500 SEED=7 FOR=1m)
 	$(REPORT) -tier histories -in ./internal/testrig/deploys $(GO_TEST) -timeout 0 -args -seed $(or $(SEED),0) -histories $(HISTORIES) -for $(FOR)
+
+fuzz: ## fuzz each of our parsers, for a number of inputs or a time (FUZZ=500000x, or 30s)
+	tools/fuzz.sh $(FUZZ)
 
 ## Benchmarks
 
@@ -164,5 +170,8 @@ tidy: ## tidy go.mod and go.sum of all modules; use it instead of `go mod tidy`
 picture: ## take docs/console.png from the demo, with Chromium, in five minutes
 	tools/console-picture.sh
 
-release: ## commit and tag a release of all modules, and push nothing (VERSION=v1.2.3)
+vuln: ## report known vulnerabilities in code that the program or the libraries call
+	bash -c '. tools/modules.sh && go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(ARGS) $$(published_packages)'
+
+release: ## commit a release, and push nothing; with a version, tag it too (VERSION=vX.Y.Z)
 	tools/release.sh '$(VERSION)'

@@ -6,6 +6,7 @@ FAULT     ?= 2s
 SEEDS     ?= 1-3
 HISTORIES ?= 100
 STRESS    ?= 30s
+FUZZ      ?= 20000x
 
 # The versions that docs/limits.md lists, apart from those of the gate.
 NEWEST_GO ?= go1.27.3
@@ -21,8 +22,7 @@ include Makefile
 SCHEMA   = ./db/... ./migrations
 COMMANDS = ./cmd/... ./admin/... ./console/...
 SINKS    = ./sink/... ./inbox
-# The other modules that services import.
-LIBRARIES = ./asynqarchive ./metrics ./sink/kafka ./sink/nats ./sink/rabbitmq ./sink/redis ./sink/watermill
+LIBRARIES = $(shell bash -c '. tools/modules.sh && libraries')
 # These packages start no goroutines of the product, or are test tools.
 SEQUENTIAL = $(SCHEMA) ./admin ./admin/internal/problem ./audit ./catalogue ./console/browsertest ./examples/adopting \
 	./internal/measure ./internal/tempdb/... ./internal/testrig/... ./tools/...
@@ -107,3 +107,10 @@ full/install:
 	$(REPORT) -tier install $(GO_TEST)
 	tools/check-modules.sh
 	GOTOOLCHAIN=$(NEWEST_GO) tools/check-modules.sh
+	tools/check-release.sh
+	GOTOOLCHAIN=$(NEWEST_GO) tools/check-release.sh
+
+full/platforms:
+	tools/build-platforms.sh
+
+full/fuzz: fuzz

@@ -8,6 +8,18 @@ permissions:
   contents: read
 
 jobs:
+  govulncheck: # not a part of .ci/full, because its result changes without a change of ours
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true # or it would report what the standard library has already fixed
+          cache-dependency-path: "**/go.sum"
+      - run: make vuln
+
   list:
     runs-on: ubuntu-latest
     timeout-minutes: 5
@@ -38,7 +50,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the part upgrade builds past releases
+          fetch-depth: 0 # the parts upgrade and install build past releases
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v6
         with:
@@ -51,6 +63,7 @@ jobs:
       - run: .ci/full ${{ matrix.part }}
         env:
           FAULT: 60s
+          FUZZ: 500000x
           HISTORIES: 500
           KAFKA: 3.9.1 4.4.0
           OUTBOX_PG_VERSION: ${{ matrix.postgresql }}

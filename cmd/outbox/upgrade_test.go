@@ -5,8 +5,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
@@ -52,6 +54,7 @@ var pastReleases = []pastRelease{
 		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
 	}},
 	{"9097a3c6", 28, map[string]func(*rollout, build){
+		"a group, and back":   upgradeAndRollBack,
 		"a rename and a move": renameAndMove,
 		"one subscriber":      upgradeOne,
 		"named groups":        upgradeGroups,
@@ -78,14 +81,39 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
+// buildRelease runs the commands of the upgrade page, with this checkout in the place of GitHub.
 func buildRelease(t *testing.T, commit string) build {
-	dir := t.TempDir()
-	cmd := exec.CommandContext(t.Context(), "sh", "-ec",
-		`git -C ../.. archive "$1" | tar -x -C "$2"; cd "$2"; go build -trimpath -o bin/ ./cmd/outbox`, "sh", commit, dir)
-	if out, err := cmd.CombinedOutput(); err != nil {
+	checkout, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	commands := documented.Code(t, "../../docs/upgrading.md")["Building an earlier commit"][""]
+	commands = strings.NewReplacer("https://github.com/outbox/outbox", `"$1"`, "9097a3c6", commit).Replace(commands)
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", commands, "sh", checkout)
+	cmd.Dir = t.TempDir()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
 		t.Fatalf("build release %s, which the git history must have: %v\n%s", commit, err, out)
 	}
-	return build(filepath.Join(dir, "bin", "outbox"))
+	return build(filepath.Join(cmd.Dir, "outbox-"+commit))
+}
+
+// A group is upgraded and rolled back while it has waiting events, retries and dead letters.
+func upgradeAndRollBack(r *rollout, old build) {
+	const billing = "--group billing --since 1h"
+	running := r.worker(old, billing, "a", "b")
+	r.causeFailures("a", "b")
+	r.do(old, "pause billing/b")
+	r.do(thisBuild, "migrate up")
+	for _, next := range []build{thisBuild, old} {
+		r.flows(running, "a")
+		previous := running
+		running = r.worker(next, billing, "a", "b")
+		previous.stop()
+		r.causeFailures("a")
+	}
+	r.do(old, "resume billing/b")
+	r.finish(old, "a", "b")
 }
 
 // Old and new replicas of a lone subscriber share the work.
