@@ -13,7 +13,7 @@ FUZZ      ?= 500000x
 # Only the command line changes these, so that the environment cannot narrow a run of CI, or tag a
 # release.
 PACKAGES = ./...
-TIER     = gate
+TIER     = default
 VERSION  =
 
 # The tools are a module of their own. Without cgo, sqlc builds in a quarter of the time.
@@ -29,7 +29,7 @@ REPORT    = bin/testreport$(if $(V), -v)
 # sleep for a second before it exits.
 RACE      = -race -exec 'env CGO_ENABLED=0 GORACE=atexit_sleep_ms=0'
 
-# `make test` has the CORE packages, none of which links a broker's client or gRPC. The gate runs
+# `make test` has the CORE packages, none of which links a broker's client or gRPC. .ci/run runs
 # the race detector on those whose goroutines share memory.
 CORE       = . ./dispatch/... ./event ./listener ./migrations ./poller/... ./sink ./internal/lib/jsontype ./internal/publish ./internal/schema ./internal/group/... ./internal/worker/...
 CONCURRENT = . ./dispatch/... ./listener ./poller/... ./sink ./inbox ./metrics ./internal/pg/... ./internal/publish/... ./internal/group/... ./internal/worker/...
@@ -40,7 +40,7 @@ CONCURRENT = . ./dispatch/... ./listener ./poller/... ./sink ./inbox ./metrics .
 help:
 	@awk -F ':.*## ' '/^## / {print gap substr($$0, 4); gap = "\n"} /^[a-z\/]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
 
-## Daily work (.ci/run is the gate for each change, and .ci/full has the slow suites)
+## Daily work (.ci/run checks each change, and .ci/full has the slow suites)
 
 demo: ## watch events travel from a transaction to a handler, or through a broker (FOR=10s VIA=nats)
 	@echo "Building the demo. The first build downloads and compiles its dependencies, which can take minutes ..."
@@ -62,8 +62,8 @@ test/quick: PACKAGES = . ./dispatch/... ./event ./listener ./poller/... ./sink .
 test/quick: bin/testreport ## test publishing and delivery with fewer random cases, for the edit loop
 	RAPID_CHECKS=10 $(REPORT) -in '$(PACKAGES)' $(GO_TEST) -short
 
-test/all: bin/testreport ## run the gate's tests and the slow ones (PACKAGES=./poller/...)
-	$(REPORT) -tier gate,slow -in '$(PACKAGES)' $(GO_TEST)
+test/all: bin/testreport ## run the default tests and the slow ones (PACKAGES=./poller/...)
+	$(REPORT) -tier default,slow -in '$(PACKAGES)' $(GO_TEST)
 
 # These tools spend much of their time collecting garbage.
 lint: export GOGC = 400
@@ -83,18 +83,18 @@ generate: ## write the generated code and pages, after a change to a query, a mi
 build: ## build bin/outbox
 	CGO_ENABLED=0 go build -trimpath -o bin/outbox ./cmd/outbox
 
-## Steps of the gate
+## Steps of .ci/run
 
 test/install: ## install the brokers, the browser and the languages that some tests need, on Debian
 	.ci/install
 
-test/rest: bin/testreport ## run the gate's tests that `make test` leaves out
+test/rest: bin/testreport ## run the default tests that `make test` leaves out
 	$(REPORT) -except '$(CORE)' $(GO_TEST)
 
 # The models run on one goroutine, and `make test` has given them their 100 cases. Package flow has
 # nothing but such tests.
 test/race: PACKAGES = $(CONCURRENT)
-test/race: bin/testreport ## run tests with the race detector (PACKAGES=./e2e TIER=gate,slow)
+test/race: bin/testreport ## run tests with the race detector (PACKAGES=./e2e TIER=default,slow)
 	CGO_ENABLED=1 RAPID_CHECKS=5 $(REPORT) -tier $(TIER) -in '$(PACKAGES)' -except ./poller/internal/flow $(GO_TEST) $(RACE)
 
 test/compat: ## fail on an incompatible change since the last release

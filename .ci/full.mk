@@ -8,7 +8,7 @@ HISTORIES ?= 100
 STRESS    ?= 30s
 FUZZ      ?= 20000x
 
-# The versions that docs/limits.md lists, apart from those of the gate.
+# The versions that docs/limits.md lists, apart from those of .ci/run.
 NEWEST_GO ?= go1.27.3
 NEWEST_PG ?= 18
 KAFKA     ?= 4.4.0
@@ -40,7 +40,7 @@ full/sinks:
 	$(REPORT) -tier slow -in '$(SINKS)' $(GO_TEST)
 
 full/race:
-	CGO_ENABLED=1 RAPID_CHECKS=20 $(REPORT) -tier gate,race -except '$(CONCURRENT) $(SEQUENTIAL)' $(GO_TEST) $(RACE)
+	CGO_ENABLED=1 RAPID_CHECKS=20 $(REPORT) -tier default,race -except '$(CONCURRENT) $(SEQUENTIAL)' $(GO_TEST) $(RACE)
 
 full/versions:
 	$(MAKE) --file .ci/full.mk --keep-going versions/platform versions/oldest versions/newest
@@ -61,7 +61,7 @@ full/outages:
 
 full/kafka:
 	failed=0; for version in $(KAFKA); do \
-		tools/with-broker.sh kafka=$$version $(REPORT) -tier gate,kafka -in ./sink/brokertest $(GO_TEST) -args -faults $(FAULT) || failed=1; \
+		tools/with-broker.sh kafka=$$version $(REPORT) -tier default,kafka -in ./sink/brokertest $(GO_TEST) -args -faults $(FAULT) || failed=1; \
 	done; exit $$failed
 
 full/debezium: jars
@@ -69,7 +69,7 @@ full/debezium: jars
 
 full/brokers:
 	failed=0; for server in $(SERVERS); do \
-		tools/with-broker.sh $$server $(REPORT) -tier gate,brokers -in ./sink/brokertest $(GO_TEST) || failed=1; \
+		tools/with-broker.sh $$server $(REPORT) -tier default,brokers -in ./sink/brokertest $(GO_TEST) || failed=1; \
 	done; exit $$failed
 
 full/gateways:
@@ -80,7 +80,7 @@ full/failover:
 	$(REPORT) -tier failover -in ./cmd/outbox $(GO_TEST) -args -pooled.full
 
 full/pooler:
-	$(REPORT) -tier gate,pooler -in ./e2e $(GO_TEST) -skip ^TestDocumented -args -pooler
+	$(REPORT) -tier default,pooler -in ./e2e $(GO_TEST) -skip ^TestDocumented -args -pooler
 
 full/chaos: chaos
 

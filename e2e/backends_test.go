@@ -26,7 +26,7 @@ http {
 }`
 
 func TestNginxWithOneBadBackend(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Gateways)
+	tier.In(t, tier.Default, tier.Gateways)
 	if !*measureGateways {
 		t.Parallel()
 		deliverPastBackend(t, 240, "503", "hangs", "down")

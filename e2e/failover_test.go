@@ -154,7 +154,7 @@ func (r *reissue) check(t *testing.T, name string, pool *pgxpool.Pool, inOrder b
 }
 
 func TestFailover(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Failover)
+	tier.In(t, tier.Default, tier.Failover)
 	withoutPooler(t, "the driver chooses the primary among two hosts")
 	t.Parallel()
 	for n := range *failovers {

@@ -26,7 +26,7 @@ func inBothGroups(t *testing.T, test func(t *testing.T, group string)) {
 	t.Run("unnamed", func(t *testing.T) { test(t, "") })
 }
 
-// These scenarios take too long to run twice in the gate, which has them in a named group.
+// These scenarios take too long to run twice in .ci/run, which has them in a named group.
 func TestLongScenariosInTheUnnamedGroup(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()

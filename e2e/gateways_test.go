@@ -122,7 +122,7 @@ http {
 
 // nginx refuses the requests beyond its limit, by default with 503.
 func TestNginxRateLimit(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Gateways)
+	tier.In(t, tier.Default, tier.Gateways)
 	t.Parallel()
 	type setting struct {
 		status             int
@@ -216,7 +216,7 @@ func TestProxyOutageUsesNoAttempts(t *testing.T) {
 // One tenant always gets 429 with Retry-After. That must not repeatedly pause delivery for all
 // tenants.
 func TestThrottledTenantStopsNoOthers(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Gateways)
+	tier.In(t, tier.Default, tier.Gateways)
 	const others = 500
 	// deliver returns how long the other tenants' events take to arrive.
 	deliver := func(t *testing.T, tenantEvents, pause int) time.Duration {

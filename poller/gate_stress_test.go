@@ -30,7 +30,7 @@ var stressFor = flag.Duration("stress", 0, "run the stress test of the gate for 
 // disabled, and active polling backs off almost without limit. Low thresholds make the gate open
 // and close constantly, and the worker's sessions are terminated at random.
 func TestGateStress(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Stress)
+	tier.In(t, tier.Default, tier.Stress)
 	t.Parallel()
 	t.Run("one group", func(t *testing.T) { stressGate(t, testGroup) })
 	t.Run("three groups", func(t *testing.T) { stressGate(t, "", "billing", "relay") })

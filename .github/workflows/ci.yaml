@@ -8,7 +8,7 @@ permissions:
   contents: read
 
 jobs:
-  gate:
+  check:
     name: Go ${{ matrix.go }}, PostgreSQL ${{ matrix.postgresql }}
     runs-on: ubuntu-latest
     container: # the system whose packages .ci/install names

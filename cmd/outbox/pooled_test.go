@@ -122,7 +122,7 @@ func (r pooledReplica) signal(t *testing.T, s os.Signal) {
 
 // Two replicas behind PgBouncer are killed and frozen in turn, while events come.
 func TestPooledReplicas(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Failover)
+	tier.In(t, tier.Default, tier.Failover)
 	t.Parallel()
 	testPooledReplicas(t, testGroup)
 }

@@ -27,7 +27,7 @@ var (
 // TestRollingRestarts replaces two replicas repeatedly, as a deployment does, while events are
 // published and handled. Each replica stops gracefully, so no event may be delivered twice.
 func TestRollingRestarts(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Stress)
+	tier.In(t, tier.Default, tier.Stress)
 	t.Parallel()
 	testRollingRestarts(t, testGroup)
 }

@@ -95,7 +95,7 @@ func (r *recordedLog) await(t *testing.T, name string) {
 
 // TestFaults covers the faults that need no long wait. TestOutages covers the others.
 func TestFaults(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Race, tier.Brokers, tier.Kafka)
+	tier.In(t, tier.Default, tier.Race, tier.Brokers, tier.Kafka)
 	t.Parallel()
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {

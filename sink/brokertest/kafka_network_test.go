@@ -144,7 +144,7 @@ func readFrame(from io.Reader) []byte {
 // Whenever a request arrives, an aggregate's last record is its newest event. The seed does not fix
 // the timing.
 func TestKafkaOrderOnABadNetwork(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Kafka, tier.Brokers)
+	tier.In(t, tier.Default, tier.Kafka, tier.Brokers)
 	t.Parallel()
 	server := startKafka(t).server
 	var group sync.WaitGroup // the seeds mostly wait

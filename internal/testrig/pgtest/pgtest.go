@@ -21,7 +21,7 @@ import (
 // startTimeout bounds the start of a server, which may need a download first.
 const startTimeout = 5 * time.Minute
 
-// serverFolder replaces /tmp as the parent of the servers' folders. The gate names one in memory.
+// serverFolder replaces /tmp as the parent of the servers' folders. .ci/run names one in memory.
 var serverFolder = os.Getenv("PGTEST_FOLDER")
 
 // Main runs the tests of a package, stops their shared server, and exits. If all tests passed, it

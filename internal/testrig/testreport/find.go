@@ -46,7 +46,7 @@ func findTests(root string) ([]test, error) {
 }
 
 // testsOfFile refuses a call of [tier.In] in any other place than the top of a test. Such a call
-// would take the test out of the gate, and no tier would select it.
+// would take the test out of .ci/run, and no tier would select it.
 func testsOfFile(root, file string) ([]test, error) {
 	positions := token.NewFileSet()
 	parsed, err := parser.ParseFile(positions, filepath.Join(root, file), nil, parser.SkipObjectResolution)
@@ -76,22 +76,22 @@ func testsOfFile(root, file string) ([]test, error) {
 // declaredTiers returns the tiers of a test. If a call of [tier.In] names them, it also returns the
 // function expression of that call.
 func declaredTiers(f *ast.FuncDecl) (callee ast.Expr, tiers []string) {
-	gate := []string{string(tier.Gate)}
+	byDefault := []string{string(tier.Default)}
 	if len(f.Body.List) == 0 {
-		return nil, gate
+		return nil, byDefault
 	}
 	statement, ok := f.Body.List[0].(*ast.ExprStmt)
 	if !ok {
-		return nil, gate
+		return nil, byDefault
 	}
 	call, ok := statement.X.(*ast.CallExpr)
 	if !ok || memberOfTier(call.Fun) != "In" || len(call.Args) < 2 {
-		return nil, gate
+		return nil, byDefault
 	}
 	for _, argument := range call.Args[1:] {
 		name := memberOfTier(argument)
 		if name == "" {
-			return nil, gate
+			return nil, byDefault
 		}
 		tiers = append(tiers, strings.ToLower(name))
 	}

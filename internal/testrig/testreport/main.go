@@ -7,7 +7,7 @@
 //
 // Usage:
 //
-//	testreport [-tier gate,slow] [-in '. ./poller/...'] [-except .] [-v] [-- flags of go test]
+//	testreport [-tier default,slow] [-in '. ./poller/...'] [-except .] [-v] [-- flags of go test]
 //
 // Package tier says how a test names its tier. The exit code is that of `go test`.
 package main
@@ -49,7 +49,7 @@ type options struct {
 
 func parseOptions(args []string) (options, error) {
 	flags := flag.NewFlagSet("testreport", flag.ContinueOnError)
-	tiers := flags.String("tier", string(tier.Gate), "the tiers to run, separated by commas")
+	tiers := flags.String("tier", string(tier.Default), "the tiers to run, separated by commas")
 	in := flags.String("in", "./...", "the folders to test, such as './e2e ./poller/...'")
 	except := flags.String("except", "", "the folders to leave out")
 	verbose := flags.Bool("v", false, "print the logs of passing tests too")

@@ -84,7 +84,7 @@ func moduleOf(folder string) string {
 }
 
 // command returns the `go test` that runs the batch. Tests of other tiers skip themselves. Only the
-// gate's tests call nothing that could skip them, so -run has to leave those out.
+// default tests call nothing that could skip them, so -run has to leave those out.
 func (b batch) command(o options) *exec.Cmd {
 	packages := map[string]bool{}
 	var names []string
@@ -93,7 +93,7 @@ func (b batch) command(o options) *exec.Cmd {
 		names = append(names, t.name)
 	}
 	args := []string{"test", "-json"}
-	if !slices.Contains(o.tiers, string(tier.Gate)) {
+	if !slices.Contains(o.tiers, string(tier.Default)) {
 		args = append(args, "-run=^("+strings.Join(names, "|")+")$")
 	}
 	for _, folder := range slices.Sorted(maps.Keys(packages)) {

@@ -15,7 +15,7 @@ func tiered() map[string]string {
 		"a/a_test.go": "package a" + head + `
 func TestQuick(t *testing.T) { t.Log("ran a.Quick") }
 func TestSame(t *testing.T) { tier.In(t, tier.Slow); t.Log("ran a.Same") }
-func TestBoth(t *testing.T) { tier.In(t, tier.Gate, tier.Chaos); t.Log("ran a.Both") }`,
+func TestBoth(t *testing.T) { tier.In(t, tier.Default, tier.Chaos); t.Log("ran a.Both") }`,
 		"a/b/b_test.go": "package b" + head + `
 func TestSame(t *testing.T) { tier.In(t, tier.Kafka); t.Log("ran b.Same") }
 func TestLong(t *testing.T) { tier.In(t, tier.Slow); t.Log("ran b.Long") }`,
@@ -37,11 +37,11 @@ func ran(output string) string {
 func TestTiersAndFoldersSelect(t *testing.T) {
 	test := inRepository(t, tiered())
 	for args, want := range map[string]string{
-		"-tier gate":                         "a.Both a.Quick other",
+		"-tier default":                      "a.Both a.Quick other",
 		"-tier slow":                         "a.Same b.Long",
 		"-tier chaos,kafka":                  "a.Both b.Same",
-		"-tier gate,slow -in ./a":            "a.Both a.Quick a.Same",
-		"-tier gate -except ./a/...":         "other",
+		"-tier default,slow -in ./a":         "a.Both a.Quick a.Same",
+		"-tier default -except ./a/...":      "other",
 		"-tier slow -in ./a/... -except ./a": "b.Long",
 	} {
 		got, code := test(strings.Fields("-v " + args)...)
@@ -65,7 +65,7 @@ func TestPlainGoTestRunsTheGateOrWhatIsNamed(t *testing.T) {
 func TestSelectionOfNothingFails(t *testing.T) {
 	test := inRepository(t, tiered())
 	for args, want := range map[string]string{
-		"-tier gate,slwo":     `no test belongs to the tier "slwo"`,
+		"-tier default,slwo":  `no test belongs to the tier "slwo"`,
 		"-in ./c":             "./c has no tests",
 		"-except ./c":         "./c has no tests",
 		"-tier kafka -in ./a": "no test in [./a] belongs to the tiers [kafka]",

@@ -52,14 +52,14 @@ func selectionsOf(t *testing.T, commands string) []selection {
 	return selections
 }
 
-// TestEveryTestRuns checks that .ci/run runs each test of the gate, and that .ci/full runs each
+// TestEveryTestRuns checks that .ci/run runs each default test, and that .ci/full runs each
 // other test in every tier that the test names.
 func TestEveryTestRuns(t *testing.T) {
 	tests, err := findTests(root)
 	if err != nil || len(tests) == 0 {
 		t.Fatalf("%d tests: %v", len(tests), err)
 	}
-	gate := selectionsOf(t, dryRun(t, ".ci/run"))
+	quick := selectionsOf(t, dryRun(t, ".ci/run"))
 	commands := dryRun(t, ".ci/full")
 	full := selectionsOf(t, commands)
 
@@ -80,8 +80,8 @@ func TestEveryTestRuns(t *testing.T) {
 		}
 		for _, name := range found.tiers {
 			runs := full
-			if name == string(tier.Gate) {
-				runs = gate
+			if name == string(tier.Default) {
+				runs = quick
 			}
 			inTier := test{file: found.file, tiers: []string{name}}
 			if !slices.ContainsFunc(runs, func(s selection) bool { return s.has(inTier) }) {

@@ -1,11 +1,11 @@
-// Package tier lets a test say which run it belongs to. A test belongs to the [Gate], unless its
+// Package tier lets a test say which run it belongs to. A test belongs to [Default], unless its
 // first statement is a call of [In]:
 //
 //	func TestOutagesRedisCluster(t *testing.T) {
 //		tier.In(t, tier.Outages)
 //
 // The program testreport finds these calls, and runs the tests of a tier. Plain `go test` runs the
-// gate's tests, and any test that -run selects.
+// default tests, and any test that -run selects.
 package tier
 
 import (
@@ -20,9 +20,9 @@ import (
 type Tier string
 
 const (
-	// Gate runs for every change, in .ci/run.
-	Gate Tier = "gate"
-	// Slow has the ordinary tests that would make the gate too long. `make test/all` runs them, and
+	// Default runs for every change, in .ci/run.
+	Default Tier = "default"
+	// Slow has the ordinary tests that would make .ci/run too long. `make test/all` runs them, and
 	// so does the part of .ci/full that has their package.
 	Slow Tier = "slow"
 )
@@ -65,7 +65,7 @@ func In(t testing.TB, tiers ...Tier) {
 		return
 	}
 	if running == "" {
-		running = string(Gate)
+		running = string(Default)
 	}
 	for name := range strings.SplitSeq(running, ",") {
 		if slices.Contains(tiers, Tier(name)) {
