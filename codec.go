@@ -18,8 +18,9 @@ type Codec[T any] struct {
 	// publish with an [InvalidMessageError].
 	Marshal func(data T) ([]byte, error)
 	// Unmarshal returns a new T, and must not modify text. It should ignore unknown fields, so that
-	// publishers can add some. Its error fails the attempt with [ErrDecode], and is logged. Unlike
-	// with [Typed], data that has none of the fields of T fails only if Unmarshal rejects it.
+	// publishers can add some. Its error fails the attempt with [ErrDecode], and is logged. [Typed]
+	// rejects data that has none of the fields of T, but a codec accepts such data unless Unmarshal
+	// returns an error.
 	Unmarshal func(text []byte) (T, error)
 }
 
@@ -34,14 +35,16 @@ type Codec[T any] struct {
 //			},
 //		})
 //
-// The codec serves the definition's messages, all its subscriptions, [Definition.Decode] and
-// package outboxtest. [Typed] and a [Message] that you fill in yourself do not know it.
+// The codec is used by the definition's messages, all its subscriptions, [Definition.Decode] and
+// package outboxtest. It is not used by [Typed], or by a [Message] that you fill in yourself.
 //
-// If events of this type are already stored in another format, add a version together with the
-// codec. It could otherwise ignore their fields as unknown, as protojson does with a oneof.
+// If events of this type are already stored in another format, give the data a new version when you
+// add the codec (see [LiftFrom]). Otherwise the codec could ignore fields of the stored events as
+// unknown, as protojson does with a oneof.
 //
 // Lifts use the codec for each version whose type is T, and encoding/json for the other versions.
-// The catalogue lists the codec's versions without their fields, and cannot check their changes.
+// Package catalogue cannot see the fields of a version that uses the codec, so it neither lists
+// them nor checks them for changes.
 //
 // WithCodec panics if a function of c is nil. It also panics if a lift takes a protobuf message
 // other than T, because encoding/json would misread the output of protojson. Wrap such a message in

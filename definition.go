@@ -32,8 +32,9 @@ type Definition[T any] struct {
 	codec                    publish.Encoder // a *codec[T], or nil for encoding/json
 }
 
-// Define defines an event type whose data is a T. Without lifts, the data has version 1. With lifts
-// (see [LiftFrom]), it has the version that the last lift produces.
+// Define defines an event type whose data is a T. The data has version 1, unless you pass lifts,
+// which convert older versions of the data (see [LiftFrom]). It then has the version that the last
+// lift produces.
 //
 // Define panics if a name is empty or invalid, or if the lifts do not form a chain of consecutive
 // versions that ends in T.
@@ -91,8 +92,8 @@ func (d *Definition[T]) Version() int {
 }
 
 // DataTypes maps each known version to the Go type of its data. Package catalogue uses it to
-// describe the event type. A version that a [Codec] serves has the type json.RawMessage, because
-// its Go type does not describe its JSON.
+// describe the event type. A version that uses a [Codec] has the type json.RawMessage, because its
+// Go type does not describe its JSON.
 func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 	types := map[int]reflect.Type{d.Version(): reflect.TypeFor[T]()}
 	for _, l := range d.lifts {
@@ -106,14 +107,15 @@ func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 	return types
 }
 
-// Message returns an event to publish. aggregate identifies the aggregate by your own string or
-// integer key (see [AggregateID]), or by a UUID: a uuid.UUID, a uuid.NullUUID, a pgtype.UUID, a
-// type that is defined as one of those, or a struct that only embeds one. Any other type, or a
-// NULL, fails when the message is published.
+// Message returns an event to publish. The argument aggregate is your own string or integer key
+// (see [AggregateID]), or a UUID. A UUID can be a uuid.UUID, a uuid.NullUUID, a pgtype.UUID, a type
+// that is defined as one of those, or a struct that only embeds one. Any other type, or a NULL,
+// fails when the message is published.
 //
-// A non-ASCII key is stored only if the database's encoding is known to be UTF8, which can be
-// checked only through a pgx.Tx or a *pgx.Conn. With [Queue] or any database/sql driver, only the
-// UUID is stored. A key that you set in [Message.AggregateKey] is always stored.
+// Your key is stored beside the UUID that is derived from it. A key with non-ASCII characters is
+// left out unless the database's encoding is known to be UTF8. Outbox can check the encoding only
+// through a pgx.Tx or a *pgx.Conn, so [Queue] and all database/sql drivers store just the UUID of
+// such a key. A key that you set in [Message.AggregateKey] is always stored.
 func (d *Definition[T]) Message(aggregate any, data T) Message {
 	id, key := publish.Identify(d.aggregateType, aggregate)
 	return Message{
@@ -131,7 +133,7 @@ func (d *Definition[T]) Message(aggregate any, data T) Message {
 // Subscribe registers fn as the subscriber's handler for this event type. See [Worker.Subscribe]
 // and [Typed]. An event whose version the definition does not know fails with [ErrDecode].
 //
-// Subscribe returns an error if no JSON can be decoded into T, or into the type of a lift.
+// Subscribe returns an error if T, or the type that a lift takes, can never be decoded from JSON.
 func (d *Definition[T]) Subscribe(w *Worker, subscriber string, fn func(ctx context.Context, e *Event, data T) error, opts ...SubscribeOption) error {
 	return d.subscribe(w, subscriber, d.typed(fn), opts)
 }

@@ -70,8 +70,9 @@
 //	}
 //
 // "receipts" names the subscriber. Each subscriber receives every event of its types, and has its
-// own progress and retries. These are stored under the name, so declare a rename with
-// [WithFormerName], and a type that moves to another subscriber with [WithFormerSubscriber].
+// own progress and retries. These are stored under its name. So if you rename a subscriber, declare
+// that with [WithFormerName]. If you move an event type to another subscriber, use
+// [WithFormerSubscriber].
 //
 // [Worker.Subscribe] also accepts patterns such as "Order*", and [Worker.Use] adds middleware.
 // Warnings and errors go to slog.Default() unless you set [Config.Log].
@@ -101,7 +102,8 @@
 // [WithRetry] and [WithMaxAttempts] set the delays and the limit for one subscriber.
 //
 // A handler that knows why it failed can wrap its error in [RetryAfter], [Blocked], [Throttled],
-// [Unavailable], [Permanent] or [Undeliverable]. The receiver is the system that the handler calls.
+// [Unavailable], [Permanent] or [Undeliverable]. In this table, the receiver is the system that the
+// handler calls.
 //
 //	Return              Choose it when              Attempt  What waits
 //	                                                counts
@@ -123,17 +125,17 @@
 // Data that cannot be decoded never reaches a typed handler: it fails with [ErrDecode] and is
 // retried like a plain error, because a newer build may decode it.
 //
-// "The aggregate" is the failed event and the later events of its aggregate, for this subscriber
-// only. With [NoOrdering], it is just the failed event. An attempt that does not count never leads
-// to a dead letter. The worker also takes the results of other events into account:
+// When "the aggregate" waits, the failed event and the later events of its aggregate wait, for this
+// subscriber only. With [NoOrdering], only the failed event waits. An attempt that does not count
+// never leads to a dead letter. The worker also takes the results of other events into account:
 //
 //   - After one Permanent error, further ones are treated as plain errors until an event succeeds,
 //     because the handler itself may be broken. Undeliverable has no such safeguard.
 //   - If an event is Throttled again while others succeed, only its aggregate waits.
 //   - The third Unavailable in a row opens a circuit breaker. The subscriber then probes with one
 //     event at a time until the receiver is back.
-//   - A plain network error (*net.OpError) does not count the first time that an event fails, nor
-//     while the receiver appears to be down.
+//   - A plain network error (*net.OpError) does not count as an attempt if it is the event's first
+//     failure, or if the receiver appears to be down.
 //
 // # Guarantees
 //
@@ -144,9 +146,9 @@
 //
 // Each subscriber handles the events of an aggregate one at a time, in the order of their ids.
 // Different aggregates are handled concurrently, in no particular order. If two transactions can
-// publish for the same aggregate at once, set [Message.LockAggregate] or lock its row before
-// publishing, so that id order is commit order. A dead letter no longer blocks its aggregate, so
-// retrying it breaks the order.
+// publish for the same aggregate at once, set [Message.LockAggregate] or lock the aggregate's row
+// before publishing, so that id order is commit order. A dead letter does not block the later
+// events of its aggregate, so it arrives out of order if you retry it.
 //
 // Subscribers are independent: a slow or failing subscriber delays no other. The repository's
 // docs/guarantees.md has the full list, with the exceptions.
@@ -195,6 +197,10 @@
 // where you need them. The packages poller, listener, dispatch, event and db, and those below them,
 // are the parts from which [Worker] is built. A service does not need to import them.
 //
-// Delivered events stay in the table until they are archived: see [Config.ArchiveAt]. The manual in
-// the repository's docs folder covers deployment, database roles and operations.
+// # After delivery
+//
+// Once all subscribers have processed an event, a worker marks it as published, by setting its
+// column published_at. The event stays in the table until the daily archive deletes it: see
+// [Config.ArchiveAt]. The manual in the repository's docs folder covers deployment, database roles
+// and operations.
 package outbox

@@ -63,8 +63,9 @@ type BatchHandler = dispatch.BatchHandler
 // [dispatch.BatchError.Fail].
 type BatchError = dispatch.BatchError
 
-// BatchWrapper is a handler that a [Middleware] returns in order to wrap batch calls too. For a
-// batch or a shared transaction, only the result of WrapBatch runs, and Handle does not:
+// BatchWrapper is a handler that a [Middleware] returns in order to wrap batch calls too. When the
+// worker calls a [BatchHandler] with a batch, or runs a shared transaction of [TypedTxBatch], it
+// uses the function that WrapBatch returns instead of the wrapper's Handle:
 //
 //	type timed struct{ outbox.Handler }
 //
@@ -76,8 +77,8 @@ type BatchError = dispatch.BatchError
 //	}
 //
 // Keep the middleware's next handler in a field, as timed{next} does, and pass each middleware to
-// [Worker.Use] separately. Otherwise WrapBatch could skip a middleware that is chained behind it,
-// so the events of a [TypedTxBatch] handler run alone.
+// [Worker.Use] separately. Otherwise the worker cannot rule out that WrapBatch skips another
+// middleware, and gives each event of a [TypedTxBatch] handler its own transaction.
 type BatchWrapper = dispatch.BatchWrapper
 
 // Middleware is a func(next Handler) Handler that wraps every handler. See [Worker.Use].
@@ -89,12 +90,12 @@ type Middleware = dispatch.Middleware
 type SubscribeOption = dispatch.SubscribeOption
 
 // AnyType subscribes to every event type except [event.RefusedType]. A "*" also works as a wildcard
-// within a type, as in "Order*". Such patterns of one subscriber may overlap only if they have the
+// within a type, as in "Order*". Two patterns of one subscriber may overlap only if they have the
 // same handler. The handler is called once for an event that matches several of them.
 const AnyType = dispatch.AnyType
 
 // ErrDecode is wrapped by the error that a [Typed] handler returns if it cannot decode an event.
-// That error is logged and stored. It includes the reason of encoding/json, which can quote the
+// That error is logged and stored. It includes the error of encoding/json, which can quote the
 // rejected value.
 var ErrDecode = dispatch.ErrDecode
 
@@ -117,46 +118,57 @@ func WithRate(events int, per time.Duration) SubscribeOption { return dispatch.W
 // subscribers are such sinks becomes a dead letter.
 func WithReceived(yes bool) SubscribeOption { return dispatch.WithReceived(yes) }
 
-// WithFormerName renames a subscriber. name is the subscriber's name in an earlier release, without
-// the group. When this release takes over, the subscriber continues with that name's progress,
-// retries, dead letters and pause. After a rollback, the earlier release takes them back.
+// WithFormerName renames a subscriber. name is the subscriber's name, without the group, in an
+// earlier version of your service. When the new version takes over, the subscriber keeps the
+// progress, retries and dead letters of the former name, and stays paused if it was. After a
+// rollback, they return to the former name.
 //
-// One of the subscriber's subscriptions needs the option, which can be given several times. It can
-// be removed once the release has taken over in every environment.
+// It is enough to pass the option to one of the subscriber's subscriptions. Repeat it if there are
+// several former names. You can remove it once the new version has taken over in every environment.
 func WithFormerName(name string) SubscribeOption { return dispatch.WithFormerName(name) }
 
-// WithFormerSubscriber moves the subscription's type from the named subscriber of the same group.
-// Each event is then handled by only one of the two, in order, and retries and dead letters move
-// too. So do later resends. After a rollback, the earlier release takes the type back. For a
-// pattern, the option covers the matching types that the named subscriber drops. Run fails if that
-// subscriber keeps all of them.
+// WithFormerSubscriber moves the subscription's event type to this subscriber from another one in
+// the same group. Here, "refunds" takes over a type that "ledger" has handled so far:
 //
-// The option acts only in the release in which the named subscriber drops the type, or is removed,
-// and this one gains it. It can be removed once that release has taken over in every environment.
+//	worker.Subscribe("RefundIssued", "refunds", h, outbox.WithFormerSubscriber("ledger"))
 //
-// To merge several subscribers, give the option once for each. This subscriber then gets only the
-// events that none of them has handled. If only some of them have handled an event, it stays
-// pending for the others, which get it if they subscribe to the type again.
+// Each event is handled by only one of the two, in order. Retries and dead letters move too, and so
+// do events that an operator resends later. After a rollback, "ledger" takes the type back.
 //
-// If several subscribers take a type from the same one, each of them continues where that one has
-// stopped.
+// The option takes effect only in the deploy in which "refunds" gains the type, and "ledger" drops
+// it or is removed. You can remove the option once that version of your service has taken over in
+// every environment.
+//
+// If the subscription has a pattern, the option moves the matching types that "ledger" drops. Run
+// fails if "ledger" keeps all of them.
+//
+// To merge several subscribers into one, give the option once for each former subscriber. The new
+// subscriber then gets only the events that none of them has handled. If only some of them have
+// handled an event, it stays pending for the others, which get it if they subscribe to the type
+// again.
+//
+// If several subscribers take a type from "ledger", each continues where "ledger" has stopped.
 func WithFormerSubscriber(name string) SubscribeOption { return dispatch.WithFormerSubscriber(name) }
 
-// WithUnrelatedSubscriber declares that the subscription's type does not move from the named
-// subscriber, although that one drops it in the same release. The events wait for the named
-// subscriber, and this one gets them like those of any added type. A rollback moves nothing either.
+// WithUnrelatedSubscriber declares that the subscription's event type does not move here from the
+// named subscriber. Suppose that one deploy drops a type from "ledger" and adds it to "mail". By
+// default, Outbox treats that as a move (see [WithFormerSubscriber]), provided that both
+// subscribers name the type without a wildcard.
 //
-// A subscription without any declaration takes a type over if both subscribers name it without a
-// wildcard.
+// If "mail" subscribes with WithUnrelatedSubscriber("ledger"), it starts as it would with any added
+// type. The events also wait for "ledger", in case it subscribes to the type again. A rollback
+// moves nothing either.
 func WithUnrelatedSubscriber(name string) SubscribeOption {
 	return dispatch.WithUnrelatedSubscriber(name)
 }
 
-// Permanent wraps an error that no retry can fix. The event becomes a dead letter at once. If a
-// handler rejects several events in a row, the handler itself may be broken, so only the first
-// becomes a dead letter and the others are retried, until the handler has succeeded again. A bad
-// deployment therefore does not turn the whole backlog into dead letters within seconds. The
-// retried events hold the later events of their aggregates, which [Undeliverable] avoids.
+// Permanent wraps an error that no retry can fix. The event becomes a dead letter at once.
+//
+// If a handler rejects several events in a row, the handler itself may be broken. So only the first
+// of them becomes a dead letter at once. The others are retried as usual, until the handler has
+// succeeded again. A bad deploy therefore does not turn the whole backlog into dead letters within
+// seconds. The retried events block the later events of their aggregates. To avoid that, return
+// [Undeliverable].
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Permanent].
 func Permanent(err error) error { return dispatch.Permanent(err) }
@@ -171,7 +183,7 @@ func Undeliverable(err error) error { return dispatch.Undeliverable(err) }
 // Unavailable wraps an error that the receiver caused, not the event: the receiver is unreachable
 // or rejects everything. The attempt does not count. Three such errors in a row open the
 // subscriber's circuit breaker, and all its events wait until the receiver is back. So a handler
-// with several receivers, such as a host per customer, returns [Blocked] instead.
+// with several receivers, such as a host per customer, should return [Blocked] instead.
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Unavailable].
 func Unavailable(err error) error { return dispatch.Unavailable(err) }
@@ -183,9 +195,9 @@ func Unavailable(err error) error { return dispatch.Unavailable(err) }
 func Blocked(err error) error { return dispatch.Blocked(err) }
 
 // Throttled wraps an error that asks for fewer calls, such as HTTP status 429. The attempt does not
-// count. If pause is positive, the subscriber starts no call for that long. It slows down after a
-// pause, or if most calls are throttled. If an event is throttled again while others succeed, as
-// under a limit for one tenant, only its aggregate waits.
+// count. If pause is positive, the subscriber starts no call for that long. The subscriber also
+// lowers its rate after a pause, or if most calls are throttled. If an event is throttled again
+// while others succeed, as under a limit for one tenant, only its aggregate waits.
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Throttled].
 func Throttled(pause time.Duration, err error) error { return dispatch.Throttled(pause, err) }
@@ -220,8 +232,9 @@ func SubscriberOf(next Handler) string { return dispatch.SubscriberOf(next) }
 // use.
 type RetryPolicy = dispatch.RetryPolicy
 
-// WithRetry overrides [Config.Retry] for one subscriber. It applies to all subscriptions with that
-// name, so one of them needs the option. Two different policies are an error.
+// WithRetry overrides [Config.Retry] for one subscriber. It applies to all of the subscriber's
+// subscriptions, so it is enough to pass it to one. Giving a subscriber two different policies is
+// an error.
 func WithRetry(policy RetryPolicy) SubscribeOption { return dispatch.WithRetry(policy) }
 
 // WithMaxAttempts overrides [Config.MaxAttempts] for one subscriber, as [WithRetry] does for the
@@ -231,7 +244,7 @@ func WithRetry(policy RetryPolicy) SubscribeOption { return dispatch.WithRetry(p
 // retry that is already scheduled keeps its time, so an event that has reached a lowered limit gets
 // one more attempt. Replicas with different settings share the work, and each applies its own.
 // Commands and the console use the settings of the replica that last took over or handled an event,
-// also after it has stopped.
+// even if that replica has stopped since.
 func WithMaxAttempts(n int) SubscribeOption { return dispatch.WithMaxAttempts(n) }
 
 // Ladder waits steps[0] after the first failure, steps[1] after the second, and so on, plus up to

@@ -27,8 +27,8 @@ type Health struct {
 	// Listening is true while notifications are known to arrive.
 	Listening bool
 	// Degraded is true while the worker keeps running despite a fault. Most often notifications do
-	// not arrive, and the worker polls every [Config.DegradedPollInterval]. A handler call that has
-	// outlived its timeout by a second is a fault too, until it returns.
+	// not arrive, and the worker polls every [Config.DegradedPollInterval]. The worker is also
+	// degraded while a handler is still running a second or more after its timeout.
 	Degraded bool
 	// Reason describes the fault in one line.
 	Reason string

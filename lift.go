@@ -29,8 +29,11 @@ type Lift struct {
 //		}))
 //
 // Keep a lift as long as events of its version exist, including in archives that you may replay.
-// Its result reaches the handler as JSON, so it fails the attempt if a publish would lose it: see
-// [Message.Data].
+
+//
+// A lift's result is encoded as JSON on its way to the handler. The attempt fails if the encoding
+// would lose the value, for example because all its fields are unexported. The rules are the same
+// as for [Message.Data].
 func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 	handler := func(own publish.Encoder, next Handler) Handler {
 		output := codecFor[New](own)

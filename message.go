@@ -36,11 +36,12 @@ type Message struct {
 	// or binary data. Put binary data into a []byte field of a struct, which is stored as base64.
 	// Never convert it to a string, because encoding/json replaces invalid UTF-8.
 	//
-	// encoding/json skips unexported fields. So a value is rejected if it is not zero and nothing
-	// of it would be stored, or if it contains an opaque protobuf message: see
-	// [Definition.WithCodec]. If only a field is stored as {}, or can never be decoded, the publish
-	// succeeds, and the warning data_type_lossy goes to slog.Default(), once for each type. Tag a
-	// field json:"-" if it need not be stored.
+	// encoding/json skips unexported fields. To prevent a silent loss, publishing rejects a
+	// non-zero value of which nothing would be stored, such as a struct with only unexported
+	// fields. It also rejects a value that contains an opaque protobuf message: see
+	// [Definition.WithCodec]. If the loss is limited to a field, which is stored as {} or can never
+	// be decoded, the publish succeeds. The warning data_type_lossy then goes to slog.Default(),
+	// once for each type. Tag a field json:"-" if it need not be stored.
 	//
 	// PostgreSQL stores the data as jsonb. Numbers keep every digit, but white space, key order and
 	// duplicate keys are lost.
@@ -64,12 +65,13 @@ type Message struct {
 	// microsecond precision. Defaults to the start of the transaction, by the database's clock.
 	OccurredAt time.Time
 	// Attributes are your own named values, such as a tenant. Set them with
-	// [Message.WithAttribute], which describes their limits. They are added to the context's.
+	// [Message.WithAttribute], which describes their limits. The event also gets the attributes of
+	// the context: see [WithAttribute].
 	Attributes Attributes `json:",omitempty"`
-	// LockAggregate makes the publish wait for other transactions that have locked the aggregate in
-	// this way, so that its events are delivered in commit order. It takes an advisory lock until
-	// the transaction ends, and needs no round trip of its own. [Schedule] takes no lock.
-	// Defaults to false.
+	// LockAggregate makes transactions that publish for the same aggregate take turns, so that its
+	// events are delivered in commit order. It works only among publishers that set it. It takes an
+	// advisory lock until the transaction ends, and needs no round trip of its own. [Schedule]
+	// takes no lock. Defaults to false.
 	//
 	// Each aggregate takes a slot in PostgreSQL's lock table. All sessions share about
 	// max_locks_per_transaction × max_connections slots, by default 6,400 up to PostgreSQL 18. When
@@ -78,8 +80,9 @@ type Message struct {
 	//
 	// Transactions that lock in different orders can deadlock. PostgreSQL then aborts one of them
 	// with SQLSTATE 40P01, and you must retry that transaction. Separate calls lock in the order in
-	// which you make them, whereas [PublishBatch] uses a fixed order. Row locks count too: update
-	// the row before the publish in all writers, or after the publish in all writers.
+	// which you make them, whereas [PublishBatch] uses a fixed order. Row locks can be part of a
+	// deadlock too, so all writers must update the aggregate's row on the same side of the publish:
+	// always before it, or always after it.
 	//
 	// The wait for the lock counts towards an event's latency. `outbox status` does not report that
 	// wait, so limit it with lock_timeout, and find the holder with pg_blocking_pids. In pg_locks,
@@ -102,10 +105,10 @@ type Attributes = event.Attributes
 // as a CloudEvents extension. It replaces the context's attribute of that name, and an empty value
 // removes that attribute.
 //
-// These rules let every sink send attributes unchanged. A name has up to 20 lower-case ASCII
-// letters and digits, and begins with a letter. A value has no control characters or noncharacters,
-// and no space at either end. A message can have 16 attributes, with 1,024 bytes of names and
-// values together. Publishing returns an [InvalidMessageError] otherwise.
+// Names and values are restricted, so that every sink can send them unchanged. A name has up to 20
+// lower-case ASCII letters and digits, and begins with a letter. A value has no control characters
+// or noncharacters, and no space at either end. A message can have 16 attributes, with 1,024 bytes
+// of names and values together. Publishing returns an [InvalidMessageError] otherwise.
 //
 // The names that Outbox sends itself, such as id, type and source, are reserved. So are data,
 // datacontenttype, dataschema, receivedsubject, receivedcontenttype and receivedaggregatekey.

@@ -28,19 +28,20 @@ type Observer struct {
 	Sampled func(Backlog, error)
 	// SampleInterval is how often the backlog is counted. Defaults to 15 seconds.
 	SampleInterval time.Duration
-	// DeadLettered is called after this worker has recorded an event as a dead letter, once for
-	// each subscriber that gave up, and again if an operator's retry fails. The worker writes no
-	// outcomes during the call, so make any network call from another goroutine.
+	// DeadLettered is called after this worker has recorded an event as a dead letter. It is called
+	// once for each subscriber that gave up, and again if an operator's retry fails. The worker
+	// writes no outcomes during the call, so make any network call from another goroutine.
 	//
 	// A crash or a lost connection can skip the call. The view events.outbox_failures is the
-	// durable record, and also has the dead letters that an operator or an adoption has created.
+	// durable record, and also has the dead letters that were created by an operator, or by
+	// adopting an existing outbox table.
 	DeadLettered func(DeadLetter)
 }
 
 // DeadLetter describes a delivery that has failed permanently.
 type DeadLetter struct {
 	// Event can be kept, but must not be modified. It has no data and no metadata if its row is
-	// unreadable, and may have none if the subscriber does not subscribe to its type.
+	// unreadable. They can also be absent if the subscriber does not subscribe to its type.
 	Event *Event
 	// Subscriber is the subscriber's name, without the group. It is empty if the event's type has
 	// no subscriber.

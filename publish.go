@@ -49,8 +49,8 @@ type SQLTx interface {
 // commit tx, and never if you roll it back.
 //
 // The events of one aggregate are delivered in the order of the Publish calls. If two transactions
-// can write one aggregate at the same time, set [Message.LockAggregate], or lock its row
-// (SELECT … FOR UPDATE) before you publish.
+// can write one aggregate at the same time, set [Message.LockAggregate], or lock the aggregate's
+// row (SELECT … FOR UPDATE) before you publish.
 //
 // An invalid message returns an [InvalidMessageError] before anything is sent. Any other error may
 // have aborted the transaction: roll it back.
@@ -58,9 +58,9 @@ type SQLTx interface {
 // If OpenTelemetry has a tracer provider, Publish records a span, and the event's deliveries link
 // to it. See package tracing.
 //
-// The role needs USAGE on schema events and on the id's sequence, normally events.outbox_id_seq. On
-// events.outbox it needs INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at)
-// and SELECT (id, occurred_at).
+// The database role needs USAGE on schema events and on the id's sequence, normally
+// events.outbox_id_seq. On events.outbox it needs INSERT (aggregate_type, aggregate_id, event_type,
+// payload, occurred_at) and SELECT (id, occurred_at).
 func Publish(ctx context.Context, tx Tx, m Message) (int64, error) {
 	return publishOne(ctx, publish.PGXWriter(tx), m)
 }
@@ -119,13 +119,16 @@ func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message)
 // An invalid message returns an [InvalidMessageError] and leaves the batch unchanged.
 //
 // The event occupies one position in the batch results, and returns no rows. If you read the
-// results one by one, call Exec for it. The error from Close explains a missing schema or
-// privilege, as Publish does. pgx returns the plain error instead if you read the result yourself,
-// or if the statement could not be prepared. In pgx's default mode, a missing schema already fails
-// while preparing.
+// results one by one, call Exec for it.
 //
-// Queue cannot inspect the connection. As with [PublishSQL], the event's publisher is therefore the
-// executable's name, and the key passed to [Definition.Message] is stored only if it is ASCII.
+// If the schema or a privilege is missing, the error from closing the results explains that, as the
+// error of Publish does. You get pgx's error without the explanation if you read the event's result
+// yourself, or if the statement could not be prepared. In pgx's default mode, a missing schema is
+// such a case.
+//
+// Queue cannot inspect the connection. As with [PublishSQL], the event's metadata therefore names
+// the executable as the publisher, and the key passed to [Definition.Message] is stored only if it
+// is ASCII.
 //
 // Correlation, causation and trace context come from ctx, as for Publish. If OpenTelemetry has a
 // tracer provider, Queue records a span named "create <event type>", and the event's deliveries
@@ -149,7 +152,8 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 // the transaction that published the event. For an unknown id, errors.Is(err, pgx.ErrNoRows) is
 // true.
 //
-// The role also needs SELECT on events.outbox_meta.
+// The database role needs SELECT on events.outbox_meta, in addition to the privileges for
+// [Publish].
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {
 	return publish.LookupPublicID(ctx, publish.OnPGX(db), id)
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // Schedule is a delayed [Publish]. If you commit tx, a worker publishes the event once the
-// database's clock reaches at. Until then the event blocks no other event. Its id, its OccurredAt
-// and its position in the aggregate's order are assigned when it is published.
+// database's clock reaches the given time. Until then the event blocks no other event. Its id, its
+// OccurredAt and its position in the aggregate's order are assigned when it is published.
 //
 //	due := time.Now().Add(72 * time.Hour)
 //	err := outbox.Schedule(ctx, tx, "remind/17", due, PaymentOverdue.Message(17, invoice))
