@@ -150,8 +150,8 @@
 // before publishing, so that id order is commit order. A dead letter does not block the later
 // events of its aggregate, so it arrives out of order if you retry it.
 //
-// Subscribers are independent: a slow or failing subscriber delays no other. The repository's
-// docs/guarantees.md has the full list, with the exceptions.
+// Subscribers are independent: a slow or failing subscriber delays no other. The manual lists [all
+// guarantees], with their exceptions.
 //
 // # Groups and replicas
 //
@@ -193,14 +193,20 @@
 //   - [github.com/outbox/outbox/tracing] records OpenTelemetry spans.
 //   - [github.com/outbox/outbox/cmd/outbox] is the CLI, and a worker that needs no Go code.
 //
-// The packages audit, asynqarchive and catalogue each serve one feature, and the manual names them
-// where you need them. The packages poller, listener, dispatch, event and db, and those below them,
-// are the parts from which [Worker] is built. A service does not need to import them.
+// The packages audit, asynqarchive and catalogue each serve one feature, and [the manual] names
+// them where you need them. It also covers deployment, database roles and operations.
+//
+// The packages poller, listener, dispatch, event and db, and those below them, are the parts from
+// which [Worker] is built. A service rarely imports them. It needs dispatch for the less common
+// error wrappers [dispatch.Overloaded], [dispatch.PerhapsUnavailable] and
+// [dispatch.PerhapsBlocked], and to write a [BatchWrapper].
 //
 // # After delivery
 //
 // Once all subscribers have processed an event, a worker marks it as published, by setting its
 // column published_at. The event stays in the table until the daily archive deletes it: see
-// [Config.ArchiveAt]. The manual in the repository's docs folder covers deployment, database roles
-// and operations.
+// [Config.ArchiveAt].
+//
+// [all guarantees]: https://github.com/outbox/outbox/blob/main/docs/guarantees.md
+// [the manual]: https://github.com/outbox/outbox/blob/main/docs/README.md
 package outbox

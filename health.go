@@ -42,8 +42,8 @@ type Health struct {
 	LastSweep time.Time
 	// OldestPending is the age of the oldest event in flight. It is updated each second.
 	OldestPending time.Duration
-	// Rescues counts events that only the sweep found. It should stay 0: see "Rescued events" in
-	// docs/operations.md.
+	// Rescues counts events that only the sweep found. It should stay 0: see
+	// https://github.com/outbox/outbox/blob/main/docs/operations.md#rescued-events.
 	Rescues int64
 	// NotEnvelopes counts events whose payload was not a standard envelope of version and data.
 	NotEnvelopes int64

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// DefaultMaxAttempts follows the outbox specification, in which an event with retry_count ≥ 10
-	// is a dead letter.
+	// DefaultMaxAttempts is the number of failed attempts after which an event becomes a dead
+	// letter. It matches the convention that a row with retry_count ≥ 10 is a dead letter.
 	DefaultMaxAttempts = 10
 	// DefaultTimeout is how long a handler may take.
 	DefaultTimeout = 30 * time.Second

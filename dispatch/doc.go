@@ -1,13 +1,15 @@
 // Package dispatch calls a subscriber's handler for an event, and turns the result into an
-// [Outcome]: delivered, retry, dead or untouched. It is part of the worker and is not meant to be
-// imported. Package outbox exports its handlers, middleware and retry policies.
+// [Outcome]: delivered, retry, dead or untouched. It is part of the worker, and package outbox
+// exports its handlers, middleware, retry policies and common error wrappers. A service imports it
+// for the less common wrappers [Overloaded], [PerhapsUnavailable] and [PerhapsBlocked], or for
+// [BatchFunc].
 //
-// An event passes through this code:
+// An event passes through these files of [the source]:
 //
-//	registry.go     finds the subscribers of the event's type, and applies middleware
-//	dispatch.go     calls the handler, decides the outcome and logs a failure
-//	call.go         applies the timeout, recovers a panic and classifies the error
-//	internal/retry  computes the delay until the next attempt, if there is one
+//	registry.go  finds the subscribers of the event's type, and applies middleware
+//	dispatch.go  calls the handler, decides the outcome and logs a failure
+//	call.go      applies the timeout, recovers a panic and classifies the error
+//	retry.go     has the policies that choose the delay until the next attempt, if there is one
 //
 // The handler's result determines the outcome:
 //
@@ -25,4 +27,6 @@
 // timeout.
 //
 // The package runs no SQL.
+//
+// [the source]: https://github.com/outbox/outbox/tree/main/dispatch
 package dispatch

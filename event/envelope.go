@@ -8,7 +8,7 @@ import (
 	"github.com/outbox/outbox/internal/jsonscan"
 )
 
-// Envelope is the standard structure of events.outbox.payload (specification, "Event envelope").
+// Envelope is the standard structure of the JSON in the column payload of events.outbox.
 type Envelope struct {
 	Version  int             `json:"version"`
 	Data     json.RawMessage `json:"data"`

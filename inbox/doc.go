@@ -62,8 +62,7 @@
 //     data_base64 are present.
 //   - An attribute or the JSON data contains a NUL, invalid UTF-8, or half of a surrogate pair.
 //   - The database's encoding cannot represent a character, such as € in LATIN1.
-//   - The event exceeds a limit (see docs/limits.md), or contains a number that is too large for
-//     jsonb.
+//   - The event exceeds one of the [limits], or contains a number that is too large for jsonb.
 //
 // A refused event does not block others. [Inbox.ServeHTTP] responds with 422, which the sender's
 // webhook turns into a dead letter. [Inbox.Consume] cannot notify the sender, so it keeps the whole
@@ -142,10 +141,12 @@
 //	datacontenttype                                  receivedcontenttype
 //	an aggregatekey that does not match the subject  receivedaggregatekey
 //
-// The binary format limits the number and size of forwarded attributes (see docs/limits.md). The
+// The binary format limits the number and size of forwarded attributes (see the [limits]). The
 // structured format does not.
 //
 // Text is forwarded as a JSON string. Binary data is forwarded as the message's body, with its
 // original content type. If the sink uses the structured format, binary data goes in the field
 // data_base64 instead.
+//
+// [limits]: https://github.com/outbox/outbox/blob/main/docs/limits.md#sending-and-receiving
 package inbox

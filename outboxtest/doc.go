@@ -41,8 +41,9 @@
 //
 // # Cleaning a shared database
 //
-// A suite that shares one database, instead of calling [New], should truncate the three tables that
-// docs/testing.md names. Other ways to clean have drawbacks:
+// A suite that shares one database, instead of calling [New], should truncate events.outbox,
+// events.outbox_scheduled and events.outbox_received, as [the testing guide] shows. Other ways to
+// clean have drawbacks:
 //
 //   - DELETE FROM events.outbox can keep a failed event, which then blocks its aggregate in later
 //     tests.
@@ -55,4 +56,6 @@
 // Emptying all tables or loading a schema dump also loses the namespace of the public ids. The next
 // migration or worker creates one, and warns that ids can change. A worker with a restricted role
 // needs `outbox migrate up` for that.
+//
+// [the testing guide]: https://github.com/outbox/outbox/blob/main/docs/testing.md#suites-that-share-a-database
 package outboxtest

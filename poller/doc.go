@@ -13,8 +13,8 @@
 // Other goroutines reach the loop through its mailbox. No row lock or transaction on the events is
 // held while a handler runs.
 //
-// To follow the code, read Poller.run in poller.go, Poller.serve in term.go, and then fetchLoop.run
-// in loop.go.
+// To follow [the source], read Poller.run in poller.go, Poller.serve in term.go, and then
+// fetchLoop.run in loop.go.
 //
 // # Terms
 //
@@ -81,6 +81,9 @@
 //	rebalance.go   dividing partitions among replicas
 //	relay.go       wake-ups from the leader to the other replicas
 //
-// Each stage of the pipeline is a package under internal. ARCHITECTURE.md, at the root of the
-// repository, lists them and explains the design.
+// Each stage of the pipeline is a package of its own. [The architecture] lists them and explains
+// the design.
+//
+// [the source]: https://github.com/outbox/outbox/tree/main/poller
+// [The architecture]: https://github.com/outbox/outbox/blob/main/ARCHITECTURE.md
 package poller

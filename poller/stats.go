@@ -148,7 +148,7 @@ func (p *Poller) Stats() Stats {
 
 // GateState is the state of the gate, an advisory lock that tells publishers whether to send
 // NOTIFY. Commits that notify are serialised, so a busy worker opens the gate and polls instead.
-// See db/schema/05_notifications.sql.
+// See https://github.com/outbox/outbox/blob/main/db/schema/05_notifications.sql.
 type GateState int32
 
 const (

@@ -1,8 +1,8 @@
 // Package kafka provides a sink and a source for Kafka and for brokers that speak its protocol.
 // Pass [Scheme] to [sink.Parse] or [sink.ParseSource].
 //
-// Begin with docs/brokers.md, which has the set-up and the minimum privileges. The details below
-// also apply to the commands "outbox run" and "outbox receive".
+// Begin with [the guide to brokers], which has the set-up and the minimum privileges. The details
+// below also apply to the commands "outbox run" and "outbox receive".
 //
 // # Sending
 //
@@ -34,7 +34,7 @@
 // ?max-bytes=. That option also limits each request, and its default fits Azure Event Hubs.
 //
 // When a quota applies, the sink slows down. Event Hubs can throttle with POLICY_VIOLATION, which
-// is an ambiguous failure (see docs/failures.md).
+// is an [ambiguous failure].
 //
 // # Dry run
 //
@@ -75,4 +75,7 @@
 // The sink sends its own produce requests, because franz-go's producer keeps the order after a
 // refusal only if it gets an aggregate's next record once the previous one is confirmed. With the
 // broker 10 ms away, that slows one busy aggregate from 3,900 to 67 events a second.
+//
+// [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
+// [ambiguous failure]: https://github.com/outbox/outbox/blob/main/docs/failures.md#ambiguous-failures
 package kafka

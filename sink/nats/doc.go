@@ -1,8 +1,8 @@
 // Package nats provides a sink and a source for NATS JetStream. Pass [Scheme] to [sink.Parse] or
 // [sink.ParseSource].
 //
-// Begin with docs/brokers.md, which has the set-up and the minimum privileges. The details below
-// also apply to the commands "outbox run" and "outbox receive".
+// Begin with [the guide to brokers], which has the set-up and the minimum privileges. The details
+// below also apply to the commands "outbox run" and "outbox receive".
 //
 // # Duplicates
 //
@@ -51,4 +51,6 @@
 //
 // Optionally, allow the sender $JS.API.STREAM.NAMES and $JS.API.STREAM.INFO.OUTBOX. They enable
 // faster batches, and a dry run that checks the stream.
+//
+// [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 package nats

@@ -1,8 +1,8 @@
 // Package rabbitmq provides a sink and a source for RabbitMQ. Pass [Scheme] to [sink.Parse] or
 // [sink.ParseSource].
 //
-// Begin with docs/brokers.md, which has the set-up and the minimum privileges. The details below
-// also apply to the commands "outbox run" and "outbox receive".
+// Begin with [the guide to brokers], which has the set-up and the minimum privileges. The details
+// below also apply to the commands "outbox run" and "outbox receive".
 //
 // # Failures
 //
@@ -58,4 +58,6 @@
 //
 // The copy of refused messages is optional. For the queue billing, it requires configure on
 // billing.refused, and write on amq.default.
+//
+// [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 package rabbitmq

@@ -1,8 +1,8 @@
 // Package redis provides a sink and a source for Redis Streams. Pass [Scheme] to [sink.Parse] or
 // [sink.ParseSource].
 //
-// Begin with docs/brokers.md, which has the set-up and the minimum privileges. The details below
-// also apply to the commands "outbox run" and "outbox receive".
+// Begin with [the guide to brokers], which has the set-up and the minimum privileges. The details
+// below also apply to the commands "outbox run" and "outbox receive".
 //
 // # Failures
 //
@@ -45,4 +45,6 @@
 //	+xinfo                      the warning entries_missed
 //	+type                       a dry run that checks the type of the key
 //	+client|setname             the name "outbox" in CLIENT LIST
+//
+// [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 package redis

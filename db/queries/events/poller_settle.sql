@@ -224,7 +224,7 @@ RETURNING o.id, o.next_retry_at;
 
 -- name: MarkDeadBatch :many
 -- Turns events into dead letters, which are not retried. retry_count becomes at least 10, because
--- the specification (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
+-- the classic design (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
 -- LEAST prevents an integer overflow. Returns the ids of the events that it has changed.
 UPDATE events.outbox o
 SET retry_count = GREATEST(LEAST(o.retry_count, 2147483646) + 1, 10),

@@ -1,9 +1,9 @@
--- The queries of the "specification": the basic outbox design with which events.outbox stays
--- compatible (docs/adopting.md). They have the same names as in that design. The worker itself
--- uses the queries in poller_*.sql.
+-- The queries of the classic outbox design, with which events.outbox stays compatible
+-- (docs/adopting.md). They have the same names as in that design. The worker itself uses the
+-- queries in poller_*.sql.
 
 -- name: FetchUnpublishedBatch :many
--- Returns the oldest events that are pending or due for a retry. The specification's default batch
+-- Returns the oldest events that are pending or due for a retry. The classic design's default batch
 -- size is 50.
 -- Index: outbox_unpublished_idx.
 SELECT *
@@ -33,8 +33,8 @@ WHERE id = sqlc.arg(id)
     AND published_at IS NULL;
 
 -- name: ArchiveOldOutboxEvents :execrows
--- Deletes the events that were published more than retention_us microseconds ago. The
--- specification's retention is 30 days. Dead letters and pending events are never deleted.
+-- Deletes the events that were published more than retention_us microseconds ago. The classic
+-- design's retention is 30 days. Dead letters and pending events are never deleted.
 DELETE FROM events.outbox
 WHERE published_at IS NOT NULL
     AND published_at < NOW() - sqlc.arg(retention_us)::bigint * interval '1 microsecond';

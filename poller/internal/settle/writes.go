@@ -51,8 +51,8 @@ const (
 )
 
 const (
-	// deadCount is the minimum retry_count of a dead letter. The outbox specification identifies
-	// dead letters by this count.
+	// deadCount is the minimum retry_count of a dead letter. Queries that were written for a
+	// classic outbox table identify dead letters by this count.
 	deadCount = 10
 	// maxDelay caps a retry delay before SQL sees it, so that now() + delay cannot overflow.
 	maxDelay = 10 * 365 * 24 * time.Hour
