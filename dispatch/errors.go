@@ -8,8 +8,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 )
 
-// Permanent marks err as an error that no retry can fix. The event becomes a dead letter
-// immediately.
+// Permanent wraps an error that no retry can fix. The event becomes a dead letter immediately.
 //
 // If a handler returns Permanent for several events in a row, the handler itself may be broken. So
 // only the first event becomes a dead letter immediately. The following ones are retried as usual,
@@ -48,7 +47,7 @@ func RetryAfter(d time.Duration, err error) error {
 	return &retryAfterError{err: err, after: d}
 }
 
-// Unavailable marks err as caused by the receiver and not by the event: the receiver is
+// Unavailable reports that err was caused by the receiver and not by the event: the receiver is
 // unreachable, or rejects every call. The attempt does not count, and the event is retried after
 // one second.
 //

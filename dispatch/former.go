@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// WithFormerName declares that the subscriber was called name in an earlier release. One of the
-// subscriber's subscriptions needs the option, which can be given several times.
+// WithFormerName declares that the subscriber was called name in an earlier version of the service.
+// It is enough to pass the option to one of the subscriber's subscriptions. Repeat it if there are
+// several former names.
 func WithFormerName(name string) SubscribeOption {
 	return func(s *subscription) {
 		s.formerNames = append(s.formerNames, name)

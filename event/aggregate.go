@@ -62,8 +62,8 @@ func (e *Event) OwnKey() string {
 		return OwnKey(e.AggregateType, e.AggregateID, e.Metadata.AggregateKey)
 	}
 	// A received event may have the key only as a CloudEvents attribute, possibly percent-encoded.
-	// An inbox stores it that way if it is from an earlier release, or if the database's encoding
-	// might not support the key's characters.
+	// An inbox stores it that way if it is from an earlier release of Outbox, or if the database's
+	// encoding might not support the key's characters.
 	received := e.Metadata.Attributes.Get(KeyAttribute)
 	if key := OwnKey(e.AggregateType, e.AggregateID, received); key != "" {
 		return key

@@ -255,7 +255,7 @@ func (p *Poller) handOver(ctx context.Context, s *session.Session, replica *part
 
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
-	announced := !held.shared // The first release also tells the others that this replica has left.
+	announced := !held.shared // The first unlock also tells the others that this replica has left.
 	for !p.handlersDone.Load() {
 		for _, list := range p.mailbox.take().settled {
 			p.memory().ApplySettlements(list)

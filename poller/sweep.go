@@ -51,7 +51,7 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 	return l.rescue(ctx, r, slice.Events)
 }
 
-// sweepEnd returns the highest id to sweep. Under load, it leaves the newest block of marks to a
+// sweepEnd returns the highest id to sweep. Under load, it leaves the newest block of flags to a
 // later turn. A full block takes one lookup, but this one is read row by row while new events wait.
 func (l *fetchLoop) sweepEnd(r *reader) int64 {
 	if l.pace.Open {

@@ -58,7 +58,7 @@ type PartialChecker interface {
 	Unchecked() []string
 }
 
-// Later is the same as [dispatch.Blocked]. It marks an error by which the broker rejects this event
+// Later is the same as [dispatch.Blocked]. It wraps an error by which the broker rejects this event
 // for now, but may accept events for other destinations.
 func Later(err error) error { return dispatch.Blocked(err) }
 

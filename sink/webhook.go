@@ -192,7 +192,7 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	if configuredHeader.Get("User-Agent") == "" {
 		header.Set("User-Agent", userAgent(cfg.Version))
 	}
-	// A nil value is not sent, but marks the request as idempotent. net/http then retries it if the
+	// A nil value is not sent, but declares the request idempotent. net/http then retries it if the
 	// receiver has just closed the idle connection.
 	header["Idempotency-Key"] = nil
 	// Strip the credentials, so that no error of a lower layer can quote them.

@@ -36,7 +36,7 @@ func (l listener) Addr() net.Addr {
 	return addr
 }
 
-// startKafka runs Apache Kafka if a release is requested, and otherwise the simulator.
+// startKafka runs Apache Kafka if a version is requested, and otherwise the simulator.
 func startKafka(t testing.TB) *Broker {
 	if kraft.Requested() != "" {
 		return RealKafka(t, kraft.Options{})

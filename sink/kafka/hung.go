@@ -10,8 +10,8 @@ import (
 // slowRequest is the time after which the sink considers that a request's broker may hang.
 const slowRequest = time.Second
 
-// whileLeading returns a context that ends when a batch's leader is replaced, or marked as hung. A
-// broker that hangs never reports its replacement, so a slow request polls the other brokers.
+// whileLeading returns a context that ends when a batch's leader is replaced, or found to be hung.
+// A broker that hangs never reports its replacement, so a slow request polls the other brokers.
 func (s *Sink) whileLeading(ctx context.Context, batches []*batch) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
@@ -37,7 +37,7 @@ func (s *Sink) whileLeading(ctx context.Context, batches []*batch) (_ context.Co
 }
 
 // markHung makes the batches for a broker fail at once, so that other partitions do not wait for
-// their timeouts. The mark stays for as long as pings fail slowly too.
+// their timeouts. The broker counts as hung for as long as pings fail slowly too.
 func (s *Sink) markHung(broker node) {
 	_, marked := s.hung.LoadOrStore(broker, true)
 	if marked {

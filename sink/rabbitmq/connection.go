@@ -176,8 +176,8 @@ func (c *connection) classifyClose(ch *channel, m *outgoing) error {
 	return c.trials.recordRejection(m.key, minKeyBackoff, dispatch.Blocked(err))
 }
 
-// unavailable marks err as an outage of the broker. During a resource alarm it reports the alarm
-// instead, which is the root cause.
+// unavailable classifies err as an outage of the broker. During a resource alarm it reports the
+// alarm instead, which is the root cause.
 func (c *connection) unavailable(err error) error {
 	if reason := c.alarm.Load(); reason != nil {
 		err = alarmError(*reason)

@@ -16,8 +16,8 @@ type eviction struct {
 	policy string
 }
 
-// queryEviction queries all primaries. If a server does not reveal its policy, the result is marked
-// as unknown.
+// queryEviction queries all primaries. If a server does not reveal its policy, the result says that
+// it is unknown.
 func queryEviction(ctx context.Context, c *connection) eviction {
 	var mu sync.Mutex
 	all := eviction{known: true}

@@ -8,9 +8,9 @@
 --   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 --   row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
 --                row. It applies to the whole unnamed group.
---   mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+--   flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 --                subscriber has handled the event, skipped it, or been given an owed row for it.
---   block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+--   block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
 --   withheld     The ids of the adopted dead letters that a subscriber of a named group has
 --                skipped.
 --   unclaimed    An event that no subscriber wanted. It is a dead letter of the subscriber ''.
@@ -77,7 +77,7 @@ dead AS MATERIALIZED (
         AND e.event_type LIKE ANY (sqlc.arg(patterns)::text[])
         AND (e.id <@ (SELECT unread FROM periods)) IS NOT TRUE
 ),
--- marked: sets the marks of the skipped events.
+-- marked: sets the flags of the skipped events.
 marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
     SELECT

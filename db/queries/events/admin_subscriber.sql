@@ -7,7 +7,7 @@
 --   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 --   onward row   An owed row that also requests all later events of its aggregate.
 --   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
---   mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+--   flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 --                subscriber has handled the event, skipped it, or been given an owed row for it.
 --   receipt      The record that a transactional handler has committed its work for an event.
 
@@ -50,7 +50,7 @@ RETURNING s.paused_at;
 SELECT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, hashtext(sqlc.arg(name)::text));
 
 -- name: ForgetSubscriber :exec
--- Deletes a subscriber with its owed rows and receipts. A foreign key deletes its marks.
+-- Deletes a subscriber with its owed rows and receipts. A foreign key deletes its flags.
 WITH owed AS (
     DELETE FROM events.outbox_owed o
     WHERE o.subscriber = sqlc.arg(name)::text
@@ -63,7 +63,7 @@ DELETE FROM events.outbox_subscriber s
 WHERE s.name = sqlc.arg(name)::text;
 
 -- name: RenameSubscriber :exec
--- Renames a subscriber, also in its owed rows and receipts. A foreign key updates its marks. The
+-- Renames a subscriber, also in its owed rows and receipts. A foreign key updates its flags. The
 -- new name must be unused, so run ForgetSubscriber for it first.
 WITH owed AS (
     UPDATE events.outbox_owed o

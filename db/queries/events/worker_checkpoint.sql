@@ -111,7 +111,7 @@ readers AS MATERIALIZED (
         unnest((SELECT sqlc.arg(sinces)::timestamptz[])::timestamptz[]) AS since
 ),
 -- walk: one row for each block with events. `span` has the block's ids to read, if some subscriber
--- lacks a mark there. Finding a block costs as much as 32 rows, and reading it 128 more.
+-- lacks a flag there. Finding a block costs as much as 32 rows, and reading it 128 more.
 walk AS (
     SELECT
         sqlc.arg(ids)::text::int8multirange AS rest,

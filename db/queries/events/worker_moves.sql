@@ -167,7 +167,7 @@ SET retry_count = EXCLUDED.retry_count,
     next_retry_at = EXCLUDED.next_retry_at;
 
 -- name: MarkEvents :exec
--- Sets a subscriber's marks for `ids`, and deletes its owed rows and receipts for `finished`. An
+-- Sets a subscriber's flags for `ids`, and deletes its owed rows and receipts for `finished`. An
 -- event with such a receipt stops being unclaimed, or a later claim would repeat it.
 -- Indexes: outbox_owed_pkey, outbox_receipt_pkey, outbox_mark_pkey.
 WITH owed AS (
@@ -222,7 +222,7 @@ WHERE s.name = sqlc.arg(subscriber)::text
 GROUP BY s.name, s.group_name;
 
 -- name: AddFormerName :exec
--- Remembers a subscriber's name before a rename, so that a release with that name can take it back.
+-- Remembers a subscriber's name before a rename, so that a program with that name can take it back.
 UPDATE events.outbox_subscriber s
 SET former_names = s.former_names || sqlc.arg(former_name)::text
 WHERE s.name = sqlc.arg(name)::text;

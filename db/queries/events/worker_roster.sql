@@ -10,9 +10,9 @@
 --   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
 --   row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
 --                row. It applies to the whole unnamed group.
---   mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+--   flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 --                subscriber has handled the event, skipped it, or been given an owed row for it.
---   block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+--   block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
 --   checkpoint   The ids at which a subscriber may still have unprocessed events. The multirange
 --                '{(,)}' contains all ids, and means that there is no checkpoint.
 --   walk         A backfill scan that precedes delivery to a subscriber that asks for earlier
@@ -98,7 +98,8 @@ SET types = sqlc.arg(types)::text[],
 WHERE s.name = sqlc.arg(name)::text;
 
 -- name: SaveLineage :exec
--- Stores what later releases must know. db/schema/06_subscribers.sql explains the columns.
+-- Stores what later versions of the program must know. db/schema/06_subscribers.sql explains the
+-- columns.
 UPDATE events.outbox_subscriber s
 SET known_types = sqlc.arg(known_types)::text[],
     moved_types = sqlc.arg(moved_types)::text[],
@@ -132,7 +133,7 @@ WHERE e.id = sqlc.arg(id)::bigint
     AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id));
 
 -- name: AddSubscriber :exec
--- Inserts a subscriber as missing, so that it can be given marks before it starts reading.
+-- Inserts a subscriber as missing, so that it can be given flags before it starts reading.
 -- SaveSubscriber then activates it.
 INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, missing_since)
 VALUES (
@@ -251,7 +252,7 @@ owed AS (
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
     RETURNING outbox_id, subscriber
 ),
--- marked: sets the marks for the new owed rows.
+-- marked: sets the flags for the new owed rows.
 marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
     SELECT
@@ -386,7 +387,7 @@ WHERE s.name = ANY (sqlc.arg(names)::text[])
 -- stores its position in `walked`. A partial walk, for a subscriber that has only dropped types,
 -- reads just the events that may be unmarked, and resumes at after_id. A partial walk must not set
 -- `walked`: a worker of an older Outbox version would finish it as a full walk, and then assume
--- that all marks have been written.
+-- that all flags have been written.
 --
 -- The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
 -- last_id is the highest id in the table. No row is returned if another replica is running the
@@ -487,7 +488,8 @@ owed AS (
     FROM undelivered l
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
 ),
--- marked: marks those events and, in a named group, the events published before `since`.
+-- marked: sets the flags of those events and, in a named group, of the events published before
+-- `since`.
 marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
     SELECT

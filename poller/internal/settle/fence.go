@@ -14,8 +14,9 @@ func registrationOf(batch []queue.Outcome) int64 {
 	return registration
 }
 
-// fenced returns the settlements of a batch whose registration has ended. Another release may have
-// reassigned its events, so the outcomes are dropped, as if this worker had crashed.
+// fenced returns the settlements of a batch whose registration has ended. Another version of the
+// service may have reassigned its events, so the outcomes are dropped, as if this worker had
+// crashed.
 func fenced(batch []queue.Outcome) []queue.Settlement {
 	list := make([]queue.Settlement, len(batch))
 	for i, o := range batch {

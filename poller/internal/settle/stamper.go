@@ -22,13 +22,13 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Stamper stamps events: it sets published_at once every subscriber has set its bit in
-// events.outbox_mark. It runs after the bits are committed, because two subscribers that finish
-// concurrently would not see each other's bits within their transactions. Delivery never waits for
+// Stamper stamps events: it sets published_at once every subscriber has set its flag in
+// events.outbox_mark. It runs after the flags are committed, because two subscribers that finish
+// concurrently would not see each other's flags within their transactions. Delivery never waits for
 // it.
 //
 // The stamper works on blocks of 1,024 ids, and normally visits only the blocks in which this
-// worker has set bits. It also runs a periodic review: a scan of all unpublished events, which
+// worker has set flags. It also runs a periodic review: a scan of all unpublished events, which
 // catches those that were locked or whose worker was killed.
 type Stamper struct {
 	Target
@@ -38,7 +38,7 @@ type Stamper struct {
 	Condition
 
 	mu              sync.Mutex
-	blocks          map[int64]struct{} // blocks with new bits; guarded by mu
+	blocks          map[int64]struct{} // blocks with new flags; guarded by mu
 	wake            chan struct{}
 	reviewRequested atomic.Bool
 
@@ -65,7 +65,7 @@ const (
 	// reviewInterval is the time between two reviews.
 	reviewInterval = 5 * time.Second
 	// shortReviewInterval applies to a named group with an OnPublished hook. That group stamps on
-	// behalf of all groups, and discovers their bits only through reviews.
+	// behalf of all groups, and discovers their flags only through reviews.
 	shortReviewInterval = 250 * time.Millisecond
 	// reviewIdleDelay limits the cost of reviews. It is added after each step that stamps nothing.
 	reviewIdleDelay = 50 * time.Millisecond
@@ -96,7 +96,7 @@ func NewStamper(t Target, isLeader func() bool, stretch func(time.Duration) time
 	}
 }
 
-// enqueue schedules blocks for stamping, after bits were committed in them.
+// enqueue schedules blocks for stamping, after flags were committed in them.
 func (s *Stamper) enqueue(blocks ...int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,8 +144,8 @@ func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
 }
 
 // yieldToBacklog postpones stamping, for up to maxYield, while a named group works through a
-// backlog. The bits alone make the group's progress durable, and stamping costs the server more
-// than fetching events and setting their bits.
+// backlog. The flags alone make the group's progress durable, and stamping costs the server more
+// than fetching events and setting their flags.
 func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
 	if s.Group == "" {
 		return

@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-// Requested returns the release in OUTBOX_TEST_KAFKA_VERSION. If it is empty, tests start no Java.
+// Requested returns the version in OUTBOX_TEST_KAFKA_VERSION. If it is empty, tests start no Java.
 func Requested() string { return os.Getenv("OUTBOX_TEST_KAFKA_VERSION") }
 
 // Options configures a cluster. The zero value is one broker.
@@ -43,7 +43,7 @@ type Cluster struct {
 	jars    string
 }
 
-// Start runs a cluster until the test ends. The release is [Requested], or else 4.4.0.
+// Start runs a cluster until the test ends. The version is [Requested], or else 4.4.0.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	installed.Program(t, "java")
