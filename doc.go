@@ -150,8 +150,9 @@
 // before publishing, so that id order is commit order. A dead letter does not block the later
 // events of its aggregate, so it arrives out of order if you retry it.
 //
-// Subscribers are independent: a slow or failing subscriber delays no other. The manual lists [all
-// guarantees], with their exceptions.
+// Subscribers are independent: a slow or failing subscriber delays no other.
+//
+// The manual lists [all guarantees], with their exceptions.
 //
 // # Groups and replicas
 //
@@ -204,8 +205,8 @@
 // # After delivery
 //
 // Once all subscribers have processed an event, a worker marks it as published, by setting its
-// column published_at. The event stays in the table until the daily archive deletes it: see
-// [Config.ArchiveAt].
+// column published_at. That is no proof of delivery, because retries can remain. The event stays in
+// the table until it is deleted by the optional daily archive: see [Config.ArchiveAt].
 //
 // [all guarantees]: https://github.com/outbox/outbox/blob/main/docs/guarantees.md
 // [the manual]: https://github.com/outbox/outbox/blob/main/docs/README.md

@@ -121,7 +121,7 @@ func WithReceived(yes bool) SubscribeOption { return dispatch.WithReceived(yes) 
 // WithFormerName renames a subscriber. name is the subscriber's name, without the group, in an
 // earlier version of your service. When the new version takes over, the subscriber keeps the
 // progress, retries and dead letters of the former name, and stays paused if it was. After a
-// rollback, they return to the former name.
+// rollback, all of that returns to the former name.
 //
 // It is enough to pass the option to one of the subscriber's subscriptions. Repeat it if there are
 // several former names. You can remove it once the new version has taken over in every environment.

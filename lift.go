@@ -29,7 +29,6 @@ type Lift struct {
 //		}))
 //
 // Keep a lift as long as events of its version exist, including in archives that you may replay.
-
 //
 // A lift's result is encoded as JSON on its way to the handler. The attempt fails if the encoding
 // would lose the value, for example because all its fields are unexported. The rules are the same

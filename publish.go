@@ -152,8 +152,7 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 // the transaction that published the event. For an unknown id, errors.Is(err, pgx.ErrNoRows) is
 // true.
 //
-// The database role needs SELECT on events.outbox_meta, in addition to the privileges for
-// [Publish].
+// The database role needs SELECT on events.outbox_meta, which [Publish] does not require.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {
 	return publish.LookupPublicID(ctx, publish.OnPGX(db), id)
 }

@@ -18,9 +18,9 @@ type RetryPolicy interface {
 	Delay(attempt int) (d time.Duration, ok bool)
 }
 
-// DefaultRetry returns the default [Ladder]. Its delays are 1 min, 5 min, 15 min, 1 h, 3 h, 6 h, 12
-// h, 24 h and 24 h. With the default of ten attempts, the last failure comes about three days after
-// the first.
+// DefaultRetry returns the default [Ladder]. The delays between attempts are 1 min, 5 min, 15 min,
+// 1 h, 3 h, 6 h, 12 h, 24 h and 24 h. With the default of ten attempts, the last failure comes
+// about three days after the first.
 func DefaultRetry() RetryPolicy {
 	return Ladder(
 		time.Minute, 5*time.Minute, 15*time.Minute, time.Hour,
