@@ -94,7 +94,7 @@ func (p *Poller) replaceMemory(ctx context.Context) {
 // except those that belong to a replaced memory.
 func (p *Poller) onSettled(list []queue.Settlement) {
 	if len(list) > 0 && list[0].Fenced {
-		p.log.Warn().Int("events", len(list)).Msg("outcomes_dropped: another release has taken over since these events were fetched")
+		p.log.Warn().Int("events", len(list)).Msg("outcomes_dropped: another version of the service has taken over since these events were fetched")
 	}
 	p.drain.count(list)
 	p.checkpoints.Wake()

@@ -115,7 +115,7 @@ func (s *simulation) Recall(ctx context.Context, subscriber string, recalls []fl
 }
 
 func (s *simulation) Unmarked(ctx context.Context, positions []fetch.Position, limit int) ([]fetch.Unread, error) {
-	if err := s.beginStatement("read the marks"); err != nil {
+	if err := s.beginStatement("read the flags"); err != nil {
 		return nil, err
 	}
 	defer s.interleave()

@@ -37,7 +37,7 @@ func (s *Source) Unmarked(ctx context.Context, positions []Position, limit int) 
 			requested = append(requested, &unread[i])
 		}
 	}
-	found, err := session.Query(ctx, s.session, "read the marks", s.session.Queries.UnmarkedSpans, params)
+	found, err := session.Query(ctx, s.session, "read the flags", s.session.Queries.UnmarkedSpans, params)
 	for _, f := range found {
 		u := requested[f.Reader-1]
 		u.Spans = append(u.Spans, cursor.Span{First: f.FirstID, Last: f.LastID})
