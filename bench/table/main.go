@@ -114,5 +114,5 @@ func show(ctx context.Context, r *runner, row row) error {
 	if err != nil {
 		return err
 	}
-	return writePages(lines, machine, r.commit)
+	return writePages(lines, machine)
 }

@@ -19,14 +19,13 @@ const (
 	// readmeFile repeats a few lines of the page, under readmeLabels.
 	readmeFile = "README.md"
 	// machineHead is the prefix of a line that describes the hardware for the tables below it.
-	machineHead = "Last run: "
+	machineHead = "Measured on "
 	// peersHead is the header of the tables with all libraries. The chart shows the first.
 	peersHead = "|row|Outbox|River|watermill-sql|"
 )
 
 // writePages writes each of lines into the file that has it, and updates the chart and the README.
-// Only the details name the measured commit.
-func writePages(lines []string, machine, commit string) error {
+func writePages(lines []string, machine string) error {
 	oldPage, pageErr := os.ReadFile(pageFile)
 	oldDetails, detailsErr := os.ReadFile(detailsFile)
 	readme, readmeErr := os.ReadFile(readmeFile)
@@ -39,7 +38,7 @@ func writePages(lines []string, machine, commit string) error {
 	if err != nil {
 		return fmt.Errorf("update %s: %w", pageFile, err)
 	}
-	details, err := update(string(oldDetails), detailLines, machine+"; commit "+commit+".")
+	details, err := update(string(oldDetails), detailLines, machine+".")
 	if err != nil {
 		return fmt.Errorf("update %s: %w", detailsFile, err)
 	}

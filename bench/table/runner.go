@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -21,7 +20,6 @@ import (
 type runner struct {
 	options
 	folder             string          // the temporary directory for the test binaries
-	commit             string          // the commit that the binaries are built from
 	trees              map[side]string // the root of each source tree
 	vacuumed, noVacuum benchserver.Server
 }
@@ -48,13 +46,6 @@ func (r *runner) program(s side, m module) string {
 }
 
 func (r *runner) build(ctx context.Context, rows []row) error {
-	r.commit = "unknown"
-	if commit, err := exec.CommandContext(ctx, "git", "rev-parse", "--short", "HEAD").Output(); err == nil {
-		r.commit = strings.TrimSpace(string(commit))
-		if exec.CommandContext(ctx, "git", "diff", "--quiet", "HEAD", "--", "*.go", "*.sql").Run() != nil {
-			r.commit += "-dirty"
-		}
-	}
 	err := r.compile(ctx, rows, working)
 	if err != nil || r.ref == "" {
 		return err
@@ -140,7 +131,7 @@ func (r *runner) measure(ctx context.Context, row row, s side, rounds int) (stri
 	return string(output), nil
 }
 
-// describe returns the date, rounds, machine and PostgreSQL version of a row's measurement.
+// describe returns the machine, PostgreSQL version and rounds of a row's measurement.
 func (r *runner) describe(ctx context.Context, row row) (string, error) {
 	address, err := r.address(ctx, row)
 	if err != nil {
@@ -150,11 +141,11 @@ func (r *runner) describe(ctx context.Context, row row) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	list, err := measure.NewServer(config).Environment(ctx, r.commit)
+	list, err := measure.NewServer(config).Environment(ctx, "")
 	facts := make(map[string]string)
 	for _, f := range list {
 		facts[f.Name] = f.Value
 	}
 	postgres, _, _ := strings.Cut(facts["PostgreSQL"], " ")
-	return fmt.Sprintf("%s, rounds: %d; %s; PostgreSQL %s", time.Now().UTC().Format(time.DateOnly), r.roundsOf(row), facts["machine"], postgres), err
+	return fmt.Sprintf("%s; PostgreSQL %s; rounds: %d", facts["machine"], postgres, r.roundsOf(row)), err
 }

@@ -47,8 +47,8 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 		t.Fatal(err)
 	}
 	const others = "\n\n" + peersHead + "\n|`backlog` events/s|1|2|3|\n"
-	page, err := update("\nLast run: there"+others+"|`groups-backlog` events/s|7||8|\n\nEnd\n", lines, "here")
-	if want := "\nLast run: here" + others + "|`groups-backlog` events/s|2,000||4,000|\n\nEnd\n"; page != want || err != nil {
+	page, err := update("\nMeasured on there"+others+"|`groups-backlog` events/s|7||8|\n\nEnd\n", lines, "here")
+	if want := "\nMeasured on here" + others + "|`groups-backlog` events/s|2,000||4,000|\n\nEnd\n"; page != want || err != nil {
 		t.Errorf("got %q (%v), want %q", page, err, want)
 	}
 	for _, want := range []string{`class="series0" x="300" y="104" width="180.0"`, `class="series2" x="300" y="122" width="360.0"`} {
@@ -56,7 +56,7 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 			t.Errorf("no %s in %s", want, svg)
 		}
 	}
-	if _, err := update("\nLast run: there"+others, lines, "here"); err == nil {
+	if _, err := update("\nMeasured on there"+others, lines, "here"); err == nil {
 		t.Error("a page without the line is accepted")
 	}
 }
@@ -64,24 +64,24 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 func TestRunWritesEachLineToItsPage(t *testing.T) {
 	t.Chdir(t.TempDir())
 	err := os.CopyFS(".", fstest.MapFS{
-		pageFile:    {Data: []byte("Last run: there\n|`tx` events/s|1|\n")},
-		detailsFile: {Data: []byte("Last run: there\n|`a` CPU|2|\n")},
+		pageFile:    {Data: []byte("Measured on there\n|`tx` events/s|1|\n")},
+		detailsFile: {Data: []byte("Measured on there\n|`a` CPU|2|\n")},
 		readmeFile:  {Data: []byte("|Exactly-once inserts (events/s)|1|\n")},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = writePages([]string{"|`tx` events/s|3|", "|`a` CPU|4|"}, "here", "abc")
+	err = writePages([]string{"|`tx` events/s|3|", "|`a` CPU|4|"}, "here")
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = writePages([]string{"|`tx` events/s|5|", "|`b` ms|6|"}, "elsewhere", "def")
+	err = writePages([]string{"|`tx` events/s|5|", "|`b` ms|6|"}, "elsewhere")
 	if err == nil {
 		t.Error("a line that neither page has is accepted")
 	}
 	for file, want := range map[string]string{
-		pageFile:    "Last run: here.\n|`tx` events/s|3|\n",
-		detailsFile: "Last run: here; commit abc.\n|`a` CPU|4|\n",
+		pageFile:    "Measured on here.\n|`tx` events/s|3|\n",
+		detailsFile: "Measured on here.\n|`a` CPU|4|\n",
 		readmeFile:  "|Exactly-once inserts (events/s)|3|\n",
 	} {
 		got, err := os.ReadFile(file)
@@ -149,8 +149,8 @@ func TestCPUTimeMayBeMissing(t *testing.T) {
 }
 
 func TestRunDescribesOnlyItsOwnPart(t *testing.T) {
-	page, err := update("Last run: x\n|a|1|\nLast run: y\n|b|2|\nLast run: z\n", []string{"|b|3|"}, "here")
-	if want := "Last run: x\n|a|1|\nLast run: here\n|b|3|\nLast run: z\n"; page != want || err != nil {
+	page, err := update("Measured on x\n|a|1|\nMeasured on y\n|b|2|\nMeasured on z\n", []string{"|b|3|"}, "here")
+	if want := "Measured on x\n|a|1|\nMeasured on here\n|b|3|\nMeasured on z\n"; page != want || err != nil {
 		t.Errorf("got %q (%v), want %q", page, err, want)
 	}
 }
