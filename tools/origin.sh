@@ -63,6 +63,7 @@ built_from() { awk '$1 == "mod" || $1 == "dep" { print $2, $3 }'; }
 
 # would_install QUERY prints the modules that `go install` takes, without the time of a build.
 would_install() {
+	rm -f "$work/bin/outbox" # Go prints nothing for a program that is up to date
 	as_user go install -n "$module/cmd/outbox@$1"
 	awk '/^modinfo / { gsub(/\\n/, "\n"); gsub(/\\t/, " "); print }' "$work/log" | built_from
 }
