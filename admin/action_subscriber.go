@@ -142,7 +142,7 @@ var ErrNameTaken = errors.New("a subscriber with the new name has undelivered ev
 // must begin with "group/".
 //
 // If the new name is registered too, the two merge. An event that either name has handled stays
-// handled, and any other event that either name lacks is delivered once. A release that still has
+// handled, and any other event that either name lacks is delivered once. A version that still has
 // the old name, and not the new one, renames the subscriber back.
 //
 // All retries and dead letters change in one transaction, which grows with their number. A merge

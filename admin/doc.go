@@ -76,7 +76,7 @@
 // name with outbox.WithFormerName, which needs no call here. [Rename] repairs a rename that was
 // deployed without that option. To rename a group, stop its workers and call [RenameGroup]. After
 // you have removed a subscriber or a group from your code, call [Forget] or [ForgetGroup]. After
-// rolling back a release that never took over, call [ForgetAwaited].
+// rolling back a version that never took over, call [ForgetAwaited].
 //
 // # Retention
 //

@@ -28,7 +28,7 @@ type Group struct {
 	// OwnPoller is true if the group stands for the service's own poller, and so has no Outbox
 	// worker. See the constant [OwnPoller].
 	OwnPoller bool
-	// Awaited lists the subscriptions that only standbys or earlier releases of the group have.
+	// Awaited lists the subscriptions that only standbys or earlier versions of the group have.
 	Awaited []Awaited
 	// BetweenRuns is true if the group has no worker, but its last drain has declared a deadline for
 	// the next one, which has not passed. Such a group is not down.

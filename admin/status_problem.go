@@ -87,7 +87,7 @@ const (
 	ProblemStuck     ProblemKind = "stuck"     // a worker, partition or subscriber is stalled
 	ProblemStarting  ProblemKind = "starting"  // a subscriber's backfill is running
 	ProblemStopping  ProblemKind = "stopping"  // a worker that shuts down waits for its handlers
-	ProblemAwaited   ProblemKind = "awaited"   // events wait for a release that is not running
+	ProblemAwaited   ProblemKind = "awaited"   // events wait for a version that is not running
 	ProblemOverdue   ProblemKind = "overdue"   // scheduled events were not published on time
 
 	ProblemMarks    ProblemKind = "marks"    // a worker cannot record deliveries; do not restart it

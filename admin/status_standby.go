@@ -14,7 +14,7 @@ import (
 )
 
 // Awaited is a subscription that the group's active workers do not serve. Either a standby replica
-// has recorded it, as in a rolling deploy that adds an event type, or a release has dropped it. A
+// has recorded it, as in a rolling deploy that adds an event type, or a deploy has dropped it. A
 // subscriber that waits for both reasons has one Awaited for each.
 //
 // The matching events are delivered when a replica with the subscription takes over. Until then,
@@ -24,7 +24,7 @@ type Awaited struct {
 	Types      []string  // the event types that the active workers skip
 	Since      time.Time // when the events began to wait
 	Events     Number    // the number of matching events committed since then
-	Dropped    bool      // whether the subscriber has had all of these types in an earlier release
+	Dropped    bool      // whether the subscriber has had all of these types in an earlier version
 }
 
 // ForgetStandby ends the wait for all of a group's [Awaited] subscriptions, as [ForgetAwaited] does
@@ -131,7 +131,7 @@ const (
 // countAwaited sums up the periods of one subscriber, either for its dropped types or for the
 // others. An event that matches both kinds counts as dropped.
 //
-// A period is a time span in which the active workers skip types that another release wants. A
+// A period is a time span in which the active workers skip types that another version wants. A
 // period that has ended counts only if events were skipped during it.
 func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Period, dropped bool) (Awaited, error) {
 	awaited := Awaited{Subscriber: list[0].Subscriber, Dropped: dropped}

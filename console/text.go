@@ -8,7 +8,7 @@ import (
 )
 
 // adviceCommands are the commands and flags that Outbox's own advice puts between backticks. Advice
-// also quotes users' text, such as an event type, so a pair of backticks alone does not mark code.
+// also quotes users' text, such as an event type, so a pair of backticks alone does not mean code.
 var adviceCommands = []string{
 	"--console-actions",
 	"--dry-run",

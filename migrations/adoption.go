@@ -79,7 +79,7 @@ func convertDeadLetters(ctx context.Context, db *sql.DB, tries int, report repor
 		return err
 	}
 	if exhausted > 0 {
-		report.adoption(fmt.Sprintf("changed next_retry_at to infinity for %s with 10 or more attempts, which marks a dead letter",
+		report.adoption(fmt.Sprintf("changed next_retry_at to infinity for %s with 10 or more attempts, which identifies a dead letter",
 			words.Quantity(exhausted, "event")))
 	}
 	return nil

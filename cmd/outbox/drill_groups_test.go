@@ -117,10 +117,10 @@ func TestDrillProgramsDifferAndEventsWait(t *testing.T) {
 				t.Fatalf("the standby is process %d: %s", canary.Process.Pid, v.status)
 			}
 			send(t, canary, syscall.SIGTERM)
-			v = d.observe(expectedTexts{all: []string{"for a new release of shop/canary", "!Another program"}})
+			v = d.observe(expectedTexts{all: []string{"for a new version of shop/canary", "!Another program"}})
 
 			d.follow(d.remedies(v, admin.ProblemAwaited)[1].Command)
-			d.ended("new release")
+			d.ended("new version")
 			d.delivered("1")
 			eventually(t, d.db, "shop/mail", registeredNames)
 		})

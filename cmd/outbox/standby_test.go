@@ -19,7 +19,7 @@ func TestForgetStandby(t *testing.T) {
 	outboxOn(t, db, "group", "rename", "shop", "store").succeeds(t)
 
 	status := outboxOn(t, db, "status").succeeds(t).stdout
-	for _, want := range []string{"2 events wait for a new release of store/mail", "    outbox group forget-standby store --subscriber store/mail --type Paid\n"} {
+	for _, want := range []string{"2 events wait for a new version of store/mail", "    outbox group forget-standby store --subscriber store/mail --type Paid\n"} {
 		if !strings.Contains(status, want) {
 			t.Errorf("%q is not in:\n%s", want, status)
 		}
@@ -57,7 +57,7 @@ func TestForgetStandbyOfOneSubscriberAndType(t *testing.T) {
 	forget("--subscriber shop/mail --type Packed", "no such events wait")
 
 	forget("--subscriber shop/mail --type P*", "forgot the subscription of shop/mail to P*, with 1 event")
-	advises(t, db, "status", "2 events wait for a new release of shop/mail", "3 events wait for a new release of shop/audit")
+	advises(t, db, "status", "2 events wait for a new version of shop/mail", "3 events wait for a new version of shop/audit")
 	forget("--subscriber mail", "forgot the subscription of shop/mail to Paid, with 2 events")
 	eventually(t, db, 1, catchAll)
 	forget("--type *", "forgot the subscription of shop/audit to *, with 3 events")

@@ -264,7 +264,7 @@ func deployAddedType(r *rollout, old build) {
 	}
 	eventually(r.T, r.db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = $1", last)
 	show := "events show " + strconv.FormatInt(last, 10)
-	advises(r.T, r.db, show, "relay/b: delivered", "shop/a: waiting (a new release")
+	advises(r.T, r.db, show, "relay/b: delivered", "shop/a: waiting (a new version")
 	first.stop()
 	r.flows(relay, "b")
 	r.finish(thisBuild, "a", "b")
@@ -285,7 +285,7 @@ func dropTypeByRollback(r *rollout, old build) {
 	r.flows(second, "a")
 	last := r.publish(100, "Refunded")
 	eventually(r.T, r.db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = $1", last)
-	advises(r.T, r.db, "status", "1 event waits for a new release of shop/a", "outbox group forget-standby shop")
+	advises(r.T, r.db, "status", "1 event waits for a new version of shop/a", "outbox group forget-standby shop")
 	r.worker(thisBuild, both, "a")
 	second.stop()
 	r.finish(thisBuild, "a", "b")

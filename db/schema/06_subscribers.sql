@@ -61,6 +61,6 @@ CREATE TABLE events.outbox_subscriber (
     retry_schedule  JSONB,
 
     -- Which subscribers have had its types before, and whether the progress moved, so that a
-    -- release can be reverted. Only workers of schema 26 need moved_types and moved_except.
+    -- version can be reverted. Only workers of schema 26 need moved_types and moved_except.
     links           JSONB NOT NULL DEFAULT '[]'
 );

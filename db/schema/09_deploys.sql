@@ -1,15 +1,15 @@
 -- DEPLOYS
 --
--- During a deploy, releases of a service with different subscriptions run side by side. One works,
+-- During a deploy, versions of a service with different subscriptions run side by side. One works,
 -- and the other's workers are standbys, which wait to take over. Periods keep the events that only
--- one release wants, and fencing keeps a replaced release from writing.
+-- one version wants, and fencing keeps a replaced version from writing.
 --
 -- Triggers on outbox_subscriber do this work, because the worker that registers can have an older
 -- Outbox version. They rely on firing in the order of their names: outbox_end_registration,
 -- outbox_follow_subscriber, outbox_keep_dropped, outbox_track_subscriptions.
 
 -- A period is a span of time in which the working replicas skip types that a standby subscribes to,
--- or that their release has dropped. It lasts until the subscriber's next period begins. An event
+-- or that their version has dropped. It lasts until the subscriber's next period begins. An event
 -- belongs to the last period at whose start it was unread: its id is in `unread`, and its
 -- published_at is NULL or at least published_from. The table has no foreign key, because a standby
 -- can bring a subscriber that is not registered yet.
@@ -165,7 +165,7 @@ END
 $$;
 
 -- A handler's transaction names its registration in a setting. The check runs at COMMIT, so a
--- handler that hangs does not delay the next release. The first check holds for all receipts of the
+-- handler that hangs does not delay the next version. The first check holds for all receipts of the
 -- transaction, so it clears the setting.
 CREATE FUNCTION events.outbox_fence_receipt() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER

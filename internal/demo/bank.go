@@ -82,7 +82,7 @@ func receiveTransfer(ctx context.Context, tx pgx.Tx, e *outbox.Event, t transfer
 	return err
 }
 
-// BankVariable is the environment variable that marks a child process as a bank. Such a process
+// BankVariable is the environment variable that makes a child process a bank. Such a process
 // must call [ServeBank].
 const BankVariable = "OUTBOX_DEMO_BANK"
 

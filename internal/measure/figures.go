@@ -20,7 +20,7 @@ type Figure struct {
 	Value float64 `json:"value"`
 	Floor float64 `json:"floor,omitempty"` // the baseline's value, or 0 without a baseline
 	Ratio float64 `json:"ratio,omitempty"` // Value ÷ Floor
-	// Detail marks a figure that tables leave out.
+	// Detail flags a figure that tables leave out.
 	Detail bool `json:"-"`
 }
 

@@ -11,7 +11,7 @@ import (
 // ErrCopy means that `outbox protect` has declared another Neon endpoint to be production.
 var ErrCopy = errors.New("this database is a copy of production, so its events are not delivered")
 
-// ResetCommand releases the workers of a copy, by deleting its events.
+// ResetCommand unblocks the workers of a copy, by deleting its events.
 const ResetCommand = "outbox reset-copy --database-url URL"
 
 // Protection says whether a database is production or a copy of it.
@@ -51,7 +51,7 @@ func (p Protection) String() string {
 	return ""
 }
 
-// MoveCommand returns the command that releases the workers if production has moved to this server.
+// MoveCommand returns the command that unblocks the workers if production has moved to this server.
 func (p Protection) MoveCommand() string {
 	if p.Server == "" {
 		return "outbox protect --off"

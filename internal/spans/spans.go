@@ -63,7 +63,7 @@ func Tracer(ctx context.Context) trace.Tracer {
 	return NewTracer(otel.GetTracerProvider())
 }
 
-// Fail marks span as failed. It sanitises text, because invalid UTF-8 would make an exporter reject
+// Fail sets an error on span. It sanitises text, because invalid UTF-8 would make an exporter reject
 // a whole batch of spans.
 func Fail(span trace.Span, errorType, text string) {
 	if !span.IsRecording() {

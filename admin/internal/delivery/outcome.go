@@ -147,13 +147,13 @@ func standbysAwaiting(ctx context.Context, r *states.Roster, id int64) (subscrib
 }
 
 // withStandbys changes "not subscribed" to "outstanding" for the subscribers in awaiting. It also
-// adds those subscribers that exist only in the standby's release.
+// adds those subscribers that exist only in the standby's version.
 func withStandbys(all []Outcome, awaiting []string) []Outcome {
 	for _, name := range awaiting {
 		waiting := Outcome{
 			Subscriber:  name,
 			Answer:      Outstanding,
-			Reason:      "a new release that subscribes to this type gets the event when it takes over",
+			Reason:      "a new version that subscribes to this type gets the event when it takes over",
 			Outstanding: &states.Delivery{Subscriber: name, State: states.Waiting},
 		}
 		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == name })

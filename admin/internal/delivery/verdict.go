@@ -147,7 +147,7 @@ func (b *verdictBuilder) applyOwed(s subscription) {
 	case claimed:
 		b.verdict = b.verdict.or(readAgain, "the event had no subscriber, and this one may have claimed it")
 	case s.MaybeOwed:
-		b.verdict = b.verdict.or(readAgain, "a deploy changed its types, and the new release may have received this event")
+		b.verdict = b.verdict.or(readAgain, "a deploy changed its types, and the new version may have received this event")
 	}
 }
 

@@ -10,7 +10,7 @@ func (f *Facts) copyProblems() []Problem {
 	p := Problem{
 		Kind:  KindWorker,
 		Title: "Every worker waits, because this is a copy of production",
-		Text: "If production has moved here, `" + f.Protection.MoveCommand() + "` releases them. In a copy for tests, " +
+		Text: "If production has moved here, `" + f.Protection.MoveCommand() + "` lets them continue. In a copy for tests, " +
 			"that would send production's events: run `outbox reset-copy` there, which deletes them.",
 		Remedies: []Remedy{
 			{"Only if production has moved here, let them deliver its events", f.Protection.MoveCommand()},

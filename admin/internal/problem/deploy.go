@@ -24,7 +24,7 @@ func (f *Facts) stoppingProblems(g *Group) (problems []Problem) {
 		}
 		waiting := "The events of its partitions wait until then."
 		if len(g.Differing) > 0 {
-			waiting = "All events of the group wait until then, because the next release is set up differently."
+			waiting = "All events of the group wait until then, because the next version is set up differently."
 		}
 		problems = append(problems, Problem{
 			Kind:  KindStopping,
@@ -47,7 +47,7 @@ func (f *Facts) waitsForStop(s *Subscriber) bool {
 	})
 }
 
-// awaitedProblems reports the events that wait for a release which is not running. While a
+// awaitedProblems reports the events that wait for a version which is not running. While a
 // standby is connected, [KindDiffering] covers them instead.
 func (f *Facts) awaitedProblems(g *Group) []Problem {
 	if len(g.Differing) > 0 {
@@ -58,13 +58,13 @@ func (f *Facts) awaitedProblems(g *Group) []Problem {
 		if awaited.Events == (states.Number{}) {
 			continue
 		}
-		title := awaited.Events.Of("event") + " wait for a new release of " + awaited.Subscriber
+		title := awaited.Events.Of("event") + " wait for a new version of " + awaited.Subscriber
 		if awaited.Events == (states.Number{N: 1}) {
-			title = "1 event waits for a new release of " + awaited.Subscriber
+			title = "1 event waits for a new version of " + awaited.Subscriber
 		}
 		cause := "At %s a standby subscribed it to %s, but no such replica has taken over. "
 		if awaited.Dropped {
-			cause = "At %s a release dropped its subscription to %s. "
+			cause = "At %s a deploy dropped its subscription to %s. "
 		}
 		problems = append(problems, Problem{
 			deliberate: awaited.Dropped,
@@ -76,8 +76,8 @@ func (f *Facts) awaitedProblems(g *Group) []Problem {
 			Text: fmt.Sprintf(cause+"Events since then hold up neither published_at nor the archive.",
 				words.Clock(awaited.Since, f.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{
-				thenCheck("Deploy a release with that subscription, which then gets the events"),
-				{"If no such release will come, give the events up", awaited.forgetCommand(g.Name)},
+				thenCheck("Deploy a version with that subscription, which then gets the events"),
+				{"If no such version will come, give the events up", awaited.forgetCommand(g.Name)},
 			},
 		})
 	}

@@ -98,7 +98,7 @@ func TestAwaitedRelease(t *testing.T) {
 			"awaited",
 			says{
 				"warn: ",
-				"3 events wait for a new release of shop/mail: At 11:00:00 UTC a standby subscribed it to Paid, Refund*",
+				"3 events wait for a new version of shop/mail: At 11:00:00 UTC a standby subscribed it to Paid, Refund*",
 			},
 		},
 		"the command gives up only these types of this subscriber": {
@@ -112,7 +112,7 @@ func TestAwaitedRelease(t *testing.T) {
 		"a dropped type is deliberate, and keeps the verdict": {
 			given{awaited(3), dropped},
 			"awaited",
-			says{"well: Delivering, except for dropped types\nEvery event of a subscribed type", "a release dropped"},
+			says{"well: Delivering, except for dropped types\nEvery event of a subscribed type", "a deploy dropped"},
 		},
 		"without events nothing waits":           {given{awaited(0)}, noProblem, nil},
 		"a connected canary may still take over": {given{awaited(3), canary}, "differing", nil},

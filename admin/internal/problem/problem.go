@@ -17,7 +17,7 @@ type Problem struct {
 	Uncounted         bool
 	Remedies          []Remedy
 
-	deliberate bool // the events wait because a release has dropped their type
+	deliberate bool // the events wait because a deploy has dropped their type
 }
 
 // Remedy is one way to fix a problem. When is the text that introduces Command.

@@ -72,7 +72,7 @@ func (l Delivery) Part(id int64) Part {
 	return Part{id, l.Subscriber}
 }
 
-// owedDelivery converts a row of events.outbox_owed. A next_retry_at of infinity marks a dead
+// owedDelivery converts a row of events.outbox_owed. A next_retry_at of infinity means a dead
 // letter.
 func owedDelivery(row eventsdb.OwedOfRow) Delivery {
 	l := Delivery{

@@ -1,7 +1,7 @@
-// Package periods records and finds the events that wait for another release of their subscriber.
+// Package periods records and finds the events that wait for another version of their subscriber.
 //
 // A group's workers skip the event types that only a standby subscribes to, and those that their
-// release has dropped. A period records that stretch of time for one subscriber, so that a release
+// version has dropped. A period records that stretch of time for one subscriber, so that a version
 // with those types can deliver the skipped events when it takes over. db/schema/09_deploys.sql
 // defines periods, and package roster decides about them.
 package periods
@@ -96,7 +96,7 @@ func MarkServed(ctx context.Context, q *eventsdb.Queries, list []Period, types [
 }
 
 // Skipped reports whether the event with the given id was skipped in the period, and is waiting for
-// another release.
+// another version.
 func (p Period) Skipped(ctx context.Context, q *eventsdb.Queries, id int64) (bool, error) {
 	search := Search{after: id - 1}
 	ids, err := search.Next(ctx, q, p, p.Awaited, 1)

@@ -31,7 +31,7 @@ type Subscriber struct {
 	Name        string   // the name in the database, including the group prefix
 	Types       []string // the subscribed event types, sorted
 	Patterns    []string // the same types as SQL LIKE patterns
-	FormerNames []string // the names in earlier releases, without the group prefix
+	FormerNames []string // the names in earlier versions, without the group prefix
 }
 
 // Unwanted is the error text of a dead letter whose subscriber has stopped subscribing to its type.

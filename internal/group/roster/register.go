@@ -53,7 +53,7 @@ func (p *Program) Check(ctx context.Context, q *eventsdb.Queries) error {
 	}
 	allowed, err := q.MayMove(ctx)
 	if err == nil && !allowed {
-		return errors.New("this release moves a type or renames a subscriber, and the role lacks privileges for that: run the worker's grants in docs/roles.md")
+		return errors.New("this deploy moves a type or renames a subscriber, and the role lacks privileges for that: run the worker's grants in docs/roles.md")
 	}
 	return err
 }

@@ -28,7 +28,7 @@ type record struct {
 	periods     []periods.Period
 	received    map[string]bool // see [Program.Received]
 
-	// The lineage is what later releases must know about earlier ones.
+	// The lineage is what later versions must know about earlier ones.
 	knownTypes  []string // the present and the dropped types
 	formerNames []string // without the group prefix
 	links       []link

@@ -36,7 +36,7 @@ type takeover struct {
 }
 
 // step runs the next transaction of the takeover. If subscriptions change, the first one ends the
-// registration, so that the old release can no longer write. The last one begins a new one.
+// registration, so that the old version can no longer write. The last one begins a new one.
 func (t *takeover) step(ctx context.Context, w work) error {
 	switch registration := t.state.registration(); {
 	case registration != 0 && w.resubscribes():
@@ -97,7 +97,7 @@ func (t *takeover) withoutEmptyScans(ctx context.Context, w work) (work, error) 
 	return w, err
 }
 
-// handOver applies work with renames or moves in a single transaction. Otherwise the old release
+// handOver applies work with renames or moves in a single transaction. Otherwise the old version
 // could return to find only a part of its events.
 func (t *takeover) handOver(ctx context.Context, w work) (err error) {
 	for _, r := range w.renames {

@@ -21,7 +21,7 @@ func (r *Registrar) noteWarning(key string) (due bool) {
 	return due
 }
 
-// askAboutPlan logs what only the author of the release can know.
+// askAboutPlan logs what only the author of the version can know.
 func (r *Registrar) askAboutPlan(next state, w work) {
 	for _, c := range w.crossings {
 		due := r.noteWarning(fmt.Sprint(c))
@@ -49,7 +49,7 @@ func (r *Registrar) askAboutPlan(next state, w work) {
 
 // askAboutMove logs the declaration that each of the taker's subscriptions lacks.
 func (r *Registrar) askAboutMove(c crossing, taker record) {
-	text := "type_may_have_moved: did you mean a move? Then add the option or flag before this release takes over, or events are handled twice. If not, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
+	text := "type_may_have_moved: did you mean a move? Then add the option or flag before this version takes over, or events are handled twice. If not, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
 	if c.verdict == assumed {
 		text = "move_undeclared: the type moves with its progress; confirm that with the option or flag. If it must not move, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
 	}

@@ -6,7 +6,7 @@ import "context"
 
 type key struct{}
 
-// When returns a copy of ctx in which the end of signal marks the start of the shutdown. Derived
+// When returns a copy of ctx in which the end of signal means the start of the shutdown. Derived
 // contexts can observe it with [From], even if they are detached from signal's cancellation.
 func When(ctx, signal context.Context) context.Context {
 	return context.WithValue(ctx, key{}, signal)

@@ -11,7 +11,7 @@ import (
 // is the case if COMMIT may have been sent, and no response arrived.
 func MayHaveCommitted(err error) bool {
 	rejected := SQLState(err) != "" || errors.Is(err, pgx.ErrTxCommitRollback)
-	// pgx marks ErrConnClosed as safe to retry, but also returns it for a lost response to COMMIT.
+	// pgx flags ErrConnClosed as safe to retry, but also returns it for a lost response to COMMIT.
 	unsent := pgconn.SafeToRetry(err) && !errors.Is(err, pgconn.ErrConnClosed)
 	return err != nil && !rejected && !unsent
 }

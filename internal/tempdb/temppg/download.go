@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// completeMarker is the name of the file that marks a download as finished.
+// completeMarker is the name of the file that shows that a download has finished.
 const completeMarker = "outbox-complete"
 
 // source is a package manager that provides PostgreSQL.

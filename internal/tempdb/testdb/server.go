@@ -132,7 +132,7 @@ func terminateSessions(ctx context.Context, c *pgx.Conn, database string) error 
 	}
 }
 
-// register marks the databases with s.prefix as in use until this process exits. It also drops the
+// register flags the databases with s.prefix as in use until this process exits. It also drops the
 // databases of exited processes, which leave their templates behind unless they call [Close].
 func (s *Server) register() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)

@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// FlagOnlyAnnotation marks a flag that no environment variable can set.
+// FlagOnlyAnnotation identifies a flag that no environment variable can set.
 const FlagOnlyAnnotation = "outbox_flag_only"
 
 // MarkFlagOnly prevents variables from setting the named flags. Use it for flags that belong to a

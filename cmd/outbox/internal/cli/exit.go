@@ -28,7 +28,7 @@ func UsageErrorf(format string, args ...any) error {
 	return UsageError(fmt.Errorf(format, args...))
 }
 
-// UsageError marks err, which must not be nil, as a mistake in the command line or environment.
+// UsageError reports err, which must not be nil, as a mistake in the command line or environment.
 func UsageError(err error) error { return WithExitCode(ExitUsage, err) }
 
 // exitError is an error with a specific exit code.

@@ -14,7 +14,7 @@ import (
 // resultStyles gives the order and appearance of results in the text output.
 var resultStyles = []struct {
 	result Result
-	mark   string
+	symbol string
 	tone   screen.Tone
 }{
 	{ResultProblem, "✗", screen.Bad},
@@ -34,7 +34,7 @@ func (e *Examination) Text(display screen.Screen) string {
 	}
 	for _, kind := range resultStyles {
 		for _, f := range e.shown(kind.result) {
-			paragraph(display.Paint(kind.tone, kind.mark)+" ", cmp.Or(f.summary, f.Text))
+			paragraph(display.Paint(kind.tone, kind.symbol)+" ", cmp.Or(f.summary, f.Text))
 			if f.Do != "" {
 				b.WriteString("    " + display.Paint(screen.Bold, words.Clean(f.Do)) + "\n")
 			}

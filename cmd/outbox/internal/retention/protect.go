@@ -22,7 +22,7 @@ now on, workers wait until outbox reset-copy has deleted production's events the
 endpoint, reset-copy refuses to run.
 
 Run it once, as the owner of schema events, and again if production gets another endpoint. Never
-put it into a script that also runs on branches: it would release their workers. If production
+put it into a script that also runs on branches: it would unblock their workers. If production
 leaves Neon, run it with --off on the new server.`,
 		Example: `  outbox protect
   outbox protect --off`,

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// keepDistinct marks the cells of Distinct columns as Whole if they would look like another value.
+// keepDistinct flags the cells of Distinct columns as Whole if they would look like another value.
 func keepDistinct(columns []Column, widths []int, rows [][]Cell) {
 	for c, column := range columns {
 		if !column.Distinct || widths[c] == 0 {

@@ -79,7 +79,7 @@ var overrideFlags = []overrideFlag{
 		name:    "sink-former-name",
 		noun:    "former name",
 		example: "receipts=webhook",
-		usage:   "the `name` that a sink had in an earlier release, whose progress it continues: receipts=webhook",
+		usage:   "the `name` that a sink had before this deploy, whose progress it continues: receipts=webhook",
 		set: func(s *overrides, value string) error {
 			s.formerNames = append(s.formerNames, value)
 			return nil
@@ -89,7 +89,7 @@ var overrideFlags = []overrideFlag{
 		name:    "sink-former-subscriber",
 		noun:    "former subscriber",
 		example: "refunds=ledger",
-		usage: "the `sink` from which this release moves types, with their progress: " +
+		usage: "the `sink` from which this deploy moves types, with their progress: " +
 			"refunds=ledger, or refunds=ledger:RefundIssued for one of its --sink-types",
 		set: func(s *overrides, value string) error { return s.declare(value, outbox.WithFormerSubscriber) },
 	},

@@ -20,12 +20,12 @@ func NewSubscriberListCommand(app *cli.App) *cobra.Command {
 		Use:   "list",
 		Short: "List the subscribers with their types and lag",
 		Long: `List the subscribers. LAG counts the events that a subscriber has not received. WAITS
-FOR lists the types whose events wait for a release that subscribes to them. A count with a + is a
-lower bound.
+FOR lists the types whose events wait for a version of the service that subscribes to them. A count
+with a + is a lower bound.
 
 LAG excludes dead letters, the types under WAITS FOR, and events from before the subscriber's first
 start. In JSON, LAG is lacks, and WAITS FOR is awaited_types. The state "awaited" means that only a
-standby has had the subscriber. Other commands accept its name once that release takes over.
+standby has had the subscriber. Other commands accept its name once that version takes over.
 The JSON fields lacks_at_least and dead_at_least are true for a lower bound.`,
 		Example: `  outbox subscriber list
   outbox subscriber list -o json | jq -r '.subscribers[].name'`,

@@ -41,7 +41,7 @@ func newGroupRenameCommand(app *cli.App) *cobra.Command {
 pauses. Stop the group's workers first, and start them with the new --group afterwards. Publishers
 can keep running. The unnamed group is written ''.
 
-If the service has run with the new name already, do not start the old release, which would handle
+If the service has run with the new name already, do not start the old version, which would handle
 the new group's events again. Stop the workers and run this command. The two groups then merge, if
 they have a subscriber of the same name: an event that it has handled in either group stays handled.
 The command says how many events only one of them has handled, and asks first on a terminal.
@@ -107,14 +107,14 @@ func newForgetStandbyCommand(app *cli.App) *cobra.Command {
 	var types []string
 	cmd := groupCommand(app, &cobra.Command{
 		Use:   "forget-standby GROUP",
-		Short: "Stop keeping events for a dropped type or an abandoned release",
-		Long: `Stop keeping events for a dropped type or an abandoned release. Events wait if a release
+		Short: "Stop keeping events for a dropped type or an abandoned deploy",
+		Long: `Stop keeping events for a dropped type or an abandoned deploy. Events wait if a deploy
 has dropped their type, or if only a standby has subscribed to it.
 
 Without flags, the command ends all waits of the group. ` + "`outbox status`" + ` prints the flags
 for each wait. The group's workers can keep running. The unnamed group is written ''.
 
-Later events of the type are then skipped, and a later release with those subscriptions does not get
+Later events of the type are then skipped, and a later version with those subscriptions does not get
 the earlier events. They stay in the table, for ` + "`outbox events resend`" + `.
 
 If you have ended a wait by mistake, use ` + "`outbox subscriber replay`" + ` after the type has

@@ -128,11 +128,11 @@ func (m merge) renameAndCount(ctx context.Context, tx pgx.Tx) (int, error) {
 	return len(handled), nil
 }
 
-// searchPageSize is how many events one statement scans for those that wait for another release.
+// searchPageSize is how many events one statement scans for those that wait for another version.
 const searchPageSize = 10_000
 
 // undelivered returns a subscriber's backlog, its dead letters, and its events that wait for
-// another release.
+// another version.
 func undelivered(ctx context.Context, q *eventsdb.Queries, group, name string) ([]int64, error) {
 	loss, err := q.LossOf(ctx, eventsdb.LossOfParams{Names: []string{name}, WholeGroup: true, WithIds: true})
 	if err != nil {

@@ -157,16 +157,16 @@ func newRenameCommand(app *cli.App) *cobra.Command {
 		Long: `Rename a subscriber. It keeps its progress and its dead letters. Stop the workers of
 its group first, and start them with the new name afterwards.
 
-To rename without a stop, declare the old name in the new release instead: use --sink-former-name,
+To rename without a stop, declare the old name in the new version instead: use --sink-former-name,
 or outbox.WithFormerName in Go.
 
 If the workers have run with the new name already, the two names merge: an event that either has
 handled stays handled, and the old name's retries continue. The command then says how many events
 only one of them has handled, and asks first on a terminal. Declaring the old name in the next
-release merges them too.
+version merges them too.
 
 If the undeclared rename has also moved a type to a new subscriber, first merge the two names with
-this command. Then rename that subscriber to NEW-NAME as well, and start the release with the move
+this command. Then rename that subscriber to NEW-NAME as well, and start the version with the move
 declared.`,
 		Example: `  outbox subscriber rename billing/analytics billing/reports
   outbox subscriber rename mail/receipts mail/invoices`,
