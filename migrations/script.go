@@ -85,8 +85,9 @@ func psqlScript(steps []source) string {
 	switch {
 	case hasConcurrentStep(steps):
 		script.WriteString("-- Do not wrap it in a transaction or send it as one query: it creates indexes concurrently.\n" + filePerStep)
-	case slices.ContainsFunc(steps, func(s source) bool { return !s.transactional }):
-		script.WriteString("-- In a transaction or as one query, it locks several tables together, and can deadlock with publishers.\n" + filePerStep)
+	case len(steps) > 1 || !steps[0].transactional: // A transaction keeps the locks of earlier steps.
+		script.WriteString("-- In a transaction or as one query, it locks several tables together,\n" +
+			"-- and can deadlock with publishers and workers.\n" + filePerStep)
 	}
 	script.WriteString(stopAtFirstError + precondition(steps[0]))
 	for _, step := range steps {

@@ -216,3 +216,26 @@ func TestSQLStep(t *testing.T) {
 		}
 	})
 }
+
+// Steps 27 and 28 lock two tables that handlers and workers lock in opposite orders.
+func TestScriptWarnsOfDeadlocks(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		from, to int
+		want     bool
+	}{
+		{26, 28, true},
+		{27, 28, false},
+		{22, 23, true}, // This step commits each statement.
+	} {
+		script, err := migrations.SQL(tt.from, tt.to)
+		if err != nil {
+			t.Fatal(err)
+		}
+		header, _, _ := strings.Cut(script, "\n\n")
+		got := strings.Contains(header, "can deadlock")
+		if got != tt.want {
+			t.Errorf("warns of a deadlock: got %t, want %t, in:\n%s", got, tt.want, header)
+		}
+	}
+}
