@@ -72,7 +72,8 @@ var overrideFlags = []overrideFlag{
 		example:   "receipts=InvoicePaid,InvoiceVoided",
 		separator: betweenNames,
 		usage: "limit a sink to these event `types`: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
-			"Without it a sink gets all types, but no events that were received from other services",
+			"Without it a sink gets all types, but no events that were received from other services. " +
+			"An unnamed sink is called webhook, kafka, nats, rabbitmq, redis, stdout or discard",
 		set: (*overrides).addTypes,
 	},
 	{
