@@ -157,7 +157,7 @@ const reasonCeded = "a deploy left this event to another subscriber"
 func (b *verdictBuilder) applyMove(s subscription) {
 	switch {
 	case s.Inherited:
-		b.verdict = unknownBecause("a merged subscriber or an earlier release has settled it")
+		b.verdict = unknownBecause("a merged subscriber or an earlier version has settled it")
 	case s.Ceded && b.mayHaveRepeated(s.Subscriber):
 		b.verdict = unknownBecause(reasonCeded + ", perhaps only for a resend or replay")
 	case s.Ceded:

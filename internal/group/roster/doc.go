@@ -3,13 +3,13 @@
 // any event. A standby only records the types that it would add.
 //
 // Begin with the examples in testdata, which are the specification. [Program.plan] decides what a
-// version means, and reassign.go who gets an event of a moved type. Both are pure. [takeover.step]
+// deploy means, and reassign.go who gets an event of a moved type. Both are pure. [takeover.step]
 // applies a plan. A file such as schema15.go serves only a fleet that includes older workers.
 //
 // The package uses these terms:
 //
 //   - A program is the configuration that the replicas of one group share. A version is a program
-//     that takes over from another one. A rollback is a version like any other.
+//     that takes over from another one. A rollback is a deploy like any other.
 //   - A missing subscriber is registered, but its group has since started without it. It keeps its
 //     events. A new subscriber is also missing until its takeover is complete.
 //   - The events of a type wait for a subscriber if it has dropped the type, or if a standby has

@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 )
 
-// crossing is a set of types that giver drops and taker gains in the same version. Unless they
+// crossing is a set of types that giver drops and taker gains in the same deploy. Unless they
 // move, they wait for the giver, and the taker gets them like any other type that it adds.
 type crossing struct {
 	giver, taker string
@@ -158,7 +158,7 @@ type link struct {
 }
 
 // withLinks returns s with the links of the crossings that have led from before to s. A taker also
-// gets the giver's links, so that a rollback can revert several versions. Such a link says Moved
+// gets the giver's links, so that a rollback can revert several deploys. Such a link says Moved
 // only if every crossing on the way was a move.
 func (s state) withLinks(before state, crossings []crossing) state {
 	s.records = maps.Clone(s.records)

@@ -15,7 +15,7 @@ import (
 )
 
 // takeover is the state of one call of Register. It is deliberately not persisted: after a failure,
-// a worker of an old release may have changed more events, so the next attempt must start over.
+// a worker of the old version may have changed more events, so the next attempt must start over.
 type takeover struct {
 	*Registrar
 	Editor        // of tx
