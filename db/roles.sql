@@ -1,7 +1,9 @@
--- The minimum privileges for each job. docs/roles.md creates the roles, and lists the grants that
--- optional features add. Run this file as the owner of the schema events, after the migrations:
+-- The minimum privileges for each job. To create the roles, and for the grants that optional
+-- features add, see https://github.com/outbox/outbox/blob/main/docs/roles.md
 --
---   psql -1 -v ON_ERROR_STOP=1 -f db/roles.sql "$DATABASE_URL"
+-- Run this script as the owner of the schema events, after the migrations:
+--
+--   outbox migrate roles | psql -1 -v ON_ERROR_STOP=1 -f - "$DATABASE_URL"
 --
 -- It is safe to repeat. Replace the roles' names if yours differ, and leave out the section of a
 -- role that you do not have.

@@ -20,7 +20,7 @@ func TestOutputThatCannotBeWritten(t *testing.T) {
 	db := pgtest.Database(t)
 	for _, line := range []string{
 		"", "--help", "run --help", "help", "help migrate up", "--version", "version", "completion bash", "__complete run --log-level=",
-		"status", "status -o json", "migrate status", "migrate up", "migrate sql", databaseCommands[2],
+		"status", "status -o json", "migrate status", "migrate up", "migrate sql", "migrate roles", databaseCommands[2],
 	} {
 		t.Run("is a failure of: "+line, func(t *testing.T) {
 			t.Parallel()
@@ -58,7 +58,7 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 	for _, line := range []string{
 		"", "--help", "help migrate up", "--version", "version", "completion bash",
 		"status", "status -o json", "events list", "events list -o json", "events list --type none", "dead list", fmt.Sprintf("dead show %d", ids[0]),
-		"dead retry --all --type none --yes", "dead retry --all --dry-run", "archive", "archive --dry-run", "migrate status", "migrate up", "migrate sql",
+		"dead retry --all --type none --yes", "dead retry --all --dry-run", "archive", "archive --dry-run", "migrate status", "migrate up", "migrate sql", "migrate roles",
 		"audit sql", databaseCommands[2],
 	} {
 		t.Run("is no fault of: "+line, func(t *testing.T) {

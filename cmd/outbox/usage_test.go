@@ -42,7 +42,7 @@ func TestWrongCommandLine(t *testing.T) {
 		{"unknown command with flags", "rnu --sink stdout", nil, `unknown command "rnu"`},
 		{"address for a command", "postgres://ali:sesame@cave/db", nil, "unknown command (not shown)"},
 		{"unknown subcommand", "migrate pu --all", nil, `unknown command "pu", did you mean up?: see ` + "`outbox migrate --help`"},
-		{"no subcommand", "migrate", nil, "migrate needs one of the commands down, notify, sql, status, up"},
+		{"no subcommand", "migrate", nil, "migrate needs one of the commands down, notify, roles, sql, status, up"},
 		{"help on what is unknown", "help rnu", nil, `unknown command "rnu"`},
 		{"completion of what is unknown", "completion csh", nil, `unknown command "csh"`},
 		{"argument", "status now", nil, `status takes flags only, and got the argument "now"`},

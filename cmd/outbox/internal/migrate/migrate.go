@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/migrations"
 )
@@ -26,8 +27,10 @@ func NewCommand(app *cli.App) *cobra.Command {
 		Example: `  outbox migrate up            create the schema, or update it
   outbox migrate status        which migrations are applied
   outbox migrate notify        when publishers send NOTIFY, and how to change it
-  outbox migrate sql           the SQL, for another migration tool`,
-	}, newUpCommand(app), newDownCommand(app), newStatusCommand(app), newNotifyCommand(app), newSQLCommand(app))
+  outbox migrate sql           the SQL, for another migration tool
+  outbox migrate roles         the grants for services, workers and people`,
+	}, newUpCommand(app), newDownCommand(app), newStatusCommand(app), newNotifyCommand(app),
+		newSQLCommand(app), newRolesCommand(app))
 }
 
 func newUpCommand(app *cli.App) *cobra.Command {
@@ -37,9 +40,10 @@ func newUpCommand(app *cli.App) *cobra.Command {
 		Long: `Apply the migrations that are missing, and repair triggers, indexes, constraints and
 the like. Publishers and workers can keep running. Several processes can run this at once.
 
-If a table events.outbox exists that this program did not create, it is adopted if it has the
-specified columns and indexes. Its rows without published_at then count as undelivered. If it
-differs, the command lists the differences and changes nothing. Read docs/adopting.md first, which
+If a table events.outbox exists that this program did not create, it is adopted if it has
+Outbox's columns and indexes. Its rows without published_at then count as undelivered. If it
+differs, the command lists the differences and changes nothing. Read
+` + manual.URL + "adopting.md" + ` first, which
 has a route for any table. After an adoption, the command says what it found and what comes next.
 
 A schema that another migration tool made is repaired, but only that tool updates it. A schema that

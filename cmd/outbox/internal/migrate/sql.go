@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -35,7 +36,7 @@ Choose the --format for your tool:
 --dir writes a file per step instead, for a table of any size. The names continue the numbering of
 the folder, and no file is overwritten. Without --format goose, they are the .up.sql and .down.sql
 files of golang-migrate, or V42__….sql in a folder with Flyway's migrations. Other tools do not
-find these files by themselves: see docs/schema.md.
+find these files by themselves: see ` + manual.URL + "schema.md#a-file-per-step" + `
 
 The first lines of each file say if it cannot run in a transaction.`,
 		Example: `  outbox migrate sql > db/migrations/000042_outbox.up.sql
