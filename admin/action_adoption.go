@@ -9,8 +9,8 @@ import (
 )
 
 // OwnPoller is the name of a placeholder subscriber. When Outbox adopts a service's existing outbox
-// table, this subscriber stands for the poller that the service already runs (see
-// docs/adopting.md).
+// table, this subscriber stands for the poller that the service already runs. See
+// https://github.com/outbox/outbox/blob/main/docs/adopting.md
 //
 // While it is registered, no named group sets published_at. [Forget] removes it, and so does
 // starting a worker without a group.

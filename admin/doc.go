@@ -4,7 +4,8 @@
 //
 // The package talks only to PostgreSQL, so it works from any process, with or without a running
 // worker. Its functions take a [DB]: a pgx pool, connection or transaction. The database role needs
-// the operator's privileges, which docs/roles.md lists.
+// the operator's privileges:
+// https://github.com/outbox/outbox/blob/main/docs/roles.md#operator
 //
 // Most actions take two steps. First select deliveries, and then act on them:
 //
@@ -76,7 +77,7 @@
 // name with outbox.WithFormerName, which needs no call here. [Rename] repairs a rename that was
 // deployed without that option. To rename a group, stop its workers and call [RenameGroup]. After
 // you have removed a subscriber or a group from your code, call [Forget] or [ForgetGroup]. After
-// rolling back a version that never took over, call [ForgetAwaited].
+// rolling back a deploy that never took over, call [ForgetAwaited].
 //
 // # Retention
 //

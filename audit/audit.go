@@ -23,6 +23,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/db/auditdb"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -113,7 +114,8 @@ var errForeign = fmt.Errorf("%w: for an audit table of your own, give outbox.Con
 func Check(ctx context.Context, db DB, write, read bool) error {
 	facts, err := queries(db).Facts(ctx)
 	grant := func(what string) error {
-		return fmt.Errorf("%w: as the owner of schema audit, run GRANT %s (docs/roles.md)", ErrPrivileges, what)
+		return fmt.Errorf("%w: as the owner of schema audit, run GRANT %s (%s lists the grants)",
+			ErrPrivileges, what, manual.URL+"roles.md#audit")
 	}
 	switch {
 	case err != nil:

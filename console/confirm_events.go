@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -155,7 +156,8 @@ func (p *confirmPage) askDiscard(o actionObject) {
 	p.BackText = "Keep " + o.them
 	p.Lead += o.theyAre + " discarded permanently, and never delivered to " + cmp.Or(o.subscriber, "the subscribers that failed") + "."
 	p.Effects = []string{
-		"A copy of each goes to the table events.outbox_discarded first. The runbook says how to put one back.",
+		"A copy of each goes to the table events.outbox_discarded first. " +
+			"To put one back, see " + manual.URL + "recovery.md#putting-an-event-back",
 		"No other event waits for " + o.them + ".",
 	}
 	if o.count > 1 {

@@ -49,7 +49,8 @@ const (
 // Config configures a [Console]. DB is required.
 type Config struct {
 	// DB is the pool of the outbox's database. Rendering a page uses one connection for a few
-	// milliseconds. A read-only role can view pages but not run actions: see docs/roles.md.
+	// milliseconds. A read-only role can view pages but not run actions: see
+	// https://github.com/outbox/outbox/blob/main/docs/roles.md#viewer
 	//
 	// If a page waits for more than a second, a second connection checks for a locked table. If the
 	// pool is full, that connection is opened outside it.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -72,7 +73,7 @@ func (c *Console) explainFailure(r *http.Request, err error) *pageError {
 		title = "The database is read-only, or a standby"
 	case errtext.InsufficientPrivilege:
 		title = "The console's role is missing a privilege"
-		err = fmt.Errorf("%w: docs/roles.md has the grants of a viewer and of an operator", err)
+		err = fmt.Errorf("%w: the console needs the grants of a viewer or of an operator. %s", err, words.GrantsAdvice)
 	case errtext.LockNotAvailable:
 		title = "Another session holds a lock"
 	}

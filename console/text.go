@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // adviceCommands are the commands and flags that Outbox's own advice puts between backticks. Advice
@@ -15,6 +16,7 @@ var adviceCommands = []string{
 	"--sink ignored=discard --sink-types ignored=TYPE",
 	"outbox doctor",
 	"outbox migrate notify gated",
+	"outbox migrate roles",
 	"outbox migrate up",
 	"outbox protect",
 	"outbox protect --off",
@@ -25,14 +27,15 @@ var adviceCommands = []string{
 	"outbox subscriber replay",
 }
 
-// advice renders a text of Outbox's own, with its commands as code. Do not use it for a handler's
-// error.
+// advice renders a text of Outbox's own, with its commands as code and the manual's URLs as links.
+// Do not use it for a handler's error.
 func advice(text string) template.HTML {
 	escaped := template.HTMLEscapeString(text)
 	for _, command := range adviceCommands {
 		command = template.HTMLEscapeString(command)
 		escaped = strings.ReplaceAll(escaped, "`"+command+"`", `<code class="inline">`+command+"</code>")
 	}
+	escaped = manual.Link.ReplaceAllString(escaped, `<a href="$0" rel="noreferrer">$0</a>`)
 	return template.HTML(escaped)
 }
 

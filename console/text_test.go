@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 func TestAdviceMarksOnlyOurCommands(t *testing.T) {
@@ -89,6 +91,21 @@ func TestShortErrorKeepsBothEnds(t *testing.T) {
 			if utf8.RuneCountInString(got) != want || !strings.HasPrefix(got, "503") || !strings.HasSuffix(got, "cause") {
 				t.Errorf("got %q, want %d characters with the status and the cause", got, want)
 			}
+		}
+	}
+}
+
+func TestAdviceLinksOnlyToTheManual(t *testing.T) {
+	const url = manual.URL + "roles.md#erasing"
+	const link = `<a href="` + url + `" rel="noreferrer">` + url + "</a>"
+	for text, want := range map[string]string{
+		"See " + url + " for more.": "See " + link + " for more.",
+		url + `"><b>`:               link + "&#34;&gt;&lt;b&gt;",
+		"https://example.com/hook":  "https://example.com/hook",
+	} {
+		got := string(advice(text))
+		if got != want {
+			t.Errorf("advice(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

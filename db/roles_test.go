@@ -23,6 +23,7 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
@@ -452,7 +453,7 @@ func TestRoles(t *testing.T) {
 		if err := audit.Check(ctx, worker, true, false); err != nil {
 			t.Error(err)
 		}
-		if err := audit.Check(ctx, worker, true, true); !errors.Is(err, audit.ErrPrivileges) || !strings.HasSuffix(err.Error(), "GRANT SELECT ON audit.events TO outbox_worker (docs/roles.md)") {
+		if err := audit.Check(ctx, worker, true, true); !errors.Is(err, audit.ErrPrivileges) || !strings.HasSuffix(err.Error(), "GRANT SELECT ON audit.events TO outbox_worker ("+manual.URL+"roles.md#audit lists the grants)") {
 			t.Error(err)
 		}
 		ids := []int64{publish()}
@@ -500,7 +501,7 @@ func TestRoles(t *testing.T) {
 		exec(t, publisher, "SELECT events.publish('customer', 7, 'Placed'), events.schedule('k', '2999-01-01', 'customer', 7, 'Reminded')")
 		exec(t, owner, "UPDATE events.outbox SET published_at = now()", "INSERT INTO events.outbox_discarded SELECT id, to_jsonb(o) FROM events.outbox o")
 		must(audit.Backfill(ctx, operator, audit.BackfillOptions{Pause: -1}))(t)
-		if _, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), "Erasing") {
+		if _, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), manual.URL+"roles.md#erasing ") {
 			t.Errorf("Erase without the grants: %v, want an error that names the section Erasing", err)
 		}
 		exec(t, owner, documented["Erasing"])

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -44,7 +45,7 @@ func migrate(ctx context.Context, db *sql.DB, from, tries int, report reporter) 
 		return nil
 	}
 	if err := reportAdoption(ctx, db, report.adoption); err != nil {
-		warn(ctx, "events.outbox is adopted, but its events could not be counted ("+err.Error()+"): see docs/adopting.md for the next steps")
+		warn(ctx, "events.outbox is adopted, but its events could not be counted ("+err.Error()+"): see "+manual.URL+"adopting.md for the next steps")
 	}
 	return nil
 }
@@ -113,8 +114,8 @@ func reportAdoption(ctx context.Context, db *sql.DB, report func(string)) error 
 		report("to cut over: stop your poller, start the group that replaces it, then run `outbox subscriber forget " + groups.OwnPoller + "`")
 	} else {
 		warn(ctx, "no poller of your own is registered for events.outbox: if one reads the table, it will lose events to a named group, "+
-			"which sets published_at; stop it before you start a worker, or register it as docs/adopting.md says")
+			"which sets published_at; stop it before you start a worker, or register it as "+manual.URL+"adopting.md says")
 	}
-	report("docs/adopting.md has each step, and the way back")
+	report(manual.URL + "adopting.md has each step, and the way back")
 	return nil
 }

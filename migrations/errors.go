@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/schema"
 )
@@ -34,7 +35,8 @@ var ErrNotMigrated = errors.New("there is no outbox schema: nothing to roll back
 
 // ErrDifferentTable means that an existing events.outbox table cannot be adopted, because its
 // definition differs from the expected one. The error that wraps it names the differences.
-// docs/adopting.md says how to forward the events of such a table.
+// To forward the events of such a table, see
+// https://github.com/outbox/outbox/blob/main/docs/adopting.md#forward-the-events
 var ErrDifferentTable = errors.New("events.outbox differs from the table that Outbox needs")
 
 const (
@@ -42,8 +44,8 @@ const (
 	// team that adds published_at to its table would get all handled events again.
 	releasedHint = "Change it so that it matches, then migrate again. Nothing was changed."
 	// refusalAdvice takes its place.
-	refusalAdvice = "Nothing was changed. Before you alter the table, read docs/adopting.md, " +
-		"which has a route for any table. " + schema.AdoptionWarning + "."
+	refusalAdvice = "Nothing was changed. Before you alter the table, read " + manual.URL + "adopting.md " +
+		"to find a route that suits it. " + schema.AdoptionWarning + "."
 )
 
 // withRefusalAdvice corrects the text of 00001_outbox.sql for another tool. The advice goes into
@@ -51,19 +53,20 @@ const (
 func withRefusalAdvice(text string) string {
 	return strings.NewReplacer(
 		"%', differences", "% ("+refusalAdvice+")', differences",
-		releasedHint, "See docs/adopting.md.").Replace(text)
+		releasedHint, "See "+manual.URL+"adopting.md").Replace(rewordRefusal.Replace(text))
 }
 
 // differentTableError shows the message that 00001_outbox.sql raises, without the text that goose
 // and the driver add.
 type differentTableError struct{ pg *pgconn.PgError }
 
-// Error replaces the migration's references to "the specification", which users do not know.
+// rewordRefusal replaces the migration's references to "the specification", which users do not know.
+var rewordRefusal = strings.NewReplacer(
+	"events.outbox exists and differs from the specification", ErrDifferentTable.Error(),
+	"is not in the specification", "is unknown to Outbox")
+
 func (e *differentTableError) Error() string {
-	reword := strings.NewReplacer(
-		"events.outbox exists and differs from the specification", ErrDifferentTable.Error(),
-		"is not in the specification", "is unknown to Outbox")
-	return reword.Replace(e.pg.Message) + " (" + e.pg.Hint + ")"
+	return rewordRefusal.Replace(e.pg.Message) + " (" + e.pg.Hint + ")"
 }
 
 func (e *differentTableError) Unwrap() []error { return []error{ErrDifferentTable, e.pg} }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // restrictAfter runs a statement, which can be empty, and then [revokeFromPublic], in one
@@ -27,7 +28,7 @@ func (r *repairer) restrictAfter(ctx context.Context, statement, signature strin
 	}
 	if revoked && strings.HasPrefix(signature, "outbox_complete(") {
 		r.done("not repaired: EXECUTE on function events.outbox_complete for roles other than the workers'; " +
-			"grant it to each role that runs TypedTx handlers; see docs/roles.md")
+			"grant it to each role that runs TypedTx handlers; see " + manual.URL + "roles.md#worker")
 	}
 	return nil
 }

@@ -121,7 +121,7 @@ func (r *repairer) reportLostGrants(ctx context.Context) error {
 		return fmt.Errorf("check the grants: %w", err)
 	}
 	if roles != "" {
-		r.done("not repaired: the grants on events.outbox, which are gone for " + roles + "; see docs/roles.md")
+		r.done("not repaired: the grants on events.outbox, which are gone for " + roles + "; " + words.GrantsAdvice)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -206,7 +207,7 @@ func TestRepairSaysWhoLostItsGrants(t *testing.T) {
 		}
 	})
 	exec(t, db, likeAll+fill+swap)
-	if done := repair(t, db); !strings.HasSuffix(done, "the grants on events.outbox, which are gone for "+role+"; see docs/roles.md") {
+	if done := repair(t, db); !strings.HasSuffix(done, "the grants on events.outbox, which are gone for "+role+"; "+words.GrantsAdvice) {
 		t.Errorf("it did:\n%s", done)
 	}
 }

@@ -45,7 +45,7 @@ func (f Format) validate() error {
 }
 
 // SQL returns the [Script] in [FormatPlain]: SQL(0, [Latest]) is the whole schema, with each
-// object defined once, as in the folder db/schema.
+// object defined once, as in https://github.com/outbox/outbox/blob/main/db/schema
 func SQL(from, to int) (string, error) { return Script(FormatPlain, from, to) }
 
 // Script returns the migrations after version from, up to and including version to, as one file for

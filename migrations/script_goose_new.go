@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -14,7 +15,8 @@ var errNoSteps = errors.New("--format goose-new prints the current schema as one
 const refuseTable = `DO $$
 BEGIN
     IF pg_catalog.to_regclass('events.outbox') IS NOT NULL THEN
-        RAISE EXCEPTION 'events.outbox exists already: read docs/adopting.md. If the table fits, '
+        RAISE EXCEPTION 'events.outbox exists already: read '
+            '` + manual.URL + "adopting.md" + ` first. If the table fits, '
             'replace this migration with the output of outbox migrate sql --format goose, which '
             'adopts it. ` + schema.AdoptionWarning + `';
     END IF;

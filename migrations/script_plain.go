@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/db/schema"
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // oneQueryScript returns the schema that the steps from version 0 lead to, as SQL that can run in a
@@ -34,7 +35,8 @@ const shortLockTimeout = "SET LOCAL lock_timeout = '1s';\n"
 
 var unindentedComment = regexp.MustCompile(`(?m)^--.*\n+`)
 
-const aboutTopics = "-- Each heading names the file of Outbox's source that explains the statements.\n"
+const aboutTopics = "-- Each heading names the file of Outbox's source that explains the statements:\n" +
+	"-- " + manual.SourceURL + "db/schema\n"
 
 // schemaTopics returns the statements of each file in db/schema, under a heading with its name.
 func schemaTopics(except ...string) ([]string, error) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 const (
@@ -56,7 +58,7 @@ func (l *fetchLoop) readSequence(ctx context.Context, readers []*reader) error {
 		if above {
 			l.warnedAboveSequence = true
 			l.log.Warn().Int64("event_id", r.cursor.Position()).Int64("sequence", sequence.LastValue).
-				Msg("ids_above_sequence: each fetch reads these events again; see \"Ids above the sequence\" in docs/operations.md")
+				Msg("ids_above_sequence: each fetch reads these events again; see " + manual.URL + "operations.md#ids-above-the-sequence")
 		}
 		setBack := r.cursor.RecordSequence(sequence.LastValue, sequence.Holders)
 		r.behind = r.behind || setBack

@@ -130,11 +130,12 @@ BEGIN
 
     IF differences IS NOT NULL THEN
         RAISE EXCEPTION 'events.outbox differs from the table that Outbox needs: % '
-            '(Nothing was changed. Before you alter the table, read docs/adopting.md, which has a '
-            'route for any table. After an adoption, every row without published_at is delivered, '
+            '(Nothing was changed. Before you alter the table, read '
+            'https://github.com/outbox/outbox/blob/main/docs/adopting.md to find a route '
+            'that suits it. After an adoption, every row without published_at is delivered, '
             'except dead letters, even if your poller has handled it.)', differences
             USING ERRCODE = 'object_not_in_prerequisite_state',
-                  HINT = 'See docs/adopting.md.';
+                HINT = 'See https://github.com/outbox/outbox/blob/main/docs/adopting.md';
     END IF;
 
     -- If a long transaction is writing to the table, fail before anything has changed. Publishers

@@ -81,7 +81,7 @@ func TestAlerts(t *testing.T) {
 		if r.Annotations["summary"] == "" {
 			t.Errorf("%s has no summary", r.Alert)
 		}
-		anchor, ok := strings.CutPrefix(r.Annotations["runbook_url"], "docs/operations.md#")
+		anchor, ok := strings.CutPrefix(r.Annotations["runbook_url"], "https://github.com/outbox/outbox/blob/main/docs/operations.md#")
 		if !ok || !slices.Contains(anchors, anchor) {
 			t.Errorf("%s: the runbook has no %q; it has %q", r.Alert, r.Annotations["runbook_url"], anchors)
 		}

@@ -7,7 +7,7 @@ metadata:
   name: outbox
   labels: {app.kubernetes.io/name: outbox}
 stringData:
-  # The role of a worker: docs/roles.md.
+  # The role of a worker: https://github.com/outbox/outbox/blob/main/docs/roles.md#worker
   database-url: postgres://outbox_worker:PASSWORD@db.example.com/billing?sslmode=verify-full
   # The owner of the schema, for migrations only.
   migrate-url: postgres://billing_owner:PASSWORD@db.example.com/billing?sslmode=verify-full
@@ -88,7 +88,8 @@ spec:
           image: registry.example.com/outbox:TAG
           args:
             - run
-            # Choose the name before the first start. To add or change it, see deploy/README.md.
+            # Choose the name before the first start. To add or change it, see
+            # https://github.com/outbox/outbox/blob/main/deploy/README.md
             - --group=relay
             - --sink=https://example.com/events
             - --shutdown-grace=30s
@@ -120,7 +121,8 @@ spec:
             requests: {cpu: 100m, memory: 64Mi}
             # Events of the largest size, 256 MiB of JSON, take about 800 MiB with this GOMEMLIMIT
             # and one sink. If large events are common, raise the request too. If your events are
-            # smaller, lower the limit together with GOMEMLIMIT. See "Memory" in docs/limits.md.
+            # smaller, lower the limit together with GOMEMLIMIT. See
+            # https://github.com/outbox/outbox/blob/main/docs/limits.md#memory
             limits: {memory: 1536Mi}
 ---
 apiVersion: policy/v1

@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: no worker delivers events"
           description: "Workers are there, and none delivers. Nothing is lost, and everything waits. Run: outbox status"
-          runbook_url: docs/operations.md#nobody-delivers
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
       - alert: OutboxMetricsAbsent
         expr: absent(outbox_partitions)
@@ -23,7 +23,7 @@ groups:
         annotations:
           summary: "No outbox worker has metrics"
           description: "Nothing that Prometheus scrapes is an outbox worker. Run: outbox status"
-          runbook_url: docs/operations.md#nobody-delivers
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
       # absent() cannot say which of several jobs has gone; what was there within six hours can.
       - alert: OutboxWorkersGone
@@ -34,7 +34,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: all workers have gone"
           description: "No replica of this job has metrics any more: stopped, or out of Prometheus's sight. Run: outbox status"
-          runbook_url: docs/operations.md#nobody-delivers
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
       - alert: OutboxManyOwners
         expr: | # each group has 64; a worker without outbox_group_info is in the unnamed group
@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: its workers own more than one outbox"
           description: "One database has 64 partitions, and they have {{ $value }}. Either an old primary is still up, and its worker delivers too, or the job mixes outboxes. With the address of each, run: outbox status"
-          runbook_url: docs/operations.md#failover
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#failover
 
       # Every group reports these about all groups, so they also cover one that Prometheus does not scrape.
       - alert: OutboxGroupDown
@@ -58,7 +58,7 @@ groups:
         annotations:
           summary: '{{ $labels.job }}: group {{ or (index $labels "group") "(unnamed)" }} has partitions without a worker'
           description: "Its events wait, and the archive cannot delete them. Run: outbox status"
-          runbook_url: docs/operations.md#a-group-is-down
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-group-is-down
 
       - alert: OutboxProgramsDiffer
         expr: max by (namespace, job, group) (outbox_group_differing_workers) > 0
@@ -68,7 +68,7 @@ groups:
         annotations:
           summary: '{{ $labels.job }}: another program stands by in group {{ or (index $labels "group") "(unnamed)" }}'
           description: "It gets no events. Run: outbox status"
-          runbook_url: docs/operations.md#programs-differ
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#programs-differ
 
       # Only jobs that have shown an outbox: the rule needs no list of names.
       - alert: OutboxTargetDown
@@ -79,7 +79,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} does not answer"
           description: "The replica cannot be scraped. Run: curl -s http://{{ $labels.instance }}/readyz"
-          runbook_url: docs/operations.md#nobody-delivers
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
       - alert: OutboxNotRunning
         expr: outbox_running == 0
@@ -89,7 +89,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the worker of {{ $labels.instance }} does not run"
           description: "The process is there, and its worker has not started or has ended. Its log says why. Run: curl -s http://{{ $labels.instance }}/readyz"
-          runbook_url: docs/operations.md#nobody-delivers
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
       - alert: OutboxDegraded
         expr: outbox_degraded == 1 unless on (namespace, job) (outbox_subscriber_away == 1) # OutboxReceiverAway says that
@@ -99,7 +99,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} is degraded"
           description: "It works, slower than it should. The reason is in the answer of: curl -s http://{{ $labels.instance }}/readyz"
-          runbook_url: docs/operations.md#degraded
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
 
       - alert: OutboxListenerReconnects
         expr: increase(outbox_listener_reconnects_total[30m]) > 5
@@ -109,7 +109,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the listener of {{ $labels.instance }} connects anew again and again"
           description: "{{ $value | humanize }} times in 30 minutes: mostly a proxy or firewall that cuts idle connections. Run: curl -s http://{{ $labels.instance }}/readyz"
-          runbook_url: docs/operations.md#degraded
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
 
       - alert: OutboxNotificationQueueFills
         expr: max by (namespace, job) (outbox_notification_queue_usage_ratio) > 0.1
@@ -119,7 +119,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the queue of notifications is {{ $value | humanizePercentage }} full"
           description: 'A session has executed LISTEN and does not read. Run: psql -c "SELECT pid, usename, application_name, state, xact_start FROM pg_stat_activity ORDER BY xact_start"'
-          runbook_url: docs/operations.md#degraded
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
 
       - alert: OutboxNotificationQueueNearlyFull
         expr: max by (namespace, job) (outbox_notification_queue_usage_ratio) > 0.5
@@ -129,7 +129,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the queue of notifications is {{ $value | humanizePercentage }} full"
           description: 'When it is full, every commit that notifies fails, on the whole server. Run: psql -c "SELECT pid, usename, application_name, state, xact_start FROM pg_stat_activity ORDER BY xact_start"'
-          runbook_url: docs/operations.md#degraded
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
 
   - name: outbox-backlog
     rules:
@@ -144,7 +144,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: an event has waited for {{ $value | humanizeDuration }}"
           description: "Nothing has failed, and events wait. Run: outbox status"
-          runbook_url: docs/operations.md#backlog-grows
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
 
       - alert: OutboxAggregateStuck
         expr: |
@@ -156,7 +156,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: an event has waited for {{ $value | humanizeDuration }}, and others are retried"
           description: "Most likely it waits for a failed event of its aggregate. Run: outbox events list --state retrying"
-          runbook_url: docs/operations.md#one-aggregate-is-stuck
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#one-aggregate-is-stuck
 
       - alert: OutboxSubscriberBehind
         expr: max by (namespace, job, subscriber) (outbox_subscriber_oldest_age_seconds) > 900
@@ -166,7 +166,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: subscriber {{ $labels.subscriber }} has lacked an event for {{ $value | humanizeDuration }}"
           description: "The event is kept for it. Run: outbox events list --subscriber {{ $labels.subscriber }}"
-          runbook_url: docs/operations.md#a-subscriber-is-behind
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-subscriber-is-behind
 
       - alert: OutboxSubscriberMissing
         expr: max by (namespace, job, subscriber) (outbox_subscriber_missing) == 1
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: '{{ $labels.job }}: subscriber {{ $labels.subscriber }} is missing'
           description: "It is registered, and no worker has it. Run: outbox status"
-          runbook_url: docs/operations.md#a-subscriber-is-missing
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-subscriber-is-missing
 
       - alert: OutboxReceiverAway
         expr: max by (namespace, job, subscriber) (outbox_subscriber_away) == 1
@@ -186,7 +186,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the receiver of {{ $labels.subscriber }} is away"
           description: "Its events wait, and go out when it is back. Run: outbox events list --state retrying"
-          runbook_url: docs/operations.md#a-receiver-refuses-everything
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-receiver-refuses-everything
 
       # Counting stops at 100,001: from there on nothing would seem to grow.
       - alert: OutboxBacklogGrows
@@ -200,7 +200,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize }} events wait, and they become more"
           description: "More is published than is delivered. Run: outbox status"
-          runbook_url: docs/operations.md#backlog-grows
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
 
       - alert: OutboxSampleFailures
         expr: sum by (namespace, job) (increase(outbox_sample_failures_total[15m])) > 0
@@ -210,7 +210,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the backlog cannot be counted"
           description: "Alerts about the backlog are blind meanwhile. Run: outbox status"
-          runbook_url: docs/operations.md#backlog-grows
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
 
       # A worker leaves out what it counted more than a minute ago (four intervals, where an embedder has set a longer one): a stale sample is a missing one.
       - alert: OutboxSampleStale
@@ -221,7 +221,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: nobody has counted the backlog for minutes"
           description: "Alerts about the backlog are blind meanwhile. Run: outbox status"
-          runbook_url: docs/operations.md#backlog-grows
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
 
   - name: outbox-failures
     rules:
@@ -233,7 +233,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: new dead letters"
           description: "About {{ $value | humanize }} events were given up in 15 minutes. Run: outbox dead list"
-          runbook_url: docs/operations.md#dead-letters
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#dead-letters
 
       - alert: OutboxDeadLettersWait
         expr: max by (namespace, job) (outbox_dead_events) > 0
@@ -243,7 +243,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize }} dead letters wait for somebody"
           description: "They hold back nothing and stay until somebody acts. Run: outbox dead list"
-          runbook_url: docs/operations.md#dead-letters
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#dead-letters
 
       - alert: OutboxNoHandler
         expr: sum by (namespace, job, event_type) (increase(outbox_deliveries_total{result="no_handler"}[1h])) > 0
@@ -253,7 +253,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: no subscriber for {{ $labels.event_type }}"
           description: "No subscriber takes this type. Check its spelling, or subscribe to it. Run: outbox events list --type {{ $labels.event_type }}"
-          runbook_url: docs/operations.md#dead-letters
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#dead-letters
 
       - alert: OutboxDeliveriesFail
         expr: |
@@ -266,7 +266,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the deliveries of {{ $labels.event_type }} to {{ $labels.subscriber }} fail"
           description: "The tenth failure of an event makes a dead letter. Run: outbox events list --state retrying --type {{ $labels.event_type }}"
-          runbook_url: docs/operations.md#one-aggregate-is-stuck
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#one-aggregate-is-stuck
 
       - alert: OutboxCannotMark
         expr: sum by (namespace, job) (increase(outbox_settle_failures_total[5m])) > 0
@@ -276,7 +276,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: delivered events cannot be marked as published"
           description: "Deliveries stop soon, and a restart repeats what is not marked: do not restart. The worker's log has settle_failing with the error. Run: outbox status"
-          runbook_url: docs/operations.md#cannot-mark
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#cannot-mark
 
       - alert: OutboxRescuedEvents
         expr: sum by (namespace, job) (increase(outbox_rescued_events_total[1h])) > 0
@@ -286,7 +286,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: events were found by the sweep only"
           description: "Nothing is lost; it should not happen. The worker's log has events_rescued with the first id. Run: outbox events show ID"
-          runbook_url: docs/operations.md#rescued-events
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#rescued-events
 
       # A sweep takes a second or a few, and two minutes beside a million dead letters.
       - alert: OutboxSweepStale
@@ -299,7 +299,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a worker has completed no sweep for a quarter of an hour"
           description: "What only the sweep finds would wait. Run: outbox status"
-          runbook_url: docs/operations.md#rescued-events
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#rescued-events
 
       - alert: OutboxScheduledOverdue
         expr: max by (namespace, job) (outbox_scheduled_overdue_events) > 0
@@ -309,4 +309,4 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: scheduled events are overdue"
           description: "Their time has come, and they are not in the outbox. Run: outbox scheduled list --overdue"
-          runbook_url: docs/operations.md#scheduled-events-are-overdue
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#scheduled-events-are-overdue

@@ -75,7 +75,7 @@ tests:
             exp_annotations:
               summary: 'billing: no worker delivers events'
               description: 'Workers are there, and none delivers. Nothing is lost, and everything waits. Run: outbox status'
-              runbook_url: docs/operations.md#nobody-delivers
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
   - name: nothing is scraped
     interval: 1m
@@ -90,7 +90,7 @@ tests:
             exp_annotations:
               summary: 'No outbox worker has metrics'
               description: 'Nothing that Prometheus scrapes is an outbox worker. Run: outbox status'
-              runbook_url: docs/operations.md#nobody-delivers
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
   - name: one of two jobs goes
     interval: 1m
@@ -107,7 +107,7 @@ tests:
             exp_annotations:
               summary: 'billing: all workers have gone'
               description: 'No replica of this job has metrics any more: stopped, or out of Prometheus''s sight. Run: outbox status'
-              runbook_url: docs/operations.md#nobody-delivers
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
   - name: one replica does not answer, and strangers' targets are no concern
     interval: 1m
@@ -125,7 +125,7 @@ tests:
             exp_annotations:
               summary: 'billing: b:9090 does not answer'
               description: 'The replica cannot be scraped. Run: curl -s http://b:9090/readyz'
-              runbook_url: docs/operations.md#nobody-delivers
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
   - name: two owners, for a moment and for long
     interval: 1m
@@ -142,7 +142,7 @@ tests:
             exp_annotations:
               summary: 'billing: its workers own more than one outbox'
               description: 'One database has 64 partitions, and they have 128. Either an old primary is still up, and its worker delivers too, or the job mixes outboxes. With the address of each, run: outbox status'
-              runbook_url: docs/operations.md#failover
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#failover
 
   - name: degraded for long enough
     interval: 1m
@@ -158,7 +158,7 @@ tests:
             exp_annotations:
               summary: 'billing: a:9090 is degraded'
               description: 'It works, slower than it should. The reason is in the answer of: curl -s http://a:9090/readyz'
-              runbook_url: docs/operations.md#degraded
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
 
   - name: a broker is away for longer than a deployment takes
     interval: 1m
@@ -176,7 +176,7 @@ tests:
             exp_annotations:
               summary: 'billing: the receiver of nats is away'
               description: "Its events wait, and go out when it is back. Run: outbox events list --state retrying"
-              runbook_url: docs/operations.md#a-receiver-refuses-everything
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-receiver-refuses-everything
 
   - name: the listener connects anew each minute
     interval: 1m
@@ -191,7 +191,7 @@ tests:
             exp_annotations:
               summary: 'billing: the listener of a:9090 connects anew again and again'
               description: '30 times in 30 minutes: mostly a proxy or firewall that cuts idle connections. Run: curl -s http://a:9090/readyz'
-              runbook_url: docs/operations.md#degraded
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
 
   - name: the queue of notifications fills
     interval: 1m
@@ -205,7 +205,7 @@ tests:
             exp_annotations:
               summary: 'billing: the queue of notifications is 30% full'
               description: 'A session has executed LISTEN and does not read. Run: psql -c "SELECT pid, usename, application_name, state, xact_start FROM pg_stat_activity ORDER BY xact_start"'
-              runbook_url: docs/operations.md#degraded
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
       - eval_time: 30m
         alertname: OutboxNotificationQueueNearlyFull
       - eval_time: 1h
@@ -215,7 +215,7 @@ tests:
             exp_annotations:
               summary: 'billing: the queue of notifications is 60% full'
               description: 'When it is full, every commit that notifies fails, on the whole server. Run: psql -c "SELECT pid, usename, application_name, state, xact_start FROM pg_stat_activity ORDER BY xact_start"'
-              runbook_url: docs/operations.md#degraded
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
 
   - name: old events with nothing retried are a backlog; with retries, an aggregate that is stuck
     interval: 1m
@@ -234,7 +234,7 @@ tests:
             exp_annotations:
               summary: 'billing: an event has waited for 40m 0s'
               description: 'Nothing has failed, and events wait. Run: outbox status'
-              runbook_url: docs/operations.md#backlog-grows
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
       - eval_time: 40m
         alertname: OutboxAggregateStuck
         exp_alerts:
@@ -242,7 +242,7 @@ tests:
             exp_annotations:
               summary: 'orders: an event has waited for 40m 0s, and others are retried'
               description: 'Most likely it waits for a failed event of its aggregate. Run: outbox events list --state retrying'
-              runbook_url: docs/operations.md#one-aggregate-is-stuck
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#one-aggregate-is-stuck
 
   - name: one of several subscribers is down, another hiccups
     interval: 1m
@@ -257,7 +257,7 @@ tests:
             exp_annotations:
               summary: 'billing: subscriber analytics has lacked an event for 40m 0s'
               description: 'The event is kept for it. Run: outbox events list --subscriber analytics'
-              runbook_url: docs/operations.md#a-subscriber-is-behind
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-subscriber-is-behind
 
   - name: a backlog grows, another is worked off, a third is beyond counting, a fourth moved to another owner
     interval: 1m
@@ -275,12 +275,12 @@ tests:
             exp_annotations:
               summary: 'grows: 20k events wait, and they become more'
               description: 'More is published than is delivered. Run: outbox status'
-              runbook_url: docs/operations.md#backlog-grows
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
           - exp_labels: {severity: warning, job: huge}
             exp_annotations:
               summary: 'huge: 100k events wait, and they become more'
               description: 'More is published than is delivered. Run: outbox status'
-              runbook_url: docs/operations.md#backlog-grows
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
 
   - name: the owner counts no more
     interval: 1m
@@ -298,7 +298,7 @@ tests:
             exp_annotations:
               summary: 'billing: nobody has counted the backlog for minutes'
               description: 'Alerts about the backlog are blind meanwhile. Run: outbox status'
-              runbook_url: docs/operations.md#backlog-grows
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
       - eval_time: 40m
         alertname: OutboxSampleFailures
         exp_alerts:
@@ -306,7 +306,7 @@ tests:
             exp_annotations:
               summary: 'billing: the backlog cannot be counted'
               description: 'Alerts about the backlog are blind meanwhile. Run: outbox status'
-              runbook_url: docs/operations.md#backlog-grows
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#backlog-grows
 
   - name: new dead letters, and old ones that nobody has looked at
     interval: 1m
@@ -323,7 +323,7 @@ tests:
             exp_annotations:
               summary: 'billing: new dead letters'
               description: 'About 3 events were given up in 15 minutes. Run: outbox dead list'
-              runbook_url: docs/operations.md#dead-letters
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#dead-letters
       - eval_time: 60m
         alertname: OutboxDeadLetters
       - eval_time: 60m
@@ -335,7 +335,7 @@ tests:
             exp_annotations:
               summary: 'billing: 3 dead letters wait for somebody'
               description: 'They hold back nothing and stay until somebody acts. Run: outbox dead list'
-              runbook_url: docs/operations.md#dead-letters
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#dead-letters
 
   - name: nine of ten deliveries of a type fail, another type has no subscriber
     interval: 1m
@@ -353,7 +353,7 @@ tests:
             exp_annotations:
               summary: 'billing: 90% of the deliveries of Paid to s fail'
               description: 'The tenth failure of an event makes a dead letter. Run: outbox events list --state retrying --type Paid'
-              runbook_url: docs/operations.md#one-aggregate-is-stuck
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#one-aggregate-is-stuck
       - eval_time: 40m
         alertname: OutboxNoHandler
         exp_alerts:
@@ -361,7 +361,7 @@ tests:
             exp_annotations:
               summary: 'billing: no subscriber for New'
               description: 'No subscriber takes this type. Check its spelling, or subscribe to it. Run: outbox events list --type New'
-              runbook_url: docs/operations.md#dead-letters
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#dead-letters
 
   - name: marks fail, once and for long; an event is rescued; a worker has ended
     interval: 1m
@@ -378,7 +378,7 @@ tests:
             exp_annotations:
               summary: 'billing: delivered events cannot be marked as published'
               description: 'Deliveries stop soon, and a restart repeats what is not marked: do not restart. The worker''s log has settle_failing with the error. Run: outbox status'
-              runbook_url: docs/operations.md#cannot-mark
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#cannot-mark
       - eval_time: 20m
         alertname: OutboxRescuedEvents
         exp_alerts:
@@ -386,7 +386,7 @@ tests:
             exp_annotations:
               summary: 'billing: events were found by the sweep only'
               description: 'Nothing is lost; it should not happen. The worker''s log has events_rescued with the first id. Run: outbox events show ID'
-              runbook_url: docs/operations.md#rescued-events
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#rescued-events
       - eval_time: 20m
         alertname: OutboxNotRunning
         exp_alerts:
@@ -394,7 +394,7 @@ tests:
             exp_annotations:
               summary: 'billing: the worker of b:9090 does not run'
               description: 'The process is there, and its worker has not started or has ended. Its log says why. Run: curl -s http://b:9090/readyz'
-              runbook_url: docs/operations.md#nobody-delivers
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
   - name: a sweep that ends no more, one that has never ended, and a new owner's
     interval: 1m
@@ -416,7 +416,7 @@ tests:
             exp_annotations:
               summary: 'orders: a worker has completed no sweep for a quarter of an hour'
               description: 'What only the sweep finds would wait. Run: outbox status'
-              runbook_url: docs/operations.md#rescued-events
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#rescued-events
       - eval_time: 60m
         alertname: OutboxSweepStale
         exp_alerts:
@@ -424,12 +424,12 @@ tests:
             exp_annotations:
               summary: 'billing: a worker has completed no sweep for a quarter of an hour'
               description: 'What only the sweep finds would wait. Run: outbox status'
-              runbook_url: docs/operations.md#rescued-events
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#rescued-events
           - exp_labels: {severity: warning, job: orders}
             exp_annotations:
               summary: 'orders: a worker has completed no sweep for a quarter of an hour'
               description: 'What only the sweep finds would wait. Run: outbox status'
-              runbook_url: docs/operations.md#rescued-events
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#rescued-events
 
   - name: two groups in one job are not two outboxes, and they report a third that is down
     interval: 1m
@@ -454,7 +454,7 @@ tests:
             exp_annotations:
               summary: "shop: group search has partitions without a worker"
               description: "Its events wait, and the archive cannot delete them. Run: outbox status"
-              runbook_url: docs/operations.md#a-group-is-down
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-group-is-down
       - eval_time: 65m
         alertname: OutboxProgramsDiffer
         exp_alerts:
@@ -462,7 +462,7 @@ tests:
             exp_annotations:
               summary: "shop: another program stands by in group (unnamed)"
               description: "It gets no events. Run: outbox status"
-              runbook_url: docs/operations.md#programs-differ
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#programs-differ
       - eval_time: 65m
         alertname: OutboxSubscriberMissing
         exp_alerts:
@@ -470,7 +470,7 @@ tests:
             exp_annotations:
               summary: "shop: subscriber mail/old is missing"
               description: "It is registered, and no worker has it. Run: outbox status"
-              runbook_url: docs/operations.md#a-subscriber-is-missing
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-subscriber-is-missing
 
   - name: a cron job stops running
     interval: 1m
@@ -486,7 +486,7 @@ tests:
             exp_annotations:
               summary: "shop: group nightly has partitions without a worker"
               description: "Its events wait, and the archive cannot delete them. Run: outbox status"
-              runbook_url: docs/operations.md#a-group-is-down
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-group-is-down
 
   - name: scheduled events stay overdue
     interval: 1m
@@ -501,4 +501,4 @@ tests:
             exp_annotations:
               summary: "shop: scheduled events are overdue"
               description: "Their time has come, and they are not in the outbox. Run: outbox scheduled list --overdue"
-              runbook_url: docs/operations.md#scheduled-events-are-overdue
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#scheduled-events-are-overdue

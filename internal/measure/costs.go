@@ -53,7 +53,7 @@ func costWorkloads() []Workload {
 		drops = append(drops, a.drop)
 		each = append(each, Workload{Name: "Costs/" + a.name, Budget: 8 * time.Second, note: a.reason, run: costs{a.drop}.run})
 	}
-	all := Workload{Name: "Costs/all", Budget: 8 * time.Second, note: "everything that the specification does not have", run: drops.run}
+	all := Workload{Name: "Costs/all", Budget: 8 * time.Second, note: "everything that a basic outbox table does not have", run: drops.run}
 	return append([]Workload{all}, each...)
 }
 

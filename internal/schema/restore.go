@@ -10,11 +10,13 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // ErrRestoring means that a restore has begun and not ended. Nothing may be written to the schema
 // then, because the restore would fail on the duplicate rows or objects.
-var ErrRestoring = errors.New(`the outbox is only half restored: let the restore finish, or see "An unfinished restore" in docs/recovery.md`)
+var ErrRestoring = errors.New("the outbox is only half restored: let the restore finish, or see " +
+	manual.URL + "recovery.md#an-unfinished-restore if it has stopped")
 
 // RestoreIdleAfter is how long an idle session of pg_restore counts as a restore. A transaction
 // pooler keeps the session, with its name, after the restore has ended.

@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -222,7 +223,7 @@ func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *R
 // explainPrivilege wraps a permission error with a hint on where the required grants are listed.
 func explainPrivilege(err error) error {
 	if errtext.SQLState(err) == errtext.InsufficientPrivilege {
-		return fmt.Errorf("the role needs the grants under \"Erasing\" in docs/roles.md: %w", err)
+		return fmt.Errorf("the role needs the grants that %s lists: %w", manual.URL+"roles.md#erasing", err)
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/schema"
@@ -181,7 +182,8 @@ func (f *Facts) reportOwnPollerOnly(r *Report) {
 	}
 	r.Headline = "Adopted: your own poller delivers"
 	r.Summary = "No worker has run yet. " +
-		"A worker with --group NAME runs beside the poller, and takes no events from it. See docs/adopting.md."
+		"A worker with --group NAME runs beside the poller, and takes no events from it. " +
+		"See " + manual.URL + "adopting.md for each step."
 }
 
 // reportDegraded adds to the summary why the workers are degraded, if the database shows a cause.

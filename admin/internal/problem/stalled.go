@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -58,7 +59,7 @@ func (f *Facts) stallProblems() (problems []Problem) {
 			Title:  f.Unstamped.Backlog().Of("event") + " not marked as published",
 			Filter: states.Filter{State: states.Pending},
 			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". " +
-				"No worker reports a cause: see their logs, and “Cannot mark” in the runbook.",
+				"No worker reports a cause: see their logs, and " + manual.URL + "operations.md#cannot-mark for the usual causes.",
 		})
 	}
 	return problems
@@ -150,7 +151,8 @@ func restartRemedies(worker Worker) []Remedy {
 	}
 }
 
-const crashNote = " If it keeps crashing, see “The service crashes at each start” in the runbook."
+const crashNote = " If it keeps crashing, see " +
+	manual.URL + "operations.md#the-service-crashes-at-each-start for what to do."
 
 // downProblem reports a group that has no active worker. It deliberately suggests no command that
 // starts one, because the wrong program would consume the group's events.
@@ -301,10 +303,11 @@ func (f *Facts) lagProblem(s *Subscriber) Problem {
 		text += "That worker does not report its state, so failing marks or a full pool show only in its log and /readyz. "
 	}
 	if late.Stuck {
-		text += "No call of the handler has ended in the last minute. If it hangs again after a restart, see “A handler hangs” in the runbook."
+		text += "No call of the handler has ended in the last minute. If it hangs again after a restart, see " +
+			manual.URL + "operations.md#a-handler-hangs for what to do."
 		return f.subscriberProblem(s, KindStuck, "is stuck", text, restartRemedies(*late.Worker)...)
 	}
-	text += "The handler may be slow: see “Backlog grows” in the runbook."
+	text += "The handler may be slow: see " + manual.URL + "operations.md#backlog-grows for what to do."
 	return f.subscriberProblem(s, KindSlow, "is behind", text)
 }
 

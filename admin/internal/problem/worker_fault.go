@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/group/presence"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/schema"
@@ -76,7 +77,7 @@ var adviceByFault = map[presence.FaultKind]FaultAdvice{
 		State: "waits in a copy",
 		title: "waits, because this is a copy of production",
 		text:  "It continues by itself afterwards.",
-		fix:   thenCheck("Find out which of the two applies: see “Branches” in docs/neon.md"),
+		fix:   thenCheck("Find out which of the two applies, as " + manual.URL + "neon.md#branches explains"),
 	},
 	presence.PoolFull: {
 		kind:  KindWorker,

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -53,7 +54,7 @@ func (p *Program) Check(ctx context.Context, q *eventsdb.Queries) error {
 	}
 	allowed, err := q.MayMove(ctx)
 	if err == nil && !allowed {
-		return errors.New("this deploy moves a type or renames a subscriber, and the role lacks privileges for that: run the worker's grants in docs/roles.md")
+		return errors.New("this deploy moves a type or renames a subscriber, and the role lacks privileges for that: " + words.GrantsAdvice)
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -79,7 +80,8 @@ func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries,
 				return err
 			}
 			if stopped { // Otherwise another running program has a subscriber of the same name.
-				text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/unnamed-group.md"
+				text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see " +
+					manual.URL + "unnamed-group.md#naming-a-running-program"
 			}
 		}
 		due := text != "" && r.noteWarning(other.name)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
@@ -47,7 +49,7 @@ type Facts struct {
 func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger) (f Facts, err error) {
 	defer func() {
 		if errtext.SQLState(err) == errtext.InsufficientPrivilege {
-			err = fmt.Errorf("%w: see docs/roles.md: %w", audit.ErrPrivileges, err)
+			err = fmt.Errorf("%w: %w: %s", audit.ErrPrivileges, err, words.GrantsAdvice)
 		}
 	}()
 	version := func(q *eventsdb.Queries) (err error) {
@@ -140,7 +142,7 @@ func checkGrants(ctx context.Context, q *eventsdb.Queries, sequence string, need
 	if err != nil || len(grants) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w: as the owner of the schema, run %s (docs/roles.md lists the minimum privileges)", audit.ErrPrivileges, strings.Join(grants, "; "))
+	return fmt.Errorf("%w: as the owner of the schema, run %s (%s)", audit.ErrPrivileges, strings.Join(grants, "; "), words.GrantsAdvice)
 }
 
 // readVersion returns the schema version. It returns an error if the server is a standby, or if the
@@ -167,7 +169,7 @@ func readVersion(ctx context.Context, q *eventsdb.Queries) (int32, error) {
 func Unmigrated(state eventsdb.SchemaThereRow) error {
 	if state.TableThere {
 		return fmt.Errorf("database %q has a table events.outbox, but not the rest of the outbox: "+
-			"read docs/adopting.md before you run `outbox migrate up` to adopt it. "+
+			"read "+manual.URL+"adopting.md before you run `outbox migrate up` to adopt it. "+
 			"A table can be adopted only if it has Outbox's columns and indexes. %s", state.Database, schema.AdoptionWarning)
 	}
 	return &UnmigratedError{

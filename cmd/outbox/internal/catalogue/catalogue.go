@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -30,8 +31,9 @@ func NewCommand(app *cli.App) *cobra.Command {
 		Long: `Write a page about the events of services: their aggregates, data, publishers and
 subscribers.
 
-The definitions come from files that the services' tests maintain (see docs/catalogue.md). Several
-files are merged, and "-" is standard input.
+The definitions come from files that the services' tests maintain, as
+` + manual.URL + "catalogue.md" + ` explains.
+Several files are merged, and "-" is standard input.
 
 If a database is configured, it supplies the publishers and subscribers of the event types that
 workers have seen in the last 30 days, and the files are optional. The subscribers include those of

@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -49,7 +51,7 @@ var (
 	}
 	queryAdvice = map[string]string{
 		errtext.ReadOnlyTransaction:        `{server} is a standby or read-only: connect to the primary (with several hosts in {source}, add target_session_attrs=read-write)`,
-		errtext.LockNotAvailable:           `another session has locked events.outbox, or one of its events: "Locked table" in docs/recovery.md finds it`,
+		errtext.LockNotAvailable:           "another session has locked events.outbox, or one of its events: see " + manual.URL + "recovery.md#locked-table to find it",
 		errtext.DuplicatePreparedStatement: poolerAdvice,
 		errtext.InvalidStatementName:       poolerAdvice,
 	}
@@ -116,8 +118,7 @@ func ExplainPrivilege(err error, user string) error {
 	if !ok || pg.Code != errtext.InsufficientPrivilege || connecting || errors.Is(err, outbox.ErrPrivileges) {
 		return err
 	}
-	return Explainf(err, `user %q is missing a privilege (%s): see docs/roles.md for what each role needs`,
-		user, pg.Message)
+	return Explainf(err, `user %q is missing a privilege (%s): %s`, user, pg.Message, words.GrantsAdvice)
 }
 
 // explainOldSchema attributes an error about a missing column, table or function to the schema

@@ -22,6 +22,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -319,8 +320,8 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 	}
 	if e.canReadStatus && len(w.Owners) == 0 && !isWorker {
 		e.add("privileges", ResultUnknown, "",
-			"role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role",
-			e.server.Role)
+			"role %s is not set up for a worker: to check the workers' privileges, connect as their role (%s describes it)",
+			e.server.Role, manual.URL+"roles.md#worker")
 		return "", nil
 	}
 	e.add("privileges", ResultProblem, strings.Join(missing, "; ")+";",
@@ -432,9 +433,9 @@ func (e *Examination) checkRetention(ctx context.Context) (string, error) {
 	retention := (*flagtype.Duration)(&e.limits.Retention).String()
 	if days*24 > e.limits.Retention.Hours()+archiveInterval.Hours() {
 		e.add("retention", ResultNote, "outbox archive --dry-run --older-than "+retention,
-			"the table keeps events from %.0f days ago, and grows unless an archive runs (docs/retention.md). "+
+			"the table keeps events from %.0f days ago, and grows unless an archive runs (%s explains how). "+
 				"If your retention is longer than %s, pass --retention. To count the events that can be deleted:",
-			days, retention)
+			days, manual.URL+"retention.md#delete-old-events", retention)
 	}
 	return "the oldest events have not outlived the retention", nil
 }

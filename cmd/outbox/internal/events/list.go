@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
@@ -46,14 +47,12 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 	}
 
 	cmd.Long = cmd.Short + `. The oldest event comes first. If an event's state differs between
-subscribers, it has a line for each subscriber that has not received it.
+subscribers, it has a line for each subscriber that has not received it. On a terminal, long values
+are shortened, or move below their line. In a pipe, and with -o wide, each line is complete.
 
 --data and --correlation-id search the payloads, from the newest event back. Each call scans about
-100,000 events at most, says how far it went, and prints the command that continues. See
-docs/console.md for the syntax of --data.
-
-On a terminal, long values are shortened, or move below their line. In a pipe, and with -o wide,
-each line is complete.`
+100,000 events at most, says how far it went, and prints the command that continues. For the syntax
+of --data, see ` + manual.URL + "console.md#find-the-event"
 
 	var filter admin.Filter
 	page := admin.Page{Limit: 50}

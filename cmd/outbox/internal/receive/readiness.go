@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -53,7 +54,7 @@ func (p *databaseProbe) query(ctx context.Context) error {
 		p.pool.Reset() // A new connection may reach the primary.
 		return errors.New("the database is read-only")
 	case !mayInsert:
-		return errors.New("the role may not insert events: see docs/roles.md")
+		return errors.New("the role may not insert events: " + words.GrantsAdvice)
 	}
 	return nil
 }

@@ -11,21 +11,23 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // NewAuditCommand returns `outbox audit`.
 func NewAuditCommand(app *cli.App) *cobra.Command {
 	create := &cobra.Command{
-		Use:     "create",
-		Short:   "Create the table audit.events, if it is missing",
-		Long:    "Create the table audit.events, if it is missing. docs/roles.md says which privileges a worker needs on it.",
+		Use:   "create",
+		Short: "Create the table audit.events, if it is missing",
+		Long: "Create the table audit.events, if it is missing. " +
+			"For the privileges that a worker needs on it, see " + manual.URL + "roles.md#audit",
 		Example: "  outbox audit create",
 	}
 
 	sql := &cobra.Command{
 		Use:     "sql",
 		Short:   "Print the SQL of audit.events, for another migration tool",
-		Long:    "Print the SQL of audit.events, for another migration tool. For goose, see docs/retention.md.",
+		Long:    "Print the SQL of audit.events, for another migration tool. For goose, see " + manual.URL + "retention.md",
 		Example: "  outbox audit sql > db/migrations/0043_audit.sql",
 		Args:    cli.NoArguments,
 		RunE:    func(*cobra.Command, []string) error { return app.Printf("%s", audit.SQL()) },

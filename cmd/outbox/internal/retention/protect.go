@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // NewProtectCommand returns `outbox protect`.
@@ -42,7 +43,8 @@ leaves Neon, run it with --off on the new server.`,
 				return errors.New("this server has no Neon endpoint id (neon.endpoint_id): if production has moved here, run `outbox protect --off`")
 			}
 			if endpoints.Server == "" {
-				return errors.New("this server has no Neon endpoint id (neon.endpoint_id): protect its copies with roles, as docs/neon.md shows")
+				return errors.New("this server has no Neon endpoint id (neon.endpoint_id): " +
+					"protect its copies with roles, as " + manual.URL + "neon.md#protecting-copies-with-roles shows")
 			}
 			endpoint = endpoints.Server
 		}

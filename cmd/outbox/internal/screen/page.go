@@ -64,17 +64,34 @@ func Refresh(
 
 // draw returns the output that replaces the previous frame with text, clipped to the screen.
 func (s Screen) draw(text string) string {
-	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+	var lines []string
+	free := s.Height
+	for line := range strings.SplitSeq(strings.TrimSuffix(text, "\n"), "\n") {
+		fitted, rows := fitLine(line, s.Width)
+		if rows > free {
+			break
+		}
+		lines = append(lines, fitted)
+		free -= rows
+	}
 	// clearRest needs its own line, because it would erase the last character of a full line.
 	rest := "\n" + clearRest
-	if len(lines) >= s.Height {
-		lines = lines[:s.Height]
+	if free == 0 {
 		rest = ""
 	}
-	for i, line := range lines {
-		lines[i] = clip(line, s.Width)
-	}
 	return beginFrame + clearLine + strings.Join(lines, "\n"+clearLine) + rest + endFrame
+}
+
+// fitLine clips a line to width, and returns how many rows it takes. It leaves a link to the manual
+// for the terminal to wrap, so that the link still opens.
+func fitLine(line string, width int) (fitted string, rows int) {
+	plain := toneSequence.ReplaceAllString(line, "")
+	if width <= 0 || !isLink(plain) {
+		return clip(line, width), 1
+	}
+	rows = (Width(plain) + width - 1) / width
+	padding := strings.Repeat(" ", rows*width-Width(plain)) // overwrites the previous frame
+	return line + padding, rows
 }
 
 // toneSequence matches the escape sequences of [Screen.Paint], which have no width.

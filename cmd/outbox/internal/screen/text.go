@@ -5,6 +5,8 @@ import (
 	"unicode"
 
 	"github.com/mattn/go-runewidth"
+
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // cells measures text in the cells of a terminal: a Chinese character takes two.
@@ -27,8 +29,21 @@ func Cut(text string, width int, middle bool) string {
 	return cells.Truncate(text, width-1-end, "") + "…" + cells.TruncatePrefix(text, end, "")
 }
 
+// CutAroundLink is like [Cut] in the middle, but keeps a link to the manual whole. The texts before
+// and after the link then get width cells each.
+func CutAroundLink(text string, width int) string {
+	link := manual.Link.FindString(text)
+	before, after, _ := strings.Cut(text, link)
+	return Cut(before, width, true) + link + Cut(after, width, true)
+}
+
+// isLink reports whether text is a single word that has a link to the manual.
+func isLink(text string) bool {
+	return manual.Link.MatchString(text) && len(strings.Fields(text)) == 1
+}
+
 // Wrap breaks text into lines of at most width cells, between words where it can. With a width of 0
-// there is one line.
+// there is one line. A link to the manual is never broken, so its line can be wider.
 func Wrap(text string, width int) (lines []string) {
 	if width <= 0 || Width(text) <= width {
 		return []string{text}
@@ -42,7 +57,11 @@ func Wrap(text string, width int) (lines []string) {
 		if line != "" {
 			lines = append(lines, line)
 		}
-		parts := strings.Split(cells.Wrap(word, width), "\n") // Break a long word, such as a URL.
+		if isLink(word) {
+			line = word
+			continue
+		}
+		parts := strings.Split(cells.Wrap(word, width), "\n") // Break a long word.
 		lines = append(lines, parts[:len(parts)-1]...)
 		line = parts[len(parts)-1]
 	}

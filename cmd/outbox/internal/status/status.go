@@ -153,7 +153,7 @@ func problemText(display screen.Screen, p admin.Problem) string {
 		}
 		if display.Width > 0 {
 			const limit = 300 // An error can hold a whole page of HTML.
-			text = screen.Cut(text, limit, true)
+			text = screen.CutAroundLink(text, limit)
 		}
 		paragraph(text)
 	}
@@ -173,7 +173,7 @@ func wrapParagraph(display screen.Screen, indent int, text string) string {
 	const limit = 600 // An event type can have 2,000 characters.
 	text = words.Clean(text)
 	if display.Width > 0 {
-		text = screen.Cut(text, limit, true)
+		text = screen.CutAroundLink(text, limit)
 	}
 	return screen.HangingIndent(strings.Repeat(" ", indent), text, cmp.Or(display.Width, 1<<20))
 }

@@ -120,7 +120,7 @@ BEGIN
                       SELECT FROM pg_depend used
                       WHERE used.classid = 'pg_attrdef'::regclass AND used.objid = a.default_oid AND used.refobjid = s.seqrelid)))
             UNION ALL
-            SELECT format('column %s is not in the specification, and NOT NULL without a default', a.name)
+            SELECT format('column %s is unknown to Outbox, and NOT NULL without a default', a.name)
             FROM actual_column a
             WHERE a.required AND a.default_oid IS NULL AND NOT a.identity
               AND NOT EXISTS (SELECT FROM expected_column e WHERE e.name = a.name)
@@ -148,9 +148,9 @@ BEGIN
     END IF;
 
     IF differences IS NOT NULL THEN
-        RAISE EXCEPTION 'events.outbox exists and differs from the specification: % (Nothing was changed. Before you alter the table, read docs/adopting.md, which has a route for any table. After an adoption, every row without published_at is delivered, except dead letters, even if your poller has handled it.)', differences
+        RAISE EXCEPTION 'events.outbox differs from the table that Outbox needs: % (Nothing was changed. Before you alter the table, read https://github.com/outbox/outbox/blob/main/docs/adopting.md to find a route that suits it. After an adoption, every row without published_at is delivered, except dead letters, even if your poller has handled it.)', differences
             USING ERRCODE = 'object_not_in_prerequisite_state',
-                  HINT = 'See docs/adopting.md.';
+                  HINT = 'See https://github.com/outbox/outbox/blob/main/docs/adopting.md';
     END IF;
 END
 $adopt$;
@@ -1005,7 +1005,8 @@ CREATE TABLE events.outbox_action (
 CREATE INDEX outbox_action_events_idx
 ON events.outbox_action USING gin (outbox_ids);
 
--- Copies of dead letters that operators have discarded. "Putting an event back" in docs/operations.md shows how to restore one.
+-- Copies of dead letters that operators have discarded.
+-- https://github.com/outbox/outbox/blob/main/docs/recovery.md#putting-an-event-back shows how to restore one.
 CREATE TABLE events.outbox_discarded (
     id       BIGINT NOT NULL,
     event    JSONB NOT NULL,
@@ -1356,7 +1357,8 @@ $$;
 -- A skipped dead letter becomes published: the unnamed group has discarded it.
 --
 -- The statistics often say that these tables are empty. The settings and the ORDER BY force the
--- indexes all the same, as db/queries/events/poller_fetch.sql explains.
+-- indexes all the same, as
+-- https://github.com/outbox/outbox/blob/main/db/queries/events/poller_fetch.sql explains.
 CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
