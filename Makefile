@@ -9,7 +9,7 @@ SEEDS     ?= new
 AT_ONCE   ?= 3
 HISTORIES ?= 500
 STRESS    ?= 5m
-FUZZ      ?= 500000x
+FUZZ      ?= 30s
 # Only the command line changes these, so that the environment cannot narrow a run of CI, or tag a
 # release.
 PACKAGES = ./...
@@ -128,7 +128,7 @@ test/deploys: FOR = 0
 test/deploys: bin/testreport ## play random histories of deploys against a model (HISTORIES=500 SEED=7 FOR=1m)
 	$(REPORT) -tier histories -in ./internal/testrig/deploys $(GO_TEST) -timeout 0 -args -seed $(or $(SEED),0) -histories $(HISTORIES) -for $(FOR)
 
-fuzz: ## fuzz each of our parsers, for a number of inputs or a time (FUZZ=500000x, or 30s)
+fuzz: ## fuzz our parsers, one target after the other (FUZZ=30s)
 	tools/fuzz.sh $(FUZZ)
 
 ## Benchmarks

@@ -6,7 +6,7 @@ FAULT     ?= 2s
 SEEDS     ?= 1-3
 HISTORIES ?= 100
 STRESS    ?= 30s
-FUZZ      ?= 20000x
+FUZZ      ?= 3s
 
 # The versions that docs/limits.md lists, apart from those of .ci/run.
 NEWEST_GO ?= go1.27.3
@@ -113,4 +113,6 @@ full/install:
 full/platforms:
 	tools/build-platforms.sh
 
-full/fuzz: fuzz
+# Go 1.26 can report the end of the time as a failure: "context deadline exceeded".
+full/fuzz:
+	GOTOOLCHAIN=$(NEWEST_GO) tools/fuzz.sh $(FUZZ)

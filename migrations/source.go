@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // source is an embedded goose file, parsed so that it can be exported for other tools.
@@ -38,7 +36,7 @@ func readSources(from, to int) ([]source, error) {
 		if err != nil {
 			return nil, err
 		}
-		text = withURLs(withoutParameters(text))
+		text = withoutParameters(text)
 		if step.Version == adoptionVersion {
 			text = withRefusalAdvice(text)
 		}
@@ -56,19 +54,6 @@ func readSources(from, to int) ([]source, error) {
 		})
 	}
 	return list, nil
-}
-
-// These match the two comments of released migrations that name a file. Neither is in a function's
-// body, which must not change.
-var (
-	pageInComment  = regexp.MustCompile(`(?m)^(-- .*) "Putting an event back" in \S+`)
-	queryInComment = regexp.MustCompile(`(?m)^(-- .*) (db/queries/)`)
-)
-
-// withURLs replaces the paths in a migration's comments, for a reader without the repository.
-func withURLs(text string) string {
-	text = pageInComment.ReplaceAllString(text, "$1\n-- "+manual.URL+"recovery.md#putting-an-event-back")
-	return queryInComment.ReplaceAllString(text, "$1\n-- "+manual.SourceURL+"$2")
 }
 
 // readSQL returns a file with Unix line endings, which Git may have converted on checkout.

@@ -63,7 +63,7 @@ jobs:
       - run: .ci/full ${{ matrix.part }}
         env:
           FAULT: 60s
-          FUZZ: 500000x
+          FUZZ: 30s
           HISTORIES: 500
           KAFKA: 3.9.1 4.4.0
           OUTBOX_PG_VERSION: ${{ matrix.postgresql }}
