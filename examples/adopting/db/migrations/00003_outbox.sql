@@ -1005,8 +1005,7 @@ CREATE TABLE events.outbox_action (
 CREATE INDEX outbox_action_events_idx
 ON events.outbox_action USING gin (outbox_ids);
 
--- Copies of dead letters that operators have discarded.
--- https://github.com/outbox/outbox/blob/main/docs/recovery.md#putting-an-event-back shows how to restore one.
+-- Copies of dead letters that operators have discarded. "Putting an event back" in docs/operations.md shows how to restore one.
 CREATE TABLE events.outbox_discarded (
     id       BIGINT NOT NULL,
     event    JSONB NOT NULL,
@@ -1357,8 +1356,7 @@ $$;
 -- A skipped dead letter becomes published: the unnamed group has discarded it.
 --
 -- The statistics often say that these tables are empty. The settings and the ORDER BY force the
--- indexes all the same, as
--- https://github.com/outbox/outbox/blob/main/db/queries/events/poller_fetch.sql explains.
+-- indexes all the same, as db/queries/events/poller_fetch.sql explains.
 CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
