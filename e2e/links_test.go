@@ -22,6 +22,11 @@ var (
 	// pageMention finds a page in a message, a comment or an alert. A heading can stand before it, in
 	// quotes, or follow it as an anchor.
 	pageMention = regexp.MustCompile(`(?:"([A-Z][\w ]+)\\?" in)?[\s"(](?:\.\./)*(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	// fileURL finds the URL of one of our files, also where Go code joins it from two parts.
+	fileURL = regexp.MustCompile(`(?:outbox/outbox/(?:blob|tree)/main/|(manual)\.URL ?\+ ?["\x60])([\w./-]*\w)(?:#([\w-]+))?`)
+	// productFile matches the files whose text reaches users who have no clone.
+	productFile = regexp.MustCompile(`\.(go|html)$|^deploy/|^db/roles\.sql$`)
+	toolFile    = regexp.MustCompile(`_test\.go$|^(bench|tools|examples|internal/testrig)/`)
 )
 
 // TestDocumentedLinks follows the links between pages, and those from the product to the pages.
@@ -54,12 +59,8 @@ func TestDocumentedLinks(t *testing.T) {
 				return err
 			}
 			for line := range strings.Lines(string(text)) {
-				if !strings.Contains(line, "docs/") { // much faster than the expression
-					continue
-				}
-				for _, mention := range pageMention.FindAllStringSubmatch(line, -1) {
-					followLink(t, file, mention[2], anchorOf(mention[1])+mention[3])
-					mentions++
+				if strings.Contains(line, ".md") || strings.Contains(line, "/main/") { // much faster than the expressions
+					mentions += followMentions(t, file, line)
 				}
 			}
 		}
@@ -68,6 +69,28 @@ func TestDocumentedLinks(t *testing.T) {
 	if err != nil || links < 100 || mentions < 50 {
 		t.Errorf("found %d links and %d mentions: %v", links, mentions, err)
 	}
+}
+
+// followMentions follows the pages that a line of code names, and returns their number.
+func followMentions(t *testing.T, file, line string) int {
+	t.Helper()
+	urls := fileURL.FindAllStringSubmatch(line, -1)
+	for _, url := range urls {
+		target := url[2]
+		if url[1] != "" {
+			target = "docs/" + target
+		}
+		followLink(t, file, target, url[3])
+	}
+	paths := pageMention.FindAllStringSubmatch(line, -1)
+	for _, mention := range paths {
+		followLink(t, file, mention[2], anchorOf(mention[1])+mention[3])
+		before, _, _ := strings.Cut(line, mention[2])
+		if productFile.MatchString(file) && !toolFile.MatchString(file) && !strings.Contains(before, "// ") {
+			t.Errorf("%s names %s, want its URL: users have no clone", file, mention[2])
+		}
+	}
+	return len(urls) + len(paths)
 }
 
 // TestDocumentedIndex fails for a page that is more than two links away from the README.
@@ -91,6 +114,7 @@ func TestDocumentedIndex(t *testing.T) {
 var releasedLinks = map[string][]string{
 	"ARCHITECTURE.md":                       {"the-fetch-loop"},
 	"README.md":                             {"use-it-in-go"},
+	"SECURITY.md":                           {"what-a-log-can-contain"},
 	"bench/README.md":                       nil,
 	"db/queries/events/admin_events.sql":    nil,
 	"db/queries/events/poller_fetch.sql":    nil,
@@ -106,23 +130,25 @@ var releasedLinks = map[string][]string{
 	"db/schema/17_privileges.sql":           nil,
 	"deploy/Dockerfile":                     nil,
 	"deploy/README.md":                      nil,
-	"docs/adopting.md":                      nil,
+	"docs/README.md":                        nil,
+	"docs/adopting.md":                      {"forward-the-events"},
 	"docs/brokers.md":                       nil,
 	"docs/catalogue.md":                     nil,
 	"docs/configuration.md":                 nil,
 	"docs/connections.md":                   nil,
-	"docs/console.md":                       nil,
+	"docs/console.md":                       {"find-the-event"},
 	"docs/consumers.md":                     nil,
 	"docs/exactly-once.md":                  nil,
-	"docs/failures.md":                      nil,
+	"docs/failures.md":                      {"ambiguous-failures"},
 	"docs/glossary.md":                      nil,
 	"docs/groups.md":                        {"naming-a-running-program"},
 	"docs/guarantees.md":                    nil,
-	"docs/limits.md":                        {"memory"},
+	"docs/limits.md":                        {"memory", "sending-and-receiving"},
 	"docs/logs.md":                          nil,
-	"docs/neon.md":                          nil,
+	"docs/neon.md":                          {"branches", "protecting-copies-with-roles"},
 	"docs/operations.md": {
 		"a-group-is-down",
+		"a-handler-hangs",
 		"a-receiver-refuses-everything",
 		"a-subscriber-is-behind",
 		"a-subscriber-is-missing",
@@ -145,11 +171,11 @@ var releasedLinks = map[string][]string{
 	"docs/recipes/http-server.md": nil,
 	"docs/recipes/orms.md":        nil,
 	"docs/recipes/tenants.md":     nil,
-	"docs/recovery.md":            {"an-unfinished-restore", "locked-table"},
-	"docs/retention.md":           {"erase-a-customer"},
-	"docs/roles.md":               {"erasing"},
-	"docs/schema.md":              {"another-migration-tool"},
-	"docs/testing.md":             nil,
+	"docs/recovery.md":            {"an-unfinished-restore", "locked-table", "putting-an-event-back"},
+	"docs/retention.md":           {"delete-old-events", "erase-a-customer"},
+	"docs/roles.md":               {"audit", "erasing", "operator", "viewer", "worker"},
+	"docs/schema.md":              {"a-file-per-step", "another-migration-tool"},
+	"docs/testing.md":             {"suites-that-share-a-database"},
 	"docs/unnamed-group.md":       {"naming-a-running-program"},
 	"examples/README.md":          nil,
 	"examples/shop":               nil,
