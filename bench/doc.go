@@ -128,7 +128,7 @@
 // # Costs
 //
 // The server's cost of inserting an event, and of marking it as published: bytes of WAL (log-B) and
-// microseconds of CPU time. The floor of Costs/all is the specification's table. The floor of the
+// microseconds of CPU time. The floor of Costs/all is a basic outbox table. The floor of the
 // others is the outbox's table without the named index, trigger or foreign key. The role must be a
 // superuser.
 //

@@ -93,7 +93,7 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.do("resend", "sending 1 event again")
 			analytics.gets(t, "2 1")
 		},
-		"Events wait for a new release": func(t *testing.T, w *walkthrough) {
+		"Events wait for a new version": func(t *testing.T, w *walkthrough) {
 			worker := startWorker(t, w.db, "--group", "billing", "--sink", "analytics=discard")
 			canary := startWorker(t, w.db, "--group", "billing", "--sink", "canary=discard")
 			canary.stop()

@@ -289,7 +289,7 @@ type LockFailedRow struct {
 
 // The actions that operators take on events: retry, discard, resend and pass (stop retrying).
 // Package admin runs these queries. To avoid deadlocks they lock in the same order as workers:
-// events, then owed rows, then marks, each in key order.
+// events, then owed rows, then flags, each in key order.
 //
 //	delivery     An event and a subscriber, passed as the parallel arrays `ids` and `subscribers`.
 //	aggregate    The entity that an event is about. Its events are delivered in id order.
@@ -299,7 +299,7 @@ type LockFailedRow struct {
 //	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
 //	             row. It applies to the whole unnamed group.
 //	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
-//	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	             subscriber has handled the event, skipped it, or been given an owed row for it.
 //	since        A subscriber's start time. Events with an earlier published_at count as done.
 //	missing      A subscriber is missing if its group last started without it.
@@ -731,7 +731,7 @@ type PassWaitingOwedParams struct {
 	Unmarked   bool
 }
 
-// Like PassWaitingEvent, with an owed row and a mark. An existing owed row only gets an error, for
+// Like PassWaitingEvent, with an owed row and a flag. An existing owed row only gets an error, for
 // PassOwed to finish. If `unmarked` is no longer true, a worker was faster, and nothing changes.
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) PassWaitingOwed(ctx context.Context, arg PassWaitingOwedParams) (int64, error) {

@@ -54,9 +54,9 @@ type EndPollersAttemptsRow struct {
 //	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
 //	             row. It applies to the whole unnamed group.
-//	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	             subscriber has handled the event, skipped it, or been given an owed row for it.
-//	block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+//	block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
 //	withheld     The ids of the adopted dead letters that a subscriber of a named group has
 //	             skipped.
 //	unclaimed    An event that no subscriber wanted. It is a dead letter of the subscriber ''.
@@ -217,7 +217,7 @@ type PassDeadLettersParams struct {
 // periods: the ids that arrived while the worker was a standby. See worker_periods.sql.
 // dead: the candidates. A dead letter is adopted if it dates from the time of the service's poller,
 // or if the unnamed group has no subscriber other than that poller.
-// marked: sets the marks of the skipped events.
+// marked: sets the flags of the skipped events.
 func (q *Queries) PassDeadLetters(ctx context.Context, arg PassDeadLettersParams) error {
 	_, err := q.db.Exec(ctx, PassDeadLetters,
 		arg.Subscriber,

@@ -272,9 +272,9 @@ type KnownSubscribersRow struct {
 //	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	live        An owed row is live unless it is a dead letter (next_retry_at = 'infinity').
 //	onward row  An owed row that also requests all later events of its aggregate.
-//	mark        A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	flag        A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	            subscriber has handled the event, skipped it, or been given an owed row for it.
-//	block       The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+//	block       The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
 //
 // The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
 // right index. The legend in poller_fetch.sql explains them.
@@ -339,7 +339,7 @@ type MarksInBlocksRow struct {
 	Bits  pgtype.Bits
 }
 
-// Returns the marks of all subscribers in the given blocks.
+// Returns the flags of all subscribers in the given blocks.
 // Index: outbox_mark_pkey.
 func (q *Queries) MarksInBlocks(ctx context.Context, blocks []int64) ([]MarksInBlocksRow, error) {
 	rows, err := q.db.Query(ctx, MarksInBlocks, blocks)

@@ -34,7 +34,7 @@ DELETE FROM events.outbox_subscriber s
 WHERE s.name = $1::text
 `
 
-// Deletes a subscriber with its owed rows and receipts. A foreign key deletes its marks.
+// Deletes a subscriber with its owed rows and receipts. A foreign key deletes its flags.
 func (q *Queries) ForgetSubscriber(ctx context.Context, name string) error {
 	_, err := q.db.Exec(ctx, ForgetSubscriber, name)
 	return err
@@ -216,7 +216,7 @@ type RenameSubscriberParams struct {
 	Name    string
 }
 
-// Renames a subscriber, also in its owed rows and receipts. A foreign key updates its marks. The
+// Renames a subscriber, also in its owed rows and receipts. A foreign key updates its flags. The
 // new name must be unused, so run ForgetSubscriber for it first.
 func (q *Queries) RenameSubscriber(ctx context.Context, arg RenameSubscriberParams) error {
 	_, err := q.db.Exec(ctx, RenameSubscriber, arg.NewName, arg.Name)
@@ -282,7 +282,7 @@ type SubscriberStatesRow struct {
 //	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	onward row   An owed row that also requests all later events of its aggregate.
 //	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
-//	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	             subscriber has handled the event, skipped it, or been given an owed row for it.
 //	receipt      The record that a transactional handler has committed its work for an event.
 //

@@ -208,7 +208,7 @@ type SubscriptionsAccessRow struct {
 
 // Reads the evidence from which admin/internal/delivery decides whether an event was delivered.
 //
-// A subscriber's mark (its bit in events.outbox_mark) does not say whether it handled an event or
+// A subscriber's flag (its bit in events.outbox_mark) does not say whether it handled an event or
 // skipped it. So a trigger adds a row to events.outbox_subscription whenever a subscriber starts,
 // returns, or changes its types or name. That history shows which types the subscriber wanted when
 // it read the event. db/schema/14_subscription_history.sql defines the table.

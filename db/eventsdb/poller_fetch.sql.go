@@ -1218,7 +1218,7 @@ CROSS JOIN LATERAL (
             ROWS UNBOUNDED PRECEDING
         ) - pg_column_size(undelivered.payload) AS bytes_before
     FROM (
-        -- undelivered: the scanned events that have no mark, or are owed.
+        -- undelivered: the scanned events that have no flag, or are owed.
         SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at, marked, owed_state_and_count
         FROM (
             -- scanned: the aggregate's next events, whether delivered or not.
@@ -1487,8 +1487,9 @@ type UnmarkedSpansRow struct {
 //
 //	aggregate   The entity that an event is about. Its events are delivered in id order.
 //	group       The subscribers of one worker program. In the unnamed group, group_name is ''.
-//	mark        A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	flag        A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	            subscriber has handled the event, skipped it, or been given an owed row for it.
+//	            The subscriber has then marked the event.
 //	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
 //	onward row  An owed row that also requests all later events of its aggregate.
 //	cursor      The id up to which the loop has read.
@@ -1533,7 +1534,7 @@ type UnmarkedSpansRow struct {
 //	(others >> (uuid_hash(aggregate_id) & 63)) & 1
 //	    1 if the event is in another worker's partition, and 0 if it is in one of this worker's.
 //	EXISTS (SELECT FROM events.outbox_bit(subscriber, id))
-//	    True if the subscriber has marked the event. The mark is bit id & 1023 of block id >> 10.
+//	    True if the subscriber has marked the event. The flag is bit id & 1023 of block id >> 10.
 //	EXISTS (SELECT FROM events.outbox_blockers(subscriber, named, aggregate..., id))
 //	    True if an event of the aggregate, up to that id, is owed or in retry.
 //	9223372036854775807

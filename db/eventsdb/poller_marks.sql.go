@@ -64,7 +64,7 @@ type NextToStampParams struct {
 }
 
 // Returns the next block in which Stamp may find work, or no row. It finds the first unpublished
-// event at or after from_id that is not a dead letter, and from there the first block with marks.
+// event at or after from_id that is not a dead letter, and from there the first block with flags.
 // If page_size events in a row are dead letters, it starts from the last of them. The subscribers
 // that count are the same as in Stamp.
 // Indexes: outbox_unpublished_idx, outbox_mark_pkey.
@@ -148,23 +148,23 @@ type SettleRow struct {
 //
 //	group     The subscribers of one worker program. In the unnamed group, group_name is ''.
 //	owed row  A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	mark      A subscriber's bit for an event, in events.outbox_mark. It is set once the subscriber
+//	flag      A subscriber's bit for an event, in events.outbox_mark. It is set once the subscriber
 //	          has handled the event, skipped it, or been given an owed row for it.
-//	block     The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+//	block     The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
 //	missing   A subscriber is missing if its group last started without it.
 //	stamp     To set an event's published_at once its subscribers have marked it.
 //
 // A (SELECT set_config(...)) IS NOT NULL condition is always true. It changes a setting for the
 // transaction without another round trip. Unless `durable` is set, the commit does not wait for
 // fsync.
-// Writes a batch of delivery outcomes as marks and owed rows, and returns the owed rows that it
+// Writes a batch of delivery outcomes as flags and owed rows, and returns the owed rows that it
 // wrote. If the stored events may differ from those that were fetched, as after a failover, it
 // writes nothing and returns one row in which `recognised` is false.
 // db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
 // explains `subscriber` and `registration`.
 //
-// With an incremental sort, the function would get the order of its marks from the index of the
-// subscribers, and would compare every mark with every subscriber. Without marks, the setting stays
+// With an incremental sort, the function would get the order of its flags from the index of the
+// subscribers, and would compare every flag with every subscriber. Without flags, the setting stays
 // as it is, because a lone subscriber's hook shares the transaction.
 func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, error) {
 	rows, err := q.db.Query(ctx, Settle,
@@ -306,7 +306,7 @@ type StampParams struct {
 //	skip_locked  Whether to skip locked events instead of waiting for them.
 //
 // Index: outbox_unpublished_idx.
-// required: the subscribers whose marks count. For the unnamed group, these are its own subscribers
+// required: the subscribers whose flags count. For the unnamed group, these are its own subscribers
 // that are not missing. For a named group, they are the subscribers of all groups. A named group
 // gets no rows, and so stamps nothing, if the unnamed group has a subscriber or if stamping is
 // reserved for another worker's hook.

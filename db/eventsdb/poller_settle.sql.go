@@ -269,7 +269,7 @@ type MarkDeadBatchParams struct {
 }
 
 // Turns events into dead letters, which are not retried. retry_count becomes at least 10, because
-// the specification (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
+// the classic design (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
 // LEAST prevents an integer overflow. Returns the ids of the events that it has changed.
 func (q *Queries) MarkDeadBatch(ctx context.Context, arg MarkDeadBatchParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, MarkDeadBatch, arg.Ids, arg.RetryCounts, arg.LastErrors)

@@ -15,8 +15,8 @@ WHERE published_at IS NOT NULL
     AND published_at < NOW() - $1::bigint * interval '1 microsecond'
 `
 
-// Deletes the events that were published more than retention_us microseconds ago. The
-// specification's retention is 30 days. Dead letters and pending events are never deleted.
+// Deletes the events that were published more than retention_us microseconds ago. The classic
+// design's retention is 30 days. Dead letters and pending events are never deleted.
 func (q *Queries) ArchiveOldOutboxEvents(ctx context.Context, retentionUs int64) (int64, error) {
 	result, err := q.db.Exec(ctx, ArchiveOldOutboxEvents, retentionUs)
 	if err != nil {
@@ -35,10 +35,10 @@ ORDER BY id ASC
 LIMIT $1::bigint
 `
 
-// The queries of the "specification": the basic outbox design with which events.outbox stays
-// compatible (docs/adopting.md). They have the same names as in that design. The worker itself
-// uses the queries in poller_*.sql.
-// Returns the oldest events that are pending or due for a retry. The specification's default batch
+// The queries of the classic outbox design, with which events.outbox stays compatible
+// (docs/adopting.md). They have the same names as in that design. The worker itself uses the
+// queries in poller_*.sql.
+// Returns the oldest events that are pending or due for a retry. The classic design's default batch
 // size is 50.
 // Index: outbox_unpublished_idx.
 func (q *Queries) FetchUnpublishedBatch(ctx context.Context, batchSize int64) ([]Outbox, error) {

@@ -669,7 +669,7 @@ type ScanUnmarkedRow struct {
 // The limits and `(SELECT array)` also keep the estimated cost below the threshold for JIT.
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_dead_idx, and those of events.outbox_scan.
 // walk: one row for each block with events. `span` has the block's ids to read, if some subscriber
-// lacks a mark there. Finding a block costs as much as 32 rows, and reading it 128 more.
+// lacks a flag there. Finding a block costs as much as 32 rows, and reading it 128 more.
 // unpublished: without a subscriber, the function returns all such events except dead letters.
 // present: the events of each block. Those in `bits` concern all subscribers. The early ones were
 // published before the start time of some.

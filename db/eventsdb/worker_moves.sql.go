@@ -22,7 +22,7 @@ type AddFormerNameParams struct {
 	Name       string
 }
 
-// Remembers a subscriber's name before a rename, so that a release with that name can take it back.
+// Remembers a subscriber's name before a rename, so that a program with that name can take it back.
 func (q *Queries) AddFormerName(ctx context.Context, arg AddFormerNameParams) error {
 	_, err := q.db.Exec(ctx, AddFormerName, arg.FormerName, arg.Name)
 	return err
@@ -123,7 +123,7 @@ type MarkEventsParams struct {
 	Finished   []int64
 }
 
-// Sets a subscriber's marks for `ids`, and deletes its owed rows and receipts for `finished`. An
+// Sets a subscriber's flags for `ids`, and deletes its owed rows and receipts for `finished`. An
 // event with such a receipt stops being unclaimed, or a later claim would repeat it.
 // Indexes: outbox_owed_pkey, outbox_receipt_pkey, outbox_mark_pkey.
 func (q *Queries) MarkEvents(ctx context.Context, arg MarkEventsParams) error {

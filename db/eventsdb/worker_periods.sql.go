@@ -229,8 +229,9 @@ type PeriodsOfGroupRow struct {
 }
 
 // Keeps a deploy from losing events. The working replicas skip the types that only a standby
-// subscribes to, and those that their release has dropped. A "period" in events.outbox_period
-// records that, and a worker with those types delivers the skipped events when it takes over.
+// subscribes to, and those that their version of the program has dropped. A "period" in
+// events.outbox_period records that, and a worker with those types delivers the skipped events when
+// it takes over.
 //
 // A subscriber's periods are numbered, and each lasts until the next one begins. An event belongs
 // to the last period at whose start it was unread. The main columns are:

@@ -46,7 +46,7 @@ type AddSubscriberParams struct {
 	Since     pgtype.Timestamptz
 }
 
-// Inserts a subscriber as missing, so that it can be given marks before it starts reading.
+// Inserts a subscriber as missing, so that it can be given flags before it starts reading.
 // SaveSubscriber then activates it.
 func (q *Queries) AddSubscriber(ctx context.Context, arg AddSubscriberParams) error {
 	_, err := q.db.Exec(ctx, AddSubscriber,
@@ -119,7 +119,7 @@ type AssignFailuresParams struct {
 // Index: outbox_pkey.
 // failed: locks the failed events that one of the subscribers wants.
 // owed: copies each failure to the subscribers that want the event and have not marked it.
-// marked: sets the marks for the new owed rows.
+// marked: sets the flags for the new owed rows.
 func (q *Queries) AssignFailures(ctx context.Context, arg AssignFailuresParams) error {
 	_, err := q.db.Exec(ctx, AssignFailures, arg.Ids, arg.WantedTypes, arg.Wanting)
 	return err
@@ -351,9 +351,9 @@ SELECT pg_advisory_xact_lock($1::int, 0)
 //	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
 //	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
 //	             row. It applies to the whole unnamed group.
-//	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
 //	             subscriber has handled the event, skipped it, or been given an owed row for it.
-//	block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+//	block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
 //	checkpoint   The ids at which a subscriber may still have unprocessed events. The multirange
 //	             '{(,)}' contains all ids, and means that there is no checkpoint.
 //	walk         A backfill scan that precedes delivery to a subscriber that asks for earlier
@@ -714,7 +714,8 @@ type SaveLineageParams struct {
 	Name        string
 }
 
-// Stores what later releases must know. db/schema/06_subscribers.sql explains the columns.
+// Stores what later versions of the program must know. db/schema/06_subscribers.sql explains the
+// columns.
 func (q *Queries) SaveLineage(ctx context.Context, arg SaveLineageParams) error {
 	_, err := q.db.Exec(ctx, SaveLineage,
 		arg.KnownTypes,
@@ -967,7 +968,7 @@ type WalkRow struct {
 // stores its position in `walked`. A partial walk, for a subscriber that has only dropped types,
 // reads just the events that may be unmarked, and resumes at after_id. A partial walk must not set
 // `walked`: a worker of an older Outbox version would finish it as a full walk, and then assume
-// that all marks have been written.
+// that all flags have been written.
 //
 // The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
 // last_id is the highest id in the table. No row is returned if another replica is running the
@@ -977,7 +978,8 @@ type WalkRow struct {
 // slice: the next page of events. Only one branch of the UNION ALL runs.
 // undelivered: the unmarked events that the normal fetch would not deliver.
 // owed: makes the wanted ones due now, and the others dead letters.
-// marked: marks those events and, in a named group, the events published before `since`.
+// marked: sets the flags of those events and, in a named group, of the events published before
+// `since`.
 func (q *Queries) Walk(ctx context.Context, arg WalkParams) (WalkRow, error) {
 	row := q.db.QueryRow(ctx, Walk,
 		arg.Patterns,
