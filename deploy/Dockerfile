@@ -5,7 +5,8 @@ FROM --platform=$BUILDPLATFORM golang:1.26-alpine AS build
 WORKDIR /src
 # The modules first: they change less often than the source, and are a layer of their own.
 COPY cmd/outbox/go.mod cmd/outbox/go.sum ./
-RUN go mod download
+# A release also requires our own modules, which come from the context instead.
+RUN sed -i '/outbox\/outbox[^ ]* v/d' go.mod && go mod download
 COPY . .
 ARG TARGETOS
 ARG TARGETARCH
