@@ -60,7 +60,8 @@ func withRefusalAdvice(text string) string {
 // and the driver add.
 type differentTableError struct{ pg *pgconn.PgError }
 
-// rewordRefusal replaces the migration's references to "the specification", which users do not know.
+// rewordRefusal replaces the migration's references to "the specification", which users do not
+// know.
 var rewordRefusal = strings.NewReplacer(
 	"events.outbox exists and differs from the specification", ErrDifferentTable.Error(),
 	"is not in the specification", "is unknown to Outbox")

@@ -63,8 +63,8 @@ func Tracer(ctx context.Context) trace.Tracer {
 	return NewTracer(otel.GetTracerProvider())
 }
 
-// Fail sets an error on span. It sanitises text, because invalid UTF-8 would make an exporter reject
-// a whole batch of spans.
+// Fail sets an error on span. It sanitises text, because invalid UTF-8 would make an exporter
+// reject a whole batch of spans.
 func Fail(span trace.Span, errorType, text string) {
 	if !span.IsRecording() {
 		return
