@@ -41,6 +41,7 @@ GRANT EXECUTE ON FUNCTION events.outbox_envelope,
     TO outbox_publisher;
 
 -- WORKER
+-- Transactional handlers, the archive and the audit need further grants: see the page above.
 GRANT USAGE ON SCHEMA events TO outbox_worker;
 GRANT SELECT, UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox
     TO outbox_worker;

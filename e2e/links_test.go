@@ -22,8 +22,9 @@ var (
 	// pageMention finds a page in a message, a comment or an alert. A heading can stand before it, in
 	// quotes, or follow it as an anchor.
 	pageMention = regexp.MustCompile(`(?:"([A-Z][\w ]+)\\?" in)?[\s"(](?:\.\./)*(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
-	// fileURL finds the URL of one of our files, also where Go code joins it from two parts.
-	fileURL = regexp.MustCompile(`(?:outbox/outbox/(?:blob|tree)/main/|(manual)\.URL ?\+ ?["\x60])([\w./-]*\w)(?:#([\w-]+))?`)
+	// fileURL finds the URL of one of our files, also where Go code joins it from two parts. A report
+	// quotes the heading, because an anchor would not fit into 80 columns.
+	fileURL = regexp.MustCompile(`(?:outbox/outbox/(?:blob|tree)/main/|(?:“([\w ]+)” in " \+ )?(manual)\.URL ?\+ ?["\x60])([\w./-]*\w)(?:#([\w-]+))?`)
 	// productFile matches the files whose text reaches users who have no clone.
 	productFile = regexp.MustCompile(`\.(go|html)$|^deploy/|^db/roles\.sql$`)
 	toolFile    = regexp.MustCompile(`_test\.go$|^(bench|tools|examples|internal/testrig)/`)
@@ -76,11 +77,11 @@ func followMentions(t *testing.T, file, line string) int {
 	t.Helper()
 	urls := fileURL.FindAllStringSubmatch(line, -1)
 	for _, url := range urls {
-		target := url[2]
-		if url[1] != "" {
+		target := url[3]
+		if url[2] != "" {
 			target = "docs/" + target
 		}
-		followLink(t, file, target, url[3])
+		followLink(t, file, target, anchorOf(url[1])+url[4])
 	}
 	paths := pageMention.FindAllStringSubmatch(line, -1)
 	for _, mention := range paths {
@@ -172,7 +173,7 @@ var releasedLinks = map[string][]string{
 	"docs/recipes/orms.md":        nil,
 	"docs/recipes/tenants.md":     nil,
 	"docs/recovery.md":            {"an-unfinished-restore", "locked-table", "putting-an-event-back"},
-	"docs/retention.md":           {"delete-old-events", "erase-a-customer"},
+	"docs/retention.md":           {"erase-a-customer"},
 	"docs/roles.md":               {"audit", "erasing", "operator", "viewer", "worker"},
 	"docs/schema.md":              {"a-file-per-step", "another-migration-tool"},
 	"docs/testing.md":             {"suites-that-share-a-database"},

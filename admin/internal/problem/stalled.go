@@ -59,7 +59,7 @@ func (f *Facts) stallProblems() (problems []Problem) {
 			Title:  f.Unstamped.Backlog().Of("event") + " not marked as published",
 			Filter: states.Filter{State: states.Pending},
 			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". " +
-				"No worker reports a cause: see their logs, and " + manual.URL + "operations.md#cannot-mark for the usual causes.",
+				"No worker reports a cause: see their logs, and “Cannot mark” in " + manual.URL + "operations.md for the usual causes.",
 		})
 	}
 	return problems
@@ -152,7 +152,7 @@ func restartRemedies(worker Worker) []Remedy {
 }
 
 const crashNote = " If it keeps crashing, see " +
-	manual.URL + "operations.md#the-service-crashes-at-each-start for what to do."
+	"“The service crashes at each start” in " + manual.URL + "operations.md for what to do."
 
 // downProblem reports a group that has no active worker. It deliberately suggests no command that
 // starts one, because the wrong program would consume the group's events.
@@ -304,10 +304,10 @@ func (f *Facts) lagProblem(s *Subscriber) Problem {
 	}
 	if late.Stuck {
 		text += "No call of the handler has ended in the last minute. If it hangs again after a restart, see " +
-			manual.URL + "operations.md#a-handler-hangs for what to do."
+			"“A handler hangs” in " + manual.URL + "operations.md for what to do."
 		return f.subscriberProblem(s, KindStuck, "is stuck", text, restartRemedies(*late.Worker)...)
 	}
-	text += "The handler may be slow: see " + manual.URL + "operations.md#backlog-grows for what to do."
+	text += "The handler may be slow: see “Backlog grows” in " + manual.URL + "operations.md for what to do."
 	return f.subscriberProblem(s, KindSlow, "is behind", text)
 }
 

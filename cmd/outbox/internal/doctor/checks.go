@@ -305,7 +305,7 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 	}
 	missing, err := preflight.MissingGrants(ctx, e.q, sequence.Name, preflight.Needs{})
 	if err != nil || len(missing) == 0 {
-		return fmt.Sprintf("role %s has all privileges that a worker needs", e.server.Role), err
+		return fmt.Sprintf("role %s has the privileges that a worker needs to start", e.server.Role), err
 	}
 
 	// Ignore the error: the role may also lack the privileges to list the workers.
@@ -435,7 +435,7 @@ func (e *Examination) checkRetention(ctx context.Context) (string, error) {
 		e.add("retention", ResultNote, "outbox archive --dry-run --older-than "+retention,
 			"the table keeps events from %.0f days ago, and grows unless an archive runs (%s explains how). "+
 				"If your retention is longer than %s, pass --retention. To count the events that can be deleted:",
-			days, manual.URL+"retention.md#delete-old-events", retention)
+			days, manual.URL+"retention.md", retention)
 	}
 	return "the oldest events have not outlived the retention", nil
 }

@@ -19,7 +19,7 @@ func NewAuditCommand(app *cli.App) *cobra.Command {
 	create := &cobra.Command{
 		Use:   "create",
 		Short: "Create the table audit.events, if it is missing",
-		Long: "Create the table audit.events, if it is missing. " +
+		Long: "Create the table audit.events, if it is missing.\n\n" +
 			"For the privileges that a worker needs on it, see " + manual.URL + "roles.md#audit",
 		Example: "  outbox audit create",
 	}
@@ -27,7 +27,7 @@ func NewAuditCommand(app *cli.App) *cobra.Command {
 	sql := &cobra.Command{
 		Use:     "sql",
 		Short:   "Print the SQL of audit.events, for another migration tool",
-		Long:    "Print the SQL of audit.events, for another migration tool. For goose, see " + manual.URL + "retention.md",
+		Long:    "Print the SQL of audit.events, for another migration tool.\n\nFor goose, see " + manual.URL + "retention.md",
 		Example: "  outbox audit sql > db/migrations/0043_audit.sql",
 		Args:    cli.NoArguments,
 		RunE:    func(*cobra.Command, []string) error { return app.Printf("%s", audit.SQL()) },
