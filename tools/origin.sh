@@ -2,6 +2,7 @@
 # Lets a check get the modules as users do. Sourced in the root, it publishes the checkout's files,
 # committed or not, as the branch main of a temporary repository, and changes into a clone of that.
 
+set -euo pipefail
 . tools/modules.sh
 work=$(mktemp -d)
 trap 'chmod -R u+w "$work" && rm -rf "$work"' EXIT
