@@ -15,6 +15,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 )
 
@@ -143,7 +144,7 @@ func (f *File) repair() error {
 		if err := errors.Join(err, tornFile.Sync(), tornFile.Close()); err != nil {
 			return err
 		}
-		if err := f.file.Truncate(f.end.offset); err != nil {
+		if err := f.truncate(f.end.offset); err != nil {
 			return withoutPath(err)
 		}
 	}
@@ -154,6 +155,16 @@ func (f *File) repair() error {
 	}
 	f.repaired = true
 	return nil
+}
+
+// truncate shortens the file. Windows refuses that on a handle that appends, so it takes a second
+// handle there. O_APPEND must stay, because the file has no lock on Windows.
+func (f *File) truncate(size int64) error {
+	err := f.file.Truncate(size)
+	if err == nil || f.checkNotMoved() != nil {
+		return err
+	}
+	return os.Truncate(f.file.Name(), size)
 }
 
 // Append adds one batch, whose lines are produced by write, and syncs the file to disk. If that
@@ -172,7 +183,7 @@ func (f *File) Append(write func(io.Writer) error) error {
 		err = errors.Join(f.file.Sync(), f.checkNotMoved())
 	}
 	if err != nil {
-		truncateErr := f.file.Truncate(start)
+		truncateErr := f.truncate(start)
 		return errors.Join(withoutPath(err), withoutPath(truncateErr))
 	}
 	return nil
@@ -207,7 +218,11 @@ func (f *File) Close() error {
 	if f.created && seekErr == nil && size == 0 && f.checkNotMoved() == nil {
 		err = os.Remove(f.file.Name())
 	}
-	return withoutPath(errors.Join(err, f.file.Close()))
+	closeErr := f.file.Close()
+	if err != nil && runtime.GOOS == "windows" { // It removes no file that is open.
+		err = os.Remove(f.file.Name())
+	}
+	return withoutPath(errors.Join(err, closeErr))
 }
 
 // withoutPath strips the path from a file system error, because the caller already knows it.
