@@ -21,8 +21,9 @@ TOOL = GOWORK=off CGO_ENABLED=0 go tool -modfile=tools/go.mod
 # Only the race detector needs a C compiler.
 export CGO_ENABLED ?= 0
 
-# Tests wait for servers, so at least four run at once. `make lint` vets.
-PARALLEL ?= $(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n < 4 ? 4 : n)))
+# Tests wait for servers and use their connections, so four run at once on any number of cores.
+# `make lint` vets.
+PARALLEL  = 4
 GO_TEST   = -- -vet=off -parallel $(PARALLEL) -timeout 30m $(TEST_FLAGS)
 REPORT    = bin/testreport$(if $(V), -v)
 # Programs that tests build get no race detector. By default, each process with the detector would

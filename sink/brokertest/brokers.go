@@ -76,7 +76,7 @@ func (b *Broker) Behind(t testing.TB) *netcut.Proxy {
 }
 
 // Brokers maps each kind of broker to a function that runs one until the test ends. If the server
-// is not installed, the function skips the test, or fails it in CI.
+// is not installed, the function skips the test, or fails it in .ci/run.
 var Brokers = map[string]func(t testing.TB) *Broker{"kafka": startKafka, "nats": startNATS, "rabbitmq": startRabbitMQ, "redis": startRedis}
 
 // onlyFor leaves a test out if OUTBOX_TEST_BROKER names a different key of [Brokers].

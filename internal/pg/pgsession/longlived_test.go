@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -78,6 +79,7 @@ func TestConfigSettings(t *testing.T) {
 	})
 
 	t.Run("reach the server's side of a TCP connection", func(t *testing.T) {
+		installed.Linux(t, "tcp_user_timeout")
 		t.Parallel()
 		address, err := freeport.Address()
 		if err != nil {

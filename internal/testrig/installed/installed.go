@@ -5,15 +5,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"testing"
 )
 
-// Missing skips the test because a dependency is not installed. If the environment variable CI is
-// set, it fails the test instead.
+// NoSkipsVariable names the environment variable that turns a skip into a failure. .ci/env sets it.
+// The usual CI would not do, because hosted machines set it for everybody's builds.
+const NoSkipsVariable = "OUTBOX_TEST_NO_SKIPS"
+
+// Missing skips the test because a dependency is not installed. If [NoSkipsVariable] is set, it
+// fails the test instead.
 func Missing(t testing.TB, what string) {
 	t.Helper()
 	end := t.Skipf
-	if os.Getenv("CI") != "" {
+	if os.Getenv(NoSkipsVariable) != "" {
 		end = t.Fatalf
 	}
 	end("%s is missing: `make test/install` installs what the tests need", what)
@@ -64,4 +69,12 @@ func Jars(t testing.TB, set string) string {
 	t.Helper()
 	Program(t, "javac")
 	return filepath.Join(File(t, set), "*")
+}
+
+// Linux skips the test on other systems. feature names what they lack.
+func Linux(t testing.TB, feature string) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skipf("it needs Linux, for %s", feature)
+	}
 }

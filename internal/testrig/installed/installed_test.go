@@ -19,18 +19,19 @@ func TestMissing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for ci, want := range map[string]string{"": "skipped", "true": "failed"} {
-		t.Setenv("CI", ci)
+	t.Setenv("CI", "true") // It has no effect.
+	for noSkips, want := range map[string]string{"": "skipped", "true": "failed"} {
+		t.Setenv(NoSkipsVariable, noSkips)
 		program := &ending{TB: t}
 		file := &ending{TB: t}
 		there := &ending{TB: t}
 		Program(program, "no-such-program")
 		File(file, "no-such-file")
 		if program.how != want || file.how != want {
-			t.Errorf("CI=%s: %q without a program, %q without a file, want %q", ci, program.how, file.how, want)
+			t.Errorf("no skips = %q: %q without a program, %q without a file, want %q", noSkips, program.how, file.how, want)
 		}
 		if Program(there, "no-such-program", self) != self || File(there, self) != self || there.how != "" {
-			t.Errorf("CI=%s: %s was not found", ci, self)
+			t.Errorf("no skips = %q: %s was not found", noSkips, self)
 		}
 	}
 }

@@ -6,10 +6,12 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestPgBouncersShareAPort(t *testing.T) {
+	installed.Linux(t, "the balancing of a shared port")
 	t.Parallel()
 	pooler := pgtest.EmptyDatabase(t).PgBouncers(t, 3, "default_pool_size = 1")
 	sessions := map[string]bool{}

@@ -3,7 +3,7 @@
 //
 // Plain `go test` reports a package as "ok" even if a missing program made it skip most tests. Only
 // its verbose output has the skips, so testreport reads that as JSON and leaves out the rest. If
-// the environment variable CI is set, a top-level test that is skipped fails the run.
+// OUTBOX_TEST_NO_SKIPS is set, a top-level test that is skipped fails the run.
 //
 // Usage:
 //
@@ -22,6 +22,7 @@ import (
 	"os/signal"
 	"strings"
 
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
@@ -87,8 +88,8 @@ func run(args []string, interrupts <-chan os.Signal, stdout, stderr io.Writer) e
 		err = errors.Join(err, r.follow(b.command(o), stderr))
 	}
 	close(done)
-	if os.Getenv("CI") != "" && r.skippedWhole > 0 {
-		err = errors.Join(err, errors.New("CI must run every test of its tiers, but one was skipped"))
+	if os.Getenv(installed.NoSkipsVariable) != "" && r.skippedWhole > 0 {
+		err = errors.Join(err, errors.New(installed.NoSkipsVariable+" is set, but a test was skipped"))
 	}
 	r.finish(err == nil)
 	return err

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
 var duration = regexp.MustCompile(`\d+\.\d+s`)
@@ -31,7 +33,8 @@ func inRepository(t *testing.T, files map[string]string) func(args ...string) (s
 			t.Fatal(err)
 		}
 	}
-	t.Setenv("CI", "")
+	t.Setenv("CI", "true") // It has no effect.
+	t.Setenv(installed.NoSkipsVariable, "")
 	t.Setenv("GOWORK", "")
 	t.Setenv("GOFLAGS", strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", "")+" -vet=off")
 
@@ -70,7 +73,7 @@ Skipped tests, by reason:
   no reason given
       example: TestBare
   redis is missing
-      example: TestBrokers/a, TestBrokers/b
+      example: TestBrokers (2 subtests)
 `
 	for _, c := range []struct{ name, flag, want string }{
 		{"twice each", "-count=2", "ok  \texample\tTIME\n" + skips + "4 passed, 0 failed, 3 skipped\n"},
@@ -88,10 +91,10 @@ Skipped tests, by reason:
 		}
 	}
 
-	t.Setenv("CI", "true")
+	t.Setenv(installed.NoSkipsVariable, "1")
 	for flag, want := range map[string]int{"-run=Bare": 1, "-run=Brokers": 0} {
 		if got, code := test(flag); code != want {
-			t.Errorf("in CI, %s: exit code %d, want %d\n%s", flag, code, want, got)
+			t.Errorf("without skips, %s: exit code %d, want %d\n%s", flag, code, want, got)
 		}
 	}
 }
@@ -132,6 +135,7 @@ func TestFailureOutsideOfATest(t *testing.T) {
 		"panic":    {`func TestA(t *testing.T) { go panic("boom"); select {} }`, "-run=.", "panic: boom", 1},
 		"timeout":  {`func TestA(t *testing.T) { select {} }`, "-timeout=10ms", "test timed out", 1},
 		"TestMain": {`func TestA(*testing.T) {}; func TestMain(m *testing.M) { m.Run(); panic("a leak") }`, "-run=.", "a leak", 1},
+		"limit":    {`func TestA(t *testing.T) { t.Fatal("(SQLSTATE 53300)") }`, "-run=.", "-p 1 -parallel 2", 1},
 		"usage":    {`func TestA(*testing.T) {}`, "-count=many", `invalid value "many"`, 2},
 	} {
 		t.Run(name, func(t *testing.T) {

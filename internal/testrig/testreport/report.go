@@ -104,6 +104,9 @@ func (r *report) handle(e event) {
 		delete(r.running, e.Package)
 	case e.Action == "fail":
 		fmt.Fprint(r.out, t)
+		if strings.Contains(t.String(), "SQLSTATE 53300") {
+			fmt.Fprintln(r.out, "The server has run out of connections. Add TEST_FLAGS='-p 1 -parallel 2' to make.")
+		}
 		r.failed = append(r.failed, shortName(e.Package))
 		delete(r.running, e.Package)
 	}
@@ -146,12 +149,30 @@ func (r *report) printSkips() (n int) {
 	for _, reason := range slices.Sorted(maps.Keys(r.skipped)) {
 		fmt.Fprintf(r.out, "  %s\n", reason)
 		for _, pkg := range slices.Sorted(maps.Keys(r.skipped[reason])) {
-			tests := slices.Sorted(slices.Values(r.skipped[reason][pkg]))
-			fmt.Fprintf(r.out, "      %s: %s\n", shortName(pkg), strings.Join(tests, ", "))
+			tests := r.skipped[reason][pkg]
+			fmt.Fprintf(r.out, "      %s: %s\n", shortName(pkg), strings.Join(foldSubtests(tests), ", "))
 			n += len(tests)
 		}
 	}
 	return n
+}
+
+// foldSubtests sorts the names of tests, and replaces several subtests of one test by their number.
+func foldSubtests(tests []string) (folded []string) {
+	byParent := map[string][]string{}
+	for _, name := range tests {
+		parent, _, _ := strings.Cut(name, "/")
+		byParent[parent] = append(byParent[parent], name)
+	}
+	for parent, names := range byParent {
+		if len(names) == 1 {
+			folded = append(folded, names[0])
+		} else {
+			folded = append(folded, fmt.Sprintf("%s (%d subtests)", parent, len(names)))
+		}
+	}
+	slices.Sort(folded)
+	return folded
 }
 
 // shortName returns a package's path relative to the repository root, as `go test` accepts it.

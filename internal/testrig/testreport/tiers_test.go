@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
@@ -55,6 +56,7 @@ func selectionsOf(t *testing.T, commands string) []selection {
 // TestEveryTestRuns checks that .ci/run runs each default test, and that .ci/full runs each
 // other test in every tier that the test names.
 func TestEveryTestRuns(t *testing.T) {
+	installed.Linux(t, "the bash 4 of the scripts")
 	tests, err := findTests(root)
 	if err != nil || len(tests) == 0 {
 		t.Fatalf("%d tests: %v", len(tests), err)
