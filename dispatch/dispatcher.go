@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch/internal/retry"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/nodelay"
 )
 
 const (
@@ -81,12 +82,13 @@ func New(cfg Config) (*Dispatcher, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
 	d := &Dispatcher{cfg: cfg}
 	d.retries = make(map[string]retry.Options)
+	d.ignoresRates = cfg.Retry == nodelay.Policy{}
 	d.scheduler = retry.Scheduler{
 		Defaults: retry.Options{
 			Policy:      cmp.Or(cfg.Retry, DefaultRetry()),
 			MaxAttempts: cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts),
 		},
-		Impatient:  cfg.Retry == ImpatientRetry{},
+		Impatient:  cfg.Retry == ImpatientRetry{} || cfg.Retry == nodelay.Policy{},
 		CallPolicy: d.policyDelay,
 	}
 	return d, nil

@@ -50,6 +50,9 @@ func (r *registry) Limits() []Limits {
 	limits := make([]Limits, len(r.Subscribers()))
 	for _, s := range r.subs {
 		limits[s.index] = limits[s.index].withFallback(s.limits)
+		if r.ignoresRates {
+			limits[s.index].Rate = 0
+		}
 	}
 	return limits
 }

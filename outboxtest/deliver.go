@@ -17,7 +17,9 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/nodelay"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/tempdb/testdb"
 )
 
 // DeadLetter is an event that has failed permanently for a subscriber.
@@ -31,12 +33,16 @@ type DeadLetter struct {
 // the way. subscribe registers the handlers, as the service does in production. If an event becomes
 // a dead letter, the test fails; use [DeadLetters] if you expect that.
 //
-// Each subscriber handles one event at a time, in id order. A failed event is retried immediately,
-// even if the handler or [outbox.WithRetry] asks for a delay. It gets ten attempts, or those of
-// [outbox.WithMaxAttempts]. Every error uses an attempt, even [outbox.RetryAfter] or
-// [outbox.Unavailable], and [outbox.Permanent] always creates a dead letter immediately. Only the
-// errors of the HandleBatch method of an [outbox.BatchHandler] keep their usual meaning, including
-// any delay that they ask for. Every failure is written to the test log.
+// Each subscriber handles one event at a time, in id order, unless it has [outbox.WithConcurrency]:
+// then its calls overlap, as in production. [outbox.WithRate] is ignored. To save connections, only
+// four parallel tests deliver at once, and the others wait.
+//
+// A failed event is retried immediately, even if the handler or [outbox.WithRetry] asks for a
+// delay. It gets ten attempts, or those of [outbox.WithMaxAttempts]. Every error uses an attempt,
+// even [outbox.RetryAfter] or [outbox.Unavailable], and [outbox.Permanent] always creates a dead
+// letter immediately. Only the errors of the HandleBatch method of an [outbox.BatchHandler] keep
+// their usual meaning, including any delay that they ask for. Every failure is written to the test
+// log.
 //
 // The waiting events of an [outbox.TypedTxBatch] handler share transactions, as a backlog does in
 // production, and are ordered only per aggregate. The test fails if an event fails there but
@@ -79,6 +85,8 @@ func (g Group) Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
 // DeadLetters is [DeadLetters] for one group.
 func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadLetter {
 	t.Helper()
+	release := takeSlot(t.Context(), db)
+	defer release()
 	var since time.Time
 	if g != "" {
 		since = time.Unix(0, 0)
@@ -96,7 +104,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 		Since:       since,
 		Concurrency: 1,
 		Log:         zerolog.New(workerLog{t}).Level(zerolog.InfoLevel),
-		Retry:       dispatch.ImpatientRetry{},
+		Retry:       nodelay.Policy{},
 		Observer: outbox.Observer{
 			Called: func(c outbox.Call) {
 				failures.record(c)
@@ -127,7 +135,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	stop()
 	<-ended
 	if err := errors.Join(runErr, err); err != nil {
-		t.Fatalf("outboxtest: %v", err)
+		t.Fatalf("outboxtest: %v", testdb.Explain(err))
 	}
 	if err := calls.end(t.Context(), db); err != nil {
 		t.Fatalf("outboxtest: %v", err)

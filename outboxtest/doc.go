@@ -39,6 +39,12 @@
 // databases. It must not lead through a transaction pooler. Each test binary leaves its template
 // databases there, and the next one drops them.
 //
+// While a test has a database from [New], the process does not see the variables that adjust a
+// connection, such as PGOPTIONS, PGTZ, PGSERVICE and PGCHANNELBINDING. They belong to another
+// server, and a URL cannot override all of them. PGHOST, PGPORT, PGDATABASE, PGUSER, PGSSLMODE and
+// the variables for passwords and certificate files stay set. They supply only what
+// OUTBOX_TEST_DATABASE_URL leaves out. If that URL has no host, all variables apply.
+//
 // # Cleaning a shared database
 //
 // A suite that shares one database, instead of calling [New], should truncate events.outbox,

@@ -11,7 +11,7 @@ import (
 
 // DB is a test's own database.
 type DB struct {
-	// Pool connects on demand. It is closed when the test ends.
+	// Pool opens up to 16 connections on demand. It is closed when the test ends.
 	*pgxpool.Pool
 	// URL is the connection URL, for code that opens its own connections, such as gorm.
 	URL string
@@ -29,6 +29,7 @@ type DB struct {
 // the test shows the `outbox migrate sql --from` command that prints the missing steps.
 func New(t testing.TB, migrate func(ctx context.Context, databaseURL string) error) *DB {
 	t.Helper()
+	t.Cleanup(testdb.HideVariables())
 	server, err := testdb.Shared()
 	if err != nil {
 		t.Fatalf("outboxtest: %v", err)

@@ -18,13 +18,17 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/testenv"
 	"github.com/outbox/outbox/internal/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/outboxtest"
 )
 
 // TestMain checks for leaked goroutines, as a service's tests may do.
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testenv.Isolate()
+	goleak.VerifyTestMain(m)
+}
 
 type order struct {
 	Total  int       `json:"total"`

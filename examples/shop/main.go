@@ -22,6 +22,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/tempdb/shellenv"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/migrations"
 )
@@ -37,7 +38,13 @@ func main() {
 func runOnTemporaryServer() error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	server, err := temppg.Start(ctx, temppg.Options{RemoveDownload: true, Progress: func(step string) { fmt.Println(step) }})
+	restore := shellenv.Hide()
+	defer restore()
+	server, err := temppg.Start(ctx, temppg.Options{
+		RemoveDownload: true,
+		Progress:       func(step string) { fmt.Println(step) },
+		Instead:        "set OUTBOX_TEST_DATABASE_URL to its URL, and run `go test -v ./examples/shop`",
+	})
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/tempdb/shellenv"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
@@ -32,15 +33,20 @@ func makeDatabase(ctx context.Context, out io.Writer, server *pgxpool.Config) (*
 	private, err := temppg.Start(ctx, temppg.Options{
 		Durable:        true, // Commits wait for fsync, as in production.
 		RemoveDownload: true,
-		Instead:        "--database-url",
+		Instead:        "run `outbox demo --database-url URL` (in a clone: `go run ./cmd/outbox demo --database-url URL`)",
 		Progress:       func(step string) { fmt.Fprintln(out, step) },
 	})
 	if err != nil {
 		return nil, nil, err
 	}
+	restore := shellenv.Hide()
+	stop := func() error {
+		defer restore()
+		return private.Stop()
+	}
 	database, err := pgxpool.ParseConfig(private.URL("postgres"))
 	if err != nil {
-		return nil, nil, errors.Join(err, private.Stop())
+		return nil, nil, errors.Join(err, stop())
 	}
-	return database, private.Stop, nil
+	return database, stop, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/tempdb/shellenv"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
@@ -75,7 +76,7 @@ func (s *Server) start() error {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	progress := func(line string) { fmt.Fprintln(os.Stderr, "bench:", line) }
-	options := temppg.Options{Durable: true, Settings: all, Progress: progress, Instead: Variable}
+	options := temppg.Options{Durable: true, Settings: all, Progress: progress, Instead: "set " + Variable + " to its URL"}
 	private, err := temppg.Start(ctx, options)
 	if err != nil && strings.Contains(err.Error(), "pg_stat_statements") { // not installed
 		delete(all, "shared_preload_libraries")
@@ -84,6 +85,7 @@ func (s *Server) start() error {
 	if err != nil {
 		return err
 	}
+	shellenv.Hide() // The server lasts as long as the process, so nothing is restored.
 	s.stop = private.Stop
 	s.address = private.URL("postgres")
 	return nil

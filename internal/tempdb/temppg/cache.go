@@ -30,7 +30,7 @@ func (h *host) initdbCache(bin binaries) string {
 	if err := h.makeCacheFolder(); err != nil {
 		return ""
 	}
-	key := sha256.Sum256(fmt.Appendln(nil, bin.dir, bin.version, h.account, watchdogScript))
+	key := sha256.Sum256(fmt.Appendln(nil, bin.dir, bin.version, h.account, withLF(watchdogScript)))
 	folder := filepath.Join(h.cacheFolder, fmt.Sprintf("initdb-%x", key[:8]))
 	err := os.Mkdir(folder, 0o700)
 	if err == nil {

@@ -58,7 +58,6 @@ type host struct {
 	zoneFolder      string // the system's time zones
 	cacheFolder     string // the download cache, or "" if there is none
 	singleUseFolder string // the parent of single-use downloads, or "" to use the cache
-	instead         string // see [Options]
 }
 
 func thisHost(as *account, progress func(string)) *host {
@@ -101,12 +100,8 @@ func (h *host) find(ctx context.Context) (binaries, error) {
 		return binaries{}, fmt.Errorf("find server programs: %w", ctx.Err())
 	}
 	reasons := strings.ReplaceAll(errors.Join(err, downloadErr).Error(), "\n", "; ")
-	running := ""
-	if h.instead != "" {
-		running = "name a running server in " + h.instead + ", "
-	}
-	return binaries{}, fmt.Errorf("no PostgreSQL server programs: install %s or micromamba (it gets PostgreSQL from conda-forge), %sor set OUTBOX_PG_BINDIR to the folder with initdb and postgres (%s)",
-		h.advice(major), running, reasons)
+	return binaries{}, fmt.Errorf("no PostgreSQL server programs: install %s or micromamba (it gets PostgreSQL from conda-forge), or set OUTBOX_PG_BINDIR to the folder with initdb and postgres (%s)",
+		h.advice(major), reasons)
 }
 
 func (h *host) askedMajor() (int, error) {

@@ -301,11 +301,10 @@ func TestNothingFound(t *testing.T) {
 		t.Parallel()
 		m := newMachine(t)
 		m.server(m.debian("14"), "14.22")
-		m.instead = "--database-url"
 		if _, err := m.find(t.Context()); err == nil || strings.Contains(err.Error(), "\n") {
 			t.Errorf("got %v", err)
 		}
-		m.fails("PostgreSQL 15 or newer", "apt-get install postgresql", "dnf install postgresql-server", "micromamba", "name a running server in --database-url", "OUTBOX_PG_BINDIR",
+		m.fails("PostgreSQL 15 or newer", "apt-get install postgresql", "dnf install postgresql-server", "micromamba", "OUTBOX_PG_BINDIR",
 			"installed: no usable folder", "conda-forge: no micromamba, mamba or conda")
 	})
 	t.Run("on macOS names Homebrew", func(t *testing.T) {

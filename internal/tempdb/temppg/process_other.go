@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-var supported = fmt.Errorf("not supported on %s; give the URL of a running PostgreSQL instead", runtime.GOOS)
+var supported = fmt.Errorf("not supported on %s", runtime.GOOS)
 
 var terminate = os.Kill
 

@@ -11,7 +11,7 @@ import (
 )
 
 //go:embed launcher.sh
-var launcher []byte
+var launcher string
 
 const (
 	// systemZones is compiled into Debian's PostgreSQL, and no setting changes it. Without that
@@ -44,7 +44,7 @@ func relocate(root string, major int) error {
 		return err
 	}
 	for _, entry := range entries {
-		if err := writeProgram(filepath.Join(bin, entry.Name()), launcher); err != nil {
+		if err := writeProgram(filepath.Join(bin, entry.Name()), []byte(withLF(launcher))); err != nil {
 			return err
 		}
 	}

@@ -38,8 +38,8 @@ type Options struct {
 	// later servers. That saves most of the time of a start. The copies share one system
 	// identifier.
 	CacheInitdb bool
-	// Instead names the flag or variable with which a user can select a running server. The error
-	// suggests it when no binaries are found.
+	// Instead says how a user can select a running server, such as "set X to its URL". Each error
+	// of Start ends with it, unless ctx was cancelled.
 	Instead string
 	// Folder is the parent of the server's folder. It must be short, because a socket path is
 	// limited to about 100 bytes. Defaults to /tmp.
@@ -69,6 +69,14 @@ type Server struct {
 // Otherwise, on Debian and Ubuntu, Start downloads the distribution's packages and unpacks them. If
 // that fails too, the error says what to install. Start never installs system packages.
 func Start(ctx context.Context, o Options) (*Server, error) {
+	s, err := launch(ctx, o)
+	if err != nil && o.Instead != "" && !errors.Is(err, context.Canceled) {
+		return nil, fmt.Errorf("%w; to use a running server instead, %s", err, o.Instead)
+	}
+	return s, err
+}
+
+func launch(ctx context.Context, o Options) (*Server, error) {
 	s, err := prepare(ctx, o)
 	if err != nil {
 		return nil, fmt.Errorf("temporary PostgreSQL: %w", err)
@@ -90,7 +98,6 @@ func prepare(ctx context.Context, o Options) (*Server, error) {
 		return nil, err
 	}
 	h := thisHost(as, o.Progress)
-	h.instead = o.Instead
 	if o.RemoveDownload {
 		h.singleUseFolder = o.Folder
 	}
@@ -111,7 +118,7 @@ func prepare(ctx context.Context, o Options) (*Server, error) {
 }
 
 // URL returns the superuser's connection URL for a database, over the Unix socket. It works with
-// pgx, lib/pq and libpq (psql).
+// pgx, lib/pq and libpq (psql), while package shellenv hides the variables that it cannot override.
 func (s *Server) URL(database string) string {
 	q := url.Values{"host": {s.folder}, "port": {s.port}, "sslmode": {"disable"}}
 	return (&url.URL{Scheme: "postgres", User: url.User("postgres"), Path: "/" + database, RawQuery: q.Encode()}).String()

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/testenv"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
@@ -31,6 +32,7 @@ func TestMain(m *testing.M) {
 	if how := os.Getenv(childVariable); how != "" {
 		os.Exit(child(how))
 	}
+	testenv.Isolate()
 	goleak.VerifyTestMain(m)
 }
 

@@ -18,6 +18,9 @@ import (
 //go:embed watchdog.sh
 var watchdogScript string
 
+// withLF restores the line endings of a script, which Git can convert in a service's vendor folder.
+func withLF(script string) string { return strings.ReplaceAll(script, "\r\n", "\n") }
+
 const (
 	// endTimeout is how long the watchdog may take to stop the server and remove the folder. It
 	// then receives SIGTERM, and after a second endTimeout SIGKILL. The script itself waits at most
@@ -48,7 +51,7 @@ type pipe interface {
 
 // startWatchdog starts the process and waits until it has made its folder and the cluster in it.
 func startWatchdog(ctx context.Context, as *account, bin binaries, base, conf string) (*watchdog, string, error) {
-	cmd := exec.Command("/bin/sh", "-c", watchdogScript, "outbox-pg-watchdog", bin.dir, base, conf, bin.download, bin.initdbCache)
+	cmd := exec.Command("/bin/sh", "-c", withLF(watchdogScript), "outbox-pg-watchdog", bin.dir, base, conf, bin.download, bin.initdbCache)
 	cmd.Dir = "/"
 	cmd.Env = serverEnv(os.Getenv)
 	cmd.SysProcAttr = ownSession(as)

@@ -19,8 +19,8 @@ import (
 const (
 	// adminDatabase is the database in which CREATE DATABASE runs. Tests do not use it.
 	adminDatabase = "postgres"
-	// keptSessions is the maximum number of idle admin sessions. Parallel tests can open more.
-	keptSessions = 4
+	// maxSessions is the number of tests that may create or drop their database at once.
+	maxSessions = 4
 	// dropTimeout is how long a test waits for its database to be dropped. A timeout does not fail
 	// the test, because the server may be waiting for one of its own processes.
 	dropTimeout = 10 * time.Second
@@ -31,6 +31,7 @@ type Server struct {
 	admin  *url.URL
 	prefix string // the prefix of database names, unique to this Server
 	count  atomic.Int64
+	busy   chan struct{} // a semaphore of maxSessions
 	idle   chan *session
 	// alive has prefix as its application_name, which shows other processes that the databases are
 	// in use.
@@ -53,6 +54,16 @@ func newPrefix() string { return anyPrefix + strings.ToLower(rand.Text()[:8]) }
 type session struct {
 	*pgx.Conn
 	strategy string // the STRATEGY clause for CREATE DATABASE, or ""
+}
+
+// beginStep waits until fewer than [maxSessions] steps run. The timeout starts after that wait.
+func (s *Server) beginStep(ctx context.Context, timeout time.Duration) (_ context.Context, end func()) {
+	s.busy <- struct{}{}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	return ctx, func() {
+		cancel()
+		<-s.busy
+	}
 }
 
 // open returns an idle session, or a new one.

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -25,8 +26,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgaddress"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
-
-const urlVariable = "OUTBOX_TEST_DATABASE_URL"
 
 const (
 	// startTimeout bounds the start of a server, which may need a download first.
@@ -58,20 +57,26 @@ var (
 
 // Shared returns the server that all tests of this binary use.
 var Shared = sync.OnceValues(func() (*Server, error) {
-	if address := os.Getenv(urlVariable); address != "" {
+	if address := os.Getenv(URLVariable); address != "" {
 		s, err := newServer(address)
 		if err == nil {
 			err = s.register()
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", urlVariable, err)
+			return nil, fmt.Errorf("%s%s: %w", URLVariable, loginVariables(), Explain(err))
 		}
 		closeShared = s.close
 		return s, nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	server, err := temppg.Start(ctx, temppg.Options{Progress: Progress, Instead: urlVariable, CacheInitdb: CacheInitdb, Folder: Folder})
+	server, err := temppg.Start(ctx, temppg.Options{
+		Settings:    map[string]string{"max_connections": strconv.Itoa(MaxConnections)},
+		Progress:    Progress,
+		Instead:     Instead,
+		CacheInitdb: CacheInitdb,
+		Folder:      Folder,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -104,37 +109,37 @@ func (s *Server) New(t testing.TB, migrate Migrate) *DB {
 	defer cancel()
 	template, err := s.template(ctx, migrate)
 	if err != nil {
-		t.Fatalf("test database: %v", err)
+		t.Fatalf("test database: %v", Explain(err))
 	}
-	return s.copy(ctx, t, template)
+	return s.copy(t, template)
 }
 
 // Empty returns a new database without anything in it. It is dropped when the test ends.
 func (s *Server) Empty(t testing.TB) *DB {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
-	defer cancel()
-	return s.copy(ctx, t, "template0")
+	return s.copy(t, "template0")
 }
 
 // copy copies a template. The copy is dropped when the test ends.
-func (s *Server) copy(ctx context.Context, t testing.TB, template string) *DB {
+func (s *Server) copy(t testing.TB, template string) *DB {
 	t.Helper()
+	ctx, end := s.beginStep(t.Context(), stepTimeout)
+	defer end()
 	name, err := s.create(ctx, template)
 	if err != nil {
-		t.Fatalf("test database: create it: %v", err)
+		t.Fatalf("test database: create it: %v", Explain(err))
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), dropTimeout)
-		defer cancel()
+		ctx, end := s.beginStep(context.Background(), dropTimeout)
+		defer end()
 		switch err := s.drop(ctx, name); {
 		case errors.Is(err, context.DeadlineExceeded):
 			t.Logf("test database: the server does not drop %s: %v", name, err)
 		case err != nil:
-			t.Errorf("test database: drop it: %v", err)
+			t.Errorf("test database: drop it: %v", Explain(err))
 		}
 	})
-	pool, err := pgxpool.New(ctx, s.url(name))
+	pool, err := openPool(ctx, s.url(name))
 	if err != nil {
 		t.Fatalf("test database: open pool: %v", err)
 	}
@@ -174,5 +179,11 @@ func newServer(admin string) (*Server, error) {
 	if err != nil || u.Scheme != "postgres" && u.Scheme != "postgresql" {
 		return nil, errors.New("want a URL that begins with postgres://")
 	}
-	return &Server{admin: u, prefix: newPrefix(), idle: make(chan *session, keptSessions), templates: map[unsafe.Pointer]*template{}}, nil
+	return &Server{
+		admin:     u,
+		prefix:    newPrefix(),
+		busy:      make(chan struct{}, maxSessions),
+		idle:      make(chan *session, maxSessions),
+		templates: map[unsafe.Pointer]*template{},
+	}, nil
 }

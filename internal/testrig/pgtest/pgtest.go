@@ -16,6 +16,8 @@ import (
 
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/tempdb/testdb"
+	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/testenv"
 )
 
 // startTimeout bounds the start of a server, which may need a download first.
@@ -27,6 +29,9 @@ var serverFolder = os.Getenv("PGTEST_FOLDER")
 // Main runs the tests of a package, stops their shared server, and exits. If all tests passed, it
 // also checks for leaked goroutines. Use opts to ignore goroutines of third-party packages.
 func Main(m *testing.M, opts ...goleak.Option) {
+	testenv.Isolate()
+	testdb.MaxConnections = 200
+	testdb.PoolSize = 4
 	testdb.CacheInitdb = true
 	testdb.Folder = serverFolder
 	os.Exit(run(m, opts...))
@@ -76,16 +81,21 @@ func EmptyDatabase(t testing.TB) *DB {
 }
 
 // Cluster starts a private server for a test that needs to stop, restart or configure it. The
-// server stops when the test ends. Cluster ignores OUTBOX_TEST_DATABASE_URL.
+// server stops when the test ends. OUTBOX_TEST_DATABASE_URL cannot replace that server. It is the
+// advice for a machine that cannot start one, so with it, such a failure only skips the test.
 func Cluster(t testing.TB, opts ...func(*temppg.Options)) *temppg.Server {
 	t.Helper()
-	o := temppg.Options{Progress: testdb.Progress, CacheInitdb: true, Folder: serverFolder}
+	o := temppg.Options{Progress: testdb.Progress, Instead: testdb.Instead, CacheInitdb: true, Folder: serverFolder}
 	for _, opt := range opts {
 		opt(&o)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	server, err := temppg.Start(ctx, o)
+	if err != nil && os.Getenv(testdb.URLVariable) != "" {
+		t.Log(err)
+		installed.Missing(t, "a temporary PostgreSQL")
+	}
 	if err != nil {
 		t.Fatalf("pgtest: %v", err)
 	}

@@ -15,6 +15,9 @@ import (
 // FlagOnlyAnnotation identifies a flag that no environment variable can set.
 const FlagOnlyAnnotation = "outbox_flag_only"
 
+// NoVariablesAnnotation identifies a command that ignores the variables of its flags.
+const NoVariablesAnnotation = "outbox_no_variables"
+
 // MarkFlagOnly prevents variables from setting the named flags. Use it for flags that belong to a
 // single call, such as --yes: a forgotten variable must not confirm a deletion.
 func MarkFlagOnly(flags *pflag.FlagSet, names ...string) {
@@ -33,6 +36,9 @@ func VariableName(flag string) string {
 // ReadEnvironment sets each flag that is not on the command line from its variable. An empty
 // variable counts as unset.
 func (a *App) ReadEnvironment(cmd *cobra.Command) error {
+	if _, ignores := cmd.Annotations[NoVariablesAnnotation]; ignores {
+		return nil
+	}
 	var errs []error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		variable := VariableName(f.Name)

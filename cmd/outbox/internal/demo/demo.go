@@ -54,7 +54,8 @@ process.`,
 	withConsole := flags.Bool("console", false, "serve the web console, and run for an hour unless --for is set")
 	services := flagtype.PositiveInt(1)
 	flags.Var(&services, "services", "how many services there are: 1, or 2 that send each other events")
-	// OUTBOX_DATABASE_URL may point to production, so the demo must not use it.
+	// OUTBOX_DATABASE_URL may point to production, so the demo must neither use it nor stop for it.
+	cmd.Annotations = map[string]string{cli.NoVariablesAnnotation: ""}
 	cli.MarkFlagOnly(flags, "for", "database-url", "via", "console", "services")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -1,0 +1,10 @@
+// Package nodelay lets package outboxtest turn off a worker's waits without a public setting.
+package nodelay
+
+import "time"
+
+// Policy acts as dispatch.ImpatientRetry, and also makes the dispatcher ignore rate limits.
+type Policy struct{}
+
+// Delay implements dispatch.RetryPolicy.
+func (Policy) Delay(int) (time.Duration, bool) { return 0, true }
