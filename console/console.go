@@ -53,7 +53,8 @@ type Config struct {
 	// https://github.com/outbox/outbox/blob/main/docs/roles.md#viewer
 	//
 	// If a page waits for more than a second, a second connection checks for a locked table. If the
-	// pool is full, that connection is opened outside it.
+	// pool is full, that connection is opened outside it. A pool from pgxpool.New2 does not allow
+	// that, so the page then reports only that the pool is full.
 	DB *pgxpool.Pool
 	// Actions lets users retry, resend and discard events, pause subscribers, replay events to
 	// them, and cancel scheduled events. Defaults to false: the console is read-only.

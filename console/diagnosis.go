@@ -86,10 +86,12 @@ func diagnose(ctx context.Context, db *pgxpool.Pool) *diagnosis {
 	switch {
 	case ctx.Err() != nil, found.lock != nil && found.lock.BlocksReads:
 	// The request has ended, or the lock alone explains the wait.
+	case errors.Is(err, pgsession.ErrPoolFull):
+		found.unavailable = err
 	case err != nil && queryCtx.Err() != nil:
 		found.unavailable = errNoAnswer
 	default:
-		found.unavailable = pgsession.CheckPool(ctx, db)
+		found.unavailable = pgsession.CheckPool(ctx, db, nil)
 	}
 	if found.unavailable != nil && found.lock != nil { // Blocked writers have filled the pool.
 		found.unavailable = found.lock

@@ -79,7 +79,7 @@ func (c *Console) explainFailure(r *http.Request, err error) *pageError {
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		// The request's deadline has passed, so detach from it. CheckPool has its own timeout.
-		if full := pgsession.CheckPool(context.WithoutCancel(r.Context()), c.cfg.DB); full != nil {
+		if full := pgsession.CheckPool(context.WithoutCancel(r.Context()), c.cfg.DB, nil); full != nil {
 			err = full
 		}
 	}

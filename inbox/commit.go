@@ -3,11 +3,8 @@ package inbox
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
@@ -101,9 +98,8 @@ func (i *Inbox) insert(ctx context.Context, batch []entry) error {
 // mayDependOnRows reports whether the same statement might succeed with other rows. A trigger can
 // raise any SQLSTATE, so that is assumed for every code outside serverErrorClasses.
 func mayDependOnRows(err error) bool {
-	_, connecting := errors.AsType[*pgconn.ConnectError](err)
 	code := errtext.SQLState(err)
-	return !connecting && len(code) == 5 && !slices.Contains(serverErrorClasses, code[:2])
+	return !errtext.LoginFailed(err) && len(code) == 5 && !slices.Contains(serverErrorClasses, code[:2])
 }
 
 // cannotConvert reports whether the values of r are the sole reason for cause, the error of its

@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/secretfile"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -114,7 +115,7 @@ func New(cfg Config) (*Inbox, error) {
 		// Blank secrets must not turn authentication off.
 		err = errors.Join(err, errors.New("the secrets are empty"))
 	}
-	if cfg.DB == nil {
+	if pgusable.IsNil(cfg.DB) {
 		err = errors.Join(err, errors.New("DB is required"))
 	}
 	if cfg.MaxBytes < 0 {

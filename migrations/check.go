@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -18,6 +19,9 @@ import (
 // changes nothing, and returns no differences unless the schema is at version [Latest]. The role
 // needs SELECT on events.outbox and events.outbox_meta.
 func Check(ctx context.Context, config *pgx.ConnConfig) (differences []schema.Difference, err error) {
+	if !pgusable.Config(config) {
+		return nil, errUnusableConfig
+	}
 	db := openDB(config)
 	defer db.Close()
 	_, differences, err = examine(ctx, db)

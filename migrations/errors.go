@@ -26,6 +26,9 @@ func foreignToolError(version int) error {
 		version, Latest, ErrForeignTool)
 }
 
+var errUnusableConfig = errors.New("the configuration must come from pgx.ParseConfig or pgxpool.ParseConfig: " +
+	"with pgx.Connect2 or pgxpool.New2, parse the URL with one of those, or pass it to migrations.Apply")
+
 // ErrNewer is returned by [Down], [DownAll] and [Status] for a schema with migrations that this
 // build does not know. [Apply] and [Up] accept such a schema, with a warning.
 var ErrNewer = schema.ErrNewer

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -71,6 +72,9 @@ func notifyMode(ctx context.Context, q *eventsdb.Queries) (NotifyMode, error) {
 // withQueries calls do on a new connection. It returns [ErrNoModes] if the schema or its functions
 // are missing.
 func withQueries(ctx context.Context, config *pgx.ConnConfig, do func(*eventsdb.Queries) error) (err error) {
+	if !pgusable.Config(config) {
+		return errUnusableConfig
+	}
 	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)

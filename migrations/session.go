@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // secondSessionTimeout is how long a pooler may take to provide a session besides the lock's.
@@ -23,6 +24,9 @@ var errSmallPool = errors.New("the pooler has no second session free: a migratio
 
 // withLockedDB opens the database, and runs work under the migration lock.
 func withLockedDB(ctx context.Context, config *pgx.ConnConfig, work func(context.Context, *sql.DB) error) error {
+	if !pgusable.Config(config) {
+		return errUnusableConfig
+	}
 	config = migrationConfig(config)
 	db := openDB(config)
 	defer db.Close()

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // Query runs a statement that returns one row, with any driver.
@@ -27,15 +28,28 @@ type SQLQuerier interface {
 
 // OnPGX adapts db to a [Query].
 func OnPGX(db Querier) Query {
-	return func(ctx context.Context, sql string, args ...any) pgx.Row { return db.QueryRow(ctx, sql, args...) }
+	return func(ctx context.Context, sql string, args ...any) pgx.Row {
+		if pgusable.IsNil(db) {
+			return nilDBRow{}
+		}
+		return db.QueryRow(ctx, sql, args...)
+	}
 }
 
 // OnSQL adapts db to a [Query].
 func OnSQL(db SQLQuerier) Query {
 	return func(ctx context.Context, sql string, args ...any) pgx.Row {
+		if pgusable.IsNil(db) {
+			return nilDBRow{}
+		}
 		return db.QueryRowContext(ctx, sql, args...)
 	}
 }
+
+// nilDBRow is the result of a query on a nil pool or connection.
+type nilDBRow struct{}
+
+func (nilDBRow) Scan(...any) error { return pgusable.ErrNil }
 
 // Explain wraps a database error with the name of the operation, and adds advice for common setup
 // mistakes. privileges names the privileges that the operation needs.

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -41,8 +42,16 @@ func NoConnection(err error) bool {
 
 // LoginFailed reports whether err comes from an attempt to open a connection.
 func LoginFailed(err error) bool {
-	_, failed := errors.AsType[*pgconn.ConnectError](err)
-	return failed
+	switch e := err.(type) {
+	case *pgconn.ConnectError:
+		return true
+	case interface{ Unwrap() error }:
+		// A pool from pgxpool.New2 returns this type, which pgx 5.12 does not have.
+		return fmt.Sprintf("%T", e) == "*pgconn.ConnectionError" || LoginFailed(e.Unwrap())
+	case interface{ Unwrap() []error }:
+		return slices.ContainsFunc(e.Unwrap(), LoginFailed)
+	}
+	return false
 }
 
 // LoginRejected reports whether the server does not accept a login's user, password or database.

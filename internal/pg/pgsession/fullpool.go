@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // ErrPoolFull means that the database responds, but all connections of a pool are in use.
@@ -30,7 +31,10 @@ func PoolFull(size int, setting string) error {
 
 // CheckPool returns [ErrPoolFull] if pool has no free connection within [FullAfter] although the
 // database responds. It returns no other error, and runs no statement unless the pool is exhausted.
-func CheckPool(ctx context.Context, pool Pool) error {
+//
+// It asks the database with the configuration of pool. If that cannot be copied, it uses that of
+// other, which leads to the same database. If other is nil, it assumes that the database responds.
+func CheckPool(ctx context.Context, pool, other Pool) error {
 	if !Exhausted(pool) {
 		return nil
 	}
@@ -41,8 +45,11 @@ func CheckPool(ctx context.Context, pool Pool) error {
 		conn.Release()
 		return nil
 	}
+	if pgusable.Copyable(pool) {
+		other = pool
+	}
 	// An unresponsive database also fills the pool, with statements that never return.
-	if waitCtx.Err() == nil || !Answers(ctx, pool) {
+	if waitCtx.Err() == nil || other != nil && !Answers(ctx, other) {
 		return nil
 	}
 	return PoolFull(Size(pool), "pool_max_conns")
@@ -73,10 +80,13 @@ const acquireTimeout = 200 * time.Millisecond
 
 // EvenIfFull calls do with a connection from pool, or with a temporary connection if none is free.
 // It is meant for the few statements that diagnose an incident, because many incidents fill the
-// pool.
+// pool. If the pool's configuration cannot be copied, it waits for the pool, and returns
+// [ErrPoolFull] when ctx ends.
 func EvenIfFull(ctx context.Context, pool Pool, do func(*pgx.Conn) error) error {
 	waitCtx := ctx
-	if Exhausted(pool) {
+	full := Exhausted(pool)
+	hasOtherWay := full && pgusable.Copyable(pool)
+	if hasOtherWay {
 		var cancel context.CancelFunc
 		waitCtx, cancel = context.WithTimeout(ctx, acquireTimeout)
 		defer cancel()
@@ -87,6 +97,9 @@ func EvenIfFull(ctx context.Context, pool Pool, do func(*pgx.Conn) error) error 
 		pooled.Release()
 		renewIfReadOnly(ctx, pool, err)
 		return err
+	}
+	if full && !hasOtherWay && ctx.Err() != nil {
+		return PoolFull(Size(pool), "pool_max_conns")
 	}
 	if waitCtx.Err() == nil || ctx.Err() != nil {
 		return err

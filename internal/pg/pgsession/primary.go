@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // ErrStandby means that a connection leads to a server in recovery.
@@ -58,11 +59,15 @@ func FollowPrimary(ctx context.Context, pool Pool) error {
 // Call it when one of the pool's connections turns out to be read-only.
 //
 // A pool keeps a connection for an hour, even one that it opened while the URL briefly led to a
-// standby. The pool may belong to a service, so Renew resets it only if that helps.
+// standby. The pool may belong to a service, so Renew resets it only if that helps. A pool that
+// allows no test connection loses one read-only connection with each call instead.
 func Renew(ctx context.Context, pool Pool) bool {
 	ctx, cancel := timeout.PerWait(ctx, renewTimeout)
 	defer cancel()
 	conn, err := connectOutsidePool(ctx, pool)
+	if errors.Is(err, errNotCopyable) && pool.Stat().IdleConns() > 0 {
+		closeIfReadOnly(ctx, pool)
+	}
 	if err != nil {
 		return false
 	}
@@ -82,9 +87,27 @@ func renewIfReadOnly(ctx context.Context, pool Pool, err error) {
 	}
 }
 
+// closeIfReadOnly takes one connection out of pool, if that connection cannot write.
+func closeIfReadOnly(ctx context.Context, pool Pool) {
+	conn, err := pool.Acquire(ctx)
+	if err != nil {
+		return
+	}
+	defer conn.Release()
+	mode, err := modeOf(ctx, conn.Conn())
+	if err == nil && mode.readOnly {
+		_ = conn.Conn().Close(ctx) // It is closed even after an error.
+	}
+}
+
+var errNotCopyable = errors.New("the pool's configuration opens no connection outside the pool")
+
 // connectOutsidePool opens a standalone connection with the pool's configuration.
 func connectOutsidePool(ctx context.Context, pool Pool) (*pgx.Conn, error) {
 	config := pool.Config() // Config returns a copy, so the hook may modify it.
+	if !pgusable.Config(config.ConnConfig) {
+		return nil, errNotCopyable
+	}
 	if config.BeforeConnect != nil {
 		if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {
 			return nil, err

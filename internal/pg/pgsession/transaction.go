@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // Beginner is a pool, a connection or a transaction.
@@ -79,6 +80,9 @@ func kind(mode string) Kind {
 // Begin starts a transaction of kind k, in one round trip on a pgx pool or connection. Inside the
 // caller's transaction it creates a savepoint, and leaves the caller's settings unchanged.
 func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
+	if pgusable.IsNil(on) {
+		return nil, pgusable.ErrNil
+	}
 	timeout.Progress(ctx)
 	outermost, hasBeginTx := on.(txBeginner)
 	if hasBeginTx && (k == Snapshot || !IsCustomType(on)) {
@@ -136,6 +140,9 @@ func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) e
 // pooler; [KeepPlans] makes exceptions. If a pool's session turns out to be read-only, the wrapper
 // calls [Renew].
 func Statements(on eventsdb.DBTX) eventsdb.DBTX {
+	if pgusable.IsNil(on) {
+		return QueryFunc(func(context.Context, string, []any) (pgx.Rows, error) { return nil, pgusable.ErrNil })
+	}
 	switch on := on.(type) {
 	case *pgx.Conn:
 		return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {

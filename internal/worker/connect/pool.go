@@ -42,6 +42,9 @@ func (db *Database) openPools(ctx context.Context) (err error) {
 		}
 	}
 	config.PingTimeout = max(config.PingTimeout, pgsession.PingTimeout)
+	if config.ConnConfig.RuntimeParams == nil {
+		config.ConnConfig.RuntimeParams = map[string]string{}
+	}
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "pool"
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // connection runs the transactions of one call. Tx is pgx.Tx or *sql.Tx.
@@ -83,6 +84,9 @@ type pgxConnection struct {
 }
 
 func (d pgxDatabase) connect(ctx context.Context) (connection[pgx.Tx], error) {
+	if pgusable.IsNil(d.db) {
+		return nil, pgusable.ErrNil
+	}
 	pool, ok := d.db.(*pgxpool.Pool)
 	if !ok {
 		return &pgxConnection{db: d.db}, nil // A custom Begin may do more than acquire a connection.
@@ -169,6 +173,9 @@ type sqlConnection struct {
 }
 
 func (d sqlDatabase) connect(ctx context.Context) (connection[*sql.Tx], error) {
+	if pgusable.IsNil(d.db) {
+		return nil, pgusable.ErrNil
+	}
 	conn, err := d.db.Conn(ctx)
 	if err != nil {
 		return nil, err

@@ -60,7 +60,7 @@ func (s *Subscribers) NewMonitors(main pgsession.Pool) Monitors {
 	add := func(check func(context.Context) error) {
 		monitors = append(monitors, &Monitor{check: check, log: s.Log})
 	}
-	add(func(ctx context.Context) error { return pgsession.CheckPool(ctx, main) })
+	add(func(ctx context.Context) error { return pgsession.CheckPool(ctx, main, nil) })
 
 	seen := []boundedPool{boundedPGX(s.ServicePool)}
 	for _, a := range s.bounded() {
@@ -70,7 +70,7 @@ func (s *Subscribers) NewMonitors(main pgsession.Pool) Monitors {
 		seen = append(seen, a.pool())
 		switch pool := a.pool().(type) {
 		case pgxPool:
-			add(func(ctx context.Context) error { return pgsession.CheckPool(ctx, pool.pool) })
+			add(func(ctx context.Context) error { return pgsession.CheckPool(ctx, pool.pool, main) })
 		case sqlPool:
 			add(func(ctx context.Context) error { return checkSQLPool(ctx, pool, main) })
 		}
