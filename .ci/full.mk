@@ -43,18 +43,22 @@ full/race:
 	CGO_ENABLED=1 RAPID_CHECKS=20 $(REPORT) -tier default,race -except '$(CONCURRENT) $(SEQUENTIAL)' $(GO_TEST) $(RACE)
 
 full/versions:
-	$(MAKE) --file .ci/full.mk --keep-going versions/platform versions/oldest versions/newest
+	$(MAKE) --file .ci/full.mk --keep-going versions/platform versions/oldest versions/newest versions/unsupported
 
 versions/platform:
 	GOTOOLCHAIN=$(NEWEST_GO) OUTBOX_PG_VERSION=$(NEWEST_PG) $(MAKE) --keep-going demo test/all lint test/compat FOR=2s
 
 # The newest dependencies may need the newest Go.
 versions/newest: export GOTOOLCHAIN = $(NEWEST_GO)
+versions/newest: CORE += ./e2e/testdata/newpool
 versions/oldest versions/newest:
 	tools/test-dependencies.sh $(@F) . $(CORE) ./internal/lib/... ./internal/pg/... ./internal/spans ./sink/message $(filter-out --,$(GO_TEST))
 	for folder in $(LIBRARIES) ./tracing/sdktest; do \
 		tools/test-dependencies.sh $(@F) $$folder ./... $(filter-out --,$(GO_TEST)) || exit 1; \
 	done
+
+versions/unsupported:
+	$(REPORT) -tier versions $(GO_TEST)
 
 full/outages:
 	$(REPORT) -tier outages -in ./sink/brokertest $(GO_TEST) -args -faults $(FAULT)

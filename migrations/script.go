@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // Format selects the tool for which [Script] and [WriteFiles] generate SQL.
@@ -110,6 +112,17 @@ func heading(steps []source) string {
 
 const createEventsSchema = "CREATE SCHEMA IF NOT EXISTS events;\n"
 
+// refuseOldServer is the first statement of all exported SQL.
+var refuseOldServer = fmt.Sprintf(`DO $$
+BEGIN
+    IF current_setting('server_version_num')::int < %d0000 THEN
+        RAISE EXCEPTION '%s, and this server has version %%',
+            current_setting('server_version');
+    END IF;
+END
+$$;
+`, schema.OldestServer, schema.ErrOldServer)
+
 // refuseExisting returns a statement that fails if the schema's version is above highest. An ORM's
 // reset causes that: it drops only the schema public, and runs all migrations again. The advice is
 // part of the message, because many tools do not print hints.
@@ -136,9 +149,9 @@ $$;
 // preceding version. For the first step they also create the schema.
 func precondition(step source) string {
 	if step.version == 1 {
-		return refuseExisting(0) + createEventsSchema
+		return refuseOldServer + refuseExisting(0) + createEventsSchema
 	}
-	return fmt.Sprintf(`DO $$
+	return refuseOldServer + fmt.Sprintf(`DO $$
 BEGIN
     IF events.outbox_schema_version() <> %d THEN
         RAISE EXCEPTION 'the outbox schema has version %%, and this script is for version %[1]d',

@@ -18,7 +18,7 @@ func gooseScript(steps []source) string {
 	script.WriteString(heading(steps) + `-- Each step commits alone, and is tried again while the table is locked. Publishers go on meanwhile.
 -- If goose fails, run it again: the file skips the steps that the schema has.
 
-` + gooseNoTransaction + gooseUp)
+` + gooseNoTransaction + gooseUp + enclose(refuseOldServer))
 	if first.version == 1 {
 		script.WriteString(enclose(refuseExisting(last.version)) + createEventsSchema)
 	} else {

@@ -13,6 +13,7 @@ const DoctorServer = `-- name: DoctorServer :one
 
 SELECT
     current_setting('server_version')::text AS version,
+    (current_setting('server_version_num')::int / 10000)::int AS major,
     current_user::text AS role,
     pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all,
     (
@@ -23,6 +24,7 @@ SELECT
 
 type DoctorServerRow struct {
 	Version          string
+	Major            int32
 	Role             string
 	SeesAll          bool
 	DefaultIsolation string
@@ -37,6 +39,7 @@ func (q *Queries) DoctorServer(ctx context.Context) (DoctorServerRow, error) {
 	var i DoctorServerRow
 	err := row.Scan(
 		&i.Version,
+		&i.Major,
 		&i.Role,
 		&i.SeesAll,
 		&i.DefaultIsolation,

@@ -508,14 +508,16 @@ SELECT
     (to_regprocedure('events.outbox_schema_version()') IS NOT NULL)::boolean AS versioned,
     (to_regclass('events.outbox') IS NOT NULL)::boolean AS table_there,
     current_database()::text AS database,
-    pg_is_in_recovery() AS in_recovery
+    pg_is_in_recovery() AS in_recovery,
+    (current_setting('server_version_num')::int / 10000)::int AS server_major
 `
 
 type SchemaThereRow struct {
-	Versioned  bool
-	TableThere bool
-	Database   string
-	InRecovery bool
+	Versioned   bool
+	TableThere  bool
+	Database    string
+	InRecovery  bool
+	ServerMajor int32
 }
 
 // Inspects the installed schema and the role's privileges, and controls notifications. Workers run
@@ -531,6 +533,7 @@ func (q *Queries) SchemaThere(ctx context.Context) (SchemaThereRow, error) {
 		&i.TableThere,
 		&i.Database,
 		&i.InRecovery,
+		&i.ServerMajor,
 	)
 	return i, err
 }

@@ -6,6 +6,7 @@
 -- activity of other roles' sessions. default_isolation ignores the session's own SET.
 SELECT
     current_setting('server_version')::text AS version,
+    (current_setting('server_version_num')::int / 10000)::int AS major,
     current_user::text AS role,
     pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all,
     (

@@ -9,7 +9,8 @@ SELECT
     (to_regprocedure('events.outbox_schema_version()') IS NOT NULL)::boolean AS versioned,
     (to_regclass('events.outbox') IS NOT NULL)::boolean AS table_there,
     current_database()::text AS database,
-    pg_is_in_recovery() AS in_recovery;
+    pg_is_in_recovery() AS in_recovery,
+    (current_setting('server_version_num')::int / 10000)::int AS server_major;
 
 -- name: SchemaFacts :one
 -- Returns the namespace from which the events' public UUIDs are derived, or the zero UUID if it is

@@ -58,6 +58,7 @@ type host struct {
 	zoneFolder      string // the system's time zones
 	cacheFolder     string // the download cache, or "" if there is none
 	singleUseFolder string // the parent of single-use downloads, or "" to use the cache
+	major           int    // see [Options]
 }
 
 func thisHost(as *account, progress func(string)) *host {
@@ -106,8 +107,8 @@ func (h *host) find(ctx context.Context) (binaries, error) {
 
 func (h *host) askedMajor() (int, error) {
 	asked := h.getenv("OUTBOX_PG_VERSION")
-	if asked == "" {
-		return 0, nil
+	if asked == "" || h.major != 0 {
+		return h.major, nil
 	}
 	major, err := strconv.Atoi(asked)
 	if err != nil || major < oldestMajor {

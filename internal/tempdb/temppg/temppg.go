@@ -41,6 +41,8 @@ type Options struct {
 	// Instead says how a user can select a running server, such as "set X to its URL". Each error
 	// of Start ends with it, unless ctx was cancelled.
 	Instead string
+	// Major, if not 0, replaces OUTBOX_PG_VERSION. It may name a version that Outbox refuses.
+	Major int
 	// Folder is the parent of the server's folder. It must be short, because a socket path is
 	// limited to about 100 bytes. Defaults to /tmp.
 	Folder string
@@ -98,6 +100,7 @@ func prepare(ctx context.Context, o Options) (*Server, error) {
 		return nil, err
 	}
 	h := thisHost(as, o.Progress)
+	h.major = o.Major
 	if o.RemoveDownload {
 		h.singleUseFolder = o.Folder
 	}

@@ -13,7 +13,10 @@ import (
 	"unsafe"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 const (
@@ -160,6 +163,13 @@ func (s *Server) register() error {
 	if errors.Is(pgsession.Affinity(s.alive), pgsession.ErrPooled) {
 		pooled := errors.New("the URL leads through a pooler in transaction mode: use the direct address (on Neon, the host without -pooler)")
 		return errors.Join(pooled, s.alive.Close(ctx))
+	}
+	server, err := eventsdb.New(s.alive).DoctorServer(ctx)
+	if err == nil {
+		err = schema.CheckServer(server.Major)
+	}
+	if err != nil {
+		return errors.Join(err, s.alive.Close(ctx))
 	}
 	rows, _ := s.alive.Query(ctx, `SELECT d.datname FROM pg_database d
 		WHERE starts_with(d.datname, $1) AND shobj_description(d.oid, 'pg_database') = $2 AND pg_get_userbyid(d.datdba) = current_user

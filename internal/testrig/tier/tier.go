@@ -47,6 +47,7 @@ const (
 	Race       Tier = "race"
 	Stress     Tier = "stress"
 	Upgrade    Tier = "upgrade"
+	Versions   Tier = "versions"
 )
 
 // Variable names the environment variable in which testreport lists the running tiers, separated by

@@ -145,13 +145,15 @@ func checkGrants(ctx context.Context, q *eventsdb.Queries, sequence string, need
 	return fmt.Errorf("%w: as the owner of the schema, run %s (%s)", audit.ErrPrivileges, strings.Join(grants, "; "), words.GrantsAdvice)
 }
 
-// readVersion returns the schema version. It returns an error if the server is a standby, or if the
-// schema is missing or too old.
+// readVersion returns the schema version. It returns an error if the server is too old or a
+// standby, or if the schema is missing or too old.
 func readVersion(ctx context.Context, q *eventsdb.Queries) (int32, error) {
 	state, err := q.SchemaThere(ctx)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("reach the database: %w", err)
+	case state.ServerMajor < schema.OldestServer:
+		return 0, schema.CheckServer(state.ServerMajor)
 	case state.InRecovery:
 		return 0, fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", ErrStandby)
 	case !state.Versioned:

@@ -1,6 +1,7 @@
 package database
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,10 +52,14 @@ func (c *Client) Do(ctx context.Context, limit time.Duration, do func(context.Co
 		defer stopWatching()
 	}
 
-	_, installed, err := ReadSchema(ctx, Queries(c.conn))
+	state, installed, err := ReadSchema(ctx, Queries(c.conn))
 	if err == nil {
 		c.Target.warnOfHiddenRows(ctx, c.conn)
 		err = explainOldSchema(do(ctx, c.conn), installed)
+	}
+	// On an old server, no migration would help. The commands that work there are not refused.
+	if state.ServerMajor != 0 && (installed.Version < MinSchemaVersion || errors.Is(err, preflight.ErrNotMigrated)) {
+		err = cmp.Or(schema.CheckServer(state.ServerMajor), err)
 	}
 	timedOut := err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	if timedOut || errtext.SQLState(err) == errtext.LockNotAvailable {

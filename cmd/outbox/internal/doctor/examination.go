@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/internal/worker/preflight"
 )
 
@@ -87,8 +88,8 @@ func (e *Examination) Count(r Result) (n int) {
 	return n
 }
 
-// Run connects and runs checks. It stops early if the database is unreachable, is a standby, or has
-// no usable schema.
+// Run connects and runs checks. It stops early if the database is unreachable, too old or a
+// standby, or has no usable schema.
 func (e *Examination) Run(ctx context.Context, checks []Check) {
 	conn, err := e.main.Connect(ctx)
 	if errors.Is(err, database.ErrSessionTimeout) && e.direct != e.main {
@@ -112,8 +113,13 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		return
 	}
 
-	schema, installed, err := database.ReadSchema(ctx, e.q)
-	if schema.InRecovery {
+	if err := schema.CheckServer(e.server.Major); err != nil {
+		e.add("database", ResultProblem, "", "%s: %s", e.main.Server(), err)
+		return
+	}
+
+	state, installed, err := database.ReadSchema(ctx, e.q)
+	if state.InRecovery {
 		e.add("database", ResultProblem, "",
 			"%s is a standby: give the address of the primary (with several hosts, add target_session_attrs=read-write)",
 			e.main.Server())

@@ -7,6 +7,16 @@
 -- +goose StatementBegin
 DO $$
 BEGIN
+    IF current_setting('server_version_num')::int < 150000 THEN
+        RAISE EXCEPTION 'the outbox needs PostgreSQL 15 or later, and this server has version %',
+            current_setting('server_version');
+    END IF;
+END
+$$;
+-- +goose StatementEnd
+-- +goose StatementBegin
+DO $$
+BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NULL THEN
         RETURN;
     END IF;
