@@ -91,13 +91,15 @@ func guardsOf(steps []source) string {
 	guards := enclose(refuseDependents(steps))
 	for _, step := range steps {
 		for _, s := range splitStatements(step.down) {
-			if strings.Contains(string(s), "ERRCODE = 'object_in_use'") {
+			if s.isGuard() {
 				guards += enclose(fmt.Sprintf(guardIfApplied, step.version, s))
 			}
 		}
 	}
 	return guards
 }
+
+func (s statement) isGuard() bool { return strings.Contains(string(s), "ERRCODE = 'object_in_use'") }
 
 // guardIfApplied runs a step's guard, unless an interrupted Down has rolled back that step.
 const guardIfApplied = `DO $outbox_guard$

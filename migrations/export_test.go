@@ -22,3 +22,12 @@ func UpTo(ctx context.Context, config *pgx.ConnConfig, version int) error {
 		return apply(ctx, db, version, lockTries, func(string) {})
 	})
 }
+
+// StepwiseGoose returns the goose script from version 0 as earlier releases printed it.
+func StepwiseGoose() string {
+	steps, err := readSources(0, Latest)
+	if err != nil {
+		panic(err)
+	}
+	return gooseScript(steps)
+}

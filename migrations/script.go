@@ -31,11 +31,12 @@ const (
 	// refuses while an event is undelivered, dead or scheduled, after `outbox protect`, and if one
 	// of your views or foreign keys depends on the outbox.
 	FormatGooseNew Format = "goose-new"
-	// FormatGoose is a goose migration that runs the steps one by one, to adopt a table or to
-	// upgrade the schema. It builds indexes concurrently, and has a Down section. If it fails, run
-	// goose again: a [Script] skips the steps that have finished. For the same reason, it succeeds
-	// on a schema that already has its final version. The Down section checks whether any step
-	// refuses before it changes anything.
+	// FormatGoose is a goose migration that adopts a table of any size, or upgrades the schema. A
+	// [Script] from 0 to [Latest] defines each object once, and any other runs the steps one by
+	// one. It builds indexes concurrently. If it fails, run goose again: a Script skips the parts
+	// that have finished. For the same reason, it succeeds on a schema that already has its final
+	// version. The Down section keeps an adopted table, and checks whether any step refuses before
+	// it changes anything.
 	FormatGoose Format = "goose"
 )
 
@@ -69,6 +70,8 @@ func Script(format Format, from, to int) (string, error) {
 	switch {
 	case format == FormatGooseNew:
 		return gooseNewScript(steps)
+	case format == FormatGoose && len(steps) == Latest:
+		return gooseAdoptScript(steps)
 	case format == FormatGoose:
 		return gooseScript(steps), nil
 	case format == FormatPlain && from == 0:
@@ -123,16 +126,16 @@ END
 $$;
 `, schema.OldestServer, schema.ErrOldServer)
 
-// refuseExisting returns a statement that fails if the schema's version is above highest. An ORM's
-// reset causes that: it drops only the schema public, and runs all migrations again. The advice is
-// part of the message, because many tools do not print hints.
-func refuseExisting(highest int) string {
+// refuseExisting returns a statement that fails if the schema's version meets a comparison, such as
+// "> 0". An ORM's reset causes that: it drops only the schema public, and runs all migrations
+// again. The advice is part of the message, because many tools do not print hints.
+func refuseExisting(comparison string) string {
 	return fmt.Sprintf(`DO $$
 BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NULL THEN
         RETURN;
     END IF;
-    IF events.outbox_schema_version() > %d THEN
+    IF events.outbox_schema_version() %s THEN
         RAISE EXCEPTION 'the outbox schema exists already, and has version %%. '
             'If you are resetting this database, first run DROP SCHEMA events CASCADE, '
             'which deletes all events. '
@@ -142,14 +145,14 @@ BEGIN
     END IF;
 END
 $$;
-`, highest)
+`, comparison)
 }
 
 // precondition returns the statements to run before step. They fail unless the database is at the
 // preceding version. For the first step they also create the schema.
 func precondition(step source) string {
 	if step.version == 1 {
-		return refuseOldServer + refuseExisting(0) + createEventsSchema
+		return refuseOldServer + refuseExisting("> 0") + createEventsSchema
 	}
 	return refuseOldServer + fmt.Sprintf(`DO $$
 BEGIN

@@ -20,7 +20,7 @@ func gooseScript(steps []source) string {
 
 ` + gooseNoTransaction + gooseUp + enclose(refuseOldServer))
 	if first.version == 1 {
-		script.WriteString(enclose(refuseExisting(last.version)) + createEventsSchema)
+		script.WriteString(enclose(refuseExisting(fmt.Sprint("> ", last.version))) + createEventsSchema)
 	} else {
 		script.WriteString(enclose(requireVersionBetween(first.version-1, last.version)))
 	}
@@ -77,12 +77,18 @@ func resumable(step source, section string, version int) string {
 }
 
 // atVersion returns a goose statement that runs sql only if the schema is at the given version.
-// Like [Up], it waits and retries while the table is locked.
 func atVersion(version int, sql string) string {
-	skip := fmt.Sprintf("events.outbox_schema_version() <> %d", version)
 	if version == 0 {
-		skip = "pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL"
+		return runUnless(hasVersion, sql)
 	}
+	return runUnless(fmt.Sprintf("events.outbox_schema_version() <> %d", version), sql)
+}
+
+const hasVersion = "pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL"
+
+// runUnless returns a goose statement that runs sql in a transaction, unless the condition skip
+// holds. Like [Up], it waits and retries while the table is locked.
+func runUnless(skip, sql string) string {
 	return enclose(fmt.Sprintf(`DO $outbox_step$
 BEGIN
     IF %s THEN

@@ -66,7 +66,7 @@ func gooseNewScript(steps []source) (string, error) {
 	var script strings.Builder
 	script.WriteString(heading(steps) + aboutTopics)
 	script.WriteString("-- Internal tables are in DO blocks, so that sqlc generates no models for them.\n\n")
-	script.WriteString(gooseUp + enclose(refuseOldServer) + enclose(refuseExisting(0)) + enclose(refuseTable))
+	script.WriteString(gooseUp + enclose(refuseOldServer) + enclose(refuseExisting("> 0")) + enclose(refuseTable))
 	for _, topic := range topics {
 		topic = internalTable.ReplaceAllStringFunc(topic, func(sql string) string {
 			return "DO $$ BEGIN\n" + sql + "END $$;\n"

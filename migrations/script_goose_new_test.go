@@ -137,7 +137,7 @@ func TestGooseNewHasNoSteps(t *testing.T) {
 	}
 
 	short := strings.Count(scriptOf(t, migrations.FormatGooseNew, 0, migrations.Latest), "\n")
-	stepwise := strings.Count(scriptOf(t, migrations.FormatGoose, 0, migrations.Latest), "\n")
+	stepwise := strings.Count(migrations.StepwiseGoose(), "\n")
 	if short > stepwise/2 {
 		t.Errorf("the file has %d lines, and the steps have %d", short, stepwise)
 	}

@@ -15,7 +15,7 @@ import (
 // of psql -c, which Linux limits to 128 KiB.
 func oneQueryScript(steps []source) (string, error) {
 	start := heading(steps) + "-- It can run as one query, and in a transaction.\n" +
-		"-- With psql, use: psql -1 -v ON_ERROR_STOP=1 -f FILE\n\n" + refuseOldServer + refuseExisting(0)
+		"-- With psql, use: psql -1 -v ON_ERROR_STOP=1 -f FILE\n\n" + refuseOldServer + refuseExisting("> 0")
 	if hasConcurrentStep(steps) {
 		start += unlessLarge("")
 	}

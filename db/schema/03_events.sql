@@ -44,7 +44,12 @@ BEGIN
         -- For searching by type and time.
         CREATE INDEX outbox_event_type_occurred_idx ON events.outbox (event_type, occurred_at);
     END IF;
+END
+$$;
 
+-- An adopted table lacks these two indexes. The format goose builds them concurrently instead.
+DO $$
+BEGIN
     -- `outbox migrate sql` begins with the same check, but psql may continue after an error.
     IF pg_catalog.pg_relation_size('events.outbox') > 256 * 1024 * 1024 THEN
         RAISE EXCEPTION 'events.outbox is larger than 256 MB: indexing it would block publishers';

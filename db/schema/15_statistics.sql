@@ -126,7 +126,7 @@ $$;
 
 SELECT events.outbox_drop_statistics(name::regclass)
 FROM unnest(ARRAY[
-    'events.outbox', 'events.outbox_owed', 'events.outbox_scheduled', 'events.outbox_received',
+    'events.outbox_owed', 'events.outbox_scheduled', 'events.outbox_received',
     'events.outbox_attempt', 'events.outbox_minute', 'events.outbox_action']) AS name;
 
 -- A worker's report quotes errors, which can contain users' data.
@@ -141,3 +141,6 @@ WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> '
            AND pg_catalog.obj_description(c.oid, 'pg_class') = 'made by outbox audit create'
        OR ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid)
            @> '{id, event, kept_at, kept_by}');
+
+-- This table comes last, because publishers may have to wait from here until the commit.
+SELECT events.outbox_drop_statistics('events.outbox');

@@ -31,7 +31,7 @@ Choose the --format for your tool:
   plain       runs as one query, for Alembic, Django, Flyway, Liquibase and others; rejects an existing table of more than 256 MB
   psql        runs one statement at a time, and adopts a table of any size while publishers keep running
   goose-new   a goose migration with the current schema, for a database without events.outbox
-  goose       a goose migration that runs each step, for an upgrade or to adopt a table of any size
+  goose       a goose migration that adopts a table of any size, or with --from upgrades the schema
 
 --dir writes a file per step instead, for a table of any size. The names continue the numbering of
 the folder, and no file is overwritten. Without --format goose, they are the .up.sql and .down.sql
