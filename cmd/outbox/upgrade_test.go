@@ -61,6 +61,13 @@ var pastReleases = []pastRelease{
 		"an added type":       deployAddedType,
 		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
 	}},
+	{"26651c40", 28, map[string]func(*rollout, build){
+		"a group, and back":   upgradeAndRollBack,
+		"a rename and a move": renameAndMove,
+		"one subscriber":      upgradeOne,
+		"named groups":        upgradeGroups,
+		"an added type":       deployAddedType,
+	}},
 }
 
 // TestUpgrade replaces each past release by this build and back, while events are published.
