@@ -198,6 +198,7 @@ func (h *host) inspect(ctx context.Context, dir string, major int) (binaries, er
 	}
 	cmd := exec.CommandContext(ctx, filepath.Join(dir, "postgres"), "--version")
 	cmd.SysProcAttr = asAccount(h.account)
+	cmd.WaitDelay = time.Minute // A busy machine can take more than a second to read the output.
 	out, err := output(cmd)
 	if err != nil {
 		return binaries{}, fmt.Errorf("%s: %w", dir, err)
@@ -243,7 +244,7 @@ func output(cmd *exec.Cmd) (string, error) {
 	cmd.Stdout = &out
 	cmd.Stderr = &problems
 	cmd.Dir = cmp.Or(cmd.Dir, "/")
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, time.Second)
 	if err := cmd.Run(); err != nil {
 		text := strings.TrimSpace(problems.String())
 		return "", fmt.Errorf("%s: %w: %s", filepath.Base(cmd.Path), err, text[max(0, len(text)-outputTail):])

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 
@@ -84,10 +83,6 @@ func moduleOf(folder string) string {
 	return moduleOf(path.Dir(folder))
 }
 
-// maxPackages limits the packages that run at once. Each starts a server, or adds its connections
-// to those of a shared one.
-const maxPackages = 4
-
 // command returns the `go test` that runs the batch. Tests of other tiers skip themselves. Only the
 // default tests call nothing that could skip them, so -run has to leave those out.
 func (b batch) command(o options) *exec.Cmd {
@@ -97,7 +92,7 @@ func (b batch) command(o options) *exec.Cmd {
 		packages[path.Dir(t.file)] = true
 		names = append(names, t.name)
 	}
-	args := []string{"test", "-json", fmt.Sprint("-p=", min(runtime.GOMAXPROCS(0), maxPackages))}
+	args := []string{"test", "-json"}
 	if !slices.Contains(o.tiers, string(tier.Default)) {
 		args = append(args, "-run=^("+strings.Join(names, "|")+")$")
 	}
