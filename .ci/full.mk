@@ -60,6 +60,9 @@ versions/oldest versions/newest:
 versions/unsupported:
 	$(REPORT) -tier versions $(GO_TEST)
 
+full/machines:
+	tools/other-machine.sh make demo test FOR=2s
+
 full/outages:
 	$(REPORT) -tier outages -in ./sink/brokertest $(GO_TEST) -args -faults $(FAULT)
 

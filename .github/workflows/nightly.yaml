@@ -20,6 +20,27 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: make vuln
 
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      - run: brew install postgresql@18
+      - run: make demo
+      - run: make test
+
+  image:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - run: docker build -f deploy/Dockerfile --build-arg VERSION="$(git describe --always)" -t outbox .
+      - run: docker run --rm outbox version
+
   list:
     runs-on: ubuntu-latest
     timeout-minutes: 5

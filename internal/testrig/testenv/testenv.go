@@ -23,7 +23,8 @@ var (
 )
 
 // Isolate removes the variables that configure a service, and lets four tests run at once unless
-// -parallel is given. Call it from TestMain, as pgtest.Main does.
+// -parallel is given. It waits while four other packages of the same `go test` run. Call it from
+// TestMain, as pgtest.Main does.
 func Isolate() {
 	flag.Parse()
 	given := false
@@ -34,6 +35,12 @@ func Isolate() {
 	if os.Getenv(isolatedVariable) != "" {
 		return
 	}
+	waitForTurn()
+	removeVariables()
+	must(os.Setenv(isolatedVariable, "1"))
+}
+
+func removeVariables() {
 	ownServer := os.Getenv("OUTBOX_TEST_DATABASE_URL") != ""
 	for _, pair := range os.Environ() {
 		name, _, _ := strings.Cut(pair, "=")
@@ -49,7 +56,6 @@ func Isolate() {
 	}
 	must(os.Setenv("NO_PROXY", direct))
 	must(os.Setenv("no_proxy", direct))
-	must(os.Setenv(isolatedVariable, "1"))
 }
 
 func must(err error) {
