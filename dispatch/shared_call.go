@@ -49,6 +49,10 @@ func (c *sharedCall) run(parent context.Context, stalled func(*event.Event)) (co
 			c.sizer.committed(len(c.events), timeout.Elapsed(ctx))
 			return true
 		}
+		// On a busy machine, the server's timeout can arrive before the timer of ctx fires.
+		if timeout.Elapsed(ctx) >= sharedTimeout {
+			err = errSharedTimeout
+		}
 	case <-ctx.Done():
 		defer func() {
 			running := c.events[c.running.Load()]

@@ -179,6 +179,13 @@ func TestSharedTransactionTimeout(t *testing.T) {
 		}
 		wantEqual(t, "lines of sharing_off", l.seen.levels(t, "sharing_off"), "warn")
 	})
+	inFakeTime(t, "counts even if the server's timeout arrives before the timer fires", func(t *testing.T) {
+		for range 100 { // Timers that are due together fire in a random order.
+			l := newLedger(t, ignoreContextFor(800*time.Millisecond, errBoom))
+			l.deliver(t.Context(), newEvents(2))
+			wantEqual(t, "lines of sharing_off", l.seen.levels(t, "sharing_off"), "warn")
+		}
+	})
 	inFakeTime(t, "applies even if a middleware has detached the context", func(t *testing.T) {
 		detach := func(ctx context.Context, events []*event.Event, next dispatch.BatchFunc) error {
 			return next(context.WithoutCancel(ctx), events)
