@@ -135,7 +135,7 @@ DROP TABLE events.outbox_meta;
 // undoAdoption returns statements that drop all objects except an adopted table. The steps supply
 // the guards, which run again under the locks, and the statements that reset the table's settings.
 func undoAdoption(steps []source, expected schema.List) string {
-	var first, locking, last string
+	var first, functions, locking, last string
 	for _, step := range steps {
 		for _, s := range splitStatements(step.down) {
 			if s.isGuard() || strings.HasPrefix(string(s), "ALTER TABLE events.outbox ") {
@@ -147,8 +147,10 @@ func undoAdoption(steps []source, expected schema.List) string {
 	later := map[string]bool{"outbox": true, "outbox_meta": true}
 	for _, o := range expected.Objects { // A table's foreign keys precede it.
 		switch {
-		case o.Kind == schema.KindFunction:
+		case o.Kind == schema.KindFunction && strings.Contains(o.Definition, "\n RETURNS trigger"):
 			last += "DROP FUNCTION IF EXISTS events." + o.Name + ";\n"
+		case o.Kind == schema.KindFunction:
+			functions += "DROP FUNCTION IF EXISTS events." + o.Name + ";\n"
 		case o.Kind == schema.KindTrigger && o.Relation == "outbox":
 			locking += "DROP TRIGGER IF EXISTS " + o.Name + " ON events.outbox;\n"
 		case o.Kind == schema.KindForeignKey && strings.HasSuffix(o.Name, "_outbox_id_fkey"):
@@ -158,5 +160,5 @@ func undoAdoption(steps []source, expected schema.List) string {
 			tables = append(tables, "\n    events."+o.Name)
 		}
 	}
-	return fmt.Sprintf(undoAdoptionSQL, first, "DROP TABLE"+strings.Join(tables, ",")+";\n", locking, last)
+	return fmt.Sprintf(undoAdoptionSQL, first, functions+"DROP TABLE"+strings.Join(tables, ",")+";\n", locking, last)
 }

@@ -2900,6 +2900,37 @@ BEGIN
 END
 $$;
 DROP VIEW IF EXISTS events.outbox_failures;
+DROP FUNCTION IF EXISTS events.aggregate_id(aggregate_type text, key anyelement);
+DROP FUNCTION IF EXISTS events.aggregate_id(aggregate_type text, key text);
+DROP FUNCTION IF EXISTS events.cancel(key text);
+DROP FUNCTION IF EXISTS events.outbox_advance(subscriber_name text, from_id bigint, to_id bigint, only_unpublished boolean, most integer, OUT reached bigint, OUT advanced boolean);
+DROP FUNCTION IF EXISTS events.outbox_backlog(event_id bigint, event_type text, published_at timestamp with time zone);
+DROP FUNCTION IF EXISTS events.outbox_bit(subscriber_name text, event_id bigint);
+DROP FUNCTION IF EXISTS events.outbox_blockers(subscriber_name text, named boolean, of_type text, of_id uuid, last_id bigint);
+DROP FUNCTION IF EXISTS events.outbox_checkpoint(subscriber_name text);
+DROP FUNCTION IF EXISTS events.outbox_close_gate();
+DROP FUNCTION IF EXISTS events.outbox_complete(event_id bigint, subscriber_name text, OUT namespace uuid, OUT first boolean);
+DROP FUNCTION IF EXISTS events.outbox_drop_statistics(of_table regclass);
+DROP FUNCTION IF EXISTS events.outbox_envelope(about uuid, key text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
+DROP FUNCTION IF EXISTS events.outbox_failed();
+DROP FUNCTION IF EXISTS events.outbox_fence(subscriber_name text, token bigint);
+DROP FUNCTION IF EXISTS events.outbox_move_due(OUT moved integer, OUT refused integer, OUT more boolean, OUT next_at timestamp with time zone);
+DROP FUNCTION IF EXISTS events.outbox_notify_mode();
+DROP FUNCTION IF EXISTS events.outbox_ranges(ids int8multirange);
+DROP FUNCTION IF EXISTS events.outbox_record_subscription(subscriber_name text);
+DROP FUNCTION IF EXISTS events.outbox_scan(subscriber_name text, ids int8multirange, only_unpublished boolean, most integer, OUT unmarked bigint[], OUT reached bigint);
+DROP FUNCTION IF EXISTS events.outbox_schema_version();
+DROP FUNCTION IF EXISTS events.outbox_set_notify(mode text);
+DROP FUNCTION IF EXISTS events.outbox_settle(first_ids bigint[], last_ids bigint[], identities bytea, server timestamp with time zone, mark_subscribers text[], mark_blocks bigint[], mark_bits text[], owed_ids bigint[], subscribers text[], old_counts integer[], new_counts integer[], delays_us bigint[], errors text[]);
+DROP FUNCTION IF EXISTS events.outbox_unmarked(subscriber_name text, from_id bigint, to_id bigint, most integer);
+DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
+DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
+DROP FUNCTION IF EXISTS events.publish(aggregate_type text, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
+DROP FUNCTION IF EXISTS events.publish(aggregate_type text, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
+DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type anycompatible, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
+DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type anycompatible, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
+DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type text, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
+DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type text, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
 DROP TABLE
     events.outbox_action,
     events.outbox_deleted,
@@ -2936,49 +2967,18 @@ BEGIN
 END
 $$;
 DROP TABLE events.outbox_meta;
-DROP FUNCTION IF EXISTS events.aggregate_id(aggregate_type text, key anyelement);
-DROP FUNCTION IF EXISTS events.aggregate_id(aggregate_type text, key text);
-DROP FUNCTION IF EXISTS events.cancel(key text);
-DROP FUNCTION IF EXISTS events.outbox_advance(subscriber_name text, from_id bigint, to_id bigint, only_unpublished boolean, most integer, OUT reached bigint, OUT advanced boolean);
 DROP FUNCTION IF EXISTS events.outbox_announce_retry();
-DROP FUNCTION IF EXISTS events.outbox_backlog(event_id bigint, event_type text, published_at timestamp with time zone);
-DROP FUNCTION IF EXISTS events.outbox_bit(subscriber_name text, event_id bigint);
-DROP FUNCTION IF EXISTS events.outbox_blockers(subscriber_name text, named boolean, of_type text, of_id uuid, last_id bigint);
 DROP FUNCTION IF EXISTS events.outbox_check_owed();
-DROP FUNCTION IF EXISTS events.outbox_checkpoint(subscriber_name text);
 DROP FUNCTION IF EXISTS events.outbox_clear_marks();
-DROP FUNCTION IF EXISTS events.outbox_close_gate();
-DROP FUNCTION IF EXISTS events.outbox_complete(event_id bigint, subscriber_name text, OUT namespace uuid, OUT first boolean);
-DROP FUNCTION IF EXISTS events.outbox_drop_statistics(of_table regclass);
 DROP FUNCTION IF EXISTS events.outbox_end_registration();
-DROP FUNCTION IF EXISTS events.outbox_envelope(about uuid, key text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
-DROP FUNCTION IF EXISTS events.outbox_failed();
-DROP FUNCTION IF EXISTS events.outbox_fence(subscriber_name text, token bigint);
 DROP FUNCTION IF EXISTS events.outbox_fence_receipt();
 DROP FUNCTION IF EXISTS events.outbox_follow_subscriber();
 DROP FUNCTION IF EXISTS events.outbox_keep_dropped();
 DROP FUNCTION IF EXISTS events.outbox_keep_owed();
 DROP FUNCTION IF EXISTS events.outbox_keep_published();
 DROP FUNCTION IF EXISTS events.outbox_keep_retry_count();
-DROP FUNCTION IF EXISTS events.outbox_move_due(OUT moved integer, OUT refused integer, OUT more boolean, OUT next_at timestamp with time zone);
 DROP FUNCTION IF EXISTS events.outbox_notify();
-DROP FUNCTION IF EXISTS events.outbox_notify_mode();
-DROP FUNCTION IF EXISTS events.outbox_ranges(ids int8multirange);
-DROP FUNCTION IF EXISTS events.outbox_record_subscription(subscriber_name text);
-DROP FUNCTION IF EXISTS events.outbox_scan(subscriber_name text, ids int8multirange, only_unpublished boolean, most integer, OUT unmarked bigint[], OUT reached bigint);
-DROP FUNCTION IF EXISTS events.outbox_schema_version();
-DROP FUNCTION IF EXISTS events.outbox_set_notify(mode text);
-DROP FUNCTION IF EXISTS events.outbox_settle(first_ids bigint[], last_ids bigint[], identities bytea, server timestamp with time zone, mark_subscribers text[], mark_blocks bigint[], mark_bits text[], owed_ids bigint[], subscribers text[], old_counts integer[], new_counts integer[], delays_us bigint[], errors text[]);
 DROP FUNCTION IF EXISTS events.outbox_track_subscriptions();
-DROP FUNCTION IF EXISTS events.outbox_unmarked(subscriber_name text, from_id bigint, to_id bigint, most integer);
-DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
-DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
-DROP FUNCTION IF EXISTS events.publish(aggregate_type text, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
-DROP FUNCTION IF EXISTS events.publish(aggregate_type text, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
-DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type anycompatible, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
-DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type anycompatible, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
-DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type text, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
-DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type text, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
