@@ -22,7 +22,7 @@ func readVersion(ctx context.Context, db *sql.DB) (version int, foreign bool, er
 	case !hasFunction && !hasMeta:
 		return 0, false, nil
 	case !hasFunction && !hasRecord:
-		return 0, true, fmt.Errorf("function events.outbox_schema_version() is missing; finish the migration if it was interrupted, or else run the function's last CREATE in your migration files again: %w", ErrForeignTool)
+		return 0, true, fmt.Errorf("function events.outbox_schema_version() is missing; run its last CREATE in your migration files again: %w", ErrForeignTool)
 	}
 
 	if hasFunction {

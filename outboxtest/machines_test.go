@@ -90,7 +90,7 @@ func serverWith(t *testing.T, connections string) string {
 
 func TestShellVariablesHaveNoEffect(t *testing.T) {
 	t.Parallel()
-	shell := strings.Fields(`PGHOST=/nowhere PGPORT=1 PGDATABASE=production PGUSER=owner PGPASSWORD=secret
+	shell := strings.Fields(`PGHOST=/nowhere PGPORT= PGDATABASE=production PGUSER=owner PGPASSWORD=secret
 		PGSSLMODE=verify-full PGSSLROOTCERT=system PGSSLCERT=/nowhere PGSSLKEY=/nowhere`)
 	for _, name := range shellenv.Settings {
 		shell = append(shell, name+"=invalid")

@@ -42,6 +42,11 @@ func Hide() (restore func()) {
 	for _, name := range Settings {
 		hide(name)
 	}
+	for _, name := range Login {
+		if os.Getenv(name) == "" { // lib/pq refuses an empty PGPORT or PGSSLMODE.
+			hide(name)
+		}
+	}
 	// With this value, clients refuse every sslmode but verify-full, even on a Unix socket.
 	if os.Getenv("PGSSLROOTCERT") == "system" {
 		hide("PGSSLROOTCERT")
