@@ -4,6 +4,11 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // readVersion returns the schema version, or 0 if there is no schema. foreign is true if another
@@ -22,7 +27,7 @@ func readVersion(ctx context.Context, db *sql.DB) (version int, foreign bool, er
 	case !hasFunction && !hasMeta:
 		return 0, false, nil
 	case !hasFunction && !hasRecord:
-		return 0, true, fmt.Errorf("function events.outbox_schema_version() is missing; run its last CREATE in your migration files again: %w", ErrForeignTool)
+		return 0, true, explainMissingVersion(ctx, db)
 	}
 
 	if hasFunction {
@@ -38,6 +43,20 @@ func readVersion(ctx context.Context, db *sql.DB) (version int, foreign bool, er
 		return version, false, withAdvice(fmt.Errorf("read %s: %w", Table, err))
 	}
 	return max(version, recorded), false, nil
+}
+
+// explainMissingVersion returns the error for another tool's schema that has no version function.
+func explainMissingVersion(ctx context.Context, db *sql.DB) error {
+	return withConn(ctx, db, func(conn *pgx.Conn) error {
+		state, err := eventsdb.New(conn).SchemaThere(ctx)
+		switch {
+		case err != nil:
+			return fmt.Errorf("inspect the schema: %w", err)
+		case state.Unfinished:
+			return fmt.Errorf("%w: %w", schema.ErrUnfinished, ErrForeignTool)
+		}
+		return fmt.Errorf("function events.outbox_schema_version() is missing; run its last CREATE in your migration files again: %w", ErrForeignTool)
+	})
 }
 
 // schemaComment is the comment that identifies a schema that this package created.

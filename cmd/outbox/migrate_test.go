@@ -299,3 +299,18 @@ func TestAdviceForSchemaOfAnotherTool(t *testing.T) {
 		})
 	}
 }
+
+func TestUnfinishedGooseMigration(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	script := execute(t, "", nil, "migrate", "sql", "--format", "goose").succeeds(t).stdout
+	firstParts, _, _ := strings.Cut(script, "DROP INDEX CONCURRENTLY")
+	db.Exec(t, firstParts)
+	for _, line := range []string{"migrate up", "status", "doctor", "run --sink discard"} {
+		o := outboxOn(t, db, strings.Fields(line)...)
+		said := strings.Join(strings.Fields(o.stdout+o.stderr), " ")
+		if o.code == cli.ExitOK || !strings.Contains(said, "run `goose up` again") || strings.Contains(said, "outbox migrate up") {
+			t.Errorf("%s: got exit code %d and %q, want a failure that advises only goose", line, o.code, said)
+		}
+	}
+}

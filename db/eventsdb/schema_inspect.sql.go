@@ -507,6 +507,9 @@ const SchemaThere = `-- name: SchemaThere :one
 SELECT
     (to_regprocedure('events.outbox_schema_version()') IS NOT NULL)::boolean AS versioned,
     (to_regclass('events.outbox') IS NOT NULL)::boolean AS table_there,
+    COALESCE(
+        obj_description(to_regclass('events.outbox_meta'), 'pg_class') LIKE 'installing %', false
+    )::boolean AS unfinished,
     current_database()::text AS database,
     pg_is_in_recovery() AS in_recovery,
     (current_setting('server_version_num')::int / 10000)::int AS server_major
@@ -515,6 +518,7 @@ SELECT
 type SchemaThereRow struct {
 	Versioned   bool
 	TableThere  bool
+	Unfinished  bool
 	Database    string
 	InRecovery  bool
 	ServerMajor int32
@@ -524,13 +528,14 @@ type SchemaThereRow struct {
 // these checks before they start (internal/worker/preflight). `outbox migrate` and `outbox doctor`
 // use them too.
 // Reports whether the schema's version function and the table events.outbox exist. It works on an
-// empty database.
+// empty database. unfinished is true between the parts of the goose script from version 0.
 func (q *Queries) SchemaThere(ctx context.Context) (SchemaThereRow, error) {
 	row := q.db.QueryRow(ctx, SchemaThere)
 	var i SchemaThereRow
 	err := row.Scan(
 		&i.Versioned,
 		&i.TableThere,
+		&i.Unfinished,
 		&i.Database,
 		&i.InRecovery,
 		&i.ServerMajor,

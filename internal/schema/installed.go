@@ -2,10 +2,14 @@ package schema
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/outbox/outbox/db/eventsdb"
 )
+
+// ErrUnfinished means that the goose script from version 0 has committed only some of its parts.
+var ErrUnfinished = errors.New("the goose migration that creates the outbox has not finished: if it has failed, run `goose up` again")
 
 // Installed describes the schema that a database has.
 type Installed struct {

@@ -4,10 +4,13 @@
 
 -- name: SchemaThere :one
 -- Reports whether the schema's version function and the table events.outbox exist. It works on an
--- empty database.
+-- empty database. unfinished is true between the parts of the goose script from version 0.
 SELECT
     (to_regprocedure('events.outbox_schema_version()') IS NOT NULL)::boolean AS versioned,
     (to_regclass('events.outbox') IS NOT NULL)::boolean AS table_there,
+    COALESCE(
+        obj_description(to_regclass('events.outbox_meta'), 'pg_class') LIKE 'installing %', false
+    )::boolean AS unfinished,
     current_database()::text AS database,
     pg_is_in_recovery() AS in_recovery,
     (current_setting('server_version_num')::int / 10000)::int AS server_major;

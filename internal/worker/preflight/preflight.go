@@ -169,6 +169,9 @@ func readVersion(ctx context.Context, q *eventsdb.Queries) (int32, error) {
 // Unmigrated returns the error that workers and commands report for a database that was never
 // migrated.
 func Unmigrated(state eventsdb.SchemaThereRow) error {
+	if state.Unfinished {
+		return schema.ErrUnfinished
+	}
 	if state.TableThere {
 		return fmt.Errorf("database %q has a table events.outbox, but not the rest of the outbox: "+
 			"read "+manual.URL+"adopting.md before you run `outbox migrate up` to adopt it. "+

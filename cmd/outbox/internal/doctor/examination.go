@@ -274,11 +274,14 @@ func firstAndCount(texts []string) string {
 }
 
 // addSchemaProblem reports an error of [database.ReadSchema]. Its remedy is the command upgrade,
-// unless the role lacks a privilege.
+// unless the role lacks a privilege, or goose has to finish.
 func (e *Examination) addSchemaProblem(ctx context.Context, err error, upgrade string) {
 	if errtext.SQLState(err) == errtext.InsufficientPrivilege {
 		e.add("schema", ResultProblem, "", "%s", cli.ErrorLine(ctx, database.ExplainPrivilege(err, e.server.Role)))
 		return
+	}
+	if errors.Is(err, schema.ErrUnfinished) {
+		upgrade = ""
 	}
 	if unmigrated, ok := errors.AsType[*preflight.UnmigratedError](err); ok {
 		err = unmigrated.Cause // The remedy replaces the advice.
