@@ -42,7 +42,7 @@ registries=$(go env GOPROXY GOSUMDB | tr '\n|' , | sed 's|[a-z]*://\([^/,]*\)[^,
 
 shell=(
 	CI=true GOMAXPROCS=64 PARALLEL=--will-cite TZ=Asia/Seoul
-	{DATABASE_URL,DIRECT_URL,OUTBOX_DATABASE_URL,OUTBOX_LISTEN_URL}="$url"
+	{DATABASE_URL,DIRECT_URL,OUTBOX_DATABASE_URL,OUTBOX_LISTEN_URL}"=$url"
 	OUTBOX_GROUP=production OUTBOX_POOLED=true OUTBOX_DEBUG_STEP=1s
 	{PGHOST,PGHOSTADDR}"=127.0.0.1" PGPORT="$port" PGDATABASE=production PGUSER=owner PGPASSWORD=secret
 	PGSERVICE=production PGSERVICEFILE="$work/services" PGTARGETSESSIONATTRS=standby
@@ -53,7 +53,7 @@ shell=(
 )
 # A real proxy stays, because the downloads need it.
 [ -n "${HTTPS_PROXY:-}${https_proxy:-}" ] ||
-	shell+=({HTTP_PROXY,HTTPS_PROXY,http_proxy,https_proxy}="http://127.0.0.1:$port" {NO_PROXY,no_proxy}="$registries")
+	shell+=({HTTP_PROXY,HTTPS_PROXY,http_proxy,https_proxy}"=http://127.0.0.1:$port" {NO_PROXY,no_proxy}"=$registries")
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/outbox-tests/other-machine
 as_user=()
