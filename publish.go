@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/pg/pgusable"
 	"github.com/outbox/outbox/internal/publish"
 )
 
@@ -92,11 +93,17 @@ func PublishBatchSQL(ctx context.Context, tx SQLTx, messages []Message) ([]int64
 // It gives up the outbox's atomicity: a crash between this call and another write loses one of the
 // two. After a network error, or if ctx is cancelled, the event may or may not have been stored.
 func PublishWithoutTransaction(ctx context.Context, db Querier, m Message) (int64, error) {
+	if pgusable.IsNil(db) {
+		db = publish.NilPool{}
+	}
 	return publishOne(ctx, publish.PGXWriter(db), m)
 }
 
 // PublishSQLWithoutTransaction is [PublishWithoutTransaction] for database/sql.
 func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message) (int64, error) {
+	if pgusable.IsNil(db) {
+		return PublishWithoutTransaction(ctx, nil, m)
+	}
 	return publishOne(ctx, publish.SQLWriter(db), m)
 }
 
@@ -154,12 +161,18 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 //
 // The database role needs SELECT on events.outbox_meta, which [Publish] does not require.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {
+	if pgusable.IsNil(db) {
+		db = publish.NilPool{}
+	}
 	return publish.LookupPublicID(ctx, publish.OnPGX(db), id)
 }
 
 // LookupPublicIDSQL is [LookupPublicID] for database/sql. An unknown id returns an error that wraps
 // sql.ErrNoRows.
 func LookupPublicIDSQL(ctx context.Context, db SQLQuerier, id int64) (uuid.UUID, error) {
+	if pgusable.IsNil(db) {
+		return LookupPublicID(ctx, nil, id)
+	}
 	return publish.LookupPublicID(ctx, publish.OnSQL(db), id)
 }
 

@@ -66,6 +66,7 @@ func TestNilPoolIsAnError(t *testing.T) {
 			onlyError(outbox.PublishWithoutTransaction(ctx, db, paid.Message(1, 1))),
 			onlyError(outbox.PublishSQLWithoutTransaction(ctx, (*sql.DB)(nil), paid.Message(1, 1))),
 			onlyError(outbox.LookupPublicID(ctx, db, 1)),
+			onlyError(outbox.LookupPublicIDSQL(ctx, (*sql.DB)(nil), 1)),
 			onlyError(admin.Look(ctx, db)),
 			onlyError(admin.Archive(ctx, db, admin.ArchiveOptions{})),
 			onlyError(admin.Pause(ctx, db, "billing/mail", admin.Order{})),
@@ -74,6 +75,7 @@ func TestNilPoolIsAnError(t *testing.T) {
 		} {
 			expect.Error(t, err, want)
 		}
+		expect.Error(t, onlyError(outbox.PublishWithoutTransaction(ctx, db, outbox.Message{})), outbox.ErrInvalidMessage.Error())
 		expect.Error(t, onlyError(inbox.New(inbox.Config{DB: db})), "DB is required")
 	}
 

@@ -28,28 +28,25 @@ type SQLQuerier interface {
 
 // OnPGX adapts db to a [Query].
 func OnPGX(db Querier) Query {
-	return func(ctx context.Context, sql string, args ...any) pgx.Row {
-		if pgusable.IsNil(db) {
-			return nilDBRow{}
-		}
-		return db.QueryRow(ctx, sql, args...)
-	}
+	return func(ctx context.Context, sql string, args ...any) pgx.Row { return db.QueryRow(ctx, sql, args...) }
 }
 
 // OnSQL adapts db to a [Query].
 func OnSQL(db SQLQuerier) Query {
 	return func(ctx context.Context, sql string, args ...any) pgx.Row {
-		if pgusable.IsNil(db) {
-			return nilDBRow{}
-		}
 		return db.QueryRowContext(ctx, sql, args...)
 	}
 }
 
-// nilDBRow is the result of a query on a nil pool or connection.
-type nilDBRow struct{}
+// NilPool replaces a nil pool or connection, so that a query fails instead of panicking.
+type NilPool struct{}
 
-func (nilDBRow) Scan(...any) error { return pgusable.ErrNil }
+// QueryRow implements [Querier].
+func (NilPool) QueryRow(context.Context, string, ...any) pgx.Row { return nilPoolRow{} }
+
+type nilPoolRow struct{}
+
+func (nilPoolRow) Scan(...any) error { return pgusable.ErrNil }
 
 // Explain wraps a database error with the name of the operation, and adds advice for common setup
 // mistakes. privileges names the privileges that the operation needs.

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// ErrNil means that a pool, connection or transaction is nil.
+// ErrNil means that a pool or connection is nil.
 var ErrNil = errors.New("the pool or connection is nil")
 
 // IsNil reports whether db is nil, or a nil pool or connection. A service's own type may work even
