@@ -4,10 +4,6 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/testenv"
 )
 
-func TestMain(m *testing.M) {
-	testenv.Long = true
-	pgtest.Main(m)
-}
+func TestMain(m *testing.M) { pgtest.Main(m) }

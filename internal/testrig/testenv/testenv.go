@@ -22,10 +22,6 @@ var (
 	password = regexp.MustCompile(`^PGPASS(WORD|FILE)$`)
 )
 
-// Long puts a package ahead of those that wait in [Isolate]. Set it if the tests take minutes,
-// because the wait counts towards the time after which `go test` kills a package.
-var Long bool
-
 // Isolate removes the variables that configure a service, and lets four tests run at once unless
 // -parallel is given. It waits while four other packages of the same `go test` run. Call it from
 // TestMain, as pgtest.Main does.

@@ -22,23 +22,16 @@ func waitForTurn() {
 	if !strings.HasPrefix(filepath.Base(work), "go-build") {
 		return
 	}
-	if Long {
-		pollForTurn(work, 10*time.Millisecond)
-		return
-	}
-	// Only the head of the queue polls, and less often than a long package.
+	// Only the head of the queue polls. Otherwise a long package could start so late that `go test`
+	// kills it.
 	queue, err := os.Create(filepath.Join(work, "turn-queue"))
 	if err != nil {
 		return
 	}
 	defer queue.Close()
 	_ = syscall.Flock(int(queue.Fd()), syscall.LOCK_EX) // Without the lock, only the order is lost.
-	pollForTurn(work, 200*time.Millisecond)
-}
-
-func pollForTurn(folder string, interval time.Duration) {
-	for !takeTurn(folder) {
-		time.Sleep(interval)
+	for !takeTurn(work) {
+		time.Sleep(100 * time.Millisecond)
 	}
 }
 
