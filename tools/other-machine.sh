@@ -64,10 +64,12 @@ if [ "$(id -u)" = 0 ]; then
 	as_user=(setpriv --reuid nobody --regid "$(id -g nobody)" --clear-groups)
 fi
 
+# All packages start at once, but the imitated threads add no CPU time. So the timeout of one
+# package must cover the whole suite.
 status=0
 "${as_user[@]}" env -u OUTBOX_TEST_NO_SKIPS -u TEST_FLAGS -u XDG_CACHE_HOME "${shell[@]}" \
 	HOME="$work/home" PATH="$work/bin:$goroot/bin:/usr/bin:/bin" GOPROXY="$(go env GOPROXY)" \
 	GOCACHE="$cache/build" GOMODCACHE="$cache/modules" GOTOOLCHAIN=local \
-	GOFLAGS="-trimpath -count=1 -modcacherw -overlay=$work/overlay.json" "$@" || status=$?
+	GOFLAGS="-trimpath -count=1 -timeout=30m -modcacherw -overlay=$work/overlay.json" "$@" || status=$?
 [ ! -s "$work/touched" ] || fail "the shell's database or proxy was used:"$'\n'"$(sort "$work/touched" | uniq -c)"
 exit $status
