@@ -1,0 +1,21 @@
+package pgtest
+
+import (
+	"net"
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/traffic"
+)
+
+// Metered returns a URL that connects through a proxy, and the meter of that proxy's traffic.
+func (d *DB) Metered(t testing.TB) (string, *traffic.Meter) {
+	t.Helper()
+	meter := traffic.NewMeter()
+	target := d.Proxy(t).Addr()
+	return d.serveClients(t, func(client net.Conn) {
+		server, err := net.Dial("tcp", target)
+		if err == nil {
+			meter.Relay(client, server)
+		}
+	}), meter
+}
