@@ -60,6 +60,40 @@ func (q *Queries) DatabaseIdentity(ctx context.Context) (string, error) {
 	return column_1, err
 }
 
+const DescribeHold = `-- name: DescribeHold :one
+SELECT
+    pg_backend_pid() AS pid,
+    pg_postmaster_start_time()::timestamptz AS server_started,
+    COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
+    ARRAY(
+        SELECT hashtext(name)
+        FROM unnest($1::text[]) AS name
+    )::int[] AS subscriber_keys
+`
+
+type DescribeHoldRow struct {
+	Pid            int32
+	ServerStarted  pgtype.Timestamptz
+	TableKey       int32
+	SubscriberKeys []int32
+}
+
+// Returns what a worker needs after TryHold has made it the owner.
+//
+//	table_key        The table's OID, or 0 if the table is missing.
+//	subscriber_keys  The second keys of the locks that HoldSubscribers would take.
+func (q *Queries) DescribeHold(ctx context.Context, subscribers []string) (DescribeHoldRow, error) {
+	row := q.db.QueryRow(ctx, DescribeHold, subscribers)
+	var i DescribeHoldRow
+	err := row.Scan(
+		&i.Pid,
+		&i.ServerStarted,
+		&i.TableKey,
+		&i.SubscriberKeys,
+	)
+	return i, err
+}
+
 const ForgetPlans = `-- name: ForgetPlans :exec
 DISCARD PLANS
 `
@@ -116,7 +150,7 @@ func (q *Queries) GiveWhole(ctx context.Context, partitionKey int32) (bool, erro
 }
 
 const HoldInSession = `-- name: HoldInSession :exec
-SELECT
+SELECT WHERE num_nulls(
     pg_advisory_lock($1::int, 0),
     (
         SELECT count(
@@ -126,6 +160,7 @@ SELECT
         )
         FROM generate_subscripts($2::int[], 1) AS i
     )
+) < 0
 `
 
 type HoldInSessionParams struct {
@@ -142,7 +177,7 @@ func (q *Queries) HoldInSession(ctx context.Context, arg HoldInSessionParams) er
 }
 
 const HoldInTransaction = `-- name: HoldInTransaction :exec
-SELECT
+SELECT WHERE num_nulls(
     pg_advisory_xact_lock($1::int, 0),
     (
         SELECT count(
@@ -152,6 +187,7 @@ SELECT
         )
         FROM generate_subscripts($2::int[], 1) AS i
     )
+) < 0
 `
 
 type HoldInTransactionParams struct {
@@ -416,7 +452,7 @@ func (q *Queries) ReleaseAll(ctx context.Context) error {
 }
 
 const ReleaseInSession = `-- name: ReleaseInSession :exec
-SELECT
+SELECT WHERE num_nulls(
     pg_advisory_unlock($1::int, 0),
     (
         SELECT count(
@@ -426,6 +462,7 @@ SELECT
         )
         FROM generate_subscripts($2::int[], 1) AS i
     )
+) < 0
 `
 
 type ReleaseInSessionParams struct {
@@ -599,58 +636,31 @@ func (q *Queries) TerminateSession(ctx context.Context, pid int32) (bool, error)
 
 const TryHold = `-- name: TryHold :one
 SELECT
-    pg_is_in_recovery() AS in_recovery,
-    pg_backend_pid() AS pid,
-    pg_postmaster_start_time()::timestamptz AS server_started,
     (CASE
-        WHEN pg_is_in_recovery() THEN false
+        WHEN pg_is_in_recovery() THEN 'recovery'
         WHEN NOT pg_try_advisory_xact_lock_shared(
             $1::int, to_regclass('events.outbox')::oid::int
         )
-        THEN false
-        WHEN NOT pg_try_advisory_xact_lock($1::int, 0) THEN false
-        ELSE set_config('application_name', $2::text, false) IS NOT NULL
-    END)::boolean AS owned,
-    COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
-    ARRAY(
-        SELECT hashtext(name)
-        FROM unnest($3::text[]) AS name
-    )::int[] AS subscriber_keys
+        THEN 'busy'
+        WHEN NOT pg_try_advisory_xact_lock($1::int, 0) THEN 'busy'
+        WHEN set_config('application_name', $2::text, false) IS NOT NULL
+        THEN 'owned'
+    END)::text AS state
 `
 
 type TryHoldParams struct {
 	LockKey     int32
 	Application string
-	Subscribers []string
-}
-
-type TryHoldRow struct {
-	InRecovery     bool
-	Pid            int32
-	ServerStarted  pgtype.Timestamptz
-	Owned          bool
-	TableKey       int32
-	SubscriberKeys []int32
 }
 
 // Like TryOwn, for a pooled worker: the locks last until the transaction ends. application_name is
 // set for the session, because it must survive when the worker renews its transaction. to_regclass
 // does not lock the table.
-//
-//	table_key        The table's OID, or 0 if the table is missing.
-//	subscriber_keys  The second keys of the locks that HoldSubscribers would take.
-func (q *Queries) TryHold(ctx context.Context, arg TryHoldParams) (TryHoldRow, error) {
-	row := q.db.QueryRow(ctx, TryHold, arg.LockKey, arg.Application, arg.Subscribers)
-	var i TryHoldRow
-	err := row.Scan(
-		&i.InRecovery,
-		&i.Pid,
-		&i.ServerStarted,
-		&i.Owned,
-		&i.TableKey,
-		&i.SubscriberKeys,
-	)
-	return i, err
+func (q *Queries) TryHold(ctx context.Context, arg TryHoldParams) (string, error) {
+	row := q.db.QueryRow(ctx, TryHold, arg.LockKey, arg.Application)
+	var state string
+	err := row.Scan(&state)
+	return state, err
 }
 
 const TryOwn = `-- name: TryOwn :one
@@ -698,6 +708,9 @@ type TryOwnRow struct {
 //
 // A pooled worker connects through a transaction pooler, and holds its locks in an open
 // transaction.
+//
+// SELECT WHERE num_nulls(...) < 0 evaluates expressions for their effects, and returns neither a
+// row nor a column. That saves bytes in the statements that a pooled worker repeats every second.
 // Tries to take the ownership exclusively. It never waits, because a waiting statement holds a
 // snapshot. `owned` is always false on a server in recovery.
 func (q *Queries) TryOwn(ctx context.Context, lockKey int32) (TryOwnRow, error) {
@@ -772,7 +785,7 @@ func (q *Queries) TryWhole(ctx context.Context, partitionKey int32) (bool, error
 }
 
 const TunePooled = `-- name: TunePooled :exec
-SELECT
+SELECT WHERE num_nulls(
     set_config('plan_cache_mode', 'force_generic_plan', true),
     set_config('enable_seqscan', 'off', true),
     set_config('enable_bitmapscan', 'off', true),
@@ -781,6 +794,7 @@ SELECT
     set_config('jit', 'off', true),
     set_config('lock_timeout', '20s', true),
     1 / (pg_postmaster_start_time() = $1::timestamptz)::int
+) < 0
 `
 
 // Like TuneSession, for one transaction of a pooled owner. It also sets lock_timeout: behind a

@@ -22,6 +22,9 @@
 --
 -- A pooled worker connects through a transaction pooler, and holds its locks in an open
 -- transaction.
+--
+-- SELECT WHERE num_nulls(...) < 0 evaluates expressions for their effects, and returns neither a
+-- row nor a column. That saves bytes in the statements that a pooled worker repeats every second.
 
 -- name: TryOwn :one
 -- Tries to take the ownership exclusively. It never waits, because a waiting statement holds a
@@ -42,22 +45,26 @@ SELECT
 -- Like TryOwn, for a pooled worker: the locks last until the transaction ends. application_name is
 -- set for the session, because it must survive when the worker renews its transaction. to_regclass
 -- does not lock the table.
+SELECT
+    (CASE
+        WHEN pg_is_in_recovery() THEN 'recovery'
+        WHEN NOT pg_try_advisory_xact_lock_shared(
+            sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int
+        )
+        THEN 'busy'
+        WHEN NOT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, 0) THEN 'busy'
+        WHEN set_config('application_name', sqlc.arg(application)::text, false) IS NOT NULL
+        THEN 'owned'
+    END)::text AS state;
+
+-- name: DescribeHold :one
+-- Returns what a worker needs after TryHold has made it the owner.
 --
 --   table_key        The table's OID, or 0 if the table is missing.
 --   subscriber_keys  The second keys of the locks that HoldSubscribers would take.
 SELECT
-    pg_is_in_recovery() AS in_recovery,
     pg_backend_pid() AS pid,
     pg_postmaster_start_time()::timestamptz AS server_started,
-    (CASE
-        WHEN pg_is_in_recovery() THEN false
-        WHEN NOT pg_try_advisory_xact_lock_shared(
-            sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int
-        )
-        THEN false
-        WHEN NOT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, 0) THEN false
-        ELSE set_config('application_name', sqlc.arg(application)::text, false) IS NOT NULL
-    END)::boolean AS owned,
     COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
     ARRAY(
         SELECT hashtext(name)
@@ -67,7 +74,7 @@ SELECT
 -- name: HoldInTransaction :exec
 -- Takes a pooled owner's locks until the transaction ends: the ownership lock, and a shared lock
 -- for each pair of keys. The session must already hold the ownership lock.
-SELECT
+SELECT WHERE num_nulls(
     pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0),
     (
         SELECT count(
@@ -76,12 +83,13 @@ SELECT
             )
         )
         FROM generate_subscripts(sqlc.arg(first_keys)::int[], 1) AS i
-    );
+    )
+) < 0;
 
 -- name: HoldInSession :exec
 -- Takes the locks of HoldInTransaction at session level, so that they survive a commit. It never
 -- waits, because the session already holds them.
-SELECT
+SELECT WHERE num_nulls(
     pg_advisory_lock(sqlc.arg(lock_key)::int, 0),
     (
         SELECT count(
@@ -90,12 +98,13 @@ SELECT
             )
         )
         FROM generate_subscripts(sqlc.arg(first_keys)::int[], 1) AS i
-    );
+    )
+) < 0;
 
 -- name: ReleaseInSession :exec
 -- Undoes HoldInSession. It leaves alone any locks that other clients of the pooler have left in the
 -- session.
-SELECT
+SELECT WHERE num_nulls(
     pg_advisory_unlock(sqlc.arg(lock_key)::int, 0),
     (
         SELECT count(
@@ -104,7 +113,8 @@ SELECT
             )
         )
         FROM generate_subscripts(sqlc.arg(first_keys)::int[], 1) AS i
-    );
+    )
+) < 0;
 
 -- name: TryShare :one
 -- Like TryOwn, for a replica that shares the work. `owned` is false while another worker holds the
@@ -370,7 +380,7 @@ SELECT
 -- pooler, SessionState cannot tell a lock wait from a dead connection, so the wait must end before
 -- the worker presumes the connection dead. The query fails with a division by zero if the server's
 -- start time differs from server_started.
-SELECT
+SELECT WHERE num_nulls(
     set_config('plan_cache_mode', 'force_generic_plan', true),
     set_config('enable_seqscan', 'off', true),
     set_config('enable_bitmapscan', 'off', true),
@@ -378,7 +388,8 @@ SELECT
     set_config('random_page_cost', '0', true),
     set_config('jit', 'off', true),
     set_config('lock_timeout', '20s', true),
-    1 / (pg_postmaster_start_time() = sqlc.narg(server_started)::timestamptz)::int;
+    1 / (pg_postmaster_start_time() = sqlc.narg(server_started)::timestamptz)::int
+) < 0;
 
 -- name: ForgetPlans :exec
 -- Discards the session's cached plans. The owner runs this before statements that write. Those

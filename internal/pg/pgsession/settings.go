@@ -52,8 +52,10 @@ const requiredSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VA
 const ClientCheck = `'client_connection_check_interval', CASE WHEN pg_catalog.version() ~ 'linux|darwin|bsd' THEN '50ms' END`
 
 var (
-	sessionSettings     = fmt.Sprintf(requiredSettings, false, "")
-	transactionSettings = fmt.Sprintf(requiredSettings, true, ", ("+ClientCheck+")")
+	sessionSettings = fmt.Sprintf(requiredSettings, false, "")
+	// transactionSettings returns neither a row nor a column, because it is sent so often.
+	transactionSettings = "SELECT FROM (" + fmt.Sprintf(requiredSettings, true, ", ("+ClientCheck+")") +
+		") AS changed (value) WHERE value IS NULL"
 	// statementSettings leaves out the idle timeouts, which cannot affect a single statement.
 	statementSettings = fmt.Sprintf(requiredSettings, true, "") + " AND name NOT LIKE 'idle%'"
 )

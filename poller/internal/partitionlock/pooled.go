@@ -49,22 +49,25 @@ func (e *Elector) tryHold(ctx context.Context, conns session.HoldConns) (*Owners
 		return nil, e.watchLock(ctx, tx)
 	}
 	queries := eventsdb.New(tx)
-	result, err := queries.TryHold(ctx, eventsdb.TryHoldParams{
+	state, err := queries.TryHold(ctx, eventsdb.TryHoldParams{
 		LockKey:     e.keys.Owner,
 		Application: pgnames.PooledApplication(e.Destination),
-		Subscribers: e.Subscribers,
 	})
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("try to own the outbox: %w", err)
-	case result.InRecovery:
+	case state == "recovery":
 		return nil, errInRecovery
-	case !result.Owned:
+	case state != "owned":
 		e.precedence.recordLock(true, time.Now())
 		return nil, tx.Rollback(ctx)
 	}
 
 	e.precedence = precedence{}
+	result, err := queries.DescribeHold(ctx, e.Subscribers)
+	if err != nil {
+		return nil, fmt.Errorf("set up the owner's session: %w", err)
+	}
 	locks := e.holdLocks(result)
 	if err := queries.HoldInTransaction(ctx, locks); err != nil {
 		return nil, fmt.Errorf("lock the subscribers: %w", err)
@@ -90,7 +93,7 @@ func (e *Elector) watchLock(ctx context.Context, tx pgx.Tx) error {
 
 // holdLocks lists the locks that the transaction must keep. On a direct connection, the queries
 // TryOwn, StandBy and HoldSubscribers take the same locks.
-func (e *Elector) holdLocks(tried eventsdb.TryHoldRow) session.HoldLocks {
+func (e *Elector) holdLocks(tried eventsdb.DescribeHoldRow) session.HoldLocks {
 	locks := session.HoldLocks{LockKey: e.keys.Owner}
 	share := func(first, second int32) {
 		locks.FirstKeys = append(locks.FirstKeys, first)

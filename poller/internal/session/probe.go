@@ -48,7 +48,7 @@ func (h *Hold) probe(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, StallLimit)
 	defer cancel()
 	answer := make(chan error, 1)
-	go func() { answer <- conn.PgConn().Exec(ctx, noSnapshot).Close() }()
+	go func() { answer <- conn.PgConn().Exec(ctx, "SELECT WHERE false").Close() }()
 
 	var err error
 	select {
