@@ -29,7 +29,7 @@ func TestSweep(t *testing.T) {
 	var reached int64 // the id at which the scan stopped, or lowest if it finished
 	sweep := func(after, upTo int64, most int32, holdBack bool) (ids []int64) {
 		t.Helper()
-		p := eventsdb.SweepParams{AfterID: after, UpTo: upTo, Most: most, HoldBack: holdBack}
+		p := eventsdb.SweepParams{KnownIds: "{}", AfterID: after, UpTo: upTo, Most: most, HoldBack: holdBack}
 		rows := must(eventsdb.New(d.Pool).Sweep(t.Context(), p))(t)
 		reached = rows[0].ID
 		for _, r := range rows[1:] {
@@ -147,7 +147,7 @@ func TestCheckpointIsWrongAboveTheSequence(t *testing.T) {
 		"SELECT setval('events.outbox_id_seq', 3)":    false,
 	} {
 		d.Exec(t, change)
-		checked := must(eventsdb.New(d.Pool).CheckCheckpoint(t.Context(), p))(t)
+		checked := decoded[struct{ Wrong bool }](t, must(eventsdb.New(d.Pool).CheckCheckpoint(t.Context(), p))(t))
 		if checked.Wrong != wrong {
 			t.Errorf("after %s, wrong is %t", change, checked.Wrong)
 		}

@@ -30,6 +30,7 @@ func TestReaderPlans(t *testing.T) {
 		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 300},
 		{"FetchDue", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{
+				KnownIds:   "{}",
 				Subscriber: name, Named: true, AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 100,
 			}))
 		}, []string{"outbox_owed_due_idx"}, 250},
@@ -40,7 +41,7 @@ func TestReaderPlans(t *testing.T) {
 			}))
 		}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 700},
 		{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.Sweep(ctx, eventsdb.SweepParams{Subscriber: name, Named: true, HoldBack: true, AfterID: 29_950, UpTo: 30_050, Most: 100}))
+			return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", Subscriber: name, Named: true, HoldBack: true, AfterID: 29_950, UpTo: 30_050, Most: 100}))
 		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 500},
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names, Named: true}))

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgjson"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -62,7 +63,7 @@ func loopQueries(ctx context.Context, group string, last int64) periodicQueries 
 			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: []string{"mail"}, Named: named}))
 		},
 		"Sweep": func(q *eventsdb.Queries) error {
-			return ignored(q.Sweep(ctx, eventsdb.SweepParams{Subscriber: "mail", Named: named, UpTo: last, Most: 1000, HoldBack: true}))
+			return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", Subscriber: "mail", Named: named, UpTo: last, Most: 1000, HoldBack: true}))
 		},
 		"UnmarkedSpans": func(q *eventsdb.Queries) error {
 			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscribers: []string{"mail"}, Named: named, FromIds: []int64{4}, Most: 2000}))
@@ -72,7 +73,7 @@ func loopQueries(ctx context.Context, group string, last int64) periodicQueries 
 		},
 		"FetchDue": func(q *eventsdb.Queries) error {
 			start := pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
-			return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{AfterTime: start, PageSize: 100}))
+			return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{KnownIds: "{}", AfterTime: start, PageSize: 100}))
 		},
 	}
 }
@@ -103,7 +104,7 @@ func TestPeriodicPlansAfterABacklog(t *testing.T) {
 				},
 				"Publishers": func(q *eventsdb.Queries) error { return ignored(q.Publishers(ctx, sequence)) },
 				"Anchors":    func(q *eventsdb.Queries) error { return ignored(q.Anchors(ctx, []string{"mail"})) },
-				"MoveDue":    func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, 1000)) },
+				"MoveDue":    func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, eventsdb.MoveDueParams{Most: 1000})) },
 			}.requireCheap(t, pool, situation)
 
 			pool.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
@@ -133,8 +134,22 @@ func TestLoopIgnoresOldRowVersions(t *testing.T) {
 	}
 }
 
+// decoded reads a result that is JSON.
+func decoded[T any](t *testing.T, rows ...[]byte) (result T) {
+	t.Helper()
+	if err := pgjson.Update(&result, rows...); err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
 func TestActivePeers(t *testing.T) {
 	t.Parallel()
+	type news struct {
+		Group struct {
+			ActivePeers int64 `json:"active_peers"`
+		}
+	}
 	d, conn := outboxWithDeadLetters(t, "")
 	peer := d.Connect(t)
 	p := eventsdb.ReaderStatesParams{Names: []string{"mail"}, Peers: []int32{int32(peer.PgConn().PID()), math.MaxInt32}}
@@ -150,9 +165,9 @@ func TestActivePeers(t *testing.T) {
 	} {
 		pgtest.Eventually(t, func() error {
 			exec(t, peer, step.statements...)
-			states := must(eventsdb.New(conn).ReaderStates(t.Context(), p))(t)
-			if states[0].ActivePeers != step.want {
-				return fmt.Errorf("%s: %d peers are active, want %d", step.name, states[0].ActivePeers, step.want)
+			states := decoded[news](t, must(eventsdb.New(conn).ReaderStates(t.Context(), p))(t)...)
+			if states.Group.ActivePeers != step.want {
+				return fmt.Errorf("%s: %d peers are active, want %d", step.name, states.Group.ActivePeers, step.want)
 			}
 			return nil
 		})
@@ -195,7 +210,7 @@ func TestKeptPlansAfterABurst(t *testing.T) {
 	deliverBacklog(t, conn, 10)
 	exec(t, conn, "ANALYZE events.outbox")
 	queries := periodicQueries{
-		"MoveDue": func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, 1000)) },
+		"MoveDue": func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, eventsdb.MoveDueParams{Most: 1000})) },
 		"CheckCheckpoint": func(q *eventsdb.Queries) error {
 			return ignored(q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: "mail", Sequence: sequence, IgnorePending: true, Most: 200}))
 		},

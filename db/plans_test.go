@@ -126,11 +126,12 @@ var ownerCases = []planCase{
 	}, []string{"outbox_aggregate_idx", "outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 1500},
 	{"FetchDue", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{
+			KnownIds:  "{}",
 			AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 100,
 		}))
 	}, []string{"outbox_retry_due_idx", "outbox_owed_due_idx"}, 800},
 	{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.Sweep(ctx, eventsdb.SweepParams{UpTo: end, Most: 50, HoldBack: true}))
+		return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", UpTo: end, Most: 50, HoldBack: true}))
 	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 900},
 	{"ReadSequence", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ReadSequence(ctx, sequence))

@@ -493,7 +493,7 @@ func TestFetchDue(t *testing.T) {
 	// fetch returns the due rows after a position, and in how many µs the next retry is due.
 	fetch := func(t *testing.T, at pgtype.Timestamptz, id, limit int64) (rows []eventsdb.FetchDueRow, next *int64) {
 		t.Helper()
-		rows = must(queries.FetchDue(t.Context(), eventsdb.FetchDueParams{AfterTime: at, AfterID: id, PageSize: limit}))(t)
+		rows = must(queries.FetchDue(t.Context(), eventsdb.FetchDueParams{KnownIds: "{}", AfterTime: at, AfterID: id, PageSize: limit}))(t)
 		last := len(rows) - 1
 		if last < 0 || rows[last].ID != 0 || rows[last].NextRetryAt.Valid {
 			t.Fatalf("the last row is not the timer's: %+v", rows)

@@ -201,7 +201,7 @@ func TestRoles(t *testing.T) {
 			t.Error(err)
 		}
 		listed := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t)
-		batch := must(queries.MoveDue(ctx, 1000))(t)
+		batch := decoded[struct{ Moved int }](t, must(queries.MoveDue(ctx, eventsdb.MoveDueParams{Most: 1000}))(t)...)
 		if len(listed) != 1 || batch.Moved != 1 {
 			t.Errorf("listed %v and moved %d, want one scheduled event in both", listed, batch.Moved)
 		}

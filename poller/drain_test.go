@@ -56,9 +56,9 @@ func TestDrainEndsWhenNothingCanBeDelivered(t *testing.T) {
 type stoppedClock struct{ *simulation }
 
 func (s stoppedClock) Due(
-	ctx context.Context, subscriber string, r *readplan.Retries, limit int,
+	ctx context.Context, subscriber string, r *readplan.Retries, known queue.Known, limit int,
 ) (readplan.DuePage, error) {
-	page, err := s.simulation.Due(ctx, subscriber, r, limit)
+	page, err := s.simulation.Due(ctx, subscriber, r, known, limit)
 	page.NextIn = time.Hour
 	return page, err
 }

@@ -47,7 +47,7 @@ func TestRetriesFindEveryDueRow(t *testing.T) {
 		scan := func() {
 			for r.Due(clock()) {
 				limit := 1 + uniform(3).Draw(t, "limit")
-				d, _ := db.Due(context.Background(), "", &r, limit)
+				d, _ := db.Due(context.Background(), "", &r, queue.Known{}, limit)
 				for _, found := range d.Rows {
 					delete(failed, found.ID)
 				}

@@ -41,6 +41,7 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 		reason = readplan.ForBacklog
 	}
 	l.stats.wakes.countPoll(reason)
+	req.Poll = reason == readplan.ForFallbackPoll || reason == readplan.ForActivePoll
 
 	found, err := l.fetchAndQueue(ctx, readers, req)
 	if err != nil || !found.used {

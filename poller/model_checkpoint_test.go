@@ -98,9 +98,11 @@ func (db *modelDB) caughtUp(subscriber string) bool {
 }
 
 // Sweep scans up to limit rows of the checkpoint.
-func (db *modelDB) Sweep(_ context.Context, subscriber string, after, upTo int64, limit int) (fetch.Slice, error) {
+func (db *modelDB) Sweep(_ context.Context, req fetch.SweepRequest) (fetch.Slice, error) {
+	subscriber := req.Subscriber
+	limit := req.Limit
 	slice := fetch.Slice{Next: checkpoint.BeforeAll}
-	for _, r := range db.visible(cursor.Span{First: after + 1, Last: upTo}) {
+	for _, r := range db.visible(cursor.Span{First: req.After + 1, Last: req.UpTo}) {
 		if !db.inCheckpoint(subscriber, r.id) {
 			continue
 		}
@@ -108,14 +110,20 @@ func (db *modelDB) Sweep(_ context.Context, subscriber string, after, upTo int64
 		found := fetch.Unmarked{ID: r.id, Aggregate: r.key, Type: r.eventType, Retry: state == queue.Due}
 		waits := db.blocked(subscriber, r.key, r.id) || !found.Retry && db.mustWait(subscriber, r)
 		deliverable := state <= queue.Due && !db.marked(r, subscriber) && !waits
-		if deliverable && !db.inOtherPartition(r.key) {
+		omitted := knows(req.Known, r.key, r.id) || found.Retry && req.SkipRetries
+		if deliverable && !omitted && !db.inOtherPartition(r.key) {
 			slice.Events = append(slice.Events, found)
 		}
 		limit--
-		if limit == 0 && r.id < upTo {
+		if limit == 0 && r.id < req.UpTo {
 			slice.Next = r.id
 			break
 		}
 	}
 	return slice, nil
+}
+
+func knows(known queue.Known, key queue.Aggregate, id int64) bool {
+	defers := func(d queue.Deferred) bool { return d.Key == key && d.First <= id && id <= d.Last }
+	return slices.Contains(known.InFlight, id) || slices.ContainsFunc(known.Deferred, defers)
 }

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"math"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -174,20 +176,20 @@ func (db *modelDB) Backfill(_ context.Context, s roster.Subscriber, _ int64, _ i
 	return eventsdb.WalkRow{Ended: true}, true, nil
 }
 
-func (db *modelDB) States(context.Context, []int32) (list []eventsdb.ReaderStatesRow, err error) {
-	for _, sub := range db.program.Subscribers {
-		s := eventsdb.ReaderStatesRow{
+func (db *modelDB) States(ctx context.Context, _ []int32, scans ...*readplan.Retries) (fetch.States, error) {
+	states := fetch.States{Now: timestamp(db.now).Time}
+	for i, sub := range db.program.Subscribers {
+		s := fetch.State{
 			Name:     sub.Name,
 			Patterns: sub.Patterns,
 			Erasures: db.erasures,
 			Paused:   slices.Contains(db.pausedNames, sub.Name),
 			Walking:  db.absentee == sub.Name,
-			Since:    timestamp(deadLetter),
 			CaughtUp: db.caughtUp(sub.Name),
-			Now:      timestamp(db.now),
 		}
+		s.Since.Timestamptz = timestamp(deadLetter)
 		if db.named() {
-			s.Since = timestamp(1)
+			s.Since.Timestamptz = timestamp(1)
 		}
 		var times []int64
 		for _, d := range db.owed {
@@ -202,11 +204,26 @@ func (db *modelDB) States(context.Context, []int32) (list []eventsdb.ReaderState
 			}
 		}
 		if len(times) > 0 {
-			s.FirstRetryAt = timestamp(slices.Min(times))
+			s.OnlyDead = slices.Min(times) == deadLetter
+			s.Retrying = !s.OnlyDead
 		}
-		list = append(list, s)
+		var start readplan.Retries
+		start.Restart(time.Now())
+		dueAfter := func(scan readplan.Retries) bool {
+			scan.SeenUntil.Valid = false
+			due, _ := db.Due(ctx, sub.Name, &scan, queue.Known{}, math.MaxInt)
+			return slices.ContainsFunc(due.Rows, func(d readplan.Due) bool { return !db.inOtherPartition(d.Aggregate) })
+		}
+		switch {
+		case !dueAfter(start):
+		case len(scans) == 0 || dueAfter(*scans[i]):
+			s.Due = fetch.DueUnscanned
+		default:
+			s.Due = fetch.DueScanned
+		}
+		states.Subscribers = append(states.Subscribers, s)
 	}
-	return list, nil
+	return states, nil
 }
 
 func (db *modelDB) Workers(context.Context) (int64, error) { return 1, nil }

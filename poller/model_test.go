@@ -371,7 +371,7 @@ func (db *modelDB) resumeID(subscriber string, after *record, watermark int64) i
 }
 
 func (db *modelDB) Due(
-	_ context.Context, subscriber string, at *readplan.Retries, limit int,
+	_ context.Context, subscriber string, at *readplan.Retries, known queue.Known, limit int,
 ) (d readplan.DuePage, err error) {
 	var next nextRetry
 	add := func(r *record) {
@@ -394,7 +394,17 @@ func (db *modelDB) Due(
 		}
 	}
 	slices.SortStableFunc(d.Rows, func(a, b readplan.Due) int { return a.At.Time.Compare(b.At.Time) })
-	d.Rows = firstOf(d.Rows, limit)
+	page := firstOf(d.Rows, limit)
+	d.Rows = nil
+	for i, r := range page {
+		seen := at.SeenUntil.Valid && !queue.MomentOf(at.SeenUntil).Before(queue.MomentOf(r.At))
+		needless := db.inOtherPartition(r.Aggregate) || knows(known, r.Aggregate, r.ID) || db.blocked(subscriber, r.Aggregate, r.ID)
+		if seen && needless && i < len(page)-1 {
+			d.Omitted++
+		} else {
+			d.Rows = append(d.Rows, r)
+		}
+	}
 	d.NextIn, d.HasWaiting = next.in(db)
 	return d, nil
 }

@@ -210,7 +210,11 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 		return nil
 	}
 	limit := l.sizes[readplan.ScanningRetries].Next(l.cfg.MaxBatchSize)
-	found, err := l.source.Due(ctx, r.Name, &r.retries, limit)
+	var known queue.Known
+	if r.retries.SeenUntil.Valid {
+		known = r.lanes.KnownDeferred()
+	}
+	found, err := l.source.Due(ctx, r.Name, &r.retries, known, limit)
 	if err != nil {
 		return err
 	}
@@ -227,7 +231,7 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 		r.reloadUnread(d)
 		r.lanes.Defer(d.Aggregate, d.ID)
 	}
-	r.retries.RecordScan(time.Now(), found, len(found.Rows) == limit)
+	r.retries.RecordScan(time.Now(), found, len(found.Rows)+found.Omitted == limit)
 	return nil
 }
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/poller/internal/fetch"
+	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
@@ -26,14 +26,14 @@ func (db *statementLog) Unmarked(ctx context.Context, positions []fetch.Position
 	return db.modelDB.Unmarked(ctx, positions, limit)
 }
 
-func (db *statementLog) Due(ctx context.Context, name string, r *readplan.Retries, limit int) (readplan.DuePage, error) {
+func (db *statementLog) Due(ctx context.Context, name string, r *readplan.Retries, known queue.Known, limit int) (readplan.DuePage, error) {
 	db.log = append(db.log, "Due")
-	return db.modelDB.Due(ctx, name, r, limit)
+	return db.modelDB.Due(ctx, name, r, known, limit)
 }
 
-func (db *statementLog) States(ctx context.Context, peers []int32) ([]eventsdb.ReaderStatesRow, error) {
+func (db *statementLog) States(ctx context.Context, peers []int32, scans ...*readplan.Retries) (fetch.States, error) {
 	db.log = append(db.log, "States")
-	return db.modelDB.States(ctx, peers)
+	return db.modelDB.States(ctx, peers, scans...)
 }
 
 func (db *statementLog) Transactions(ctx context.Context, holders []string) (map[string]string, error) {

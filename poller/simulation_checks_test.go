@@ -136,7 +136,7 @@ func (s *simulation) advanceToNextRetry() (moved bool) {
 		moved = true
 	}
 	for _, r := range s.loop.readers {
-		d, _ := s.view().Due(context.Background(), r.Name, &r.retries, 0)
+		d, _ := s.view().Due(context.Background(), r.Name, &r.retries, queue.Known{}, 0)
 		// A failure written by a worker that has lost the lock sets no timer in this worker. The
 		// sweep finds such retries.
 		if !s.overlap || !r.retries.Next.IsZero() {

@@ -76,22 +76,22 @@ func (s *simulation) Reload(
 }
 
 func (s *simulation) Due(
-	ctx context.Context, subscriber string, r *readplan.Retries, limit int,
+	ctx context.Context, subscriber string, r *readplan.Retries, known queue.Known, limit int,
 ) (readplan.DuePage, error) {
 	if err := s.beginStatement("look for due retries"); err != nil {
 		return readplan.DuePage{}, err
 	}
 	defer s.interleave()
-	return s.view().Due(ctx, subscriber, r, limit)
+	return s.view().Due(ctx, subscriber, r, known, limit)
 }
 
-func (s *simulation) States(ctx context.Context, peers []int32) ([]eventsdb.ReaderStatesRow, error) {
+func (s *simulation) States(ctx context.Context, peers []int32, scans ...*readplan.Retries) (fetch.States, error) {
 	if err := s.beginStatement("read the subscribers' states"); err != nil {
-		return nil, err
+		return fetch.States{}, err
 	}
 	defer func(n int64) { s.erasuresRead = n }(s.db.erasures)
 	defer s.interleave()
-	return s.view().States(ctx, peers)
+	return s.view().States(ctx, peers, scans...)
 }
 
 func (s *simulation) Workers(ctx context.Context) (int64, error) { return s.db.Workers(ctx) }
@@ -155,18 +155,16 @@ func (s *simulation) Expand(
 }
 
 // Sweep sometimes uses a tiny row limit, so that a pass takes several steps as in a large table.
-func (s *simulation) Sweep(
-	ctx context.Context, subscriber string, after, upTo int64, rows int,
-) (fetch.Slice, error) {
+func (s *simulation) Sweep(ctx context.Context, req fetch.SweepRequest) (fetch.Slice, error) {
 	if err := s.beginStatement("sweep"); err != nil {
 		return fetch.Slice{}, err
 	}
 	if s.db.lastValue%3 == 0 {
-		rows = 2
+		req.Limit = 2
 	}
 	s.interleave()
 	defer s.interleave()
-	return s.view().Sweep(ctx, subscriber, after, upTo, rows)
+	return s.view().Sweep(ctx, req)
 }
 
 // Sequence reads the last value and then the lock holders. As in PostgreSQL, other sessions can act

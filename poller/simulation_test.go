@@ -313,7 +313,7 @@ func (s *simulation) sweepAll() {
 			s.must(s.loop.sweepSlice(context.Background(), r))
 		}
 		stored, _ := s.view().States(context.Background(), nil)
-		r.pollRetries(stored[r.index], time.Now().Add(time.Minute))
+		s.loop.pollRetries(r, stored.Subscribers[r.index], time.Now().Add(time.Minute))
 		if !r.retries.Next.IsZero() {
 			r.retries.Next = time.Now()
 		}

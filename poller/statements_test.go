@@ -229,46 +229,83 @@ func (c *comparison) compareReads() {
 		}
 		return text, err
 	})
+	known := c.drawKnown()
+	repeated := rapid.Bool().Draw(c.T, "repeated scan")
 	c.requireSame("fetchDue", func(s statements) (string, error) {
 		var at readplan.Retries
 		at.Restart(time.Now())
-		d, err := s.Due(ctx, subscriber.Name, &at, req.Limit)
-		return fmt.Sprint(dueIDs(d.Rows), d.HasWaiting, d.HasDead), err
+		if repeated {
+			at.SeenUntil = timestamp(deadLetter)
+		}
+		d, err := s.Due(ctx, subscriber.Name, &at, known, req.Limit)
+		return fmt.Sprint(dueIDs(d.Rows), d.Omitted, d.HasWaiting, d.HasDead), err
 	})
-	sliceRows := []int{3, sweepRows}[uniform(2).Draw(c.T, "slice")]
+	sweep := fetch.SweepRequest{
+		Subscriber:  subscriber.Name,
+		After:       after,
+		UpTo:        upTo,
+		Limit:       []int{3, sweepRows}[uniform(2).Draw(c.T, "slice")],
+		Known:       known,
+		SkipRetries: uniform(4).Draw(c.T, "skip retries") == 3,
+	}
 	c.requireSame("sweep", func(s statements) (string, error) {
-		events, err := sweepToEnd(ctx, s, subscriber.Name, after, upTo, sliceRows)
+		events, err := sweepToEnd(ctx, s, sweep)
 		return fmt.Sprint(events), err
 	})
 	c.requireSame("states", func(s statements) (text string, err error) {
-		list, err := s.States(ctx, nil)
-		for _, s := range list {
-			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Patterns, s.Onward, s.CaughtUp, queue.MomentOf(s.Since), s.FirstRetryAt.Valid, queue.MomentOf(s.FirstRetryAt))
+		var scans []*readplan.Retries
+		for _, name := range c.real.Subscribers {
+			var scan readplan.Retries
+			scan.Restart(time.Now())
+			page, err := s.Due(ctx, name, &scan, queue.Known{}, 1)
+			if err != nil {
+				return "", err
+			}
+			scan.RecordScan(time.Now(), page, false)
+			scans = append(scans, &scan)
+		}
+		states, err := s.States(ctx, nil, scans...)
+		for _, s := range states.Subscribers {
+			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Patterns, s.Onward, s.CaughtUp, queue.MomentOf(s.Since.Timestamptz),
+				s.Retrying, s.OnlyDead, s.Due)
 		}
 		return text, err
 	})
 }
 
+// drawKnown draws the events that a subscriber has in memory, or will reload.
+func (c *comparison) drawKnown() (known queue.Known) {
+	for _, r := range c.model.records {
+		hasLane := slices.ContainsFunc(known.Deferred, func(d queue.Deferred) bool { return d.Key == r.key })
+		switch n := uniform(8).Draw(c.T, "known"); {
+		case n >= 6:
+			known.InFlight = append(known.InFlight, r.id)
+		case n == 5 && !hasLane:
+			last := []int64{r.id, math.MaxInt64}[uniform(2).Draw(c.T, "deferred up to")]
+			known.Deferred = append(known.Deferred, queue.Deferred{Key: r.key, First: r.id, Last: last})
+		}
+	}
+	return known
+}
+
 // sweepToEnd runs the sweep (the scan for missed events) to its end, and returns the
 // events sorted by id. The results of a single Sweep call cannot be compared, because the database
 // counts the rows of events.outbox_mark against the row limit and the model does not.
-func sweepToEnd(
-	ctx context.Context, s statements, subscriber string, after, upTo int64, rows int,
-) ([]fetch.Unmarked, error) {
+func sweepToEnd(ctx context.Context, s statements, req fetch.SweepRequest) ([]fetch.Unmarked, error) {
 	var events []fetch.Unmarked
 	for {
-		slice, err := s.Sweep(ctx, subscriber, after, upTo, rows)
+		slice, err := s.Sweep(ctx, req)
 		if err != nil {
 			return nil, err
 		}
 		events = append(events, slice.Events...)
-		if slice.Next == checkpoint.BeforeAll || slice.Next == upTo {
+		if slice.Next == checkpoint.BeforeAll || slice.Next == req.UpTo {
 			break
 		}
-		if slice.Next <= after || slice.Next > upTo {
-			return nil, fmt.Errorf("the sweep went from %d to %d, and should end at %d", after, slice.Next, upTo)
+		if slice.Next <= req.After || slice.Next > req.UpTo {
+			return nil, fmt.Errorf("the sweep went from %d to %d, and should end at %d", req.After, slice.Next, req.UpTo)
 		}
-		after = slice.Next
+		req.After = slice.Next
 	}
 	slices.SortFunc(events, func(a, b fetch.Unmarked) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.Compact(events), nil

@@ -6,9 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgtype"
-
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
@@ -32,7 +30,11 @@ const (
 // This is the only frequent statement of an idle loop. Its result shows whether a fetch, a sweep or
 // a rebalance could find anything.
 func (l *fetchLoop) readStates(ctx context.Context) error {
-	states, err := l.source.States(ctx, l.held.peers)
+	scans := make([]*readplan.Retries, len(l.readers))
+	for i, r := range l.readers {
+		scans[i] = &r.retries
+	}
+	states, err := l.source.States(ctx, l.held.peers, scans...)
 	if err != nil {
 		return err
 	}
@@ -43,37 +45,30 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 	}
 	// During a replay, readStates runs far more often than once per interval.
 	pollDue := now.Sub(l.statesPolledAt) >= interval
-	activePeers := 0
 	var oldest time.Duration
-	indexOf := make(map[string]int, len(states))
-	for i := range states {
-		indexOf[states[i].Name] = i
+	byName := make(map[string]*fetch.State, len(states.Subscribers))
+	for i, state := range states.Subscribers {
+		byName[state.Name] = &states.Subscribers[i]
 	}
 	for _, r := range l.readers {
-		i, found := indexOf[r.Name]
+		state, found := byName[r.Name]
 		if !found && r.Name != "" {
 			return errUnregistered
 		}
 		if !found {
 			continue
 		}
-		if states[i].FirstRetryAt.InfinityModifier == pgtype.Infinity && l.source.ListensForRetries() {
-			// There are only dead letters. Ignore them, because a notification will arrive if one
-			// is retried.
-			states[i].FirstRetryAt = pgtype.Timestamptz{}
-		}
-		l.applyState(r, states[i])
-		activePeers = int(states[i].ActivePeers)
+		l.applyState(r, *state)
 		if pollDue {
-			r.pollRetries(states[i], now)
-			oldest = max(oldest, r.oldestAge(states[i].Now.Time))
+			l.pollRetries(r, *state, now)
+			oldest = max(oldest, r.oldestAge(states.Now))
 		}
-		r.retries.RecordStored(now, states[i].FirstRetryAt.Valid)
+		r.retries.RecordStored(now, l.hasRetries(*state))
 	}
 	if pollDue {
 		l.statesPolledAt = now
 		l.stats.oldestUS.Store(oldest.Microseconds())
-		l.watchPeers(activePeers)
+		l.watchPeers(states.ActivePeers)
 	}
 	l.statesFresh = true
 	l.redriven = false
@@ -127,31 +122,41 @@ func (l *fetchLoop) countFleet(ctx context.Context, now time.Time) error {
 
 // pollRetries schedules a scan for retries that were made due without a notification. A worker
 // behind a transaction pooler, for example, receives none.
-func (r *reader) pollRetries(state eventsdb.ReaderStatesRow, now time.Time) {
+func (l *fetchLoop) pollRetries(r *reader, state fetch.State, now time.Time) {
 	inFlight, _ := r.lanes.Counts()
-	due := !queue.MomentOf(state.Now).Before(queue.MomentOf(state.FirstRetryAt))
-	r.retries.Poll(now, readplan.Stored{Any: state.FirstRetryAt.Valid, Due: due}, inFlight == 0)
+	stored := readplan.Stored{
+		Any:     l.hasRetries(state),
+		Due:     state.Due != fetch.NoneDue && !r.paused, // A resumption restarts the scan.
+		Scanned: state.Due == fetch.DueScanned,
+	}
+	r.retries.Poll(now, stored, inFlight == 0)
+}
+
+// hasRetries reports whether a subscriber has retries. Dead letters count too, unless a
+// notification will arrive if one is retried.
+func (l *fetchLoop) hasRetries(state fetch.State) bool {
+	return state.Retrying || state.OnlyDead && !l.source.ListensForRetries()
 }
 
 // oldestAge returns the age of the reader's oldest event in flight, or 0 if there is none. now must
 // come from the database's clock.
 func (r *reader) oldestAge(now time.Time) time.Duration {
 	oldest := r.lanes.Oldest()
-	if oldest.IsZero() {
+	if oldest.IsZero() || now.IsZero() {
 		return 0
 	}
 	return now.Sub(oldest)
 }
 
 // applyState updates r from the subscriber's stored state.
-func (l *fetchLoop) applyState(r *reader, state eventsdb.ReaderStatesRow) {
+func (l *fetchLoop) applyState(r *reader, state fetch.State) {
 	changed := r.lanes.NoteErasures(state.Erasures)
 	if changed { // An operator may have set the flag of an event that is not fetched yet.
 		r.cursor.ForgetSpans()
 	}
-	r.since = queue.MomentOf(state.Since)
+	r.since = queue.MomentOf(state.Since.Timestamptz)
 	r.caughtUp = state.CaughtUp
-	if state.FirstRetryAt.Valid && r.retries.None() {
+	if l.hasRetries(state) && r.retries.None() {
 		r.retries.Restart(time.Now())
 	}
 	if state.Onward && (!r.replayRequested || l.redriven || r.paused && !state.Paused) {

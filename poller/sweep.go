@@ -25,6 +25,10 @@ const (
 	sweepSliceInterval = 100 * time.Millisecond
 	// sweepTurnInterval is the wait between two turns.
 	sweepTurnInterval = time.Second
+	// sweepRestPerSlice lengthens that wait for each full slice that the turn has read in vain, by
+	// at most maxSweepRest. Events can wait for days, and each turn reads them again.
+	sweepRestPerSlice = 2 * time.Second
+	maxSweepRest      = time.Minute
 )
 
 // sweepSlice sweeps the next slice of r's checkpoint, and rescues the missed events that it finds.
@@ -33,22 +37,32 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 	// The first sweep runs even if it can find nothing. The server needs milliseconds to plan the
 	// statement, which would otherwise delay an event later.
 	if !r.caughtUp || l.sweepAt.IsZero() {
-		limit := l.sizes[readplan.Sweeping].Next(sweepRows)
-		slice, err = l.source.Sweep(ctx, r.Name, r.swept, l.sweepEnd(r), limit)
+		slice, err = l.source.Sweep(ctx, fetch.SweepRequest{
+			Subscriber:  r.Name,
+			After:       r.swept,
+			UpTo:        l.sweepEnd(r),
+			Limit:       l.sizes[readplan.Sweeping].Next(sweepRows),
+			Known:       r.lanes.Known(r.swept),
+			SkipRetries: !r.lanes.WantsRetries(),
+		})
 		if err != nil {
 			return err
 		}
 	}
 	r.swept = slice.Next
+	err = l.rescue(ctx, r, slice.Events)
 
 	l.sweeping = r
 	l.sweepAt = time.Now().Add(sweepSliceInterval)
 	if r.swept == checkpoint.BeforeAll {
 		l.sweeping = nil
-		l.sweepAt = time.Now().Add(l.pace.Fleet.Stretch(sweepTurnInterval))
+		l.sweepAt = time.Now().Add(l.pace.Fleet.Stretch(sweepTurnInterval) + l.sweepRest)
+		l.sweepRest = 0
 		l.stats.lastSweep.Store(int64(time.Since(epoch)))
+	} else {
+		l.sweepRest = min(l.sweepRest+sweepRestPerSlice, maxSweepRest)
 	}
-	return l.rescue(ctx, r, slice.Events)
+	return err
 }
 
 // sweepEnd returns the highest id to sweep. Under load, it leaves the newest block of flags to a
@@ -81,6 +95,7 @@ func (l *fetchLoop) rescue(ctx context.Context, r *reader, events []fetch.Unmark
 	if len(rescued) == 0 {
 		return nil
 	}
+	l.sweepRest = 0
 	l.stats.rescues.Add(int64(len(rescued)))
 	l.log.Warn().Str("subscriber", r.Name).Int64("event_id", slices.Min(rescued)).Int("events", len(rescued)).
 		Msg("events_rescued")

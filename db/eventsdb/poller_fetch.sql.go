@@ -132,35 +132,62 @@ const FetchDue = `-- name: FetchDue :many
     SELECT
         due.id, due.aggregate_type, due.aggregate_id, due.next_retry_at,
         NULL::bigint AS next_in_us,
-        false AS dead
+        false AS dead,
+        due.nth::int AS nth
     FROM (
-        (
-            SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at
-            FROM events.outbox d
-            WHERE NOT $1::boolean
-                AND d.published_at IS NULL
-                AND d.next_retry_at IS NOT NULL
-                AND d.next_retry_at <= now()
-                AND d.next_retry_at >= $2::timestamptz
-                AND (d.next_retry_at, d.id)
-                    > ($2::timestamptz, $3::bigint)
-            ORDER BY d.next_retry_at, d.id
-            LIMIT $4::bigint
-        )
-        UNION ALL
-        (
-            SELECT d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at
-            FROM events.outbox_owed d
-            WHERE d.subscriber = $5::text
-                AND d.next_retry_at <= now()
-                AND (d.next_retry_at, d.outbox_id)
-                    > ($2::timestamptz, $3::bigint)
-            ORDER BY d.next_retry_at, d.outbox_id
-            LIMIT $4::bigint
-        )
+        SELECT
+            page.id, page.aggregate_type, page.aggregate_id, page.next_retry_at,
+            row_number() OVER w AS nth,
+            lead(page.id) OVER w IS NULL AS is_last
+        FROM (
+            (
+                SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+                FROM events.outbox d
+                WHERE NOT $2::boolean
+                    AND d.published_at IS NULL
+                    AND d.next_retry_at IS NOT NULL
+                    AND d.next_retry_at <= now()
+                    AND d.next_retry_at >= $3::timestamptz
+                    AND (d.next_retry_at, d.id)
+                        > ($3::timestamptz, $4::bigint)
+                ORDER BY d.next_retry_at, d.id
+                LIMIT $1::bigint
+            )
+            UNION ALL
+            (
+                SELECT d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+                FROM events.outbox_owed d
+                WHERE d.subscriber = $5::text
+                    AND d.next_retry_at <= now()
+                    AND (d.next_retry_at, d.outbox_id)
+                        > ($3::timestamptz, $4::bigint)
+                ORDER BY d.next_retry_at, d.outbox_id
+                LIMIT $1::bigint
+            )
+            ORDER BY next_retry_at, id
+            LIMIT $1::bigint
+        ) page
+        WINDOW w AS (ROWS CURRENT ROW)
     ) due
-    ORDER BY due.next_retry_at, due.id
-    LIMIT $4::bigint
+    WHERE CASE
+        WHEN due.is_last OR (due.next_retry_at <= $6::timestamptz) IS NOT TRUE
+        THEN true
+        WHEN ($7::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 1
+            OR due.id <@ (SELECT $8::text::int8multirange)
+            OR due.id <@ (
+                (SELECT jsonb_object($9::text[]))
+                    ->> (due.aggregate_id::text || due.aggregate_type)
+            )::int8range
+        THEN false
+        ELSE NOT $10::boolean OR NOT EXISTS (
+            SELECT FROM events.outbox_blockers(
+                $5::text,
+                $2::boolean,
+                due.aggregate_type, due.aggregate_id,
+                GREATEST(due.id, -9223372036854775807) - 1
+            )
+        )
+    END
 )
 UNION ALL
 SELECT
@@ -181,12 +208,12 @@ SELECT
         FROM (
             SELECT
                 v.next_retry_at AS at,
-                ($6::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
+                ($7::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
             FROM (
                 (
                     SELECT w.next_retry_at, w.aggregate_id
                     FROM events.outbox w
-                    WHERE NOT $1::boolean
+                    WHERE NOT $2::boolean
                         AND w.published_at IS NULL
                         AND w.next_retry_at > now()
                         AND w.next_retry_at < 'infinity'
@@ -205,7 +232,7 @@ SELECT
                 )
             ) v
             ORDER BY v.next_retry_at
-            LIMIT CASE $6::bigint WHEN 0 THEN 1 ELSE 100 END
+            LIMIT CASE $7::bigint WHEN 0 THEN 1 ELSE 100 END
         ) upcoming
         HAVING count(*) > 0
     ),
@@ -213,7 +240,7 @@ SELECT
         (
             SELECT true
             FROM events.outbox x
-            WHERE NOT $1::boolean
+            WHERE NOT $2::boolean
                 AND x.published_at IS NULL
                 AND x.next_retry_at >= 'infinity'
             ORDER BY x.next_retry_at DESC
@@ -228,16 +255,21 @@ SELECT
             LIMIT 1
         ),
         false
-    )
+    ),
+    0
 `
 
 type FetchDueParams struct {
+	PageSize   int64
 	Named      bool
 	AfterTime  pgtype.Timestamptz
 	AfterID    int64
-	PageSize   int64
 	Subscriber string
+	SeenUntil  pgtype.Timestamptz
 	Others     int64
+	KnownIds   string
+	KnownLanes []string
+	HoldBack   bool
 }
 
 type FetchDueRow struct {
@@ -247,12 +279,16 @@ type FetchDueRow struct {
 	NextRetryAt   pgtype.Timestamptz
 	NextInUs      *int64
 	Dead          bool
+	Nth           int32
 }
 
 // Returns a page of a subscriber's due retries and owed events, after the position (after_time,
-// after_id). The page includes the partitions of other workers.
+// after_id). The page includes the partitions of other workers. `nth` numbers its rows from 1.
 //
-// The last row has the id 0, and is a summary:
+// Up to the time seen_until, the result omits the rows that are known, blocked or in another
+// worker's partition. It always has the page's last row, which is the next position.
+//
+// The result's last row has the id 0, and is a summary:
 //
 //	next_in_us  Microseconds until this worker's next retry, at most a year. If the next 100
 //	            retries all belong to other workers, the time until the last of them. NULL if no
@@ -262,12 +298,16 @@ type FetchDueRow struct {
 // Indexes: outbox_retry_due_idx, outbox_owed_due_idx.
 func (q *Queries) FetchDue(ctx context.Context, arg FetchDueParams) ([]FetchDueRow, error) {
 	rows, err := q.db.Query(ctx, FetchDue,
+		arg.PageSize,
 		arg.Named,
 		arg.AfterTime,
 		arg.AfterID,
-		arg.PageSize,
 		arg.Subscriber,
+		arg.SeenUntil,
 		arg.Others,
+		arg.KnownIds,
+		arg.KnownLanes,
+		arg.HoldBack,
 	)
 	if err != nil {
 		return nil, err
@@ -283,6 +323,7 @@ func (q *Queries) FetchDue(ctx context.Context, arg FetchDueParams) ([]FetchDueR
 			&i.NextRetryAt,
 			&i.NextInUs,
 			&i.Dead,
+			&i.Nth,
 		); err != nil {
 			return nil, err
 		}
@@ -1512,6 +1553,10 @@ type UnmarkedSpansRow struct {
 //	hold_back  Whether a failed event blocks the later events of its aggregate.
 //	row_bytes  The largest stored size of a payload to return.
 //	max_bytes  A budget for several payloads. Once it is spent, the remaining payloads are NULL.
+//	known_ids  A multirange of the events that the caller has in memory.
+//	known_lanes
+//	           The events that the caller will reload. The array alternates between an aggregate
+//	           (its id, followed by its type) and a range of its ids.
 //
 // RESULT COLUMNS
 //

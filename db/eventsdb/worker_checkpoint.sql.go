@@ -46,8 +46,8 @@ func (q *Queries) Anchors(ctx context.Context, names []string) ([]AnchorsRow, er
 }
 
 const CheckCheckpoint = `-- name: CheckCheckpoint :one
-SELECT
-    (
+SELECT json_strip_nulls(json_build_object(
+    'wrong', NULLIF(
         COALESCE(
             CASE
                 WHEN has_sequence_privilege(
@@ -61,12 +61,18 @@ SELECT
             SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)
             WHERE s.group_name <> ''
                 OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)
-        )
-    )::boolean AS wrong,
-    (unpublished.unmarked || slice.unmarked)::bigint[] AS missed,
-    COALESCE($3::bigint, s.swept, -9223372036854775807)::bigint AS was_swept,
-    COALESCE(slice.reached, -9223372036854775807)::bigint AS swept,
-    COALESCE(unpublished.reached, -9223372036854775807)::bigint AS swept_unpublished
+        ),
+        false
+    ),
+    'missed', NULLIF(unpublished.unmarked || slice.unmarked, '{}'),
+    'moved', NULLIF(
+        COALESCE($3::bigint, s.swept, -9223372036854775807)
+            <> COALESCE(slice.reached, -9223372036854775807),
+        false
+    ),
+    'swept', slice.reached,
+    'swept_unpublished', unpublished.reached
+))::json AS news
 FROM
     events.outbox_subscriber s,
     events.outbox_checkpoint(s.name) AS c (ids),
@@ -95,25 +101,20 @@ type CheckCheckpointParams struct {
 	Subscriber       string
 }
 
-type CheckCheckpointRow struct {
-	Wrong            bool
-	Missed           []int64
-	WasSwept         int64
-	Swept            int64
-	SweptUnpublished int64
-}
-
 // Checks whether ids outside a subscriber's checkpoint have been reused. `wrong` is true if the
 // sequence is below the anchor, or if a pending event lies outside the checkpoint. The query
 // scans two slices outside the checkpoint, of about `most` rows each, and returns their unmarked
 // events as `missed`:
-//   - All events after the id was_swept, up to `swept`. was_swept is after_id or, if that is NULL,
-//     the stored position.
+//   - All events after after_id or, if that is NULL, the stored position, up to `swept`. `moved` is
+//     true if that is another position.
 //   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 //
-// A scan that has reached the end returns the position before all ids. With ignore_pending, `wrong`
-// depends on the sequence alone. The sweep sets it, because its plan can be too old for the lookup.
-func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams) (CheckCheckpointRow, error) {
+// With ignore_pending, `wrong` depends on the sequence alone. The sweep sets it, because its plan
+// can be too old for the lookup.
+//
+// The result is JSON (see internal/pg/pgjson). It omits what is false or empty, and the position of
+// a scan that has reached the end.
+func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams) ([]byte, error) {
 	row := q.db.QueryRow(ctx, CheckCheckpoint,
 		arg.Sequence,
 		arg.IgnorePending,
@@ -122,15 +123,9 @@ func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams
 		arg.Most,
 		arg.Subscriber,
 	)
-	var i CheckCheckpointRow
-	err := row.Scan(
-		&i.Wrong,
-		&i.Missed,
-		&i.WasSwept,
-		&i.Swept,
-		&i.SweptUnpublished,
-	)
-	return i, err
+	var news []byte
+	err := row.Scan(&news)
+	return news, err
 }
 
 const CheckpointRanges = `-- name: CheckpointRanges :many
@@ -200,11 +195,35 @@ SELECT
     )::boolean AS above_sequence
 FROM events.outbox_subscriber s
 WHERE s.name = ANY ($2::text[])
+    AND (
+        (
+            s.name, s.name IN (SELECT v.name FROM anchored v), s.unread, s.since,
+            COALESCE(s.anchor_id, -9223372036854775807), COALESCE(s.anchor_at, 'infinity')
+        ) IN (
+            SELECT k.name, k.valid, k.unread::int8multirange, k.since,
+                k.anchor_id, COALESCE(k.anchor_at, 'infinity')
+            FROM (
+                SELECT
+                    unnest($3::text[]) AS name,
+                    unnest($4::boolean[]) AS valid,
+                    unnest($5::text[]) AS unread,
+                    unnest($6::timestamptz[]) AS since,
+                    unnest($7::bigint[]) AS anchor_id,
+                    unnest($8::timestamptz[]) AS anchor_at
+            ) k
+        )
+    ) IS NOT TRUE
 `
 
 type CheckpointsParams struct {
-	Sequence string
-	Names    []string
+	Sequence      string
+	Names         []string
+	KnownNames    []string
+	KnownValid    []bool
+	KnownUnread   []string
+	KnownSince    []pgtype.Timestamptz
+	KnownAnchorID []int64
+	KnownAnchorAt []pgtype.Timestamptz
 }
 
 type CheckpointsRow struct {
@@ -223,8 +242,19 @@ type CheckpointsRow struct {
 // Returns the stored checkpoints of the given subscribers. `bounds` has the first and the last id
 // of each range in `unread`. above_sequence is true if the sequence will issue the anchor's id
 // again.
+//
+// It omits the checkpoints that are still as the caller knows them. The known_ arrays are parallel.
 func (q *Queries) Checkpoints(ctx context.Context, arg CheckpointsParams) ([]CheckpointsRow, error) {
-	rows, err := q.db.Query(ctx, Checkpoints, arg.Sequence, arg.Names)
+	rows, err := q.db.Query(ctx, Checkpoints,
+		arg.Sequence,
+		arg.Names,
+		arg.KnownNames,
+		arg.KnownValid,
+		arg.KnownUnread,
+		arg.KnownSince,
+		arg.KnownAnchorID,
+		arg.KnownAnchorAt,
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -505,15 +535,16 @@ WITH RECURSIVE
 readers AS MATERIALIZED (
     SELECT
         unnest((SELECT $1::text[])::text[]) AS name,
-        unnest((SELECT $2::timestamptz[])::timestamptz[]) AS since
+        unnest((SELECT $2::timestamptz[])::timestamptz[]) AS since,
+        unnest((SELECT $3::text[])::text[])::int8multirange AS wanted
 ),
 walk AS (
     SELECT
-        $3::text::int8multirange AS rest,
-        $4::int::bigint AS budget,
+        $4::text::int8multirange AS rest,
+        $5::int::bigint AS budget,
         NULL::bigint AS last_id,
         NULL::int8range AS span
-    WHERE NOT $5::boolean
+    WHERE NOT $6::boolean
     UNION ALL
     SELECT
         w.rest - int8multirange(b.ids),
@@ -554,15 +585,15 @@ walk AS (
 unpublished AS MATERIALIZED (
     SELECT s.unmarked, s.reached
     FROM events.outbox_scan(
-        NULL, $3::text::int8multirange, true, $4::int
+        NULL, $4::text::int8multirange, true, $5::int
     ) AS s (unmarked, reached)
-    WHERE $5::boolean
+    WHERE $6::boolean
 ),
 reach AS MATERIALIZED (
     SELECT LEAST(
         (SELECT w.last_id FROM walk w WHERE w.budget <= 0),
         (SELECT u.reached FROM unpublished u),
-        upper($3::text::int8multirange) - 1
+        upper($4::text::int8multirange) - 1
     ) AS id
 ),
 present AS MATERIALIZED (
@@ -590,7 +621,7 @@ present AS MATERIALIZED (
     FROM (
         SELECT unnest(u.unmarked || ARRAY(
             SELECT dead.id
-            FROM events.outbox_ranges($3::text::int8multirange) g
+            FROM events.outbox_ranges($4::text::int8multirange) g
             CROSS JOIN LATERAL (
                 SELECT d.id
                 FROM events.outbox d
@@ -599,7 +630,7 @@ present AS MATERIALIZED (
                 ORDER BY d.id
                 OFFSET 0
             ) dead
-            WHERE $6::boolean
+            WHERE $7::boolean
         )) AS id
         FROM unpublished u
     ) i
@@ -608,6 +639,7 @@ present AS MATERIALIZED (
 lacking AS MATERIALIZED (
     SELECT
         r.name, p.block,
+        r.wanted * int8multirange(int8range(NULL, (SELECT h.id FROM reach h), '(]')) AS scanned,
         ~COALESCE((
             SELECT m.bits FROM events.outbox_mark m
             WHERE m.subscriber = r.name AND m.block = p.block
@@ -617,6 +649,16 @@ lacking AS MATERIALIZED (
             WHERE i.published_at >= r.since
         ), 0::bit(1024))) AS bits
     FROM present p, readers r
+),
+stalled AS MATERIALIZED (
+    SELECT k.name
+    FROM lacking k, range_merge(k.scanned * int8multirange(
+        int8range(k.block << 10, NULLIF(k.block << 10 | 1023, 9223372036854775807), '[]')
+    )) AS b (span)
+    WHERE get_bit(k.bits, (lower(b.span) & 1023)::int) = 1
+        AND get_bit(k.bits, ((upper(b.span) - 1) & 1023)::int) = 1
+    GROUP BY k.name, k.scanned
+    HAVING range_agg(b.span) @> k.scanned
 ),
 newest AS MATERIALIZED (
     SELECT e.id, e.occurred_at
@@ -632,14 +674,19 @@ SELECT
     pg_postmaster_start_time()::timestamptz AS server,
     array_agg(k.name)::text[] AS subscribers,
     array_agg(k.block)::bigint[] AS blocks,
-    array_agg(substr(bit_send(k.bits), 5))::bytea[] AS unmarked
+    array_agg(substr(bit_send(k.bits), 5))::bytea[] AS unmarked,
+    ARRAY(
+        SELECT array_position($1::text[], t.name) - 1 FROM stalled t
+    )::int[] AS stalled
 FROM lacking k
 WHERE bit_count(k.bits) > 0
+    AND k.name NOT IN (SELECT t.name FROM stalled t)
 `
 
 type ScanUnmarkedParams struct {
 	Names           []string
 	Sinces          []pgtype.Timestamptz
+	Wanted          []string
 	Ids             string
 	Most            int32
 	OnlyUnpublished bool
@@ -654,17 +701,20 @@ type ScanUnmarkedRow struct {
 	Subscribers []string
 	Blocks      []int64
 	Unmarked    [][]byte
+	Stalled     []int32
 }
 
 // Does the work of events.outbox_scan for several subscribers of a group, and reads the events only
 // once. It scans about `most` rows of the multirange `ids`, which must end below the largest
-// bigint. `sinces` has the start time of each of `names`. The unnamed group must set
-// only_unpublished.
+// bigint. For each of `names`, `sinces` has the start time, and `wanted` its part of `ids`. The
+// unnamed group must set only_unpublished.
 //
 //	reached    The id at which the scan has stopped, or the last of `ids`.
 //	newest_id  With newest_at, the newest event up to `reached`.
 //	unmarked   The 1,024 bits of a subscriber's unmarked events in a block, if it has any. They can
 //	           include events outside `ids`. `subscribers` and `blocks` are parallel arrays.
+//	stalled    The places in `names` of the subscribers that `unmarked` leaves out, because their
+//	           wanted ids begin and end with an unmarked event in each block.
 //
 // The limits and `(SELECT array)` also keep the estimated cost below the threshold for JIT.
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_dead_idx, and those of events.outbox_scan.
@@ -677,6 +727,7 @@ func (q *Queries) ScanUnmarked(ctx context.Context, arg ScanUnmarkedParams) (Sca
 	row := q.db.QueryRow(ctx, ScanUnmarked,
 		arg.Names,
 		arg.Sinces,
+		arg.Wanted,
 		arg.Ids,
 		arg.Most,
 		arg.OnlyUnpublished,
@@ -691,6 +742,7 @@ func (q *Queries) ScanUnmarked(ctx context.Context, arg ScanUnmarkedParams) (Sca
 		&i.Subscribers,
 		&i.Blocks,
 		&i.Unmarked,
+		&i.Stalled,
 	)
 	return i, err
 }
@@ -720,24 +772,34 @@ SELECT
 FROM slice s
 UNION ALL
 SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry
-FROM (SELECT unnest(s.unmarked) AS id FROM slice s) u
+FROM (
+    SELECT i.id
+    FROM (SELECT unnest(s.unmarked) AS id FROM slice s) i
+    WHERE NOT i.id <@ (SELECT $5::text::int8multirange)
+) u
 CROSS JOIN LATERAL (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.next_retry_at,
-        o.next_retry_at IS NOT NULL AND NOT $5::boolean AS retry
+        o.next_retry_at IS NOT NULL AND NOT $6::boolean AS retry
     FROM events.outbox o
     WHERE o.id = ANY (ARRAY[u.id])
     ORDER BY o.id
     OFFSET 0
 ) e
-WHERE ($6::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
-    AND (NOT e.retry OR e.next_retry_at <= now())
+WHERE ($7::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
+    AND (NOT e.retry OR e.next_retry_at <= now() AND NOT $8::boolean)
+    AND (
+        e.id <@ (
+            (SELECT jsonb_object($9::text[]))
+                ->> (e.aggregate_id::text || e.aggregate_type)
+        )::int8range
+    ) IS NOT TRUE
     AND NOT (
-        $7::boolean
+        $10::boolean
         AND EXISTS (
             SELECT FROM events.outbox_blockers(
                 $1::text,
-                $5::boolean,
+                $6::boolean,
                 e.aggregate_type, e.aggregate_id,
                 -- An event in retry does not block itself.
                 e.id - e.retry::int
@@ -747,13 +809,16 @@ WHERE ($6::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
 `
 
 type SweepParams struct {
-	Subscriber string
-	AfterID    int64
-	UpTo       int64
-	Most       int32
-	Named      bool
-	Others     int64
-	HoldBack   bool
+	Subscriber  string
+	AfterID     int64
+	UpTo        int64
+	Most        int32
+	KnownIds    string
+	Named       bool
+	Others      int64
+	SkipRetries bool
+	KnownLanes  []string
+	HoldBack    bool
 }
 
 type SweepRow struct {
@@ -767,9 +832,9 @@ type SweepRow struct {
 // Scans about `most` rows of a subscriber's checkpoint, above after_id and up to up_to. The first
 // row has only the id that the scan has reached, or the position before all ids if it got to up_to.
 //
-// The other rows are unmarked events that the subscriber could handle now. The caller treats those
-// that it does not already know as missed. poller_fetch.sql explains `named`, `others`, hold_back
-// and the planner hints.
+// The other rows are unmarked events that the subscriber could handle now, except those that the
+// caller knows. poller_fetch.sql explains `named`, `others`, hold_back, known_ids, known_lanes and
+// the planner hints.
 // Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
 func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error) {
 	rows, err := q.db.Query(ctx, Sweep,
@@ -777,8 +842,11 @@ func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error
 		arg.AfterID,
 		arg.UpTo,
 		arg.Most,
+		arg.KnownIds,
 		arg.Named,
 		arg.Others,
+		arg.SkipRetries,
+		arg.KnownLanes,
 		arg.HoldBack,
 	)
 	if err != nil {

@@ -7,54 +7,72 @@ package eventsdb
 
 import (
 	"context"
-
-	"github.com/jackc/pgx/v5/pgtype"
 )
 
-const MoveDue = `-- name: MoveDue :one
+const MoveDue = `-- name: MoveDue :many
 
-SELECT
-    m.moved::int AS moved,
-    m.refused::int AS refused,
-    m.more::boolean AS more,
-    m.next_at::timestamptz AS next_at,
-    clock_timestamp()::timestamptz AS now
-FROM events.outbox_move_due() AS m (moved, refused, more, next_at)
-WHERE (SELECT set_config('outbox.move_at_most', $1::int::text, true)) IS NOT NULL
-    AND (
-        SELECT c.relhasindex
-        FROM pg_catalog.pg_class c
-        WHERE c.oid = 'events.outbox_scheduled'::regclass
-    )
+SELECT result.news::json AS news
+FROM (
+    SELECT
+        CASE WHEN NOT c.relhasindex THEN '{"restoring": true}' ELSE (
+            SELECT json_build_object(
+                'moved', m.moved,
+                'refused', m.refused,
+                'more', m.more,
+                'next_at', extract(epoch FROM m.next_at),
+                'now', extract(epoch FROM clock_timestamp())
+            )
+            FROM events.outbox_move_due() AS m (moved, refused, more, next_at)
+            WHERE (
+                    SELECT set_config('outbox.move_at_most', $1::int::text, true)
+                ) IS NOT NULL
+                AND (
+                    m.moved + m.refused > 0
+                    OR m.more
+                    OR extract(epoch FROM m.next_at) - extract(epoch FROM clock_timestamp())
+                        <= $2::bigint
+                )
+        ) END AS news
+    FROM pg_catalog.pg_class c
+    WHERE c.oid = 'events.outbox_scheduled'::regclass
+    OFFSET 0
+) result
+WHERE result.news IS NOT NULL
 `
 
-type MoveDueRow struct {
-	Moved   int32
-	Refused int32
-	More    bool
-	NextAt  pgtype.Timestamptz
-	Now     pgtype.Timestamptz
+type MoveDueParams struct {
+	Most    int32
+	Seconds int64
 }
 
 // Publishes scheduled events, which wait in events.outbox_scheduled until they are due. The caller
 // is internal/worker/scheduled. db/schema/11_scheduled.sql defines the table and the function, and
 // admin_scheduled.sql has the operators' queries.
-// Moves up to `most` due events into events.outbox. The first condition only passes `most` to
-// events.outbox_move_due, through a transaction-local setting. The second returns no row until a
-// restore has reached the indexes, because the sequence would give out ids that are in use.
+// Moves up to `most` due events into events.outbox. The set_config only passes `most` to
+// events.outbox_move_due, through a transaction-local setting. The result is JSON (see
+// internal/pg/pgjson). It has no row if nothing is due, nor will be within `seconds`.
 //
-//	refused  The number of events that a constraint or trigger of events.outbox rejected.
-//	more     Whether due events remain.
-//	next_at  The next time in the future at which an event becomes due.
-func (q *Queries) MoveDue(ctx context.Context, most int32) (MoveDueRow, error) {
-	row := q.db.QueryRow(ctx, MoveDue, most)
-	var i MoveDueRow
-	err := row.Scan(
-		&i.Moved,
-		&i.Refused,
-		&i.More,
-		&i.NextAt,
-		&i.Now,
-	)
-	return i, err
+//	restoring  Nothing is moved until a restore has reached the indexes, because the sequence would
+//	           give out ids that are in use.
+//	refused    The number of events that a constraint or trigger of events.outbox rejected.
+//	more       Whether due events remain.
+//	next_at    The next time in the future at which an event becomes due.
+func (q *Queries) MoveDue(ctx context.Context, arg MoveDueParams) ([][]byte, error) {
+	rows, err := q.db.Query(ctx, MoveDue, arg.Most, arg.Seconds)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := [][]byte{}
+	for rows.Next() {
+		var news []byte
+		if err := rows.Scan(&news); err != nil {
+			return nil, err
+		}
+		items = append(items, news)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }

@@ -29,6 +29,10 @@
 --   hold_back  Whether a failed event blocks the later events of its aggregate.
 --   row_bytes  The largest stored size of a payload to return.
 --   max_bytes  A budget for several payloads. Once it is spent, the remaining payloads are NULL.
+--   known_ids  A multirange of the events that the caller has in memory.
+--   known_lanes
+--              The events that the caller will reload. The array alternates between an aggregate
+--              (its id, followed by its type) and a range of its ids.
 --
 -- RESULT COLUMNS
 --   state         0  pending
@@ -806,9 +810,12 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
 
 -- name: FetchDue :many
 -- Returns a page of a subscriber's due retries and owed events, after the position (after_time,
--- after_id). The page includes the partitions of other workers.
+-- after_id). The page includes the partitions of other workers. `nth` numbers its rows from 1.
 --
--- The last row has the id 0, and is a summary:
+-- Up to the time seen_until, the result omits the rows that are known, blocked or in another
+-- worker's partition. It always has the page's last row, which is the next position.
+--
+-- The result's last row has the id 0, and is a summary:
 --   next_in_us  Microseconds until this worker's next retry, at most a year. If the next 100
 --               retries all belong to other workers, the time until the last of them. NULL if no
 --               retry is waiting.
@@ -819,35 +826,62 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
     SELECT
         due.id, due.aggregate_type, due.aggregate_id, due.next_retry_at,
         NULL::bigint AS next_in_us,
-        false AS dead
+        false AS dead,
+        due.nth::int AS nth
     FROM (
-        (
-            SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at
-            FROM events.outbox d
-            WHERE NOT sqlc.arg(named)::boolean
-                AND d.published_at IS NULL
-                AND d.next_retry_at IS NOT NULL
-                AND d.next_retry_at <= now()
-                AND d.next_retry_at >= sqlc.arg(after_time)::timestamptz
-                AND (d.next_retry_at, d.id)
-                    > (sqlc.arg(after_time)::timestamptz, sqlc.arg(after_id)::bigint)
-            ORDER BY d.next_retry_at, d.id
+        SELECT
+            page.*,
+            row_number() OVER w AS nth,
+            lead(page.id) OVER w IS NULL AS is_last
+        FROM (
+            (
+                SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+                FROM events.outbox d
+                WHERE NOT sqlc.arg(named)::boolean
+                    AND d.published_at IS NULL
+                    AND d.next_retry_at IS NOT NULL
+                    AND d.next_retry_at <= now()
+                    AND d.next_retry_at >= sqlc.arg(after_time)::timestamptz
+                    AND (d.next_retry_at, d.id)
+                        > (sqlc.arg(after_time)::timestamptz, sqlc.arg(after_id)::bigint)
+                ORDER BY d.next_retry_at, d.id
+                LIMIT sqlc.arg(page_size)::bigint
+            )
+            UNION ALL
+            (
+                SELECT d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+                FROM events.outbox_owed d
+                WHERE d.subscriber = sqlc.arg(subscriber)::text
+                    AND d.next_retry_at <= now()
+                    AND (d.next_retry_at, d.outbox_id)
+                        > (sqlc.arg(after_time)::timestamptz, sqlc.arg(after_id)::bigint)
+                ORDER BY d.next_retry_at, d.outbox_id
+                LIMIT sqlc.arg(page_size)::bigint
+            )
+            ORDER BY next_retry_at, id
             LIMIT sqlc.arg(page_size)::bigint
-        )
-        UNION ALL
-        (
-            SELECT d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at
-            FROM events.outbox_owed d
-            WHERE d.subscriber = sqlc.arg(subscriber)::text
-                AND d.next_retry_at <= now()
-                AND (d.next_retry_at, d.outbox_id)
-                    > (sqlc.arg(after_time)::timestamptz, sqlc.arg(after_id)::bigint)
-            ORDER BY d.next_retry_at, d.outbox_id
-            LIMIT sqlc.arg(page_size)::bigint
-        )
+        ) page
+        WINDOW w AS (ROWS CURRENT ROW)
     ) due
-    ORDER BY due.next_retry_at, due.id
-    LIMIT sqlc.arg(page_size)::bigint
+    WHERE CASE
+        WHEN due.is_last OR (due.next_retry_at <= sqlc.narg(seen_until)::timestamptz) IS NOT TRUE
+        THEN true
+        WHEN (sqlc.arg(others)::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 1
+            OR due.id <@ (SELECT sqlc.arg(known_ids)::text::int8multirange)
+            OR due.id <@ (
+                (SELECT jsonb_object(sqlc.arg(known_lanes)::text[]))
+                    ->> (due.aggregate_id::text || due.aggregate_type)
+            )::int8range
+        THEN false
+        ELSE NOT sqlc.arg(hold_back)::boolean OR NOT EXISTS (
+            SELECT FROM events.outbox_blockers(
+                sqlc.arg(subscriber)::text,
+                sqlc.arg(named)::boolean,
+                due.aggregate_type, due.aggregate_id,
+                GREATEST(due.id, -9223372036854775807) - 1
+            )
+        )
+    END
 )
 UNION ALL
 SELECT
@@ -915,4 +949,5 @@ SELECT
             LIMIT 1
         ),
         false
-    );
+    ),
+    0;

@@ -63,6 +63,8 @@ WHERE s.name = ANY (sqlc.arg(names)::text[])
 -- Returns the stored checkpoints of the given subscribers. `bounds` has the first and the last id
 -- of each range in `unread`. above_sequence is true if the sequence will issue the anchor's id
 -- again.
+--
+-- It omits the checkpoints that are still as the caller knows them. The known_ arrays are parallel.
 WITH anchored AS MATERIALIZED (
     SELECT unnest(array_agg(a.name)) AS name
     FROM events.outbox_subscriber a
@@ -89,18 +91,38 @@ SELECT
         ), 0)
     )::boolean AS above_sequence
 FROM events.outbox_subscriber s
-WHERE s.name = ANY (sqlc.arg(names)::text[]);
+WHERE s.name = ANY (sqlc.arg(names)::text[])
+    AND (
+        (
+            s.name, s.name IN (SELECT v.name FROM anchored v), s.unread, s.since,
+            COALESCE(s.anchor_id, -9223372036854775807), COALESCE(s.anchor_at, 'infinity')
+        ) IN (
+            SELECT k.name, k.valid, k.unread::int8multirange, k.since,
+                k.anchor_id, COALESCE(k.anchor_at, 'infinity')
+            FROM (
+                SELECT
+                    unnest(sqlc.arg(known_names)::text[]) AS name,
+                    unnest(sqlc.arg(known_valid)::boolean[]) AS valid,
+                    unnest(sqlc.arg(known_unread)::text[]) AS unread,
+                    unnest(sqlc.arg(known_since)::timestamptz[]) AS since,
+                    unnest(sqlc.arg(known_anchor_id)::bigint[]) AS anchor_id,
+                    unnest(sqlc.arg(known_anchor_at)::timestamptz[]) AS anchor_at
+            ) k
+        )
+    ) IS NOT TRUE;
 
 -- name: ScanUnmarked :one
 -- Does the work of events.outbox_scan for several subscribers of a group, and reads the events only
 -- once. It scans about `most` rows of the multirange `ids`, which must end below the largest
--- bigint. `sinces` has the start time of each of `names`. The unnamed group must set
--- only_unpublished.
+-- bigint. For each of `names`, `sinces` has the start time, and `wanted` its part of `ids`. The
+-- unnamed group must set only_unpublished.
 --
 --   reached    The id at which the scan has stopped, or the last of `ids`.
 --   newest_id  With newest_at, the newest event up to `reached`.
 --   unmarked   The 1,024 bits of a subscriber's unmarked events in a block, if it has any. They can
 --              include events outside `ids`. `subscribers` and `blocks` are parallel arrays.
+--   stalled    The places in `names` of the subscribers that `unmarked` leaves out, because their
+--              wanted ids begin and end with an unmarked event in each block.
 --
 -- The limits and `(SELECT array)` also keep the estimated cost below the threshold for JIT.
 -- Indexes: outbox_pkey, outbox_mark_pkey, outbox_dead_idx, and those of events.outbox_scan.
@@ -108,7 +130,8 @@ WITH RECURSIVE
 readers AS MATERIALIZED (
     SELECT
         unnest((SELECT sqlc.arg(names)::text[])::text[]) AS name,
-        unnest((SELECT sqlc.arg(sinces)::timestamptz[])::timestamptz[]) AS since
+        unnest((SELECT sqlc.arg(sinces)::timestamptz[])::timestamptz[]) AS since,
+        unnest((SELECT sqlc.arg(wanted)::text[])::text[])::int8multirange AS wanted
 ),
 -- walk: one row for each block with events. `span` has the block's ids to read, if some subscriber
 -- lacks a flag there. Finding a block costs as much as 32 rows, and reading it 128 more.
@@ -216,6 +239,7 @@ present AS MATERIALIZED (
 lacking AS MATERIALIZED (
     SELECT
         r.name, p.block,
+        r.wanted * int8multirange(int8range(NULL, (SELECT h.id FROM reach h), '(]')) AS scanned,
         ~COALESCE((
             SELECT m.bits FROM events.outbox_mark m
             WHERE m.subscriber = r.name AND m.block = p.block
@@ -225,6 +249,16 @@ lacking AS MATERIALIZED (
             WHERE i.published_at >= r.since
         ), 0::bit(1024))) AS bits
     FROM present p, readers r
+),
+stalled AS MATERIALIZED (
+    SELECT k.name
+    FROM lacking k, range_merge(k.scanned * int8multirange(
+        int8range(k.block << 10, NULLIF(k.block << 10 | 1023, 9223372036854775807), '[]')
+    )) AS b (span)
+    WHERE get_bit(k.bits, (lower(b.span) & 1023)::int) = 1
+        AND get_bit(k.bits, ((upper(b.span) - 1) & 1023)::int) = 1
+    GROUP BY k.name, k.scanned
+    HAVING range_agg(b.span) @> k.scanned
 ),
 newest AS MATERIALIZED (
     SELECT e.id, e.occurred_at
@@ -240,9 +274,13 @@ SELECT
     pg_postmaster_start_time()::timestamptz AS server,
     array_agg(k.name)::text[] AS subscribers,
     array_agg(k.block)::bigint[] AS blocks,
-    array_agg(substr(bit_send(k.bits), 5))::bytea[] AS unmarked
+    array_agg(substr(bit_send(k.bits), 5))::bytea[] AS unmarked,
+    ARRAY(
+        SELECT array_position(sqlc.arg(names)::text[], t.name) - 1 FROM stalled t
+    )::int[] AS stalled
 FROM lacking k
-WHERE bit_count(k.bits) > 0;
+WHERE bit_count(k.bits) > 0
+    AND k.name NOT IN (SELECT t.name FROM stalled t);
 
 -- name: SaveCheckpoints :many
 -- Replaces checkpoints, and returns their subscribers. All arrays are parallel. It skips a
@@ -303,14 +341,17 @@ RETURNING s.name;
 -- sequence is below the anchor, or if a pending event lies outside the checkpoint. The query
 -- scans two slices outside the checkpoint, of about `most` rows each, and returns their unmarked
 -- events as `missed`:
---   - All events after the id was_swept, up to `swept`. was_swept is after_id or, if that is NULL,
---     the stored position.
+--   - All events after after_id or, if that is NULL, the stored position, up to `swept`. `moved` is
+--     true if that is another position.
 --   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 --
--- A scan that has reached the end returns the position before all ids. With ignore_pending, `wrong`
--- depends on the sequence alone. The sweep sets it, because its plan can be too old for the lookup.
-SELECT
-    (
+-- With ignore_pending, `wrong` depends on the sequence alone. The sweep sets it, because its plan
+-- can be too old for the lookup.
+--
+-- The result is JSON (see internal/pg/pgjson). It omits what is false or empty, and the position of
+-- a scan that has reached the end.
+SELECT json_strip_nulls(json_build_object(
+    'wrong', NULLIF(
         COALESCE(
             CASE
                 WHEN has_sequence_privilege(
@@ -324,12 +365,18 @@ SELECT
             SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)
             WHERE s.group_name <> ''
                 OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)
-        )
-    )::boolean AS wrong,
-    (unpublished.unmarked || slice.unmarked)::bigint[] AS missed,
-    COALESCE(sqlc.narg(after_id)::bigint, s.swept, -9223372036854775807)::bigint AS was_swept,
-    COALESCE(slice.reached, -9223372036854775807)::bigint AS swept,
-    COALESCE(unpublished.reached, -9223372036854775807)::bigint AS swept_unpublished
+        ),
+        false
+    ),
+    'missed', NULLIF(unpublished.unmarked || slice.unmarked, '{}'),
+    'moved', NULLIF(
+        COALESCE(sqlc.narg(after_id)::bigint, s.swept, -9223372036854775807)
+            <> COALESCE(slice.reached, -9223372036854775807),
+        false
+    ),
+    'swept', slice.reached,
+    'swept_unpublished', unpublished.reached
+))::json AS news
 FROM
     events.outbox_subscriber s,
     events.outbox_checkpoint(s.name) AS c (ids),
@@ -414,9 +461,9 @@ WHERE c.ids <> '{(,)}';
 -- Scans about `most` rows of a subscriber's checkpoint, above after_id and up to up_to. The first
 -- row has only the id that the scan has reached, or the position before all ids if it got to up_to.
 --
--- The other rows are unmarked events that the subscriber could handle now. The caller treats those
--- that it does not already know as missed. poller_fetch.sql explains `named`, `others`, hold_back
--- and the planner hints.
+-- The other rows are unmarked events that the subscriber could handle now, except those that the
+-- caller knows. poller_fetch.sql explains `named`, `others`, hold_back, known_ids, known_lanes and
+-- the planner hints.
 -- Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
 WITH slice AS MATERIALIZED (
     SELECT s.unmarked, s.reached
@@ -442,7 +489,11 @@ SELECT
 FROM slice s
 UNION ALL
 SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry
-FROM (SELECT unnest(s.unmarked) AS id FROM slice s) u
+FROM (
+    SELECT i.id
+    FROM (SELECT unnest(s.unmarked) AS id FROM slice s) i
+    WHERE NOT i.id <@ (SELECT sqlc.arg(known_ids)::text::int8multirange)
+) u
 CROSS JOIN LATERAL (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.next_retry_at,
@@ -453,7 +504,13 @@ CROSS JOIN LATERAL (
     OFFSET 0
 ) e
 WHERE (sqlc.arg(others)::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
-    AND (NOT e.retry OR e.next_retry_at <= now())
+    AND (NOT e.retry OR e.next_retry_at <= now() AND NOT sqlc.arg(skip_retries)::boolean)
+    AND (
+        e.id <@ (
+            (SELECT jsonb_object(sqlc.arg(known_lanes)::text[]))
+                ->> (e.aggregate_id::text || e.aggregate_type)
+        )::int8range
+    ) IS NOT TRUE
     AND NOT (
         sqlc.arg(hold_back)::boolean
         AND EXISTS (

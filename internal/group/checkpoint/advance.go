@@ -28,7 +28,8 @@ const (
 type Advancer struct {
 	Horizon Horizon
 
-	size pagesize.Limit
+	size  pagesize.Limit
+	known []*checkpoint // as the last round has left them
 	// resumeAfter holds, for each subscriber, the id after which the next round resumes its scan
 	// below the anchor.
 	resumeAfter map[string]int64
@@ -48,14 +49,14 @@ func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers [
 	if err != nil {
 		return false, err
 	}
-	all, err := read(timeoutCtx, q, a.Horizon.Sequence, subscribers)
+	a.known, err = read(timeoutCtx, q, a.Horizon.Sequence, subscribers, a.known...)
 	if err != nil {
 		return false, err
 	}
 
 	// The ids below the anchor belong to events that were in flight, blocked or in a backlog.
 	var above, below []*search
-	for _, c := range all {
+	for _, c := range a.known {
 		after, resumes := a.resumeAfter[c.Name]
 		if !resumes {
 			after = BeforeAll

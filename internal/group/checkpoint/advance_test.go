@@ -98,6 +98,8 @@ func TestSharedScanEqualsSeparateScans(t *testing.T) {
 	s.run("SELECT setval($1, $2)", sequence, int64(math.MaxInt64))
 	places := []int64{-1025, -1, 1, 2, 9, 1023, 1024, 1025, 5000, 1 << 40, math.MaxInt64 - 1, math.MaxInt64}
 	names := []string{"a", "b", "c"}
+	// The advancer remembers the checkpoints, and must notice what others do to them.
+	changes := []string{"swept = 1", "unread = unread + '{[1,10]}'", "unread = '{(,)}', anchor_id = NULL, anchor_at = NULL", "since = '2023-01-01'"}
 	rapid.Check(t, func(r *rapid.T) {
 		s.t = r
 		s.run("BEGIN")
@@ -114,8 +116,9 @@ func TestSharedScanEqualsSeparateScans(t *testing.T) {
 			s.run(`INSERT INTO events.outbox_subscriber (name, group_name, since, claims)
 				SELECT unnest(ARRAY[$1, $1 || '2']), $2, $3::text::timestamptz, false`, name, group, since)
 		}
+		a := Advancer{Horizon: Horizon{Sequence: sequence}}
 		for _, begins := range []bool{rapid.Bool().Draw(r, "begins"), false} {
-			a := Advancer{Horizon: Horizon{Sequence: sequence}}
+			s.run("UPDATE events.outbox_subscriber SET " + rapid.SampledFrom(changes).Draw(r, "change") + " WHERE name LIKE 'a%'")
 			_, err := a.Horizon.Await(ctx, s.q, 0)
 			s.check(err)
 			for _, name := range names {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/pgjson"
 )
 
 // Check validates the checkpoints of the given subscribers against the table and the sequence,
@@ -31,7 +32,7 @@ func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscriber
 	for _, p := range s.next {
 		timeout.Progress(ctx)
 		p.Most = int32(pageSize)
-		result, err := q.CheckCheckpoint(ctx, p)
+		result, err := checkOne(ctx, q, p)
 		if errors.Is(err, pgx.ErrNoRows) { // The subscriber is not registered yet.
 			continue
 		}
@@ -41,11 +42,28 @@ func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscriber
 		if result.Wrong {
 			return true, q.ForgetCheckpoints(ctx)
 		}
-		if result.Swept != result.WasSwept {
+		if result.Moved {
 			s.unsaved[p.Subscriber] = result.Swept
 		}
 	}
 	return false, s.save(ctx, q)
+}
+
+// checked is the result of the query CheckCheckpoint.
+type checked struct {
+	Wrong, Moved     bool
+	Missed           []int64
+	Swept            int64
+	SweptUnpublished int64 `json:"swept_unpublished"`
+}
+
+func checkOne(ctx context.Context, q *eventsdb.Queries, p eventsdb.CheckCheckpointParams) (checked, error) {
+	result := checked{Swept: BeforeAll, SweptUnpublished: BeforeAll}
+	news, err := q.CheckCheckpoint(ctx, p)
+	if err == nil {
+		err = pgjson.Update(&result, news)
+	}
+	return result, err
 }
 
 // screen scans the pages of [Check] once for all subscribers, and returns those whose checkpoints

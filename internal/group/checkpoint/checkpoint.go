@@ -14,9 +14,22 @@ type checkpoint struct {
 	ids idSet // all ids if the stored checkpoint is not valid
 }
 
-// read returns the checkpoints of those subscribers that are registered.
-func read(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string) (all []*checkpoint, err error) {
-	rows, err := q.Checkpoints(ctx, eventsdb.CheckpointsParams{Names: subscribers, Sequence: sequence})
+// read returns the checkpoints of those subscribers that are registered. The server does not send
+// the known ones again, unless they have changed. Their fields Swept and AboveSequence can therefore
+// be outdated, and their subscribers may have been removed.
+func read(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string, known ...*checkpoint) (all []*checkpoint, err error) {
+	p := eventsdb.CheckpointsParams{Names: subscribers, Sequence: sequence}
+	latest := make(map[string]*checkpoint)
+	for _, c := range known {
+		latest[c.Name] = c
+		p.KnownNames = append(p.KnownNames, c.Name)
+		p.KnownValid = append(p.KnownValid, c.Valid)
+		p.KnownUnread = append(p.KnownUnread, c.Unread)
+		p.KnownSince = append(p.KnownSince, c.Since)
+		p.KnownAnchorID = append(p.KnownAnchorID, c.AnchorID)
+		p.KnownAnchorAt = append(p.KnownAnchorAt, c.AnchorAt)
+	}
+	rows, err := q.Checkpoints(ctx, p)
 	if err != nil {
 		return nil, fmt.Errorf("read the checkpoints: %w", err)
 	}
@@ -30,7 +43,12 @@ func read(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers
 		if !row.Valid {
 			c.ids = allIDs()
 		}
-		all = append(all, c)
+		latest[c.Name] = c
+	}
+	for _, name := range subscribers {
+		if c, registered := latest[name]; registered {
+			all = append(all, c)
+		}
 	}
 	return all, nil
 }

@@ -59,6 +59,7 @@ func scan(ctx context.Context, q *eventsdb.Queries, searches []*search, of scope
 	for _, s := range searches {
 		p.Names = append(p.Names, s.Name)
 		p.Sinces = append(p.Sinces, s.Since)
+		p.Wanted = append(p.Wanted, s.rest.String())
 		spans = append(spans, s.rest...)
 		wanted[s.Name] = s.rest
 	}
@@ -78,6 +79,10 @@ func scan(ctx context.Context, q *eventsdb.Queries, searches []*search, of scope
 	}
 	for name, spans := range found.unmarked {
 		found.unmarked[name] = unite(spans)
+	}
+	for _, place := range row.Stalled {
+		s := searches[place]
+		found.unmarked[s.Name] = s.rest.upTo(row.Reached)
 	}
 	return found, nil
 }

@@ -68,7 +68,7 @@ func (s *sweep) scan(ctx context.Context, q *eventsdb.Queries, p *eventsdb.Check
 	defer cancel()
 	p.Most = int32(s.size.Next(sweepRows))
 	p.IgnorePending = true
-	slice, err := q.CheckCheckpoint(ctx, *p)
+	slice, err := checkOne(ctx, q, *p)
 	if errors.Is(err, pgx.ErrNoRows) { // The subscriber is no longer registered.
 		return nil
 	}
@@ -82,7 +82,7 @@ func (s *sweep) scan(ctx context.Context, q *eventsdb.Queries, p *eventsdb.Check
 
 	p.AfterID = &slice.Swept
 	p.AfterUnpublished = &slice.SweptUnpublished
-	if slice.Swept != slice.WasSwept {
+	if slice.Moved {
 		s.unsaved[p.Subscriber] = slice.Swept
 	}
 	return nil

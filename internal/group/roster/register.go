@@ -39,6 +39,7 @@ type Registrar struct {
 	warned   []string // the keys of the warnings that have been logged
 	advancer checkpoint.Advancer
 	pageSize pagesize.Limit
+	complete *int64 // the digest of the last roster in which StandBy had nothing to record
 }
 
 // Check returns an error if the program conflicts with the registered groups or subscribers, or

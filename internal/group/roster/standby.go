@@ -22,7 +22,14 @@ func (r *Registrar) StandBy(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := timeout.PerWait(ctx, statementTimeout)
 	defer cancel()
 	q := eventsdb.New(pgsession.OwnerStatements(conn))
-	wanted, err := r.readWantedPeriods(ctx, q)
+	digest, err := q.RosterDigest(ctx, r.Group)
+	var wanted []periods.Period
+	if err == nil && (r.complete == nil || *r.complete != digest) {
+		wanted, err = r.readWantedPeriods(ctx, q)
+	}
+	if err == nil && len(wanted) == 0 {
+		r.complete = &digest
+	}
 	if err == nil && len(wanted) > 0 {
 		wanted, err = r.beginPeriods(ctx, conn, q)
 	}

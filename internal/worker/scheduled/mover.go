@@ -5,11 +5,10 @@ package scheduled
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"math"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -17,6 +16,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pagesize"
+	"github.com/outbox/outbox/internal/pg/pgjson"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
@@ -62,9 +62,14 @@ type Result struct {
 
 // MoveDue moves all events that are due, and waits for those that another mover is moving.
 func (m *Mover) MoveDue(ctx context.Context) (Result, error) {
+	return m.moveDue(ctx, math.MaxInt64)
+}
+
+// moveDue is [Mover.MoveDue], but may ignore a next event that is due in more than so many seconds.
+func (m *Mover) moveDue(ctx context.Context, seconds int64) (Result, error) {
 	r := Result{sleep: pollInterval}
 	for {
-		batch, err := m.moveBatch(ctx)
+		batch, err := m.moveBatch(ctx, seconds)
 		smaller := m.size.Record(err)
 		// Retry with a smaller batch only if the server reported the timeout. Without a response,
 		// the server may be down.
@@ -91,15 +96,27 @@ func (m *Mover) MoveDue(ctx context.Context) (Result, error) {
 	}
 }
 
-func (m *Mover) moveBatch(ctx context.Context) (eventsdb.MoveDueRow, error) {
+// movedBatch is the result of the query MoveDue.
+type movedBatch struct {
+	Moved, Refused  int32
+	More, Restoring bool
+	NextAt          pgjson.Time `json:"next_at"`
+	Now             pgjson.Time
+}
+
+func (m *Mover) moveBatch(ctx context.Context, seconds int64) (batch movedBatch, err error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
-	batch, err := eventsdb.New(pgsession.Statements(m.DB)).MoveDue(ctx, int32(m.size.Next(batchSize)))
-	if errors.Is(err, pgx.ErrNoRows) {
-		return batch, schema.ErrRestoring
+	p := eventsdb.MoveDueParams{Most: int32(m.size.Next(batchSize)), Seconds: seconds}
+	news, err := eventsdb.New(pgsession.Statements(m.DB)).MoveDue(ctx, p)
+	if err == nil {
+		err = pgjson.Update(&batch, news...)
 	}
 	if err != nil {
 		return batch, err
+	}
+	if batch.Restoring {
+		return batch, schema.ErrRestoring
 	}
 	if batch.Moved > 0 && m.Wake != nil {
 		m.Wake()
@@ -122,7 +139,7 @@ func (m *Mover) Run(ctx context.Context, active func() bool) {
 		if !active() {
 			continue
 		}
-		r, err := m.MoveDue(ctx)
+		r, err := m.moveDue(ctx, int64(math.Ceil(pollInterval.Seconds())))
 		if err != nil {
 			failures++
 			if failures == failuresToLog && ctx.Err() == nil {

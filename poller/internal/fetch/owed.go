@@ -16,9 +16,10 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// Due reads up to limit due retries, starting after the scan position of r.
+// Due reads up to limit due retries, starting after the scan position of r. It uses known only
+// up to r.SeenUntil.
 func (s *Source) Due(
-	ctx context.Context, subscriber string, r *readplan.Retries, limit int,
+	ctx context.Context, subscriber string, r *readplan.Retries, known queue.Known, limit int,
 ) (page readplan.DuePage, err error) {
 	found, err := session.Query(ctx, s.session, "fetch due retries", s.session.Queries.FetchDue, eventsdb.FetchDueParams{
 		Subscriber: subscriber,
@@ -27,6 +28,10 @@ func (s *Source) Due(
 		AfterTime:  r.AfterTime,
 		AfterID:    r.AfterID,
 		PageSize:   int64(limit),
+		SeenUntil:  r.SeenUntil,
+		HoldBack:   s.BlockOnFailure,
+		KnownIds:   knownIDs(known),
+		KnownLanes: knownLanes(known),
 	})
 	for _, f := range found {
 		if f.NextRetryAt.Valid {
@@ -35,6 +40,7 @@ func (s *Source) Due(
 				Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
 				At:        f.NextRetryAt,
 			})
+			page.Omitted = int(f.Nth) - len(page.Rows)
 			continue
 		}
 		// The row without a retry time summarises the retries that are not due.

@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/flow"
+	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
@@ -43,7 +44,7 @@ func TestOwed(t *testing.T) {
 		scan.Restart(noon)
 		next := func(want int64) readplan.DuePage {
 			t.Helper()
-			page := despiteFaults(f, func() (readplan.DuePage, error) { return f.Due(t.Context(), f.mail.Name, &scan, 1) })
+			page := despiteFaults(f, func() (readplan.DuePage, error) { return f.Due(t.Context(), f.mail.Name, &scan, queue.Known{}, 1) })
 			scan.RecordScan(noon, page, true)
 			wantList(t, "due retries", page.Rows, readplan.Due{ID: want, Aggregate: order, At: scan.AfterTime})
 			return page

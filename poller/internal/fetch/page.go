@@ -3,6 +3,7 @@ package fetch
 import (
 	"context"
 	"math"
+	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
@@ -24,6 +25,8 @@ type Request struct {
 	Limit, MaxBytes int
 	// Expected is the likely number of rows, used to preallocate the result.
 	Expected int
+	// Poll is true if only a timer has asked for the page.
+	Poll bool
 }
 
 // Tail reports whether the request has the common shape that cheaper queries can serve: all rows
@@ -89,6 +92,12 @@ func BytesPerRow(limit, maxBytes int) int64 {
 // the request.
 func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 	after, lateIDs, tail := req.Tail()
+	if s.session.Hold != nil && req.Poll && time.Since(s.foundAt) > idleAfter && tail && len(lateIDs) == 0 {
+		found, err := s.anyNew(ctx, after)
+		if err != nil || !found {
+			return Page{}, err
+		}
+	}
 	var foundLate []int64
 	perRow := BytesPerRow(req.Limit, req.MaxBytes)
 	rows, err := s.read(ctx, perRow, req.MaxBytes, func(payloadLimit int64) ([]*queue.Row, error) {
@@ -103,6 +112,9 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 			return s.fetchNew(ctx, req, payloadLimit, after)
 		}
 	})
+	if len(rows) > 0 {
+		s.foundAt = time.Now()
+	}
 	p := Page{LateIDs: foundLate, Rows: rows}
 	if tail {
 		p = TailPage(rows, after)
@@ -112,6 +124,21 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 		_, err = s.States(ctx, nil)
 	}
 	return p, err
+}
+
+// idleAfter is the time without a new event after which a worker counts as idle.
+const idleAfter = time.Second
+
+// anyNew is the poll of an idle worker behind a pooler, where even an empty page would describe its
+// columns. The result needs no confirmation of the lock. That makes up for the extra round trip
+// before the next event.
+func (s *Source) anyNew(ctx context.Context, after int64) (found bool, err error) {
+	err = s.session.RunUnconfirmed(ctx, "fetch new", func(ctx context.Context) error {
+		rows, err := s.session.Queries.AnyNew(ctx, eventsdb.AnyNewParams{Named: s.Named, Cursor: after})
+		found = rows > 0
+		return err
+	})
+	return found, err
 }
 
 // ListensForRetries reports whether the session is notified when a dead letter is retried. Only

@@ -2,11 +2,10 @@ package fetch
 
 import (
 	"context"
-	"errors"
+	"time"
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -23,7 +22,9 @@ type Source struct {
 	// tagReplays. The map is nil if the database role may not read those actions.
 	replays map[uuid.UUID]*queue.Origin
 	// others holds the partitions of other replicas, whose events the queries skip.
-	others partition.Set
+	others  partition.Set
+	known   knownStates
+	foundAt time.Time // when a page last had a new row
 }
 
 // Config describes the group that a [Source] reads for.
@@ -37,44 +38,14 @@ type Config struct {
 
 // New returns a source that reads all partitions.
 func New(sess *session.Session, cfg Config) *Source {
-	return &Source{Config: cfg, session: sess, replays: make(map[uuid.UUID]*queue.Origin)}
+	n := len(cfg.Subscribers)
+	known := knownStates{subscribers: make([]State, n), digests: make([]int64, n)}
+	return &Source{Config: cfg, session: sess, known: known, replays: make(map[uuid.UUID]*queue.Origin)}
 }
 
 // SetPartitions restricts later queries to the events in the given partitions.
 func (s *Source) SetPartitions(partitions partition.Set) {
 	s.others = partition.All.Without(partitions)
-}
-
-// States returns each subscriber's stored state, such as whether it is paused or has retries.
-// Each row also says how many of peers, the other replicas' process ids, are active.
-func (s *Source) States(ctx context.Context, peers []int32) (list []eventsdb.ReaderStatesRow, err error) {
-	list, err = session.Query(ctx, s.session, "read the subscribers' states", s.session.Queries.ReaderStates, eventsdb.ReaderStatesParams{
-		Names:  s.Subscribers,
-		Named:  s.Named,
-		Peers:  peers,
-		Others: int64(s.others),
-	})
-	if err == nil && s.wasReset(list) {
-		return nil, ErrReset
-	}
-	return list, err
-}
-
-// ErrReset means that [Config.Origin] no longer describes the database, as after a reset or a
-// restore. The worker must register again.
-var ErrReset = errors.New("the outbox is no longer the one that this worker has registered in")
-
-func (s *Source) wasReset(states []eventsdb.ReaderStatesRow) bool {
-	if s.Origin.Registration == 0 { // The worker has no subscribers.
-		return false
-	}
-	if len(states) == 0 {
-		return true
-	}
-	state := states[0]
-	otherNamespace := state.Namespace != uuid.Nil && state.Namespace != s.Origin.Namespace
-	otherRegistration := state.Registration != 0 && state.Registration != s.Origin.Registration
-	return otherNamespace || otherRegistration || state.TableOid != s.Origin.TableOID
 }
 
 // Workers counts the active workers of all groups.

@@ -23,17 +23,31 @@ type Unmarked struct {
 	Retry     bool // its row in events.outbox has a retry that is due
 }
 
-// Sweep scans about limit rows of the subscriber's checkpoint, the stored id ranges in which it may
-// still have unprocessed events. It considers only the ids in (after, upTo].
-func (s *Source) Sweep(ctx context.Context, subscriber string, after, upTo int64, limit int) (Slice, error) {
+// SweepRequest describes one statement of the sweep.
+type SweepRequest struct {
+	Subscriber  string
+	After, UpTo int64 // the ids to scan, without After
+	Limit       int   // the approximate number of rows to scan
+
+	// The result omits the known events, and with SkipRetries those that have a retry.
+	Known       queue.Known
+	SkipRetries bool
+}
+
+// Sweep scans a slice of the subscriber's checkpoint, the stored id ranges in which it may still
+// have unprocessed events.
+func (s *Source) Sweep(ctx context.Context, req SweepRequest) (Slice, error) {
 	found, err := session.Query(ctx, s.session, "sweep", s.session.Queries.Sweep, eventsdb.SweepParams{
-		Subscriber: subscriber,
-		Named:      s.Named,
-		Others:     int64(s.others),
-		HoldBack:   s.BlockOnFailure,
-		AfterID:    after,
-		UpTo:       upTo,
-		Most:       int32(limit),
+		Subscriber:  req.Subscriber,
+		Named:       s.Named,
+		Others:      int64(s.others),
+		HoldBack:    s.BlockOnFailure,
+		AfterID:     req.After,
+		UpTo:        req.UpTo,
+		Most:        int32(req.Limit),
+		KnownIds:    knownIDs(req.Known),
+		KnownLanes:  knownLanes(req.Known),
+		SkipRetries: req.SkipRetries,
 	})
 	if err != nil {
 		return Slice{}, err

@@ -16,7 +16,8 @@ func TestSweep(t *testing.T) {
 		f.leaveToOtherReplica(user)
 		f.mark(2, 5)
 		f.owe(waiting, 5)
-		slice := despiteFaults(f, func() (Slice, error) { return f.Sweep(t.Context(), f.mail.Name, 1, 6, ample) })
+		req := SweepRequest{Subscriber: f.mail.Name, After: 1, UpTo: 6, Limit: ample}
+		slice := despiteFaults(f, func() (Slice, error) { return f.Sweep(t.Context(), req) })
 		wantList(t, "events", slice.Events, Unmarked{ID: 3, Aggregate: order, Type: "Placed"})
 		expect.Equal(t, "Next at the end", slice.Next, checkpoint.BeforeAll)
 	})

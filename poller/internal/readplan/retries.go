@@ -19,6 +19,9 @@ type Retries struct {
 	AfterID   int64
 	// Next is the time of the next scan. It is zero if no retry is known to be waiting.
 	Next time.Time
+	// SeenUntil is set while a scan is repeated as a precaution. It is the time that the previous
+	// scan had reached. Up to there, the scan needs only the retries that nobody accounts for.
+	SeenUntil pgtype.Timestamptz
 
 	mayExist    bool      // there may be a retry, due or not, that blocks its aggregate
 	restartedAt time.Time // when the scan was last restarted
@@ -60,8 +63,9 @@ func (r *Retries) RecordFailures(seen bool) { r.mayExist = r.mayExist || seen }
 
 // Stored summarises a subscriber's retries in the database.
 type Stored struct {
-	Any bool // there is a retry, or a dead letter that counts as one; see [Retries.None]
-	Due bool // at least one retry is due
+	Any     bool // there is a retry, or a dead letter that counts as one; see [Retries.None]
+	Due     bool // at least one retry is due
+	Scanned bool // none of those lies after the scan's position
 }
 
 // rescanInterval is how often the scan restarts while retries are due. Another process may have set
@@ -77,8 +81,10 @@ func (r *Retries) Poll(now time.Time, stored Stored, idle bool) {
 		r.Restart(now)
 	case !stored.Due:
 	case idle && r.Next.IsZero(), now.Sub(r.restartedAt) >= rescanInterval:
+		reached := r.AfterTime
 		r.Restart(now)
-	default:
+		r.SeenUntil = reached
+	case !stored.Scanned:
 		r.Next = now
 	}
 }
@@ -95,6 +101,9 @@ func (r *Retries) RecordScan(now time.Time, page DuePage, full bool) {
 	if n := len(page.Rows); n > 0 {
 		r.AfterTime = page.Rows[n-1].At
 		r.AfterID = page.Rows[n-1].ID
+	}
+	if !full {
+		r.SeenUntil = pgtype.Timestamptz{}
 	}
 	switch {
 	case full:
@@ -131,6 +140,7 @@ type Due struct {
 // DuePage is the result of one scan for due retries.
 type DuePage struct {
 	Rows       []Due
+	Omitted    int           // retries that were scanned, but are not in Rows
 	NextIn     time.Duration // time until the next retry is due, if HasWaiting
 	HasWaiting bool          // there are retries that are not yet due
 	HasDead    bool          // dead letters exist, and could be retried without a notification

@@ -142,6 +142,8 @@ func TestRetries(t *testing.T) {
 			"idle":                  {time.Time{}, noon, due, true, true, true},
 			"busy":                  {time.Time{}, noon, due, false, true, false},
 			"another retry waits":   {later, noon, due, true, true, false},
+			"all are scanned":       {later, noon, Stored{Any: true, Due: true, Scanned: true}, false, false, false},
+			"scanned a minute ago":  {later, noon.Add(-rescanInterval), Stored{Any: true, Due: true, Scanned: true}, false, true, true},
 			"busy for a minute":     {later, noon.Add(-rescanInterval), due, false, true, true},
 			"the last one has gone": {later, noon, Stored{}, false, true, true},
 		} {

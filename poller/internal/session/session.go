@@ -139,14 +139,8 @@ func (s *Session) StartWatchdog(ctx context.Context) (end func()) {
 // Cancelling ctx does not interrupt the statement, because pgx would need a goroutine per statement
 // for that. Cancel the context of [Session.StartWatchdog] instead.
 func (s *Session) Run(ctx context.Context, name string, statement func(context.Context) error) error {
-	if err := s.withWatchdog(ctx, statement); err != nil {
-		if s.Hold != nil && s.Hold.err() != nil { // The hold has interrupted the statement.
-			err = s.Hold.err()
-		}
-		if cause := s.abortCause.Load(); cause != nil {
-			err = fmt.Errorf("%w: %w", *cause, err)
-		}
-		return fmt.Errorf("%s: %w", name, err)
+	if err := s.RunUnconfirmed(ctx, name, statement); err != nil {
+		return err
 	}
 
 	// Take the lease's start time before confirming the lock. The process could freeze before it
@@ -159,6 +153,22 @@ func (s *Session) Run(ctx context.Context, name string, statement func(context.C
 	}
 	s.respondedAt.Store(int64(leaseStart))
 	return nil
+}
+
+// RunUnconfirmed is [Session.Run] for a statement that returns no event. It neither confirms the
+// lock of a pooled session, nor extends the [Lease].
+func (s *Session) RunUnconfirmed(ctx context.Context, name string, statement func(context.Context) error) error {
+	err := s.withWatchdog(ctx, statement)
+	if err == nil {
+		return nil
+	}
+	if s.Hold != nil && s.Hold.err() != nil { // The hold has interrupted the statement.
+		err = s.Hold.err()
+	}
+	if cause := s.abortCause.Load(); cause != nil {
+		err = fmt.Errorf("%w: %w", *cause, err)
+	}
+	return fmt.Errorf("%s: %w", name, err)
 }
 
 // Query is [Session.Run] for a single query, which must use the connection of s.

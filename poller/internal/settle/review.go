@@ -34,6 +34,11 @@ func (s *Stamper) reviewUntil(ctx context.Context, deadline time.Time) error {
 			}
 			return nil
 		}
+		needless, err := s.isNeedless(ctx, requested)
+		if needless || err != nil {
+			s.endReview()
+			return err
+		}
 		s.reviewAt = time.Now()
 		s.reviewFrom = reviewStart
 	}
@@ -58,10 +63,55 @@ func (s *Stamper) reviewUntil(ctx context.Context, deadline time.Time) error {
 			return err
 		}
 		if n == 0 {
+			s.backlog.add(block)
 			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + reviewIdleDelay)
 		}
 	}
 	return nil
+}
+
+// backlog describes the blocks in which the last review has found nothing to stamp. They can wait
+// for days, as for a paused subscriber, and each costs a review two statements.
+type backlog struct {
+	blocks     int
+	firstBlock int64
+	visitedAt  time.Time
+	digest     int64 // the result of MarksDigest before that review, or 0
+}
+
+func (b *backlog) add(block int64) {
+	if b.blocks == 0 {
+		b.firstBlock = block
+	}
+	b.blocks++
+	b.visitedAt = time.Now()
+}
+
+// rest returns for how long reviews are skipped while the digest stays the same. They cannot end
+// altogether, because the digest shows neither that a lock on an event has ended, nor a late commit
+// before firstBlock.
+func (b *backlog) rest() time.Duration {
+	const perBlock = 5 * time.Second
+	return min(time.Duration(b.blocks-1)*perBlock, time.Minute)
+}
+
+// isNeedless reports whether a review would only visit an unchanged backlog again. If not, the
+// caller must begin one.
+func (s *Stamper) isNeedless(ctx context.Context, requested bool) (bool, error) {
+	last := s.backlog
+	s.backlog = backlog{}
+	if requested || last.rest() <= 0 {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	digest, err := s.queries().MarksDigest(ctx, last.firstBlock)
+	if err == nil && digest == last.digest && time.Since(last.visitedAt) < last.rest() {
+		s.backlog = last
+		return true, nil
+	}
+	s.backlog.digest = digest
+	return false, err
 }
 
 // endReview ends the running review, if any, and schedules the next one.

@@ -38,6 +38,13 @@ func (f *fixture) reviews() (times []time.Duration) {
 	return times
 }
 
+func wholeSeconds(times []time.Duration) (seconds []int) {
+	for _, at := range times {
+		seconds = append(seconds, int(at/time.Second))
+	}
+	return seconds
+}
+
 func (f *fixture) leadAfter(d time.Duration) {
 	f.stamper.isLeader = func() bool { return time.Since(f.began) >= d }
 }
@@ -56,6 +63,24 @@ func TestWhenReviewsRun(t *testing.T) {
 		f.stampFor(600 * ms)
 		wantList(t, "reviews", f.reviews(), 0, 250*ms, 500*ms)
 	})
+	run("reviews of an unchanged backlog rest for five seconds a block", func(t *testing.T, f *fixture) {
+		f.leadAfter(0)
+		f.unfinishedBlocks(5)
+		f.stampFor(40 * time.Second)
+		wantList(t, "seconds of the reviews", wholeSeconds(f.reviews()), 0, 5, 25)
+	})
+	for name, change := range map[string]string{
+		"a flag":       "UPDATE events.outbox_mark SET bits = set_bit(bits, 9, 1) WHERE block = 4",
+		"a subscriber": "UPDATE events.outbox_subscriber SET patterns = '{Other}'",
+	} {
+		run("a change of "+name+" ends that rest", func(t *testing.T, f *fixture) {
+			f.leadAfter(0)
+			f.unfinishedBlocks(5)
+			time.AfterFunc(12*time.Second, func() { f.exec(change) })
+			f.stampFor(22 * time.Second)
+			wantList(t, "seconds of the reviews", wholeSeconds(f.reviews()), 0, 5, 15)
+		})
+	}
 	run("any replica reviews at once on request", func(t *testing.T, f *fixture) {
 		time.AfterFunc(1050*ms, f.stamper.Review)
 		f.stampFor(10 * time.Second)

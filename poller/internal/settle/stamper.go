@@ -50,6 +50,7 @@ type Stamper struct {
 
 	slowestSearch time.Duration // the running review's longest search for a block
 	rest          pause.Rest
+	backlog       backlog
 }
 
 const (

@@ -1,0 +1,206 @@
+-- The statements with which a worker asks whether anything has changed. It repeats them forever,
+-- and a hosted server bills each byte of their results. So a result has few columns, and no row
+-- unless there is news. poller_fetch.sql explains the terms, the parameters and the planner hints.
+--
+-- A digest is a hash of a whole row, so that it also covers a column that is added later.
+
+-- name: ReaderStates :many
+-- Returns those parts of the fetch loop's state that the caller does not have yet, each as a JSON
+-- object. For each of `names`, `digests` has the digest that the caller knows, and after_times with
+-- after_ids the position of its FetchDue. poller/internal/fetch/states.go has the fields.
+--
+--   subscribers  The state of each subscriber whose digest differs, with its place in `names`.
+--   group        What the subscribers share, if its digest differs from group_digest. That includes
+--                the list `behind`, because each event changes it twice for all subscribers.
+--   now          The server's clock, if a subscriber is behind.
+--
+-- `behind` reads the checkpoint only once, even while a restore has yet to build outbox_pkey. It
+-- inlines events.outbox_checkpoint, whose call would cost a quarter of the statement.
+--
+-- Indexes: outbox_pkey, outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
+WITH
+readers AS MATERIALIZED (
+    SELECT
+        request.place, request.known,
+        state::record AS state,
+        hashtextextended(state::text, 0) AS digest,
+        EXISTS (
+            SELECT FROM events.outbox e
+            WHERE e.id >= COALESCE((
+                SELECT lower(s.unread)
+                FROM events.outbox anchor
+                WHERE anchor.id = ANY (ARRAY[s.anchor_id]) AND anchor.occurred_at = s.anchor_at
+                ORDER BY anchor.id
+                LIMIT 1
+            ), -9223372036854775807)
+            ORDER BY e.id
+            OFFSET 0
+        ) AS behind
+    FROM (
+        SELECT
+            generate_subscripts(sqlc.arg(names)::text[], 1) - 1 AS place,
+            unnest(sqlc.arg(names)::text[]) AS name,
+            unnest(sqlc.arg(digests)::bigint[]) AS known,
+            unnest(sqlc.arg(after_times)::timestamptz[]) AS after_time,
+            unnest(sqlc.arg(after_ids)::bigint[]) AS after_id
+    ) request
+    CROSS JOIN LATERAL (
+        SELECT
+            r.*,
+            LEAST(
+                (
+                    SELECT o.next_retry_at
+                    FROM events.outbox_owed o
+                    WHERE o.subscriber = r.name
+                    ORDER BY o.next_retry_at
+                    LIMIT 1
+                ),
+                (
+                    SELECT e.next_retry_at
+                    FROM events.outbox e
+                    WHERE NOT sqlc.arg(named)::boolean
+                        AND e.published_at IS NULL
+                        AND e.next_retry_at IS NOT NULL
+                    ORDER BY e.next_retry_at
+                    LIMIT 1
+                )
+            ) AS first_retry_at
+        FROM events.outbox_subscriber r
+        WHERE r.name = request.name
+            AND r.types IS NOT NULL
+        OFFSET 0
+    ) s
+    CROSS JOIN LATERAL (
+        SELECT
+            s.name::text AS name,
+            s.erasures::bigint AS erasures,
+            s.patterns::text[] AS patterns,
+            s.registration::bigint AS registration,
+            s.paused_at IS NOT NULL AS paused,
+            s.walked IS NOT NULL AS walking,
+            extract(epoch FROM s.since) AS since,
+            s.first_retry_at < 'infinity' AS retrying,
+            s.first_retry_at = 'infinity' AS only_dead,
+            s.first_retry_at < 'infinity' AND EXISTS (
+                SELECT FROM events.outbox_owed o
+                WHERE o.subscriber = ANY (ARRAY[s.name])
+                    AND o.onward
+                    AND isfinite(o.next_retry_at)
+                    AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+                ORDER BY o.subscriber, o.outbox_id
+                OFFSET 0
+            ) AS onward,
+            CASE WHEN s.first_retry_at <= now() THEN (
+                SELECT
+                    CASE
+                        WHEN (due.at, due.id) <= (request.after_time, request.after_id)
+                        THEN 'scanned'
+                        ELSE 'unscanned'
+                    END
+                FROM (
+                    SELECT
+                        d.*,
+                        row_number() OVER (ORDER BY d.at DESC, d.id DESC ROWS CURRENT ROW) AS nth
+                    FROM (
+                        (
+                            SELECT e.next_retry_at AS at, e.id, e.aggregate_id
+                            FROM events.outbox e
+                            WHERE NOT sqlc.arg(named)::boolean
+                                AND e.published_at IS NULL
+                                AND e.next_retry_at <= now()
+                            ORDER BY e.next_retry_at DESC, e.id DESC
+                            LIMIT 1000
+                        )
+                        UNION ALL
+                        (
+                            SELECT o.next_retry_at, o.outbox_id, o.aggregate_id
+                            FROM events.outbox_owed o
+                            WHERE o.subscriber = s.name
+                                AND o.next_retry_at <= now()
+                            ORDER BY o.next_retry_at DESC, o.outbox_id DESC
+                            LIMIT 1000
+                        )
+                    ) d
+                ) due
+                WHERE (sqlc.arg(others)::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 0
+                    OR due.nth = 1000
+                LIMIT 1
+            ) END AS due
+        OFFSET 0
+    ) state
+),
+shared AS MATERIALIZED (
+    SELECT
+        (SELECT m.namespace FROM events.outbox_meta m WHERE m.singleton) AS namespace,
+        'events.outbox_meta'::regclass::oid::bigint AS table_oid,
+        (
+            SELECT count(*)
+            FROM unnest(sqlc.arg(peers)::int[]) AS p (pid), pg_stat_get_activity(p.pid) a
+            WHERE starts_with(a.application_name, 'outbox/owner')
+                AND a.state_change > now() - interval '2 seconds'
+        ) AS active_peers,
+        array_agg(r.place) AS registered,
+        array_agg(r.place) FILTER (WHERE r.behind) AS behind
+    FROM readers r
+)
+SELECT json_build_object('subscribers', json_agg(r))::json AS news
+FROM (SELECT c.place, c.digest, c.state FROM readers c WHERE c.digest <> c.known) r
+HAVING count(*) > 0
+UNION ALL
+SELECT json_build_object('group', g, 'digest', hashtextextended(g::text, 0))
+FROM shared g
+WHERE hashtextextended(g::text, 0) <> sqlc.arg(group_digest)::bigint
+UNION ALL
+SELECT json_build_object('now', extract(epoch FROM now()))
+FROM shared g
+WHERE g.behind IS NOT NULL;
+
+-- name: AnyNew :execrows
+-- Returns a row without columns if FetchNew or FetchNewOfGroup would find an event.
+-- Index: outbox_unpublished_idx or outbox_pkey.
+SELECT
+WHERE CASE
+    WHEN sqlc.arg(named)::boolean THEN EXISTS (
+        SELECT FROM events.outbox o
+        WHERE o.id > sqlc.arg(cursor)::bigint
+        ORDER BY o.id
+        OFFSET 0
+    )
+    ELSE EXISTS (
+        SELECT FROM events.outbox u
+        WHERE u.published_at IS NULL
+            AND u.id > sqlc.arg(cursor)::bigint
+        ORDER BY u.id
+        OFFSET 0
+    )
+END;
+
+-- name: RosterDigest :one
+-- Returns a digest of the groups, the subscribers and a group's periods. It leaves out the
+-- checkpoints, which change with each event.
+SELECT COALESCE(bit_xor(hashtextextended(r.whole, 0)), 0)::bigint AS digest
+FROM (
+    SELECT g::text AS whole FROM events.outbox_group g
+    UNION ALL
+    SELECT (to_jsonb(s) - '{unread,anchor_id,anchor_at,swept}'::text[])::text
+    FROM events.outbox_subscriber s
+    UNION ALL
+    SELECT p::text FROM events.outbox_period p WHERE p.group_name = sqlc.arg(group_name)::text
+) r;
+
+-- name: MarksDigest :one
+-- Returns a digest of what Stamp reads besides the events: the groups, the subscribers, and their
+-- flags from a block on.
+-- Index: outbox_mark_pkey.
+SELECT COALESCE(bit_xor(r.digest), 0)::bigint AS digest
+FROM (
+    SELECT hashtextextended(g::text, 0) AS digest FROM events.outbox_group g
+    UNION ALL
+    SELECT hashtextextended((to_jsonb(s) - 'swept')::text, (
+        SELECT COALESCE(bit_xor(hashtextextended(m::text, 0)), 0)
+        FROM events.outbox_mark m
+        WHERE m.subscriber = s.name
+            AND m.block >= sqlc.arg(from_block)::bigint
+    ))
+    FROM events.outbox_subscriber s
+) r;
