@@ -20,7 +20,7 @@ func Differences(ctx context.Context, conn *pgx.Conn) (differences []Difference,
 	if err != nil {
 		return nil, err
 	}
-	actual, sequence, err := Read(ctx, conn, expected.Tables())
+	actual, sequence, err := Read(ctx, conn, expected.Tables(), expected.Objects...)
 	if err != nil {
 		return nil, err
 	}

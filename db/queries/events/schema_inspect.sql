@@ -81,10 +81,13 @@ SELECT set_config('search_path', '', true);
 -- schema. `valid` is false for an object that is disabled or not validated. Run ClearSearchPath
 -- first.
 --
+-- `known` has the digests of the rows that the caller expects. Those rows are left out. For each
+-- digest that matches no object, a row of kind 'absent' has the digest as its name.
+--
 -- The pg_get_* functions lock the table that they describe, and fail on some objects. So they must
--- never appear in a condition, where PostgreSQL could call them for unrelated objects. The final
--- WHERE omits objects that were dropped concurrently. It tests the results of those functions, so
--- OFFSET 0 keeps that test from being pushed down into the subquery.
+-- never appear in a condition, where PostgreSQL could call them for unrelated objects. A WHERE omits
+-- the objects that were dropped concurrently. It tests the results of those functions, so
+-- MATERIALIZED keeps that test from being pushed down.
 WITH
 -- relation: the given tables, or views that have taken their names.
 relation AS MATERIALIZED (
@@ -107,23 +110,18 @@ col AS (
         ON a.attrelid = r.oid
         AND a.attnum > 0
         AND NOT a.attisdropped
-)
-SELECT
-    o.kind::text AS kind,
-    o.relation::text AS relation,
-    o.name::text AS name,
-    o.valid::boolean AS valid,
-    o.definition::text AS definition
-FROM (
+),
+-- described: the objects. The columns are named like the fields in Go, so both give the same JSON.
+described AS MATERIALIZED (
     SELECT
-        'table',
-        r.name, r.name, true,
+        'table' AS "Kind",
+        r.name AS "Relation", r.name AS "Name", true AS "Valid",
         CASE r.relkind
             WHEN 'r' THEN 'a table'
             WHEN 'p' THEN 'a partitioned table'
             WHEN 'f' THEN 'a foreign table'
             ELSE 'a view'
-        END
+        END AS "Definition"
     FROM relation r
     UNION ALL
     SELECT
@@ -288,9 +286,29 @@ FROM (
         WHERE k.conindid = i.indexrelid
             AND k.contype = 'p'
     )
-    OFFSET 0
-) AS o (kind, relation, name, valid, definition)
-WHERE o.definition IS NOT NULL;
+),
+-- digested: each with half of the SHA-256 of its JSON. The text keeps the database's encoding,
+-- because a conversion can fail.
+digested AS (
+    SELECT
+        d.*,
+        left(encode(sha256(convert_to(row_to_json(d)::text, getdatabaseencoding())), 'hex'), 32)
+            AS digest
+    FROM described d
+    WHERE d."Definition" IS NOT NULL
+)
+SELECT
+    o."Kind"::text AS kind,
+    o."Relation"::text AS relation,
+    o."Name"::text AS name,
+    o."Valid"::boolean AS valid,
+    o."Definition"::text AS definition
+FROM digested o
+WHERE o.digest NOT IN (SELECT unnest(sqlc.arg(known)::text[]))
+UNION ALL
+SELECT 'absent', '', k.digest, false, ''
+FROM unnest(sqlc.arg(known)::text[]) AS k (digest)
+WHERE k.digest NOT IN (SELECT o.digest FROM digested o);
 
 -- name: NotifyMode :one
 -- Returns the mode that decides when publishers send a NOTIFY for new events:
