@@ -1,6 +1,7 @@
 package pgsession
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -61,15 +62,31 @@ func checkAffinity(ctx context.Context, first client, config *pgconn.Config) err
 	if err != nil {
 		return err
 	}
-	err = c.alternate(ctx)
-	if err != nil {
-		return err
+	passedBefore := ctx.Value(passedBeforeKey{}) != nil
+	if !passedBefore {
+		err = c.alternate(ctx)
+		if err != nil {
+			return err
+		}
 	}
 	err = c.notifyIdle(ctx)
+	undecided := errors.Is(err, errInconclusive) || errors.Is(err, ErrStandby)
+	if passedBefore && undecided {
+		err = cmp.Or(c.alternate(ctx), err)
+	}
 	if errors.Is(err, errInconclusive) {
 		return c.reconnect(ctx)
 	}
 	return err
+}
+
+type passedBeforeKey struct{}
+
+// WithPassedAddress returns a context for connecting to an address whose last connection has kept
+// its session. The new connection must still give its own proof. It only omits the round trips that
+// protect a transaction pooler's sessions from the proof's LISTEN.
+func WithPassedAddress(ctx context.Context) context.Context {
+	return context.WithValue(ctx, passedBeforeKey{}, true)
 }
 
 // openSecond returns [ErrPooled] if the new connection gets the session of the first.

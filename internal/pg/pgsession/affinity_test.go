@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
@@ -57,6 +58,10 @@ func (p *awkwardProxy) Read(to []byte) (int, error) {
 }
 
 func connectWithHabit(t *testing.T, address, habit string) *pgx.Conn {
+	return connect(t, configWithHabit(t, address, habit))
+}
+
+func configWithHabit(t *testing.T, address, habit string) *pgx.ConnConfig {
 	config := parse(t, address+"&default_query_exec_mode=exec")
 	config.OnNotification = func(_ *pgconn.PgConn, n *pgconn.Notification) {
 		t.Errorf("the service's callback got a notification on %s, want none", n.Channel)
@@ -66,7 +71,7 @@ func connectWithHabit(t *testing.T, address, habit string) *pgx.Conn {
 			return &awkwardProxy{Conn: conn, habit: habit}, nil
 		}
 	}
-	return connect(t, pgsession.Dedicated(config))
+	return pgsession.Dedicated(config)
 }
 
 func TestSessionProxiesPass(t *testing.T) {
@@ -116,6 +121,24 @@ func TestSeveralPoolersNeverPass(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// An address can lead to a pooler although its last connection has passed.
+func TestPassedAddressStillNeedsProof(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	for address, want := range map[string]error{db.LikeNeon(t): nil, db.PgBouncers(t, 2).URL: pgsession.ErrPooled} {
+		for _, habit := range slices.Repeat(habits, 3) {
+			conn, err := pgx.ConnectConfig(pgsession.WithPassedAddress(t.Context()), configWithHabit(t, address, habit))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := pgsession.Affinity(conn); !errors.Is(got, want) {
+				t.Errorf("behind a proxy that %s, Affinity() = %v, want %v", habit, got, want)
+			}
+			_ = conn.Close(t.Context())
+		}
 	}
 }
 

@@ -49,6 +49,8 @@ type Database struct {
 	checked atomic.Pointer[pgx.Conn]
 	// mainIsDirect is true once Check has found no transaction pooler behind the main address.
 	mainIsDirect atomic.Bool
+	// passed is main or direct if the last session was opened there and has proved its affinity.
+	passed atomic.Pointer[pgx.ConnConfig]
 	// ownerSilentAt is when the owner's session last stopped responding.
 	ownerSilentAt atomic.Pointer[time.Time]
 	// ownerErr is the error of the last attempt to open the owner's session, or nil.

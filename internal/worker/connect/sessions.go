@@ -123,6 +123,9 @@ func (db *Database) dial(ctx context.Context, target *pgx.ConnConfig, role strin
 		return nil, fmt.Errorf("the pool's BeforeConnect: %w", err)
 	}
 	config.ConnectTimeout = min(cmp.Or(config.ConnectTimeout, hostTimeout), hostTimeout)
+	if db.passed.Load() == target {
+		ctx = pgsession.WithPassedAddress(ctx)
+	}
 	if db.cfg.Pooled {
 		conn, err = pgsession.ConnectPooled(ctx, config)
 	} else {
@@ -132,6 +135,11 @@ func (db *Database) dial(ctx context.Context, target *pgx.ConnConfig, role strin
 	}
 	if err != nil {
 		return nil, err
+	}
+	if pgsession.Affinity(conn) == nil {
+		db.passed.Store(target)
+	} else {
+		db.passed.Store(nil)
 	}
 
 	// The session takes only the role of the pool's connections. Their hooks could also override
