@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -52,8 +51,12 @@ type setting struct{ Name, Value string }
 // The settings are applied after connecting, because a pooler rejects unknown startup parameters
 // and may change application_name. The other hooks of base still run.
 func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
-	cfg := Dedicated(base)
+	cfg := base.Copy()
 	name := applicationName(role, cfg.RuntimeParams["application_name"])
+	// Workers and commands find sessions by this prefix, but Supabase's pooler prepends its own
+	// name. A suffix that a pooler has added, such as the client's host, is kept.
+	settings := append(slices.Clone(livenessSettings), setting{"application_name", name})
+	installSettings(cfg, &base.Config, settings...)
 	cfg.RuntimeParams["application_name"] = name
 
 	cfg.OnNotification = nil // A service's callback would take the worker's notifications.
@@ -75,19 +78,7 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 	previousHook := cfg.AfterConnect
 	cfg.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		attachReader(conn)
-		if err := previousHook(ctx, conn); err != nil {
-			return err
-		}
-		if sessionOf(conn).affinityErr != nil {
-			return nil // Another client of a pooler could inherit the settings.
-		}
-		// Workers and commands find sessions by this prefix, but Supabase's pooler prepends its own
-		// name. A suffix that a pooler has added, such as the client's host, is kept.
-		settings := append(slices.Clone(livenessSettings), setting{"application_name", name})
-		if err := applySettings(ctx, conn, settings); err != nil {
-			return fmt.Errorf("set up session: %w", err)
-		}
-		return nil
+		return previousHook(ctx, conn)
 	}
 	return cfg
 }
@@ -126,21 +117,31 @@ func applicationName(role, given string) string {
 	return name + " " + given
 }
 
-// applySettings applies settings in one round trip. Each has its own transaction, so that one
-// failure does not undo the others.
-func applySettings(ctx context.Context, conn *pgconn.PgConn, settings []setting) error {
+// applySettings runs the required statements and applies the optional settings, in one round trip.
+// Each setting has its own transaction, so that one failure does not undo the others.
+func applySettings(ctx context.Context, conn *pgconn.PgConn, optional []setting, required ...string) error {
 	// The WHERE clause skips unknown settings without causing an error in the server's log.
 	const sql = `SELECT pg_catalog.set_config($1, $2, false) WHERE pg_catalog.current_setting($1, true) <> $2
 		AND NOT ($1 = 'application_name' AND pg_catalog.starts_with(pg_catalog.current_setting($1, true), $2))`
 	timeout.Progress(ctx)
 	p := conn.StartPipeline(ctx)
-	for _, s := range settings {
+	for _, statement := range required {
+		p.SendQueryParams(statement, nil, nil, nil, nil)
+	}
+	if len(required) > 0 {
+		p.SendPipelineSync()
+	}
+	for _, s := range optional {
 		p.SendQueryParams(sql, [][]byte{[]byte(s.Name), []byte(s.Value)}, nil, nil, nil)
 		p.SendPipelineSync()
 	}
 	err := p.Flush()
-	for done := false; err == nil && !done; {
+	done := false
+	for i := 0; err == nil && !done; i++ {
 		done, err = readResult(p)
+		if i >= len(required) && isUnsupportedSetting(err) {
+			err = nil
+		}
 	}
 	return cmp.Or(err, p.Close())
 }
@@ -151,10 +152,7 @@ func readResult(p *pgconn.Pipeline) (done bool, err error) {
 	if rows, ok := result.(*pgconn.ResultReader); ok {
 		_, err = rows.Close()
 	}
-	if isUnsupportedSetting(err) {
-		return false, nil
-	}
-	return result == nil, err
+	return result == nil && err == nil, err
 }
 
 // isUnsupportedSetting reports whether err means that the server's platform does not support a

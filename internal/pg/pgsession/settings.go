@@ -75,7 +75,9 @@ func Dedicated(base *pgx.ConnConfig) *pgx.ConnConfig {
 // Behind a proxy, finding out whether a connection keeps its session needs a second connection,
 // which second configures. If that is nil, a proxied connection gets only the startup parameters
 // that poolers track for each client.
-func installSettings(cfg *pgx.ConnConfig, second *pgconn.Config) {
+//
+// The optional settings are applied in the same round trip, if the server supports them.
+func installSettings(cfg *pgx.ConnConfig, second *pgconn.Config, optional ...setting) {
 	if cfg.RuntimeParams == nil {
 		cfg.RuntimeParams = make(map[string]string)
 	}
@@ -88,7 +90,7 @@ func installSettings(cfg *pgx.ConnConfig, second *pgconn.Config) {
 		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
 	}
 
-	settings := "SET statement_timeout = 0; " + sessionSettings
+	settings := sessionSettings
 	if _, chosen := cfg.RuntimeParams["search_path"]; chosen {
 		settings += " AND name <> 'search_path'"
 	}
@@ -100,16 +102,24 @@ func installSettings(cfg *pgx.ConnConfig, second *pgconn.Config) {
 			}
 		}
 		if sessionOf(conn).affinityErr == nil {
-			return nil // An earlier instance of this hook has already applied the settings.
+			// An earlier instance of this hook has already applied the required settings.
+			return explainSetup(applySettings(ctx, conn, optional))
 		}
 		s, err := examineSession(ctx, conn, second)
 		if err == nil && s.affinityErr == nil {
-			err = conn.Exec(ctx, settings).Close()
+			err = applySettings(ctx, conn, optional, "SET statement_timeout = 0", settings)
 		}
 		if err != nil {
-			return fmt.Errorf("set up session: %w", err)
+			return explainSetup(err)
 		}
 		conn.CustomData()[sessionKey] = s
 		return nil
 	}
+}
+
+func explainSetup(err error) error {
+	if err != nil {
+		return fmt.Errorf("set up session: %w", err)
+	}
+	return nil
 }
