@@ -19,16 +19,21 @@ import (
 func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := timeout.PerWait(ctx, partitionlock.StalledAfter)
 	defer cancel()
-	q := eventsdb.New(pgsession.OwnerStatements(conn))
+	var found eventsdb.OutboxIdentityRow
+	readIdentity := func(q *eventsdb.Queries) (err error) {
+		found, err = q.OutboxIdentity(ctx)
+		if err != nil {
+			return fmt.Errorf("read events.outbox_meta: %w", err)
+		}
+		return nil
+	}
 	// Read the identity first. The fetch loop then notices a restore that begins after the check.
-	found, err := q.OutboxIdentity(ctx)
+	err := pgsession.TogetherAsOwner(ctx, conn,
+		readIdentity,
+		func(q *eventsdb.Queries) error { return schema.CheckRestored(ctx, q) },
+		func(q *eventsdb.Queries) error { return schema.CheckEndpoint(ctx, q) },
+	)
 	if err != nil {
-		return fmt.Errorf("read events.outbox_meta: %w", err)
-	}
-	if err := schema.CheckRestored(ctx, q); err != nil {
-		return err
-	}
-	if err := schema.CheckEndpoint(ctx, q); err != nil {
 		return err
 	}
 
@@ -36,6 +41,7 @@ func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
 	case p.identity.Namespace:
 	case uuid.Nil:
 		found.Namespace = p.identity.Namespace
+		q := eventsdb.New(pgsession.OwnerStatements(conn))
 		added, err := q.AddNamespace(ctx, eventsdb.AddNamespaceParams{Namespace: found.Namespace, OnlyIfReset: true})
 		p.log.Warn().Err(err).Stringer("namespace", found.Namespace).Bool("put_back", added > 0).
 			Msg("namespace_missing: events.outbox_meta was emptied; this worker keeps its public ids")

@@ -479,11 +479,11 @@ func (q *Queries) ReleaseInSession(ctx context.Context, arg ReleaseInSessionPara
 }
 
 const RequireSession = `-- name: RequireSession :exec
-SELECT 1 / (pg_catalog.pg_backend_pid() = $1::int)::int
+SELECT WHERE 1 / (pg_catalog.pg_backend_pid() = $1::int)::int = 0
 `
 
 // Fails with a division by zero unless it runs in the server process pid. The error aborts the rest
-// of the transaction.
+// of the transaction. It returns no row and no column, because it precedes so many statements.
 func (q *Queries) RequireSession(ctx context.Context, pid int32) error {
 	_, err := q.db.Exec(ctx, RequireSession, pid)
 	return err

@@ -359,8 +359,8 @@ SELECT concat(current_database(), ' ', extract(epoch FROM pg_postmaster_start_ti
 
 -- name: RequireSession :exec
 -- Fails with a division by zero unless it runs in the server process pid. The error aborts the rest
--- of the transaction.
-SELECT 1 / (pg_catalog.pg_backend_pid() = sqlc.arg(pid)::int)::int;
+-- of the transaction. It returns no row and no column, because it precedes so many statements.
+SELECT WHERE 1 / (pg_catalog.pg_backend_pid() = sqlc.arg(pid)::int)::int = 0;
 
 -- name: TuneSession :one
 -- Makes the owner's query plans independent of table statistics. Each statement is planned once,

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strconv"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/timeout"
@@ -21,24 +23,64 @@ var ErrSessionChanged = errors.New("the connection was moved to another server s
 // the statement's round trip and transaction. A connection without a proxy needs no check.
 func Pinned(conn *pgx.Conn) eventsdb.DBTX {
 	s := sessionOf(conn.PgConn())
-	if !s.proxied {
-		return conn
-	}
 	return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
-		var batch pgx.Batch
-		batch.Queue(eventsdb.RequireSession, s.pid)
-		batch.Queue(sql, args...)
-		timeout.Progress(ctx)
-		results := conn.SendBatch(ctx, &batch)
-		cleanup := func(err error) error { return cmp.Or(err, results.Close()) }
-		if _, err := results.Exec(); err != nil {
-			// RequireSession signals the wrong session by dividing by zero.
-			if errtext.SQLState(err) == errtext.DivisionByZero || errtext.LostStatement(err) {
-				err = ErrSessionChanged
-			}
-			return nil, cleanup(err)
+		unprepared := takeUnpreparedRun(conn, sql)
+		switch {
+		case s.proxied && unprepared:
+			return s.queryUnprepared(ctx, conn, sql, args)
+		case s.proxied:
+			return s.query(ctx, conn, sql, args)
+		case unprepared:
+			return queryUnprepared(ctx, conn, sql, args)
 		}
-		rows, err := results.Query()
-		return withCleanup(rows, err, cleanup)
+		return conn.Query(ctx, sql, args...)
 	})
+}
+
+// query runs sql if conn is still in the session s.
+func (s session) query(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
+	var batch pgx.Batch
+	batch.Queue(eventsdb.RequireSession, s.pid)
+	batch.Queue(sql, args...)
+	timeout.Progress(ctx)
+	results := conn.SendBatch(ctx, &batch)
+	cleanup := func(err error) error { return cmp.Or(err, results.Close()) }
+	if _, err := results.Exec(); err != nil {
+		return nil, cleanup(explainFailedPin(err))
+	}
+	rows, err := results.Query()
+	return withCleanup(rows, err, cleanup)
+}
+
+// queryUnprepared is [session.query] with unnamed statements, which a pgx.Batch cannot choose.
+func (s session) queryUnprepared(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
+	var params pgx.ExtendedQueryBuilder
+	if err := params.Build(conn.TypeMap(), nil, args); err != nil {
+		return nil, err
+	}
+	var batch pgconn.Batch
+	batch.ExecParams(eventsdb.RequireSession, [][]byte{strconv.AppendInt(nil, int64(s.pid), 10)}, nil, nil, nil)
+	batch.ExecParams(sql, params.ParamValues, nil, params.ParamFormats, nil)
+	timeout.Progress(ctx)
+	results := conn.PgConn().ExecBatch(ctx, &batch)
+	cleanup := func(err error) error { return cmp.Or(err, results.Close()) }
+	check, err := nextRows(conn, results)
+	if err == nil {
+		check.Close()
+		err = check.Err()
+	}
+	if err != nil {
+		return nil, cleanup(explainFailedPin(err))
+	}
+	rows, err := nextRows(conn, results)
+	return withCleanup(rows, err, cleanup)
+}
+
+// explainFailedPin translates an error of RequireSession, which signals the wrong session by
+// dividing by zero.
+func explainFailedPin(err error) error {
+	if errtext.SQLState(err) == errtext.DivisionByZero || errtext.LostStatement(err) {
+		return ErrSessionChanged
+	}
+	return err
 }

@@ -25,10 +25,11 @@ type serverMode struct {
 	readOnly bool // true on a standby, or if default_transaction_read_only is on
 }
 
+const serverModeQuery = "SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('transaction_read_only')::boolean"
+
 func modeOf(ctx context.Context, on eventsdb.DBTX) (serverMode, error) {
-	const sql = "SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('transaction_read_only')::boolean"
 	var mode serverMode
-	err := Statements(on).QueryRow(ctx, sql).Scan(&mode.standby, &mode.readOnly)
+	err := Statements(on).QueryRow(ctx, serverModeQuery).Scan(&mode.standby, &mode.readOnly)
 	return mode, err
 }
 

@@ -123,13 +123,30 @@ func TestPinned(t *testing.T) {
 	// Mode exec behaves like a pooler that keeps prepared statements.
 	for _, mode := range []string{"cache_statement", "exec"} {
 		pooler := db.PgBouncer(t, "pool_mode = session")
-		pinned := pgsession.Pinned(connect(t, pgsession.Config(parse(t, pooler.URL+"&default_query_exec_mode="+mode), "owner")))
+		conn := connect(t, pgsession.Config(parse(t, pooler.URL+"&default_query_exec_mode="+mode), "owner"))
+		pinned := pgsession.Pinned(conn)
 		pooler.Tell(t, "SET pool_mode = 'transaction'")
 		pooler.Tell(t, "RECONNECT")
 		_, _ = pinned.Exec(t.Context(), "SELECT") // The pooler then reclaims the session.
 		if _, err := pinned.Exec(t.Context(), "SELECT nextval('ran')"); !errors.Is(err, pgsession.ErrSessionChanged) {
 			t.Errorf("%s: error %v", mode, err)
 		}
+		takeLock := func(q *eventsdb.Queries) error {
+			_, err := q.TryOwn(t.Context(), 1)
+			return err
+		}
+		err := takeLock(eventsdb.New(pinned))
+		if !errors.Is(err, pgsession.ErrSessionChanged) {
+			t.Errorf("%s: an unprepared statement returned %v, want ErrSessionChanged", mode, err)
+		}
+		err = pgsession.TogetherAsOwner(t.Context(), conn, takeLock)
+		if !errors.Is(err, pgsession.ErrSessionChanged) {
+			t.Errorf("%s: TogetherAsOwner returned %v, want ErrSessionChanged", mode, err)
+		}
+	}
+	lock, err := eventsdb.New(db.Pool).TryOwn(t.Context(), 1)
+	if err != nil || !lock.Owned {
+		t.Errorf("the lock is taken (%v), want none in the pooler's sessions", err)
 	}
 	var ran bool
 	if err := db.Pool.QueryRow(t.Context(), "SELECT is_called FROM ran").Scan(&ran); err != nil || ran {

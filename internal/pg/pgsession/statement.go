@@ -1,7 +1,9 @@
 package pgsession
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -42,6 +44,15 @@ func (r firstRow) Scan(dest ...any) error {
 	}
 	_, err := pgx.CollectOneRow(r.rows, func(row pgx.CollectableRow) (struct{}, error) { return struct{}{}, row.Scan(dest...) })
 	return err
+}
+
+// nextRows returns the result of a batch's next statement.
+func nextRows(conn *pgx.Conn, results *pgconn.MultiResultReader) (pgx.Rows, error) {
+	hasResult := results.NextResult()
+	if !hasResult {
+		return nil, cmp.Or(results.Close(), errors.New("the server has sent no result"))
+	}
+	return pgx.RowsFromResultReader(conn.TypeMap(), results.ResultReader()), nil
 }
 
 // withCleanup wraps the result of a query so that cleanup runs exactly once, when the statement has

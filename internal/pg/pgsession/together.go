@@ -1,7 +1,6 @@
 package pgsession
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -45,6 +44,28 @@ func Together(ctx context.Context, conn *pgx.Conn, checks ...Check) (err error) 
 			return sendErr
 		}
 	}
+}
+
+// TogetherAsOwner is [Together] with the protection of [OwnerStatements], for checks that normally
+// need one statement each. Only their first round trip is pinned to the session. On a pooled
+// connection, the checks run one after the other.
+func TogetherAsOwner(ctx context.Context, conn *pgx.Conn, checks ...Check) error {
+	if IsPooled(conn) {
+		q := eventsdb.New(OwnerStatements(conn))
+		for _, check := range checks {
+			err := check(q)
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	s := sessionOf(conn.PgConn())
+	if s.proxied {
+		pin := func(q *eventsdb.Queries) error { return explainFailedPin(q.RequireSession(ctx, s.pid)) }
+		checks = append([]Check{pin}, checks...)
+	}
+	return Together(ctx, conn, checks...)
 }
 
 // runningCheck is a coroutine that pauses at each of its statements.
@@ -99,18 +120,12 @@ func sendNext(ctx context.Context, conn *pgx.Conn, checks []*runningCheck) error
 		}
 	}
 	for _, c := range checks {
-		hasResult := results.NextResult()
-		if !hasResult {
-			c.rows = nil
-			c.err = cmp.Or(results.Close(), errors.New("the server has sent no result"))
-			c.resume()
+		c.rows, c.err = nextRows(conn, results)
+		c.resume()
+		if c.err != nil {
 			break
 		}
-		rows := pgx.RowsFromResultReader(conn.TypeMap(), results.ResultReader())
-		c.rows = rows
-		c.err = nil
-		c.resume()
-		if _, failed := errors.AsType[*pgconn.PgError](rows.Err()); failed {
+		if _, failed := errors.AsType[*pgconn.PgError](c.rows.Err()); failed {
 			break
 		}
 	}

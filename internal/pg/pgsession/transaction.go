@@ -195,7 +195,7 @@ func queryWithSettings(ctx context.Context, conn *pgx.Conn, sql string, args []a
 		return nil, err
 	}
 	if !needsTx {
-		return query(ctx, conn, sql, args)
+		return queryPreparingLate(ctx, conn, sql, args)
 	}
 	return queryInTransaction(ctx, conn, sql, args)
 }
@@ -205,7 +205,7 @@ func queryInTransaction(ctx context.Context, conn *pgx.Conn, sql string, args []
 	if err != nil {
 		return nil, err
 	}
-	rows, err := query(ctx, conn, sql, args)
+	rows, err := queryPreparingLate(ctx, conn, sql, args)
 	return withCleanup(rows, err, func(err error) error {
 		if err != nil {
 			return cmp.Or(err, tx.Rollback(ctx))

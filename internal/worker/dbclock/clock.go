@@ -35,8 +35,8 @@ const (
 	// reject a skew of a few minutes.
 	skewTolerance = 10 * time.Second
 	// InitialReadings is the number of times that a worker calls [Clock.Sync] at start-up. The
-	// first readings are inaccurate, because they wait for a connection and a query plan.
-	InitialReadings = 3
+	// first reading is inaccurate if it waits for a connection.
+	InitialReadings = 2
 )
 
 // Sync reads the database's time and updates the offset. It logs when the clocks begin to differ,
