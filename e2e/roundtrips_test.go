@@ -134,7 +134,7 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 func TestRoundTripsOfAStart(t *testing.T) {
 	withoutPooler(t, "its budget is for one address")
 	t.Parallel()
-	const budget = 115 // of which about half precede the worker's first look at its group's lock
+	const budget = 70 // of which about half precede the worker's first look at its group's lock
 	db := pgtest.Database(t)
 	db.SetDefaults(t, "idle_in_transaction_session_timeout = '5min'")
 	var requests atomic.Int64

@@ -55,6 +55,32 @@ func TestObjects(t *testing.T) {
 	}
 }
 
+func TestServerSendsOnlyObjectsThatDiffer(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, `ALTER TABLE events.outbox ADD COLUMN "größe" int, ALTER COLUMN event_type DROP NOT NULL, DISABLE TRIGGER outbox_notify`)
+	expected, err := schema.Expected()
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, _, err := schema.Read(t.Context(), db.Connect(t), expected.Tables())
+	if err != nil {
+		t.Fatal(err)
+	}
+	address, meter := db.Metered(t)
+	got, _, err := schema.Read(t.Context(), db.At(address).Connect(t), expected.Tables(), expected.Objects...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(marshal(t, schema.List{Objects: got}), marshal(t, schema.List{Objects: want})) {
+		t.Errorf("the %d objects that were read with digests differ from the %d without", len(got), len(want))
+	}
+	const budget = 1000
+	if sent := meter.Read().Statements["SchemaObjects"].Bytes; sent > budget {
+		t.Errorf("the server sent %d bytes for three changes, want at most %d", sent, budget)
+	}
+}
+
 // marshal writes one object a line.
 func marshal(t *testing.T, list schema.List) []byte {
 	t.Helper()
