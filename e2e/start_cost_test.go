@@ -82,7 +82,8 @@ func TestTrafficOfAStart(t *testing.T) {
 	t.Logf("a drain of one event:\n%s", drain())
 
 	pgtest.Eventually(t, func() error {
-		const mostTrips, mostBytes = 70, 25_000
+		const mostTrips = 70
+		const mostBytes = 25_000 // without ReaderStates
 		reading := drain()
 		t.Logf("an empty drain:\n%s", reading)
 		got := reading.Total()

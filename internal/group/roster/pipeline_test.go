@@ -25,7 +25,6 @@ type start struct {
 func (s start) roundTrips(f *fixture, base int) int {
 	f.Helper()
 	f.must(f.conn.DeallocateAll(f.Context()))
-	clear(f.conn.PgConn().CustomData()) // It counts the runs before a statement is prepared.
 	var release string
 	for i := range s.multiple * base {
 		types := []string{fmt.Sprint("Placed", i), fmt.Sprint("Paid", i)}

@@ -23,17 +23,15 @@ var ErrSessionChanged = errors.New("the connection was moved to another server s
 // the statement's round trip and transaction. A connection without a proxy needs no check.
 func Pinned(conn *pgx.Conn) eventsdb.DBTX {
 	s := sessionOf(conn.PgConn())
+	if !s.proxied {
+		return conn
+	}
 	return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 		unprepared := takeUnpreparedRun(conn, sql)
-		switch {
-		case s.proxied && unprepared:
+		if unprepared {
 			return s.queryUnprepared(ctx, conn, sql, args)
-		case s.proxied:
-			return s.query(ctx, conn, sql, args)
-		case unprepared:
-			return queryUnprepared(ctx, conn, sql, args)
 		}
-		return conn.Query(ctx, sql, args...)
+		return s.query(ctx, conn, sql, args)
 	})
 }
 

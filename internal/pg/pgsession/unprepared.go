@@ -58,17 +58,12 @@ func takeUnpreparedRun(conn *pgx.Conn, sql string) bool {
 	return true
 }
 
-// queryUnprepared runs sql in one round trip, as an unnamed statement.
-func queryUnprepared(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
-	timeout.Progress(ctx)
-	return conn.Query(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...)
-}
-
 // queryPreparingLate is [query], except for the first runs of a start-up statement.
 func queryPreparingLate(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
 	unprepared := takeUnpreparedRun(conn, sql)
 	if unprepared {
-		return queryUnprepared(ctx, conn, sql, args)
+		timeout.Progress(ctx)
+		return conn.Query(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...)
 	}
 	return query(ctx, conn, sql, args)
 }

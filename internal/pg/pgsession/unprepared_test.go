@@ -18,7 +18,6 @@ func TestStartupStatementIsPreparedAtItsThirdRun(t *testing.T) {
 		db   *pgtest.DB
 		wrap func(*pgx.Conn) eventsdb.DBTX
 	}{
-		"owner":                {db, pgsession.Pinned},
 		"owner behind a proxy": {db.At(db.LikeNeon(t)), pgsession.Pinned},
 		"pool":                 {db, func(conn *pgx.Conn) eventsdb.DBTX { return pgsession.Statements(conn) }},
 	} {
