@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// One customer's host is down. Its event waits without using up an attempt, and the events of other
+// One queue is full. Its event waits without using up an attempt, and the events of other
 // aggregates continue.
 func ExampleBlocked() {
 	databaseURL, drop := exampleDatabase()
@@ -32,15 +32,15 @@ func ExampleBlocked() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	_ = worker.Subscribe("PaymentSucceeded", "webhooks", outbox.HandlerFunc(
+	_ = worker.Subscribe("PaymentSucceeded", "queues", outbox.HandlerFunc(
 		func(ctx context.Context, e *outbox.Event) error {
-			return outbox.Blocked(errors.New("the customer's host is unreachable"))
+			return outbox.Blocked(errors.New("the queue for payments is full"))
 		}))
 	if err := worker.Run(ctx); err != nil {
 		log.Fatal(err)
 	}
 	// Output:
-	// the customer's host is unreachable
+	// the queue for payments is full
 	// the attempt counts: false
 }
 

@@ -182,14 +182,18 @@ func Undeliverable(err error) error { return dispatch.Undeliverable(err) }
 
 // Unavailable wraps an error that the receiver caused, not the event: the receiver is unreachable
 // or rejects everything. The attempt does not count. Three such errors in a row open the
-// subscriber's circuit breaker, and all its events wait until the receiver is back. So a handler
-// with several receivers, such as a host per customer, should return [Blocked] instead.
+// subscriber's circuit breaker, and all its events wait until the receiver is back.
+//
+// A handler with several receivers, such as a host per customer, should return a plain error
+// instead, so that a dead host's events back off and become dead letters. Format the cause with %v,
+// not %w, because a wrapped *net.OpError can open the circuit breaker too.
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Unavailable].
 func Unavailable(err error) error { return dispatch.Unavailable(err) }
 
 // Blocked wraps an error from one destination, such as a missing topic or a full queue. The event
-// is retried after five seconds, and the attempt does not count. Other aggregates continue.
+// is retried after five seconds, and the attempt does not count. Other aggregates continue. The
+// retries have no limit, so do not use Blocked for a destination that may be gone for good.
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Blocked].
 func Blocked(err error) error { return dispatch.Blocked(err) }
