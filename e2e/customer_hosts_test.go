@@ -36,7 +36,8 @@ func TestHostPerCustomer(t *testing.T) {
 
 func testHostPerCustomer(t *testing.T, dead customerHost, errorPattern string) {
 	// There are more events than concurrent calls, and than the failures that open a breaker.
-	const events, attempts = 100, 3
+	const events = 100
+	const attempts = 3
 	db := pgtest.Database(t)
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(server.Close)
