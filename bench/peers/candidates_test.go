@@ -56,6 +56,8 @@ type scene struct {
 	roundTrip time.Duration // the added delay between the consumer and the database
 	worn      bool          // The table has dead letters, and some transactions roll back.
 	batched   bool          // The event and its COMMIT share a round trip. See [queuer].
+	metered   bool          // A proxy counts the consumers' traffic. It excludes roundTrip.
+	paused    bool          // All events are for one subscriber of Outbox, which is paused.
 }
 
 // in returns a copy of c with the scene s and a new name for its settings.

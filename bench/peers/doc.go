@@ -30,6 +30,9 @@
 //	Fleet          Typed with many groups and replicas; see below
 //	Subscribers    Typed with 1, 20 or 200 subscribers; published-p50-us ends at published_at.
 //	               SubscribersDrain and SubscribersTx have a backlog, SubscribersIdle no events
+//	Transfer       the bytes that the server sends to 20 idle subscribers, and the round trips;
+//	               here all peers run at the same time
+//	Quiet          the CPU time for 20 subscribers that are idle, or of which one is paused
 //	BesideSlow     Typed beside a subscriber that falls behind; BesideSlowDrain has a backlog
 //	Waits          Typed at 300 and 1,000 events a second; the units wait- are samples of the
 //	               publishers' wait events, and the units alone- are measured without a consumer

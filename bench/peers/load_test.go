@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/measure/precise"
 	"github.com/outbox/outbox/internal/measure/stats"
 	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/testrig/traffic"
 )
 
 const (
@@ -31,6 +32,7 @@ type load struct {
 	publishers []*pgx.Conn
 	consumers  []*consumerProcess
 	pinger     *pgx.Conn              // as far from the server as the consumers; nil if they are near
+	traffic    *traffic.Meter         // nil unless the scene is metered
 	tracked    bool                   // whether the server counts the consumers' statements
 	handled    map[delivery]time.Time // when each event was first handled
 	last       atomic.Int64           // the number of the last event
@@ -62,7 +64,13 @@ func newLoadBehind(tb testing.TB, c candidate, publishers, backlog int) *load {
 	if c.scene.worn {
 		execAt(tb, l.url, addDeadLetters)
 	}
+	if c.scene.paused {
+		l.pauseFirst(tb)
+	}
 	address := l.addressAt(tb, c.scene.roundTrip)
+	if c.scene.metered {
+		address, l.traffic = l.meteredAddress(tb)
+	}
 	if c.scene.roundTrip > 0 {
 		l.pinger = connectAt(tb, address)
 	}

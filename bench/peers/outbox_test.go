@@ -25,7 +25,8 @@ type outboxSystem struct {
 	// sharesTx selects TypedTxBatch instead of TypedTx.
 	sharesTx bool
 	// hasSlow adds a slow subscriber, whose calls are not measured.
-	hasSlow bool
+	hasSlow  bool
+	observer outbox.Observer
 }
 
 func openOutboxSharing(ctx context.Context, at setup) (system, error) {
@@ -123,7 +124,7 @@ func (s outboxSystem) start(ctx context.Context, handle handler) (stop func() er
 }
 
 func (s outboxSystem) startWorker(ctx context.Context, group string, handle handler) (stop func() error, err error) {
-	config := outbox.Config{Pool: s.pool, Group: group}
+	config := outbox.Config{Pool: s.pool, Group: group, Observer: s.observer}
 	if s.pool == nil {
 		config.DatabaseURL = s.address
 	}

@@ -73,18 +73,29 @@ func (d *database) addressAt(tb testing.TB, roundTrip time.Duration) string {
 	if roundTrip == 0 {
 		return d.url
 	}
+	network, target := d.serverAddress()
+	proxy := netcut.New(tb, network, target)
+	proxy.Delay(roundTrip / 2)
+	return d.addressThrough(tb, proxy.Addr())
+}
+
+// serverAddress returns the server's address for net.Dial.
+func (d *database) serverAddress() (network, address string) {
+	server := d.pool.Config().ConnConfig
+	return pgconn.NetworkAddress(server.Host, server.Port)
+}
+
+// addressThrough returns a connection URL for the database with the host and port of a proxy.
+func (d *database) addressThrough(tb testing.TB, proxy string) string {
+	tb.Helper()
 	address, err := url.Parse(d.url)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	server := d.pool.Config().ConnConfig
-	network, target := pgconn.NetworkAddress(server.Host, server.Port)
-	proxy := netcut.New(tb, network, target)
-	proxy.Delay(roundTrip / 2)
 	query := address.Query()
 	query.Del("host")
 	query.Del("port")
-	address.Host = proxy.Addr()
+	address.Host = proxy
 	address.RawQuery = query.Encode()
 	return address.String()
 }
@@ -106,7 +117,7 @@ func (p *consumerProcess) newCalls(tb testing.TB) (calls []call) {
 
 // serveConsumer answers each line of its input with the new handler calls, until the input ends.
 func serveConsumer(ctx context.Context, name string) error {
-	all := slices.Concat(everySystem(), everyScene(), typedSubscribers, txSubscribers)
+	all := slices.Concat(everySystem(), everyScene(), typedSubscribers, txSubscribers, metered(), []candidate{quietIdle, quietPaused})
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.String() == name })
 	if i < 0 {
 		return fmt.Errorf("%s: there is no candidate %q", consumerVariable, name)

@@ -38,8 +38,8 @@ func warmServer(b *testing.B) {
 
 var warmedUp sync.Once
 
-// admin returns the server's connection URL.
-func admin() (*url.URL, error) {
+// adminURL returns the server's connection URL.
+func adminURL() (*url.URL, error) {
 	address, err := shared.Address()
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ type database struct {
 // newDatabase makes a database. It is dropped when the test ends.
 func newDatabase(tb testing.TB) *database {
 	tb.Helper()
-	admin, err := admin()
+	admin, err := adminURL()
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -22,7 +22,7 @@ const subscribersPool = 40
 // The candidates with many subscribers in one process, each of which has its own event type.
 var (
 	typedSubscribers = withSubscribers("typed", typed)
-	txSubscribers    = withSubscribers("tx", transactional)
+	txSubscribers    = append(withSubscribers("tx", transactional), sharingIn("20-tx", scene{work: transactional, types: 20, poolSize: subscribersPool}))
 )
 
 // withSubscribers returns all libraries with 20 subscribers, and Outbox also with 1 and, last, 200.

@@ -32,9 +32,14 @@ func tunedIn(settings string, s scene) []candidate {
 
 // writersIn is tunedIn, and a named group that uses TypedTxBatch.
 func writersIn(settings string, s scene) []candidate {
+	return append(tunedIn(settings, s), sharingIn(settings, s))
+}
+
+// sharingIn returns a named group that uses TypedTxBatch, in the scene s.
+func sharingIn(settings string, s scene) candidate {
 	sharing := namedGroup.in(settings+"-shared", s)
 	sharing.open = openOutboxSharing
-	return append(tunedIn(settings, s), sharing)
+	return sharing
 }
 
 func BenchmarkTyped(b *testing.B) {

@@ -75,7 +75,9 @@ var allRows = []row{
 	}},
 	subscribersAt50, subscribersAt1000, subscribersIdle,
 	subscribersBacklog("backlog", "SubscribersDrain", "typed"),
-	subscribersBacklog("tx", "SubscribersTx", "tx"),
+	subscribersTx(),
+	transfer,
+	quiet("idle"), quiet("paused"),
 	{name: "slow-1000", module: peers, benchmark: "BesideSlow", length: short, lines: []line{
 		besideSlow("with the transaction, p50, ms", "p50-us"), besideSlow("with the transaction, p99, ms", "p99-us"),
 	}},

@@ -30,7 +30,28 @@ var (
 		byPolls("typed", "CPU by interval, % of a core", "cpu-consuming-%").orDash(),
 		bySubscribers("typed", "Outbox's CPU, % of a core", "cpu-consuming-%").orDash(),
 	}}
+	transfer = row{name: "transfer", module: peers, benchmark: "Transfer", length: time.Minute, lines: []line{
+		inScene("1-metered", "one replica, GB a month", "GB/month"),
+		inScene("2-metered", "two replicas, GB a month", "GB/month"),
+		inScene("1-metered", "one replica, round trips/s", "round-trips/s"),
+		inScene("2-metered", "two replicas, round trips/s", "round-trips/s"),
+	}}
 )
+
+// quiet returns the row of a worker that has nothing to deliver. A round lasts for two of the
+// intervals at which the metrics count the backlog.
+func quiet(state string) row {
+	milliseconds := func(r results) float64 { return 10 * r.median("cpu-worker-sessions-% outbox/"+state) }
+	lines := []line{newLine("server CPU, ms per second", milliseconds)}
+	return row{name: "quiet-" + state, module: peers, benchmark: "Quiet/" + state, length: 30 * time.Second, lines: lines}
+}
+
+func subscribersTx() row {
+	r := subscribersBacklog("tx", "SubscribersTx", "tx")
+	watermillRate := r.lines[0].cells[2]
+	r.lines = append(r.lines, newLine("with `TypedTxBatch`, events/s", median("events/s outbox/20-tx-shared"), nil, watermillRate))
+	return r
+}
 
 func subscribersBacklog(name, benchmark, work string) row {
 	rate := inScene("20-"+work, "events/s", "events/s")
