@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/traffic"
 )
 
 // statementCounter is a pgx tracer that counts statements by their sqlc names.
@@ -71,8 +73,19 @@ func (c *statementCounter) check(budget map[string]quota, events int) error {
 	return nil
 }
 
+// checkEmpty returns an error if a prepared statement has returned rows. The meter may have been
+// reset between some requests and their responses.
+func checkEmpty(got traffic.Reading, statement string) error {
+	const emptyResponse = 25 // bytes
+	if c := got.Statements[statement]; c.Bytes > emptyResponse*(c.Runs+1) {
+		return fmt.Errorf("%s returns rows, want none while nothing changes:\n%s", statement, got)
+	}
+	return nil
+}
+
 // TestStatementBudget lists every statement that workers repeat, idle and for each event. A group's
-// periodic work must be done once, whatever the number of its replicas.
+// periodic work must be done once, whatever the number of its replicas. TestStatementBudgetInBytes
+// adds the states in which events wait.
 func TestStatementBudget(t *testing.T) {
 	withoutPooler(t, "the pool's tracer does not see the sessions of ListenURL")
 	t.Parallel()
@@ -85,13 +98,8 @@ func TestStatementBudget(t *testing.T) {
 	db := pgtest.Database(t)
 	var counter statementCounter
 	counter.reset()
-	config := db.Pool.Config()
-	config.ConnConfig.Tracer = &counter
-	pool, err := pgxpool.NewWithConfig(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(pool.Close)
+	address, meter := db.Metered(t)
+	pool := poolOf(t, address, db.Pool.Config().MaxConns, func(config *pgxpool.Config) { config.ConnConfig.Tracer = &counter })
 	events, handler := collect()
 	for group := range groups {
 		var started []*running
@@ -146,8 +154,10 @@ func TestStatementBudget(t *testing.T) {
 	})
 	counter.reset()
 	pgtest.Eventually(t, func() error {
-		if err := counter.check(idle, 0); err != nil {
+		err := errors.Join(counter.check(idle, 0), checkEmpty(meter.Read(), "ReaderStates"))
+		if err != nil {
 			counter.reset()
+			meter.Reset()
 			return err
 		}
 		if ticks := counter.snapshot()["ReaderStates"] / workers; ticks < 9 {

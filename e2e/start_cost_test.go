@@ -83,11 +83,10 @@ func TestTrafficOfAStart(t *testing.T) {
 
 	pgtest.Eventually(t, func() error {
 		const mostTrips = 70
-		const mostBytes = 25_000 // without ReaderStates
+		const mostBytes = 30_000
 		reading := drain()
 		t.Logf("an empty drain:\n%s", reading)
 		got := reading.Total()
-		got.Bytes -= reading.Statements["ReaderStates"].Bytes
 		if got.RoundTrips > mostTrips || got.Bytes > mostBytes {
 			return fmt.Errorf("an empty drain cost %+v, want at most %d round trips and %d bytes", got, mostTrips, mostBytes)
 		}

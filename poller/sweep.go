@@ -35,8 +35,8 @@ const (
 func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 	slice := fetch.Slice{Next: checkpoint.BeforeAll}
 	// The first sweep runs even if it can find nothing. The server needs milliseconds to plan the
-	// statement, which would otherwise delay an event later.
-	if !r.caughtUp || l.sweepAt.IsZero() {
+	// statement, which would otherwise delay an event later. A drain has no later events.
+	if !r.caughtUp || l.sweepAt.IsZero() && l.drain == nil {
 		slice, err = l.source.Sweep(ctx, fetch.SweepRequest{
 			Subscriber:  r.Name,
 			After:       r.swept,

@@ -197,7 +197,7 @@ shared AS MATERIALIZED (
         array_agg(r.place) FILTER (WHERE r.behind) AS behind
     FROM readers r
 )
-SELECT json_build_object('subscribers', json_agg(r))::json AS news
+SELECT json_strip_nulls(json_build_object('subscribers', json_agg(r)))::json AS news
 FROM (SELECT c.place, c.digest, c.state FROM readers c WHERE c.digest <> c.known) r
 HAVING count(*) > 0
 UNION ALL

@@ -32,7 +32,7 @@ func isStartupStatement(sql string) bool {
 		eventsdb.HoldSubscribers, eventsdb.RosterTime, eventsdb.ForgetStaleReceipts,
 		eventsdb.RosterGroups, eventsdb.RosterSubscribers, eventsdb.PeriodsOfGroup,
 		// The first turn of each task.
-		eventsdb.NewestAreWanted, eventsdb.UnmarkedSpans, eventsdb.Sweep, eventsdb.ReadSequence, eventsdb.MoveDue,
+		eventsdb.NewestAreWanted, eventsdb.UnmarkedSpans, eventsdb.ReadSequence, eventsdb.MoveDue,
 		eventsdb.NextToStamp, eventsdb.WriteReport, eventsdb.DeleteReport:
 		return true
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"sync"
 	"testing"
 
@@ -63,7 +64,14 @@ func (d *DB) serveClients(t testing.TB, serve func(client net.Conn)) string {
 		running.Wait()
 	})
 	// The proxy closes the clients' connections when the test ends.
-	return d.Through(t, netcut.New(t, "tcp", listener.Addr().String())) + "&sslmode=disable"
+	u, err := url.Parse(d.Through(t, netcut.New(t, "tcp", listener.Addr().String())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	query := u.Query()
+	query.Set("sslmode", "disable")
+	u.RawQuery = query.Encode()
+	return u.String()
 }
 
 // serve handles one client connection of the pooler.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,6 +32,9 @@ func (c Cost) plus(other Cost) Cost {
 
 // Meter adds up the traffic of the connections that it relays. It is safe for concurrent use.
 type Meter struct {
+	// DropNotifications makes the relays lose all notifications while it is true.
+	DropNotifications atomic.Bool
+
 	mu    sync.Mutex
 	since time.Time
 	costs map[string]Cost

@@ -14,17 +14,20 @@ import (
 func (m *Meter) Relay(client, server net.Conn) {
 	c := &conversation{meter: m, prepared: make(map[string]string), answered: true}
 	var up sync.WaitGroup
-	up.Go(func() { forward(server, client, true, c.request) })
-	forward(client, server, false, c.response)
+	up.Go(func() { m.forward(server, client, true, c.request) })
+	m.forward(client, server, false, c.response)
 	up.Wait()
 }
 
-// startup stands for the type of a client's first message, which has none.
-const startup = 0
+// Types of messages.
+const (
+	startup      = 0 // a client's first message, which has no type
+	notification = 'A'
+)
 
 // forward copies messages, and shows each to observe first. Messages that arrive together leave
 // together, so that a pipeline remains one round trip.
-func forward(to, from net.Conn, untyped bool, observe func(kind byte, body []byte)) {
+func (m *Meter) forward(to, from net.Conn, untyped bool, observe func(kind byte, body []byte)) {
 	defer to.Close()
 	const bufferSize = 1 << 20
 	in := bufio.NewReaderSize(from, bufferSize)
@@ -45,8 +48,10 @@ func forward(to, from net.Conn, untyped bool, observe func(kind byte, body []byt
 		if err != nil {
 			return
 		}
-		observe(head[0], body)
-		out = append(append(out, sent...), body...)
+		if head[0] != notification || !m.DropNotifications.Load() {
+			observe(head[0], body)
+			out = append(append(out, sent...), body...)
+		}
 		if in.Buffered() > 0 {
 			continue
 		}
@@ -125,7 +130,7 @@ func (c *conversation) response(kind byte, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cost := Cost{Bytes: 5 + len(body)}
-	if kind == 'A' || len(c.waiting) == 0 {
+	if kind == notification || len(c.waiting) == 0 {
 		cost.Runs = 1
 		c.meter.add(Notification, cost)
 		return

@@ -1,0 +1,349 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/testrig/traffic"
+)
+
+var transferPolls = flag.Int("transfer-polls", 30, "the length of a measurement of bytes, in polls of about a second")
+
+const waitingEvents = 5000
+
+// hosted is a service whose database bills each byte. Its subscriber N wants the type TypeN.
+type hosted struct {
+	t           *testing.T
+	db          *pgtest.DB
+	meter       *traffic.Meter
+	cfg         outbox.Config
+	subscribers int
+	replicas    int
+	polls       int // the length of a measurement
+	handle      outbox.HandlerFunc
+	options     []outbox.SubscribeOption
+	workers     []*running
+}
+
+// newHosted describes one replica with 20 subscribers and the default intervals, behind a proxy.
+func newHosted(t *testing.T) *hosted {
+	h := &hosted{t: t, db: pgtest.Database(t), meter: traffic.NewMeter(), subscribers: 20, replicas: 1, polls: *transferPolls}
+	h.cfg = outbox.Config{
+		DatabaseURL:    h.metered(h.db.LikeNeon(t)),
+		Group:          "billing",
+		PollInterval:   time.Second,
+		Retry:          outbox.Ladder(never),
+		HandlerTimeout: never,
+		ShutdownGrace:  time.Millisecond,
+	}
+	h.handle = failing(nil)
+	return h
+}
+
+func (h *hosted) metered(address string) string { return h.db.At(address).MeteredBy(h.t, h.meter) }
+
+func failing(err error) outbox.HandlerFunc {
+	return func(context.Context, *outbox.Event) error { return err }
+}
+
+func hang(ctx context.Context, _ *outbox.Event) error { return pause.For(ctx, never) }
+
+func (h *hosted) start() {
+	for range h.replicas {
+		h.workers = append(h.workers, startWorker(h.t, h.cfg, func(w *outbox.Worker) {
+			for i := range h.subscribers {
+				if err := w.Subscribe(fmt.Sprint("Type", i), fmt.Sprint("subscriber", i), h.handle, h.options...); err != nil {
+					h.t.Fatal(err)
+				}
+			}
+		}))
+	}
+}
+
+// publishSQL spreads $1 events of half a kB over $2 aggregates and $3 types.
+const publishSQL = `SELECT events.publish('order', g % $2, 'Type' || g % $3, jsonb_build_object('text', repeat('x', 450)))
+	FROM generate_series(1, $1::int) g`
+
+func (h *hosted) publish(events, aggregates, types int) {
+	h.db.Exec(h.t, publishSQL, events, aggregates, types)
+}
+
+func (h *hosted) startWithBacklog() {
+	h.start()
+	h.publish(waitingEvents, waitingEvents, h.subscribers)
+}
+
+// stored returns the name by which operators know a subscriber.
+func (h *hosted) stored(subscriber int) string {
+	return groups.Stored(h.workers[0].group, fmt.Sprint("subscriber", subscriber))
+}
+
+func (h *hosted) replay() {
+	if _, err := admin.Replay(h.t.Context(), h.db.Pool, h.stored(0), admin.ReplayOptions{Since: time.Unix(0, 0)}); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// stallReplay delivers a backlog, and then replays it to another handler.
+func (h *hosted) stallReplay(aggregates int, handle outbox.HandlerFunc) {
+	h.polls = max(h.polls, 65) // The scan for due retries starts over once a minute.
+	var replaying atomic.Bool
+	h.handle = func(ctx context.Context, e *outbox.Event) error {
+		if replaying.Load() {
+			return handle(ctx, e)
+		}
+		return nil
+	}
+	h.start()
+	h.publish(waitingEvents, aggregates, 1)
+	eventually(h.t, h.db.Pool, waitingEvents, "published_at IS NOT NULL")
+	replaying.Store(true)
+	h.replay()
+}
+
+func (h *hosted) pause(subscribers int) {
+	for i := range subscribers {
+		if _, err := admin.Pause(h.t.Context(), h.db.Pool, h.stored(i), admin.Order{}); err != nil {
+			h.t.Fatal(err)
+		}
+	}
+	h.measure(3)
+}
+
+// measure returns the traffic of the time in which the leader polls so often for scheduled events.
+func (h *hosted) measure(polls int) traffic.Reading {
+	h.meter.Reset()
+	for poll := range polls {
+		pgtest.Eventually(h.t, func() error {
+			if got := h.meter.Read(); got.Statements["MoveDue"].Runs <= poll {
+				return errors.New("the worker has stopped polling")
+			}
+			return nil
+		})
+	}
+	return h.meter.Read()
+}
+
+// keeps fails the test unless the transfer settles within the budget, in GB a month. The first
+// periods also contain the start, and the first read of the events.
+func (h *hosted) keeps(budget float64) float64 {
+	h.measure(18)
+	got := h.measure(h.polls)
+	for range 3 {
+		if got.GBPerMonth() > budget {
+			got = h.measure(h.polls)
+		}
+	}
+	h.t.Logf("%.3f GB a month\n%s", got.GBPerMonth(), got)
+	if got.GBPerMonth() > budget {
+		h.t.Errorf("the server sends %.2f GB a month, want at most %.2f", got.GBPerMonth(), budget)
+	}
+	return got.GBPerMonth()
+}
+
+func withMetrics(h *hosted) { h.cfg.Observer.Sampled = func(outbox.Backlog, error) {} }
+
+func withTwoReplicas(h *hosted) { h.replicas = 2 }
+
+func withTwoAddresses(h *hosted) {
+	h.cfg.ListenURL = h.cfg.DatabaseURL
+	h.cfg.DatabaseURL = h.metered(h.db.PgBouncer(h.t).URL)
+}
+
+func withOnlyAPooler(h *hosted) {
+	h.cfg.Pooled = true
+	h.cfg.DatabaseURL = h.metered(h.db.PgBouncer(h.t).URL)
+}
+
+func withLoneSubscriber(h *hosted) {
+	h.cfg.Group = unnamed
+	h.subscribers = 1
+}
+
+func startIdle(h *hosted) {
+	h.start()
+	h.publish(1, 1, 1)
+	eventually(h.t, h.db.Pool, 1, "published_at IS NOT NULL")
+}
+
+// startTrickle publishes 5,000 events a day.
+func startTrickle(h *hosted) {
+	startIdle(h)
+	var publisher sync.WaitGroup
+	h.t.Cleanup(publisher.Wait)
+	publisher.Go(func() {
+		for pause.For(h.t.Context(), 24*time.Hour/5000) == nil {
+			_, err := h.db.Pool.Exec(context.Background(), publishSQL, 1, 1, 1)
+			if err != nil {
+				h.t.Error(err)
+			}
+		}
+	})
+}
+
+// standstills start a service, and bring it into a state in which events wait.
+var standstills = map[string]func(*hosted){
+	"one paused": func(h *hosted) {
+		h.start()
+		h.pause(1)
+		h.publish(waitingEvents, waitingEvents, 1)
+	},
+	"all paused": func(h *hosted) {
+		h.start()
+		h.pause(h.subscribers)
+		h.publish(waitingEvents, waitingEvents, h.subscribers)
+	},
+	"paused with due retries": func(h *hosted) {
+		h.handle = failing(outbox.RetryAfter(time.Second, errors.New("not yet")))
+		h.start()
+		h.publish(waitingEvents, 100, h.subscribers)
+		awaitRows(h.t, h.db.Pool, "events.outbox_failures", 100, "true")
+		h.pause(h.subscribers)
+	},
+	"paused with a replay": func(h *hosted) {
+		h.start()
+		h.publish(waitingEvents, waitingEvents, 1)
+		eventually(h.t, h.db.Pool, waitingEvents, "published_at IS NOT NULL")
+		h.pause(1)
+		h.replay()
+	},
+	"replay to a slow handler":   func(h *hosted) { h.stallReplay(200, hang) },
+	"replay held behind retries": func(h *hosted) { h.stallReplay(10, failing(errors.New("no such account"))) },
+	"paused with a hook": func(h *hosted) {
+		h.cfg.OnPublished = func(context.Context, pgx.Tx, []int64) error { return nil }
+		h.start()
+		h.pause(1)
+		h.publish(waitingEvents, waitingEvents, 1)
+	},
+	"paused with few aggregates": func(h *hosted) {
+		h.start()
+		h.pause(1)
+		h.publish(waitingEvents, 3, 1)
+	},
+	"receiver answers 502": func(h *hosted) {
+		h.handle = failing(dispatch.PerhapsUnavailable(errors.New("bad gateway")))
+		h.start()
+		h.publish(waitingEvents, waitingEvents, 1)
+	},
+	"held behind retries": func(h *hosted) {
+		h.handle = failing(errors.New("no such account"))
+		h.start()
+		h.publish(waitingEvents, h.subscribers, h.subscribers)
+	},
+	"in retry": func(h *hosted) {
+		h.handle = failing(outbox.RetryAfter(never, errors.New("not yet")))
+		h.startWithBacklog()
+	},
+	"receiver down": func(h *hosted) {
+		h.handle = failing(outbox.Unavailable(errors.New("connection refused")))
+		h.start()
+		h.publish(waitingEvents, waitingEvents, 1)
+	},
+	"all receivers down": func(h *hosted) {
+		h.handle = failing(outbox.Unavailable(errors.New("connection refused")))
+		h.startWithBacklog()
+	},
+	"receiver asks for a pause": func(h *hosted) {
+		h.handle = failing(outbox.Throttled(never, errors.New("too many requests")))
+		h.startWithBacklog()
+	},
+	"slow handler": func(h *hosted) {
+		h.handle = hang
+		h.startWithBacklog()
+	},
+	"rate limit": func(h *hosted) {
+		h.options = append(h.options, outbox.WithRate(1, never))
+		h.startWithBacklog()
+	},
+	"dead letters": func(h *hosted) {
+		h.handle = failing(outbox.Undeliverable(errors.New("too large")))
+		h.startWithBacklog()
+	},
+	"group down": func(h *hosted) {
+		other := startWorker(h.t, outbox.Config{DatabaseURL: h.db.URL, Group: "mail"}, func(w *outbox.Worker) {
+			w.Subscribe(outbox.AnyType, "all", h.handle)
+		})
+		other.stop()
+		h.startWithBacklog()
+	},
+	"standby": func(h *hosted) { // The events wait for the new version.
+		h.replicas = 1
+		h.start()
+		h.subscribers++
+		h.start()
+		h.db.Exec(h.t, "SELECT events.publish('order', g, $1, '{}') FROM generate_series(1, $2::int) g",
+			fmt.Sprint("Type", h.subscribers-1), waitingEvents)
+	},
+	"scheduled": func(h *hosted) {
+		startIdle(h)
+		h.db.Exec(h.t, `INSERT INTO events.outbox_scheduled (key, due_at, aggregate_type, aggregate_id, event_type, payload)
+			SELECT g, now() + interval '1 day', 'order', gen_random_uuid(), 'Type0', '{}' FROM generate_series(1, $1::int) g`, waitingEvents)
+	},
+}
+
+// extraBudgets has the GB a month that a replica may add in the states in which it does more than
+// wait.
+var extraBudgets = map[string]float64{
+	"receiver answers 502": 2,   // Each probe is stored as a retry, so that another event gets a turn.
+	"paused with a hook":   0.5, // It looks for other groups' progress four times a second.
+}
+
+// TestStatementBudgetInBytes has the rule that the server sends almost nothing while nothing
+// changes. A slow machine only lowers the counts. With -v, it prints the bytes of each statement.
+func TestStatementBudgetInBytes(t *testing.T) {
+	tier.In(t, tier.Slow)
+	withoutPooler(t, ownPooler)
+	// The cases mostly wait, so more of them run at once than -parallel allows.
+	var cases sync.WaitGroup
+	defer cases.Wait()
+	slots := make(chan struct{}, 20)
+	run := func(name string, budget float64, steps ...func(*hosted)) {
+		slots <- struct{}{}
+		cases.Go(func() {
+			defer func() { <-slots }()
+			t.Run(name, func(t *testing.T) {
+				h := newHosted(t)
+				for _, step := range steps {
+					step(h)
+				}
+				h.keeps(budget)
+			})
+		})
+	}
+
+	run("idle/one replica", 0.5, startIdle)
+	run("idle/one subscriber", 0.5, func(h *hosted) { h.subscribers = 1 }, startIdle)
+	run("idle/200 subscribers", 0.5, func(h *hosted) { h.subscribers = 200 }, startIdle)
+	run("idle/two addresses", 0.8, withTwoAddresses, startIdle)
+	run("idle/metrics", 1, withMetrics, startIdle)
+	run("idle/two replicas", 1, withTwoReplicas, startIdle)
+	run("idle/pooled", 4, withOnlyAPooler, startIdle)
+	run("idle/pooled with a standby", 6, withOnlyAPooler, withTwoReplicas, startIdle)
+	run("trickle/one replica", 1.5, startTrickle)
+	run("trickle/two replicas", 3, withMetrics, withTwoReplicas, startTrickle)
+	run("trickle/two replicas and addresses", 3, withMetrics, withTwoReplicas, withTwoAddresses, startTrickle)
+	for name, reach := range standstills {
+		const budget = 3    // 0.1 GB a day
+		const polling = 2.5 // A pooled worker gets no notifications.
+		extra := extraBudgets[name]
+		run("one replica/"+name, budget+extra, withMetrics, reach)
+		run("lone subscriber/"+name, budget+extra, withMetrics, withLoneSubscriber, reach)
+		run("two replicas/"+name, budget+2*extra, withMetrics, withTwoReplicas, reach)
+		run("pooled/"+name, budget+extra+polling, withMetrics, withOnlyAPooler, reach)
+	}
+}
