@@ -43,6 +43,9 @@ func TestReaderPlans(t *testing.T) {
 		{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", Subscriber: name, Named: true, HoldBack: true, AfterID: 29_950, UpTo: 30_050, Most: 100}))
 		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 500},
+		{"DueScanned", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.DueScanned(ctx, eventsdb.DueScannedParams{Names: names, Named: true}))
+		}, []string{"outbox_owed_due_idx"}, 50},
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names, Named: true}))
 		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_meta_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},

@@ -68,6 +68,12 @@ func loopQueries(ctx context.Context, group string, last int64) periodicQueries 
 		"UnmarkedSpans": func(q *eventsdb.Queries) error {
 			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscribers: []string{"mail"}, Named: named, FromIds: []int64{4}, Most: 2000}))
 		},
+		"AnyNew": func(q *eventsdb.Queries) error {
+			return ignored(q.AnyNew(ctx, eventsdb.AnyNewParams{Named: named, Cursor: last}))
+		},
+		"DueScanned": func(q *eventsdb.Queries) error {
+			return ignored(q.DueScanned(ctx, eventsdb.DueScannedParams{Names: []string{"mail"}, Named: named}))
+		},
 		"FetchNew": func(q *eventsdb.Queries) error {
 			return ignored(q.FetchNew(ctx, eventsdb.FetchNewParams{Cursor: last, PageSize: 100}))
 		},

@@ -176,9 +176,9 @@ func (db *modelDB) Backfill(_ context.Context, s roster.Subscriber, _ int64, _ i
 	return eventsdb.WalkRow{Ended: true}, true, nil
 }
 
-func (db *modelDB) States(ctx context.Context, _ []int32, scans ...*readplan.Retries) (fetch.States, error) {
+func (db *modelDB) States(context.Context, []int32) (fetch.States, error) {
 	states := fetch.States{Now: timestamp(db.now).Time}
-	for i, sub := range db.program.Subscribers {
+	for _, sub := range db.program.Subscribers {
 		s := fetch.State{
 			Name:     sub.Name,
 			Patterns: sub.Patterns,
@@ -206,24 +206,26 @@ func (db *modelDB) States(ctx context.Context, _ []int32, scans ...*readplan.Ret
 		if len(times) > 0 {
 			s.OnlyDead = slices.Min(times) == deadLetter
 			s.Retrying = !s.OnlyDead
-		}
-		var start readplan.Retries
-		start.Restart(time.Now())
-		dueAfter := func(scan readplan.Retries) bool {
-			scan.SeenUntil.Valid = false
-			due, _ := db.Due(ctx, sub.Name, &scan, queue.Known{}, math.MaxInt)
-			return slices.ContainsFunc(due.Rows, func(d readplan.Due) bool { return !db.inOtherPartition(d.Aggregate) })
-		}
-		switch {
-		case !dueAfter(start):
-		case len(scans) == 0 || dueAfter(*scans[i]):
-			s.Due = fetch.DueUnscanned
-		default:
-			s.Due = fetch.DueScanned
+			s.Due = slices.Min(times) <= db.now
 		}
 		states.Subscribers = append(states.Subscribers, s)
 	}
 	return states, nil
+}
+
+func (db *modelDB) DueScanned(ctx context.Context, subscribers []string, scans []*readplan.Retries) (list []readplan.Stored, err error) {
+	var start readplan.Retries
+	start.Restart(time.Now())
+	for i, name := range subscribers {
+		dueAfter := func(scan readplan.Retries) bool {
+			scan.SeenUntil.Valid = false
+			due, _ := db.Due(ctx, name, &scan, queue.Known{}, math.MaxInt)
+			return slices.ContainsFunc(due.Rows, func(d readplan.Due) bool { return !db.inOtherPartition(d.Aggregate) })
+		}
+		due := dueAfter(start)
+		list = append(list, readplan.Stored{Any: true, Due: due, Scanned: due && !dueAfter(*scans[i])})
+	}
+	return list, nil
 }
 
 func (db *modelDB) Workers(context.Context) (int64, error) { return 1, nil }

@@ -23,14 +23,15 @@ type reader struct {
 	cursor  cursor.Cursor
 	retries readplan.Retries
 
-	behind       bool                   // there may be more rows to fetch
-	crowdedSince time.Time              // zero unless the lanes are crowded; see pageSize
-	caughtUp     bool                   // the checkpoint had no event when it was last read
-	swept        int64                  // where the sweep (the scan for missed events) resumes
-	since        queue.Moment           // events published before this time are skipped
-	replaying    bool                   // the last reload returned replayed events
-	payloadBytes int                    // mean payload size in the last read
-	lastTurn     [readplan.NumTasks]int // per task, the turn in which it last ran for this reader
+	behind        bool                   // there may be more rows to fetch
+	crowdedSince  time.Time              // zero unless the lanes are crowded; see pageSize
+	caughtUp      bool                   // the checkpoint had no event when it was last read
+	hadDueRetries bool                   // at the last poll of the states
+	swept         int64                  // where the sweep (the scan for missed events) resumes
+	since         queue.Moment           // events published before this time are skipped
+	replaying     bool                   // the last reload returned replayed events
+	payloadBytes  int                    // mean payload size in the last read
+	lastTurn      [readplan.NumTasks]int // per task, the turn in which it last ran for this reader
 
 	// These fields belong to [fetchLoop.prepare].
 	backfilling      bool      // a backfill must finish before the reader may fetch

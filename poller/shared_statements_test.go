@@ -31,9 +31,9 @@ func (db *statementLog) Due(ctx context.Context, name string, r *readplan.Retrie
 	return db.modelDB.Due(ctx, name, r, known, limit)
 }
 
-func (db *statementLog) States(ctx context.Context, peers []int32, scans ...*readplan.Retries) (fetch.States, error) {
+func (db *statementLog) States(ctx context.Context, peers []int32) (fetch.States, error) {
 	db.log = append(db.log, "States")
-	return db.modelDB.States(ctx, peers, scans...)
+	return db.modelDB.States(ctx, peers)
 }
 
 func (db *statementLog) Transactions(ctx context.Context, holders []string) (map[string]string, error) {

@@ -85,13 +85,21 @@ func (s *simulation) Due(
 	return s.view().Due(ctx, subscriber, r, known, limit)
 }
 
-func (s *simulation) States(ctx context.Context, peers []int32, scans ...*readplan.Retries) (fetch.States, error) {
+func (s *simulation) DueScanned(ctx context.Context, subscribers []string, scans []*readplan.Retries) ([]readplan.Stored, error) {
+	if err := s.beginStatement("compare the due retries with the scans"); err != nil {
+		return nil, err
+	}
+	defer s.interleave()
+	return s.view().DueScanned(ctx, subscribers, scans)
+}
+
+func (s *simulation) States(ctx context.Context, peers []int32) (fetch.States, error) {
 	if err := s.beginStatement("read the subscribers' states"); err != nil {
 		return fetch.States{}, err
 	}
 	defer func(n int64) { s.erasuresRead = n }(s.db.erasures)
 	defer s.interleave()
-	return s.view().States(ctx, peers, scans...)
+	return s.view().States(ctx, peers)
 }
 
 func (s *simulation) Workers(ctx context.Context) (int64, error) { return s.db.Workers(ctx) }

@@ -313,7 +313,8 @@ func (s *simulation) sweepAll() {
 			s.must(s.loop.sweepSlice(context.Background(), r))
 		}
 		stored, _ := s.view().States(context.Background(), nil)
-		s.loop.pollRetries(r, stored.Subscribers[r.index], time.Now().Add(time.Minute))
+		state := stored.Subscribers[r.index]
+		r.pollRetries(readplan.Stored{Any: state.Retrying || state.OnlyDead, Due: state.Due}, time.Now().Add(time.Minute))
 		if !r.retries.Next.IsZero() {
 			r.retries.Next = time.Now()
 		}

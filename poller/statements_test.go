@@ -252,9 +252,11 @@ func (c *comparison) compareReads() {
 		events, err := sweepToEnd(ctx, s, sweep)
 		return fmt.Sprint(events), err
 	})
-	c.requireSame("states", func(s statements) (text string, err error) {
+	c.requireSame("dueScanned", func(s statements) (string, error) {
+		var names []string
 		var scans []*readplan.Retries
-		for _, name := range c.real.Subscribers {
+		for _, name := range append([]string{subscriber.Name}, c.real.Subscribers...) {
+			names = append(names, name)
 			var scan readplan.Retries
 			scan.Restart(time.Now())
 			page, err := s.Due(ctx, name, &scan, queue.Known{}, 1)
@@ -264,7 +266,11 @@ func (c *comparison) compareReads() {
 			scan.RecordScan(time.Now(), page, false)
 			scans = append(scans, &scan)
 		}
-		states, err := s.States(ctx, nil, scans...)
+		list, err := s.DueScanned(ctx, names, scans)
+		return fmt.Sprint(list), err
+	})
+	c.requireSame("states", func(s statements) (text string, err error) {
+		states, err := s.States(ctx, nil)
 		for _, s := range states.Subscribers {
 			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Patterns, s.Onward, s.CaughtUp, queue.MomentOf(s.Since.Timestamptz),
 				s.Retrying, s.OnlyDead, s.Due)

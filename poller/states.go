@@ -30,11 +30,7 @@ const (
 // This is the only frequent statement of an idle loop. Its result shows whether a fetch, a sweep or
 // a rebalance could find anything.
 func (l *fetchLoop) readStates(ctx context.Context) error {
-	scans := make([]*readplan.Retries, len(l.readers))
-	for i, r := range l.readers {
-		scans[i] = &r.retries
-	}
-	states, err := l.source.States(ctx, l.held.peers, scans...)
+	states, err := l.source.States(ctx, l.held.peers)
 	if err != nil {
 		return err
 	}
@@ -45,6 +41,7 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 	}
 	// During a replay, readStates runs far more often than once per interval.
 	pollDue := now.Sub(l.statesPolledAt) >= interval
+	var stillDue []*reader
 	var oldest time.Duration
 	byName := make(map[string]*fetch.State, len(states.Subscribers))
 	for i, state := range states.Subscribers {
@@ -60,10 +57,19 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 		}
 		l.applyState(r, *state)
 		if pollDue {
-			l.pollRetries(r, *state, now)
+			due := state.Due && !r.paused // A resumption restarts the scan.
+			if due && r.hadDueRetries && r.lanes.WantsRetries() {
+				stillDue = append(stillDue, r)
+			} else {
+				r.pollRetries(readplan.Stored{Any: l.hasRetries(*state), Due: due}, now)
+			}
+			r.hadDueRetries = due
 			oldest = max(oldest, r.oldestAge(states.Now))
 		}
 		r.retries.RecordStored(now, l.hasRetries(*state))
+	}
+	if err := l.pollStillDue(ctx, stillDue, now); err != nil {
+		return err
 	}
 	if pollDue {
 		l.statesPolledAt = now
@@ -122,14 +128,29 @@ func (l *fetchLoop) countFleet(ctx context.Context, now time.Time) error {
 
 // pollRetries schedules a scan for retries that were made due without a notification. A worker
 // behind a transaction pooler, for example, receives none.
-func (l *fetchLoop) pollRetries(r *reader, state fetch.State, now time.Time) {
+func (r *reader) pollRetries(stored readplan.Stored, now time.Time) {
 	inFlight, _ := r.lanes.Counts()
-	stored := readplan.Stored{
-		Any:     l.hasRetries(state),
-		Due:     state.Due != fetch.NoneDue && !r.paused, // A resumption restarts the scan.
-		Scanned: state.Due == fetch.DueScanned,
-	}
 	r.retries.Poll(now, stored, inFlight == 0)
+}
+
+// pollStillDue is pollRetries for the readers that also had due retries at the previous poll. Those
+// stay due while their receiver is down, so one statement finds out who needs another scan.
+func (l *fetchLoop) pollStillDue(ctx context.Context, readers []*reader, now time.Time) error {
+	if len(readers) == 0 {
+		return nil
+	}
+	var names []string
+	var scans []*readplan.Retries
+	for _, r := range readers {
+		names = append(names, r.Name)
+		scans = append(scans, &r.retries)
+	}
+	list, err := l.source.DueScanned(ctx, names, scans)
+	for i, stored := range list {
+		readers[i].pollRetries(stored, now)
+		readers[i].retries.RecordStored(now, true)
+	}
+	return err
 }
 
 // hasRetries reports whether a subscriber has retries. Dead letters count too, unless a

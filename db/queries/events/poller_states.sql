@@ -5,48 +5,68 @@
 -- A digest is a hash of a whole row, so that it also covers a column that is added later.
 
 -- name: ReaderStates :many
--- Returns those parts of the fetch loop's state that the caller does not have yet, each as a JSON
--- object. For each of `names`, `digests` has the digest that the caller knows, and after_times with
--- after_ids the position of its FetchDue. poller/internal/fetch/states.go has the fields.
+-- Returns those parts of the fetch loop's state that the caller does not have yet, as one JSON
+-- object. `digests` has the digest that the caller knows for each of `names`.
+-- poller/internal/fetch/states.go describes the fields.
 --
 --   subscribers  The state of each subscriber whose digest differs, with its place in `names`.
 --   group        What the subscribers share, if its digest differs from group_digest. That includes
 --                the list `behind`, because each event changes it twice for all subscribers.
 --   now          The server's clock, if a subscriber is behind.
 --
--- `behind` reads the checkpoint only once, even while a restore has yet to build outbox_pkey. It
--- inlines events.outbox_checkpoint, whose call would cost a quarter of the statement.
+-- `behind` inlines events.outbox_checkpoint, whose call would cost a quarter of the statement. The
+-- anchor of an idle subscriber is the newest event, and needs no lookup of its own.
 --
 -- Indexes: outbox_pkey, outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
-WITH
-readers AS MATERIALIZED (
+SELECT json_strip_nulls(json_build_object(
+    'subscribers', readers.changed,
+    'group', CASE
+        WHEN hash_record_extended(shared, 0) <> sqlc.arg(group_digest)::bigint THEN shared
+    END,
+    'digest', NULLIF(hash_record_extended(shared, 0), sqlc.arg(group_digest)::bigint),
+    'now', CASE WHEN readers.behind IS NOT NULL THEN extract(epoch FROM now()) END
+))::json AS news
+FROM (
     SELECT
-        request.place, request.known,
-        state::record AS state,
-        hashtextextended(state::text, 0) AS digest,
-        EXISTS (
-            SELECT FROM events.outbox e
-            WHERE e.id >= COALESCE((
-                SELECT lower(s.unread)
-                FROM events.outbox anchor
-                WHERE anchor.id = ANY (ARRAY[s.anchor_id]) AND anchor.occurred_at = s.anchor_at
-                ORDER BY anchor.id
-                LIMIT 1
-            ), -9223372036854775807)
-            ORDER BY e.id
-            OFFSET 0
+        json_agg(to_jsonb(state) || jsonb_build_object(
+            'place', request.place,
+            'digest', hash_record_extended(state, 0),
+            'since', extract(epoch FROM s.since)
+        )) FILTER (WHERE hash_record_extended(state, 0) <> request.known) AS changed,
+        array_agg(request.place) AS registered,
+        array_agg(request.place) FILTER (
+            WHERE request.newest_id >= COALESCE(
+                CASE
+                    WHEN s.anchor_id = request.newest_id AND s.anchor_at = request.newest_at
+                    THEN lower(s.unread)
+                    ELSE (
+                        SELECT lower(s.unread)
+                        FROM events.outbox anchor
+                        WHERE anchor.id = ANY (ARRAY[s.anchor_id])
+                            AND anchor.occurred_at = s.anchor_at
+                        ORDER BY anchor.id
+                        LIMIT 1
+                    )
+                END,
+                -9223372036854775807
+            )
         ) AS behind
     FROM (
         SELECT
             generate_subscripts(sqlc.arg(names)::text[], 1) - 1 AS place,
             unnest(sqlc.arg(names)::text[]) AS name,
             unnest(sqlc.arg(digests)::bigint[]) AS known,
-            unnest(sqlc.arg(after_times)::timestamptz[]) AS after_time,
-            unnest(sqlc.arg(after_ids)::bigint[]) AS after_id
+            newest.id AS newest_id,
+            newest.occurred_at AS newest_at
+        FROM (SELECT) always
+        LEFT JOIN (
+            SELECT e.id, e.occurred_at FROM events.outbox e ORDER BY e.id DESC LIMIT 1
+        ) newest ON true
     ) request
     CROSS JOIN LATERAL (
         SELECT
-            r.*,
+            r.name, r.erasures, r.patterns, r.registration, r.since, r.paused_at, r.walked,
+            r.unread, r.anchor_id, r.anchor_at,
             LEAST(
                 (
                     SELECT o.next_retry_at
@@ -76,12 +96,13 @@ readers AS MATERIALIZED (
             s.erasures::bigint AS erasures,
             s.patterns::text[] AS patterns,
             s.registration::bigint AS registration,
+            s.since::timestamptz AS since,
             s.paused_at IS NOT NULL AS paused,
             s.walked IS NOT NULL AS walking,
-            extract(epoch FROM s.since) AS since,
             s.first_retry_at < 'infinity' AS retrying,
             s.first_retry_at = 'infinity' AS only_dead,
-            s.first_retry_at < 'infinity' AND EXISTS (
+            s.first_retry_at <= now() AS due,
+            CASE WHEN s.first_retry_at < 'infinity' THEN EXISTS (
                 SELECT FROM events.outbox_owed o
                 WHERE o.subscriber = ANY (ARRAY[s.name])
                     AND o.onward
@@ -89,47 +110,11 @@ readers AS MATERIALIZED (
                     AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
                 ORDER BY o.subscriber, o.outbox_id
                 OFFSET 0
-            ) AS onward,
-            CASE WHEN s.first_retry_at <= now() THEN (
-                SELECT
-                    CASE
-                        WHEN (due.at, due.id) <= (request.after_time, request.after_id)
-                        THEN 'scanned'
-                        ELSE 'unscanned'
-                    END
-                FROM (
-                    SELECT
-                        d.*,
-                        row_number() OVER (ORDER BY d.at DESC, d.id DESC ROWS CURRENT ROW) AS nth
-                    FROM (
-                        (
-                            SELECT e.next_retry_at AS at, e.id, e.aggregate_id
-                            FROM events.outbox e
-                            WHERE NOT sqlc.arg(named)::boolean
-                                AND e.published_at IS NULL
-                                AND e.next_retry_at <= now()
-                            ORDER BY e.next_retry_at DESC, e.id DESC
-                            LIMIT 1000
-                        )
-                        UNION ALL
-                        (
-                            SELECT o.next_retry_at, o.outbox_id, o.aggregate_id
-                            FROM events.outbox_owed o
-                            WHERE o.subscriber = s.name
-                                AND o.next_retry_at <= now()
-                            ORDER BY o.next_retry_at DESC, o.outbox_id DESC
-                            LIMIT 1000
-                        )
-                    ) d
-                ) due
-                WHERE (sqlc.arg(others)::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 0
-                    OR due.nth = 1000
-                LIMIT 1
-            ) END AS due
+            ) END AS onward
         OFFSET 0
     ) state
-),
-shared AS MATERIALIZED (
+) readers
+CROSS JOIN LATERAL (
     SELECT
         (SELECT m.namespace FROM events.outbox_meta m WHERE m.singleton) AS namespace,
         'events.outbox_meta'::regclass::oid::bigint AS table_oid,
@@ -139,21 +124,56 @@ shared AS MATERIALIZED (
             WHERE starts_with(a.application_name, 'outbox/owner')
                 AND a.state_change > now() - interval '2 seconds'
         ) AS active_peers,
-        array_agg(r.place) AS registered,
-        array_agg(r.place) FILTER (WHERE r.behind) AS behind
-    FROM readers r
-)
-SELECT json_strip_nulls(json_build_object('subscribers', json_agg(r)))::json AS news
-FROM (SELECT c.place, c.digest, c.state FROM readers c WHERE c.digest <> c.known) r
-HAVING count(*) > 0
-UNION ALL
-SELECT json_build_object('group', g, 'digest', hashtextextended(g::text, 0))
-FROM shared g
-WHERE hashtextextended(g::text, 0) <> sqlc.arg(group_digest)::bigint
-UNION ALL
-SELECT json_build_object('now', extract(epoch FROM now()))
-FROM shared g
-WHERE g.behind IS NOT NULL;
+        readers.registered::int[] AS registered,
+        readers.behind::int[] AS behind
+    OFFSET 0
+) shared
+WHERE readers.changed IS NOT NULL
+    OR readers.behind IS NOT NULL
+    OR hash_record_extended(shared, 0) <> sqlc.arg(group_digest)::bigint;
+
+-- name: DueScanned :one
+-- Compares each subscriber's last due retry in this worker's partitions with the position of its
+-- FetchDue. The arrays are parallel, and the result has a character for each element: 's' if the
+-- retry is scanned, 'u' if it is unscanned, or '-' if there is none. If the last 1,000 due retries
+-- all belong to other workers, the first of those counts.
+-- Indexes: outbox_owed_due_idx, outbox_retry_due_idx.
+SELECT string_agg(COALESCE((
+    SELECT
+        CASE WHEN (due.at, due.id) <= (request.after_time, request.after_id) THEN 's' ELSE 'u' END
+    FROM (
+        SELECT d.*, row_number() OVER (ORDER BY d.at DESC, d.id DESC ROWS CURRENT ROW) AS nth
+        FROM (
+            (
+                SELECT e.next_retry_at AS at, e.id, e.aggregate_id
+                FROM events.outbox e
+                WHERE NOT sqlc.arg(named)::boolean
+                    AND e.published_at IS NULL
+                    AND e.next_retry_at <= now()
+                ORDER BY e.next_retry_at DESC, e.id DESC
+                LIMIT 1000
+            )
+            UNION ALL
+            (
+                SELECT o.next_retry_at, o.outbox_id, o.aggregate_id
+                FROM events.outbox_owed o
+                WHERE o.subscriber = request.name
+                    AND o.next_retry_at <= now()
+                ORDER BY o.next_retry_at DESC, o.outbox_id DESC
+                LIMIT 1000
+            )
+        ) d
+    ) due
+    WHERE (sqlc.arg(others)::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 0
+        OR due.nth = 1000
+    LIMIT 1
+), '-'), '')::text AS scans
+FROM (
+    SELECT
+        unnest(sqlc.arg(names)::text[]) AS name,
+        unnest(sqlc.arg(after_times)::timestamptz[]) AS after_time,
+        unnest(sqlc.arg(after_ids)::bigint[]) AS after_id
+) request;
 
 -- name: AnyNew :execrows
 -- Returns a row without columns if FetchNew or FetchNewOfGroup would find an event.

@@ -53,6 +53,21 @@ func (s *Source) Due(
 	return page, err
 }
 
+// DueScanned compares the due retries in this worker's partitions with the scan of each subscriber.
+// The subscribers must have retries.
+func (s *Source) DueScanned(ctx context.Context, subscribers []string, scans []*readplan.Retries) (list []readplan.Stored, err error) {
+	p := eventsdb.DueScannedParams{Names: subscribers, Named: s.Named, Others: int64(s.others)}
+	for _, scan := range scans {
+		p.AfterTimes = append(p.AfterTimes, scan.AfterTime)
+		p.AfterIds = append(p.AfterIds, scan.AfterID)
+	}
+	letters, err := session.Query(ctx, s.session, "look for due retries", s.session.Queries.DueScanned, p)
+	for _, letter := range letters {
+		list = append(list, readplan.Stored{Any: true, Due: letter != '-', Scanned: letter == 's'})
+	}
+	return list, err
+}
+
 // MakeDue makes a page of the subscriber's waiting retries due immediately, and returns their
 // number. The unnamed group can have retries in events.outbox as well as in events.outbox_owed.
 func (s *Source) MakeDue(ctx context.Context, subscriber string, limit int) (n int64, err error) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgjson"
-	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
@@ -38,19 +37,8 @@ type State struct {
 	Onward       bool // this worker's partitions have replay requests to expand
 	Retrying     bool // an event is owed or in retry
 	OnlyDead     bool `json:"only_dead"` // none is, but there are dead letters
-	Due          DueRetries
+	Due          bool // a retry is due, in any partition
 }
-
-// DueRetries says whether retries are due in this worker's partitions. If the last 1,000 all belong
-// to other workers, one of those counts.
-type DueRetries string
-
-// The values of DueRetries.
-const (
-	NoneDue      DueRetries = ""
-	DueScanned   DueRetries = "scanned" // the subscriber's scan has passed them all
-	DueUnscanned DueRetries = "unscanned"
-)
 
 // groupState is what a group's subscribers share. It lists them by their places in
 // [Config.Subscribers].
@@ -79,7 +67,7 @@ func (k *knownStates) update(rows [][]byte) (States, error) {
 		Subscribers []struct {
 			Place  int
 			Digest int64
-			State  State
+			State
 		}
 	}
 	if err := pgjson.Update(&news, rows...); err != nil {
@@ -107,9 +95,8 @@ func (k *knownStates) update(rows [][]byte) (States, error) {
 	return states, nil
 }
 
-// States reads the states. peers has the process ids of the other replicas, and scans the scan for
-// retries of each of [Config.Subscribers].
-func (s *Source) States(ctx context.Context, peers []int32, scans ...*readplan.Retries) (States, error) {
+// States reads the states. peers has the process ids of the other replicas.
+func (s *Source) States(ctx context.Context, peers []int32) (States, error) {
 	p := eventsdb.ReaderStatesParams{
 		Names:       s.Subscribers,
 		Digests:     s.known.digests,
@@ -117,10 +104,6 @@ func (s *Source) States(ctx context.Context, peers []int32, scans ...*readplan.R
 		Named:       s.Named,
 		Peers:       peers,
 		Others:      int64(s.others),
-	}
-	for _, scan := range scans {
-		p.AfterTimes = append(p.AfterTimes, scan.AfterTime)
-		p.AfterIds = append(p.AfterIds, scan.AfterID)
 	}
 	rows, err := session.Query(ctx, s.session, "read the subscribers' states", s.session.Queries.ReaderStates, p)
 	if err != nil {
