@@ -288,7 +288,7 @@ groups:
           description: "Nothing is lost; it should not happen. The worker's log has events_rescued with the first id. Run: outbox events show ID"
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#rescued-events
 
-      # A sweep takes a second or a few, and two minutes beside a million dead letters.
+      # A sweep takes a second or a few, and three minutes beside a million waiting events.
       - alert: OutboxSweepStale
         expr: |
           sum by (namespace, job) (outbox_partitions) > 0
