@@ -128,14 +128,14 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		// Treat it as unregistered, so that only its retries, dead letters and replays are counted.
 		m.Registered = false
 	}
-	counter, err := r.CountEvents(ctx, b.At, CountAtMost, nil)
+	counter, err := r.CountEvents(ctx, b.At, CountAtMost, states.ForMetrics)
 	if err != nil {
 		return b, err
 	}
 
 	const bound = CountAtMost + 1
 	total := &counter.Total
-	b.Pending = min(total.Pending+total.Held, bound)
+	b.Pending = min(total.Pending, bound)
 	b.Retrying = min(total.Retrying, bound)
 	b.Due = min(total.Due, bound)
 	b.Dead = total.Dead
@@ -150,7 +150,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 				Subscriber: m.Name,
 				PausedAt:   pgvalue.FiniteOrZero(m.PausedAt),
 				Missing:    m.Missing,
-				Aggregates: min(int64(len(counts.Aggregates)), bound),
+				Aggregates: min(counts.Aggregates, bound),
 				Dead:       counts.Dead,
 				Oldest:     counts.Oldest.ID,
 				OldestAge:  counts.Oldest.Age(b.At),

@@ -177,11 +177,8 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (*
 	if err != nil {
 		return nil, err
 	}
-	for i := range o.Groups {
-		o.Groups[i].Awaited, err = readAwaited(ctx, q, o.Groups[i].Name)
-		if err != nil {
-			return nil, err
-		}
+	if err := o.addAwaited(ctx, q); err != nil {
+		return nil, err
 	}
 
 	o.Rates, err = readRates(ctx, q, o.At)
@@ -193,10 +190,11 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (*
 		return nil, err
 	}
 
-	f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, f.RecordFailures)
+	f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, states.ForStatus)
 	if err != nil {
 		return nil, fmt.Errorf("count events: %w", err)
 	}
+	f.RecordFailures(f.Failures...)
 	if err := readFacts(ctx, q, f); err != nil {
 		return nil, err
 	}

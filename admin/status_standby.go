@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -98,6 +99,24 @@ func splitPeriods(list []periods.Period, types []string) (selected, rest []perio
 	return selected, rest
 }
 
+// addAwaited fills in the awaited subscriptions of each group.
+func (o *Overview) addAwaited(ctx context.Context, q *eventsdb.Queries) error {
+	awaiting, err := q.GroupsWithPeriods(ctx)
+	if err != nil {
+		return fmt.Errorf("read the subscriptions of standbys: %w", err)
+	}
+	for i, g := range o.Groups {
+		if !slices.Contains(awaiting, g.Name) {
+			continue
+		}
+		o.Groups[i].Awaited, err = readAwaited(ctx, q, g.Name)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // readAwaited returns a group's awaited subscriptions, sorted by subscriber.
 func readAwaited(ctx context.Context, q *eventsdb.Queries, group string) ([]Awaited, error) {
 	bySubscriber, err := periods.Read(ctx, q, group)
@@ -147,23 +166,22 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 			continue
 		}
 
-		var events int64
 		search := periods.NewSearch()
+		search.CountOnly = true
 		for !search.Done && scanned+search.Scanned < maxAwaitedScan {
-			ids, err := search.Next(ctx, q, period, waiting, awaitedPageSize)
+			_, err := search.Next(ctx, q, period, waiting, awaitedPageSize)
 			if err != nil {
 				return awaited, err
 			}
-			events += int64(len(ids))
 		}
 		scanned += search.Scanned
-		if events == 0 && i < len(list)-1 {
+		if search.Found == 0 && i < len(list)-1 {
 			continue
 		}
 
 		awaited.Types = periods.Union(awaited.Types, waiting)
 		awaited.Since = cmp.Or(awaited.Since, period.Since.UTC())
-		awaited.Events.N += events
+		awaited.Events.N += search.Found
 		awaited.Events.AtLeast = awaited.Events.AtLeast || !search.Done
 	}
 	return awaited, nil

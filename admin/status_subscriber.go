@@ -73,16 +73,17 @@ func (o *Overview) addSubscribers(ctx context.Context, f *problem.Facts) error {
 	if err != nil {
 		return fmt.Errorf("read the event types: %w", err)
 	}
+	partitions, err := o.partitionsOfLateEvents(ctx, f)
+	if err != nil {
+		return fmt.Errorf("find the partitions of late events: %w", err)
+	}
 	for i := range o.Groups {
 		g := &o.Groups[i]
 		for _, m := range f.MembersWhere(func(m *states.Member) bool { return m.Registered && m.GroupName == g.Name }) {
 			s := o.subscriberStatus(m, g, f, types)
 			overdue := f.PerSubscriber[m.Name].LongestDue
 			if s.isActive() && overdue.Age(o.At) > problem.SlowAfter {
-				s.late, err = locateLate(ctx, f.Queries, g, overdue, s.Calls.All.Now() == 0)
-				if err != nil {
-					return err
-				}
+				s.late = locateLate(g, overdue, partitions[overdue.ID], s.Calls.All.Now() == 0)
 			}
 			g.Subscribers = append(g.Subscribers, s)
 		}
@@ -142,21 +143,37 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts
 	return s
 }
 
-// locateLate finds the partition of a late event, and the worker that holds that partition.
-// idle is true if no call of the handler has returned in the last minute.
-func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event states.EventTime, idle bool) (late *problem.LateEvent, err error) {
-	late = &problem.LateEvent{EventTime: event, Stuck: idle}
-	late.Partition, err = q.PartitionOfEvent(ctx, event.ID)
-	if err != nil {
-		return nil, fmt.Errorf("find the partition of event %d: %w", event.ID, err)
+// partitionsOfLateEvents returns the partition of each subscriber's late event, by the event's id.
+func (o *Overview) partitionsOfLateEvents(ctx context.Context, f *problem.Facts) (map[int64]int32, error) {
+	var ids []int64
+	for _, m := range f.Members {
+		overdue := f.PerSubscriber[m.Name].LongestDue
+		if overdue.Age(o.At) > problem.SlowAfter {
+			ids = append(ids, overdue.ID)
+		}
 	}
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	partitions, err := f.Queries.PartitionsOfEvents(ctx, ids)
+	byID := make(map[int64]int32)
+	for i, partition := range partitions {
+		byID[ids[i]] = partition
+	}
+	return byID, err
+}
+
+// locateLate finds the worker that holds the partition of a late event. idle is true if no call of
+// the handler has returned in the last minute.
+func locateLate(g *Group, event states.EventTime, partition int32, idle bool) *problem.LateEvent {
+	late := &problem.LateEvent{EventTime: event, Partition: partition, Stuck: idle}
 	holdsPartition := func(o Owner) bool { return o.partitionMask&(1<<late.Partition) != 0 }
 	if i := slices.IndexFunc(g.Owners, holdsPartition); i >= 0 {
 		late.Worker = new(g.Owners[i].facts())
 		justConnected := g.Owners[i].connectedWithin(problem.SlowAfter)
 		late.Stuck = idle && !justConnected
 	}
-	return late, nil
+	return late
 }
 
 // DeadNumber returns the count of dead letters, and whether it is a lower bound.

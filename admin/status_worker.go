@@ -91,7 +91,10 @@ func FindWorkers(ctx context.Context, db DB) (w Workers, err error) {
 // findWorkers returns the workers both by group and combined. groups is sorted by name, and always
 // starts with the unnamed group.
 func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all Workers, err error) {
-	rows, err := q.WorkerSessions(ctx, pgnames.Application)
+	rows, err := q.WorkerSessions(ctx, eventsdb.WorkerSessionsParams{
+		ApplicationPrefix: pgnames.Application,
+		SubscriberKey:     int64(pgnames.SubscriberLock),
+	})
 	if err != nil {
 		return nil, all, fmt.Errorf("look for sessions: %w", err)
 	}
@@ -246,7 +249,7 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 			// A worker that is currently alone takes one lock for all partitions.
 			h.partitionMask = math.MaxUint64
 		case key == keys.Partition && exclusive:
-			h.partitionMask |= 1 << uint32(second)
+			h.partitionMask |= uint64(row.Masks[i])
 		}
 	}
 	h.Partitions = bits.OnesCount64(h.partitionMask)

@@ -263,7 +263,7 @@ var lookupCases = []planCase{
 		return ignored(q.FirstInRetry(ctx, eventsdb.FirstInRetryParams{AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
 	}, []string{"outbox_retry_aggregate_idx"}, 400},
 	{"Followers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.Followers(ctx, eventsdb.FollowersParams{Subscriber: "mail", Most: 50}))
+		return ignored(q.Followers(ctx, eventsdb.FollowersParams{Subscribers: []string{"mail"}, Most: 50}))
 	}, []string{"outbox_aggregate_idx", "outbox_owed_onward_idx"}, 200},
 	{"AppearedEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.AppearedEvents(ctx, eventsdb.AppearedEventsParams{
@@ -277,7 +277,7 @@ var lookupCases = []planCase{
 		return ignored(q.Surroundings(ctx, eventsdb.SurroundingsParams{ID: dead, Bound: 20}))
 	}, []string{"outbox_aggregate_idx", "outbox_pkey", "outbox_retry_aggregate_idx"}, 400},
 	{"FirstOwedIn", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscriber: "mail", Onward: true, AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
+		return ignored(q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscribers: []string{"mail"}, Replaying: []string{"mail"}, AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
 	}, []string{"outbox_owed_aggregate_idx"}, 1000},
 	{"SubscriptionsOfEvent", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.SubscriptionsOfEvent(ctx, dead))
@@ -285,12 +285,26 @@ var lookupCases = []planCase{
 	{"KnownSubscribers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.KnownSubscribers(ctx, 0))
 	}, []string{"outbox_owed_due_idx", "outbox_owed_onward_idx", "outbox_subscriber_pkey"}, 100},
-	{"LiveOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.LiveOwed(ctx, eventsdb.LiveOwedParams{Subscriber: "mail", Bound: 50}))
-	}, []string{"outbox_owed_due_idx"}, 200},
-	{"CountDeadOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.CountDeadOwed(ctx, eventsdb.CountDeadOwedParams{Subscriber: "mail", Bound: 50}))
+	{"CountOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.CountOwed(ctx, eventsdb.CountOwedParams{Subscribers: []string{"mail"}, Bound: 50}))
 	}, []string{"outbox_owed_due_idx"}, 100},
+	{"CountRows", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.CountRows(ctx, eventsdb.CountRowsParams{FirstIds: []int64{0}, LastIds: []int64{end}, Unpublished: true, Most: 50}))
+	}, []string{"outbox_unpublished_idx"}, 100},
+	{"CountDeliveries", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		mail := []string{"mail"}
+		now := pgtype.Timestamptz{Time: time.Now(), Valid: true}
+		return ignored(q.CountDeliveries(ctx, eventsdb.CountDeliveriesParams{
+			Ids: "{}", UnpublishedIds: "{}", LiveIds: fmt.Sprintf("{[%d,%d]}", pending, pending+50), Bound: 50, Now: now,
+			Members: mail, Owing: mail, Blocking: mail, Replaying: mail, Sinces: []pgtype.Timestamptz{now},
+			Whole: "10", Nobody: "00", Former: "00", UsesRow: "01", Scopes: []string{"11"}, Own: []bool{false},
+			Detailed: true, CountsRows: true, RowInRetry: true, AnyOwed: true,
+		}))
+	}, []string{
+		"outbox_pkey", "outbox_unpublished_idx", "outbox_dead_idx", "outbox_aggregate_idx", "outbox_retry_due_idx",
+		"outbox_retry_aggregate_idx", "outbox_owed_pkey", "outbox_owed_due_idx", "outbox_owed_aggregate_idx",
+		"outbox_owed_onward_idx", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_type_pkey",
+	}, 25_000},
 	{"CountDeadRows", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.CountDeadRows(ctx, 50))
 	}, []string{"outbox_retry_due_idx"}, 100},

@@ -231,56 +231,52 @@ func (q *Queries) EventsByID(ctx context.Context, arg EventsByIDParams) ([]Event
 	return items, nil
 }
 
-const Followers = `-- name: Followers :many
-SELECT e.id
-FROM events.outbox_owed w
+const Followers = `-- name: Followers :one
+SELECT array_agg(DISTINCT f.id)::bigint[] AS ids, COALESCE(max(f.n), 0)::bigint AS longest
+FROM (SELECT unnest($1::text[]) AS name) s
 CROSS JOIN LATERAL (
-    SELECT o.id
-    FROM events.outbox o
-    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type])
-        AND o.aggregate_id = w.aggregate_id
-        AND o.id >= w.outbox_id
-    ORDER BY o.aggregate_type, o.id
-    LIMIT $1::bigint
-) e
-WHERE w.subscriber = $2::text
-    AND CASE
-        WHEN $3::boolean
-        THEN w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-        ELSE w.onward
-            AND isfinite(w.next_retry_at)
-    END
-LIMIT $1::bigint
+    SELECT e.id, row_number() OVER (ROWS UNBOUNDED PRECEDING) AS n
+    FROM events.outbox_owed w
+    CROSS JOIN LATERAL (
+        SELECT o.id
+        FROM events.outbox o
+        WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type])
+            AND o.aggregate_id = w.aggregate_id
+            AND o.id >= w.outbox_id
+        ORDER BY o.aggregate_type, o.id
+        LIMIT $2::bigint
+    ) e
+    WHERE w.subscriber = s.name
+        AND CASE
+            WHEN $3::boolean
+            THEN w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
+            ELSE w.onward
+                AND isfinite(w.next_retry_at)
+        END
+    LIMIT $2::bigint
+) f
 `
 
 type FollowersParams struct {
-	Most       int64
-	Subscriber string
-	Failed     bool
+	Subscribers []string
+	Most        int64
+	Failed      bool
 }
 
-// Returns the events of a subscriber's onward rows, and the later events of their aggregates. If
-// `failed` is set, it starts from the owed rows in retry instead. The result has up to `most` ids,
-// in no particular order.
+type FollowersRow struct {
+	Ids     []int64
+	Longest int64
+}
+
+// Returns the events of the subscribers' onward rows, and the later events of their aggregates. If
+// `failed` is set, it starts from the owed rows in retry instead. The result has up to `most` ids
+// for each subscriber. `longest` is the largest of those numbers.
 // Indexes: outbox_owed_onward_idx or outbox_owed_due_idx, and outbox_aggregate_idx.
-func (q *Queries) Followers(ctx context.Context, arg FollowersParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, Followers, arg.Most, arg.Subscriber, arg.Failed)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		items = append(items, id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
+func (q *Queries) Followers(ctx context.Context, arg FollowersParams) (FollowersRow, error) {
+	row := q.db.QueryRow(ctx, Followers, arg.Subscribers, arg.Most, arg.Failed)
+	var i FollowersRow
+	err := row.Scan(&i.Ids, &i.Longest)
+	return i, err
 }
 
 const HasAggregate = `-- name: HasAggregate :one
@@ -881,29 +877,24 @@ func (q *Queries) OwedOf(ctx context.Context, ids []int64) ([]OwedOfRow, error) 
 	return items, nil
 }
 
-const PublishedBefore = `-- name: PublishedBefore :one
+const PublishedAround = `-- name: PublishedAround :one
 SELECT COALESCE((
-    SELECT COALESCE(o.published_at, o.occurred_at) < $1::timestamptz
+    SELECT COALESCE(o.published_at, o.occurred_at)
     FROM events.outbox o
-    WHERE o.id >= $2::bigint
+    WHERE o.id >= $1::bigint
     ORDER BY o.id
     LIMIT 1
-), false)::boolean AS before
+), 'infinity')::timestamptz AS at
 `
 
-type PublishedBeforeParams struct {
-	At pgtype.Timestamptz
-	ID int64
-}
-
-// Reports whether the first event at or after an id was published before the given time. For an
-// unpublished event it compares occurred_at. The caller uses it for a binary search by time.
+// Returns when the first event at or after an id was published, or its occurred_at if it is
+// unpublished. The caller uses it for a binary search by time.
 // Index: outbox_pkey.
-func (q *Queries) PublishedBefore(ctx context.Context, arg PublishedBeforeParams) (bool, error) {
-	row := q.db.QueryRow(ctx, PublishedBefore, arg.At, arg.ID)
-	var before bool
-	err := row.Scan(&before)
-	return before, err
+func (q *Queries) PublishedAround(ctx context.Context, id int64) (pgtype.Timestamptz, error) {
+	row := q.db.QueryRow(ctx, PublishedAround, id)
+	var at pgtype.Timestamptz
+	err := row.Scan(&at)
+	return at, err
 }
 
 const Surroundings = `-- name: Surroundings :one

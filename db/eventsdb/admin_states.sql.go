@@ -67,12 +67,12 @@ func (q *Queries) FirstInRetry(ctx context.Context, arg FirstInRetryParams) ([]F
 const FirstOwedIn = `-- name: FirstOwedIn :many
 SELECT
     first_owed.aggregate_type, first_owed.aggregate_id, first_owed.outbox_id,
-    first_owed.next_retry_at,
+    first_owed.next_retry_at, s.name::text AS subscriber,
     (first_owed.retry_count > 0 OR first_owed.last_error IS NOT NULL)::boolean AS failed,
     COALESCE(
         CASE
             WHEN first_owed.onward THEN first_owed.outbox_id
-            WHEN $1::boolean THEN (
+            WHEN s.name = ANY ($1::text[]) THEN (
                 SELECT min(ends.outbox_id)
                 FROM (
                     (
@@ -80,7 +80,7 @@ SELECT
                         FROM events.outbox_owed x
                         WHERE x.aggregate_type = ANY (ARRAY[first_owed.aggregate_type])
                             AND x.aggregate_id = first_owed.aggregate_id
-                            AND x.subscriber = $2::text
+                            AND x.subscriber = s.name
                             AND x.next_retry_at < 'infinity'
                         ORDER BY x.aggregate_type, x.outbox_id
                         LIMIT 1000
@@ -91,7 +91,7 @@ SELECT
                         FROM events.outbox_owed y
                         WHERE y.aggregate_type = ANY (ARRAY[first_owed.aggregate_type])
                             AND y.aggregate_id = first_owed.aggregate_id
-                            AND y.subscriber = $2::text
+                            AND y.subscriber = s.name
                             AND y.next_retry_at < 'infinity'
                         ORDER BY y.aggregate_type DESC, y.outbox_id DESC
                         LIMIT 1000
@@ -104,9 +104,10 @@ SELECT
     )::bigint AS lacks_after
 FROM (
     SELECT
-        unnest((SELECT $3::text[])) AS aggregate_type,
-        unnest((SELECT $4::uuid[])) AS aggregate_id
+        unnest((SELECT $2::text[])) AS aggregate_type,
+        unnest((SELECT $3::uuid[])) AS aggregate_id
 ) a
+CROSS JOIN (SELECT unnest($4::text[]) AS name) s
 CROSS JOIN LATERAL (
     SELECT
         w.aggregate_type, w.aggregate_id, w.outbox_id, w.onward, w.retry_count, w.last_error,
@@ -114,7 +115,7 @@ CROSS JOIN LATERAL (
     FROM events.outbox_owed w
     WHERE w.aggregate_type = ANY (ARRAY[a.aggregate_type])
         AND w.aggregate_id = a.aggregate_id
-        AND w.subscriber = $2::text
+        AND w.subscriber = s.name
         AND w.next_retry_at < 'infinity'
     ORDER BY w.aggregate_type, w.outbox_id
     LIMIT 1
@@ -122,10 +123,10 @@ CROSS JOIN LATERAL (
 `
 
 type FirstOwedInParams struct {
-	Onward         bool
-	Subscriber     string
+	Replaying      []string
 	AggregateTypes []string
 	AggregateIds   []uuid.UUID
+	Subscribers    []string
 }
 
 type FirstOwedInRow struct {
@@ -133,24 +134,25 @@ type FirstOwedInRow struct {
 	AggregateID   uuid.UUID
 	OutboxID      int64
 	NextRetryAt   pgtype.Timestamptz
+	Subscriber    string
 	Failed        bool
 	LacksAfter    int64
 }
 
-// Returns a subscriber's first live owed row in each given aggregate.
+// Returns each given subscriber's first live owed row in each given aggregate.
 //
 // lacks_after is the event id of the aggregate's onward row, after which all events are
 // undelivered. It is the largest bigint if there is no such row. Only the aggregate's first and
 // last 1,000 owed rows are searched: a replay puts the onward row before the other owed rows, and a
-// worker then moves it to the end. Pass onward = false to skip that search for a subscriber without
-// onward rows.
+// worker then moves it to the end. That search runs only for the subscribers in `replaying`, which
+// have onward rows.
 // Index: outbox_owed_aggregate_idx.
 func (q *Queries) FirstOwedIn(ctx context.Context, arg FirstOwedInParams) ([]FirstOwedInRow, error) {
 	rows, err := q.db.Query(ctx, FirstOwedIn,
-		arg.Onward,
-		arg.Subscriber,
+		arg.Replaying,
 		arg.AggregateTypes,
 		arg.AggregateIds,
+		arg.Subscribers,
 	)
 	if err != nil {
 		return nil, err
@@ -164,6 +166,7 @@ func (q *Queries) FirstOwedIn(ctx context.Context, arg FirstOwedInParams) ([]Fir
 			&i.AggregateID,
 			&i.OutboxID,
 			&i.NextRetryAt,
+			&i.Subscriber,
 			&i.Failed,
 			&i.LacksAfter,
 		); err != nil {

@@ -11,31 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-const CountDeadOwed = `-- name: CountDeadOwed :one
-SELECT count(*)
-FROM (
-    SELECT FROM events.outbox_owed x
-    WHERE x.subscriber = $1::text
-        AND x.next_retry_at >= 'infinity'
-    ORDER BY x.next_retry_at
-    LIMIT $2::bigint
-) dead
-`
-
-type CountDeadOwedParams struct {
-	Subscriber string
-	Bound      int64
-}
-
-// Counts the owed rows of a subscriber that are dead letters.
-// Index: outbox_owed_due_idx.
-func (q *Queries) CountDeadOwed(ctx context.Context, arg CountDeadOwedParams) (int64, error) {
-	row := q.db.QueryRow(ctx, CountDeadOwed, arg.Subscriber, arg.Bound)
-	var count int64
-	err := row.Scan(&count)
-	return count, err
-}
-
 const CountDeadRows = `-- name: CountDeadRows :one
 SELECT count(*)
 FROM (
@@ -121,6 +96,26 @@ func (q *Queries) CountDeadRowsBySubscriber(ctx context.Context, arg CountDeadRo
 		return nil, err
 	}
 	return items, nil
+}
+
+const CountRowsInRetry = `-- name: CountRowsInRetry :one
+SELECT count(*)
+FROM (
+    SELECT FROM events.outbox r
+    WHERE r.published_at IS NULL
+        AND r.next_retry_at < 'infinity'
+    ORDER BY r.next_retry_at
+    LIMIT $1::bigint
+) retrying
+`
+
+// Counts the row failures that are in retry.
+// Index: outbox_retry_due_idx.
+func (q *Queries) CountRowsInRetry(ctx context.Context, bound int64) (int64, error) {
+	row := q.db.QueryRow(ctx, CountRowsInRetry, bound)
+	var count int64
+	err := row.Scan(&count)
+	return count, err
 }
 
 const DeadEvents = `-- name: DeadEvents :many
@@ -222,6 +217,32 @@ func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow,
 	return items, nil
 }
 
+const GroupsWithPeriods = `-- name: GroupsWithPeriods :many
+SELECT DISTINCT p.group_name
+FROM events.outbox_period p
+`
+
+// Returns the groups for which PeriodsOfGroup has rows.
+func (q *Queries) GroupsWithPeriods(ctx context.Context) ([]string, error) {
+	rows, err := q.db.Query(ctx, GroupsWithPeriods)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []string{}
+	for rows.Next() {
+		var group_name string
+		if err := rows.Scan(&group_name); err != nil {
+			return nil, err
+		}
+		items = append(items, group_name)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const InstalledSchema = `-- name: InstalledSchema :one
 SELECT
     events.outbox_schema_version()::int AS version,
@@ -269,70 +290,23 @@ func (q *Queries) KnownGroups(ctx context.Context) ([]OutboxGroup, error) {
 	return items, nil
 }
 
-const LiveOwed = `-- name: LiveOwed :many
-(
-    SELECT w.outbox_id
-    FROM events.outbox_owed w
-    WHERE w.subscriber = $1::text
-        AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at, w.outbox_id
-    LIMIT $2::bigint
-)
-UNION
-(
-    SELECT x.outbox_id
-    FROM events.outbox_owed x
-    WHERE x.subscriber = $1::text
-        AND x.next_retry_at < 'infinity'
-    ORDER BY x.next_retry_at DESC, x.outbox_id DESC
-    LIMIT 1000
-)
+const PartitionsOfEvents = `-- name: PartitionsOfEvents :one
+SELECT ARRAY(
+    SELECT COALESCE(
+        (SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = e.id), 0
+    )
+    FROM unnest($1::bigint[]) AS e (id)
+)::int[] AS partitions
 `
 
-type LiveOwedParams struct {
-	Subscriber string
-	Bound      int64
-}
-
-// Returns the event ids of a subscriber's owed rows, except for dead letters. It takes the `bound`
-// rows that are due first and the 1,000 that are due last, so that a long replay cannot hide a
-// failure.
-// Index: outbox_owed_due_idx.
-func (q *Queries) LiveOwed(ctx context.Context, arg LiveOwedParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, LiveOwed, arg.Subscriber, arg.Bound)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var outbox_id int64
-		if err := rows.Scan(&outbox_id); err != nil {
-			return nil, err
-		}
-		items = append(items, outbox_id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const PartitionOfEvent = `-- name: PartitionOfEvent :one
-SELECT COALESCE(
-    (SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = $1::bigint),
-    0
-)::int AS partition
-`
-
-// Returns an event's partition, from 0 to 63, which decides the replica that delivers it. It
-// returns 0 if the event does not exist.
+// Returns each event's partition, from 0 to 63, which decides the replica that delivers it. It
+// returns 0 for an event that does not exist.
 // Index: outbox_pkey.
-func (q *Queries) PartitionOfEvent(ctx context.Context, id int64) (int32, error) {
-	row := q.db.QueryRow(ctx, PartitionOfEvent, id)
-	var partition int32
-	err := row.Scan(&partition)
-	return partition, err
+func (q *Queries) PartitionsOfEvents(ctx context.Context, ids []int64) ([]int32, error) {
+	row := q.db.QueryRow(ctx, PartitionsOfEvents, ids)
+	var partitions []int32
+	err := row.Scan(&partitions)
+	return partitions, err
 }
 
 const RowsInRetry = `-- name: RowsInRetry :many
@@ -507,27 +481,44 @@ SELECT
     COALESCE(extract(epoch FROM clock_timestamp() - a.backend_start), -1)::float8 AS age_s,
     held.first_keys::int[] AS first_keys,
     held.second_keys::int[] AS second_keys,
-    held.exclusive::boolean[] AS exclusive
+    held.exclusive::boolean[] AS exclusive,
+    held.masks::bigint[] AS masks
 FROM pg_catalog.pg_stat_activity a
 LEFT JOIN (
     SELECT
-        l.pid,
-        array_agg(l.classid::int) AS first_keys,
-        array_agg(l.objid::int) AS second_keys,
-        array_agg(l.mode = 'ExclusiveLock') AS exclusive
-    FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory'
-        AND l.granted
-        AND l.objsubid = 2
-    GROUP BY l.pid
+        k.pid,
+        array_agg(k.first_key) AS first_keys,
+        array_agg(k.second_key) AS second_keys,
+        array_agg(k.exclusive) AS exclusive,
+        array_agg(k.mask) AS masks
+    FROM (
+        SELECT
+            l.pid,
+            l.classid::int AS first_key,
+            l.mode = 'ExclusiveLock' AS exclusive,
+            min(l.objid::int) AS second_key,
+            bit_or(CASE WHEN l.objid < 64 THEN 1::bigint << l.objid::int ELSE 0 END) AS mask
+        FROM pg_catalog.pg_locks l
+        WHERE l.locktype = 'advisory'
+            AND l.granted
+            AND l.objsubid = 2
+            AND l.classid::bigint <> $1::bigint
+        GROUP BY 1, 2, 3, CASE WHEN l.mode <> 'ExclusiveLock' OR l.objid >= 64 THEN l.objid END
+    ) k
+    GROUP BY k.pid
 ) held ON held.pid = a.pid
 WHERE a.datname = current_database()
     AND (
         held.pid IS NOT NULL
-        OR starts_with(a.application_name, $1::text)
+        OR starts_with(a.application_name, $2::text)
     )
 ORDER BY a.pid
 `
+
+type WorkerSessionsParams struct {
+	SubscriberKey     int64
+	ApplicationPrefix string
+}
 
 type WorkerSessionsRow struct {
 	Pid         int32
@@ -539,13 +530,17 @@ type WorkerSessionsRow struct {
 	FirstKeys   []int32
 	SecondKeys  []int32
 	Exclusive   []bool
+	Masks       []int64
 }
 
 // Returns the sessions of workers, and any other sessions that hold advisory locks with two keys.
-// The three parallel arrays describe those locks, which poller_ownership.sql explains. If this role
-// may not see a session's times, idle_s is 0 and age_s is -1.
-func (q *Queries) WorkerSessions(ctx context.Context, applicationPrefix string) ([]WorkerSessionsRow, error) {
-	rows, err := q.db.Query(ctx, WorkerSessions, applicationPrefix)
+// The parallel arrays describe those locks, which poller_ownership.sql explains. If this role may
+// not see a session's times, idle_s is 0 and age_s is -1.
+//
+// The locks of subscribers are left out. Exclusive locks with a second key below 64, such as those
+// of partitions, share one entry, in which `masks` has a bit for each.
+func (q *Queries) WorkerSessions(ctx context.Context, arg WorkerSessionsParams) ([]WorkerSessionsRow, error) {
+	rows, err := q.db.Query(ctx, WorkerSessions, arg.SubscriberKey, arg.ApplicationPrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -563,6 +558,7 @@ func (q *Queries) WorkerSessions(ctx context.Context, applicationPrefix string) 
 			&i.FirstKeys,
 			&i.SecondKeys,
 			&i.Exclusive,
+			&i.Masks,
 		); err != nil {
 			return nil, err
 		}

@@ -326,89 +326,105 @@ WITH
 periods AS MATERIALIZED (
     SELECT p.number, p.unread + '{}'::int8multirange AS unread, p.published_from
     FROM events.outbox_period p
-    WHERE p.subscriber = $5::text
-        AND p.number >= $4::int
+    WHERE p.subscriber = $2::text
+        AND p.number >= $3::int
 ),
 page AS MATERIALIZED (
     SELECT e.id, e.event_type, e.published_at
     FROM events.outbox e
     WHERE e.id > GREATEST(
-        $6::bigint,
+        $4::bigint,
         (
             SELECT lower(
                 p.unread - int8multirange(
-                    int8range(NULL, LEAST($6::bigint, 9223372036854775806), '(]')
+                    int8range(NULL, LEAST($4::bigint, 9223372036854775806), '(]')
                 )
             ) - 1
             FROM periods p
-            WHERE p.number = $4::int
+            WHERE p.number = $3::int
         )
     )
     ORDER BY e.id
-    LIMIT $7::bigint
+    LIMIT $5::bigint
+),
+skipped AS MATERIALIZED (
+    SELECT
+        count(*) AS scanned,
+        COALESCE(max(e.id), 0)::bigint AS last_id,
+        COALESCE(
+            array_agg(e.id) FILTER (
+                WHERE e.event_type LIKE ANY ($6::text[])
+                    AND e.event_type LIKE ANY ($7::text[])
+                    AND NOT e.event_type LIKE ANY ($8::text[])
+                    -- The event belongs to this period, and not to a later one.
+                    AND $3::int = (
+                        SELECT max(p.number)
+                        FROM periods p
+                        WHERE e.id <@ p.unread
+                            AND COALESCE(e.published_at, 'infinity') >= p.published_from
+                    )
+                    AND NOT EXISTS (
+                        SELECT FROM events.outbox_owed w
+                        WHERE w.outbox_id = ANY (ARRAY[e.id])
+                            AND w.subscriber || '' = $2::text
+                        ORDER BY w.outbox_id
+                        OFFSET 0
+                    )
+            ),
+            '{}'
+        )::bigint[] AS ids
+    FROM page e
 )
 SELECT
-    count(*) AS scanned,
-    COALESCE(max(e.id), 0)::bigint AS last_id,
-    COALESCE(
-        array_agg(e.id) FILTER (
-            WHERE e.event_type LIKE ANY ($1::text[])
-                AND e.event_type LIKE ANY ($2::text[])
-                AND NOT e.event_type LIKE ANY ($3::text[])
-                -- The event belongs to this period, and not to a later one.
-                AND $4::int = (
-                    SELECT max(p.number)
-                    FROM periods p
-                    WHERE e.id <@ p.unread
-                        AND COALESCE(e.published_at, 'infinity') >= p.published_from
-                )
-                AND NOT EXISTS (
-                    SELECT FROM events.outbox_owed w
-                    WHERE w.outbox_id = ANY (ARRAY[e.id])
-                        AND w.subscriber || '' = $5::text
-                    ORDER BY w.outbox_id
-                    OFFSET 0
-                )
-        ),
-        '{}'
-    )::bigint[] AS ids
-FROM page e
+    s.scanned, s.last_id,
+    cardinality(s.ids)::bigint AS events,
+    CASE WHEN NOT $1::boolean THEN s.ids END::bigint[] AS ids
+FROM skipped s
 `
 
 type SkippedEventsParams struct {
+	CountOnly  bool
+	Subscriber string
+	Number     int32
+	AfterID    int64
+	PageSize   int64
 	Awaited    []string
 	Wanted     []string
 	Served     []string
-	Number     int32
-	Subscriber string
-	AfterID    int64
-	PageSize   int64
 }
 
 type SkippedEventsRow struct {
 	Scanned int64
 	LastID  int64
+	Events  int64
 	Ids     []int64
 }
 
 // Scans a page of events, and returns the ids of those that the workers skipped, or would have
 // skipped, in the given period. Their type matches the LIKE patterns `awaited` and `wanted`, but
-// not `served`, and they are not owed yet. Pass last_id as after_id to get the next page.
+// not `served`, and they are not owed yet. Pass last_id as after_id to get the next page. With
+// count_only, it returns only their number.
 // Indexes: outbox_pkey, outbox_owed_pkey.
 // periods: this period and the later ones. Adding '{}' loads a large multirange from its TOAST
 // table once, instead of once for each event.
 // page: the events from the period's first unread id above after_id.
 func (q *Queries) SkippedEvents(ctx context.Context, arg SkippedEventsParams) (SkippedEventsRow, error) {
 	row := q.db.QueryRow(ctx, SkippedEvents,
+		arg.CountOnly,
+		arg.Subscriber,
+		arg.Number,
+		arg.AfterID,
+		arg.PageSize,
 		arg.Awaited,
 		arg.Wanted,
 		arg.Served,
-		arg.Number,
-		arg.Subscriber,
-		arg.AfterID,
-		arg.PageSize,
 	)
 	var i SkippedEventsRow
-	err := row.Scan(&i.Scanned, &i.LastID, &i.Ids)
+	err := row.Scan(
+		&i.Scanned,
+		&i.LastID,
+		&i.Events,
+		&i.Ids,
+	)
 	return i, err
 }

@@ -22,7 +22,7 @@ func (d failedDelivery) lastAttemptWasFree() bool {
 
 // usesUpAttempts reports whether d is on its way to becoming a dead letter.
 func (f *Facts) usesUpAttempts(d failedDelivery) bool {
-	s := f.statusOf(d.Subscriber)
+	s := f.statusOf(d.firstSubscriber())
 	isAttempted := s == nil || s.Active
 	return isAttempted && !d.lastAttemptWasFree()
 }
@@ -35,11 +35,11 @@ func (f *Facts) deadLetterForecast() string {
 		if !f.usesUpAttempts(l) {
 			continue
 		}
-		left, known := f.TimeLeft(l.Subscriber, l.RetryCount)
-		if l.NextRetryAt == nil || !known {
+		left, known := f.TimeLeft(l.firstSubscriber(), l.RetryCount)
+		if l.NextRetry.At.IsZero() || !known {
 			continue
 		}
-		at := l.NextRetryAt.Add(left)
+		at := l.NextRetry.At.Add(left)
 		if first.IsZero() || at.Before(first) {
 			first = at
 		}
@@ -70,25 +70,23 @@ func (f *Facts) unavailableProblems() (problems []Problem) {
 type failureClass struct {
 	subscriber        string               // empty if the failures concern several subscribers, or none
 	errors            []ErrorCount         // the distinct error texts, most frequent first
-	parts             map[states.Part]bool // the failed deliveries
+	parts             map[states.Part]bool // its keys in Facts.failures
 	events            int64                // the number of failed deliveries
 	first             states.Part          // the delivery with the lowest event id
-	nextRetry         time.Time            // the earliest next attempt
+	nextRetry         states.EventTime     // the earliest next attempt
 	held              int64                // the number of later events that the failures block
 	blockedAggregates int64                // the number of aggregates with such events
 	usedAttempt       bool                 // at least one failure counted towards the retry limit
 }
 
-// add adds a failed delivery to the class. held is the number of events that it blocks.
-func (c *failureClass) add(part states.Part, failure failedDelivery, held int64) {
-	c.parts[part] = true
-	c.events++
-	c.held += held
-	c.blockedAggregates += min(1, held)
+// add adds a set of failed deliveries to the class.
+func (c *failureClass) add(failure failedDelivery) {
+	c.parts[failure.First()] = true
+	c.events += failure.Events
+	c.held += failure.Held
+	c.blockedAggregates += failure.Blocked
 	c.usedAttempt = c.usedAttempt || !failure.lastAttemptWasFree()
-	if failure.NextRetryAt != nil && (c.nextRetry.IsZero() || failure.NextRetryAt.Before(c.nextRetry)) {
-		c.nextRetry = *failure.NextRetryAt
-	}
+	c.nextRetry.KeepEarlier(failure.NextRetry.ID, failure.NextRetry.At)
 }
 
 // subscriberError is an error text or pattern of one subscriber.
@@ -103,7 +101,7 @@ func (f *Facts) classifyFailures() (classes []*failureClass) {
 		failure := f.failures[part]
 		subscriber := failure.soleSubscriber()
 		text := subscriberError{subscriber, words.SingleSpaced(failure.LastError)}
-		occurrences[text]++
+		occurrences[text] += failure.Events
 		if byText[text] == nil {
 			pattern := subscriberError{subscriber, ErrorPattern(text.message)}
 			if byPattern[pattern] == nil {
@@ -112,7 +110,7 @@ func (f *Facts) classifyFailures() (classes []*failureClass) {
 			}
 			byText[text] = byPattern[pattern]
 		}
-		byText[text].add(part, failure, f.heldBehind[part])
+		byText[text].add(failure)
 	}
 
 	for text, class := range byText {
@@ -206,22 +204,22 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 	}
 
 	next := "The next attempt is due."
-	if in := class.nextRetry.Sub(f.At); in > 0 {
+	if in := class.nextRetry.At.Sub(f.At); in > 0 {
 		next = "The next attempt is in " + words.Duration(in) + "."
 	}
 	if class.events == 1 {
 		p.Event = class.first.Event
 		p.Title = who + " fails " + words.Quantity(1, "event")
-		if class.held > 0 && e.aggregateType != "" {
-			p.Title = "One “" + e.aggregateType + "” aggregate is blocked"
+		if class.held > 0 && e.AggregateType != "" {
+			p.Title = "One “" + e.AggregateType + "” aggregate is blocked"
 			if class.first.Subscriber != "" {
 				p.Title += " for " + class.subscriber
 			}
 		}
-		p.Text = fmt.Sprintf("%s %d has failed. %s", e.eventType, p.Event, next)
+		p.Text = fmt.Sprintf("%s %d has failed. %s", e.EventType, p.Event, next)
 		attemptsKnown := e.RetryCount > 0 && e.RetryCount < states.DeadRetryCount
 		if attemptsKnown {
-			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.eventType, p.Event, words.Times(e.RetryCount), next)
+			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.EventType, p.Event, words.Times(e.RetryCount), next)
 		}
 		return p
 	}

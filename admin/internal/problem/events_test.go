@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,25 +49,24 @@ func fails(n int, lastError string, details ...detail) fact {
 		for _, apply := range details {
 			apply(&f)
 		}
-		for range n {
-			id := o.addEvent(f, f.Delivery)
-			for range f.later {
-				o.addEvent(f, states.Delivery{State: states.Waiting, Held: true, Behind: id, FromEventRow: f.FromEventRow})
-			}
+		counted := states.Failure{
+			Subscribers:   slices.DeleteFunc(slices.Clone(f.subscribers), func(name string) bool { return name == "" }),
+			FromEventRow:  f.FromEventRow,
+			EventType:     f.eventType,
+			AggregateType: "order",
+			RetryCount:    f.RetryCount,
+			LastError:     f.LastError,
+			Events:        int64(n),
+			FirstID:       o.lastID + 1,
+			Held:          int64(n * f.later),
+			Blocked:       int64(n * min(1, f.later)),
 		}
+		if f.NextRetryAt != nil {
+			counted.NextRetry = states.EventTime{ID: counted.FirstID, At: *f.NextRetryAt}
+		}
+		o.lastID += counted.Events + counted.Held
+		o.RecordFailures(counted)
 	}
-}
-
-// addEvent records an event that has the delivery d for each subscriber of f.
-func (o *outbox) addEvent(f failure, d states.Delivery) (id int64) {
-	o.lastID++
-	e := &states.Derived{Event: states.Event{ID: o.lastID, EventType: f.eventType, AggregateType: "order"}}
-	for _, name := range f.subscribers {
-		d.Subscriber = name
-		e.Outstanding = append(e.Outstanding, d)
-	}
-	o.RecordFailures(e)
-	return e.ID
 }
 
 // failuresCapped means that mail has more failures than were counted.

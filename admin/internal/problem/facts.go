@@ -15,10 +15,8 @@ import (
 // Facts holds the raw data from which [Facts.Diagnose] derives the problems.
 type Facts struct {
 	*states.Counter
-	// failures holds the retrying deliveries that were counted.
+	// failures holds the retrying deliveries that were counted, under the first of each set.
 	failures map[states.Part]failedDelivery
-	// heldBehind counts the events that each failure blocks.
-	heldBehind map[states.Part]int64
 	// UsedAttempts sums up the attempts of the retrying deliveries, by subscriber.
 	UsedAttempts map[string]int
 	// Dead holds the newest dead letters, grouped by subscriber and error.
@@ -66,7 +64,6 @@ type Facts struct {
 func NewFacts() *Facts {
 	return &Facts{
 		failures:     make(map[states.Part]failedDelivery),
-		heldBehind:   make(map[states.Part]int64),
 		UsedAttempts: make(map[string]int),
 	}
 }

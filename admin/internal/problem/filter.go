@@ -12,9 +12,8 @@ import (
 
 // Limits on the length of error texts, in characters.
 const (
-	// searchedErrorLen is how much of an error is searched when a filter is tested. Workers never
-	// store more, but a service's own poller may have done so before Outbox adopted its table.
-	searchedErrorLen = 2048
+	// searchedErrorLen is how much of an error is searched when a filter is tested.
+	searchedErrorLen = states.ErrorLength - 1
 	// shownErrorLen is how much of an error a problem displays.
 	shownErrorLen = 300
 	// shortPhraseLen is how much of a phrase a filter quotes, if that is enough to identify the
@@ -22,62 +21,46 @@ const (
 	shortPhraseLen = 40
 )
 
-// failedDelivery is a retrying delivery, with the data needed to test a [states.Filter] against it
-// in memory.
+// failedDelivery is a set of equal retrying deliveries, with the data needed to test a
+// [states.Filter] against it in memory.
 type failedDelivery struct {
-	states.Delivery
-	eventType, aggregateType string
-	// subscribers names the subscribers that wait for the retry. A failure stored in events.outbox
-	// can concern several subscribers, or none.
-	subscribers []string
-	lowerError  string // the error in lower case, cut to searchedErrorLen
-	truncated   bool   // the stored error is longer than lowerError
+	states.Failure
+	lowerError string // the error in lower case, cut to searchedErrorLen
+	truncated  bool   // the stored error is longer than lowerError
 }
 
-// RecordFailures records the event's retrying deliveries, and counts the event once for each
-// failure that blocks it.
-func (f *Facts) RecordFailures(s *states.Derived) {
-	var blockers []states.Part
-	for _, l := range s.Outstanding {
-		switch blocker := l.Part(l.Behind); {
-		case l.State == states.Retrying:
-			f.recordFailure(s, l)
-		case l.Held && !slices.Contains(blockers, blocker):
-			blockers = append(blockers, blocker)
-			f.heldBehind[blocker]++
+// RecordFailures records retrying deliveries.
+func (f *Facts) RecordFailures(failures ...states.Failure) {
+	for _, failure := range failures {
+		searched := firstRunes(failure.LastError, searchedErrorLen)
+		d := failedDelivery{
+			Failure:    failure,
+			lowerError: strings.ToLower(searched),
+			truncated:  len(searched) < len(failure.LastError),
+		}
+		d.LastError = firstRunes(searched, shownErrorLen)
+		f.failures[d.First()] = d
+		for _, name := range d.Subscribers {
+			f.UsedAttempts[name] += d.RetryCount * int(d.Events)
 		}
 	}
 }
 
-// recordFailure adds the retrying delivery l of the event s to f.failures.
-func (f *Facts) recordFailure(s *states.Derived, l states.Delivery) {
-	part := l.Part(s.ID)
-	failure, seen := f.failures[part]
-	if !seen {
-		searched := firstRunes(l.LastError, searchedErrorLen)
-		failure = failedDelivery{
-			Delivery:      l,
-			eventType:     s.EventType,
-			aggregateType: s.AggregateType,
-			lowerError:    strings.ToLower(searched),
-			truncated:     len(searched) < len(l.LastError),
-		}
-		failure.LastError = firstRunes(searched, shownErrorLen)
+// firstSubscriber returns the first subscriber that waits for the retry, or "" if there is none.
+func (d failedDelivery) firstSubscriber() string {
+	if len(d.Subscribers) == 0 {
+		return ""
 	}
-	if l.Subscriber != "" {
-		failure.subscribers = append(failure.subscribers, l.Subscriber)
-		f.UsedAttempts[l.Subscriber] += l.RetryCount
-	}
-	f.failures[part] = failure
+	return d.Subscribers[0]
 }
 
 // soleSubscriber returns the subscriber that waits for the retry, or "" unless there is exactly
 // one.
 func (d failedDelivery) soleSubscriber() string {
-	if len(d.subscribers) != 1 {
+	if len(d.Subscribers) != 1 {
 		return ""
 	}
-	return d.subscribers[0]
+	return d.Subscribers[0]
 }
 
 // filterFor builds a filter that selects all failures of class, a set of retrying deliveries with
@@ -142,8 +125,8 @@ func (f *Facts) matchesOtherClass(filter states.Filter, class *failureClass) boo
 	for part, failure := range f.failures {
 		switch {
 		case class.parts[part]:
-		case filter.Subscriber != "" && !slices.Contains(failure.subscribers, filter.Subscriber):
-		case filter.EventType != "" && filter.EventType != failure.eventType:
+		case filter.Subscriber != "" && !slices.Contains(failure.Subscribers, filter.Subscriber):
+		case filter.EventType != "" && filter.EventType != failure.EventType:
 		case failure.truncated || strings.Contains(failure.lowerError, text):
 			return true
 		}
@@ -154,12 +137,12 @@ func (f *Facts) matchesOtherClass(filter states.Filter, class *failureClass) boo
 // sharedType returns the event type that all failures of class have. It returns "" if the types
 // differ, or if the type is not printable.
 func (f *Facts) sharedType(class *failureClass) string {
-	eventType := f.failures[class.first].eventType
+	eventType := f.failures[class.first].EventType
 	if strings.ContainsFunc(eventType, unprintable) {
 		return ""
 	}
 	for part := range class.parts {
-		if f.failures[part].eventType != eventType {
+		if f.failures[part].EventType != eventType {
 			return ""
 		}
 	}

@@ -2,11 +2,8 @@ package states
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -16,18 +13,63 @@ import (
 //
 // Counting stops just above limit, so that it stays cheap on a large table. The limit applies to
 // each subscriber separately, so one that lags far behind does not hide the problems of the others.
+//
+// A counter downloads no events. It selects ranges of ids (count_select.go), and the server sums up
+// the states in them (count_sums.go).
 type Counter struct {
 	*Roster
-	now   time.Time
-	limit int64
-	seen  map[int64]bool // ids of the events that were already counted
+	now       time.Time
+	limit     int64
+	purpose   Purpose
+	selection selection
 
 	Total                   Counts
 	PerGroup, PerSubscriber map[string]*Counts
 	// Unstamped counts the events that no subscriber waits for, but whose published_at is not set.
 	Unstamped Counts
-	// visit, if not nil, is called once for each counted event.
-	visit func(*Derived)
+	// Failures holds the retrying deliveries.
+	Failures []Failure
+}
+
+// Purpose says which of the costly figures a count needs.
+type Purpose int
+
+const (
+	// ForStatus omits Aggregates.
+	ForStatus Purpose = iota
+	// ForMetrics counts held events as pending. It omits Failures, BlocksPublishedAt, LongestDue and
+	// NextRetry.
+	ForMetrics
+)
+
+// Failure stands for the retrying deliveries that have the same subscribers, types, retry count and
+// error.
+type Failure struct {
+	// Subscribers names those that wait for the retry. A failure stored in events.outbox
+	// (FromEventRow) can concern several subscribers, or none.
+	Subscribers              []string
+	FromEventRow             bool
+	EventType, AggregateType string
+	RetryCount               int
+	LastError                string // cut to ErrorLength
+
+	Events    int64     // the number of failed events
+	FirstID   int64     // the lowest of their ids
+	NextRetry EventTime // the earliest of their next attempts
+	Held      int64     // the number of later events that they block
+	Blocked   int64     // the number of aggregates with such events
+}
+
+// ErrorLength limits the error of a [Failure], in characters. Workers store only shorter errors, but
+// a service's own poller may have stored longer ones before Outbox adopted its table.
+const ErrorLength = 2049
+
+// First returns the delivery with the lowest event id.
+func (f *Failure) First() Part {
+	if f.FromEventRow || len(f.Subscribers) == 0 {
+		return Part{Event: f.FirstID}
+	}
+	return Part{f.FirstID, f.Subscribers[0]}
 }
 
 // Counts holds the counts for a set of subscribers. An event counts as pending or held
@@ -41,19 +83,20 @@ type Counts struct {
 	// These flags are set if counting stopped at the limit, which makes Undelivered, Retrying or
 	// Dead a lower bound.
 	Capped, RetryingCapped, DeadCapped bool
-	// Aggregates is the set of aggregates with undelivered events. It is nil except in the counts
-	// of a single subscriber.
-	Aggregates map[aggregate.Ref]bool
+	// Aggregates counts the aggregates with undelivered events, but only for a single subscriber.
+	Aggregates int64
 	// BlocksPublishedAt is true if an event stays unpublished until these subscribers process it.
+	// It is not set for a single subscriber.
 	BlocksPublishedAt bool
 
 	// Oldest is the undelivered event with the earliest occurred_at.
 	Oldest EventTime
 	// FirstPending is the pending or held event with the lowest id, excluding resends and replays.
+	// Only the total has it.
 	FirstPending EventTime
 	// LongestDue is the event that has been ready for delivery the longest.
 	LongestDue EventTime
-	// NextRetry is the event whose next retry comes first.
+	// NextRetry is the event whose next retry comes first. Only the total has it.
 	NextRetry EventTime
 }
 
@@ -88,125 +131,38 @@ func (e EventTime) TimeOrNil() *time.Time {
 	return &e.At
 }
 
-// add counts the given deliveries of one event. Dead letters are counted separately, in SQL.
-func (c *Counts) add(s *Derived, deliveries []Delivery, now time.Time) {
-	worst := Published
-	anyLive := false
-	anyNotOwed := false
-	rowCounted := false
-	for _, l := range deliveries {
-		worst = worseState(worst, l.Standing())
-		anyLive = anyLive || l.State != Dead
-		anyNotOwed = anyNotOwed || !l.fromOwedRow
-		c.LongestDue.KeepEarlier(s.ID, s.dueAt(l))
-		// A failure stored in events.outbox counts once, however many subscribers share it.
-		alreadyCounted := l.FromEventRow && rowCounted
-		if l.State != Retrying || alreadyCounted {
-			continue
-		}
-		c.Retrying++
-		rowCounted = rowCounted || l.FromEventRow
-		if l.NextRetryAt == nil || !l.NextRetryAt.After(now) {
-			c.Due++
-		}
-		if l.NextRetryAt != nil {
-			c.NextRetry.KeepEarlier(s.ID, *l.NextRetryAt)
-		}
-	}
-	if !anyLive {
-		return
-	}
-
-	c.Undelivered++
-	c.BlocksPublishedAt = c.BlocksPublishedAt || anyNotOwed && s.PublishedAt == nil
-	c.Oldest.KeepEarlier(s.ID, s.OccurredAt)
-	if c.Aggregates != nil {
-		c.Aggregates[s.aggregateRef()] = true
-	}
-	switch worst {
-	case Waiting:
-		c.Pending++
-	case Held:
-		c.Held++
-	default:
-		return
-	}
-	hasLowestID := c.FirstPending.At.IsZero() || s.ID < c.FirstPending.ID
-	if anyNotOwed && !s.OccurredAt.IsZero() && hasLowestID {
-		c.FirstPending = EventTime{s.ID, s.OccurredAt}
-	}
-}
-
 // Backlog returns the number of undelivered events.
 func (c *Counts) Backlog() Number { return Number{c.Undelivered, c.Capped} }
 
 // CountEvents counts up to limit+1 events for each subscriber and kind of delivery. The extra event
-// shows whether the limit was exceeded. visit may be nil.
-func (r *Roster) CountEvents(
-	ctx context.Context, now time.Time, limit int64, visit func(*Derived),
-) (*Counter, error) {
-	c := &Counter{
-		Roster:        r,
-		now:           now,
-		limit:         limit,
-		seen:          make(map[int64]bool),
-		PerGroup:      map[string]*Counts{"": {}},
-		PerSubscriber: make(map[string]*Counts),
-		visit:         visit,
+// shows whether the limit was exceeded.
+func (r *Roster) CountEvents(ctx context.Context, now time.Time, limit int64, purpose Purpose) (*Counter, error) {
+	c := r.newCounter(now, limit, purpose)
+	steps := []func(context.Context) error{
+		c.selectOldestUnpublished, c.selectUnmarked, c.countOwed, c.countFailedRows, c.sumUp,
 	}
-	for _, m := range r.Members {
-		c.PerGroup[m.GroupName] = &Counts{}
-		c.PerSubscriber[m.Name] = &Counts{Aggregates: make(map[aggregate.Ref]bool)}
-	}
-
-	steps := []func(context.Context) error{c.countUnmarked, c.countOwed, c.countFailedRows, c.countUnpublished}
-	for _, count := range steps {
-		if err := count(ctx); err != nil {
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
 	return c, nil
 }
 
-// add counts an event in the total and for its subscribers and groups, unless it was already
-// counted.
-func (c *Counter) add(s *Derived) {
-	if c.seen[s.ID] {
-		return
+func (r *Roster) newCounter(now time.Time, limit int64, purpose Purpose) *Counter {
+	c := &Counter{
+		Roster:        r,
+		now:           now,
+		limit:         limit,
+		purpose:       purpose,
+		PerGroup:      map[string]*Counts{"": {}},
+		PerSubscriber: make(map[string]*Counts),
 	}
-	c.seen[s.ID] = true
-	c.Total.add(s, s.Outstanding, c.now)
-	nobodyWaits := len(s.Outstanding) == 1 && s.Outstanding[0].Subscriber == ""
-	if nobodyWaits && s.Outstanding[0].State == Waiting {
-		c.Unstamped.add(s, s.Outstanding, c.now)
+	for _, m := range r.Members {
+		c.PerGroup[m.GroupName] = &Counts{}
+		c.PerSubscriber[m.Name] = &Counts{}
 	}
-
-	byGroup := make(map[string][]Delivery)
-	for i, l := range s.Outstanding {
-		if l.Subscriber == "" && l.FromEventRow {
-			continue
-		}
-		c.PerSubscriber[l.Subscriber].add(s, s.Outstanding[i:i+1], c.now)
-		if m := c.Member(l.Subscriber); m.Registered {
-			byGroup[m.GroupName] = append(byGroup[m.GroupName], l)
-		}
-	}
-	for group, deliveries := range byGroup {
-		c.PerGroup[group].add(s, deliveries, c.now)
-	}
-	for i, l := range s.KeptFor {
-		c.PerSubscriber[l.Subscriber].add(s, s.KeptFor[i:i+1], c.now)
-	}
-
-	if c.visit != nil {
-		c.visit(s)
-	}
-}
-
-// addNew reads and counts the events among ids that were not counted yet. It modifies ids.
-func (c *Counter) addNew(ctx context.Context, ids []int64) error {
-	unseen := slices.DeleteFunc(ids, func(id int64) bool { return c.seen[id] })
-	return c.ForEachState(ctx, unseen, false, c.add)
+	return c
 }
 
 // HeldCapped reports whether the total of held events is a lower bound.
@@ -229,160 +185,39 @@ func (c *Counter) countsFor(m *Member) []*Counts {
 	return []*Counts{c.PerSubscriber[m.Name], c.PerGroup[m.GroupName], &c.Total}
 }
 
-// countUnmarked counts the events that subscribers have not marked yet. A subscriber marks an event
-// as processed by setting a bit in events.outbox_mark.
-func (c *Counter) countUnmarked(ctx context.Context) error {
-	scans, err := c.planMarkScans(ctx, c.Members)
-	if err != nil {
-		return err
-	}
-	for _, scan := range scans {
-		if err := c.countScan(ctx, scan); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// countScan counts the events of one scan. A subscriber drops out of the scan when it exceeds the
-// limit.
-func (c *Counter) countScan(ctx context.Context, scan markScan) (err error) {
-	unmarked := map[string]int64{"": 0} // The placeholder keeps slices.Max from panicking.
-	firstUnmarked := make(map[string]EventTime)
-	ignoresEventRow := func(name string) bool { return !c.Member(name).usesEventRow() }
-	var scanned int64
-
-	rest := allIDs
-	for !rest.empty() && len(scan.subscribers) > 0 {
-		highest := slices.Max(slices.Collect(maps.Values(unmarked)))
-		find := c.unmarkedSource(Filter{}, scan)
-		var ids []int64
-		ids, rest, err = find(ctx, rest, min(readBatchSize, c.limit+1-highest))
-		if err != nil {
-			return err
-		}
-		found := len(ids)
-		scanned += int64(found)
-		deadRowsApplyToAll := scan.state == Unpublished && !slices.ContainsFunc(scan.subscribers, ignoresEventRow)
-		if deadRowsApplyToAll {
-			ids, err = c.withoutDead(ctx, ids)
-			if err != nil {
-				return err
-			}
-		}
-		skippedDead := int64(found - len(ids))
-
-		inBatch := make(map[string]int64)
-		err = c.ForEachState(ctx, ids, false, func(s *Derived) {
-			c.add(s)
-			for _, name := range s.UnmarkedBy {
-				inBatch[name]++
-				if firstUnmarked[name].At.IsZero() {
-					firstUnmarked[name] = EventTime{s.ID, s.OccurredAt}
-				}
-			}
-		})
-		if err != nil {
-			return err
-		}
-
-		// If scan.firstID is set, it is only an estimate of where the subscriber started. Any
-		// number of events above it may have been published before that start. Those do not count
-		// as unmarked and would never end the scan, so also limit the number of scanned events.
-		scannedTooMany := scan.firstID != allIDs.first && scanned > 2*c.limit
-		var remaining []string
-		for _, name := range scan.subscribers {
-			unmarked[name] += inBatch[name] + skippedDead
-			if unmarked[name] <= c.limit && !scannedTooMany {
-				remaining = append(remaining, name)
-				continue
-			}
-			delete(unmarked, name)
-			c.capSubscriber(c.Member(name), firstUnmarked[name])
-		}
-		scan.subscribers = remaining
-	}
-	return nil
-}
-
-// capSubscriber records that m has more unmarked events than were counted. first is m's first
-// unmarked event of any type. It is used to measure m's lag if m subscribes to none of the counted
-// events.
-func (c *Counter) capSubscriber(m *Member, first EventTime) {
-	for i, counts := range c.countsFor(m) {
-		// A subscriber that has left the unnamed group affects only its own counts, at index 0.
-		counts.Capped = counts.Capped || i == 0 || !m.IsFormer()
-	}
-	if counts := c.PerSubscriber[m.Name]; counts.Undelivered == 0 {
-		counts.LongestDue = first
-	}
-}
-
-// withoutDead removes from ids the events that are dead letters according to events.outbox. It uses
-// the index of dead letters, because they can be scattered over a large table, where reading their
-// rows would cost one page each.
-func (c *Counter) withoutDead(ctx context.Context, ids []int64) ([]int64, error) {
-	if len(ids) == 0 {
-		return nil, nil
-	}
-	findDead := c.RowSource(Filter{}, Dead)
-	dead, _, err := findDead(ctx, Span{first: slices.Min(ids), last: slices.Max(ids)}, int64(len(ids)))
-	slices.Sort(dead)
-	return slices.DeleteFunc(ids, func(id int64) bool {
-		_, isDead := slices.BinarySearch(dead, id)
-		return isDead
-	}), err
-}
-
-// countOwed counts each subscriber's retries, dead letters and replays in events.outbox_owed.
+// countOwed counts each subscriber's dead letters in events.outbox_owed, and notes who has too many
+// other rows there.
 func (c *Counter) countOwed(ctx context.Context) error {
-	for _, m := range c.Members {
-		dead, err := c.Queries.CountDeadOwed(ctx, eventsdb.CountDeadOwedParams{Subscriber: m.Name, Bound: c.limit + 1})
-		if err != nil {
-			return err
-		}
+	rows, err := c.Queries.CountOwed(ctx, eventsdb.CountOwedParams{Subscribers: namesOf(c.Members), Bound: c.limit + 1})
+	for _, row := range rows {
+		m := c.Member(row.Subscriber)
 		for _, counts := range c.countsFor(m) {
-			counts.Dead += dead
-			counts.DeadCapped = counts.DeadCapped || dead > c.limit
+			counts.Dead += row.Dead
+			counts.DeadCapped = counts.DeadCapped || row.Dead > c.limit
+			counts.Capped = counts.Capped || row.Capped
 		}
-		if !m.Owed {
-			continue
-		}
-
-		live, err := c.Queries.LiveOwed(ctx, eventsdb.LiveOwedParams{Subscriber: m.Name, Bound: c.limit + 1})
-		if err != nil {
-			return err
-		}
-		later, complete, err := c.idsFromOwed(ctx, []*Member{m}, false, c.limit)
-		if err != nil {
-			return err
-		}
-		if err := c.addNew(ctx, slices.Concat(live, later)); err != nil {
-			return err
-		}
-
-		capped := int64(len(live)) > c.limit
-		retryingCapped := capped && c.PerSubscriber[m.Name].Retrying > 0
-		for _, counts := range c.countsFor(m) {
-			counts.Capped = counts.Capped || capped || !complete
-			counts.RetryingCapped = counts.RetryingCapped || retryingCapped
+		if row.Capped {
+			c.selection.owingMore = append(c.selection.owingMore, m)
 		}
 	}
-	return nil
+	return err
 }
 
 // countFailedRows counts the failures stored in events.outbox. They belong to the unnamed group.
 func (c *Counter) countFailedRows(ctx context.Context) error {
-	if c.namedGroupOnly {
+	if !c.selection.anyUnpublished {
 		return nil
 	}
 	dead, err := c.Queries.CountDeadRows(ctx, c.limit+1)
 	if err != nil {
 		return err
 	}
-	retrying, err := c.Queries.RowsInRetry(ctx, c.limit+1)
-	if err != nil {
-		return err
+	var retrying int64
+	if c.hasRowInRetry {
+		retrying, err = c.Queries.CountRowsInRetry(ctx, c.limit+1)
+		if err != nil {
+			return err
+		}
 	}
 
 	c.Total.Dead += dead
@@ -393,13 +228,10 @@ func (c *Counter) countFailedRows(ctx context.Context) error {
 	}
 	for _, counts := range affected {
 		counts.DeadCapped = counts.DeadCapped || dead > c.limit
-		counts.RetryingCapped = counts.RetryingCapped || int64(len(retrying)) > c.limit
+		counts.RetryingCapped = counts.RetryingCapped || retrying > c.limit
 	}
 
-	if err := c.attributeDeadRows(ctx, dead); err != nil {
-		return err
-	}
-	return c.addNew(ctx, retrying)
+	return c.attributeDeadRows(ctx, dead)
 }
 
 // attributeDeadRows adds the dead letters in events.outbox to the counts of the subscribers that
@@ -417,34 +249,6 @@ func (c *Counter) attributeDeadRows(ctx context.Context, deadRows int64) error {
 		c.PerSubscriber[count.Name].Dead += count.Dead
 	}
 	return err
-}
-
-// countUnpublished counts the remaining unpublished events, which no subscriber waits for. If
-// failed events use up the limit, it scans a second time, backwards from the newest event.
-func (c *Counter) countUnpublished(ctx context.Context) error {
-	if c.namedGroupOnly {
-		return nil
-	}
-	findUnpublished := c.RowSource(Filter{}, Unpublished)
-	for _, descending := range []bool{false, true} {
-		ids, rest, err := findUnpublished(ctx, Span{allIDs.first, allIDs.last, descending}, c.limit+1)
-		if err != nil {
-			return err
-		}
-		ids, err = c.withoutDead(ctx, ids)
-		if err != nil {
-			return err
-		}
-		if err := c.addNew(ctx, ids); err != nil || rest.empty() {
-			return err
-		}
-		c.Total.Capped = true
-		c.Unstamped.Capped = true
-		if c.Total.Pending+c.Total.Held > c.limit {
-			break
-		}
-	}
-	return nil
 }
 
 // Limit bounds the ids that a scan lists, and the figure that a lower bound displays. It equals

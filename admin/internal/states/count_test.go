@@ -123,7 +123,7 @@ func (want counts) check(t *testing.T, c *Counter) {
 // countUpToTwo counts with a limit of 2, so counting stops at the third event.
 func countUpToTwo(t *testing.T, r *Roster) *Counter {
 	t.Helper()
-	c, err := r.CountEvents(t.Context(), now, 2, nil)
+	c, err := r.CountEvents(t.Context(), now, 2, ForStatus)
 	noError(t, "count", err)
 	return c
 }
@@ -227,6 +227,11 @@ func TestCountEvents(t *testing.T) {
 		{"too long a replay", "mail; 1 published mail:replayed; 2..9 published", counts{"mail": manyPending}},
 		{"too many retries in the row", "mail; 1..3 retrying", counts{"mail": "3+ undelivered, 3+ retrying"}},
 		{"too many unstamped events", "1..9", counts{"unstamped": manyPending, "total": manyPending}},
+		{
+			"a long backfill does not end the count of one that began with it",
+			"crm since=-1h; mail since=-1h; 1..9 published=-2h mail:marked; 10 published crm:marked",
+			counts{"crm": "0+ undelivered", "mail": onePending},
+		},
 		{"too many events before a backfill", "mail since=-1h; 1..9 published=-2h", counts{"mail": "0+ undelivered"}},
 		{
 			"dead letters in the row do not hide the newest events",
@@ -261,16 +266,12 @@ func TestCountEvents(t *testing.T) {
 		}
 	})
 
-	t.Run("each event is visited once, and dead letters in the row are not read", func(t *testing.T) {
-		var got []int64
+	t.Run("each event is counted once", func(t *testing.T) {
 		r := outbox("crm since=-1h unread={[4,)}; mail; 1 dead; 2 retrying; 3 dead; 4 of=order/2; 5").load(t, db.Pool)
-		c, err := r.CountEvents(t.Context(), now, Limit, func(s *Derived) { got = append(got, s.ID) })
+		c, err := r.CountEvents(t.Context(), now, Limit, ForMetrics)
 		noError(t, "count", err)
-		slices.Sort(got)
-		if want := []int64{2, 4, 5}; !slices.Equal(got, want) {
-			t.Errorf("visited events = %v, want %v", got, want)
-		}
-		if got := len(c.PerSubscriber["mail"].Aggregates); got != 2 {
+		counts{"total": "3 undelivered, 2 pending, 1 retrying, 2 dead"}.check(t, c)
+		if got := c.PerSubscriber["mail"].Aggregates; got != 2 {
 			t.Errorf("aggregates = %d, want 2: events 2 and 5 share one", got)
 		}
 	})

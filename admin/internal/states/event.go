@@ -49,7 +49,8 @@ type Event struct {
 }
 
 // Derived is an event together with its delivery state for each subscriber. No column stores
-// that state, so it is derived here for all lists, counts and status reports.
+// that state, so it is derived here for all lists. The query CountDeliveries applies the same rules
+// on the server, for counts.
 //
 // A delivery to a subscriber is outstanding in three cases (see db/schema/07_progress.sql):
 //
@@ -199,10 +200,11 @@ func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 		}
 	}
 
-	for _, m := range r.MembersWhere(func(m *Member) bool { return m.Owed }) {
+	owing := r.MembersWhere(func(m *Member) bool { return m.Owed })
+	if len(owing) > 0 {
 		first, err := r.Queries.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{
-			Subscriber:     m.Name,
-			Onward:         m.Onward,
+			Subscribers:    namesOf(owing),
+			Replaying:      namesOf(r.MembersWhere(func(m *Member) bool { return m.Onward })),
 			AggregateTypes: params.AggregateTypes,
 			AggregateIds:   params.AggregateIds,
 		})
@@ -210,7 +212,7 @@ func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 			return err
 		}
 		for _, f := range first {
-			inputs.firstOwed[bySubscriber[aggregate.Ref]{m.Name, aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}}] = f
+			inputs.firstOwed[bySubscriber[aggregate.Ref]{f.Subscriber, aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}}] = f
 		}
 	}
 
@@ -381,16 +383,4 @@ func (s *Derived) OutstandingFor(subscriber string) []Delivery {
 	return slices.DeleteFunc(slices.Concat(s.Outstanding, s.KeptFor), func(l Delivery) bool {
 		return l.Subscriber != subscriber
 	})
-}
-
-// dueAt returns the earliest time at which a worker could attempt the delivery l. It returns the
-// zero time if l is dead or waits behind an earlier event.
-func (s *Derived) dueAt(l Delivery) time.Time {
-	switch {
-	case l.State == Dead, l.Behind != 0:
-		return time.Time{}
-	case l.NextRetryAt != nil:
-		return *l.NextRetryAt
-	}
-	return s.OccurredAt
 }

@@ -257,22 +257,17 @@ func (r *Roster) onwardSource(ctx context.Context, f Filter, members []*Member) 
 func (r *Roster) idsFromOwed(
 	ctx context.Context, members []*Member, fromFailed bool, limit int64,
 ) (ids []int64, complete bool, err error) {
+	p := eventsdb.FollowersParams{Failed: fromFailed, Most: limit + 1}
 	for _, m := range members {
-		mayHaveSuchRows := m.Owed && (fromFailed || m.Onward)
-		if !mayHaveSuchRows {
-			continue
-		}
-		more, err := r.Queries.Followers(ctx, eventsdb.FollowersParams{
-			Subscriber: m.Name,
-			Failed:     fromFailed,
-			Most:       limit + 1,
-		})
-		ids = append(ids, more...)
-		if err != nil || int64(len(more)) > limit {
-			return ids, false, err
+		if m.Owed && (fromFailed || m.Onward) {
+			p.Subscribers = append(p.Subscribers, m.Name)
 		}
 	}
-	return ids, true, nil
+	if len(p.Subscribers) == 0 {
+		return nil, true, nil
+	}
+	found, err := r.Queries.Followers(ctx, p)
+	return found.Ids, err == nil && found.Longest <= limit, err
 }
 
 // ScanParts is a faster [Roster.ScanPage] for admin.Count and admin.Find, which only need to know

@@ -102,6 +102,14 @@ func (r *Roster) MembersWhere(keep func(*Member) bool) []*Member {
 	return slices.DeleteFunc(slices.Clone(r.Members), func(m *Member) bool { return !keep(m) })
 }
 
+func namesOf(members []*Member) []string {
+	names := make([]string, len(members))
+	for i, m := range members {
+		names[i] = m.Name
+	}
+	return names
+}
+
 // ForGroup returns the roster restricted to one group. It keeps the member with the empty name,
 // because events without a subscriber concern every group.
 func (r *Roster) ForGroup(group string) *Roster {

@@ -170,6 +170,7 @@ func (r *Roster) planMarkScans(ctx context.Context, members []*Member) (scans []
 		return nil, err
 	}
 
+	search := timeSearch{queries: r.Queries}
 	unpublished := markScan{state: Unpublished, firstID: math.MinInt64}
 	anyState := markScan{state: All, firstID: math.MinInt64}
 	for _, m := range members {
@@ -183,11 +184,11 @@ func (r *Roster) planMarkScans(ctx context.Context, members []*Member) (scans []
 		case m.Since.InfinityModifier == pgtype.Finite:
 			// This subscriber needs the events published since m.Since, besides the unpublished
 			// ones.
-			first, err := r.firstIDPublishedSince(ctx, m.Since)
+			first, err := search.firstIDPublishedSince(ctx, m.Since.Time)
 			if err != nil {
 				return nil, err
 			}
-			scans = append(scans, markScan{[]string{m.Name}, All, first})
+			scans = r.addBackfill(scans, m, first)
 			fallthrough
 		default:
 			unpublished.subscribers = append(unpublished.subscribers, m.Name)
@@ -197,26 +198,18 @@ func (r *Roster) planMarkScans(ctx context.Context, members []*Member) (scans []
 	return slices.DeleteFunc(scans, func(scan markScan) bool { return len(scan.subscribers) == 0 }), nil
 }
 
-// firstIDPublishedSince estimates the lowest id that was published at or after the given time, and
-// subtracts a safety margin. published_at has no index, so it runs a binary search over the ids. An
-// old event that was published late can lie below the result.
-func (r *Roster) firstIDPublishedSince(ctx context.Context, at pgtype.Timestamptz) (int64, error) {
-	const margin = 1000
-	ids, err := r.Queries.EventIDRange(ctx)
-	low := ids.FirstID
-	high := ids.LastID
-	// Halving each id first avoids an overflow.
-	for err == nil && high/2-low/2 > margin/2 {
-		var before bool
-		middle := low/2 + high/2
-		before, err = r.Queries.PublishedBefore(ctx, eventsdb.PublishedBeforeParams{ID: middle, At: at})
-		if before {
-			low = middle
-		} else {
-			high = middle
+// addBackfill adds m to the scan of the subscribers that need the same ids, such as those that one
+// deploy has added, or else to a new scan.
+func (r *Roster) addBackfill(scans []markScan, m *Member, firstID int64) []markScan {
+	for i, scan := range scans {
+		other := r.Member(scan.subscribers[0])
+		sameRanges := slices.Equal(other.checkpoint, m.checkpoint) && other.IsFormer() == m.IsFormer()
+		if sameRanges && scan.firstID == firstID {
+			scans[i].subscribers = append(scan.subscribers, m.Name)
+			return scans
 		}
 	}
-	return max(low, math.MinInt64+margin) - margin, err
+	return append(scans, markScan{[]string{m.Name}, All, firstID})
 }
 
 // blocksPerQuery is how many rows of events.outbox_mark one statement reads per subscriber.
@@ -226,42 +219,55 @@ const blocksPerQuery = 512
 func (r *Roster) unmarkedSource(f Filter, scan markScan) Source {
 	f.State = scan.state
 	return Source(func(ctx context.Context, s Span, limit int64) (ids []int64, rest Span, err error) {
-		ranges := r.checkpointRanges(scan, s.descending)
-		for !s.empty() {
-			// Skip ahead to the next existing event, and load the marks from there on.
-			next, err := r.scanRows(ctx, Filter{State: scan.state}, s.intersect(ranges), 1)
-			if err != nil || next.Looked == 0 {
-				return ids, noIDs, err
-			}
-			window, end := s.window(next.LastID)
-			marks, err := r.Queries.CommonMarks(ctx, eventsdb.CommonMarksParams{
-				Subscribers: scan.subscribers,
-				FirstBlock:  window.first >> blockBits,
-				LastBlock:   window.last >> blockBits,
-			})
-			if err != nil {
-				return nil, noIDs, err
-			}
-			blocks := make(map[int64]bitmap, len(marks))
-			for _, m := range marks {
-				blocks[m.Block] = m.Bits.Bytes
-			}
-
-			// Read only the rows whose mark is missing.
-			var unmarked []Span
-			for _, part := range window.intersect(ranges) {
-				unmarked = append(unmarked, part.unmarked(blocks)...)
-			}
-			found, err := r.scanRows(ctx, f, unmarked, limit)
+		rest, err = r.walkUnmarked(ctx, scan, s, limit, func(spans []Span, limit int64) (eventsdb.CountRowsRow, error) {
+			found, err := r.scanRows(ctx, f, spans, limit)
 			ids = append(ids, found.Ids...)
-			limit -= found.Looked
-			if err != nil || limit == 0 {
-				return ids, s.after(found.LastID), err
-			}
-			s = s.after(end)
-		}
-		return ids, noIDs, nil
+			return eventsdb.CountRowsRow{Looked: found.Looked, LastID: found.LastID}, err
+		})
+		return ids, rest, err
 	}).startingAt(scan.firstID)
+}
+
+// walkUnmarked passes the parts of s that lack a mark of one of the scan's subscribers to examine,
+// until that has looked at limit events. It returns the rest of s.
+func (r *Roster) walkUnmarked(
+	ctx context.Context, scan markScan, s Span, limit int64,
+	examine func(spans []Span, limit int64) (eventsdb.CountRowsRow, error),
+) (rest Span, err error) {
+	ranges := r.checkpointRanges(scan, s.descending)
+	for !s.empty() {
+		// Skip ahead to the next existing event, and load the marks from there on.
+		next, err := r.scanRows(ctx, Filter{State: scan.state}, s.intersect(ranges), 1)
+		if err != nil || next.Looked == 0 {
+			return noIDs, err
+		}
+		window, end := s.window(next.LastID)
+		marks, err := r.Queries.CommonMarks(ctx, eventsdb.CommonMarksParams{
+			Subscribers: scan.subscribers,
+			FirstBlock:  window.first >> blockBits,
+			LastBlock:   window.last >> blockBits,
+		})
+		if err != nil {
+			return noIDs, err
+		}
+		blocks := make(map[int64]bitmap, len(marks))
+		for _, m := range marks {
+			blocks[m.Block] = m.Bits.Bytes
+		}
+
+		// Read only the rows whose mark is missing.
+		var unmarked []Span
+		for _, part := range window.intersect(ranges) {
+			unmarked = append(unmarked, part.unmarked(blocks)...)
+		}
+		found, err := examine(unmarked, limit)
+		limit -= found.Looked
+		if err != nil || limit == 0 {
+			return s.after(found.LastID), err
+		}
+		s = s.after(end)
+	}
+	return noIDs, nil
 }
 
 // window returns the part of s that starts at id and whose marks one query can load. end is the

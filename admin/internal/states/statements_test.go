@@ -16,7 +16,7 @@ import (
 type operation func(context.Context, *Roster) error
 
 func counting(ctx context.Context, r *Roster) error {
-	_, err := r.CountEvents(ctx, now, 2, nil)
+	_, err := r.CountEvents(ctx, now, 2, ForStatus)
 	return err
 }
 
@@ -70,8 +70,9 @@ func TestNeedlessQueriesAreSkipped(t *testing.T) {
 		{
 			"without failures, a count looks for no blockers",
 			"shop/mail; 1", counting,
-			[]string{eventsdb.FirstInRetry, eventsdb.FirstOwedIn, eventsdb.LiveOwed, eventsdb.CountDeadRowsBySubscriber},
+			[]string{eventsdb.FirstInRetry, eventsdb.FirstOwedIn, eventsdb.CountRowsInRetry, eventsdb.CountDeadRowsBySubscriber},
 		},
+		{"an idle count derives no states", "shop/mail; 1 published shop/mail:marked", counting, []string{eventsdb.CountDeliveries}},
 		{
 			"without replays, a count follows no aggregate",
 			"shop/mail; 1 shop/mail:retrying", counting,

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/delta"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -119,7 +120,9 @@ func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context,
 // Queries returns the generated queries on conn, set up so that PostgreSQL plans each statement for
 // its actual parameters. With a generic plan, the optional filters in
 // db/queries/events/admin_events.sql could not use an index.
-func Queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }
+func Queries(conn eventsdb.DBTX) *eventsdb.Queries {
+	return eventsdb.New(delta.Statements(pgsession.Statements(conn)))
+}
 
 // Read runs fn in a transaction for reading. On a pgx pool or connection, all statements
 // share one snapshot, so an event that changes meanwhile is seen in only one state.

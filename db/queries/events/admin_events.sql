@@ -173,42 +173,46 @@ SELECT
     COALESCE(max(o.id), 0)::bigint AS last_id
 FROM events.outbox o;
 
--- name: PublishedBefore :one
--- Reports whether the first event at or after an id was published before the given time. For an
--- unpublished event it compares occurred_at. The caller uses it for a binary search by time.
+-- name: PublishedAround :one
+-- Returns when the first event at or after an id was published, or its occurred_at if it is
+-- unpublished. The caller uses it for a binary search by time.
 -- Index: outbox_pkey.
 SELECT COALESCE((
-    SELECT COALESCE(o.published_at, o.occurred_at) < sqlc.arg(at)::timestamptz
+    SELECT COALESCE(o.published_at, o.occurred_at)
     FROM events.outbox o
     WHERE o.id >= sqlc.arg(id)::bigint
     ORDER BY o.id
     LIMIT 1
-), false)::boolean AS before;
+), 'infinity')::timestamptz AS at;
 
--- name: Followers :many
--- Returns the events of a subscriber's onward rows, and the later events of their aggregates. If
--- `failed` is set, it starts from the owed rows in retry instead. The result has up to `most` ids,
--- in no particular order.
+-- name: Followers :one
+-- Returns the events of the subscribers' onward rows, and the later events of their aggregates. If
+-- `failed` is set, it starts from the owed rows in retry instead. The result has up to `most` ids
+-- for each subscriber. `longest` is the largest of those numbers.
 -- Indexes: outbox_owed_onward_idx or outbox_owed_due_idx, and outbox_aggregate_idx.
-SELECT e.id
-FROM events.outbox_owed w
+SELECT array_agg(DISTINCT f.id)::bigint[] AS ids, COALESCE(max(f.n), 0)::bigint AS longest
+FROM (SELECT unnest(sqlc.arg(subscribers)::text[]) AS name) s
 CROSS JOIN LATERAL (
-    SELECT o.id
-    FROM events.outbox o
-    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type])
-        AND o.aggregate_id = w.aggregate_id
-        AND o.id >= w.outbox_id
-    ORDER BY o.aggregate_type, o.id
+    SELECT e.id, row_number() OVER (ROWS UNBOUNDED PRECEDING) AS n
+    FROM events.outbox_owed w
+    CROSS JOIN LATERAL (
+        SELECT o.id
+        FROM events.outbox o
+        WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type])
+            AND o.aggregate_id = w.aggregate_id
+            AND o.id >= w.outbox_id
+        ORDER BY o.aggregate_type, o.id
+        LIMIT sqlc.arg(most)::bigint
+    ) e
+    WHERE w.subscriber = s.name
+        AND CASE
+            WHEN sqlc.arg(failed)::boolean
+            THEN w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
+            ELSE w.onward
+                AND isfinite(w.next_retry_at)
+        END
     LIMIT sqlc.arg(most)::bigint
-) e
-WHERE w.subscriber = sqlc.arg(subscriber)::text
-    AND CASE
-        WHEN sqlc.arg(failed)::boolean
-        THEN w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-        ELSE w.onward
-            AND isfinite(w.next_retry_at)
-    END
-LIMIT sqlc.arg(most)::bigint;
+) f;
 
 -- name: MatchOwedOldest :many
 -- Returns the event ids of the oldest owed rows that match a filter, up to page_size for each

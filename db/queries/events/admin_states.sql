@@ -147,22 +147,22 @@ CROSS JOIN LATERAL (
 ) b;
 
 -- name: FirstOwedIn :many
--- Returns a subscriber's first live owed row in each given aggregate.
+-- Returns each given subscriber's first live owed row in each given aggregate.
 --
 -- lacks_after is the event id of the aggregate's onward row, after which all events are
 -- undelivered. It is the largest bigint if there is no such row. Only the aggregate's first and
 -- last 1,000 owed rows are searched: a replay puts the onward row before the other owed rows, and a
--- worker then moves it to the end. Pass onward = false to skip that search for a subscriber without
--- onward rows.
+-- worker then moves it to the end. That search runs only for the subscribers in `replaying`, which
+-- have onward rows.
 -- Index: outbox_owed_aggregate_idx.
 SELECT
     first_owed.aggregate_type, first_owed.aggregate_id, first_owed.outbox_id,
-    first_owed.next_retry_at,
+    first_owed.next_retry_at, s.name::text AS subscriber,
     (first_owed.retry_count > 0 OR first_owed.last_error IS NOT NULL)::boolean AS failed,
     COALESCE(
         CASE
             WHEN first_owed.onward THEN first_owed.outbox_id
-            WHEN sqlc.arg(onward)::boolean THEN (
+            WHEN s.name = ANY (sqlc.arg(replaying)::text[]) THEN (
                 SELECT min(ends.outbox_id)
                 FROM (
                     (
@@ -170,7 +170,7 @@ SELECT
                         FROM events.outbox_owed x
                         WHERE x.aggregate_type = ANY (ARRAY[first_owed.aggregate_type])
                             AND x.aggregate_id = first_owed.aggregate_id
-                            AND x.subscriber = sqlc.arg(subscriber)::text
+                            AND x.subscriber = s.name
                             AND x.next_retry_at < 'infinity'
                         ORDER BY x.aggregate_type, x.outbox_id
                         LIMIT 1000
@@ -181,7 +181,7 @@ SELECT
                         FROM events.outbox_owed y
                         WHERE y.aggregate_type = ANY (ARRAY[first_owed.aggregate_type])
                             AND y.aggregate_id = first_owed.aggregate_id
-                            AND y.subscriber = sqlc.arg(subscriber)::text
+                            AND y.subscriber = s.name
                             AND y.next_retry_at < 'infinity'
                         ORDER BY y.aggregate_type DESC, y.outbox_id DESC
                         LIMIT 1000
@@ -197,6 +197,7 @@ FROM (
         unnest((SELECT sqlc.arg(aggregate_types)::text[])) AS aggregate_type,
         unnest((SELECT sqlc.arg(aggregate_ids)::uuid[])) AS aggregate_id
 ) a
+CROSS JOIN (SELECT unnest(sqlc.arg(subscribers)::text[]) AS name) s
 CROSS JOIN LATERAL (
     SELECT
         w.aggregate_type, w.aggregate_id, w.outbox_id, w.onward, w.retry_count, w.last_error,
@@ -204,7 +205,7 @@ CROSS JOIN LATERAL (
     FROM events.outbox_owed w
     WHERE w.aggregate_type = ANY (ARRAY[a.aggregate_type])
         AND w.aggregate_id = a.aggregate_id
-        AND w.subscriber = sqlc.arg(subscriber)::text
+        AND w.subscriber = s.name
         AND w.next_retry_at < 'infinity'
     ORDER BY w.aggregate_type, w.outbox_id
     LIMIT 1

@@ -55,28 +55,17 @@ WHERE r.published_at IS NULL
 ORDER BY r.next_retry_at
 LIMIT sqlc.arg(bound)::bigint;
 
--- name: LiveOwed :many
--- Returns the event ids of a subscriber's owed rows, except for dead letters. It takes the `bound`
--- rows that are due first and the 1,000 that are due last, so that a long replay cannot hide a
--- failure.
--- Index: outbox_owed_due_idx.
-(
-    SELECT w.outbox_id
-    FROM events.outbox_owed w
-    WHERE w.subscriber = sqlc.arg(subscriber)::text
-        AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at, w.outbox_id
+-- name: CountRowsInRetry :one
+-- Counts the row failures that are in retry.
+-- Index: outbox_retry_due_idx.
+SELECT count(*)
+FROM (
+    SELECT FROM events.outbox r
+    WHERE r.published_at IS NULL
+        AND r.next_retry_at < 'infinity'
+    ORDER BY r.next_retry_at
     LIMIT sqlc.arg(bound)::bigint
-)
-UNION
-(
-    SELECT x.outbox_id
-    FROM events.outbox_owed x
-    WHERE x.subscriber = sqlc.arg(subscriber)::text
-        AND x.next_retry_at < 'infinity'
-    ORDER BY x.next_retry_at DESC, x.outbox_id DESC
-    LIMIT 1000
-);
+) retrying;
 
 -- name: CountDeadRows :one
 -- Counts the row failures that are dead letters.
@@ -125,18 +114,6 @@ SELECT
     END)::bigint AS dead
 FROM events.outbox_subscriber s
 WHERE s.name = ANY (sqlc.arg(subscribers)::text[]);
-
--- name: CountDeadOwed :one
--- Counts the owed rows of a subscriber that are dead letters.
--- Index: outbox_owed_due_idx.
-SELECT count(*)
-FROM (
-    SELECT FROM events.outbox_owed x
-    WHERE x.subscriber = sqlc.arg(subscriber)::text
-        AND x.next_retry_at >= 'infinity'
-    ORDER BY x.next_retry_at
-    LIMIT sqlc.arg(bound)::bigint
-) dead;
 
 -- name: DeadEvents :many
 -- Counts the newest dead letters by subscriber and error, the largest count first. The subscriber
@@ -222,19 +199,29 @@ SELECT g.name, g.number, g.stamps
 FROM events.outbox_group g
 ORDER BY g.name COLLATE "C";
 
--- name: PartitionOfEvent :one
--- Returns an event's partition, from 0 to 63, which decides the replica that delivers it. It
--- returns 0 if the event does not exist.
+-- name: GroupsWithPeriods :many
+-- Returns the groups for which PeriodsOfGroup has rows.
+SELECT DISTINCT p.group_name
+FROM events.outbox_period p;
+
+-- name: PartitionsOfEvents :one
+-- Returns each event's partition, from 0 to 63, which decides the replica that delivers it. It
+-- returns 0 for an event that does not exist.
 -- Index: outbox_pkey.
-SELECT COALESCE(
-    (SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint),
-    0
-)::int AS partition;
+SELECT ARRAY(
+    SELECT COALESCE(
+        (SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = e.id), 0
+    )
+    FROM unnest(sqlc.arg(ids)::bigint[]) AS e (id)
+)::int[] AS partitions;
 
 -- name: WorkerSessions :many
 -- Returns the sessions of workers, and any other sessions that hold advisory locks with two keys.
--- The three parallel arrays describe those locks, which poller_ownership.sql explains. If this role
--- may not see a session's times, idle_s is 0 and age_s is -1.
+-- The parallel arrays describe those locks, which poller_ownership.sql explains. If this role may
+-- not see a session's times, idle_s is 0 and age_s is -1.
+--
+-- The locks of subscribers are left out. Exclusive locks with a second key below 64, such as those
+-- of partitions, share one entry, in which `masks` has a bit for each.
 SELECT
     a.pid::int AS pid,
     COALESCE(a.usename, '')::text AS user_name,
@@ -250,19 +237,31 @@ SELECT
     COALESCE(extract(epoch FROM clock_timestamp() - a.backend_start), -1)::float8 AS age_s,
     held.first_keys::int[] AS first_keys,
     held.second_keys::int[] AS second_keys,
-    held.exclusive::boolean[] AS exclusive
+    held.exclusive::boolean[] AS exclusive,
+    held.masks::bigint[] AS masks
 FROM pg_catalog.pg_stat_activity a
 LEFT JOIN (
     SELECT
-        l.pid,
-        array_agg(l.classid::int) AS first_keys,
-        array_agg(l.objid::int) AS second_keys,
-        array_agg(l.mode = 'ExclusiveLock') AS exclusive
-    FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory'
-        AND l.granted
-        AND l.objsubid = 2
-    GROUP BY l.pid
+        k.pid,
+        array_agg(k.first_key) AS first_keys,
+        array_agg(k.second_key) AS second_keys,
+        array_agg(k.exclusive) AS exclusive,
+        array_agg(k.mask) AS masks
+    FROM (
+        SELECT
+            l.pid,
+            l.classid::int AS first_key,
+            l.mode = 'ExclusiveLock' AS exclusive,
+            min(l.objid::int) AS second_key,
+            bit_or(CASE WHEN l.objid < 64 THEN 1::bigint << l.objid::int ELSE 0 END) AS mask
+        FROM pg_catalog.pg_locks l
+        WHERE l.locktype = 'advisory'
+            AND l.granted
+            AND l.objsubid = 2
+            AND l.classid::bigint <> sqlc.arg(subscriber_key)::bigint
+        GROUP BY 1, 2, 3, CASE WHEN l.mode <> 'ExclusiveLock' OR l.objid >= 64 THEN l.objid END
+    ) k
+    GROUP BY k.pid
 ) held ON held.pid = a.pid
 WHERE a.datname = current_database()
     AND (

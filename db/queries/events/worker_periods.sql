@@ -156,7 +156,8 @@ WHERE p.subscriber = sqlc.arg(subscriber)::text;
 -- name: SkippedEvents :one
 -- Scans a page of events, and returns the ids of those that the workers skipped, or would have
 -- skipped, in the given period. Their type matches the LIKE patterns `awaited` and `wanted`, but
--- not `served`, and they are not owed yet. Pass last_id as after_id to get the next page.
+-- not `served`, and they are not owed yet. Pass last_id as after_id to get the next page. With
+-- count_only, it returns only their number.
 -- Indexes: outbox_pkey, outbox_owed_pkey.
 WITH
 -- periods: this period and the later ones. Adding '{}' loads a large multirange from its TOAST
@@ -185,33 +186,40 @@ page AS MATERIALIZED (
     )
     ORDER BY e.id
     LIMIT sqlc.arg(page_size)::bigint
+),
+skipped AS MATERIALIZED (
+    SELECT
+        count(*) AS scanned,
+        COALESCE(max(e.id), 0)::bigint AS last_id,
+        COALESCE(
+            array_agg(e.id) FILTER (
+                WHERE e.event_type LIKE ANY (sqlc.arg(awaited)::text[])
+                    AND e.event_type LIKE ANY (sqlc.arg(wanted)::text[])
+                    AND NOT e.event_type LIKE ANY (sqlc.arg(served)::text[])
+                    -- The event belongs to this period, and not to a later one.
+                    AND sqlc.arg(number)::int = (
+                        SELECT max(p.number)
+                        FROM periods p
+                        WHERE e.id <@ p.unread
+                            AND COALESCE(e.published_at, 'infinity') >= p.published_from
+                    )
+                    AND NOT EXISTS (
+                        SELECT FROM events.outbox_owed w
+                        WHERE w.outbox_id = ANY (ARRAY[e.id])
+                            AND w.subscriber || '' = sqlc.arg(subscriber)::text
+                        ORDER BY w.outbox_id
+                        OFFSET 0
+                    )
+            ),
+            '{}'
+        )::bigint[] AS ids
+    FROM page e
 )
 SELECT
-    count(*) AS scanned,
-    COALESCE(max(e.id), 0)::bigint AS last_id,
-    COALESCE(
-        array_agg(e.id) FILTER (
-            WHERE e.event_type LIKE ANY (sqlc.arg(awaited)::text[])
-                AND e.event_type LIKE ANY (sqlc.arg(wanted)::text[])
-                AND NOT e.event_type LIKE ANY (sqlc.arg(served)::text[])
-                -- The event belongs to this period, and not to a later one.
-                AND sqlc.arg(number)::int = (
-                    SELECT max(p.number)
-                    FROM periods p
-                    WHERE e.id <@ p.unread
-                        AND COALESCE(e.published_at, 'infinity') >= p.published_from
-                )
-                AND NOT EXISTS (
-                    SELECT FROM events.outbox_owed w
-                    WHERE w.outbox_id = ANY (ARRAY[e.id])
-                        AND w.subscriber || '' = sqlc.arg(subscriber)::text
-                    ORDER BY w.outbox_id
-                    OFFSET 0
-                )
-        ),
-        '{}'
-    )::bigint[] AS ids
-FROM page e;
+    s.scanned, s.last_id,
+    cardinality(s.ids)::bigint AS events,
+    CASE WHEN NOT sqlc.arg(count_only)::boolean THEN s.ids END::bigint[] AS ids
+FROM skipped s;
 
 -- name: OweSkipped :execrows
 -- Queues the given events for delivery to a subscriber. FOR KEY SHARE waits for a concurrent

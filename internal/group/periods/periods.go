@@ -105,6 +105,11 @@ func (p Period) Skipped(ctx context.Context, q *eventsdb.Queries, id int64) (boo
 
 // Search scans the table for the skipped events of one period, in id order.
 type Search struct {
+	// CountOnly makes Next return no ids.
+	CountOnly bool
+	// Found counts the skipped events so far.
+	Found int64
+
 	after   int64
 	Scanned int64 // the number of events read so far
 	Done    bool  // true once the search has reached the end of the table
@@ -118,6 +123,7 @@ func (s *Search) Next(ctx context.Context, q *eventsdb.Queries, p Period, types 
 	page, err := q.SkippedEvents(ctx, eventsdb.SkippedEventsParams{
 		Subscriber: p.Subscriber,
 		Number:     p.Number,
+		CountOnly:  s.CountOnly,
 		AfterID:    s.after,
 		PageSize:   pageSize,
 		Awaited:    Patterns(p.Awaited),
@@ -128,6 +134,7 @@ func (s *Search) Next(ctx context.Context, q *eventsdb.Queries, p Period, types 
 		return nil, fmt.Errorf("find the events that were skipped for %s: %w", p.Subscriber, err)
 	}
 	s.after = page.LastID
+	s.Found += page.Events
 	s.Scanned += page.Scanned
 	s.Done = page.Scanned < pageSize
 	return page.Ids, nil
