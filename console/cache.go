@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pg/delta"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -26,6 +27,7 @@ type overviewCache struct {
 	mu         sync.Mutex // held while a request checks or refreshes the cache
 	newest     atomic.Pointer[cachedOverview]
 	generation atomic.Int64 // incremented by expire
+	rows       delta.Cache
 }
 
 type cachedOverview struct {
@@ -51,7 +53,11 @@ func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, maxAge time.D
 	if err != nil && !errors.Is(err, pgsession.ErrStandby) {
 		return nil, err
 	}
-	o, err := admin.Look(ctx, db)
+	var o *admin.Overview
+	err = c.rows.Read(ctx, func(ctx context.Context) (err error) {
+		o, err = admin.Look(ctx, db)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -79,6 +79,7 @@ type Console struct {
 	cfg       Config
 	overview  overviewCache
 	diagnoses diagnosisCache
+	live      livePages
 	origin    *http.CrossOriginProtection
 }
 
@@ -214,13 +215,13 @@ func (c *Console) showPage(w http.ResponseWriter, r *http.Request, name string) 
 	case "":
 		return c.showOverview(w, r)
 	case "subscriber":
-		return c.showSubscriber(w, r)
+		return c.live.show(w, r, c.showSubscriber)
 	case "failures":
 		return c.showFailures(w, r)
 	case "events":
 		return c.showEvents(w, r)
 	case "event":
-		return c.showEvent(w, r)
+		return c.live.show(w, r, c.showEvent)
 	case "scheduled":
 		return c.showScheduled(w, r)
 	case "catalogue":
@@ -230,7 +231,7 @@ func (c *Console) showPage(w http.ResponseWriter, r *http.Request, name string) 
 	case "confirm":
 		return c.confirm(w, r)
 	case "action":
-		return c.showAction(w, r)
+		return c.live.show(w, r, c.showAction)
 	}
 	return &pageError{http.StatusNotFound, "There is no such page", "The overview has links to all of them."}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/delta"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -26,15 +28,29 @@ type sampler struct {
 // Run passes the backlog of group to sampled once per interval while isLeader returns true, until
 // ctx is done.
 func Run(ctx context.Context, pool pgsession.Pool, group string, interval time.Duration, isLeader func() bool, sampled func(admin.Backlog, error)) {
-	count := func(ctx context.Context) (b admin.Backlog, err error) {
-		err = pgsession.Within(ctx, pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
-			b, err = admin.CountGroupBacklog(ctx, tx, group)
-			return err
+	s := sampler{interval: interval, isLeader: isLeader, count: counter(pool, group), sampled: sampled}
+	s.run(ctx)
+}
+
+// growingResults lists the queries whose results grow with the subscribers or the backlog.
+var growingResults = []string{
+	eventsdb.KnownSubscribers, eventsdb.LiveReports, eventsdb.CheckpointRanges, eventsdb.CommonMarks,
+	eventsdb.CountUnmarked, eventsdb.CountOwed, eventsdb.CountDeliveries,
+}
+
+// counter returns a function that counts the backlog, and downloads only what has changed since its
+// last call.
+func counter(pool pgsession.Pool, group string) func(context.Context) (admin.Backlog, error) {
+	rows := delta.Cache{Only: growingResults}
+	return func(ctx context.Context) (b admin.Backlog, err error) {
+		err = rows.Read(ctx, func(ctx context.Context) error {
+			return pgsession.Within(ctx, pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
+				b, err = admin.CountGroupBacklog(ctx, tx, group)
+				return err
+			})
 		})
 		return b, err
 	}
-	s := sampler{interval: interval, isLeader: isLeader, count: count, sampled: sampled}
-	s.run(ctx)
 }
 
 // leaderCheckInterval is how often a sampler checks whether this worker has become the leader. The

@@ -1,0 +1,54 @@
+package sampler
+
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/backlogs"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/testrig/traffic"
+)
+
+func TestMain(m *testing.M) { pgtest.Main(m) }
+
+// secondSample returns the traffic of a sample that follows another one and the given change.
+func secondSample(t *testing.T, db *pgtest.DB, group, change string) traffic.Reading {
+	t.Helper()
+	pool, meter := backlogs.MeteredPool(t, db)
+	count := counter(pool, group)
+	for _, sql := range []string{"", change} {
+		db.Exec(t, sql)
+		meter.Reset()
+		_, err := count(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return meter.Read()
+}
+
+func TestIdleSampleDoesNotGrowWithSubscribers(t *testing.T) {
+	t.Parallel()
+	for _, subscribers := range []int{1, 200} {
+		got := secondSample(t, backlogs.Idle.Load(t, subscribers, 5), "billing", "")
+		t.Logf("%d subscribers: %+v", subscribers, got.Total())
+		if got.Total().Bytes > 2000 {
+			t.Errorf("%d subscribers: want at most 2,000 bytes, got\n%s", subscribers, got)
+		}
+	}
+}
+
+func TestSampleDownloadsNoBacklog(t *testing.T) {
+	tier.In(t, tier.Slow)
+	t.Parallel()
+	const changeEveryLag = "UPDATE events.outbox SET occurred_at = occurred_at - interval '1 second'"
+	for _, state := range backlogs.All {
+		t.Run(state.Name, func(t *testing.T) {
+			got := secondSample(t, state.Load(t, 20, 5000), state.Group, changeEveryLag+" WHERE id < 1000")
+			t.Logf("%+v", got.Total())
+			if got.Total().Bytes > 5800 {
+				t.Errorf("want at most 5,800 bytes, got\n%s", got)
+			}
+		})
+	}
+}
