@@ -149,7 +149,7 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 
 	const bound = ProblemsAtMost + 1
 	waiting, err := q.CountScheduled(ctx, eventsdb.CountScheduledParams{OverdueBefore: overdueBefore(now), Bound: bound})
-	if err != nil {
+	if err != nil || waiting.Scanned == 0 {
 		return s, err
 	}
 	refused, err := q.CountRefusedScheduled(ctx, bound)

@@ -37,9 +37,11 @@ func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *pr
 
 // readFacts loads the facts that counting the backlog does not provide.
 func readFacts(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (err error) {
-	f.Dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
-	if err != nil {
-		return fmt.Errorf("read the dead letters: %w", err)
+	if f.Total.Dead > 0 {
+		f.Dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
+		if err != nil {
+			return fmt.Errorf("read the dead letters: %w", err)
+		}
 	}
 	f.IDs, err = q.EventIDRange(ctx)
 	if err != nil {

@@ -211,16 +211,23 @@ owed_masks AS (
     ) w
     GROUP BY w.id
 ),
+blocking AS MATERIALIZED (
+    SELECT m.member, m.name FROM members m WHERE m.name = ANY ($14::text[])
+),
 blockers AS MATERIALIZED (
-    SELECT a.ids, b.id, b.failed, b.lacks_after, b.mask, b.row_holds
+    SELECT
+        b.id, b.failed, b.lacks_after,
+        min(a.ids) AS ids,
+        bit_or($1::text::varbit >> b.member) AS mask,
+        bit_or(b.row_holds) AS row_holds
     FROM (
-        SELECT e.aggregate_type, e.aggregate_id, array_agg(e.id) AS ids
+        SELECT e.aggregate_type, e.aggregate_id, array_agg(e.id) AS ids, max(e.id) AS last_id
         FROM counted e
         GROUP BY 1, 2
     ) a
     CROSS JOIN LATERAL (
-        SELECT f.id, f.failed, f.lacks_after, bit_or(s.mask) AS mask, NULL::varbit AS row_holds
-        FROM members s
+        SELECT f.id, f.failed, f.lacks_after, s.member, NULL::varbit AS row_holds
+        FROM blocking s
         CROSS JOIN LATERAL (
             SELECT
                 w.outbox_id AS id,
@@ -259,24 +266,28 @@ blockers AS MATERIALIZED (
             WHERE w.aggregate_type = ANY (ARRAY[a.aggregate_type])
                 AND w.aggregate_id = a.aggregate_id
                 AND w.subscriber = s.name
+                AND w.outbox_id < a.last_id
                 AND w.next_retry_at < 'infinity'
             ORDER BY w.aggregate_type, w.outbox_id
             LIMIT 1
         ) f
-        WHERE s.name = ANY ($14::text[])
-        GROUP BY 1, 2, 3
         UNION ALL
         (
-            SELECT r.id, true, NULL, $1::text::varbit, (
+            SELECT r.id, true, NULL, 0, (
                 SELECT bit_or(m.mask)
                 FROM members m
-                WHERE NOT EXISTS (SELECT FROM events.outbox_bit(m.name, r.id) OFFSET 0)
+                WHERE (
+                    SELECT get_bit(k.bits, (r.id & 1023)::int)
+                    FROM events.outbox_mark k
+                    WHERE k.subscriber = m.name AND k.block = r.id >> 10
+                ) IS DISTINCT FROM 1
             )
             FROM events.outbox r
             WHERE $15::boolean
                 AND $8::boolean
                 AND r.aggregate_type = ANY (ARRAY[a.aggregate_type])
                 AND r.aggregate_id = a.aggregate_id
+                AND r.id < a.last_id
                 AND r.published_at IS NULL
                 AND r.next_retry_at < 'infinity'
             ORDER BY r.aggregate_type, r.id
@@ -285,6 +296,7 @@ blockers AS MATERIALIZED (
     ) b
     WHERE cardinality($14::text[]) > 0
         OR $15::boolean AND $8::boolean
+    GROUP BY 1, 2, 3
 ),
 behind AS (
     SELECT
@@ -474,7 +486,8 @@ scheduled AS MATERIALIZED (
         ) w
     ) t
     FULL JOIN holding h
-        ON (h.aggregate_type, h.aggregate_id, h.member) = (t.aggregate_type, t.aggregate_id, t.member)
+        ON (h.aggregate_type, h.aggregate_id) = (t.aggregate_type, t.aggregate_id)
+            AND h.member = t.member
             AND get_bit(t.behind, t.member) = 0
     WHERE $15::boolean
     GROUP BY 1, 2, 3, 4, 5, 6, t.last_error, t.mask::text, (t.mask & ~t.behind)::text
@@ -486,12 +499,12 @@ scopes AS (
         unnest($21::boolean[]) AS own
 ),
 sums AS (
-    SELECT s.scope, s.mask, s.own, c.undelivered, c.pending, c.held, c.retrying, c.due, c.blocks, c.lowest_id, c.oldest, c.first, c.longest_due
+    SELECT s.scope, s.mask, s.own, c.undelivered, c.failed, c.held, c.retrying, c.due, c.blocks, c.lowest_id, c.oldest, c.first, c.longest_due
     FROM scopes s
     CROSS JOIN LATERAL (
         SELECT
             sum(d.events) AS undelivered,
-            sum(d.events) FILTER (WHERE NOT i.failed AND NOT i.held) AS pending,
+            sum(d.events) FILTER (WHERE i.failed) AS failed,
             sum(d.events) FILTER (WHERE NOT i.failed AND i.held) AS held,
             sum(d.events * (bit_count(d.owed_retrying & s.mask) + i.row_retrying::int)) AS retrying,
             sum(d.events * (
@@ -519,8 +532,8 @@ sums AS (
 )
 SELECT json_strip_nulls(json_build_object(
     'Scope', s.scope,
-    'Undelivered', s.undelivered,
-    'Pending', s.pending,
+    'Events', s.undelivered,
+    'Failed', s.failed,
     'Held', s.held,
     'Retrying', NULLIF(s.retrying, 0),
     'Due', NULLIF(s.due, 0),
@@ -599,19 +612,19 @@ type CountDeliveriesParams struct {
 // A row has either the counts of one scope, or a set of equal failures. Without `detailed`, there
 // are no failures and no due times, and held events count as pending.
 //
-//	mask    A set of subscribers, with one bit for each of `members`. Bit 0 (`whole`) stands for the
-//	        event's own row. With masks, the work follows events, and not events times subscribers.
+//	mask    A set of subscribers, with one bit for each of `members`. Bit 0 (`whole`) stands for
+//	        the event's own row. Masks keep the work from growing with events times subscribers.
 //	        PostgreSQL cannot hash a bit string, so masks are grouped as text or bytes.
 //	scope   A mask to count for. Scope 0 is the total, and 1 has the events that only lack
 //	        published_at. The others are groups, or single subscribers (`own`).
 //	moment  An array of a Unix time and an event id, so that min() finds the earliest event.
 //
-// Each FULL JOIN forces a hash join. A nested loop would take quadratic time, and the planner cannot
-// estimate these rows.
+// Each FULL JOIN forces a hash join. A nested loop would take quadratic time, and the planner
+// cannot estimate these rows.
 // Indexes: those of CountUnmarked, Followers, FirstOwedIn, FirstInRetry, OwedOf and RowsInRetry.
 // Step 1: find the events.
-// listed: `ids`, and the events of retries and replays. It includes the 1,000 owed rows that are due
-// last, so that a long replay cannot hide a failure.
+// listed: `ids`, and the events of retries and replays. It includes the 1,000 owed rows that are
+// due last, so that a long replay cannot hide a failure.
 // unpublished: the other ids. Dead letters are subtracted through their index, because they can be
 // scattered over a large table, where reading their rows would cost one page each.
 // Step 2: read their flags, owed rows and blockers.

@@ -98,16 +98,17 @@ func (q *Queries) CountRefusedScheduled(ctx context.Context, bound int64) (Count
 
 const CountScheduled = `-- name: CountScheduled :one
 SELECT
-    count(*) AS events,
-    count(*) FILTER (WHERE f.due_at < $1::timestamptz) AS overdue,
-    min(f.due_at)::timestamptz AS first_due_at
+    count(*) AS scanned,
+    count(*) FILTER (WHERE f.retry_at IS NULL) AS events,
+    count(*) FILTER (WHERE f.retry_at IS NULL AND f.due_at < $1::timestamptz)
+        AS overdue,
+    (min(f.due_at) FILTER (WHERE f.retry_at IS NULL))::timestamptz AS first_due_at
 FROM (
     SELECT s.due_at, s.retry_at
     FROM events.outbox_scheduled s
     ORDER BY COALESCE(s.retry_at, s.due_at)
     LIMIT $2::bigint
 ) f
-WHERE f.retry_at IS NULL
 `
 
 type CountScheduledParams struct {
@@ -116,17 +117,24 @@ type CountScheduledParams struct {
 }
 
 type CountScheduledRow struct {
+	Scanned    int64
 	Events     int64
 	Overdue    int64
 	FirstDueAt pgtype.Timestamptz
 }
 
-// Counts the events that have not been refused, and how many of them are overdue.
+// Counts the events that have not been refused, and how many of them are overdue. `scanned`
+// includes the refused ones.
 // Index: outbox_scheduled_next_idx.
 func (q *Queries) CountScheduled(ctx context.Context, arg CountScheduledParams) (CountScheduledRow, error) {
 	row := q.db.QueryRow(ctx, CountScheduled, arg.OverdueBefore, arg.Bound)
 	var i CountScheduledRow
-	err := row.Scan(&i.Events, &i.Overdue, &i.FirstDueAt)
+	err := row.Scan(
+		&i.Scanned,
+		&i.Events,
+		&i.Overdue,
+		&i.FirstDueAt,
+	)
 	return i, err
 }
 

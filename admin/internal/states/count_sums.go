@@ -19,7 +19,8 @@ import (
 type sum struct {
 	Scope int // an index into the result of [Counter.scopes]
 	Counts
-	LowestID *int64 // of the undelivered events that the subscriber has not marked
+	Events, Failed int64  // the undelivered events, and those of them that are neither pending nor held
+	LowestID       *int64 // of the undelivered events that the subscriber has not marked
 
 	Failure *Failure
 	Mask    string // the failure's subscribers
@@ -83,7 +84,7 @@ func (c *Counter) sumUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	exceedsLimit := func(s sum) bool { return s.Scope == totalScope && s.Pending+s.Held > c.limit }
+	exceedsLimit := func(s sum) bool { return s.Scope == totalScope && s.Events-s.Failed > c.limit }
 	if c.Unstamped.Capped && !slices.ContainsFunc(sums, exceedsLimit) {
 		if err := c.selectNewestUnpublished(ctx); err != nil {
 			return err
@@ -159,6 +160,8 @@ func (c *Counter) applySums(sums []sum) {
 			}
 		default:
 			counts := scopes[s.Scope].counts
+			s.Undelivered = s.Events
+			s.Pending = s.Events - s.Failed - s.Held
 			s.Dead = counts.Dead
 			s.Capped = counts.Capped
 			s.RetryingCapped = counts.RetryingCapped

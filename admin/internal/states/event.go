@@ -171,7 +171,7 @@ func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 		blocks[id>>blockBits] = true
 	}
 
-	wanted, err := r.Queries.SubscribersOfTypes(ctx, slices.Collect(maps.Keys(types)))
+	wanted, err := r.Queries.SubscribersOfTypes(ctx, slices.Sorted(maps.Keys(types)))
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +179,7 @@ func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 		inputs.wanted[bySubscriber[string]{w.Name, w.EventType}] = w
 	}
 
-	marks, err := r.Queries.MarksInBlocks(ctx, slices.Collect(maps.Keys(blocks)))
+	marks, err := r.Queries.MarksInBlocks(ctx, slices.Sorted(maps.Keys(blocks)))
 	for _, m := range marks {
 		inputs.marks[bySubscriber[int64]{m.Name, m.Block}] = m.Bits.Bytes
 	}

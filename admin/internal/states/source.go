@@ -237,7 +237,7 @@ func (r *Roster) walkUnmarked(
 	ranges := r.checkpointRanges(scan, s.descending)
 	for !s.empty() {
 		// Skip ahead to the next existing event, and load the marks from there on.
-		next, err := r.scanRows(ctx, Filter{State: scan.state}, s.intersect(ranges), 1)
+		next, err := r.firstRow(ctx, scan.state, s.intersect(ranges))
 		if err != nil || next.Looked == 0 {
 			return noIDs, err
 		}
@@ -268,6 +268,15 @@ func (r *Roster) walkUnmarked(
 		s = s.after(end)
 	}
 	return noIDs, nil
+}
+
+// firstRow finds the first event in spans, which must be in scan order.
+func (r *Roster) firstRow(ctx context.Context, state State, spans []Span) (eventsdb.CountRowsRow, error) {
+	if len(spans) == 0 || !spans[0].descending {
+		return r.countRows(ctx, state, spans, 1)
+	}
+	found, err := r.scanRows(ctx, Filter{State: state}, spans, 1)
+	return eventsdb.CountRowsRow{Looked: found.Looked, LastID: found.LastID}, err
 }
 
 // window returns the part of s that starts at id and whose marks one query can load. end is the

@@ -157,15 +157,15 @@ WHERE c.dead > 0 OR c.capped;
 -- A row has either the counts of one scope, or a set of equal failures. Without `detailed`, there
 -- are no failures and no due times, and held events count as pending.
 --
---   mask    A set of subscribers, with one bit for each of `members`. Bit 0 (`whole`) stands for the
---           event's own row. With masks, the work follows events, and not events times subscribers.
+--   mask    A set of subscribers, with one bit for each of `members`. Bit 0 (`whole`) stands for
+--           the event's own row. Masks keep the work from growing with events times subscribers.
 --           PostgreSQL cannot hash a bit string, so masks are grouped as text or bytes.
 --   scope   A mask to count for. Scope 0 is the total, and 1 has the events that only lack
 --           published_at. The others are groups, or single subscribers (`own`).
 --   moment  An array of a Unix time and an event id, so that min() finds the earliest event.
 --
--- Each FULL JOIN forces a hash join. A nested loop would take quadratic time, and the planner cannot
--- estimate these rows.
+-- Each FULL JOIN forces a hash join. A nested loop would take quadratic time, and the planner
+-- cannot estimate these rows.
 -- Indexes: those of CountUnmarked, Followers, FirstOwedIn, FirstInRetry, OwedOf and RowsInRetry.
 WITH
 members AS MATERIALIZED (
@@ -203,8 +203,8 @@ replayed AS MATERIALIZED (
     ) f
     WHERE cardinality(sqlc.arg(replaying)::text[]) > 0
 ),
--- listed: `ids`, and the events of retries and replays. It includes the 1,000 owed rows that are due
--- last, so that a long replay cannot hide a failure.
+-- listed: `ids`, and the events of retries and replays. It includes the 1,000 owed rows that are
+-- due last, so that a long replay cannot hide a failure.
 listed AS MATERIALIZED (
     SELECT sqlc.arg(ids)::text::int8multirange
         + COALESCE(range_agg(int8range(e.id, NULLIF(e.id, 9223372036854775807), '[]')), '{}') AS ids
@@ -376,18 +376,25 @@ owed_masks AS (
     ) w
     GROUP BY w.id
 ),
+blocking AS MATERIALIZED (
+    SELECT m.member, m.name FROM members m WHERE m.name = ANY (sqlc.arg(blocking)::text[])
+),
 -- blockers: each aggregate's first live owed row for each subscriber in `blocking`, as in
 -- FirstOwedIn, and its first retry in events.outbox. row_holds has those that wait for that retry.
 blockers AS MATERIALIZED (
-    SELECT a.ids, b.*
+    SELECT
+        b.id, b.failed, b.lacks_after,
+        min(a.ids) AS ids,
+        bit_or(sqlc.arg(whole)::text::varbit >> b.member) AS mask,
+        bit_or(b.row_holds) AS row_holds
     FROM (
-        SELECT e.aggregate_type, e.aggregate_id, array_agg(e.id) AS ids
+        SELECT e.aggregate_type, e.aggregate_id, array_agg(e.id) AS ids, max(e.id) AS last_id
         FROM counted e
         GROUP BY 1, 2
     ) a
     CROSS JOIN LATERAL (
-        SELECT f.id, f.failed, f.lacks_after, bit_or(s.mask) AS mask, NULL::varbit AS row_holds
-        FROM members s
+        SELECT f.id, f.failed, f.lacks_after, s.member, NULL::varbit AS row_holds
+        FROM blocking s
         CROSS JOIN LATERAL (
             SELECT
                 w.outbox_id AS id,
@@ -426,24 +433,28 @@ blockers AS MATERIALIZED (
             WHERE w.aggregate_type = ANY (ARRAY[a.aggregate_type])
                 AND w.aggregate_id = a.aggregate_id
                 AND w.subscriber = s.name
+                AND w.outbox_id < a.last_id
                 AND w.next_retry_at < 'infinity'
             ORDER BY w.aggregate_type, w.outbox_id
             LIMIT 1
         ) f
-        WHERE s.name = ANY (sqlc.arg(blocking)::text[])
-        GROUP BY 1, 2, 3
         UNION ALL
         (
-            SELECT r.id, true, NULL, sqlc.arg(whole)::text::varbit, (
+            SELECT r.id, true, NULL, 0, (
                 SELECT bit_or(m.mask)
                 FROM members m
-                WHERE NOT EXISTS (SELECT FROM events.outbox_bit(m.name, r.id) OFFSET 0)
+                WHERE (
+                    SELECT get_bit(k.bits, (r.id & 1023)::int)
+                    FROM events.outbox_mark k
+                    WHERE k.subscriber = m.name AND k.block = r.id >> 10
+                ) IS DISTINCT FROM 1
             )
             FROM events.outbox r
             WHERE sqlc.arg(detailed)::boolean
                 AND sqlc.arg(row_in_retry)::boolean
                 AND r.aggregate_type = ANY (ARRAY[a.aggregate_type])
                 AND r.aggregate_id = a.aggregate_id
+                AND r.id < a.last_id
                 AND r.published_at IS NULL
                 AND r.next_retry_at < 'infinity'
             ORDER BY r.aggregate_type, r.id
@@ -452,6 +463,7 @@ blockers AS MATERIALIZED (
     ) b
     WHERE cardinality(sqlc.arg(blocking)::text[]) > 0
         OR sqlc.arg(detailed)::boolean AND sqlc.arg(row_in_retry)::boolean
+    GROUP BY 1, 2, 3
 ),
 behind AS (
     SELECT
@@ -647,7 +659,8 @@ scheduled AS MATERIALIZED (
         ) w
     ) t
     FULL JOIN holding h
-        ON (h.aggregate_type, h.aggregate_id, h.member) = (t.aggregate_type, t.aggregate_id, t.member)
+        ON (h.aggregate_type, h.aggregate_id) = (t.aggregate_type, t.aggregate_id)
+            AND h.member = t.member
             AND get_bit(t.behind, t.member) = 0
     WHERE sqlc.arg(detailed)::boolean
     GROUP BY 1, 2, 3, 4, 5, 6, t.last_error, t.mask::text, (t.mask & ~t.behind)::text
@@ -666,7 +679,7 @@ sums AS (
     CROSS JOIN LATERAL (
         SELECT
             sum(d.events) AS undelivered,
-            sum(d.events) FILTER (WHERE NOT i.failed AND NOT i.held) AS pending,
+            sum(d.events) FILTER (WHERE i.failed) AS failed,
             sum(d.events) FILTER (WHERE NOT i.failed AND i.held) AS held,
             sum(d.events * (bit_count(d.owed_retrying & s.mask) + i.row_retrying::int)) AS retrying,
             sum(d.events * (
@@ -694,8 +707,8 @@ sums AS (
 )
 SELECT json_strip_nulls(json_build_object(
     'Scope', s.scope,
-    'Undelivered', s.undelivered,
-    'Pending', s.pending,
+    'Events', s.undelivered,
+    'Failed', s.failed,
     'Held', s.held,
     'Retrying', NULLIF(s.retrying, 0),
     'Due', NULLIF(s.due, 0),

@@ -12,19 +12,21 @@ SELECT COALESCE(
 )::boolean;
 
 -- name: CountScheduled :one
--- Counts the events that have not been refused, and how many of them are overdue.
+-- Counts the events that have not been refused, and how many of them are overdue. `scanned`
+-- includes the refused ones.
 -- Index: outbox_scheduled_next_idx.
 SELECT
-    count(*) AS events,
-    count(*) FILTER (WHERE f.due_at < sqlc.arg(overdue_before)::timestamptz) AS overdue,
-    min(f.due_at)::timestamptz AS first_due_at
+    count(*) AS scanned,
+    count(*) FILTER (WHERE f.retry_at IS NULL) AS events,
+    count(*) FILTER (WHERE f.retry_at IS NULL AND f.due_at < sqlc.arg(overdue_before)::timestamptz)
+        AS overdue,
+    (min(f.due_at) FILTER (WHERE f.retry_at IS NULL))::timestamptz AS first_due_at
 FROM (
     SELECT s.due_at, s.retry_at
     FROM events.outbox_scheduled s
     ORDER BY COALESCE(s.retry_at, s.due_at)
     LIMIT sqlc.arg(bound)::bigint
-) f
-WHERE f.retry_at IS NULL;
+) f;
 
 -- name: CountRefusedScheduled :one
 -- Counts the refused events, and returns one of their errors as an example.

@@ -41,13 +41,13 @@ func TestIdleSampleDoesNotGrowWithSubscribers(t *testing.T) {
 func TestSampleDownloadsNoBacklog(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	const changeEveryLag = "UPDATE events.outbox SET occurred_at = occurred_at - interval '1 second'"
+	const changeEveryLag = "UPDATE events.outbox SET occurred_at = occurred_at - interval '1 second' WHERE id < 1000"
 	for _, state := range backlogs.All {
 		t.Run(state.Name, func(t *testing.T) {
-			got := secondSample(t, state.Load(t, 20, 5000), state.Group, changeEveryLag+" WHERE id < 1000")
+			got := secondSample(t, state.Load(t, 20, 5000), state.Group, changeEveryLag)
 			t.Logf("%+v", got.Total())
-			if got.Total().Bytes > 5800 {
-				t.Errorf("want at most 5,800 bytes, got\n%s", got)
+			if got.Total().Bytes > 5400 {
+				t.Errorf("want at most 5,400 bytes, got\n%s", got)
 			}
 		})
 	}
