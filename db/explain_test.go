@@ -103,7 +103,11 @@ func literal(arg any) string {
 	case []byte:
 		return fmt.Sprintf(`'\x%x'`, arg)
 	case []pgtype.Timestamptz:
-		return array(arg)
+		times := make([]string, len(arg))
+		for i, at := range arg {
+			times[i] = strings.Trim(literal(at), "'")
+		}
+		return array(times)
 	case []bool:
 		return array(arg)
 	case []string:

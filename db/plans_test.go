@@ -293,7 +293,7 @@ var lookupCases = []planCase{
 	}, []string{"outbox_unpublished_idx"}, 100},
 	{"CountDeliveries", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		mail := []string{"mail"}
-		now := pgtype.Timestamptz{Time: time.Now(), Valid: true}
+		now := pgtype.Timestamptz{Time: time.Now().UTC(), Valid: true}
 		return ignored(q.CountDeliveries(ctx, eventsdb.CountDeliveriesParams{
 			Ids: "{}", UnpublishedIds: "{}", LiveIds: fmt.Sprintf("{[%d,%d]}", pending, pending+50), Bound: 50, Now: now,
 			Members: mail, Owing: mail, Blocking: mail, Replaying: mail, Sinces: []pgtype.Timestamptz{now},

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/testrig/backlogs"
@@ -53,6 +54,11 @@ func readCached(t *testing.T, c *Cache, db pgsession.Pool, numbers []int) (got [
 func TestResultEqualsThatOfTheQuery(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
+	pooled, err := pgxpool.New(t.Context(), db.PgBouncer(t, "pool_mode = transaction").URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pooled.Close()
 	random := rand.New(rand.NewPCG(1, 0))
 	var c Cache
 	var numbers []int
@@ -64,7 +70,7 @@ func TestResultEqualsThatOfTheQuery(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := readCached(t, &c, db.Pool, numbers)
+		got := readCached(t, &c, pooled, numbers)
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("rows = %v, want %v", got, want)
 		}
