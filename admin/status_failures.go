@@ -46,6 +46,7 @@ func FailuresByError(
 
 	c := errorClassifier{byText: make(map[string]int), byPattern: make(map[string]int)}
 	err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
+		r = r.ForSubscriber(filter.Subscriber)
 		next, err := r.ScanPage(ctx, filter, states.Page{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
 		complete = next == nil
 		return err

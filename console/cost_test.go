@@ -32,10 +32,11 @@ func TestRefreshDownloadsOnlyChanges(t *testing.T) {
 				for range 2 {
 					c.overview.expire()
 					meter.Reset()
-					response := httptest.NewRecorder()
-					c.ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/"+page, nil))
-					if response.Code != http.StatusOK {
-						t.Fatalf("/%s: status %d: %s", page, response.Code, response.Body)
+					request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/"+page, nil)
+					// ServeHTTP would add a diagnosis whenever the machine is slow.
+					err := c.showPage(httptest.NewRecorder(), request, request.URL.Path[1:])
+					if err != nil {
+						t.Fatalf("/%s: %v", page, err)
 					}
 				}
 				got := meter.Read()

@@ -196,7 +196,7 @@ var operatorCases = []planCase{
 		return ignored(q.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams{UpTo: live, State: "dead", PageSize: 50}))
 	}, []string{"outbox_owed_due_idx"}, 150},
 	{"OwedOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.OwedOf(ctx, ids(1, 50)))
+		return ignored(q.OwedOf(ctx, eventsdb.OwedOfParams{Ids: ids(1, 50), Subscribers: []string{"mail"}}))
 	}, []string{"outbox_owed_pkey"}, 200},
 	{"LockOwedDead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOwedDead(ctx, eventsdb.LockOwedDeadParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))

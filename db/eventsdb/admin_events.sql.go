@@ -837,8 +837,14 @@ const OwedOf = `-- name: OwedOf :many
 SELECT w.outbox_id, w.subscriber, w.retry_count, w.last_error, w.next_retry_at
 FROM events.outbox_owed w
 WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
+    AND w.subscriber || '' = ANY ($2::text[])
 ORDER BY w.outbox_id, w.subscriber
 `
+
+type OwedOfParams struct {
+	Ids         []int64
+	Subscribers []string
+}
 
 type OwedOfRow struct {
 	OutboxID    int64
@@ -848,11 +854,12 @@ type OwedOfRow struct {
 	NextRetryAt pgtype.Timestamptz
 }
 
-// Returns the owed rows of the given events. A subscriber without an owed row may still be waiting
-// for the event: see admin_states.sql.
+// Returns the owed rows of the given events and subscribers. A subscriber without an owed row may
+// still be waiting for the event: see admin_states.sql. `|| ”` keeps the planner from looking up
+// each pair.
 // Index: outbox_owed_pkey.
-func (q *Queries) OwedOf(ctx context.Context, ids []int64) ([]OwedOfRow, error) {
-	rows, err := q.db.Query(ctx, OwedOf, ids)
+func (q *Queries) OwedOf(ctx context.Context, arg OwedOfParams) ([]OwedOfRow, error) {
+	rows, err := q.db.Query(ctx, OwedOf, arg.Ids, arg.Subscribers)
 	if err != nil {
 		return nil, err
 	}

@@ -37,8 +37,8 @@ type Purpose int
 const (
 	// ForStatus omits Aggregates.
 	ForStatus Purpose = iota
-	// ForMetrics counts held events as pending. It omits Failures, BlocksPublishedAt, LongestDue and
-	// NextRetry.
+	// ForMetrics counts held events as pending. It omits Failures, BlocksPublishedAt, LongestDue
+	// and NextRetry.
 	ForMetrics
 )
 
@@ -60,8 +60,8 @@ type Failure struct {
 	Blocked   int64     // the number of aggregates with such events
 }
 
-// ErrorLength limits the error of a [Failure], in characters. Workers store only shorter errors, but
-// a service's own poller may have stored longer ones before Outbox adopted its table.
+// ErrorLength limits the error of a [Failure], in characters. Workers store only shorter errors,
+// but a service's own poller may have stored longer ones before Outbox adopted its table.
 const ErrorLength = 2049
 
 // First returns the delivery with the lowest event id.

@@ -153,7 +153,7 @@ func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 		return nil, err
 	}
 
-	owed, err := r.Queries.OwedOf(ctx, ids)
+	owed, err := r.Queries.OwedOf(ctx, eventsdb.OwedOfParams{Ids: ids, Subscribers: namesOf(r.Members)})
 	if err != nil {
 		return nil, err
 	}

@@ -295,7 +295,7 @@ func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 		return nil, err
 	}
 
-	owed, err := r.Queries.OwedOf(ctx, ids)
+	owed, err := r.Queries.OwedOf(ctx, eventsdb.OwedOfParams{Ids: ids, Subscribers: namesOf(r.Members)})
 	if err != nil {
 		return nil, err
 	}

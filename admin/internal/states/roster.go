@@ -121,6 +121,15 @@ func (r *Roster) ForGroup(group string) *Roster {
 	}
 }
 
+// ForSubscriber returns a roster that reads only one subscriber's owed rows. It derives that
+// subscriber's deliveries correctly, but not the state of an event as a whole. The empty name
+// selects all subscribers.
+func (r *Roster) ForSubscriber(name string) *Roster {
+	one := *r
+	one.Members = r.MembersWhere(func(m *Member) bool { return name == "" || m.Name == name })
+	return &one
+}
+
 // LoneSubscriber returns the name of the unnamed group's only subscriber, whose failures are stored
 // directly in events.outbox. It returns "" if that group has no subscriber or several. Missing
 // subscribers do not count.

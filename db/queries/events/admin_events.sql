@@ -444,12 +444,14 @@ FROM events.outbox o
 WHERE o.id = sqlc.arg(id);
 
 -- name: OwedOf :many
--- Returns the owed rows of the given events. A subscriber without an owed row may still be waiting
--- for the event: see admin_states.sql.
+-- Returns the owed rows of the given events and subscribers. A subscriber without an owed row may
+-- still be waiting for the event: see admin_states.sql. `|| ''` keeps the planner from looking up
+-- each pair.
 -- Index: outbox_owed_pkey.
 SELECT w.outbox_id, w.subscriber, w.retry_count, w.last_error, w.next_retry_at
 FROM events.outbox_owed w
 WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+    AND w.subscriber || '' = ANY (sqlc.arg(subscribers)::text[])
 ORDER BY w.outbox_id, w.subscriber;
 
 -- name: Neighbours :many

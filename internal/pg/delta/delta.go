@@ -1,4 +1,4 @@
-// Package delta lets a report that is read again and again download only the rows that have changed.
+// Package delta lets a periodic report download only the rows that have changed.
 //
 // Every query still runs on the server, so no result is ever stale. The client sends the digests of
 // the rows that it got the last time, and the server omits those rows (see the query ChangedRows).
@@ -22,8 +22,8 @@ import (
 // Cache holds the results of a report's latest reading. The zero value is empty. A cache is safe
 // for concurrent use.
 type Cache struct {
-	// Only restricts the cache to these queries, unless it is nil. A comparison costs the server about
-	// as much time as a small query.
+	// Only restricts the cache to these queries, unless it is nil. A comparison costs the server
+	// about as much time as a small query.
 	Only []string
 
 	latest atomic.Pointer[results]
@@ -77,7 +77,7 @@ func isCached(ctx context.Context, sql string) bool {
 	return active && (r.only == nil || slices.Contains(r.only, sql))
 }
 
-// queryChanges compares the nth execution of a query with its nth execution in the previous reading.
+// queryChanges compares the nth execution of a query with the nth one in the previous reading.
 // If the arguments differ, fewer rows are equal, but the result is still correct.
 func (s statements) queryChanges(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 	r := ctx.Value(readingKey{}).(*reading)
