@@ -240,12 +240,21 @@ type retrySchedule dispatch.Schedule
 
 // readRetrySchedules returns the schedules that workers have recorded, by subscriber.
 func readRetrySchedules(ctx context.Context, q *eventsdb.Queries) (schedules map[string]retrySchedule, err error) {
-	text, err := q.RetrySchedules(ctx)
+	rows, err := q.RetrySchedules(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read the retry schedules: %w", err)
 	}
-	err = json.Unmarshal(text, &schedules)
-	return schedules, err
+	schedules = make(map[string]retrySchedule)
+	for _, row := range rows {
+		var schedule retrySchedule
+		if err := json.Unmarshal(row.Schedule, &schedule); err != nil {
+			return nil, err
+		}
+		for _, name := range row.Subscribers {
+			schedules[name] = schedule
+		}
+	}
+	return schedules, nil
 }
 
 // attemptsLeft returns how many more attempts a delivery gets, or 0 if it is not retrying or that

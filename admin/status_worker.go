@@ -93,6 +93,8 @@ func FindWorkers(ctx context.Context, db DB) (w Workers, err error) {
 func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all Workers, err error) {
 	rows, err := q.WorkerSessions(ctx, eventsdb.WorkerSessionsParams{
 		ApplicationPrefix: pgnames.Application,
+		Owner:             pgnames.OwnerApplication,
+		Listener:          pgnames.ListenerApplication,
 		SubscriberKey:     int64(pgnames.SubscriberLock),
 	})
 	if err != nil {

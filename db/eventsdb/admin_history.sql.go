@@ -319,23 +319,43 @@ func (q *Queries) RecordAction(ctx context.Context, arg RecordActionParams) erro
 	return err
 }
 
-const RetrySchedules = `-- name: RetrySchedules :one
-SELECT COALESCE(jsonb_object_agg(n.name, r.schedule ORDER BY r.schedule -> 'attempts'), '{}')::jsonb
+const RetrySchedules = `-- name: RetrySchedules :many
+SELECT r.schedule::jsonb AS schedule, array_agg(DISTINCT n.name)::text[] AS subscribers
 FROM events.outbox_subscriber s,
     LATERAL (SELECT to_jsonb(s) -> 'retry_schedule' AS schedule) r,
     unnest(ARRAY[s.name, '']) AS n (name)
 WHERE r.schedule <> 'null'
     AND (n.name <> '' OR s.group_name = '' AND s.missing_since IS NULL)
+GROUP BY r.schedule
+ORDER BY r.schedule -> 'attempts'
 `
 
-// Returns the recorded retry schedules, as a JSON object by subscriber. The column is read through
+type RetrySchedulesRow struct {
+	Schedule    []byte
+	Subscribers []string
+}
+
+// Returns each recorded retry schedule once, with its subscribers. The column is read through
 // to_jsonb, because it does not exist before schema version 26.
 //
 // The name ” is for failures in the event's own row. They belong to the unnamed group, and last
-// longest for its subscriber with the most attempts, which is aggregated last.
-func (q *Queries) RetrySchedules(ctx context.Context) ([]byte, error) {
-	row := q.db.QueryRow(ctx, RetrySchedules)
-	var column_1 []byte
-	err := row.Scan(&column_1)
-	return column_1, err
+// longest for its subscriber with the most attempts, whose schedule comes last.
+func (q *Queries) RetrySchedules(ctx context.Context) ([]RetrySchedulesRow, error) {
+	rows, err := q.db.Query(ctx, RetrySchedules)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []RetrySchedulesRow{}
+	for rows.Next() {
+		var i RetrySchedulesRow
+		if err := rows.Scan(&i.Schedule, &i.Subscribers); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }

@@ -511,13 +511,17 @@ WHERE a.datname = current_database()
     AND (
         held.pid IS NOT NULL
         OR starts_with(a.application_name, $2::text)
+        OR starts_with(a.application_name, $3::text)
+            AND strpos(a.application_name, $4::text) > 0
     )
 ORDER BY a.pid
 `
 
 type WorkerSessionsParams struct {
 	SubscriberKey     int64
+	Listener          string
 	ApplicationPrefix string
+	Owner             string
 }
 
 type WorkerSessionsRow struct {
@@ -533,14 +537,19 @@ type WorkerSessionsRow struct {
 	Masks       []int64
 }
 
-// Returns the sessions of workers, and any other sessions that hold advisory locks with two keys.
+// Returns the sessions of owners and listeners, and all that hold advisory locks with two keys.
 // The parallel arrays describe those locks, which poller_ownership.sql explains. If this role may
 // not see a session's times, idle_s is 0 and age_s is -1.
 //
 // The locks of subscribers are left out. Exclusive locks with a second key below 64, such as those
 // of partitions, share one entry, in which `masks` has a bit for each.
 func (q *Queries) WorkerSessions(ctx context.Context, arg WorkerSessionsParams) ([]WorkerSessionsRow, error) {
-	rows, err := q.db.Query(ctx, WorkerSessions, arg.SubscriberKey, arg.ApplicationPrefix)
+	rows, err := q.db.Query(ctx, WorkerSessions,
+		arg.SubscriberKey,
+		arg.Listener,
+		arg.ApplicationPrefix,
+		arg.Owner,
+	)
 	if err != nil {
 		return nil, err
 	}

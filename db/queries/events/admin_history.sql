@@ -9,18 +9,20 @@ FROM events.outbox_minute m
 WHERE m.minute >= sqlc.arg(since)::timestamptz
 ORDER BY m.minute;
 
--- name: RetrySchedules :one
--- Returns the recorded retry schedules, as a JSON object by subscriber. The column is read through
+-- name: RetrySchedules :many
+-- Returns each recorded retry schedule once, with its subscribers. The column is read through
 -- to_jsonb, because it does not exist before schema version 26.
 --
 -- The name '' is for failures in the event's own row. They belong to the unnamed group, and last
--- longest for its subscriber with the most attempts, which is aggregated last.
-SELECT COALESCE(jsonb_object_agg(n.name, r.schedule ORDER BY r.schedule -> 'attempts'), '{}')::jsonb
+-- longest for its subscriber with the most attempts, whose schedule comes last.
+SELECT r.schedule::jsonb AS schedule, array_agg(DISTINCT n.name)::text[] AS subscribers
 FROM events.outbox_subscriber s,
     LATERAL (SELECT to_jsonb(s) -> 'retry_schedule' AS schedule) r,
     unnest(ARRAY[s.name, '']) AS n (name)
 WHERE r.schedule <> 'null'
-    AND (n.name <> '' OR s.group_name = '' AND s.missing_since IS NULL);
+    AND (n.name <> '' OR s.group_name = '' AND s.missing_since IS NULL)
+GROUP BY r.schedule
+ORDER BY r.schedule -> 'attempts';
 
 -- name: EventTypes :many
 -- Returns the event types that workers have seen.

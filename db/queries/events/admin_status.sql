@@ -216,7 +216,7 @@ SELECT ARRAY(
 )::int[] AS partitions;
 
 -- name: WorkerSessions :many
--- Returns the sessions of workers, and any other sessions that hold advisory locks with two keys.
+-- Returns the sessions of owners and listeners, and all that hold advisory locks with two keys.
 -- The parallel arrays describe those locks, which poller_ownership.sql explains. If this role may
 -- not see a session's times, idle_s is 0 and age_s is -1.
 --
@@ -266,6 +266,8 @@ LEFT JOIN (
 WHERE a.datname = current_database()
     AND (
         held.pid IS NOT NULL
+        OR starts_with(a.application_name, sqlc.arg(listener)::text)
         OR starts_with(a.application_name, sqlc.arg(application_prefix)::text)
+            AND strpos(a.application_name, sqlc.arg(owner)::text) > 0
     )
 ORDER BY a.pid;
