@@ -85,8 +85,8 @@ SELECT set_config('search_path', '', true);
 -- digest that matches no object, a row of kind 'absent' has the digest as its name.
 --
 -- The pg_get_* functions lock the table that they describe, and fail on some objects. So they must
--- never appear in a condition, where PostgreSQL could call them for unrelated objects. A WHERE omits
--- the objects that were dropped concurrently. It tests the results of those functions, so
+-- never appear in a condition, where PostgreSQL could call them for unrelated objects. A WHERE
+-- omits the objects that were dropped concurrently. It tests the results of those functions, so
 -- MATERIALIZED keeps that test from being pushed down.
 WITH
 -- relation: the given tables, or views that have taken their names.

@@ -15,8 +15,8 @@ type checkpoint struct {
 }
 
 // read returns the checkpoints of those subscribers that are registered. The server does not send
-// the known ones again, unless they have changed. Their fields Swept and AboveSequence can therefore
-// be outdated, and their subscribers may have been removed.
+// the known ones again, unless they have changed. Their fields Swept and AboveSequence can
+// therefore be outdated, and their subscribers may have been removed.
 func read(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string, known ...*checkpoint) (all []*checkpoint, err error) {
 	p := eventsdb.CheckpointsParams{Names: subscribers, Sequence: sequence}
 	latest := make(map[string]*checkpoint)

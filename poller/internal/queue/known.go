@@ -15,7 +15,8 @@ type Deferred struct {
 	First, Last int64
 }
 
-// Known returns events above the id after for which [Lanes.Covers] is true.
+// Known returns events for which [Lanes.Covers] is true. Of those in flight, it lists only the ids
+// above after.
 func (ls *Lanes) Known(after int64) Known {
 	return ls.known(func(r *Row) bool { return r.ID > after })
 }
