@@ -139,10 +139,22 @@ func (h *hosted) measure(polls int) traffic.Reading {
 	return h.meter.Read()
 }
 
-// keeps fails the test unless the transfer settles within the budget, in GB a month. The first
-// periods also contain the start, and the first read of the events.
-func (h *hosted) keeps(budget float64) float64 {
-	h.measure(18)
+// warmUp waits for the end of the start, and of the first read of the events. A slow machine needs
+// minutes for that, because a statement may reload only one aggregate.
+func (h *hosted) warmUp() {
+	const polls = 18
+	for total := 0; total < 3*waitingEvents; {
+		reloads := h.measure(polls).Statements["ReloadLanes"].Runs
+		if reloads <= 2*polls {
+			return
+		}
+		total += reloads
+	}
+}
+
+// keeps fails the test unless the transfer settles within the budget, in GB a month.
+func (h *hosted) keeps(budget float64) {
+	h.warmUp()
 	got := h.measure(h.polls)
 	for range 3 {
 		if got.GBPerMonth() > budget {
@@ -153,7 +165,6 @@ func (h *hosted) keeps(budget float64) float64 {
 	if got.GBPerMonth() > budget {
 		h.t.Errorf("the server sends %.2f GB a month, want at most %.2f", got.GBPerMonth(), budget)
 	}
-	return got.GBPerMonth()
 }
 
 func withMetrics(h *hosted) { h.cfg.Observer.Sampled = func(outbox.Backlog, error) {} }
@@ -217,7 +228,7 @@ var standstills = map[string]func(*hosted){
 	},
 	"paused with a replay": func(h *hosted) {
 		h.start()
-		h.publish(waitingEvents, waitingEvents, 1)
+		h.publish(waitingEvents, 500, 1)
 		eventually(h.t, h.db.Pool, waitingEvents, "published_at IS NOT NULL")
 		h.pause(1)
 		h.replay()
@@ -340,10 +351,11 @@ func TestStatementBudgetInBytes(t *testing.T) {
 	for name, reach := range standstills {
 		const budget = 3    // 0.1 GB a day
 		const polling = 2.5 // A pooled worker gets no notifications.
+		const peer = 1      // Replicas with peers poll more often.
 		extra := extraBudgets[name]
 		run("one replica/"+name, budget+extra, withMetrics, reach)
 		run("lone subscriber/"+name, budget+extra, withMetrics, withLoneSubscriber, reach)
-		run("two replicas/"+name, budget+2*extra, withMetrics, withTwoReplicas, reach)
+		run("two replicas/"+name, budget+2*extra+peer, withMetrics, withTwoReplicas, reach)
 		run("pooled/"+name, budget+extra+polling, withMetrics, withOnlyAPooler, reach)
 	}
 }
