@@ -13,6 +13,9 @@ import (
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
+// idleAfter is the time without a new event after which a worker counts as idle.
+const idleAfter = time.Second
+
 // fetchPage fetches and queues one page of new events for the given reader (one subscriber's fetch
 // state), and for all other readers at about the same position. It then updates the poll timers.
 func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
@@ -41,11 +44,16 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 		reason = readplan.ForBacklog
 	}
 	l.stats.wakes.countPoll(reason)
-	req.Poll = reason == readplan.ForFallbackPoll || reason == readplan.ForActivePoll
+	isPoll := reason == readplan.ForFallbackPoll || reason == readplan.ForActivePoll
+	req.Idle = isPoll && began.Sub(l.foundAt) > idleAfter
 
 	found, err := l.fetchAndQueue(ctx, readers, req)
 	if err != nil || !found.used {
 		return err
+	}
+
+	if !found.empty {
+		l.foundAt = began
 	}
 
 	// The choice between polling and notifications depends on the event rate of all replicas and

@@ -3,7 +3,6 @@ package fetch
 import (
 	"context"
 	"math"
-	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
@@ -25,8 +24,8 @@ type Request struct {
 	Limit, MaxBytes int
 	// Expected is the likely number of rows, used to preallocate the result.
 	Expected int
-	// Poll is true if only a timer has asked for the page.
-	Poll bool
+	// Idle is true if only a timer has asked for the page, and there has been no event lately.
+	Idle bool
 }
 
 // Tail reports whether the request has the common shape that cheaper queries can serve: all rows
@@ -92,7 +91,7 @@ func BytesPerRow(limit, maxBytes int) int64 {
 // the request.
 func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 	after, lateIDs, tail := req.Tail()
-	if s.session.Hold != nil && req.Poll && time.Since(s.foundAt) > idleAfter && tail && len(lateIDs) == 0 {
+	if s.session.Hold != nil && req.Idle && tail && len(lateIDs) == 0 {
 		found, err := s.anyNew(ctx, after)
 		if err != nil || !found {
 			return Page{}, err
@@ -112,9 +111,6 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 			return s.fetchNew(ctx, req, payloadLimit, after)
 		}
 	})
-	if len(rows) > 0 {
-		s.foundAt = time.Now()
-	}
 	p := Page{LateIDs: foundLate, Rows: rows}
 	if tail {
 		p = TailPage(rows, after)
@@ -125,9 +121,6 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 	}
 	return p, err
 }
-
-// idleAfter is the time without a new event after which a worker counts as idle.
-const idleAfter = time.Second
 
 // anyNew is the poll of an idle worker behind a pooler, where even an empty page would describe its
 // columns. The result needs no confirmation of the lock. That makes up for the extra round trip

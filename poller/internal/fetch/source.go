@@ -2,7 +2,6 @@ package fetch
 
 import (
 	"context"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -22,9 +21,8 @@ type Source struct {
 	// tagReplays. The map is nil if the database role may not read those actions.
 	replays map[uuid.UUID]*queue.Origin
 	// others holds the partitions of other replicas, whose events the queries skip.
-	others  partition.Set
-	known   knownStates
-	foundAt time.Time // when a page last had a new row
+	others partition.Set
+	known  knownStates
 }
 
 // Config describes the group that a [Source] reads for.
