@@ -1,9 +1,9 @@
 package states
 
 import (
+	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,16 +28,17 @@ func describeCounts(c *Counts) string {
 	return strings.Join(parts, ", ")
 }
 
-func countInMemory(events []*Derived) *Counts {
-	var c Counts
-	for _, s := range events {
-		c.add(s, s.Outstanding, now)
-	}
-	return &c
+// countAll returns the total of a count for status.
+func countAll(t *testing.T, r *Roster) *Counts {
+	t.Helper()
+	c, err := r.CountEvents(t.Context(), now, Limit, ForStatus)
+	noError(t, "count", err)
+	return &c.Total
 }
 
 func TestCounts(t *testing.T) {
 	t.Parallel()
+	db := pgtest.Database(t)
 	for _, tc := range []struct {
 		rule              string
 		given             outbox
@@ -48,32 +49,65 @@ func TestCounts(t *testing.T) {
 		{"an event counts in its worst state", "crm; mail; 1 crm:retrying; 2", "2 undelivered, 1 held, 1 retrying", true},
 		{"each owed failure counts", "crm; mail; 1 crm:retrying mail:due", "1 undelivered, 2 retrying, 1 due", false},
 		{"a failure in the row counts once", "ads; crm; mail; 1 due crm:retrying", "1 undelivered, 2 retrying, 1 due", true},
-		{"a dead letter is not part of the backlog", "mail; 1 dead; 2 mail:dead", "", false},
-		{"an event that is dead for some is undelivered to the others", "crm; mail; 1 mail:dead", "1 undelivered", true},
+		{"a dead letter is not part of the backlog", "mail; 1 dead; 2 mail:dead", "2 dead", false},
+		{"an event that is dead for some is undelivered to the others", "crm; mail; 1 mail:dead", "1 undelivered, 1 dead", true},
 		{"published_at waits for no replay", "mail; 1 mail:replayed; 2 mail:marked", "2 undelivered, 2 pending", false},
 		{"published_at can be set before a named group delivers", "shop/mail; 1 published", "1 undelivered, 1 pending", false},
 		{"one unpublished event is enough to block", "shop/mail; 1; 2 published", "2 undelivered, 2 pending", true},
 	} {
-		c := countInMemory(tc.given.derive())
-		if got := describeCounts(c); got != tc.want {
-			t.Errorf("counts = %q, want %q: %s", got, tc.want, tc.rule)
-		}
-		if c.BlocksPublishedAt != tc.blocksPublishedAt {
-			t.Errorf("BlocksPublishedAt = %t, want %t: %s", c.BlocksPublishedAt, tc.blocksPublishedAt, tc.rule)
-		}
+		t.Run(tc.rule, func(t *testing.T) {
+			c := countAll(t, tc.given.load(t, db.Pool))
+			if got := describeCounts(c); got != tc.want {
+				t.Errorf("counts = %q, want %q", got, tc.want)
+			}
+			if c.BlocksPublishedAt != tc.blocksPublishedAt {
+				t.Errorf("BlocksPublishedAt = %t, want %t", c.BlocksPublishedAt, tc.blocksPublishedAt)
+			}
+		})
 	}
 }
 
 func TestRetryWithoutFiniteTimeIsDue(t *testing.T) {
 	t.Parallel()
-	c := countInMemory([]*Derived{{Outstanding: []Delivery{{State: Retrying}}}})
-	if c.Due != 1 {
-		t.Errorf("Due = %d, want 1: a retry at -infinity has no NextRetryAt", c.Due)
+	tx := outbox("mail; 1 retrying; 2 of=order/2 mail:retrying").insert(t, pgtest.Database(t).Pool)
+	_, err := tx.Exec(t.Context(), `UPDATE events.outbox SET next_retry_at = '-infinity' WHERE id = 1;
+		UPDATE events.outbox_owed SET next_retry_at = '-infinity'`)
+	noError(t, "change the times", err)
+	c := countAll(t, readRoster(t, tx))
+	if c.Due != 2 {
+		t.Errorf("Due = %d, want 2", c.Due)
+	}
+}
+
+// Dead letters can be scattered over a large table, where each would cost a page.
+func TestCountDoesNotReadDeadRows(t *testing.T) {
+	t.Parallel()
+	const dead = 2000
+	db := pgtest.Database(t)
+	tx := outbox(fmt.Sprintf("mail; 1..%d dead; 5000", dead)).insert(t, db.Pool)
+	_, err := tx.Exec(t.Context(), "SET LOCAL synchronous_commit = on; COMMIT")
+	noError(t, "commit", err)
+	db.Exec(t, "VACUUM events.outbox") // Index-only scans need the visibility map.
+
+	for _, purpose := range []Purpose{ForStatus, ForMetrics} {
+		tx, err := db.Connect(t).Begin(t.Context())
+		noError(t, "begin", err)
+		c, err := readRoster(t, tx).CountEvents(t.Context(), now, Limit, purpose)
+		noError(t, "count", err)
+		counts{"total": "1 undelivered, 1 pending, 2,000 dead"}.check(t, c)
+
+		var read int
+		err = tx.QueryRow(t.Context(), "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'outbox'").Scan(&read)
+		noError(t, "read the statistics", err)
+		if read >= dead {
+			t.Errorf("purpose %d: read %d rows, want fewer than %d", purpose, read, dead)
+		}
 	}
 }
 
 func TestCountsNameTheEarliestEvents(t *testing.T) {
 	t.Parallel()
+	db := pgtest.Database(t)
 	type ids struct{ oldest, firstPending, longestDue, nextRetry int64 }
 	for _, tc := range []struct {
 		rule  string
@@ -92,14 +126,12 @@ func TestCountsNameTheEarliestEvents(t *testing.T) {
 			ids{oldest: 1, longestDue: 2, nextRetry: 2},
 		},
 	} {
-		events := tc.given.derive()
-		for _, order := range []string{"ascending", "descending"} {
-			c := countInMemory(events)
+		t.Run(tc.rule, func(t *testing.T) {
+			c := countAll(t, tc.given.load(t, db.Pool))
 			if got := (ids{c.Oldest.ID, c.FirstPending.ID, c.LongestDue.ID, c.NextRetry.ID}); got != tc.want {
-				t.Errorf("ids = %+v when counted in %s order, want %+v: %s", got, order, tc.want, tc.rule)
+				t.Errorf("ids = %+v, want %+v", got, tc.want)
 			}
-			slices.Reverse(events)
-		}
+		})
 	}
 }
 

@@ -52,8 +52,8 @@ const (
 	// holdTimeout limits each round trip in the transaction.
 	holdTimeout = 2 * Lease
 	// noSnapshot is a statement that takes no snapshot. If a concurrent index build sees the hold's
-	// transaction with a snapshot, the build waits for that transaction to end. It repeats a setting
-	// of that transaction, because SET has the shortest response.
+	// transaction with a snapshot, the build waits for that transaction to end. It repeats a
+	// setting of that transaction, because SET has the shortest response.
 	noSnapshot = "SET LOCAL statement_timeout = 0"
 )
 
