@@ -2,7 +2,9 @@ package poller
 
 import (
 	"context"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/outbox/outbox/internal/group/checkpoint"
@@ -33,16 +35,30 @@ func (l *fetchLoop) prepare(ctx context.Context, r *reader) error {
 	if !progressed {
 		r.prepareAt = time.Now().Add(prepareBackoff)
 	}
-	l.statesFresh = false // The subscriber's stored state shows whether work remains.
+	if len(r.replayWaitsFor) == 0 {
+		l.statesFresh = false // The subscriber's stored state shows whether work remains.
+	}
 	return err
 }
 
 // expandReplays expands replay requests, which ask for all events of an aggregate from some id
 // onward, into one row of events.outbox_owed per event. It then schedules reloads of those
 // aggregates.
+//
+// It skips the aggregates with events in flight, which can stay there for as long as a handler is
+// slow. If that leaves nothing to expand, it runs no statement until those aggregates change, or
+// the states are read again.
 func (l *fetchLoop) expandReplays(ctx context.Context, r *reader) (progressed bool, err error) {
+	busy := r.lanes.BusyAggregates()
+	if len(busy) > 0 && maps.Equal(busy, r.replayWaitsFor) {
+		return false, nil
+	}
 	limit := l.backgroundPageSize(readplan.Preparing, prepareRows, sharedReplayRows)
-	heads, err := l.source.Expand(ctx, r.Name, r.lanes.BusyAggregates(), limit)
+	heads, err := l.source.Expand(ctx, r.Name, slices.Collect(maps.Keys(busy)), limit)
+	r.replayWaitsFor = nil
+	if len(heads) == 0 {
+		r.replayWaitsFor = busy
+	}
 	if !r.backfilling { // After a backfill, the reader restarts and finds these rows anyway.
 		for _, h := range heads {
 			r.retries.RecordFailures(true)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -34,11 +36,12 @@ type reader struct {
 	lastTurn      [readplan.NumTasks]int // per task, the turn in which it last ran for this reader
 
 	// These fields belong to [fetchLoop.prepare].
-	backfilling      bool      // a backfill must finish before the reader may fetch
-	backfilledTo     int64     // the id that the backfill has reached
-	replayRequested  bool      // there are replay requests to expand
-	prepareAt        time.Time // the earliest time for the next step
-	progressLoggedAt time.Time // when the backfill's progress was last logged
+	backfilling      bool               // a backfill must finish before the reader may fetch
+	backfilledTo     int64              // the id that the backfill has reached
+	replayRequested  bool               // there are replay requests to expand
+	replayWaitsFor   map[uuid.UUID]bool // the aggregates that a fruitless step has skipped
+	prepareAt        time.Time          // the earliest time for the next step
+	progressLoggedAt time.Time          // when the backfill's progress was last logged
 }
 
 func newReader(sub *subscriber, c cursor.Cursor) *reader {

@@ -189,6 +189,7 @@ func (l *fetchLoop) applyState(r *reader, state fetch.State) {
 		l.stamper.Review()
 	}
 	r.replayRequested = state.Onward
+	r.replayWaitsFor = nil
 	r.backfilling = backfilling
 	if state.Paused == r.paused {
 		return

@@ -200,10 +200,11 @@ func (ls *Lanes) Oldest() (oldest time.Time) {
 
 // BusyAggregates returns the aggregate id of each event in flight, except for events that are
 // skipped because the subscriber does not want them.
-func (ls *Lanes) BusyAggregates() (ids []uuid.UUID) {
+func (ls *Lanes) BusyAggregates() map[uuid.UUID]bool {
+	ids := make(map[uuid.UUID]bool)
 	for _, r := range ls.InFlight() {
 		if !r.skipped() {
-			ids = append(ids, r.Aggregate.ID)
+			ids[r.Aggregate.ID] = true
 		}
 	}
 	return ids

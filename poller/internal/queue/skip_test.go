@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -66,7 +67,7 @@ func TestSkip(t *testing.T) {
 		b.offer(unwantedRow(100, Pending))
 		b.offerAll(200)
 		b.expectOutcomes(100)
-		expect.List(t, "busy aggregates", b.BusyAggregates(), []uuid.UUID{testKey(2).ID}, "no handler gets event 100")
+		expect.List(t, "busy aggregates", slices.Collect(maps.Keys(b.BusyAggregates())), []uuid.UUID{testKey(2).ID}, "no handler gets event 100")
 		b.deliver(200)
 		b.settleAs(100, dispatch.Delivered, false) // The bit was set already.
 		b.expectEmpty()
