@@ -99,9 +99,13 @@ func (h *hosted) replay() {
 	}
 }
 
+// coverRescan lengthens the measurements, because the scan for due retries starts over once a
+// minute.
+func (h *hosted) coverRescan() { h.polls = max(h.polls, 65) }
+
 // stallReplay delivers a backlog, and then replays it to another handler.
 func (h *hosted) stallReplay(aggregates int, handle outbox.HandlerFunc) {
-	h.polls = max(h.polls, 65) // The scan for due retries starts over once a minute.
+	h.coverRescan()
 	var replaying atomic.Bool
 	h.handle = func(ctx context.Context, e *outbox.Event) error {
 		if replaying.Load() {
@@ -247,6 +251,7 @@ var standstills = map[string]func(*hosted){
 		h.publish(waitingEvents, 3, 1)
 	},
 	"receiver answers 502": func(h *hosted) {
+		h.coverRescan()
 		h.handle = failing(dispatch.PerhapsUnavailable(errors.New("bad gateway")))
 		h.start()
 		h.publish(waitingEvents, waitingEvents, 1)
@@ -261,11 +266,13 @@ var standstills = map[string]func(*hosted){
 		h.startWithBacklog()
 	},
 	"receiver down": func(h *hosted) {
+		h.coverRescan()
 		h.handle = failing(outbox.Unavailable(errors.New("connection refused")))
 		h.start()
 		h.publish(waitingEvents, waitingEvents, 1)
 	},
 	"all receivers down": func(h *hosted) {
+		h.coverRescan()
 		h.handle = failing(outbox.Unavailable(errors.New("connection refused")))
 		h.startWithBacklog()
 	},
@@ -311,6 +318,7 @@ var standstills = map[string]func(*hosted){
 // wait.
 var extraBudgets = map[string]float64{
 	"receiver answers 502": 2,   // Each probe is stored as a retry, so that another event gets a turn.
+	"all receivers down":   0.5, // Each subscriber scans its retries once a minute.
 	"paused with a hook":   0.5, // It looks for other groups' progress four times a second.
 }
 
@@ -346,6 +354,7 @@ func TestStatementBudgetInBytes(t *testing.T) {
 	run("idle/pooled", 4, withOnlyAPooler, startIdle)
 	run("idle/pooled with a standby", 6, withOnlyAPooler, withTwoReplicas, startIdle)
 	run("trickle/one replica", 1.5, startTrickle)
+	run("trickle/two addresses", 2, withTwoAddresses, startTrickle)
 	run("trickle/two replicas", 3, withMetrics, withTwoReplicas, startTrickle)
 	run("trickle/two replicas and addresses", 3, withMetrics, withTwoReplicas, withTwoAddresses, startTrickle)
 	for name, reach := range standstills {
@@ -356,6 +365,9 @@ func TestStatementBudgetInBytes(t *testing.T) {
 		run("one replica/"+name, budget+extra, withMetrics, reach)
 		run("lone subscriber/"+name, budget+extra, withMetrics, withLoneSubscriber, reach)
 		run("two replicas/"+name, budget+2*extra+peer, withMetrics, withTwoReplicas, reach)
+		if name == "standby" {
+			extra = peer // Behind a pooler, each try for the lock is a transaction.
+		}
 		run("pooled/"+name, budget+extra+polling, withMetrics, withOnlyAPooler, reach)
 	}
 }

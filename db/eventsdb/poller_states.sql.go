@@ -46,7 +46,7 @@ func (q *Queries) AnyNew(ctx context.Context, arg AnyNewParams) (int64, error) {
 }
 
 const DueScanned = `-- name: DueScanned :one
-SELECT string_agg(COALESCE((
+SELECT rtrim(string_agg(COALESCE((
     SELECT
         CASE WHEN (due.at, due.id) <= (request.after_time, request.after_id) THEN 's' ELSE 'u' END
     FROM (
@@ -75,7 +75,7 @@ SELECT string_agg(COALESCE((
     WHERE ($2::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 0
         OR due.nth = 1000
     LIMIT 1
-), '-'), '')::text AS scans
+), '-'), ''), 's')::text AS scans
 FROM (
     SELECT
         unnest($3::text[]) AS name,
@@ -95,7 +95,7 @@ type DueScannedParams struct {
 // Compares each subscriber's last due retry in this worker's partitions with the position of its
 // FetchDue. The arrays are parallel, and the result has a character for each element: 's' if the
 // retry is scanned, 'u' if it is unscanned, or '-' if there is none. If the last 1,000 due retries
-// all belong to other workers, the first of those counts.
+// all belong to other workers, the first of those counts. Each 's' at the end is left out.
 // Indexes: outbox_owed_due_idx, outbox_retry_due_idx.
 func (q *Queries) DueScanned(ctx context.Context, arg DueScannedParams) (string, error) {
 	row := q.db.QueryRow(ctx, DueScanned,

@@ -3,6 +3,7 @@ package fetch
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -62,10 +63,14 @@ func (s *Source) DueScanned(ctx context.Context, subscribers []string, scans []*
 		p.AfterIds = append(p.AfterIds, scan.AfterID)
 	}
 	letters, err := session.Query(ctx, s.session, "look for due retries", s.session.Queries.DueScanned, p)
+	if err != nil {
+		return nil, err
+	}
+	letters += strings.Repeat("s", len(subscribers)-len(letters))
 	for _, letter := range letters {
 		list = append(list, readplan.Stored{Any: true, Due: letter != '-', Scanned: letter == 's'})
 	}
-	return list, err
+	return list, nil
 }
 
 // MakeDue makes a page of the subscriber's waiting retries due immediately, and returns their
