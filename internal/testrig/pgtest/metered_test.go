@@ -67,7 +67,7 @@ func TestMetered(t *testing.T) {
 		t.Errorf("the client has counted %d bytes and %d round trips, and the meter\n%s", counted.bytes.Load(), counted.requests.Load(), got)
 	}
 	for name, want := range map[string]struct{ runs, kB int }{"Small": {3, 0}, "Large": {3, 20}, "LISTEN": {1, 0}, traffic.Notification: {1, 0}} {
-		if c := got.Statements[name]; c.Runs != want.runs || c.Bytes/1000 != want.kB {
+		if c := got.Statements[name]; c.Runs != want.runs || c.Bytes == 0 || c.Bytes/1000 != want.kB {
 			t.Errorf("%s: want %d runs and %d kB, got\n%s", name, want.runs, want.kB, got)
 		}
 	}
