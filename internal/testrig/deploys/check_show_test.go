@@ -1,6 +1,7 @@
 package deploys
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -15,6 +16,10 @@ func (p *player) inspect() error {
 		return err
 	}
 	err = p.eventually(p.checkStatus)
+	if p.config.Pooled && errors.Is(err, errStatus) {
+		// A killed standby counts until its report expires, which takes as long as the first wait.
+		err = p.eventually(p.checkStatus)
+	}
 	for _, e := range p.sample() {
 		if err == nil {
 			err = p.eventually(func() error { return p.checkShow(e) })
