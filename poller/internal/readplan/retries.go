@@ -26,6 +26,7 @@ type Retries struct {
 	mayExist    bool      // there may be a retry, due or not, that blocks its aggregate
 	restartedAt time.Time // when the scan was last restarted
 	unchecked   bool      // no statement has looked for retries since then
+	repeated    bool      // a poll has caused that restart, and retries have been due ever since
 }
 
 // Restart schedules an immediate scan from the beginning.
@@ -74,16 +75,19 @@ const rescanInterval = time.Minute
 
 // Poll schedules a scan if retries may have changed without a notification. The fetch loop calls it
 // every second. idle means that no events are in memory, so few retries can be due and restarting
-// the scan is cheap.
+// the scan is cheap. But a waiting retry can block any number of due ones, so the scan is then
+// restarted only once, after it has passed them all.
 func (r *Retries) Poll(now time.Time, stored Stored, idle bool) {
 	switch {
 	case stored.Any != r.mayExist: // Only a scan from the beginning can prove that none is left.
 		r.Restart(now)
 	case !stored.Due:
-	case idle && r.Next.IsZero(), now.Sub(r.restartedAt) >= rescanInterval:
+		r.repeated = false
+	case idle && (r.Next.IsZero() || stored.Scanned && !r.repeated), now.Sub(r.restartedAt) >= rescanInterval:
 		reached := r.AfterTime
 		r.Restart(now)
 		r.SeenUntil = reached
+		r.repeated = true
 	case !stored.Scanned:
 		r.Next = now
 	}

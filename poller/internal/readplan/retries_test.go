@@ -214,3 +214,31 @@ func timestamp(us int64) pgtype.Timestamptz {
 	}
 	return pgtype.Timestamptz{Valid: true, Time: time.UnixMicro(us)}
 }
+
+// An operator's retry can commit after the scan has passed its time. Behind a pooler, no
+// notification announces it.
+func TestIdleReaderLooksOnceForARetryBehindTheScan(t *testing.T) {
+	t.Parallel()
+	now := time.Unix(1000, 0)
+	page := DuePage{Rows: []Due{{ID: 1, At: pgtype.Timestamptz{Time: now, Valid: true}}}, HasWaiting: true, NextIn: time.Hour}
+	behind := Stored{Any: true, Due: true, Scanned: true}
+	var r Retries
+	r.Restart(now)
+	for _, step := range []struct {
+		rule           string
+		stored         Stored
+		idle, restarts bool
+	}{
+		{"the due retries may be those in memory", behind, false, false},
+		{"nothing in memory explains them", behind, true, true},
+		{"they have outlasted a scan, so they are blocked", behind, true, false},
+		{"none is due", Stored{Any: true}, true, false},
+		{"another one is due", behind, true, true},
+	} {
+		r.RecordScan(now, page, false)
+		r.Poll(now, step.stored, step.idle)
+		if got := r.Due(now) && r.AfterID == 0; got != step.restarts {
+			t.Errorf("restarted = %t, want %t: %s", got, step.restarts, step.rule)
+		}
+	}
+}
