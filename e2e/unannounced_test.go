@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -39,8 +40,9 @@ func (h *hosted) awaitStates(n int) {
 	})
 }
 
-func (h *hosted) ran(statement string) func() bool {
-	return func() bool { return h.meter.Read().Statements[statement].Runs > 0 }
+func (h *hosted) ran(anyOf ...string) func() bool {
+	hasRun := func(statement string) bool { return h.meter.Read().Statements[statement].Runs > 0 }
+	return func() bool { return slices.ContainsFunc(anyOf, hasRun) }
 }
 
 func (h *hosted) logged(line string) func() bool {
@@ -108,8 +110,9 @@ func testChangesWithoutNotifications(t *testing.T, h *hosted) {
 	receive(t, events)
 	awaitRows(t, h.db.Pool, "events.outbox_failures", 1, "true")
 	fails.Store(false)
+	// The sweep can find a retry in events.outbox before the scan does.
 	h.notices("a due retry", exec(`UPDATE events.outbox_owed SET next_retry_at = now();
-		UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at IS NOT NULL`), h.ran("FetchDue"))
+		UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at IS NOT NULL`), h.ran("FetchDue", "ReloadLanes"))
 	receive(t, events)
 
 	h.notices("a pause", func() {
