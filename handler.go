@@ -60,7 +60,7 @@ type BackPressured = dispatch.BackPressured
 type BatchHandler = dispatch.BatchHandler
 
 // BatchError reports which events of a batch a [BatchHandler] failed to deliver. See
-// [dispatch.BatchError.Fail].
+// [dispatch.BatchError].
 type BatchError = dispatch.BatchError
 
 // BatchWrapper is a handler that a [Middleware] returns in order to wrap batch calls too. When the
@@ -78,7 +78,8 @@ type BatchError = dispatch.BatchError
 //
 // Keep the middleware's next handler in a field, as timed{next} does, and pass each middleware to
 // [Worker.Use] separately. Otherwise the worker cannot rule out that WrapBatch skips another
-// middleware, and gives each event of a [TypedTxBatch] handler its own transaction.
+// middleware, and treats it as [Worker.Use] describes. See [dispatch.BatchWrapper] for what the
+// function may do with its events.
 type BatchWrapper = dispatch.BatchWrapper
 
 // Middleware is a func(next Handler) Handler that wraps every handler. See [Worker.Use].

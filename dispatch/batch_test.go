@@ -135,11 +135,6 @@ func TestBatchesFollowTheRulesOfCalls(t *testing.T) {
 // aggregate.
 func TestFailureInABatchHoldsBackItsAggregate(t *testing.T) {
 	t.Parallel()
-	failAt := func(index int, err error) error {
-		var failed dispatch.BatchError
-		failed.Fail(index, err)
-		return failed.Err()
-	}
 	for _, tc := range []struct {
 		name    string
 		first   error // the result of the first handler
@@ -148,9 +143,9 @@ func TestFailureInABatchHoldsBackItsAggregate(t *testing.T) {
 		ofBatch bool
 	}{
 		{"nothing fails", nil, "delivered delivered delivered delivered delivered", []int64{4, 5}, false},
-		{"event 1 fails", failAt(0, errBoom), "retry untouched delivered untouched delivered", []int64{5}, false},
-		{"event 2 is dead", failAt(1, dispatch.Permanent(errBoom)), "delivered dead delivered untouched delivered", []int64{5}, false},
-		{"another aggregate fails", failAt(2, errBoom), "delivered delivered retry delivered delivered", []int64{4, 5}, false},
+		{"event 1 fails", listing(0, errBoom), "retry untouched delivered untouched delivered", []int64{5}, false},
+		{"event 2 is dead", listing(1, dispatch.Permanent(errBoom)), "delivered dead delivered untouched delivered", []int64{5}, false},
+		{"another aggregate fails", listing(2, errBoom), "delivered delivered retry delivered delivered", []int64{4, 5}, false},
 		{"the whole call fails", errBoom, "retry untouched retry untouched delivered", []int64{5}, true},
 		{"the receiver fails", dispatch.Unavailable(errBoom), "retry untouched retry untouched delivered", []int64{5}, false},
 	} {

@@ -60,6 +60,7 @@ type Dispatcher struct {
 	cfg            Config
 	scheduler      retry.Scheduler
 	calls          sync.Pool // reusable *call values
+	batchWarnings  sync.Map  // see [subscription.warnOfBatches]
 	doubleEncoding doubleEncodingWarner
 }
 

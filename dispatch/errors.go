@@ -107,6 +107,7 @@ func Throttled(pause time.Duration, err error) error {
 // counts, and only the retry policy schedules the next one. A permanent error always makes the
 // event a dead letter, even if the handler has returned such errors before.
 func Impatient(err error) error {
+	err = ofOneEvent(err)
 	if err == nil {
 		return nil
 	}

@@ -28,7 +28,7 @@ func (f HandlerFunc) Handle(ctx context.Context, e *event.Event) error { return 
 //
 // The function itself is called once per subscription, when the registration is frozen (see
 // [Dispatcher]). Use [SubscriberOf] to get the subscriber's name. Middleware sees batches only if
-// it returns a [BatchWrapper].
+// it returns a [BatchWrapper], whose comment says what happens otherwise.
 type Middleware func(next Handler) Handler
 
 // SubscriberOf returns the subscriber's name for a handler that was passed to a [Middleware]. It

@@ -2,10 +2,12 @@ package sink
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -15,10 +17,15 @@ import (
 // Subscribe the result in place of s. It has the same subscriber name, and handles batches if s
 // does. To check or close the sink, use s.
 func WithoutAggregateKey(s Sink) Sink {
-	if batches, ok := s.(dispatch.BatchHandler); ok {
-		return keylessBatches{keyless{s}, batches}
+	handler, ok := s.(dispatch.BatchHandler)
+	if !ok {
+		return keyless{s}
 	}
-	return keyless{s}
+	wrapped := keylessBatches{keyless{s}, handler}
+	if _, ok := s.(batches.OptionalHandler); ok {
+		return keylessBroker{keylessBatches: wrapped}
+	}
+	return wrapped
 }
 
 // keyless removes the aggregate key from each event. It is used by value, so that two wrappers of
@@ -53,5 +60,17 @@ func (k keylessBatches) HandleBatch(ctx context.Context, events []*event.Event) 
 	for i, e := range events {
 		stripped[i] = cloudevent.WithoutAggregateKey(e)
 	}
-	return k.batches.HandleBatch(ctx, stripped)
+	err := k.batches.HandleBatch(ctx, stripped)
+	// The indexes of a BatchError refer to the slice as the sink has left it.
+	unchanged := slices.EqualFunc(events, stripped, func(a, b *event.Event) bool { return b != nil && a.ID == b.ID })
+	if !unchanged {
+		copy(events, stripped)
+	}
+	return err
+}
+
+// keylessBroker is keylessBatches for a broker's sink, whose batches never skip a middleware.
+type keylessBroker struct {
+	keylessBatches
+	batches.Optional
 }

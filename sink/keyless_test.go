@@ -2,11 +2,14 @@ package sink_test
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -52,4 +55,28 @@ func TestWithoutAggregateKey(t *testing.T) {
 	if single.Subscriber() != "stdout" || single != sink.WithoutAggregateKey(stdout) {
 		t.Error("the subscriber is another one")
 	}
+}
+
+// reversing is a sink that reverses its batch, and then rejects the first event.
+type reversing struct{ sink.Discard }
+
+func (reversing) HandleBatch(_ context.Context, events []*event.Event) error {
+	slices.Reverse(events)
+	var failed dispatch.BatchError
+	failed.Fail(0, errors.New("rejected"))
+	return failed.Err()
+}
+
+func TestWithoutAggregateKeyAroundASinkThatSorts(t *testing.T) {
+	t.Parallel()
+	d, err := dispatch.New(dispatch.Config{})
+	expect.NoError(t, err)
+	expect.NoError(t, d.Subscribe("Paid", "own", sink.WithoutAggregateKey(reversing{})))
+	d.Use(func(next dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(next.Handle) })
+	expect.MustEqual(t, "TakesBatches", d.TakesBatches(0, "Paid"), true, "a user's own sink keeps its batches")
+
+	events := []*event.Event{{ID: 1, Type: "Paid", AggregateType: "a"}, {ID: 2, Type: "Paid", AggregateType: "b"}}
+	d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) {
+		expect.List(t, "errors", []string{o[0].Error, o[1].Error}, []string{"", "rejected"})
+	})
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/internal/lib/replays"
@@ -61,6 +62,8 @@ const (
 // by their Nats-Msg-Id. That header is the event's public id, except in a replay, in a named group,
 // and if another sink of the process publishes to the same stream.
 type Sink struct {
+	optionalBatches
+
 	conn    *client.Conn
 	js      jetstream.JetStream
 	subject message.Template
@@ -93,6 +96,8 @@ type Sink struct {
 	// the client's callbacks use it, which run one at a time.
 	lastRound []string
 }
+
+type optionalBatches = batches.Optional
 
 // session holds the state of one connection to a server. Its context is canceled when the
 // connection is lost, because the client would keep waiting for the acknowledgements of a batch.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
@@ -60,6 +61,8 @@ const (
 // Sink publishes each event as a persistent message, and waits for the broker's confirmation. A
 // message that is not routed to any queue is an error.
 type Sink struct {
+	optionalBatches
+
 	servers  []string
 	config   func() amqp.Config
 	exchange string
@@ -87,6 +90,8 @@ type Sink struct {
 	dialErr      error
 	dialFailedAt time.Time
 }
+
+type optionalBatches = batches.Optional
 
 func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, error) {
 	key, err := message.ParseTemplate(a.Text("key"))

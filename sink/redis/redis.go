@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
@@ -48,6 +49,8 @@ const (
 // Sink adds each event to a stream, with the message's headers as fields and its body as the field
 // "data". The events of a batch that go to the same stream are added atomically, in one MULTI.
 type Sink struct {
+	optionalBatches
+
 	connector *connector
 	stream    message.Template
 	maxLen    int64
@@ -59,6 +62,8 @@ type Sink struct {
 	unchecked broker.Unchecked
 	caughtUp  atomic.Bool // whether the last WAIT found enough replicas
 }
+
+type optionalBatches = batches.Optional
 
 func open(a *sink.Address, source string, configure func(*client.UniversalOptions)) (*Sink, error) {
 	stream, streamErr := message.ParseTemplate(a.Text("stream"))

@@ -133,9 +133,13 @@ func freeRetry(o *dispatch.Outcome, delay time.Duration, now time.Time) *dispatc
 func Requeued(o *dispatch.Outcome) *dispatch.Outcome { return freeRetry(o, 0, o.Ended) }
 
 // RetrySoon reports whether a drain, which exits when no work is left, should wait for a stored
-// retry. It waits for the first steps of a backoff. While it makes progress, it also waits for any
-// short, free retry after a refusal or an ambiguous failure.
+// retry. It waits for the first steps of a backoff, and for the events of a failed batch to run
+// alone. While it makes progress, it also waits for any short, free retry after a refusal or an
+// ambiguous failure.
 func RetrySoon(o *dispatch.Outcome, progress bool) bool {
+	if o.OfBatch && o.Delay == 0 {
+		return true
+	}
 	refused := o.Scope == dispatch.ScopeRate || o.Overloaded
 	if refused && o.Pause == 0 && o.Delay < time.Second {
 		return true

@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/internal/lib/stopping"
 )
 
@@ -68,6 +69,9 @@ func (w *Watch) Batch(ctx context.Context, events []*event.Event, send Send) err
 		var failed dispatch.BatchError
 		for i, err := range send(ctx, events) {
 			failed.Fail(i, err)
+		}
+		if failed.Err() != nil {
+			batches.Bind(&failed, events) // A handler around the sink may have chosen these events.
 		}
 		return failed.Err()
 	})

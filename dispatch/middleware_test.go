@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/batches"
 )
 
 // passBatches makes the struct that embeds it a [dispatch.BatchWrapper].
@@ -32,6 +33,11 @@ type funcWrapper dispatch.HandlerFunc
 func (f funcWrapper) Handle(ctx context.Context, e *event.Event) error   { return f(ctx, e) }
 func (funcWrapper) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc { return next }
 
+type brokerSink struct {
+	broker
+	batches.Optional
+}
+
 // Each pair of middleware is passed to Use separately, and as a chain.
 func TestSharingNeverSkipsMiddleware(t *testing.T) {
 	type handler = dispatch.Handler
@@ -50,11 +56,20 @@ func TestSharingNeverSkipsMiddleware(t *testing.T) {
 		var log logBuffer
 		d := newDispatcher(t, dispatch.Config{Log: log.logger()})
 		subscribe(t, d, "ledger", succeed, dispatch.Transactional(), dispatch.WithSharedTx(new(struct{ dispatch.TxSharer })))
+		for _, eventType := range []string{"A", "B"} {
+			must(t, d.Subscribe(eventType, "sink", new(brokerSink)))
+			must(t, d.Subscribe(eventType, "own", new(broker)))
+		}
 		d.Use(middleware...)
 		shares := d.SharedTx(0, eventType) != nil
 		warned := strings.Count(log.String(), "sharing_off") == 1
 		wantEqual(t, name+" shares transactions", shares, want)
 		wantEqual(t, name+" logs sharing_off once", warned, !want)
+		wantEqual(t, name+" leaves a sink its batches", d.TakesBatches(1, "B"), want)
+		wantEqual(t, name+" leaves a BatchHandler its batches", d.TakesBatches(2, "B"), true)
+		once := map[bool]string{false: "warn"}[want]
+		wantEqual(t, name+" logs batches_off", log.levels(t, "batches_off"), once)
+		wantEqual(t, name+" logs batches_bypass_middleware", log.levels(t, "batches_bypass_middleware"), once)
 	}
 	for a, outer := range kinds {
 		for b, inner := range kinds {

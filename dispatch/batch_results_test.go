@@ -1,0 +1,199 @@
+package dispatch_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
+)
+
+// listing returns a BatchError with one failure.
+func listing(index int, err error) error {
+	var failed dispatch.BatchError
+	failed.Fail(index, err)
+	return failed.Err()
+}
+
+// lastAttempt delivers events in one batch to a subscriber that has a single attempt.
+func lastAttempt(t *testing.T, events []*event.Event, h dispatch.Handler, middleware ...dispatch.Middleware) (outcomes []dispatch.Outcome) {
+	d := newDispatcher(t, dispatch.Config{MaxAttempts: 1})
+	d.Use(middleware...)
+	must(t, d.Subscribe(eventType, "s", h))
+	d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) { outcomes = o })
+	return outcomes
+}
+
+// rejecting is a handler that lists the events with these ids as failed.
+func rejecting(ids ...int64) batchFunc {
+	return func(_ context.Context, events []*event.Event) error {
+		var failed dispatch.BatchError
+		for i, e := range events {
+			if slices.Contains(ids, e.ID) {
+				failed.Fail(i, errBoom)
+			}
+		}
+		return failed.Err()
+	}
+}
+
+func TestFailureThatNamesNoEvent(t *testing.T) {
+	t.Parallel()
+	verdict := dispatch.Undeliverable(errBoom)
+	for name, h := range map[string]batchFunc{
+		"an error":                      (&refusing{errBoom}).HandleBatch,
+		"Permanent":                     (&refusing{dispatch.Permanent(errBoom)}).HandleBatch,
+		"Undeliverable":                 (&refusing{verdict}).HandleBatch,
+		"PerhapsUnavailable":            (&refusing{dispatch.PerhapsUnavailable(errBoom)}).HandleBatch,
+		"PerhapsBlocked":                (&refusing{dispatch.PerhapsBlocked(errBoom)}).HandleBatch,
+		"an index beyond the end":       (&refusing{listing(3, verdict)}).HandleBatch,
+		"a negative index":              (&refusing{listing(-1, verdict)}).HandleBatch,
+		"an error beside a BatchError":  (&refusing{errors.Join(listing(0, verdict), errBoom)}).HandleBatch,
+		"a nil pointer to a BatchError": (&refusing{(*dispatch.BatchError)(nil)}).HandleBatch,
+		"a panic":                       func(context.Context, []*event.Event) error { panic("oh") },
+		"Goexit":                        func(context.Context, []*event.Event) error { runtime.Goexit(); return nil },
+		"the index of a deleted event": func(_ context.Context, events []*event.Event) error {
+			return listing(len(slices.Delete(events, 0, 1)), verdict)
+		},
+		"a timeout": func(ctx context.Context, _ []*event.Event) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
+		"a timeout that is listed for each event": func(ctx context.Context, events []*event.Event) error {
+			<-ctx.Done()
+			return rejecting(1, 2, 3)(ctx, events)
+		},
+	} {
+		inFakeTime(t, name, func(t *testing.T) {
+			outcomes := lastAttempt(t, newEvents(3), h)
+			wantEqual(t, "outcomes", kindsOf(outcomes), "retry retry retry")
+			for _, o := range outcomes {
+				wantEqual(t, "the retry is free, and runs alone", o.Free && o.OfBatch, true)
+				wantEqual(t, "the retry waits", o.Delay > 0, o.Unavailable)
+			}
+		})
+	}
+	inFakeTime(t, "keeps a requested delay", func(t *testing.T) {
+		outcomes := lastAttempt(t, newEvents(2), &refusing{dispatch.RetryAfter(time.Hour, errBoom)})
+		wantEqual(t, "delay", outcomes[1].Delay.Round(time.Minute), time.Hour)
+	})
+	inFakeTime(t, "counts in a batch of one", func(t *testing.T) {
+		wantEqual(t, "outcome", kindsOf(lastAttempt(t, newEvents(1), &refusing{errBoom})), "dead")
+	})
+}
+
+// The handler rejects events 2 and 3 of four.
+func TestResultsFollowTheirEvents(t *testing.T) {
+	t.Parallel()
+	type events = []*event.Event
+	const exact = "delivered dead dead delivered"
+	for name, tc := range map[string]struct {
+		want       string
+		middleware interceptor
+	}{
+		"wraps the error": {exact, func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+			return fmt.Errorf("bulk: %w", next(ctx, list[1:]))
+		}},
+		"reuses its buffer": {exact, func(ctx context.Context, list events, next dispatch.BatchFunc) (err error) {
+			buffer := make(events, 1)
+			for _, e := range list {
+				buffer[0] = e
+				err = errors.Join(err, next(ctx, buffer))
+			}
+			return err
+		}},
+		"replaces the context": {exact, func(_ context.Context, list events, next dispatch.BatchFunc) error {
+			return next(context.Background(), list[1:])
+		}},
+		"translates the indexes itself": {exact, func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+			inner, _ := errors.AsType[*dispatch.BatchError](next(ctx, list[1:]))
+			var failed dispatch.BatchError
+			for i := range list[1:] {
+				failed.Fail(i+1, inner.Of(i))
+			}
+			return failed.Err()
+		}},
+		"adds a failure": {"dead dead dead delivered", func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+			failed, _ := errors.AsType[*dispatch.BatchError](next(ctx, list))
+			failed.Fail(0, errBoom)
+			return failed
+		}},
+		"adds an index of either slice": {"retry retry retry retry", func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+			failed, _ := errors.AsType[*dispatch.BatchError](next(ctx, list[1:]))
+			failed.Fail(0, errBoom)
+			return failed
+		}},
+		"leaves out all events": {"delivered delivered delivered delivered", func(ctx context.Context, _ events, next dispatch.BatchFunc) error {
+			return next(ctx, nil)
+		}},
+	} {
+		inFakeTime(t, "a middleware "+name, func(t *testing.T) {
+			rotating := batchFunc(func(ctx context.Context, list events) error {
+				copy(list, slices.Concat(list[1:], list[:1])) // panics if the batch is empty
+				return rejecting(2, 3)(ctx, list)
+			})
+			wantEqual(t, "outcomes", kindsOf(lastAttempt(t, newEvents(4), rotating, aroundBatches(tc.middleware))), tc.want)
+		})
+	}
+	inFakeTime(t, "an event that is sorted behind its aggregate's failure may be unsent", func(t *testing.T) {
+		list := newEvents(2)
+		list[1].AggregateID = list[0].AggregateID
+		reversing := batchFunc(func(ctx context.Context, list events) error {
+			slices.Reverse(list)
+			return rejecting(2)(ctx, list)
+		})
+		wantEqual(t, "outcomes", kindsOf(lastAttempt(t, list, reversing)), "retry untouched")
+	})
+}
+
+func TestBatchErrorOfASingleCall(t *testing.T) {
+	t.Parallel()
+	type wrapper = func(error) error
+	wrappers := map[string]wrapper{
+		"nothing":       func(err error) error { return err },
+		"text":          func(err error) error { return fmt.Errorf("index: %w", err) },
+		"Permanent":     dispatch.Permanent,
+		"Undeliverable": dispatch.Undeliverable,
+		"Unavailable":   dispatch.Unavailable,
+		"Overloaded":    dispatch.Overloaded,
+		"Blocked":       dispatch.Blocked,
+		"Impatient":     dispatch.Impatient,
+		"RetryAfter":    func(err error) error { return dispatch.RetryAfter(time.Hour, err) },
+		"Throttled":     func(err error) error { return dispatch.Throttled(time.Minute, err) },
+	}
+	outcomeOf := func(t *testing.T, h dispatch.Handler, middleware ...dispatch.Middleware) dispatch.Outcome {
+		d := newDispatcher(t, dispatch.Config{Retry: oneMinute()})
+		d.Use(middleware...)
+		must(t, d.Subscribe(eventType, "s", h))
+		return d.Dispatch(t.Context(), 0, newEvent())
+	}
+	returning := func(err error) batchFunc { return (&refusing{err}).HandleBatch }
+	inFakeTime(t, "stands for its one error", func(t *testing.T) {
+		for a, outer := range wrappers {
+			for b, inner := range wrappers {
+				want := outcomeOf(t, failWith(outer(inner(errBoom))))
+				err := outer(listing(0, inner(errBoom)))
+				wantEqual(t, a+" around "+b+", from a handler", outcomeOf(t, failWith(err)), want)
+				wantEqual(t, a+" around "+b+", from a BatchHandler", outcomeOf(t, returning(err)), want)
+			}
+		}
+	})
+	inFakeTime(t, "shows that error to middleware", func(t *testing.T) {
+		var seen error
+		outcomeOf(t, returning(listing(0, errBoom)), func(next dispatch.Handler) dispatch.Handler {
+			return dispatch.HandlerFunc(func(ctx context.Context, e *event.Event) error {
+				seen = next.Handle(ctx, e)
+				return seen
+			})
+		})
+		wantEqual(t, "errors.Is finds the error", errors.Is(seen, errBoom), true)
+	})
+	inFakeTime(t, "is a success if it is empty, as in a batch", func(t *testing.T) {
+		wantEqual(t, "outcome", outcomeOf(t, returning(new(dispatch.BatchError))).Kind, dispatch.Delivered)
+	})
+}
