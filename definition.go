@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -35,6 +36,10 @@ type Definition[T any] struct {
 // Define defines an event type whose data is a T. The data has version 1, unless you pass lifts,
 // which convert older versions of the data (see [LiftFrom]). It then has the version that the last
 // lift produces.
+//
+// The name eventType must be unique in the outbox, across all aggregate types and services. A
+// subscriber gets every event of that name, whatever its aggregate type, so write "OrderCancelled"
+// instead of "Cancelled". A worker warns if two of its own definitions break this rule.
 //
 // Define panics if a name is empty or invalid, or if the lifts do not form a chain of consecutive
 // versions that ends in T.
@@ -181,5 +186,25 @@ func (d *Definition[T]) subscribe(w *Worker, subscriber string, h Handler, opts 
 		opts = append([]SubscribeOption{Transactional()}, opts...)
 	}
 	opts = w.transactional.WithAdmission(subscriber, h, opts)
-	return w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...)
+	err := w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...)
+	if err == nil {
+		w.recordDefinition(d.eventType, d.aggregateType)
+	}
+	return err
+}
+
+// recordDefinition warns if the worker has a definition of eventType for another aggregate type.
+func (w *Worker) recordDefinition(eventType, aggregateType string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	known := w.aggregateTypes[eventType]
+	if slices.Contains(known, aggregateType) {
+		return
+	}
+	known = append(known, aggregateType)
+	w.aggregateTypes[eventType] = known
+	if len(known) > 1 {
+		w.cfg.Log.Warn().Str("event_type", eventType).Strs("aggregate_types", known).
+			Msg("event_type_ambiguous: each subscriber of this type gets the events of all these aggregate types; give each definition its own event type")
+	}
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -173,5 +175,29 @@ func TestDefinitionMessage(t *testing.T) {
 		if !ok || len(invalid.Fields) != 1 || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v: %v", key, err)
 		}
+	}
+}
+
+func TestDefinitionsWithOneEventType(t *testing.T) {
+	t.Parallel()
+	for definitions, want := range map[string]int{
+		"Cancelled/order Cancelled/order":                               0,
+		"Cancelled/order Paid/plan":                                     0,
+		"Cancelled/order Cancelled/plan":                                1,
+		"Cancelled/order Cancelled/plan Cancelled/order Cancelled/plan": 1,
+		"Cancelled/order Paid/order Cancelled/plan Paid/plan":           2,
+	} {
+		t.Run(definitions, func(t *testing.T) {
+			var log strings.Builder
+			w, err := NewWorker(Config{DatabaseURL: "postgres://localhost/shop", Group: "shop", Log: zerolog.New(&log)})
+			expect.NoError(t, err)
+			for i, names := range strings.Fields(definitions) {
+				eventType, aggregateType, _ := strings.Cut(names, "/")
+				d := Define[total1](eventType, aggregateType)
+				expect.NoError(t, d.Subscribe(w, fmt.Sprint(i), func(context.Context, *Event, total1) error { return nil }))
+			}
+			expect.Equal(t, "warnings", strings.Count(log.String(), "event_type_ambiguous"), want)
+			expect.Equal(t, "lines with both names", strings.Count(log.String(), `"aggregate_types":["order","plan"]`), want)
+		})
 	}
 }
