@@ -41,7 +41,7 @@ type attributesKey struct{}
 
 // WithAttribute returns a context that adds an attribute to the events published with it. See
 // [Message.WithAttribute]. A handler's context does not inherit the attributes of the event being
-// handled.
+// handled. It inherits those of the context of [Worker.Run], but not those of [Worker.Drain].
 func WithAttribute(ctx context.Context, name, value string) context.Context {
 	return context.WithValue(ctx, attributesKey{}, AttributesFromContext(ctx).With(name, value))
 }
@@ -50,4 +50,8 @@ func WithAttribute(ctx context.Context, name, value string) context.Context {
 func AttributesFromContext(ctx context.Context) Attributes {
 	attributes, _ := ctx.Value(attributesKey{}).(Attributes)
 	return attributes
+}
+
+func withoutAttributes(ctx context.Context) context.Context {
+	return context.WithValue(ctx, attributesKey{}, nil)
 }
