@@ -10,6 +10,7 @@
 package message
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -44,8 +45,9 @@ var Format = sink.Option{
 var Formats = []string{"binary", "structured"}
 
 // NewForm returns a Form whose CloudEvents headers begin with prefix, such as "ce_". source is the
-// CloudEvents source of all events, and format is one of [Formats].
+// CloudEvents source of all events, and defaults to "/outbox". format is one of [Formats].
 func NewForm(prefix, source, format string) Form {
+	source = cmp.Or(source, "/outbox") // A CloudEvent without a source is invalid.
 	return Form{source: source, structured: format == "structured", headers: cloudevent.NewHeaders(prefix)}
 }
 

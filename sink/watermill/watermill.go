@@ -25,7 +25,7 @@ type Config struct {
 	// Topic is the destination of events. It can contain the placeholders {aggregate_type},
 	// {aggregate_id} and {type}. Defaults to "outbox.event.{aggregate_type}".
 	Topic string
-	// Source is the CloudEvents source of every event, such as "/billing".
+	// Source is the CloudEvents source of every event, such as "/billing". Defaults to "/outbox".
 	Source string
 	// OmitAggregateKey leaves out the metadata ce_aggregatekey, for keys that are personal data.
 	OmitAggregateKey bool
