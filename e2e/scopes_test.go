@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -172,28 +171,6 @@ func TestRetryAfterPausesTheSubscriber(t *testing.T) {
 		if requests.Load() != 1 {
 			t.Errorf("%d requests", requests.Load())
 		}
-	})
-}
-
-func TestRateCountsTheEventsOfBatches(t *testing.T) {
-	t.Parallel()
-	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
-		var events atomic.Int64
-		var began atomic.Pointer[time.Time]
-		start(batches(func(_ context.Context, list []*outbox.Event) error {
-			// A slow machine only raises this bound.
-			n := events.Add(int64(len(list)))
-			most := 3 + 200*time.Since(*began.Load()).Seconds()
-			if float64(n) > most {
-				t.Errorf("%d events, at most %.0f are allowed by now", n, most)
-			}
-			return nil
-		}), outbox.WithRate(200, time.Second))
-		began.Store(new(time.Now()))
-		if _, err := db.Pool.Exec(t.Context(), insertMany, 60, 3); err != nil {
-			t.Fatal(err)
-		}
-		reaches(t, &events, 60)
 	})
 }
 

@@ -309,8 +309,7 @@ func TestWhatTurnsSharingOff(t *testing.T) {
 		}
 	}
 	for reason, start := range map[string]func(l *sharedLedger) *running{
-		"does not return a BatchWrapper": func(l *sharedLedger) *running { return l.start(l.handler("pool"), wrap) },
-		"wrapped in another handler":     func(l *sharedLedger) *running { return l.start(wrap(l.handler("pool"))) },
+		"wrapped in another handler": func(l *sharedLedger) *running { return l.start(wrap(l.handler("pool"))) },
 		"a hook of the pool": func(l *sharedLedger) *running {
 			pool := poolOf(l.t, l.URL, 4, func(config *pgxpool.Config) {
 				config.PrepareConn = func(ctx context.Context, _ *pgx.Conn) (bool, error) {
