@@ -22,7 +22,8 @@ type Changes struct {
 
 // Check compares two revisions of a service's catalogue for backward compatibility. It assumes that
 // subscribers, in any language, still use the old definitions, and that they ignore new fields and
-// new event types.
+// new event types. An object that loses one field and gains another counts as a rename, which is a
+// breaking change.
 //
 // In files that other tools wrote, Check follows allOf, and $ref within the same file. If a schema
 // has "additionalProperties": false, adding a field is a breaking change. Operations and servers
@@ -124,6 +125,7 @@ func (c *Changes) comparePublished(event string, old, current field) {
 		}
 		c.compareRules(event, old, current)
 		c.checkExtraFields(event, old, current)
+		c.checkRenames(event, old, current)
 		for _, name := range old.names() {
 			c.comparePublished(event, old.member(name), current.member(name))
 		}
@@ -132,6 +134,19 @@ func (c *Changes) comparePublished(event string, old, current field) {
 				c.comparePublished(event, element, current.elements()[i])
 			}
 		}
+	}
+}
+
+// checkRenames reports an object that loses an optional field and gains another field. After such a
+// rename, subscribers would read a zero without any error.
+func (c *Changes) checkRenames(event string, old, current field) {
+	lost := slices.DeleteFunc(old.names(), func(name string) bool {
+		return current.Properties[name] != nil || !old.member(name).optional
+	})
+	gained := slices.DeleteFunc(current.names(), func(name string) bool { return old.Properties[name] != nil })
+	if len(lost) > 0 && len(gained) > 0 {
+		c.addBreak("%s: %s loses %s and gains %s: add a version for a rename, or merge unrelated changes one at a time",
+			event, old, strings.Join(lost, ", "), strings.Join(gained, ", "))
 	}
 }
 

@@ -2,6 +2,8 @@ package catalogue
 
 import (
 	"encoding/json"
+	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -131,6 +133,11 @@ func TestCheck(t *testing.T) {
 			breaks: "OrderPlaced, version 1: items[].sku can be missing now\nOrderPlaced, version 1: total can be null now",
 		},
 		{
+			name: "an optional field that is renamed", before: []Definition{define[optionalAmount]()}, after: []Definition{define[item]()},
+			breaks: "OrderPlaced, version 1: the data loses amount and gains sku: add a version for a rename, or merge unrelated changes one at a time",
+			notes:  "OrderPlaced, version 1: amount is gone. It could be missing before",
+		},
+		{
 			name: "data of another kind", before: []Definition{placed}, after: []Definition{define[[]order1]()},
 			breaks: "OrderPlaced, version 1: the data was object, and is list of object",
 		},
@@ -177,4 +184,89 @@ func TestCheckFindsEveryField(t *testing.T) {
 			t.Errorf("with %s: %q", name, got)
 		}
 	}
+}
+
+// typeChange replaces a Go type without a new version.
+type typeChange struct{ before, after reflect.Type }
+
+func changeOf[Before, After any]() typeChange {
+	return typeChange{reflect.TypeFor[Before](), reflect.TypeFor[After]()}
+}
+
+type verdict string
+
+const (
+	wantPass    verdict = "a pass"
+	wantFailure verdict = "a failure"
+)
+
+// checkEverywhere makes the change inside every sequence of up to two containers.
+func (c typeChange) checkEverywhere(t *testing.T, want verdict) {
+	t.Run(fmt.Sprint(c.before, " to ", c.after), func(t *testing.T) {
+		for _, outer := range containers {
+			for _, inner := range containers {
+				before := retyped{placed, outer(inner(c.before))}
+				after := retyped{placed, outer(inner(c.after))}
+				got := Check(describe(t, before), describe(t, after))
+				failed := len(got.Breaks)+len(got.Unknown) > 0
+				if failed != (want == wantFailure) {
+					t.Fatalf("%s: got %q, want %s", after.data, got, want)
+				}
+			}
+		}
+	})
+}
+
+var containers = []func(reflect.Type) reflect.Type{
+	func(t reflect.Type) reflect.Type { return t },
+	reflect.PointerTo,
+	reflect.SliceOf,
+	func(t reflect.Type) reflect.Type { return reflect.ArrayOf(2, t) },
+	func(t reflect.Type) reflect.Type { return reflect.MapOf(reflect.TypeFor[string](), t) },
+	func(t reflect.Type) reflect.Type { return structWith(t, `json:"part"`) },
+	func(t reflect.Type) reflect.Type { return structWith(t, `json:"part,omitzero"`) },
+}
+
+func structWith(t reflect.Type, tag reflect.StructTag) reflect.Type {
+	return reflect.StructOf([]reflect.StructField{{Name: "Part", Type: t, Tag: tag}})
+}
+
+// retyped is a definition whose type is made at run time.
+type retyped struct {
+	Definition
+	data reflect.Type
+}
+
+func (r retyped) DataTypes() map[int]reflect.Type { return map[int]reflect.Type{1: r.data} }
+
+type optionalAmount struct {
+	Amount int `json:"amount,omitempty"`
+}
+
+func TestCheckFailsForARename(t *testing.T) {
+	t.Parallel()
+	for _, part := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[*int](), reflect.TypeFor[[]item]()} {
+		for _, before := range []reflect.StructTag{`json:"amount"`, `json:"amount,omitempty"`, `json:"amount,omitzero"`} {
+			for _, after := range []reflect.StructTag{`json:"cents"`, `json:"cents,omitzero"`, `json:"Amount,omitempty"`} {
+				typeChange{structWith(part, before), structWith(part, after)}.checkEverywhere(t, wantFailure)
+			}
+		}
+	}
+	changeOf[struct{ *item }, struct{ *inner }]().checkEverywhere(t, wantFailure)
+	changeOf[optionalAmount, struct{ Price optionalAmount }]().checkEverywhere(t, wantFailure)
+}
+
+func TestCheckPassesAnOptionalFieldThatComesOrGoes(t *testing.T) {
+	t.Parallel()
+	type more struct {
+		item
+		optionalAmount
+	}
+	type pair[A, B any] struct {
+		First  A
+		Second B
+	}
+	changeOf[item, more]().checkEverywhere(t, wantPass)
+	changeOf[more, item]().checkEverywhere(t, wantPass)
+	changeOf[pair[more, item], pair[item, more]]().checkEverywhere(t, wantPass)
 }

@@ -47,7 +47,7 @@ or a field is compatible. The exit code is 1 for the results "breaks" and "unkno
   note     An optional field or a lift was removed, or a version was added with a lift.
   breaks   A version was added without a lift. A required field was removed, or can now be missing.
            A field has a different type, or can now be null. An event type was removed, or has a
-           different aggregate type.
+           different aggregate type. An object lost one field and gained another, as in a rename.
   unknown  The check cannot judge a change in a file that another tool wrote.`,
 		Example: `  outbox catalogue events.json > EVENTS.md
   outbox catalogue                                     what the database has seen
