@@ -16,7 +16,7 @@ type Changes struct {
 	Notes []string
 
 	// Unknown lists the parts that could not be parsed, and the changes that Check cannot judge.
-	// They may break a subscriber. They occur only in files written by other tools.
+	// They may break a subscriber. Treat them as a failure, like Breaks.
 	Unknown []string
 }
 
@@ -24,6 +24,10 @@ type Changes struct {
 // subscribers, in any language, still use the old definitions, and that they ignore new fields and
 // new event types. An object that loses one field and gains another counts as a rename, which is a
 // breaking change.
+//
+// A type with its own marshaler, such as pgtype.Int8, can hide the form of its JSON. Check then
+// compares the names of the Go types, if both files have them. The result is unknown if they differ
+// in a version that is still published.
 //
 // In files that other tools wrote, Check follows allOf, and $ref within the same file. If a schema
 // has "additionalProperties": false, adding a field is a breaking change. Operations and servers
@@ -123,6 +127,9 @@ func (c *Changes) comparePublished(event string, old, current field) {
 		if current.canBeNull() && !old.canBeNull() {
 			c.addBreak("%s: %s can be null now", event, old)
 		}
+		if goTypesDiffer(old.schema, current.schema) {
+			c.addUnknown("%s: the Go type of %s was %s, and is %s: add a version, unless both write the same JSON", event, old, old.goType(), current.goType())
+		}
 		c.compareRules(event, old, current)
 		c.checkExtraFields(event, old, current)
 		c.checkRenames(event, old, current)
@@ -159,6 +166,10 @@ func (c *Changes) compareLifted(event string, old, current field) {
 	case !canDecode(current.kind(), old.kind()):
 		c.addBreak("%s: %s is %s in stored events, and the lift reads %s", event, current, old.kind(), current.kind())
 	default:
+		// This is only a note, because the type of an old version usually gets a new name.
+		if goTypesDiffer(old.schema, current.schema) && current.GoType != anyType {
+			c.addNote("%s: the Go type of %s was %s, and the lift reads %s: make sure that it decodes the stored events", event, old, old.goType(), current.goType())
+		}
 		c.compareRules(event, old, current)
 		c.checkExtraFields(event, current, old)
 		for _, name := range current.names() {

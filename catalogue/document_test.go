@@ -81,6 +81,7 @@ func TestAsyncAPI(t *testing.T) {
 	documents, err := json.Marshal(map[string]string{
 		"one service":      string(describe(t, lifted).JSON()),
 		"several services": string(mergedCatalogue(t).JSON()),
+		"Go types":         string(describe(t, define[nullables]()).JSON()),
 		"only seen":        string(onlySeen.JSON()),
 		"nothing":          string(describe(t).JSON()),
 	})

@@ -72,6 +72,12 @@ func checkOrUpdate(test, file string, update bool, definitions []Definition) err
 		return fmt.Errorf("%s: %w. Restore or delete it, then regenerate it:%s", file, err, command)
 	}
 	current.Info = before.Info
+	if !update && len(before.namedFields()) == 0 {
+		// Earlier releases wrote no Go types, and an upgrade alone must not fail the test.
+		for _, f := range current.namedFields() {
+			f.GoType = ""
+		}
+	}
 	switch want := current.JSON(); {
 	case bytes.Equal(input.Trim(text), input.Trim(want)):
 		return nil
@@ -120,6 +126,9 @@ func (d *Document) lines() (lines []string) {
 			}
 			for _, f := range m.Payload.fields() {
 				lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s v%d about %s: %s %s %s", e.name, m.Version, e.aggregate, f, f.kind(), f.remarks())))
+			}
+			for _, f := range m.namedFields() {
+				lines = append(lines, fmt.Sprintf("%s v%d about %s: %s has the Go type %s", e.name, m.Version, e.aggregate, f, f.GoType))
 			}
 		}
 	}

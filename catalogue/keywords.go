@@ -96,6 +96,8 @@ func (r *reader) keyword(s *schema, parent, key string, value any) bool {
 		return setOnce(&s.ContentEncoding, r.text(at, value))
 	case "description":
 		s.Description = r.text(at, value)
+	case "x-outbox-type":
+		s.GoType = r.text(at, value)
 	case "properties":
 		for name, part := range expect[object](r, at, value, "an object").sorted() {
 			r.property(s, at, name, part)

@@ -24,6 +24,9 @@ type schema struct {
 	Required        []string           `json:"required,omitempty"` // sorted
 	Items           *schema            `json:"items,omitempty"`
 	Values          *schema            `json:"additionalProperties,omitempty"` // a map's values
+	// GoType names the Go type if the other keywords do not describe its JSON. Files of earlier
+	// releases lack it. The keyword is not x-go-type, because code generators act on that.
+	GoType string `json:"x-outbox-type,omitempty"`
 
 	// The remaining fields are set only by [Parse].
 
@@ -60,6 +63,9 @@ func schemaOf(t reflect.Type, ancestors []reflect.Type) *schema {
 		return schemaOf(t.Elem(), ancestors).orNull()
 	}
 	if s := marshalerSchema(t); s != nil {
+		if !s.isScalar() {
+			s.GoType = goTypeName(t)
+		}
 		return s
 	}
 	s := &schema{}
@@ -75,6 +81,7 @@ func schemaOf(t reflect.Type, ancestors []reflect.Type) *schema {
 	case reflect.Slice, reflect.Array:
 		s.Type = kinds{"array"}
 	case reflect.Interface:
+		s.GoType = anyType
 	default:
 		s.Type = kinds{"integer"}
 	}
@@ -111,6 +118,10 @@ func (s *schema) orNull() *schema {
 }
 
 func (s *schema) canBeNull() bool { return slices.Contains(s.Type, null) }
+
+func (s *schema) isScalar() bool {
+	return len(s.Type) > 0 && s.Type[0] != "object" && s.Type[0] != "array"
+}
 
 // marshalerSchema infers the schema of a type with custom marshaling, such as time.Time, by
 // marshaling its zero value. It returns nil for other types.

@@ -48,7 +48,8 @@ or a field is compatible. The exit code is 1 for the results "breaks" and "unkno
   breaks   A version was added without a lift. A required field was removed, or can now be missing.
            A field has a different type, or can now be null. An event type was removed, or has a
            different aggregate type. An object lost one field and gained another, as in a rename.
-  unknown  The check cannot judge a change in a file that another tool wrote.`,
+  unknown  The check cannot judge a change. A field has another Go type that writes its own JSON,
+           such as pgtype.Text for pgtype.Int8, or the change is in a file that another tool wrote.`,
 		Example: `  outbox catalogue events.json > EVENTS.md
   outbox catalogue                                     what the database has seen
   outbox catalogue shop/events.json billing/events.json -o asyncapi
