@@ -26,6 +26,9 @@ const (
 type use struct {
 	t    reflect.Type
 	mode mode
+	// hasUnmarshaler is true at and below a type that decodes itself, where any part may be
+	// decodable.
+	hasUnmarshaler bool
 }
 
 // hasMethod reports whether encoding/json leaves the work to a method of the type.
@@ -41,11 +44,12 @@ func (u use) inner(t reflect.Type, behindPointer bool) use {
 	switch {
 	case u.mode == decode:
 	case u.t.Kind() == reflect.Map:
-		return use{t, encode}
+		u.mode = encode
 	case behindPointer:
-		return use{t, encodeAddressable}
+		u.mode = encodeAddressable
 	}
-	return use{t, u.mode}
+	u.t = t
+	return u
 }
 
 // Check is the result of examining a type, and all types that it leads to.
@@ -76,10 +80,10 @@ func ChecksOf[Handler any](h Handler) []*Check {
 }
 
 // Decoding checks a type into which JSON is decoded.
-func Decoding(t reflect.Type) *Check { return checkOf(use{t, decode}) }
+func Decoding(t reflect.Type) *Check { return checkOf(use{t: t, mode: decode}) }
 
 // Encoding checks a type whose values are encoded.
-func Encoding(t reflect.Type) *Check { return checkOf(use{t, encode}) }
+func Encoding(t reflect.Type) *Check { return checkOf(use{t: t, mode: encode}) }
 
 // checks has a map from reflect.Type to *Check for each mode.
 var checks [decode + 1]sync.Map
@@ -106,8 +110,9 @@ func (c *Check) visit(u use, path string, entered map[use]bool) {
 		c.storesData = true
 		return
 	}
+	u.hasUnmarshaler = u.hasUnmarshaler || decodesItself(u.t)
 	if refusesJSON(u.t) || u.mode == decode && u.t.Kind() == reflect.Map && !decodesAsKey(u.t.Key()) {
-		c.defects = append(c.defects, defect{path, u.t, undecodable})
+		c.report(u, defect{path, u.t, undecodable})
 	}
 	switch kind := u.t.Kind(); kind {
 	case reflect.Struct:
@@ -139,18 +144,26 @@ func (c *Check) visitStruct(u use, path string, entered map[use]bool) {
 	switch {
 	case len(l.opaque) > 0:
 		c.hasOpaque = true
-		c.defects = append(c.defects, defect{path, u.t, opaque})
+		c.report(u, defect{path, u.t, opaque})
 	case l.storesNothing():
-		c.defects = append(c.defects, defect{path, u.t, u.whyEmpty()})
+		c.report(u, defect{path, u.t, u.whyEmpty()})
 	default:
 		entered[u] = true
 		for _, d := range l.defects {
-			c.defects = append(c.defects, d.under(path))
+			c.report(u, d.under(path))
 		}
 		for _, f := range l.stored {
 			c.visit(u.inner(f.Type, f.BehindPointer), join(path, f.Name), entered)
 		}
 	}
+}
+
+// report adds a defect that was found in u, unless an unmarshaler can make up for it.
+func (c *Check) report(u use, d defect) {
+	if d.fault == undecodable && u.hasUnmarshaler {
+		return
+	}
+	c.defects = append(c.defects, d)
 }
 
 // whyEmpty returns the fault of a struct of which encoding/json sees no field.
@@ -191,7 +204,7 @@ func (c *Check) refuse() error {
 	t, hasUnmarshaler := Target(c.t)
 	switch {
 	case hasUnmarshaler:
-	case t.Kind() == reflect.Struct && t.NumField() > 0 && len(Fields(t)) == 0:
+	case t.Kind() == reflect.Struct && len(Fields(t)) == 0 && hidesData(t):
 		return fmt.Errorf("no field of %s is exported, so encoding/json would leave it empty: %s", t, advice(c.defects))
 	case refusesJSON(t) && t.Kind() == reflect.Interface:
 		return fmt.Errorf("encoding/json cannot decode into the interface %s: use a concrete type, or Definition.WithCodec", t)

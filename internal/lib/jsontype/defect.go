@@ -78,7 +78,7 @@ func advice(defects []defect) string {
 	case undecodable:
 		return "use another type, or add an UnmarshalJSON method; for a oneof, publish a new version with protojson and Definition.WithCodec"
 	}
-	return "export the fields, add the methods MarshalJSON and UnmarshalJSON, or use another type or Definition.WithCodec"
+	return `export the fields, add the methods MarshalJSON and UnmarshalJSON, or use another type or Definition.WithCodec; tag a field json:"-" if subscribers do not need it`
 }
 
 // Warn logs the defects of the type, unless this process has done so before.

@@ -26,7 +26,7 @@ func layoutOf(t reflect.Type) (l layout) {
 		case f.role == private && f.Tag.Get("protobuf")+f.Tag.Get("protobuf_oneof") != "":
 			l.opaque = append(l.opaque, f)
 		case f.role == private:
-			if holdsData(f) {
+			if holdsData(f) && !IsProtobuf(f.owner) {
 				l.skipped = append(l.skipped, f)
 			}
 		case slices.ContainsFunc(fields, f.yieldsTo):
@@ -50,10 +50,24 @@ func layoutOf(t reflect.Type) (l layout) {
 	return l
 }
 
-// holdsData reports whether a private field is more than a marker, or than the internal state of a
-// lock or a protobuf message.
+// hidesData reports whether the struct t can have data in a private field, or behind a marshaler.
+func hidesData(t reflect.Type) bool {
+	if t.NumField() > 0 && encodesItself(reflect.PointerTo(t)) {
+		return true
+	}
+	return slices.ContainsFunc(allFields(t), func(f Field) bool {
+		return f.role == private && holdsData(f) && !isMessageState(f)
+	})
+}
+
+// isMessageState reports whether f is a field that even an empty protobuf message has.
+func isMessageState(f Field) bool {
+	return IsProtobuf(f.owner) && slices.Contains([]string{"state", "sizeCache", "unknownFields"}, f.Name)
+}
+
+// holdsData reports whether a private field is more than a marker, a lock or a part of a lock.
 func holdsData(f Field) bool {
-	return f.Name != "_" && f.Type.Size() > 0 && !isLock(f.owner) && !IsProtobuf(f.owner)
+	return f.Name != "_" && f.Type.Size() > 0 && !isLock(pointee(f.Type)) && !isLock(f.owner)
 }
 
 // isLock reports whether t is a mutex or a similar type of package sync.

@@ -130,7 +130,7 @@ func isScalar(v reflect.Value) bool { return v.Kind() == reflect.String || v.Can
 
 func checkOfValue(v reflect.Value) *Check {
 	if v.CanAddr() {
-		return checkOf(use{v.Type(), encodeAddressable})
+		return checkOf(use{t: v.Type(), mode: encodeAddressable})
 	}
 	return Encoding(v.Type())
 }

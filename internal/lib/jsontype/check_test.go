@@ -1,0 +1,146 @@
+package jsontype
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+type (
+	Marker struct{}
+	marker struct{}
+
+	// dynamicMessage keeps its data in a private field without a tag, as dynamicpb.Message does.
+	dynamicMessage struct{ known map[int]int }
+
+	// handWritten stores its ignored field through a marshaler, but has no unmarshaler.
+	handWritten struct {
+		Cents int `json:"-"`
+	}
+)
+
+func (*dynamicMessage) ProtoReflect() {}
+
+func (h handWritten) MarshalJSON() ([]byte, error) { return json.Marshal(Amount(h)) }
+
+func TestStructWithoutDataIsAccepted(t *testing.T) {
+	type ignoredBase struct {
+		Money `json:"-"`
+	}
+	for name, data := range map[string]any{
+		"an ignored base":            ignoredBase{Money{42}},
+		"an ignored base of a base":  struct{ ignoredBase }{},
+		"a marker":                   struct{ Marker }{},
+		"a private marker":           struct{ marker }{},
+		"a pointer to a marker":      struct{ *Marker }{},
+		"a blank field":              struct{ _ int }{},
+		"an embedded mutex":          &struct{ sync.RWMutex }{},
+		"a private mutex":            struct{ lock *sync.Mutex }{new(sync.Mutex)},
+		"an empty message":           &emptyMessage{state: 1},
+		"an embedded, empty message": struct{ *emptyMessage }{},
+		"an ignored field": struct {
+			Cents int `json:"-"`
+		}{42},
+	} {
+		t.Run(name, func(t *testing.T) {
+			warning, err := checkAnew(reflect.ValueOf(data))
+			if warning != "" || err != nil {
+				t.Errorf("got the warning %q and the error %v, want neither", warning, err)
+			}
+			for _, target := range []reflect.Type{reflect.TypeOf(data), reflect.PointerTo(reflect.TypeOf(data))} {
+				c := Decoding(target)
+				if c.Refusal != nil || c.defects != nil {
+					t.Errorf("%s: got the refusal %v and the defects %v, want neither", target, c.Refusal, c.defects)
+				}
+			}
+		})
+	}
+}
+
+func TestStructWithOnlyHiddenDataIsRefused(t *testing.T) {
+	for name, data := range map[string]any{
+		"a private field":                 Money{},
+		"a private field named state":     struct{ state int }{42},
+		"a base":                          struct{ Money }{},
+		"a pointer to a base":             &struct{ *Money }{},
+		"an opaque message":               &opaqueChoice{},
+		"a dynamic message":               &dynamicMessage{known: nil},
+		"a marshaler of a private field":  writeOnly{},
+		"a marshaler of an ignored field": handWritten{},
+		"a private field beside an ignored one": struct {
+			Amount `json:"-"`
+			cents  int
+		}{cents: 42},
+		"a private field beside an empty message": struct {
+			*emptyMessage
+			cents int
+		}{cents: 42},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if Decoding(reflect.TypeOf(data)).Refusal == nil {
+				t.Error("got no refusal, want one, because a handler would get an empty value")
+			}
+		})
+	}
+}
+
+func TestRefusalOfAValueNamesTheTag(t *testing.T) {
+	_, err := checkAnew(reflect.ValueOf(struct{ Money }{Money{42}}))
+	if !strings.Contains(fmt.Sprint(err), `json:"-"`) {
+		t.Errorf("got %v, want the tag that an event without data needs", err)
+	}
+}
+
+type (
+	// choice cannot be decoded without the help of a type that contains it.
+	choice struct{ Month fmt.Stringer }
+
+	byPointer[T any] struct{ Part T }
+	byValue[T any]   map[string]T
+)
+
+func (*byPointer[T]) UnmarshalJSON([]byte) error { return nil }
+func (byValue[T]) UnmarshalJSON([]byte) error    { return nil }
+
+func TestNothingIsUndecodableBelowAnUnmarshaler(t *testing.T) {
+	may := choice{time.May}
+	for _, inner := range []sample{
+		leaf(byPointer[fmt.Stringer]{time.May}, ""),
+		leaf(byPointer[choice]{may}, ""),
+		leaf(byPointer[map[string][]*choice]{}, ""),
+		leaf(byPointer[struct{ *amount }]{}, ""),
+		leaf(byValue[fmt.Stringer]{"a": time.May}, ""),
+		leaf(byValue[choice]{"a": may}, ""),
+	} {
+		t.Run(inner.name, func(t *testing.T) {
+			for _, s := range append(wrappers(inner), inner) {
+				warning, err := checkAnew(reflect.ValueOf(s.value.Interface()))
+				if warning != "" || err != nil {
+					t.Errorf("%s: got the warning %q and the error %v, want neither", s.name, warning, err)
+				}
+			}
+		})
+	}
+}
+
+func TestUnmarshalerHidesNoOtherDefect(t *testing.T) {
+	for want, data := range map[string]any{
+		"Part (jsontype.Money) is stored as {}": byPointer[Money]{},
+		"Part (jsontype.Opaque) is an opaque":   byPointer[*Opaque]{},
+		"Beside.Month (fmt.Stringer) can never be decoded": struct {
+			Below  byPointer[choice]
+			Beside choice
+		}{},
+	} {
+		t.Run(want, func(t *testing.T) {
+			warning, err := checkAnew(reflect.ValueOf(data))
+			if !strings.Contains(warning, want) || err != nil {
+				t.Errorf("got the warning %q and the error %v, want only a warning", warning, err)
+			}
+		})
+	}
+}
