@@ -28,7 +28,9 @@ type Codec[T any] struct {
 //
 //	var OrderPaid = outbox.Define[*pb.OrderPaid]("OrderPaid", "order").
 //		WithCodec(outbox.Codec[*pb.OrderPaid]{
-//			Marshal: func(m *pb.OrderPaid) ([]byte, error) { return protojson.Marshal(m) },
+//			Marshal: func(m *pb.OrderPaid) ([]byte, error) {
+//				return protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
+//			},
 //			Unmarshal: func(text []byte) (*pb.OrderPaid, error) {
 //				m := new(pb.OrderPaid)
 //				return m, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, m)
@@ -37,12 +39,21 @@ type Codec[T any] struct {
 //
 // The codec is used by the definition's messages, all its subscriptions, [Definition.Decode] and
 // package outboxtest. It is not used by [Typed], or by a [Message] that you fill in yourself.
+// Without UseProtoNames, a Typed handler would silently miss a field such as amount_cents.
 //
 // If events of this type are already stored in another format, give the data a new version when you
 // add the codec (see [LiftFrom]). Otherwise the codec could ignore fields of the stored events as
 // unknown, as protojson does with a oneof.
 //
 // Lifts use the codec for each version whose type is T, and encoding/json for the other versions.
+// So lift the events that encoding/json has stored from a copy of the type, and not from T:
+//
+//	type orderPaidV1 pb.OrderPaid
+//
+//	outbox.LiftFrom(1, func(old *orderPaidV1) *pb.OrderPaid { return (*pb.OrderPaid)(old) })
+//
+// If the message has a oneof, lift from a struct of your own that matches the stored JSON.
+//
 // Package catalogue cannot see the fields of a version that uses the codec, so it neither lists
 // them nor checks them for changes.
 //

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -87,6 +88,22 @@ func TestWithoutACodec(t *testing.T) {
 			t.Errorf("%T: got the error %v and the log %q, want neither", open, err, &log)
 		}
 	}
+}
+
+func TestDecodingWithoutACodec(t *testing.T) {
+	empty := &outbox.Event{Version: 1, Data: json.RawMessage(`{}`)}
+	t.Run("accepts an empty message", func(t *testing.T) {
+		_, err := outbox.Define[*emptypb.Empty]("Cleared", "cart").Decode(empty)
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	t.Run("refuses a dynamic message", func(t *testing.T) {
+		_, err := outbox.Define[*dynamicpb.Message]("Cleared", "cart").Decode(empty)
+		if !strings.Contains(fmt.Sprint(err), "WithCodec") {
+			t.Errorf("got %v, want a refusal that names WithCodec", err)
+		}
+	})
 }
 
 func TestLifts(t *testing.T) {

@@ -1,4 +1,5 @@
-// This program publishes a protobuf message, and handles it. events.go has the codec.
+// This program publishes a protobuf message, and handles it. events.go has the codec, and
+// versions.go adds it to an event type that was published without one.
 package main
 
 import (
