@@ -128,11 +128,9 @@
 // A sink that is subscribed to [outbox.AnyType] does not get received events, because two services
 // could otherwise send an event back and forth forever. See [outbox.WithReceived] to forward them.
 //
-// If a sink skips a received event and no other subscriber handles it, the event becomes a dead
-// letter. A subscriber in another group prevents this dead letter if it subscribes to the type by
-// name, or with a pattern such as Order*. A subscription to * in another group does not prevent it.
-// If the other group subscribes to *, limit your sink with --sink-types to the types that it should
-// send, so that the received event no longer matches the sink.
+// If a sink skips a received event and no subscriber in any group handles it, the event becomes a
+// dead letter. The sink notices another group's new subscription within a second after that group's
+// new version has taken over.
 //
 // A forwarded event keeps its aggregate key, its dataschema and its extensions. Three original
 // attributes are forwarded under new names:

@@ -310,8 +310,16 @@ SELECT EXISTS (
         AND (s.group_name <> '' OR s.missing_since IS NULL)
         AND (
             $2::text = ANY (s.types)
-            OR $3::boolean
-                AND $2::text LIKE ANY (array_remove(s.patterns, '%'))
+            OR $3::boolean AND EXISTS (
+                SELECT FROM unnest(s.patterns) AS p (pattern)
+                WHERE $2::text LIKE p.pattern
+                    AND (
+                        btrim(p.pattern, '%') <> ''
+                        OR s.received -> replace(p.pattern, '%', '*') = 'true'
+                            AND s.received - s.types = '{}'
+                            AND jsonb_exists_all(s.received, s.types)
+                    )
+            )
         )
 )::boolean
 `
@@ -324,8 +332,8 @@ type HandledByAnotherGroupParams struct {
 
 // Reports whether another group handles a type of event that the inbox has received from another
 // service. A subscriber must name the type exactly or, if by_pattern is set, match it with a
-// pattern. The catch-all pattern does not count, because it may belong to a sink that does not
-// forward received events.
+// pattern. A catch-all pattern may belong to a sink that skips received events, so it counts only
+// if the column `received` says otherwise. That column is valid while its keys equal `types`.
 func (q *Queries) HandledByAnotherGroup(ctx context.Context, arg HandledByAnotherGroupParams) (bool, error) {
 	row := q.db.QueryRow(ctx, HandledByAnotherGroup, arg.GroupName, arg.EventType, arg.ByPattern)
 	var column_1 bool

@@ -476,15 +476,23 @@ WHERE s.name = ANY (sqlc.arg(names)::text[])
 -- name: HandledByAnotherGroup :one
 -- Reports whether another group handles a type of event that the inbox has received from another
 -- service. A subscriber must name the type exactly or, if by_pattern is set, match it with a
--- pattern. The catch-all pattern does not count, because it may belong to a sink that does not
--- forward received events.
+-- pattern. A catch-all pattern may belong to a sink that skips received events, so it counts only
+-- if the column `received` says otherwise. That column is valid while its keys equal `types`.
 SELECT EXISTS (
     SELECT FROM events.outbox_subscriber s
     WHERE s.group_name <> sqlc.arg(group_name)::text
         AND (s.group_name <> '' OR s.missing_since IS NULL)
         AND (
             sqlc.arg(event_type)::text = ANY (s.types)
-            OR sqlc.arg(by_pattern)::boolean
-                AND sqlc.arg(event_type)::text LIKE ANY (array_remove(s.patterns, '%'))
+            OR sqlc.arg(by_pattern)::boolean AND EXISTS (
+                SELECT FROM unnest(s.patterns) AS p (pattern)
+                WHERE sqlc.arg(event_type)::text LIKE p.pattern
+                    AND (
+                        btrim(p.pattern, '%') <> ''
+                        OR s.received -> replace(p.pattern, '%', '*') = 'true'
+                            AND s.received - s.types = '{}'
+                            AND jsonb_exists_all(s.received, s.types)
+                    )
+            )
         )
 )::boolean;
