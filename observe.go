@@ -32,6 +32,9 @@ type Observer struct {
 	// once for each subscriber that gave up, and again if an operator's retry fails. The worker
 	// writes no outcomes during the call, so make any network call from another goroutine.
 	//
+	// An event whose only subscriber belongs to a standby, as in a rolling deploy, is not reported
+	// here or to Called, and [SettledBatch] does not count it as dead.
+	//
 	// A crash or a lost connection can skip the call. The view events.outbox_failures is the
 	// durable record, and also has the dead letters that were created by an operator, or by
 	// adopting an existing outbox table.

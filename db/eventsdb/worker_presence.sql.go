@@ -11,6 +11,50 @@ import (
 	"github.com/google/uuid"
 )
 
+const AwaitedByDeploy = `-- name: AwaitedByDeploy :many
+SELECT t.name::text
+FROM unnest($1::text[]) AS t (name)
+WHERE t.name LIKE ANY (ARRAY(
+    SELECT jsonb_array_elements_text(w.report -> 'standby_patterns')
+    FROM events.outbox_replica w
+    WHERE COALESCE(
+        w.expires_at > now(),
+        EXISTS (
+            SELECT FROM pg_catalog.pg_stat_activity a
+            WHERE a.pid = w.session_pid
+                AND COALESCE(a.backend_start <= w.reported_at, true)
+        )
+    )
+)) OR EXISTS (
+    SELECT FROM events.outbox_subscriber s
+    WHERE t.name LIKE ANY (s.patterns)
+        AND (s.group_name <> '' OR s.missing_since IS NULL)
+)
+`
+
+// Returns the given event types that a running standby subscribes to. The standby may just have
+// taken over, so registered subscribers count too. events.outbox_period cannot give this answer,
+// because a period outlasts a rollback. Reports are valid as in LiveReports.
+func (q *Queries) AwaitedByDeploy(ctx context.Context, eventTypes []string) ([]string, error) {
+	rows, err := q.db.Query(ctx, AwaitedByDeploy, eventTypes)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []string{}
+	for rows.Next() {
+		var t_name string
+		if err := rows.Scan(&t_name); err != nil {
+			return nil, err
+		}
+		items = append(items, t_name)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const DeleteReport = `-- name: DeleteReport :exec
 DELETE FROM events.outbox_replica w
 WHERE w.worker = $1::uuid

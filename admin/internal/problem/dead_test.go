@@ -46,6 +46,12 @@ func TestDeadLetters(t *testing.T) {
 			"dead",
 			says{"no subscriber in any group", "To ignore a type", "!retries or discards"},
 		},
+		"a deploy that adds the type needs no action": {
+			given{unclaimed("Paid"), awaited(1), canary}, "differing dead", says{"Do not discard those"},
+		},
+		"after its rollback, no deploy will deliver them": {
+			given{unclaimed("Paid"), awaited(1)}, "awaited dead", says{"!Do not discard"},
+		},
 		"each such type is a cause of its own": {
 			given{unclaimed("Paid"), unclaimed("Sent")}, "dead", says{`[1× …"Paid"][1× …"Sent"]`},
 		},

@@ -47,6 +47,12 @@ func (f *Facts) waitsForStop(s *Subscriber) bool {
 	})
 }
 
+// isAddingTypes reports whether a standby is connected, and events wait for an added type.
+func (g Group) isAddingTypes() bool {
+	isAdded := func(a Awaited) bool { return !a.Dropped && a.Events != states.Number{} }
+	return len(g.Differing) > 0 && slices.ContainsFunc(g.Awaited, isAdded)
+}
+
 // awaitedProblems reports the events that wait for a version which is not running. While a
 // standby is connected, [KindDiffering] covers them instead.
 func (f *Facts) awaitedProblems(g *Group) []Problem {

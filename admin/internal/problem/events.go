@@ -295,6 +295,9 @@ func (f *Facts) deadLetterProblems() []Problem {
 	case len(failed) < len(f.Dead):
 		p.Text += " " + unclaimedText
 	}
+	if slices.ContainsFunc(f.Dead, isUnclaimed) && slices.ContainsFunc(f.Groups, Group.isAddingTypes) {
+		p.Text = "A deploy is in progress, and will deliver the events of the types that it adds. Do not discard those. " + p.Text
+	}
 
 	p.Errors = mostFrequent(f.countDeadErrors())
 	return []Problem{p}

@@ -64,3 +64,26 @@ WHERE COALESCE(
     )
 )
 ORDER BY w.reported_at DESC;
+
+-- name: AwaitedByDeploy :many
+-- Returns the given event types that a running standby subscribes to. The standby may just have
+-- taken over, so registered subscribers count too. events.outbox_period cannot give this answer,
+-- because a period outlasts a rollback. Reports are valid as in LiveReports.
+SELECT t.name::text
+FROM unnest(sqlc.arg(event_types)::text[]) AS t (name)
+WHERE t.name LIKE ANY (ARRAY(
+    SELECT jsonb_array_elements_text(w.report -> 'standby_patterns')
+    FROM events.outbox_replica w
+    WHERE COALESCE(
+        w.expires_at > now(),
+        EXISTS (
+            SELECT FROM pg_catalog.pg_stat_activity a
+            WHERE a.pid = w.session_pid
+                AND COALESCE(a.backend_start <= w.reported_at, true)
+        )
+    )
+)) OR EXISTS (
+    SELECT FROM events.outbox_subscriber s
+    WHERE t.name LIKE ANY (s.patterns)
+        AND (s.group_name <> '' OR s.missing_since IS NULL)
+);

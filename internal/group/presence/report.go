@@ -33,6 +33,9 @@ type Report struct {
 	// Subscriptions is a checksum of the subscribers and their types.
 	Subscriptions uint32 `json:"subscriptions"`
 	Fault         Fault  `json:"fault,omitzero"`
+	// StandbyPatterns holds a standby's event types as LIKE patterns, and is nil for an owner. The
+	// active workers do not report events of these types as dead letters.
+	StandbyPatterns *[]string `json:"standby_patterns,omitzero"`
 	// Limits is nil if there are none. It is a pointer, so that reports stay comparable.
 	Limits *Limits `json:"limits,omitzero"`
 	// Stop is set while a shutdown waits for handlers.

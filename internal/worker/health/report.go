@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/group/history"
+	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
@@ -41,6 +42,7 @@ func (m *Monitor) Report(ctx context.Context, started <-chan struct{}, reported 
 		Subscribers:   strings.Join(slices.Sorted(slices.Values(m.Dispatcher.Subscribers())), "\n"),
 		Subscriptions: m.subscriptionsChecksum(),
 	}
+	patterns := periods.Patterns(periods.Union(slices.Concat(m.Dispatcher.Types()...), nil))
 	for {
 		state := m.State()
 		report.Fault = state.fault
@@ -49,6 +51,10 @@ func (m *Monitor) Report(ctx context.Context, started <-chan struct{}, reported 
 		report.Session = m.db.OwnerPID()
 		if m.Pooled {
 			report.Session = stats.SessionPID
+		}
+		report.StandbyPatterns = nil
+		if started != nil && !stats.Owner && stats.StopBy.IsZero() {
+			report.StandbyPatterns = &patterns
 		}
 		if !stats.StopBy.IsZero() && stats.Handling > 0 {
 			by := stats.StopBy.Add(m.Clock.Offset()).UTC().Truncate(time.Second)

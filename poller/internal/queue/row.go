@@ -251,6 +251,7 @@ type Settlement struct {
 	Marked bool
 	// Dead is true if the write has made the event a dead letter of the subscriber.
 	Dead bool
-	// Orphaned is true if the event became a dead letter because its type has no subscriber.
+	// Orphaned is true if the event became a dead letter because its type has no subscriber, and no
+	// standby subscribes to it either.
 	Orphaned bool
 }

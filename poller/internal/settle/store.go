@@ -150,6 +150,12 @@ func (st *Store) write(ctx context.Context, batch []queue.Outcome) ([]queue.Sett
 	}
 
 	retried, dead := w.countFailures()
+	var done []queue.Settlement
+	if err == nil {
+		done = w.Settlements(began)
+		st.exemptAwaited(ctx, done)
+		dead -= w.countUnreported(done)
+	}
 	st.Observe(Written{
 		Published: len(w.Published),
 		Retried:   retried,
@@ -161,7 +167,7 @@ func (st *Store) write(ctx context.Context, batch []queue.Outcome) ([]queue.Sett
 		return nil, err
 	}
 	st.stamper.enqueue(w.Settle.MarkBlocks...)
-	return w.Settlements(began), nil
+	return done, nil
 }
 
 var errUnrecognised = errors.New("an event has just been deleted or replaced")

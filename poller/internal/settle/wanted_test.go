@@ -38,6 +38,32 @@ func TestUnclaimedEvents(t *testing.T) {
 			wantList(t, "failures", f.failures(), `3 is dead after 10: no subscriber for event type "Paid" in any group`)
 			wantList(t, "marked events", f.marked(), 1, 2, 3)
 		})
+		run("they are not counted as dead if a subscriber has appeared since the cached answer", func(t *testing.T, f *fixture) {
+			batch := f.unclaimed(1, 2)
+			f.settle(batch[:1])
+			f.exec("INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('bank/ledger', 'bank')")
+			f.settle(batch[1:])
+			expect.Equal(t, "dead letters of the first write", f.observed[0].Dead, 1)
+			expect.Equal(t, "dead letters of the second write", f.observed[1].Dead, 0)
+		})
+		run("they are not reported if a standby takes over just after the write", func(t *testing.T, f *fixture) {
+			f.before = func(q query) error {
+				if q.name == "AwaitedByDeploy" {
+					f.exec("INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('bank/ledger', 'bank')")
+				}
+				return nil
+			}
+			wantList(t, "settlement", flagsOf(f.settle(f.unclaimed(1))), "1")
+		})
+		run("they are reported if the standbys cannot be read", func(t *testing.T, f *fixture) {
+			f.before = func(q query) error {
+				if q.name == "AwaitedByDeploy" {
+					return errUnavailable
+				}
+				return nil
+			}
+			wantList(t, "settlement", flagsOf(f.settle(f.unclaimed(1))), "1 orphaned")
+		})
 		run("an event of a dropped type does not become a dead letter, even after a failed write", func(t *testing.T, f *fixture) {
 			batch := f.unclaimed(1)
 			f.exec(`INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, known_types)
