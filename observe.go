@@ -3,16 +3,22 @@ package outbox
 import (
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/worker/callback"
 	"github.com/outbox/outbox/poller"
 )
 
 // Observer holds the callbacks through which a worker reports metrics and dead letters. All of them
 // are optional. The worker calls them synchronously and from many goroutines, so they must be safe
 // for concurrent use and return quickly. Package metrics provides an Observer for Prometheus.
+//
+// If a callback panics, the worker logs observer_panicked and continues. A callback must not end
+// the worker's goroutine with runtime.Goexit, as testing.T.Fatal does.
 type Observer struct {
 	// Attached is called by [NewWorker] with the new worker.
 	Attached func(*Worker)
@@ -39,6 +45,17 @@ type Observer struct {
 	// durable record, and also has the dead letters that were created by an operator, or by
 	// adopting an existing outbox table.
 	DeadLettered func(DeadLetter)
+}
+
+// guarded returns a copy of o whose callbacks recover from panics.
+func (o Observer) guarded(log zerolog.Logger) Observer {
+	o.Attached = callback.Guard(log, "Attached", o.Attached)
+	o.Called = callback.Guard(log, "Called", o.Called)
+	o.Fetched = callback.Guard2(log, "Fetched", o.Fetched)
+	o.Settled = callback.Guard(log, "Settled", o.Settled)
+	o.Sampled = callback.Guard2(log, "Sampled", o.Sampled)
+	o.DeadLettered = callback.Guard(log, "DeadLettered", o.DeadLettered)
+	return o
 }
 
 // DeadLetter describes a delivery that has failed permanently.
