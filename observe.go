@@ -38,6 +38,9 @@ type Observer struct {
 	// once for each subscriber that gave up, and again if an operator's retry fails. The worker
 	// writes no outcomes during the call, so make any network call from another goroutine.
 	//
+	// A shutdown writes its outcomes regardless, and waits for the calls only until the end of
+	// [Config.ShutdownGrace]. It then skips the remaining calls, and leaves a running one behind.
+	//
 	// An event whose only subscriber belongs to a standby, as in a rolling deploy, is not reported
 	// here or to Called, and [SettledBatch] does not count it as dead.
 	//

@@ -102,8 +102,8 @@ func (p *Poller) onSettled(list []queue.Settlement) {
 		if list[i].Orphaned {
 			p.handlers.ReportUnclaimed(list[i].Row)
 		}
-		p.reportDeadLetter(&list[i])
 	}
+	p.reportDeadLetters(list)
 	p.mailbox.post(func(pending *signals) {
 		kept := slices.DeleteFunc(list, func(s queue.Settlement) bool {
 			return s.Row.Queue() != p.memory().subscribers[s.Row.Subscriber].lanes

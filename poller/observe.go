@@ -1,13 +1,11 @@
 package poller
 
 import (
-	"bytes"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
@@ -21,28 +19,8 @@ type Observer struct {
 	Settled func(Batch)
 	// DeadLettered is called after the commit that has made an event a dead letter. subscriber is
 	// empty if the event's type has none. e has no data if its payload was not read or not decoded.
+	// A shutdown waits for these calls only until the end of [Config.ShutdownGrace].
 	DeadLettered func(e *event.Event, subscriber, reason string)
-}
-
-// reportDeadLetter calls [Observer.DeadLettered] if s has created a dead letter.
-func (p *Poller) reportDeadLetter(s *queue.Settlement) {
-	switch report := p.cfg.Observer.DeadLettered; {
-	case report == nil:
-	case s.Orphaned:
-		report(deadEvent(s.Row), "", settle.NoSubscriber(s.Row.EventType))
-	case s.Dead:
-		report(deadEvent(s.Row), p.cfg.Subscribers[s.Row.Subscriber], s.Result.Error)
-	}
-}
-
-// deadEvent returns as much of a row's event as is known. It bypasses [queue.Row.Event], whose
-// result other subscribers share, because this subscriber's copy may have no payload.
-func deadEvent(row *queue.Row) *event.Event {
-	e, _, err := row.Decode(row.Origin.Namespace)
-	if err != nil || row.Unwanted && bytes.Equal(row.Payload, noPayload) {
-		return row.WithEnvelope(row.Origin.Namespace, event.Envelope{})
-	}
-	return e
 }
 
 // writeCallback adapts Settled for the settler, which writes outcomes, and the stamper, which sets
