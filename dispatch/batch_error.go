@@ -23,6 +23,7 @@ import (
 // If Handle returns a BatchError, it stands for its one error. So Handle can call HandleBatch.
 type BatchError struct {
 	failed map[int]error
+	//lint:ignore U1000 package batches calls its method
 	binding
 	amended bool // Fail was called after the error had been bound to its events
 }

@@ -62,6 +62,7 @@ const (
 // by their Nats-Msg-Id. That header is the event's public id, except in a replay, in a named group,
 // and if another sink of the process publishes to the same stream.
 type Sink struct {
+	//lint:ignore U1000 package dispatch looks for its method
 	optionalBatches
 
 	conn    *client.Conn

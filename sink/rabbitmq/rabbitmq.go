@@ -61,6 +61,7 @@ const (
 // Sink publishes each event as a persistent message, and waits for the broker's confirmation. A
 // message that is not routed to any queue is an error.
 type Sink struct {
+	//lint:ignore U1000 package dispatch looks for its method
 	optionalBatches
 
 	servers  []string

@@ -49,6 +49,7 @@ const (
 // Sink adds each event to a stream, with the message's headers as fields and its body as the field
 // "data". The events of a batch that go to the same stream are added atomically, in one MULTI.
 type Sink struct {
+	//lint:ignore U1000 package dispatch looks for its method
 	optionalBatches
 
 	connector *connector
