@@ -186,11 +186,8 @@ func (d *Definition[T]) subscribe(w *Worker, subscriber string, h Handler, opts 
 		opts = append([]SubscribeOption{Transactional()}, opts...)
 	}
 	opts = w.transactional.WithAdmission(subscriber, h, opts)
-	err := w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...)
-	if err == nil {
-		w.recordDefinition(d.eventType, d.aggregateType)
-	}
-	return err
+	w.recordDefinition(d.eventType, d.aggregateType)
+	return w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...)
 }
 
 // recordDefinition warns if the worker has a definition of eventType for another aggregate type.

@@ -67,7 +67,12 @@ type BatchError = dispatch.BatchError
 // worker calls a [BatchHandler] with a batch, or runs a shared transaction of [TypedTxBatch], it
 // uses the function that WrapBatch returns instead of the wrapper's Handle:
 //
-//	type timed struct{ outbox.Handler }
+//	type timed struct{ next outbox.Handler }
+//
+//	func (t timed) Handle(ctx context.Context, e *outbox.Event) error {
+//		defer logDuration(time.Now())
+//		return t.next.Handle(ctx, e)
+//	}
 //
 //	func (timed) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
 //		return func(ctx context.Context, events []*outbox.Event) error {
@@ -75,6 +80,8 @@ type BatchError = dispatch.BatchError
 //			return next(ctx, events)
 //		}
 //	}
+//
+// Both methods must do the middleware's work, because any event can also arrive alone.
 //
 // Keep the middleware's next handler in a field, as timed{next} does, and pass each middleware to
 // [Worker.Use] separately. Otherwise the worker cannot rule out that WrapBatch skips another

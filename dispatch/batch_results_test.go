@@ -82,6 +82,17 @@ func TestFailureThatNamesNoEvent(t *testing.T) {
 		outcomes := lastAttempt(t, newEvents(2), &refusing{dispatch.RetryAfter(time.Hour, errBoom)})
 		wantEqual(t, "delay", outcomes[1].Delay.Round(time.Minute), time.Hour)
 	})
+	inFakeTime(t, "is logged as the batch's", func(t *testing.T) {
+		d, seen := newObserved(t, dispatch.Config{})
+		must(t, d.Subscribe("A", "s", batchFunc(func(context.Context, []*event.Event) error { panic("oh") })))
+		deliverBatch(t.Context(), d, "A", "A")
+		deliverBatch(t.Context(), d, "A")
+		for _, name := range []string{"handler_panicked", "event_failed"} {
+			lines := seen.lines(t, name)
+			wantEqual(t, "whole_batch of "+name, lines[0]["whole_batch"], true)
+			wantEqual(t, "whole_batch of "+name+" for one event", lines[len(lines)-1]["whole_batch"], nil)
+		}
+	})
 	inFakeTime(t, "counts in a batch of one", func(t *testing.T) {
 		wantEqual(t, "outcome", kindsOf(lastAttempt(t, newEvents(1), &refusing{errBoom})), "dead")
 	})

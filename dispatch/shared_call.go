@@ -100,7 +100,7 @@ func (c *sharedCall) callMiddleware(ctx context.Context, ended chan<- error) {
 func transactShared(ctx context.Context, events []*event.Event) error {
 	c, ok := ctx.Value(sharedCallKey{}).(*sharedCall)
 	if !ok || !slices.EqualFunc(events, c.events, func(a, b *event.Event) bool { return a.ID == b.ID }) {
-		return fmt.Errorf("%w: a middleware has replaced the context or the events", errors.ErrUnsupported)
+		return fmt.Errorf("%w: a middleware has replaced the context or the events; it must pass on all events, in order and in one call", errors.ErrUnsupported)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -32,7 +32,8 @@ var ErrDecode = errors.New("event data does not decode")
 // used up. To avoid that, add middleware that wraps ErrDecode in [Permanent].
 //
 // Subscribe rejects the handler if no JSON can be decoded into T, for example if T is a struct
-// without exported fields. It logs the warning data_type_lossy if that holds for a part of T.
+// whose data is all in unexported fields. It logs the warning data_type_lossy if that holds for a
+// part of T.
 func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Handler {
 	if fn == nil {
 		return HandlerFunc(nil) // Subscribe rejects a nil handler

@@ -1,38 +1,44 @@
-package outboxtest_test
+package outboxtest
 
 import (
 	"context"
 	"fmt"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/lib/jsontype"
-	"github.com/outbox/outbox/outboxtest"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
-// warnedTB records whether the test's log has named the field Cause.
-type warnedTB struct {
+// loggingTest keeps the lines that a test logs.
+type loggingTest struct {
 	testing.TB
-	warned atomic.Bool
+	mu  sync.Mutex
+	log strings.Builder
 }
 
-func (w *warnedTB) Logf(format string, args ...any) {
-	if strings.Contains(fmt.Sprintf(format, args...), "Cause (error)") {
-		w.warned.Store(true)
-	}
+func (l *loggingTest) Logf(format string, args ...any) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	fmt.Fprintf(&l.log, format, args...)
 }
 
-func TestDeliverLogsALossyType(t *testing.T) {
+type acceptsBatches struct{}
+
+func (acceptsBatches) Handle(context.Context, *outbox.Event) error        { return nil }
+func (acceptsBatches) HandleBatch(context.Context, []*outbox.Event) error { return nil }
+
+func TestDeliverLogsThatBatchesBypassAMiddleware(t *testing.T) {
 	t.Parallel()
-	type declined struct{ Cause error }
-	jsontype.ForgetWarnings()
-	tb := &warnedTB{TB: t}
-	outboxtest.Group("billing").Deliver(tb, outboxtest.New(t, nil), func(w *outbox.Worker) {
-		_ = w.Subscribe("Declined", "mail", outbox.Typed(func(context.Context, *outbox.Event, declined) error { return nil }))
-	})
-	if !tb.warned.Load() {
-		t.Error("got no line about the field Cause, want the worker's warning, which a process logs only once")
+	plain := func(next outbox.Handler) outbox.Handler { return outbox.HandlerFunc(next.Handle) }
+	db := New(t)
+	for warnings, middleware := range []outbox.Middleware{nil, plain} {
+		test := &loggingTest{TB: t}
+		Group("shop").Deliver(test, db, func(w *outbox.Worker) {
+			w.Use(middleware)
+			expect.NoError(t, w.Subscribe("Paid", "search", acceptsBatches{}))
+		})
+		expect.Equal(t, "warnings", strings.Count(test.log.String(), "batches_bypass_middleware"), warnings)
 	}
 }

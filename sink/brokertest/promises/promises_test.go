@@ -85,7 +85,7 @@ var promises = map[string]func(sc *scenario){
 	// The context
 
 	"the correlation id and the cause are passed on": func(sc *scenario) {
-		sc.run()
+		sc.runUntil(outbox.WithCorrelationID(sc.t.Context(), "start-up"), (*subscriber).isDone)
 		sc.holds(
 			eachCall(func(t *testing.T, c call) {
 				expect.Equal(t, "correlation id", outbox.CorrelationID(c.ctx), correlationOf(c.ID))
