@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/outbox/outbox/event"
@@ -22,13 +23,10 @@ import (
 //
 // If Handle returns a BatchError, it stands for its one error. So Handle can call HandleBatch.
 type BatchError struct {
-	failed map[int]error
-	//lint:ignore U1000 package batches calls its method
-	binding
-	amended bool // Fail was called after the error had been bound to its events
+	failed  map[int]error
+	events  []*event.Event // the slice that the indexes refer to, if that is known
+	amended bool           // a failure was added whose index may refer to another slice
 }
-
-type binding = batches.Binding
 
 // Fail records that the event at index failed with err. A nil err is ignored.
 func (b *BatchError) Fail(index int, err error) {
@@ -38,8 +36,16 @@ func (b *BatchError) Fail(index int, err error) {
 	if b.failed == nil {
 		b.failed = make(map[int]error)
 	}
-	b.failed[index] = err
-	b.amended = batches.EventsOf(b) != nil
+	ofSink, ok := err.(batches.Failure)
+	if !ok {
+		b.failed[index] = err
+		b.amended = b.events != nil
+		return
+	}
+	b.failed[index] = ofSink.Err
+	if b.events == nil {
+		b.events = slices.Clone(ofSink.Batch)
+	}
 }
 
 // Of returns the error of the event at index, or nil if that event has not failed.

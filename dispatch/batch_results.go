@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/batches"
 )
 
 // errOvertaken is the failure of an event that was sorted behind a later event of its aggregate,
@@ -35,7 +34,7 @@ func isolate(f BatchFunc) BatchFunc {
 				return unclear
 			}
 		}
-		batches.Bind(translated, events)
+		translated.events = slices.Clone(events)
 		if err == error(lists[0]) {
 			return translated
 		}
@@ -43,10 +42,10 @@ func isolate(f BatchFunc) BatchFunc {
 	}
 }
 
-// translate records the failures of b in result, at their events' positions in events. Unless b is
-// bound, its indexes refer to lent. The error says why a failure cannot be matched to an event.
+// translate records the failures of b in result, at their events' positions in events. Unless b
+// knows its events, its indexes refer to lent. The error says why a failure matches no event.
 func (b *BatchError) translate(lent, events []*event.Event, result *BatchError) error {
-	indexed := batches.EventsOf(b)
+	indexed := b.events
 	if indexed == nil {
 		indexed = lent
 	}

@@ -35,7 +35,7 @@ func (funcWrapper) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc { retur
 
 type brokerSink struct {
 	broker
-	batches.Optional
+	_ batches.Optional
 }
 
 // Each pair of middleware is passed to Use separately, and as a chain.

@@ -22,7 +22,7 @@ func WithoutAggregateKey(s Sink) Sink {
 		return keyless{s}
 	}
 	wrapped := keylessBatches{keyless{s}, handler}
-	if _, ok := s.(batches.OptionalHandler); ok {
+	if batches.AreOptional(s) {
 		return keylessBroker{keylessBatches: wrapped}
 	}
 	return wrapped
@@ -72,5 +72,5 @@ func (k keylessBatches) HandleBatch(ctx context.Context, events []*event.Event) 
 // keylessBroker is keylessBatches for a broker's sink, whose batches never skip a middleware.
 type keylessBroker struct {
 	keylessBatches
-	batches.Optional
+	_ batches.Optional
 }

@@ -62,8 +62,7 @@ const (
 // by their Nats-Msg-Id. That header is the event's public id, except in a replay, in a named group,
 // and if another sink of the process publishes to the same stream.
 type Sink struct {
-	//lint:ignore U1000 package dispatch looks for its method
-	optionalBatches
+	_ batches.Optional
 
 	conn    *client.Conn
 	js      jetstream.JetStream
@@ -97,8 +96,6 @@ type Sink struct {
 	// the client's callbacks use it, which run one at a time.
 	lastRound []string
 }
-
-type optionalBatches = batches.Optional
 
 // session holds the state of one connection to a server. Its context is canceled when the
 // connection is lost, because the client would keep waiting for the acknowledgements of a batch.

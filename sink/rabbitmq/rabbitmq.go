@@ -61,8 +61,7 @@ const (
 // Sink publishes each event as a persistent message, and waits for the broker's confirmation. A
 // message that is not routed to any queue is an error.
 type Sink struct {
-	//lint:ignore U1000 package dispatch looks for its method
-	optionalBatches
+	_ batches.Optional
 
 	servers  []string
 	config   func() amqp.Config
@@ -91,8 +90,6 @@ type Sink struct {
 	dialErr      error
 	dialFailedAt time.Time
 }
-
-type optionalBatches = batches.Optional
 
 func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, error) {
 	key, err := message.ParseTemplate(a.Text("key"))

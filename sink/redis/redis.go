@@ -49,8 +49,7 @@ const (
 // Sink adds each event to a stream, with the message's headers as fields and its body as the field
 // "data". The events of a batch that go to the same stream are added atomically, in one MULTI.
 type Sink struct {
-	//lint:ignore U1000 package dispatch looks for its method
-	optionalBatches
+	_ batches.Optional
 
 	connector *connector
 	stream    message.Template
@@ -63,8 +62,6 @@ type Sink struct {
 	unchecked broker.Unchecked
 	caughtUp  atomic.Bool // whether the last WAIT found enough replicas
 }
-
-type optionalBatches = batches.Optional
 
 func open(a *sink.Address, source string, configure func(*client.UniversalOptions)) (*Sink, error) {
 	stream, streamErr := message.ParseTemplate(a.Text("stream"))

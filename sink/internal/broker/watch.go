@@ -68,10 +68,9 @@ func (w *Watch) Batch(ctx context.Context, events []*event.Event, send Send) err
 	return w.run(ctx, func(ctx context.Context) error {
 		var failed dispatch.BatchError
 		for i, err := range send(ctx, events) {
-			failed.Fail(i, err)
-		}
-		if failed.Err() != nil {
-			batches.Bind(&failed, events) // A handler around the sink may have chosen these events.
+			if err != nil { // A handler around the sink may have sorted or filtered these events.
+				failed.Fail(i, batches.Failure{Batch: events, Err: err})
+			}
 		}
 		return failed.Err()
 	})
