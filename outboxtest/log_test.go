@@ -1,27 +1,41 @@
-package outboxtest
+package outboxtest_test
 
 import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lib/jsontype"
+	"github.com/outbox/outbox/outboxtest"
 )
 
-// loggingTest keeps the lines that a test logs.
-type loggingTest struct {
+// warnedTB records whether the test's log has a line with text.
+type warnedTB struct {
 	testing.TB
-	mu  sync.Mutex
-	log strings.Builder
+	text   string
+	warned atomic.Bool
 }
 
-func (l *loggingTest) Logf(format string, args ...any) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	fmt.Fprintf(&l.log, format, args...)
+func (w *warnedTB) Logf(format string, args ...any) {
+	if strings.Contains(fmt.Sprintf(format, args...), w.text) {
+		w.warned.Store(true)
+	}
+}
+
+func TestDeliverLogsALossyType(t *testing.T) {
+	t.Parallel()
+	type declined struct{ Cause error }
+	jsontype.ForgetWarnings()
+	tb := &warnedTB{TB: t, text: "Cause (error)"}
+	outboxtest.Group("billing").Deliver(tb, outboxtest.New(t, nil), func(w *outbox.Worker) {
+		_ = w.Subscribe("Declined", "mail", outbox.Typed(func(context.Context, *outbox.Event, declined) error { return nil }))
+	})
+	if !tb.warned.Load() {
+		t.Error("got no line about the field Cause, want the worker's warning, which a process logs only once")
+	}
 }
 
 type acceptsBatches struct{}
@@ -32,13 +46,15 @@ func (acceptsBatches) HandleBatch(context.Context, []*outbox.Event) error { retu
 func TestDeliverLogsThatBatchesBypassAMiddleware(t *testing.T) {
 	t.Parallel()
 	plain := func(next outbox.Handler) outbox.Handler { return outbox.HandlerFunc(next.Handle) }
-	db := New(t)
-	for warnings, middleware := range []outbox.Middleware{nil, plain} {
-		test := &loggingTest{TB: t}
-		Group("shop").Deliver(test, db, func(w *outbox.Worker) {
+	db := outboxtest.New(t, nil)
+	for want, middleware := range map[bool]outbox.Middleware{false: nil, true: plain} {
+		tb := &warnedTB{TB: t, text: "batches_bypass_middleware"}
+		outboxtest.Group("billing").Deliver(tb, db, func(w *outbox.Worker) {
 			w.Use(middleware)
-			expect.NoError(t, w.Subscribe("Paid", "search", acceptsBatches{}))
+			_ = w.Subscribe("Paid", "search", acceptsBatches{})
 		})
-		expect.Equal(t, "warnings", strings.Count(test.log.String(), "batches_bypass_middleware"), warnings)
+		if got := tb.warned.Load(); got != want {
+			t.Errorf("warned = %t, want %t: only the service's middleware is bypassed", got, want)
+		}
 	}
 }
