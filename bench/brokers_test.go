@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	redisclient "github.com/redis/go-redis/v9"
 	"github.com/twmb/franz-go/pkg/kgo"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/measure"
@@ -24,7 +25,9 @@ import (
 	"github.com/outbox/outbox/sink/kafka"
 	"github.com/outbox/outbox/sink/message"
 	"github.com/outbox/outbox/sink/nats"
+	"github.com/outbox/outbox/sink/rabbitmq"
 	"github.com/outbox/outbox/sink/redis"
+	"github.com/outbox/outbox/tracing"
 )
 
 // oneWayDelay is the simulated network delay to the broker, in each direction.
@@ -37,6 +40,23 @@ func BenchmarkBrokers(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			// The outer benchmark runs once, so all rounds of -count share its opener.
 			w := measure.DrainTo(name, opener(b, name))
+			b.Run("aggregates=1000", func(b *testing.B) { runOne(b, w) })
+		})
+	}
+}
+
+// BenchmarkMiddleware measures the same sinks behind middleware. Tracing keeps their batches, and
+// a plain middleware turns them off.
+func BenchmarkMiddleware(b *testing.B) {
+	skipIfShort(b)
+	middleware := map[string]outbox.Middleware{
+		"none":    nil,
+		"tracing": tracing.Middleware(tracing.WithTracerProvider(sdktrace.NewTracerProvider())),
+		"plain":   func(next outbox.Handler) outbox.Handler { return outbox.HandlerFunc(next.Handle) },
+	}
+	for _, name := range []string{"kafka", "nats", "rabbitmq", "redis"} {
+		b.Run(name, func(b *testing.B) {
+			w := measure.DrainBehind(name, opener(b, name), middleware)
 			b.Run("aggregates=1000", func(b *testing.B) { runOne(b, w) })
 		})
 	}
@@ -70,7 +90,7 @@ func opener(b *testing.B, name string) measure.Opener {
 func route(b *testing.B, name string, broker *brokertest.Broker, far *netcut.Proxy) (*measure.Route, error) {
 	b.Helper()
 	far.Delay(oneWayDelay)
-	to, err := sink.Parse(broker.Address, sink.Options{Source: "/bench", Schemes: []sink.Scheme{kafka.Scheme, nats.Scheme, redis.Scheme}})
+	to, err := sink.Parse(broker.Address, sink.Options{Source: "/bench", Schemes: []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}})
 	if err != nil {
 		return nil, err
 	}
@@ -118,6 +138,7 @@ var clients = map[string]func(r *measure.Route, host string) (end func(), err er
 		}
 		return client.Close, nil
 	},
+	"rabbitmq": func(*measure.Route, string) (func(), error) { return func() {}, nil }, // has no floor
 	"nats": func(r *measure.Route, host string) (func(), error) {
 		conn, err := natsclient.Connect("nats://" + host)
 		if err != nil {

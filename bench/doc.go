@@ -112,6 +112,12 @@
 // and `tools/fetch-jars.sh kafka`. The webhook's receiver answers after 2 ms, to 64 requests at a
 // time.
 //
+// # Middleware
+//
+// The rate of Brokers, also for RabbitMQ, and without a floor. none-events/s has no middleware.
+// tracing-events/s samples every span and exports none. plain-events/s has a middleware that cannot
+// wrap a batch, so the sink sends single events.
+//
 // # Debezium
 //
 //	make bench/debezium ROUNDS=3

@@ -121,6 +121,7 @@ var allRows = []row{
 	drain("drain-100000", 100_000, 100_000),
 	drain("million", 100_000, 1_000_000),
 	sink("webhook"), sink("nats"), sink("redis"), sink("kafka"),
+	middleware("kafka"), middleware("nats"), middleware("rabbitmq"), middleware("redis"),
 	{name: "costs", module: floors, benchmark: "Costs/all", length: time.Second, lines: []line{
 		relativeToFloor("WAL for an insert", "insert-log-B"),
 		relativeToFloor("WAL for setting `published_at`", "mark-log-B"),
@@ -188,6 +189,11 @@ func drain(name string, aggregates, events int) row {
 func sink(name string) row {
 	lines := []line{newLine("events/s", median("events/s"), ratio("events/s", "floor-events/s"))}
 	return row{name: "sink-" + name, module: floors, benchmark: "Brokers/" + name + "/aggregates=1000", lines: lines}
+}
+
+func middleware(broker string) row {
+	lines := []line{newLine("events/s", median("none-events/s"), median("tracing-events/s"), median("plain-events/s"))}
+	return row{name: "middleware-" + broker, module: floors, benchmark: "Middleware/" + broker + "/aggregates=1000", lines: lines}
 }
 
 func besidePeers(label, unit string) line {

@@ -96,15 +96,15 @@ type tally struct {
 	began   atomic.Pointer[time.Time] // the start of the first delivery
 }
 
-func (t *tally) begin() {
+// begin records that a delivery started some time ago.
+func (t *tally) begin(ago time.Duration) {
 	if t.began.Load() == nil {
-		now := time.Now()
-		t.began.CompareAndSwap(nil, &now)
+		t.began.CompareAndSwap(nil, new(time.Now().Add(-ago)))
 	}
 }
 
 func (t *tally) Handle(context.Context, *outbox.Event) error {
-	t.begin()
+	t.begin(0)
 	t.handled.Add(1)
 	return nil
 }
@@ -113,19 +113,18 @@ func (t *tally) Handle(context.Context, *outbox.Event) error {
 // the last event is marked as published.
 func drainByWorker(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
 	t := &tally{}
-	return t.drain(ctx, db, t, events, limit)
+	return t.drain(ctx, db, outbox.Config{}, events, limit, func(w *outbox.Worker) error { return w.Subscribe(outbox.AnyType, "bench", t) })
 }
 
-// drain runs a worker that delivers a backlog to h. The handler must count its events in t.
-func (t *tally) drain(ctx context.Context, db *Database, h outbox.Handler, events int, limit time.Duration) (took time.Duration, err error) {
+// drain runs a worker that delivers a backlog. Its handler or observer must count its events in t.
+func (t *tally) drain(ctx context.Context, db *Database, c outbox.Config, events int, limit time.Duration, subscribe func(*outbox.Worker) error) (took time.Duration, err error) {
 	var published atomic.Int64
-	var c outbox.Config
 	c.Observer.Settled = func(b outbox.SettledBatch) {
 		if b.Err == nil {
 			published.Add(int64(b.Published))
 		}
 	}
-	w, err := startWorker(ctx, db, h, c)
+	w, err := startProgram(ctx, db, c, subscribe)
 	if err != nil {
 		return 0, err
 	}

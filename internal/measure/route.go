@@ -2,8 +2,9 @@ package measure
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/outbox/outbox"
@@ -14,7 +15,7 @@ import (
 type Route struct {
 	Sink outbox.Handler
 	// Direct sends the given number of messages as fast as the broker's client can, without a
-	// database.
+	// database. Only [DrainTo] needs it.
 	Direct func(ctx context.Context, messages int) error
 	Close  func()
 }
@@ -22,41 +23,84 @@ type Route struct {
 // Opener starts a broker with simulated network latency, and connects a sink to it.
 type Opener func() (*Route, error)
 
+var toBroker = drain{bytes: 300, aggregates: 1000, events: 30_000}
+
 // DrainTo returns a workload that measures how fast a worker drains a backlog into a broker. The
 // floor is the rate at which the CPU time of two programs would saturate all cores: the worker
 // without a sink, and the broker's client without a worker.
 func DrainTo(name string, open Opener) Workload {
-	d := drain{bytes: 300, aggregates: 1000, events: 30_000}
 	return Workload{Name: "Brokers/" + name, Budget: 10 * time.Second, run: func(ctx context.Context, t *trial) ([]Figure, error) {
-		route, err := open()
+		route, db, err := t.warmRoute(ctx, open)
 		if err != nil {
 			return nil, err
 		}
-		t.atEnd(func() error { route.Close(); return nil })
-		db, err := t.database(ctx, migrations.NotifyGated)
-		if err != nil {
-			return nil, err
-		}
-
-		// A small warm-up opens the connections and creates the topics.
-		few := d
-		few.events = 200
-		_, _, err = few.once(ctx, db, route.drain, 0)
-		err = errors.Join(err, route.Direct(ctx, few.events))
-		if err != nil {
-			return nil, fmt.Errorf("warm up: %w", err)
-		}
-		return d.compare(ctx, t, db, route.drain, route.floor, 0)
+		return toBroker.compare(ctx, t, db, route.drainBehind(nil), route.floor, 0)
 	}}
 }
 
-// drain is a [drainer] that delivers the backlog to r.Sink.
-func (r *Route) drain(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
-	s := &countingSink{sink: r.Sink}
-	if batches, ok := r.Sink.(outbox.BatchHandler); ok {
-		return s.drain(ctx, db, countingBatchSink{s, batches}, events, limit)
+// DrainBehind returns a workload that measures the same rate behind each middleware, by name. A nil
+// middleware stands for none.
+func DrainBehind(name string, open Opener, middleware map[string]outbox.Middleware) Workload {
+	return Workload{Name: "Middleware/" + name, run: func(ctx context.Context, t *trial) ([]Figure, error) {
+		route, db, err := t.warmRoute(ctx, open)
+		if err != nil {
+			return nil, err
+		}
+		var figures []Figure
+		for _, label := range slices.Sorted(maps.Keys(middleware)) {
+			if err := db.exec(ctx, "TRUNCATE events.outbox CASCADE"); err != nil {
+				return nil, err
+			}
+			rate, _, err := toBroker.once(ctx, db, route.drainBehind(middleware[label]), 0)
+			if err != nil {
+				return nil, err
+			}
+			figures = append(figures, Figure{Unit: label + "-events/s", Value: rate})
+		}
+		return figures, nil
+	}}
+}
+
+// warmRoute opens a route, and sends a few events to open its connections and create its topics.
+func (t *trial) warmRoute(ctx context.Context, open Opener) (*Route, *Database, error) {
+	route, err := open()
+	if err != nil {
+		return nil, nil, err
 	}
-	return s.drain(ctx, db, s, events, limit)
+	t.atEnd(func() error { route.Close(); return nil })
+	db, err := t.database(ctx, migrations.NotifyGated)
+	if err != nil {
+		return nil, nil, err
+	}
+	few := toBroker
+	few.events = 200
+	_, _, err = few.once(ctx, db, route.drainBehind(nil), 0)
+	if err == nil && route.Direct != nil {
+		err = route.Direct(ctx, few.events)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("warm up: %w", err)
+	}
+	return route, db, nil
+}
+
+// drainBehind returns a [drainer] that delivers the backlog to r.Sink. The observer counts the
+// events, because a handler around the sink would hide its type from the worker.
+func (r *Route) drainBehind(m outbox.Middleware) drainer {
+	return func(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
+		var t tally
+		var c outbox.Config
+		c.Observer.Called = func(call outbox.Call) {
+			t.begin(call.Took)
+			if call.Result == outbox.ResultDelivered {
+				t.handled.Add(1)
+			}
+		}
+		return t.drain(ctx, db, c, events, limit, func(w *outbox.Worker) error {
+			w.Use(m)
+			return w.Subscribe(outbox.AnyType, "bench", r.Sink)
+		})
+	}
 }
 
 // floor is a [drainer] that runs a worker without a sink, and then the broker's client. It returns
@@ -72,41 +116,4 @@ func (r *Route) floor(ctx context.Context, db *Database, events int, limit time.
 		return 0, fmt.Errorf("send without a worker: %w", err)
 	}
 	return machineTime() - before, nil
-}
-
-// countingSink wraps a sink and counts its successful deliveries.
-type countingSink struct {
-	tally
-	sink outbox.Handler
-}
-
-func (c *countingSink) Handle(ctx context.Context, e *outbox.Event) error {
-	c.begin()
-	err := c.sink.Handle(ctx, e)
-	if err == nil {
-		c.handled.Add(1)
-	}
-	return err
-}
-
-// countingBatchSink is a countingSink for a sink that accepts batches.
-type countingBatchSink struct {
-	*countingSink
-	batches outbox.BatchHandler
-}
-
-func (c countingBatchSink) HandleBatch(ctx context.Context, events []*outbox.Event) error {
-	c.begin()
-	err := c.batches.HandleBatch(ctx, events)
-	switch some, partly := errors.AsType[*outbox.BatchError](err); {
-	case err == nil:
-		c.handled.Add(int64(len(events)))
-	case partly:
-		for i := range events {
-			if some.Of(i) == nil {
-				c.handled.Add(1)
-			}
-		}
-	}
-	return err
 }
