@@ -10,7 +10,8 @@ import (
 )
 
 // errOvertaken is the failure of an event that was sorted behind a later event of its aggregate,
-// which then failed. A handler may stop an aggregate at its first failure, so the result is unknown.
+// which then failed. A handler may stop an aggregate at its first failure, so the result is
+// unknown.
 var errOvertaken = errors.New("the batch was reordered, and a later event of the aggregate has failed first")
 
 // isolate gives f its own slice to sort or filter, and translates the indexes of its [BatchError]
@@ -60,13 +61,15 @@ func (b *BatchError) translate(lent, events []*event.Event, result *BatchError) 
 	}
 
 	firstFailure := make(map[aggregate]int)
+	seen := make([]bool, len(events)) // A filter in place can leave duplicates at the end.
 	for i, e := range indexed {
 		at := positionOf(e, events)
-		if at < 0 {
+		err := b.failed[i]
+		if at < 0 || seen[at] && err == nil {
 			continue
 		}
+		seen[at] = true
 		key := aggregateOf(events[at])
-		err := b.failed[i]
 		first, stopped := firstFailure[key]
 		switch {
 		case stopped && at < first:

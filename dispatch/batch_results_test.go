@@ -160,6 +160,14 @@ func TestResultsFollowTheirEvents(t *testing.T) {
 		})
 		wantEqual(t, "outcomes", kindsOf(lastAttempt(t, list, reversing)), "retry untouched")
 	})
+	inFakeTime(t, "what a filter leaves at the end of the slice changes no outcome", func(t *testing.T) {
+		list := newEvents(4)
+		list[3].AggregateID = list[2].AggregateID
+		filtering := batchFunc(func(ctx context.Context, list events) error {
+			return rejecting(4)(ctx, append(list[:0], list[2:]...))
+		})
+		wantEqual(t, "outcomes", kindsOf(lastAttempt(t, list, filtering)), "delivered delivered delivered dead")
+	})
 }
 
 func TestBatchErrorOfASingleCall(t *testing.T) {

@@ -131,7 +131,11 @@ func (s *randomStack) sift(layer int, events []*outbox.Event) (passed []*outbox.
 	case 1:
 		slices.Reverse(events[s.draw(len(events)):])
 	}
-	events = slices.DeleteFunc(events, func(e *outbox.Event) bool { return s.fates[e.ID] == fate{layer: layer, filtered: true} })
+	kept := slices.DeleteFunc(slices.Clone(events), func(e *outbox.Event) bool { return s.fates[e.ID] == fate{layer: layer, filtered: true} })
+	if s.draw(2) == 0 { // slices.DeleteFunc clears the end of a slice, but a loop does not.
+		clear(events)
+	}
+	events = append(events[:0], kept...)
 
 	var failed outbox.BatchError
 	stopped := map[uuid.UUID]bool{}
