@@ -99,7 +99,7 @@ func (c *sharedCall) callMiddleware(ctx context.Context, ended chan<- error) {
 // transactShared is the [BatchFunc] that middleware wraps for a shared transaction.
 func transactShared(ctx context.Context, events []*event.Event) error {
 	c, ok := ctx.Value(sharedCallKey{}).(*sharedCall)
-	if !ok || !slices.EqualFunc(events, c.events, func(a, b *event.Event) bool { return a.ID == b.ID }) {
+	if !ok || !slices.EqualFunc(events, c.events, sameEvent) {
 		return fmt.Errorf("%w: a middleware has replaced the context or the events; it must pass on all events, in order and in one call", errors.ErrUnsupported)
 	}
 	ctx, cancel := context.WithCancel(ctx)
