@@ -74,6 +74,7 @@ func (r *registry) unhandledReason(e *event.Event) string {
 	if slices.ContainsFunc(subscriptions, func(s *subscription) bool { return !s.skipsByDefault }) {
 		return ""
 	}
-	return fmt.Sprintf("received from %s, and nobody handles %s: a sink for every type sends no received events; name the type, or * for all",
+	return fmt.Sprintf("received from %s, and nobody handles %s: a sink for every type sends no received events; name the type, or * for all; "+
+		"a retry does not reach other subscribers, so replay it to a new one first",
 		e.Metadata.Source, e.Type)
 }

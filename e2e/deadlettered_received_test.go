@@ -5,7 +5,9 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -15,10 +17,10 @@ type asSink struct{ outbox.Handler }
 func (asSink) Subscriber() string { return "sink" }
 
 // startRelay starts a group whose only subscriber is a sink for all types.
-func startRelay(t *testing.T, db *pgtest.DB) {
+func startRelay(t *testing.T, db *pgtest.DB) *running {
 	t.Helper()
 	_, handler := collect()
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: "relay"}, func(w *outbox.Worker) {
+	return startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: "relay"}, func(w *outbox.Worker) {
 		_ = w.Subscribe(outbox.AnyType, "out", asSink{handler})
 	})
 }
@@ -114,4 +116,30 @@ func TestReceivedEventThatAnotherGroupHandles(t *testing.T) {
 			return nil
 		})
 	})
+}
+
+// These are the steps of docs/inbox.md for a subscriber that was added after the event had died.
+func TestReplayOfAnUnhandledReceivedEvent(t *testing.T) {
+	t.Parallel()
+	for _, types := range []string{"*", "Order*", "OrderPaid"} {
+		t.Run(types, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			relay := startRelay(t, db)
+			diesAtRelay(t, db, "OrderPaid")
+			awaitFailures(t, db, 1, "dead AND last_error LIKE '%replay it to a new one first'")
+			eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+			expect.NoError(t, relay.stop()) // A running relay caches the other groups' types.
+
+			events, handler := collect()
+			startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { _ = w.Subscribe(types, "in", handler) })
+			_, err := admin.Replay(t.Context(), db.Pool, defaultGroup+"/in", admin.ReplayOptions{})
+			expect.NoError(t, err)
+			_, err = admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1, Subscriber: "relay/out"}}, admin.Order{})
+			expect.NoError(t, err)
+			startRelay(t, db)
+			expect.Equal(t, "the replayed event", receive(t, events).ID, 1)
+			awaitFailures(t, db, 0, "true")
+		})
+	}
 }
