@@ -43,6 +43,40 @@ func TestEventsFromBeforeTheCodecArrive(t *testing.T) {
 	}
 }
 
+// mixedRefundV1 reads a version that both encoding/json and the codec have written.
+type mixedRefundV1 pb.Refund
+
+func (r *mixedRefundV1) UnmarshalJSON(text []byte) error {
+	m := (*pb.Refund)(r)
+	err := protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, m)
+	if err == nil {
+		return nil
+	}
+	m.Reset()
+	return json.Unmarshal(text, m)
+}
+
+func TestCodecThatWasAddedWithoutAVersion(t *testing.T) {
+	refunded := defineProto[*pb.Refund]("OrderRefunded", "order",
+		outbox.LiftFrom(1, func(old *mixedRefundV1) *pb.Refund { return (*pb.Refund)(old) }))
+	for name, marshal := range map[string]func(proto.Message) ([]byte, error){
+		"encoding/json": func(m proto.Message) ([]byte, error) { return json.Marshal(m) },
+		"camel case":    protojson.Marshal,
+		"proto names":   protojson.MarshalOptions{UseProtoNames: true}.Marshal,
+	} {
+		t.Run(name, func(t *testing.T) {
+			text, err := marshal(refund)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got, err := refunded.Decode(&outbox.Event{Version: 1, Data: text})
+			if err != nil || !proto.Equal(got, refund) {
+				t.Errorf("got {%v} and %v from %s, want {%v}", got, err, text, refund)
+			}
+		})
+	}
+}
+
 func TestOneofFromBeforeTheCodec(t *testing.T) {
 	stored := outboxtest.Event(t, outbox.Define[*pb.Payout]("PaidOut", "order").Message(42, payout))
 
