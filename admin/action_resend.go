@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/google/uuid"
@@ -12,7 +13,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Resent is the result of [Resend].
+// Resent is the result of [Resend] and [ResendParts].
 type Resent struct {
 	// Action is the id to pass to [Follow].
 	Action uuid.UUID
@@ -52,33 +53,79 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 	return states.SortedUnique(append(ids, eventIDs(published)...)), nil
 }
 
+// FindReceivers returns the deliveries that [Resend] would queue now, sorted by event id and
+// subscriber. It changes nothing. Show them to the operator, and then pass them to [ResendParts].
+func FindReceivers(ctx context.Context, db DB, ids []int64, subscriber string) (parts []Part, err error) {
+	defer wrapError(&err, "find receivers")
+	return findReceivers(ctx, db, ids, subscriber)
+}
+
+func findReceivers(ctx context.Context, db DB, ids []int64, subscriber string) (parts []Part, err error) {
+	q := transaction.Queries(db)
+	if subscriber != "" {
+		if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
+			return nil, err
+		}
+	}
+
+	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: states.SortedUnique(ids), Subscriber: subscriber})
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range receivers {
+		parts = append(parts, Part{r.ID, r.Name})
+	}
+	return parts, nil
+}
+
 // Resend redelivers events that subscriber has already handled. If subscriber is empty, each event
 // goes to all subscribers of its type. Resend skips a subscriber that has yet to receive the event,
 // or does not subscribe to its type. Use [FindHandled] to get the ids for a filter.
 //
-// The events keep their public ids, so a receiver that deduplicates will drop them. They arrive out
-// of order, after later events of their aggregates.
+// Handlers run again and repeat their writes, and so do transactional handlers. The events keep
+// their public ids, so a receiver that deduplicates will drop them. They arrive out of order, after
+// later events of their aggregates.
 //
 // Resend commits in batches. Even after an error, the result counts the batches that were
 // committed.
 func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order) (done Resent, err error) {
 	defer wrapError(&err, "resend")
-	q := transaction.Queries(db)
-	if subscriber != "" {
-		if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
-			return done, err
+	parts, err := findReceivers(ctx, db, ids, subscriber)
+	if err != nil {
+		return done, err
+	}
+	return queueAgain(ctx, db, parts, o)
+}
+
+// ResendParts is like [Resend], but queues only the given deliveries, which usually come from
+// [FindReceivers]. A subscriber that has handled an event since then does not get it again.
+//
+// It skips a delivery that Resend would skip, and a part that names no subscriber.
+func ResendParts(ctx context.Context, db DB, parts []Part, o Order) (done Resent, err error) {
+	defer wrapError(&err, "resend")
+	idsOf := make(map[string][]int64)
+	for _, part := range parts {
+		if part.Subscriber != "" {
+			idsOf[part.Subscriber] = append(idsOf[part.Subscriber], part.Event)
 		}
 	}
 
-	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: states.SortedUnique(ids), Subscriber: subscriber})
-	if err != nil || len(receivers) == 0 {
-		return done, err
+	var handled []Part
+	for _, subscriber := range slices.Sorted(maps.Keys(idsOf)) {
+		found, err := findReceivers(ctx, db, idsOf[subscriber], subscriber)
+		if err != nil {
+			return done, err
+		}
+		handled = append(handled, found...)
 	}
-	parts := make([]Part, len(receivers))
-	for i, r := range receivers {
-		parts[i] = Part{r.ID, r.Name}
-	}
+	return queueAgain(ctx, db, handled, o)
+}
 
+// queueAgain queues deliveries that their subscribers have already handled.
+func queueAgain(ctx context.Context, db DB, parts []Part, o Order) (done Resent, err error) {
+	if len(parts) == 0 {
+		return done, nil
+	}
 	done.Action = uuid.New()
 	resend := func(q *eventsdb.Queries, p partBatch) (sent []Part, err error) {
 		rows, err := q.ResendBatch(ctx, eventsdb.ResendBatchParams(p))

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/google/uuid"
@@ -51,5 +52,44 @@ func TestResend(t *testing.T) {
 	}
 	if _, err := admin.Follow(t.Context(), db.Pool, uuid.New()); !errors.Is(err, admin.ErrNoAction) {
 		t.Error(err)
+	}
+}
+
+func TestResendPartsReachesOnlyTheReceiversThatWereFound(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	release := make(chan struct{})
+	runWorker(t, db, map[string]outbox.HandlerFunc{
+		"mail": func(context.Context, *outbox.Event) error { return nil },
+		"ledger": func(context.Context, *outbox.Event) error {
+			select {
+			case <-release:
+			case <-t.Context().Done():
+			}
+			return nil
+		},
+	})
+	id := publish(t, db, "Placed", uuid.New())
+	receivers := func() []admin.Part {
+		parts, err := admin.FindReceivers(t.Context(), db.Pool, []int64{id, id, 4711}, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return parts
+	}
+	confirmed := []admin.Part{{Event: id, Subscriber: "mail"}}
+	waitUntil(t, "only mail has handled the event", func() bool { return slices.Equal(receivers(), confirmed) })
+
+	unhandled := []admin.Part{{Event: id, Subscriber: "ledger"}, {Event: id}, {Event: 4711, Subscriber: "mail"}}
+	done, err := admin.ResendParts(t.Context(), db.Pool, unhandled, admin.Order{})
+	if err != nil || done.Parts != 0 {
+		t.Errorf("deliveries that nobody has handled: got %+v, error %v", done, err)
+	}
+
+	close(release)
+	waitUntil(t, "both have handled the event", func() bool { return len(receivers()) == 2 })
+	done, err = admin.ResendParts(t.Context(), db.Pool, confirmed, admin.Order{})
+	if err != nil || done.Parts != 1 {
+		t.Errorf("the confirmed delivery: got %+v, error %v", done, err)
 	}
 }
