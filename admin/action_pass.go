@@ -29,17 +29,16 @@ func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err er
 }
 
 // PassUndelivered is like [Pass], but also takes deliveries that have not failed, such as an event
-// that crashes the process. Their parts must name the subscriber: use [ChooseUndelivered].
+// that crashes the process. Their parts must name the subscriber: use [ChooseUndelivered] or
+// [FindUndelivered].
 //
 // A running worker drops the event from its queue within about a second. A handler call that has
 // begun is not interrupted, and its aggregate waits until it returns or the worker restarts. Its
 // outcome leaves the dead letter in place. The exception is the unnamed group's only subscriber,
 // whose late success counts as the event's first delivery.
 func PassUndelivered(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
-	defer wrapError(&err, "pass")
-	return o.applyInBatches(ctx, db, uuid.New(), VerbPass, parts, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
-		return passBatch(ctx, q, p, true)
-	})
+	done, err := Withdraw(ctx, db, parts, o)
+	return done.Parts, err
 }
 
 // ErrSeveralSubscribers means that [ChooseUndelivered] needs the name of a subscriber.
@@ -94,13 +93,7 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 // passBatch turns the retrying deliveries in p into dead letters, and the waiting ones too if
 // alsoWaiting is set. It returns the new dead letters.
 func passBatch(ctx context.Context, q *eventsdb.Queries, p partBatch, alsoWaiting bool) (passed []Part, err error) {
-	if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
-		return nil, err
-	}
-	if err := q.LockEventsToPass(ctx, p.Ids); err != nil {
-		return nil, err
-	}
-	if err := q.LockParts(ctx, eventsdb.LockPartsParams(p)); err != nil {
+	if err := lockToPass(ctx, q, p); err != nil {
 		return nil, err
 	}
 	if alsoWaiting { // These come first, so that the queries below do not make them due.
@@ -133,7 +126,30 @@ func passBatch(ctx context.Context, q *eventsdb.Queries, p partBatch, alsoWaitin
 
 	// As after an erasure, workers must read their queued events again.
 	slices.SortFunc(passed, compareParts)
-	return slices.Compact(passed), q.AnnounceErasure(ctx)
+	passed = slices.Compact(passed)
+	return passed, q.AnnouncePass(ctx, batchOf(passed).Subscribers)
+}
+
+// lockToPass keeps workers from changing the events and owed rows of p.
+func lockToPass(ctx context.Context, q *eventsdb.Queries, p partBatch) error {
+	if err := q.TuneLookups(ctx); err != nil {
+		return err
+	}
+	if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
+		return err
+	}
+	if err := q.LockEventsToPass(ctx, p.Ids); err != nil {
+		return err
+	}
+	for {
+		complete, err := q.LockOnward(ctx, eventsdb.LockOnwardParams(p))
+		if err != nil {
+			return err
+		}
+		if complete {
+			return q.LockParts(ctx, eventsdb.LockPartsParams(p))
+		}
+	}
 }
 
 // passWaiting stores a failure for each waiting delivery in p, where its worker would store it.
@@ -148,27 +164,58 @@ func passWaiting(ctx context.Context, q *eventsdb.Queries, p partBatch) (passed 
 		return nil, err
 	}
 
-	isWaiting := func(l states.Delivery) bool { return l.State == states.Waiting }
+	lone := r.LoneSubscriber()
+	var inRow []int64
+	var marked, unmarked []Part
 	for i, name := range p.Subscribers {
 		s := byID[p.Ids[i]]
-		if s == nil || name == "" || !slices.ContainsFunc(s.OutstandingFor(name), isWaiting) {
-			continue
+		// The lone subscriber's retries count too, because passing one event makes the next one due.
+		waits := func(l states.Delivery) bool {
+			return l.State == states.Waiting || l.State == states.Retrying && l.FromEventRow && name == lone
 		}
-		part := Part{s.ID, name}
-		unmarked := slices.Contains(s.UnmarkedBy, name)
-		var changed int64
-		if unmarked && s.PublishedAt == nil && name == r.LoneSubscriber() {
-			part.Subscriber = ""
-			changed, err = q.PassWaitingEvent(ctx, eventsdb.PassWaitingEventParams{ID: s.ID, Subscriber: name})
-		} else {
-			changed, err = q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{ID: s.ID, Subscriber: name, Unmarked: unmarked})
+		switch {
+		case s == nil || name == "" || !slices.ContainsFunc(s.OutstandingFor(name), waits):
+		case !slices.Contains(s.UnmarkedBy, name):
+			marked = append(marked, Part{s.ID, name})
+		case s.PublishedAt == nil && name == lone:
+			inRow = append(inRow, s.ID)
+		default:
+			unmarked = append(unmarked, Part{s.ID, name})
 		}
+	}
+
+	if len(inRow) > 0 {
+		inRow, err = q.PassWaitingEvents(ctx, eventsdb.PassWaitingEventsParams{Ids: inRow, Subscriber: lone})
 		if err != nil {
 			return nil, err
 		}
-		if changed > 0 {
-			passed = append(passed, part)
+	}
+	for _, id := range inRow {
+		passed = append(passed, Part{Event: id})
+	}
+	marked, err = passWaitingOwed(ctx, q, marked, false)
+	if err != nil {
+		return nil, err
+	}
+	unmarked, err = passWaitingOwed(ctx, q, unmarked, true)
+	return slices.Concat(passed, marked, unmarked), err
+}
+
+// passWaitingOwed stores a failure for each of parts in events.outbox_owed. If they are unmarked,
+// it also marks them, and leaves out those that a worker has marked first.
+func passWaitingOwed(ctx context.Context, q *eventsdb.Queries, parts []Part, unmarked bool) (passed []Part, err error) {
+	if len(parts) == 0 {
+		return nil, nil
+	}
+	p := batchOf(parts)
+	if unmarked {
+		if err := q.LockFlags(ctx, eventsdb.LockFlagsParams(p)); err != nil {
+			return nil, err
 		}
 	}
-	return passed, nil
+	rows, err := q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{Ids: p.Ids, Subscribers: p.Subscribers, Unmarked: unmarked})
+	for _, row := range rows {
+		passed = append(passed, Part{row.OutboxID, row.Subscriber})
+	}
+	return passed, err
 }

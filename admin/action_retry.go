@@ -118,6 +118,13 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 		}
 	}
 	due := batchOf(r.parts)
+	heldOwed, err := q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams(due))
+	if err != nil {
+		return r, err
+	}
+	for _, held := range heldOwed {
+		r.waiting = append(r.waiting, eventsdb.HeldBackRow(held))
+	}
 	r.overtaken, err = q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: due.Ids, Subscribers: due.Subscribers, Bound: LookAhead})
 	return r, err
 }
@@ -129,10 +136,6 @@ func (r *Retried) add(batch retryResult) {
 	for _, o := range batch.owed {
 		if o.Subscriber == "" {
 			r.Unclaimed++
-			continue
-		}
-		if o.BlockedBy != 0 {
-			r.Waiting[o.OutboxID] = o.BlockedBy
 		}
 	}
 	for _, o := range batch.overtaken {

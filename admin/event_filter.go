@@ -172,6 +172,7 @@ func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
 // key, which can be personal data.
 func (f Filter) String() string {
 	text := map[State]string{
+		InReplay:    "replayed or resent events",
 		Retrying:    "events in retry",
 		Dead:        "dead letters",
 		Published:   "published events",

@@ -41,16 +41,19 @@ func FindOldest(ctx context.Context, db DB, f Filter, limit int) (parts []Part, 
 	if limit < 0 {
 		limit = math.MaxInt
 	}
-	return findInPages(ctx, db, f, limit, findPageSize)
+	return scanInPages(ctx, db, (*states.Roster).ScanParts, f, limit, findPageSize)
 }
 
 // findPageSize is how many matching events [Find] reads in one transaction.
 const findPageSize = 15_000
 
-// findInPages reads each page in its own transaction, so that a large result does not keep a
+// pageScan is a method such as [states.Roster.ScanParts].
+type pageScan func(*states.Roster, context.Context, states.Filter, states.Page, int64, func(states.Event)) (*int64, error)
+
+// scanInPages reads each page in its own transaction, so that a large result does not keep a
 // snapshot open for long. It stops at the newest event that the first transaction saw. Otherwise
 // busy publishers could keep it running forever.
-func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (parts []Part, err error) {
+func scanInPages(ctx context.Context, db DB, scan pageScan, f Filter, limit, pageSize int) (parts []Part, err error) {
 	var after *int64
 	lastID := int64(math.MaxInt64)
 	collect := func(e states.Event) {
@@ -66,7 +69,7 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 			f.AggregateType = filter.AggregateType
 			f.AggregateID = filter.AggregateID
 			f.aggregateName = ""
-			after, err = r.ScanParts(ctx, filter, page, math.MaxInt64, collect)
+			after, err = scan(r, ctx, filter, page, math.MaxInt64, collect)
 			if err != nil || after == nil || page.After != nil {
 				return err
 			}

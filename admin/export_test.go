@@ -5,10 +5,13 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/search"
+	"github.com/outbox/outbox/admin/internal/states"
 )
 
 // FindInPages is like [FindOldest], but lets tests choose the page size.
-var FindInPages = findInPages
+func FindInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) ([]Part, error) {
+	return scanInPages(ctx, db, (*states.Roster).ScanParts, f, limit, pageSize)
+}
 
 // SearchWithin is like [Search], but lets tests choose the limits of a step.
 func SearchWithin(

@@ -204,15 +204,15 @@ var operatorCases = []planCase{
 	{"LockEventsToPass", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return q.LockEventsToPass(ctx, ids(pending, 50))
 	}, []string{"outbox_pkey"}, 400},
-	{"PassWaitingEvent", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.PassWaitingEvent(ctx, eventsdb.PassWaitingEventParams{ID: pending, Subscriber: "mail"}))
+	{"PassWaitingEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.PassWaitingEvents(ctx, eventsdb.PassWaitingEventsParams{Ids: []int64{pending}, Subscriber: "mail"}))
 	}, []string{"outbox_owed_pkey", "outbox_pkey"}, 100},
 	{"PassWaitingOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{ID: pending, Subscriber: "mail"}))
+		return ignored(q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{Ids: []int64{pending}, Subscribers: []string{"mail"}}))
 	}, []string{"outbox_pkey"}, 100},
 	{"RedriveOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.RedriveOwed(ctx, eventsdb.RedriveOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
-	}, []string{"outbox_owed_aggregate_idx", "outbox_owed_pkey"}, 300},
+	}, []string{"outbox_owed_pkey"}, 300},
 	{"DiscardOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return q.DiscardOwed(ctx, eventsdb.DiscardOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)})
 	}, []string{"outbox_owed_due_idx", "outbox_owed_pkey"}, 300},
@@ -314,6 +314,15 @@ var lookupCases = []planCase{
 	{"HeldBack", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.HeldBack(ctx, ids(dead, 50)))
 	}, []string{"outbox_pkey", "outbox_retry_aggregate_idx"}, 800},
+	{"HeldBackOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
+	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 400},
+	{"LockOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.LockOnward(ctx, eventsdb.LockOnwardParams{Ids: ids(1, 1), Subscribers: []string{"mail"}}))
+	}, []string{"outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 600},
+	{"PassOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.PassOwed(ctx, eventsdb.PassOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
+	}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_subscriber_pkey"}, 2500},
 	{"Overtakers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: ids(dead, 50), Subscribers: slices.Repeat([]string{"mail"}, 50), Bound: 20}))
 	}, []string{"all of outbox_subscriber", "outbox_aggregate_idx", "outbox_mark_pkey", "outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 7000},

@@ -25,6 +25,7 @@ const (
 	Published   State = "published"
 	Unpublished State = "unpublished"
 	All         State = "all"
+	InReplay    State = "replayed"
 )
 
 // Delivery is an outstanding delivery: the part of an admin.Lack that this package derives.

@@ -1,4 +1,4 @@
--- The actions that operators take on events: retry, discard, resend and pass (stop retrying).
+-- The actions that operators take on events: retry, discard and resend. See also admin_pass.sql.
 -- Package admin runs these queries. To avoid deadlocks they lock in the same order as workers:
 -- events, then owed rows, then flags, each in key order.
 --
@@ -76,24 +76,78 @@ SELECT
 
 -- name: HeldBack :many
 -- Returns the given events that are blocked by an earlier row failure of their aggregate whose
--- retry is not yet due. blocked_by is the first such event.
+-- retry is not yet due. blocked_by is the first such event, which is looked up once per aggregate.
 -- Indexes: outbox_pkey, outbox_retry_aggregate_idx.
-SELECT o.id, blocker.id AS blocked_by
-FROM events.outbox o
+SELECT given.id::bigint AS id, blocker.id AS blocked_by
+FROM (
+    SELECT o.aggregate_type, o.aggregate_id, array_agg(o.id) AS ids, max(o.id) AS last_id
+    FROM (
+        SELECT e.id, e.aggregate_type, e.aggregate_id
+        FROM events.outbox e
+        WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+        OFFSET 0
+    ) o
+    GROUP BY o.aggregate_type, o.aggregate_id
+) lane
 CROSS JOIN LATERAL (
     SELECT e.id
     FROM events.outbox e
-    WHERE e.aggregate_type = ANY (ARRAY[o.aggregate_type])
-        AND e.aggregate_id = o.aggregate_id
-        AND e.id < o.id
+    WHERE e.aggregate_type = ANY (ARRAY[lane.aggregate_type])
+        AND e.aggregate_id = lane.aggregate_id
+        AND e.id < lane.last_id
         AND e.published_at IS NULL
         AND e.next_retry_at < 'infinity'
         AND e.next_retry_at > now()
     ORDER BY e.aggregate_type, e.id
     LIMIT 1
 ) blocker
-WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-ORDER BY o.id;
+CROSS JOIN LATERAL (
+    SELECT u.id
+    FROM unnest(lane.ids) AS u (id)
+    WHERE u.id > blocker.id
+    OFFSET 0
+) given;
+
+-- name: HeldBackOwed :many
+-- Like HeldBack, for the given deliveries and the owed rows of their subscribers.
+-- Indexes: outbox_pkey, outbox_owed_aggregate_idx.
+SELECT given.id::bigint AS id, blocker.outbox_id AS blocked_by
+FROM (
+    SELECT
+        o.aggregate_type, o.aggregate_id, delivery.subscriber,
+        array_agg(delivery.id) AS ids,
+        max(delivery.id) AS last_id
+    FROM (
+        SELECT
+            unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
+            unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
+    ) delivery
+    CROSS JOIN LATERAL (
+        SELECT e.aggregate_type, e.aggregate_id
+        FROM events.outbox e
+        WHERE e.id = delivery.id
+        OFFSET 0
+    ) o
+    GROUP BY o.aggregate_type, o.aggregate_id, delivery.subscriber
+) lane
+CROSS JOIN LATERAL (
+    SELECT w.outbox_id
+    FROM events.outbox_owed w
+    WHERE w.aggregate_type = ANY (ARRAY[lane.aggregate_type])
+        AND w.aggregate_id = lane.aggregate_id
+        AND w.subscriber = lane.subscriber
+        AND w.outbox_id < lane.last_id
+        AND w.next_retry_at < 'infinity'
+        AND w.next_retry_at > now()
+    ORDER BY w.aggregate_type, w.outbox_id
+    LIMIT 1
+) blocker
+CROSS JOIN LATERAL (
+    SELECT u.id
+    FROM unnest(lane.ids) AS u (id)
+    WHERE u.id > blocker.outbox_id
+    OFFSET 0
+) given;
 
 -- name: EventLines :many
 -- Returns events as JSON, for the copy that is saved before they are deleted. Each object has all
@@ -120,56 +174,71 @@ ORDER BY o.id;
 -- empty subscriber stands for each subscriber of the unnamed group.
 -- Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx,
 -- outbox_mark_pkey.
-SELECT o.id, n.later
-FROM (
+WITH
+-- lane: the given events of each aggregate and subscriber.
+lane AS MATERIALIZED (
+    SELECT o.aggregate_type, o.aggregate_id, delivery.subscriber, array_agg(delivery.id) AS ids
+    FROM (
+        SELECT
+            unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
+            unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
+    ) delivery
+    CROSS JOIN LATERAL (
+        SELECT e.aggregate_type, e.aggregate_id
+        FROM events.outbox e
+        WHERE e.id = delivery.id
+        OFFSET 0
+    ) o
+    GROUP BY o.aggregate_type, o.aggregate_id, delivery.subscriber
+),
+-- reader: adds the subscriber's settings, and the event of the lane's first onward row.
+reader AS MATERIALIZED (
     SELECT
-        unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
-        unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
-) delivery
-CROSS JOIN LATERAL (
-    SELECT e.id, e.aggregate_type, e.aggregate_id
-    FROM events.outbox e
-    WHERE e.id = delivery.id
-    OFFSET 0
-) o
-LEFT JOIN events.outbox_subscriber s
-    ON s.name = delivery.subscriber
-    OR delivery.subscriber = '' AND s.group_name = '' AND s.missing_since IS NULL
+        l.aggregate_type, l.aggregate_id, l.subscriber, l.ids, s.name, s.patterns, s.since,
+        (
+            SELECT w.outbox_id
+            FROM events.outbox_owed w
+            WHERE w.aggregate_type = ANY (ARRAY[l.aggregate_type])
+                AND w.aggregate_id = l.aggregate_id
+                AND w.subscriber = COALESCE(s.name, l.subscriber)
+                AND w.next_retry_at < 'infinity'
+                AND w.onward IS NOT FALSE
+            ORDER BY w.aggregate_type, w.outbox_id
+            LIMIT 1
+        ) AS onward_id
+    FROM lane l
+    LEFT JOIN events.outbox_subscriber s
+        ON s.name = l.subscriber
+        OR l.subscriber = '' AND s.group_name = '' AND s.missing_since IS NULL
+)
+SELECT given.id::bigint AS id, n.later
+FROM reader r
+CROSS JOIN LATERAL unnest(r.ids) AS given (id)
 CROSS JOIN LATERAL (
     SELECT count(*) AS later
     FROM (
         SELECT l.id, l.event_type, l.published_at
         FROM events.outbox l
-        WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type])
-            AND l.aggregate_id = o.aggregate_id
-            AND l.id > o.id
+        WHERE l.aggregate_type = ANY (ARRAY[r.aggregate_type])
+            AND l.aggregate_id = r.aggregate_id
+            AND l.id > given.id
         ORDER BY l.aggregate_type, l.id
         LIMIT sqlc.arg(bound)::bigint
     ) next
-    WHERE next.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
+    WHERE next.event_type LIKE ANY (COALESCE(r.patterns, '{%}'))
+        -- No onward row covers the event.
+        AND (next.id > r.onward_id) IS NOT TRUE
         -- The event is not pending for the subscriber.
         AND (
-            next.published_at < COALESCE(s.since, 'infinity')
-            OR EXISTS (SELECT FROM events.outbox_bit(s.name, next.id))
+            next.published_at < COALESCE(r.since, 'infinity')
+            OR EXISTS (SELECT FROM events.outbox_bit(r.name, next.id))
         )
         AND NOT EXISTS (
             SELECT FROM events.outbox_owed w
             WHERE w.outbox_id = next.id
-                AND w.subscriber || '' IN (s.name, delivery.subscriber, '')
+                AND w.subscriber || '' IN (r.name, r.subscriber, '')
             OFFSET 0
         )
-        -- No onward row covers the event. The + 0 keeps min() from choosing the primary key.
-        AND (
-            next.id > (
-                SELECT min(w.outbox_id + 0)
-                FROM events.outbox_owed w
-                WHERE w.aggregate_type = o.aggregate_type
-                    AND w.aggregate_id = o.aggregate_id
-                    AND w.subscriber || '' = COALESCE(s.name, delivery.subscriber)
-                    AND w.next_retry_at < 'infinity'
-                    AND w.onward IS NOT FALSE
-            )
-        ) IS NOT TRUE
 ) n
 WHERE n.later > 0;
 
@@ -190,9 +259,8 @@ WHERE o.id = r.id
 
 -- name: RedriveOwed :many
 -- Like RedriveBatch, for failed owed rows. A row with an empty subscriber is returned unchanged: no
--- subscriber wanted its event, which must wait until one does. blocked_by is an earlier event of
--- the aggregate that must be delivered first and is not yet due, or 0. Run LockParts first.
--- Indexes: outbox_owed_pkey, outbox_owed_aggregate_idx.
+-- subscriber wanted its event, which must wait until one does. Run LockParts first.
+-- Index: outbox_owed_pkey.
 UPDATE events.outbox_owed w
 SET next_retry_at = CASE
     WHEN w.subscriber = '' THEN w.next_retry_at
@@ -211,21 +279,7 @@ FROM (
 WHERE w.outbox_id = r.id
     AND w.subscriber = r.subscriber
     AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-RETURNING
-    w.outbox_id, w.subscriber,
-    COALESCE((
-        SELECT b.outbox_id
-        FROM events.outbox_owed b
-        WHERE b.aggregate_type = w.aggregate_type
-            AND b.aggregate_id = w.aggregate_id
-            AND b.subscriber = w.subscriber
-            AND b.next_retry_at < 'infinity'
-            AND b.next_retry_at > now()
-            AND b.outbox_id < w.outbox_id
-            AND b.outbox_id <> ALL ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-        ORDER BY b.outbox_id
-        LIMIT 1
-    ), 0)::bigint AS blocked_by;
+RETURNING w.outbox_id, w.subscriber;
 
 -- name: DiscardBatch :exec
 -- Deletes the given events whose own row is a dead letter. If another subscriber still needs an
@@ -313,186 +367,13 @@ receipts AS (
 SELECT sent.outbox_id, sent.subscriber
 FROM sent;
 
--- name: LockEventsToPass :exec
--- Keeps the given events from being published or deleted. The lock does not conflict with a foreign
--- key check, so it does not wait for the transaction of a hanging handler.
--- Index: outbox_pkey.
-SELECT FROM events.outbox o
-WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-ORDER BY o.id
-FOR NO KEY UPDATE;
-
--- name: PassWaitingEvent :execrows
--- Makes an event that has not failed a dead letter of the unnamed group's only subscriber. If an
--- owed row was blocking the aggregate, the event becomes a retry instead, for PassEvents to finish.
--- Indexes: outbox_pkey, outbox_owed_pkey.
-WITH blocker AS (
-    DELETE FROM events.outbox_owed w
-    WHERE w.outbox_id = sqlc.arg(id)::bigint
-        AND w.subscriber || '' = sqlc.arg(subscriber)::text
-    RETURNING w.outbox_id
-)
-UPDATE events.outbox o
-SET next_retry_at = CASE WHEN EXISTS (SELECT FROM blocker) THEN now() ELSE 'infinity' END,
-    retry_count = GREATEST(o.retry_count, 10)
-WHERE o.id = sqlc.arg(id)::bigint;
-
--- name: PassWaitingOwed :execrows
--- Like PassWaitingEvent, with an owed row and a flag. An existing owed row only gets an error, for
--- PassOwed to finish. If `unmarked` is no longer true, a worker was faster, and nothing changes.
--- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
-WITH marked AS (
-    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
-    SELECT
-        sqlc.arg(subscriber)::text, sqlc.arg(id)::bigint >> 10,
-        set_bit(0::bit(1024), (sqlc.arg(id)::bigint & 1023)::int, 1)
-    WHERE sqlc.arg(unmarked)::boolean
-    ON CONFLICT (subscriber, block) DO UPDATE
-    SET bits = m.bits | EXCLUDED.bits
-    WHERE m.bits <> m.bits | EXCLUDED.bits
-    RETURNING m.block
-)
-INSERT INTO events.outbox_owed (
-    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at,
-    last_error
-)
-SELECT
-    o.id, sqlc.arg(subscriber)::text, o.aggregate_type, o.aggregate_id, false, 10, 'infinity',
-    'given up by an operator'
-FROM events.outbox o
-WHERE o.id = sqlc.arg(id)::bigint
-    AND (NOT sqlc.arg(unmarked)::boolean OR EXISTS (SELECT FROM marked))
-ON CONFLICT (outbox_id, subscriber) DO UPDATE
-SET last_error = COALESCE(outbox_owed.last_error, EXCLUDED.last_error);
-
--- name: PassEvents :many
--- Gives up on row failures that are in retry, so that later events of their aggregates can proceed.
--- It returns the ids of the events that it gave up on.
--- Indexes: outbox_pkey, outbox_aggregate_idx.
-WITH
--- passed: turns the retries into dead letters.
-passed AS (
-    UPDATE events.outbox o
-    SET next_retry_at = 'infinity',
-        retry_count = GREATEST(o.retry_count, 10)
-    WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-        AND COALESCE(o.published_at, 'infinity') = 'infinity'
-        AND o.next_retry_at < 'infinity'
-    RETURNING o.id, o.aggregate_type, o.aggregate_id
-),
--- next: makes the next event of each aggregate due, although it never failed. The worker finds it
--- among the due retries, and resumes the aggregate at once.
-next AS (
-    UPDATE events.outbox o
-    SET next_retry_at = now()
-    FROM (
-        SELECT DISTINCT n.id
-        FROM passed p
-        CROSS JOIN LATERAL (
-            SELECT l.id, l.next_retry_at
-            FROM events.outbox l
-            WHERE l.aggregate_type = ANY (ARRAY[p.aggregate_type])
-                AND l.aggregate_id = p.aggregate_id
-                AND l.id > p.id
-                AND l.published_at IS NULL
-                AND l.next_retry_at IS DISTINCT FROM 'infinity'
-            ORDER BY l.aggregate_type, l.id
-            LIMIT 1
-        ) n
-        WHERE n.next_retry_at IS NULL
-            AND NOT EXISTS (SELECT FROM passed q WHERE q.id = n.id)
-    ) n
-    WHERE o.id = n.id
-        AND o.published_at IS NULL
-        AND o.next_retry_at IS NULL
-)
-SELECT p.id
-FROM passed p;
-
--- name: PassOwed :many
--- Like PassEvents, for owed rows. Run AwaitOldWorkers and LockParts first.
--- Indexes: outbox_owed_pkey, outbox_aggregate_idx, outbox_mark_pkey.
-WITH
--- chosen: the given deliveries that are in retry.
-chosen AS MATERIALIZED (
-    SELECT w.outbox_id, w.subscriber, w.aggregate_type, w.aggregate_id, w.onward
-    FROM events.outbox_owed w
-    WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-        AND w.next_retry_at < 'infinity'
-        AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-        AND (w.outbox_id, w.subscriber) IN (
-            SELECT
-                unnest((SELECT sqlc.arg(ids)::bigint[])),
-                unnest((SELECT sqlc.arg(subscribers)::text[]))
-        )
-),
--- passed: turns them into dead letters.
-passed AS (
-    UPDATE events.outbox_owed w
-    SET next_retry_at = 'infinity',
-        retry_count = GREATEST(w.retry_count, 10),
-        onward = false
-    FROM chosen c
-    WHERE w.outbox_id = c.outbox_id
-        AND w.subscriber = c.subscriber
-    RETURNING w.outbox_id
-),
--- next: adds up to two owed rows for each chosen delivery, on later events of its aggregate:
---   - If the chosen row was an onward row, the next event that is not pending gets an onward row.
---   - The next pending event gets a row that is due now, so that the worker resumes at once. This
---     row is omitted for a worker of schema version 15 (types IS NULL), which would deliver the
---     event twice.
-next AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT DISTINCT successor.id, c.subscriber, c.aggregate_type, c.aggregate_id, kind.onward
-    FROM chosen c
-    LEFT JOIN events.outbox_subscriber s ON s.name = c.subscriber
-    CROSS JOIN LATERAL (
-        SELECT true AS onward
-        WHERE c.onward
-        UNION ALL
-        SELECT false
-        WHERE s.types IS NOT NULL
-    ) kind
-    CROSS JOIN LATERAL (
-        SELECT e.id
-        FROM events.outbox e
-        WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type])
-            AND e.aggregate_id = c.aggregate_id
-            AND e.id > c.outbox_id
-            AND e.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
-            AND (e.next_retry_at IS NULL OR (e.id <@ s.withheld) IS NOT TRUE)
-            -- The right-hand side is true for an event that is not pending.
-            AND kind.onward = COALESCE(
-                e.published_at < COALESCE(s.since, 'infinity')
-                    OR EXISTS (SELECT FROM events.outbox_bit(s.name, e.id)),
-                false
-            )
-            AND (
-                kind.onward
-                OR s.group_name <> ''
-                OR e.next_retry_at IS DISTINCT FROM 'infinity'
-            )
-            AND NOT EXISTS (
-                SELECT FROM events.outbox_owed x
-                WHERE x.outbox_id = e.id
-                    AND x.subscriber = c.subscriber
-                    AND x.next_retry_at = 'infinity'
-            )
-            AND NOT EXISTS (
-                SELECT FROM chosen x
-                WHERE x.outbox_id = e.id
-                    AND x.subscriber = c.subscriber
-            )
-        ORDER BY e.aggregate_type, e.id
-        LIMIT 1
-    ) successor
-    ORDER BY 1, 2
-    ON CONFLICT (outbox_id, subscriber) DO UPDATE
-    SET onward = outbox_owed.onward OR EXCLUDED.onward
-)
-SELECT c.outbox_id, c.subscriber
-FROM chosen c;
+-- name: BatchesOfAction :many
+-- Returns the deliveries that an action has changed, in one row for each of its transactions.
+-- Index: outbox_action_pkey.
+SELECT a.outbox_ids, a.subscribers
+FROM events.outbox_action a
+WHERE a.id = sqlc.arg(id)
+ORDER BY a.done_at;
 
 -- name: ActionProgress :one
 -- Counts the deliveries of a recorded action by their current state: published, failed again since

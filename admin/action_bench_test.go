@@ -1,0 +1,142 @@
+package admin_test
+
+import (
+	"context"
+	"flag"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+var actionEvents = flag.Int("action-events", 500, "the smaller number of events in BenchmarkActions")
+
+// BenchmarkActions reports how much longer each action takes for ten times the events, and the time
+// for the larger number. Both are medians, and include the search for the events.
+func BenchmarkActions(b *testing.B) {
+	for _, shape := range []struct{ name, subscriber, aggregate string }{
+		{"named/one-aggregate", "shop/mail", "md5('')::uuid"},
+		{"named/many-aggregates", "shop/mail", "gen_random_uuid()"},
+		{"lone/one-aggregate", "mail", "md5('')::uuid"},
+		{"lone/many-aggregates", "mail", "gen_random_uuid()"},
+	} {
+		b.Run(shape.name, func(b *testing.B) {
+			few := actionTimes{}
+			many := actionTimes{}
+			for b.Loop() {
+				few.measure(b, shape.subscriber, shape.aggregate, *actionEvents)
+				many.measure(b, shape.subscriber, shape.aggregate, *actionEvents*10)
+			}
+			b.ReportMetric(0, "ns/op")
+			for action := range many {
+				b.ReportMetric(many.median(action)/few.median(action), action+"-ratio")
+				b.ReportMetric(many.median(action)*1000, action+"-ms")
+			}
+		})
+	}
+}
+
+// actionTimes holds the measured seconds of each action.
+type actionTimes map[string][]float64
+
+func (a actionTimes) median(action string) float64 {
+	return slices.Sorted(slices.Values(a[action]))[len(a[action])/2]
+}
+
+// measure applies each action to n events in a new database. aggregate is an SQL expression.
+func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) {
+	db := pgtest.Database(b)
+	defer db.Pool.Reset()
+	db.Exec(b, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns)
+		VALUES ($1, COALESCE(substring($1 FROM '(.*)/'), ''), '{Placed}', '{Placed}')`, subscriber)
+	db.Exec(b, "UPDATE events.outbox_subscriber SET since = '-infinity' WHERE group_name <> ''")
+	db.Exec(b, eventsdb.RestoreGroups)
+	publish := func() {
+		db.Exec(b, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+			SELECT 'order', `+aggregate+`, 'Placed', '{"data": 1}' FROM generate_series(1, $1)`, n)
+	}
+	o := bulkOperator{b.Context(), db.Pool, subscriber}
+	run := func(action string, act func() (int, error)) {
+		began := time.Now()
+		changed, err := act()
+		if err != nil || changed != n {
+			b.Fatalf("%s changed %d of %d events: %v", action, changed, n, err)
+		}
+		a[action] = append(a[action], time.Since(began).Seconds())
+	}
+
+	publish()
+	run("withdraw", func() (int, error) { return o.withdraw(admin.Unpublished) })
+	run("retry", o.retry)
+	run("pass", o.pass)
+	run("discard", o.discard)
+
+	if !strings.Contains(subscriber, "/") { // Its discard has deleted the events.
+		publish()
+	}
+	db.Exec(b, "UPDATE events.outbox SET published_at = now()")
+	run("resend", o.resend)
+	run("end-resend", func() (int, error) { return o.withdraw(admin.InReplay) })
+	db.Exec(b, "TRUNCATE events.outbox_owed")
+	run("replay", o.replay)
+	run("end-replay", func() (int, error) { return o.withdraw(admin.InReplay) })
+}
+
+// bulkOperator applies an action to all eligible events, and returns their number.
+type bulkOperator struct {
+	ctx        context.Context
+	db         admin.DB
+	subscriber string
+}
+
+func (o bulkOperator) withdraw(state admin.State) (int, error) {
+	parts, err := admin.FindUndelivered(o.ctx, o.db, admin.Filter{State: state})
+	if err != nil {
+		return 0, err
+	}
+	return admin.PassUndelivered(o.ctx, o.db, parts, admin.Order{})
+}
+
+func (o bulkOperator) retry() (int, error) {
+	parts, err := admin.Find(o.ctx, o.db, admin.Filter{State: admin.Dead})
+	if err != nil {
+		return 0, err
+	}
+	done, err := admin.Retry(o.ctx, o.db, parts, admin.Order{})
+	return done.Parts, err
+}
+
+func (o bulkOperator) pass() (int, error) {
+	parts, err := admin.Find(o.ctx, o.db, admin.Filter{State: admin.Retrying})
+	if err != nil {
+		return 0, err
+	}
+	return admin.Pass(o.ctx, o.db, parts, admin.Order{})
+}
+
+func (o bulkOperator) discard() (int, error) {
+	parts, err := admin.Find(o.ctx, o.db, admin.Filter{State: admin.Dead})
+	if err != nil {
+		return 0, err
+	}
+	return admin.Discard(o.ctx, o.db, parts, admin.CopyLines(io.Discard), admin.Order{})
+}
+
+func (o bulkOperator) resend() (int, error) {
+	ids, err := admin.FindHandled(o.ctx, o.db, admin.Filter{})
+	if err != nil {
+		return 0, err
+	}
+	done, err := admin.Resend(o.ctx, o.db, ids, "", admin.Order{})
+	return done.Parts, err
+}
+
+func (o bulkOperator) replay() (int, error) {
+	done, err := admin.Replay(o.ctx, o.db, o.subscriber, admin.ReplayOptions{})
+	return int(done.Events), err
+}

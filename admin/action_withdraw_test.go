@@ -1,0 +1,155 @@
+package admin_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/google/uuid"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// A filter selects the same deliveries as ids do, whatever the event's other deliveries are.
+func TestFindUndelivered(t *testing.T) {
+	t.Parallel()
+	db := databaseWithEvents(t, isPending, isPending, isPending, isPending, ofOtherType)
+	addEvent(t, db, 2, isPending)
+	registerSubscribers(t, db, "a/a", "b/b")
+	addOwedFailure(t, db, "a/a", 1, owedDead)
+	addOwedFailure(t, db, "a/a", 3, owedRetrying)
+	addOwedFailure(t, db, "b/b", 2, owedWaiting) // as a deploy queues it
+	markHandled(t, db, "a/a", 2, 6)
+	_, err := admin.Resend(t.Context(), db.Pool, []int64{6}, "a/a", admin.Order{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for state, want := range map[admin.State]string{
+		admin.Unpublished: "[{1 b/b} {2 b/b} {3 a/a} {3 b/b} {4 a/a} {4 b/b} {6 a/a} {6 b/b}]",
+		admin.Pending:     "[{1 b/b} {2 b/b} {3 b/b} {4 b/b} {6 a/a} {6 b/b}]",
+		admin.Waiting:     "[{1 b/b} {2 b/b} {3 b/b} {4 b/b} {6 a/a} {6 b/b}]",
+		admin.Held:        "[{4 a/a}]",
+		admin.Retrying:    "[{3 a/a}]",
+		admin.InReplay:    "[{6 a/a}]",
+	} {
+		all, err := admin.FindUndelivered(t.Context(), db.Pool, admin.Filter{State: state})
+		if err != nil || fmt.Sprint(all) != want {
+			t.Errorf("%s: got %v, want %s: %v", state, all, want, err)
+		}
+		for _, subscriber := range []string{"a/a", "b/b"} {
+			f := admin.Filter{State: state, Subscriber: subscriber}
+			own := slices.DeleteFunc(slices.Clone(all), func(p admin.Part) bool { return p.Subscriber != subscriber })
+			found, err := admin.FindUndelivered(t.Context(), db.Pool, f)
+			if err != nil || !slices.Equal(found, own) {
+				t.Errorf("%s: got %v, want %v: %v", f, found, own, err)
+			}
+			for id := range int64(7) {
+				matches := slices.Contains(own, admin.Part{Event: id, Subscriber: subscriber})
+				_, err := admin.FindUndelivered(t.Context(), db.Pool, f, id)
+				_, refused := errors.AsType[*admin.StateError](err)
+				if refused == matches {
+					t.Errorf("%s, event %d: %v", f, id, err)
+				}
+				_, err = admin.ChooseUndelivered(t.Context(), db.Pool, []int64{id}, subscriber)
+				if state == admin.Unpublished && matches != (err == nil) {
+					t.Errorf("%s: ChooseUndelivered disagrees about event %d: %v", subscriber, id, err)
+				}
+			}
+		}
+	}
+
+	for _, state := range []admin.State{"", admin.Dead, admin.Published, admin.All} {
+		_, err := admin.FindUndelivered(t.Context(), db.Pool, admin.Filter{State: state})
+		if err == nil {
+			t.Errorf("the state %q was accepted", state)
+		}
+	}
+	_, err = admin.PartsOfAction(t.Context(), db.Pool, uuid.New())
+	if !errors.Is(err, admin.ErrNoAction) {
+		t.Errorf("an unknown action: %v", err)
+	}
+}
+
+// Passing a failed event makes the next one due. That one must still be withdrawn afterwards.
+func TestWithdrawInSeveralTransactions(t *testing.T) {
+	t.Parallel()
+	db := databaseWithEvents(t, isRetrying, isPending, isPending)
+	registerSubscribers(t, db, "mail")
+	for _, id := range []int64{1, 2} {
+		withdraw(t, db.Pool, admin.Part{Event: id, Subscriber: "mail"})
+	}
+	if got := fmt.Sprint(eventStates(t, db)); got != "map[1:dead 2:dead 3:retrying]" {
+		t.Error(got)
+	}
+}
+
+// An expansion of a replay that ends at the withdrawn event must not lose the events after it.
+func TestWithdrawBesideAReplay(t *testing.T) {
+	t.Parallel()
+	db := databaseWithEvents(t, isPublished, isPublished, isPublished)
+	registerSubscribers(t, db, "mail")
+	addOwedRow(t, db, 1, "mail", owedWaiting)
+	expand := func() {
+		conn := db.Connect(t)
+		_, err := conn.Exec(t.Context(), "SET lock_timeout = '5s'")
+		if err == nil {
+			_, err = eventsdb.New(conn).ExpandOnward(t.Context(), eventsdb.ExpandOnwardParams{Subscriber: "mail", Most: 1})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	tx, err := db.Connect(t).Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	withdraw(t, tx, admin.Part{Event: 2, Subscriber: "mail"})
+	expand()
+	if err := tx.Commit(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	expand()
+	assertOwedRows(t, db, "1 mail", "2 mail dead", "3 mail onward")
+}
+
+// A delivery that a worker records during the withdrawal does not become a dead letter.
+func TestWithdrawBesideAWorker(t *testing.T) {
+	t.Parallel()
+	db := databaseWithEvents(t, isPending, isPending)
+	registerSubscribers(t, db, "shop/mail", "shop/other")
+	worker := db.Connect(t)
+	_, err := worker.Exec(t.Context(), "BEGIN; INSERT INTO events.outbox_mark VALUES ('shop/mail', 0, set_bit(0::bit(1024), 1, 1))")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		withdraw(t, db.Pool, admin.Part{Event: 1, Subscriber: "shop/mail"}, admin.Part{Event: 2, Subscriber: "shop/mail"})
+	}()
+	waitUntil(t, "the withdrawal waits", func() bool {
+		return queryValue[bool](t, db, "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'")
+	})
+	_, err = worker.Exec(t.Context(), "COMMIT")
+	if err != nil {
+		t.Error(err)
+	}
+	<-ended
+	assertOwedRows(t, db, "2 shop/mail dead")
+	if got := queryValue[string](t, db, "SELECT string_agg(name, ' ') FROM events.outbox_subscriber WHERE erasures > 0"); got != "shop/mail" {
+		t.Errorf("%s must read the queued events again", got)
+	}
+}
+
+// withdraw checks that exactly one of parts becomes a dead letter.
+func withdraw(t *testing.T, db admin.DB, parts ...admin.Part) {
+	t.Helper()
+	done, err := admin.Withdraw(t.Context(), db, parts, admin.Order{})
+	if err != nil || done.Parts != 1 {
+		t.Errorf("withdrew %d of %v, want 1: %v", done.Parts, parts, err)
+	}
+}
