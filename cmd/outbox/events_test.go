@@ -273,7 +273,7 @@ func TestDeadRetry(t *testing.T) {
 			t.Errorf("after a dry run %d are dead", n)
 		}
 		outboxOn(t, db, append(all, "--yes")...).succeeds(t)
-		if o := outboxOn(t, db, append(all, "--yes")...).succeeds(t); o.stdout != "no events match: nothing to do\n" {
+		if o := outboxOn(t, db, append(all, "--yes")...).succeeds(t); o.stdout != "no events match: nothing to do in the state dead\nthe filter matches events that are retrying\n" {
 			t.Errorf("%s", o.stdout)
 		}
 		if n := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE next_retry_at = 'infinity'"); n != 1 {

@@ -135,10 +135,10 @@ ID  STATE     TYPE         WHEN     NEXT    ERROR
 	if text := onTerminal(t, db, 80, "events", "list", "--limit", "1"); !strings.HasSuffix(text, "\nthere are more: --after 1\n") {
 		t.Errorf("%s", text)
 	}
-	if text := onTerminal(t, db, 80, "events", "list", "--type", "none"); text != "no events match; --state all includes delivered events\n" {
+	if text := onTerminal(t, db, 80, "events", "list", "--type", "none"); text != "no events match in the state unpublished; --state all includes delivered events\n" {
 		t.Errorf("%s", text)
 	}
-	if text := onTerminal(t, db, 80, "dead", "list", "--type", "none"); text != "no events match\n" {
+	if text := onTerminal(t, db, 80, "dead", "list", "--type", "none"); text != "no events match in the state dead\n" {
 		t.Errorf("%s", text)
 	}
 }
@@ -200,4 +200,30 @@ func TestWatch(t *testing.T) {
 	if !strings.Contains(left, "Changed") || strings.Contains(left, "InvoicePaid") {
 		t.Errorf("it leaves %q", left)
 	}
+}
+
+// A confirmation names the subscribers, and the action then reaches no others.
+func TestConfirmationsNameTheSubscribers(t *testing.T) {
+	t.Parallel()
+	db, drain := twoSubscribers(t, "app")
+	insert(t, db, 2)
+	wantText(t, onTerminal(t, db, 80, "dead", "list", "--type", "InvoicePaid"), "state dead", "are pending")
+	answer := func(term *terminal, word string) {
+		_, err := io.WriteString(term.keyboard, word+"\n")
+		if err != nil || term.ends(t) != cli.ExitOK {
+			t.Fatalf("%v: %s", err, term.stdout)
+		}
+	}
+
+	term := startOnTerminal(t, db, 120, nil, "events", "pass", "--state", "unpublished")
+	wantText(t, term.stdout.waitFor(t, contains("[y/N]")), "app/mail: 2 events", "books/ledger: 2 events", "dead retry")
+	answer(term, "n")
+
+	outboxOn(t, db, "run", "--once", "--sink", "mail=discard")
+	term = startOnTerminal(t, db, 120, nil, "events", "resend", "1")
+	wantText(t, term.stdout.waitFor(t, contains("[y/N]")), "app/mail: 1 event", "repeat their writes")
+	drain()
+	answer(term, "y")
+	eventually(t, db, "app/mail", "SELECT string_agg(subscriber, ' ') FROM events.outbox_owed")
+	wantText(t, onTerminal(t, db, 120, "events", "resend", "2", "--dry-run"), "app/mail: 1 event", "books/ledger: 1 event")
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"strings"
 
@@ -55,6 +56,7 @@ func (a *App) Attach(root *cobra.Command) {
 	root.SetFlagErrorFunc(a.flagErrors)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		err := a.ReadEnvironment(cmd)
+		err = errors.Join(err, a.checkRepeatedFilters(cmd))
 		a.reportUnknownVariables(cmd)
 		a.started = err == nil
 		return err

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -16,6 +18,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -25,6 +28,10 @@ type change struct {
 	verb string
 	// supportsWait enables --wait, for actions that cause deliveries.
 	supportsWait bool
+	// stops is set for actions that keep events from being delivered.
+	stops bool
+	// explain returns the lines that precede the confirmation's question. It may be nil.
+	explain func(ctx context.Context, conn *pgx.Conn, s *selection) (string, error)
 	// dryRun runs additional checks for --dry-run. It may be nil.
 	dryRun func(ctx context.Context, conn *pgx.Conn) error
 	// apply performs the action. It can fail partway: the result then counts the changes that were
@@ -41,14 +48,17 @@ type changeResult struct {
 // changeCommand makes cmd find the selected events, ask for confirmation, and apply c to exactly
 // those events. It adds the filter flags, --yes and --dry-run.
 func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *cobra.Command {
-	var yes, dryRun bool
+	var yes bool
 	var waiting waitFlags
 	flags := cmd.Flags()
 	addFilterFlags(app, cmd, &s.filter)
 	flags.BoolVar(&s.all, "all", false, "select all eligible events, instead of ids or filters")
 	cli.AddYesFlag(cmd, &yes)
-	flags.BoolVar(&dryRun, "dry-run", false, "only count the selected events")
+	flags.BoolVar(&s.dryRun, "dry-run", false, "only count the selected events")
 	cli.MarkFlagOnly(flags, "all", "dry-run")
+	if slices.Contains(s.states, admin.Dead) {
+		s.addActionFlag(cmd)
+	}
 	if c.supportsWait {
 		waiting.add(cmd)
 	}
@@ -57,7 +67,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	cmd.ValidArgsFunction = complete.Arguments(app, complete.EventIDs(s.states...))
 	check := func(cmd *cobra.Command, args []string) error {
 		err := s.check(cmd, args)
-		if !yes && !dryRun && !screen.IsTerminal(app.Stdin) {
+		if !yes && !s.dryRun && !screen.IsTerminal(app.Stdin) {
 			err = errors.Join(err, cli.UsageErrorf("nothing was changed: there is no terminal to ask on, so confirm with --yes (or preview with --dry-run)"))
 		}
 		return err
@@ -74,26 +84,39 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 			return done, unknown
 		case err != nil:
 			return done, err
-		case unknown != nil && (dryRun || len(s.parts) == 0):
+		case unknown != nil && (s.dryRun || len(s.parts) == 0):
 			// Only warn, because scripts rely on exit code 0.
 			app.Warn(unknown.Error(), nil)
 		}
 
+		details, err := c.details(ctx, conn, s)
+		if err != nil {
+			return done, err
+		}
+		// Scripts may parse the one line that the other actions print.
+		if len(s.parts) > 0 && !s.withdraws && (yes || s.dryRun) && !screen.IsTerminal(app.Stdout) {
+			details = ""
+		}
+
 		switch {
-		case dryRun:
+		case s.dryRun:
 			if c.dryRun != nil {
 				if err := c.dryRun(ctx, conn); err != nil {
 					return done, err
 				}
 			}
-			return done, app.Printf("would %s %s\n", c.verb, s)
+			return done, app.Printf("would %s %s\n%s", c.verb, s, details)
 		case len(s.parts) == 0:
-			return done, app.Printf("no events match: nothing to do\n")
+			return done, app.Printf("no events match: nothing to do in the state %s\n%s", joinStates(s.states), details)
+		case yes && details != "":
+			if err := app.Printf("%s", details); err != nil {
+				return done, err
+			}
 		case !yes:
 			server := conn.Config()
 			question := fmt.Sprintf("%s %s in database %q at %s?",
 				c.verb, s, cmp.Or(server.Database, server.User), errtext.Server(&server.Config))
-			if confirmed, err := app.Confirm(ctx, question); !confirmed {
+			if confirmed, err := app.Confirm(ctx, details+question); !confirmed {
 				return done, err
 			}
 		}
@@ -112,6 +135,29 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 			return err
 		})
 	})
+}
+
+// details returns the lines that describe the effect of c on s, or that explain why s is empty.
+func (c change) details(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
+	switch {
+	case len(s.parts) == 0:
+		return s.noMatchHints(ctx, conn, c.stops), nil
+	case c.explain == nil:
+		return "", nil
+	}
+	return c.explain(ctx, conn, s)
+}
+
+// countBySubscriber returns a line with the number of events for each subscriber in parts.
+func countBySubscriber(parts []admin.Part) (lines string) {
+	counts := make(map[string]int)
+	for _, part := range parts {
+		counts[part.Subscriber]++
+	}
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		lines += fmt.Sprintf("  %s: %s\n", cmp.Or(words.Clean(name), "the unnamed group"), screen.Count(counts[name], "event"))
+	}
+	return lines
 }
 
 // unknownSubscriber looks up the filter's subscriber, and returns an UnknownSubscriberError if

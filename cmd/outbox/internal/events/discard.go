@@ -40,6 +40,7 @@ contain events that were not deleted.`,
 
 	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Dead}}, change{
 		verb:   "discard",
+		stops:  true,
 		dryRun: to.Check,
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changeResult, err error) {
 			defer func() { err = errors.Join(err, to.Close()) }()

@@ -14,16 +14,17 @@ import (
 func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:        "events",
-		SuggestFor: []string{"show", "retry", "discard", "resend", "pass"},
+		SuggestFor: []string{"show", "retry", "discard", "resend", "pass", "withdraw"},
 		Short:      "List, show, retry, resend and discard events",
 		Long: `Find events, see what happened to them, and decide what happens next. Commands that
 change events take ids or filters, print the number of matches, and ask for confirmation.`,
 		Example: `  outbox events list                                      pending and failed events
-  outbox events list --state dead --newer-than 24h
+  outbox events list --state dead --newest
   outbox events show 4711                                 one event's history and payload
   outbox events retry 4711                                try it now
   outbox events retry --type InvoicePaid                  retry all failed events of a type
   outbox events pass 4711                                 give up on it, so that later events can pass
+  outbox events pass --state unpublished --type Overdue   withdraw mistaken events
   outbox events resend 4711 --subscriber shop/receipts    send a published event once more
   outbox events discard 4711                              delete a dead letter, and keep a copy`,
 	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app),

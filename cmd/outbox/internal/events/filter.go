@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/admin"
@@ -17,12 +18,13 @@ func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter)
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.EventType, "type", "only events of this `TYPE`")
 	flags.Func("aggregate", "only this aggregate: `TYPE/ID`, UUID or a whole TYPE", func(s string) error {
+		f.AggregateID = uuid.NullUUID{} // An earlier value of the flag may have set it.
 		if err := f.SetAggregate(s); err != nil {
 			return fmt.Errorf("%s %w", cli.Quote(s), err)
 		}
 		return notEmpty(s)
 	})
-	cli.MarkFlagOnly(flags, "aggregate", "type")
+	cli.MarkFilter(flags, "aggregate")
 	complete.Flag(app, cmd, "type", complete.EventTypes)
 	complete.Flag(app, cmd, "aggregate", complete.AggregateTypes)
 }
@@ -33,9 +35,9 @@ func addFilterFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, ignoring case")
 	AddTextFlag(cmd, &f.Subscriber, "subscriber", "only events that the subscriber `NAME` has not received")
-	flags.Var((*flagtype.Duration)(&f.NewerThan), "newer-than", "only events newer than this: 2h, 30d")
-	flags.Var((*flagtype.Duration)(&f.OlderThan), "older-than", "only events older than this")
-	cli.MarkFlagOnly(flags, "subscriber", "error-contains", "older-than", "newer-than")
+	flags.Var((*flagtype.Duration)(&f.NewerThan), "newer-than", "only events that occurred in the last 2h, 30d, …")
+	flags.Var((*flagtype.Duration)(&f.OlderThan), "older-than", "only events that occurred longer ago than this")
+	cli.MarkFilter(flags, "older-than", "newer-than")
 	complete.Flag(app, cmd, "subscriber", complete.Subscribers)
 }
 
@@ -45,6 +47,7 @@ func AddTextFlag(cmd *cobra.Command, text *string, name, usage string) {
 		*text = s
 		return notEmpty(s)
 	})
+	cli.MarkFilter(cmd.Flags(), name)
 }
 
 func notEmpty(s string) error {
@@ -73,6 +76,6 @@ func AddStateFlag(cmd *cobra.Command, defaultValue admin.State, usage string, st
 		words = append(words, string(s))
 	}
 	state := flagtype.AddChoice(cmd, "state", "", string(defaultValue), usage, words...)
-	cli.MarkFlagOnly(cmd.Flags(), "state")
+	cli.MarkFilter(cmd.Flags(), "state")
 	return state
 }

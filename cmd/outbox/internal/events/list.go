@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -28,7 +29,7 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 		Use:   "list",
 		Short: "List dead letters",
 		Example: `  outbox dead list
-  outbox dead list --type InvoicePaid --error-contains timeout --newer-than 24h
+  outbox dead list --type InvoicePaid --error-contains timeout --newest
   outbox dead list --data customer.id=17
   outbox dead list -o json | jq -r '.events[].id'`,
 	}
@@ -67,7 +68,9 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 		page.After = &id
 		return err
 	})
-	cli.MarkFlagOnly(flags, "limit", "newest", "after")
+	cli.MarkFlagOnly(flags, "limit", "newest")
+	cli.MarkFilter(flags, "after")
+	cli.MarkReadOnly(cmd)
 
 	return view.Command(app, cmd, view.Options{
 		Wide:  true,
@@ -83,7 +86,16 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 			return errors.Join(CheckFilter(filter), checkSearch(cmd, search, page))
 		},
 		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-			return readPage(ctx, conn, cmd, filter, search, page)
+			p, err := readPage(ctx, conn, cmd, filter, search, page)
+			if err != nil || len(p.Events) > 0 || page.After != nil {
+				return p, err
+			}
+			p.hint = typeHint(filter.EventType)
+			// Searching other states costs queries, which a script or --watch would repeat.
+			if search.IsZero() && filter.State != admin.All && app.Screen().Width > 0 && !flags.Changed("watch") {
+				p.hint, _ = noMatchHint(ctx, conn, filter, filter.State)
+			}
+			return p, nil
 		},
 	})
 }
@@ -96,6 +108,7 @@ type Page struct {
 
 	state    admin.State // the requested state
 	filtered bool        // whether there is a filter besides the state
+	hint     string      // why no event matches, or ""
 	now      time.Time   // the database's time
 }
 
@@ -124,8 +137,10 @@ func readPage(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.F
 	return p, err
 }
 
-// Footnote says how to get the next page.
-func (p *Page) Footnote() string {
+// Footnote has the hint for an empty page, and says how to get the next page.
+func (p *Page) Footnote() string { return strings.TrimSpace(p.hint + "\n" + p.continuation()) }
+
+func (p *Page) continuation() string {
 	switch {
 	case p.Search != nil:
 		return p.Search.note(p.Next)
@@ -146,9 +161,11 @@ func (p *Page) Text(display screen.Screen) string {
 	case p.Next != nil:
 		return ""
 	case p.filtered && p.state == admin.Unpublished:
-		return "no events match; --state all includes delivered events\n"
+		return "no events match in the state unpublished; --state all includes delivered events\n"
+	case p.filtered && p.state == admin.All:
+		return "no events match in any state\n"
 	case p.filtered:
-		return "no events match\n"
+		return "no events match in the state " + string(p.state) + "\n"
 	case p.state == admin.Unpublished:
 		return "no events: none is pending or has failed\n"
 	default:

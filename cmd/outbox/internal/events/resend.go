@@ -22,22 +22,31 @@ func newResendCommand(app *cli.App) *cobra.Command {
 		Use:   "resend [ID …]",
 		Short: "Send delivered events once more",
 		Long: `Send delivered events once more, to all their subscribers, or to the one that
---subscriber names. The public ids stay the same, so a receiver that deduplicates drops them. They
-come after later events of their aggregates.
+--subscriber names. Handlers run again and repeat their writes, even transactional ones. The public
+ids stay the same, so a receiver that deduplicates drops the events. They come after later events of
+their aggregates.
 
 It also finds events that are not published yet because another subscriber is behind. They go only
 to the subscribers that have handled them.
 
 To resend past events in order, use ` + "`outbox subscriber replay`.",
 		Example: `  outbox events resend 4711 --subscriber billing/receipts
-  outbox events resend --type InvoicePaid --newer-than 2h --wait`,
+  outbox events resend --type InvoicePaid --newer-than 2h --subscriber billing/receipts --wait`,
 	}
 
+	var receivers []admin.Part // the deliveries that the confirmation has named
 	changeCommand(app, cmd, s, change{
 		verb:         "resend",
 		supportsWait: true,
+		explain: func(ctx context.Context, conn *pgx.Conn, s *selection) (text string, err error) {
+			receivers, err = admin.FindReceivers(ctx, conn, s.eventIDs(), s.filter.Subscriber)
+			if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown && s.dryRun {
+				return "", nil // A dry run has only warned of that.
+			}
+			return explainResend(receivers, s.filter.Subscriber), err
+		},
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
-			done, err := admin.Resend(ctx, conn, s.eventIDs(), s.filter.Subscriber, s.auditRecord())
+			done, err := admin.ResendParts(ctx, conn, receivers, s.auditRecord())
 			switch {
 			case done.Parts > 0:
 			case err != nil:
@@ -51,6 +60,19 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 	})
 	cmd.Flag("subscriber").Usage = "send the events only to the subscriber `NAME`"
 	return cmd
+}
+
+// explainResend names the receivers of a resend. The parameter subscriber is that of --subscriber.
+func explainResend(receivers []admin.Part, subscriber string) string {
+	if len(receivers) == 0 {
+		return "No subscriber gets these events, or they are already queued.\n"
+	}
+	text := "These subscribers get events again:\n" + countBySubscriber(receivers) +
+		"Their handlers run again and repeat their writes, even transactional ones.\n"
+	if subscriber == "" {
+		text += "To send to only one subscriber, add --subscriber.\n"
+	}
+	return text
 }
 
 // findHandled returns the events to resend: those with the given ids, or else those that match

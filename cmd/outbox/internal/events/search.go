@@ -21,7 +21,7 @@ func addSearchFlags(cmd *cobra.Command, q *admin.Query) {
 			q.Data = append(q.Data, s)
 			return admin.Query{Data: []string{s}}.Validate()
 		})
-	cli.MarkFlagOnly(cmd.Flags(), "correlation-id", "data")
+	cli.MarkFlagOnly(cmd.Flags(), "data")
 }
 
 func checkSearch(cmd *cobra.Command, q admin.Query, page admin.Page) error {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
@@ -22,6 +23,10 @@ type selection struct {
 	filter admin.Filter
 	all    bool
 	ids    []int64
+	action uuid.NullUUID // limits the selection to the deliveries that this action has changed
+	dryRun bool
+	// withdraws is set if `events pass` was given a state other than retrying.
+	withdraws bool
 	// undelivered lets ids name any undelivered event, unless --state is given.
 	undelivered bool
 
@@ -29,6 +34,19 @@ type selection struct {
 	parts []admin.Part
 	// countByState counts the parts in each state.
 	countByState map[admin.State]int
+}
+
+// addActionFlag adds --action. No other filter tells the dead letters of a withdrawal from others.
+func (s *selection) addActionFlag(cmd *cobra.Command) {
+	cmd.Flags().Func("action", "only events of the withdrawal with this `ID`", func(text string) error {
+		id, err := uuid.Parse(text)
+		if err != nil {
+			return fmt.Errorf("%s is not the id of an action, which is a UUID", cli.Quote(text))
+		}
+		s.action = uuid.NullUUID{UUID: id, Valid: true}
+		return nil
+	})
+	cli.MarkFilter(cmd.Flags(), "action")
 }
 
 // check parses the ids, and requires either ids or filters.
@@ -39,9 +57,9 @@ func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 	filters.Subscriber = "" // --subscriber may be combined with ids.
 	err = errors.Join(err, CheckFilter(s.filter))
 	switch {
-	case len(args) > 0 && (s.all || filters != admin.Filter{}):
+	case len(args) > 0 && (s.all || s.action.Valid || filters != admin.Filter{}):
 		return errors.Join(err, cli.UsageErrorf("give either ids or filters, not both"))
-	case len(args) == 0 && !s.all && s.filter == admin.Filter{} && !cmd.Flags().Changed("state"):
+	case len(args) == 0 && !s.all && !s.action.Valid && s.filter == admin.Filter{} && !cmd.Flags().Changed("state"):
 		return errors.Join(err, cli.UsageErrorf("no events selected: give ids, filters such as --type, or --all: see `%s --help`",
 			cmd.CommandPath()))
 	}
@@ -88,11 +106,7 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 		return s.findUndelivered(ctx, conn)
 	}
 
-	var words []string
-	for _, state := range s.states {
-		words = append(words, string(state))
-	}
-	stateErr.State = admin.State(strings.Join(words, " or "))
+	stateErr.State = admin.State(joinStates(s.states))
 	return stateErr
 }
 
@@ -109,13 +123,31 @@ func (s *selection) findUndelivered(ctx context.Context, conn *pgx.Conn) (err er
 func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state admin.State, ids []int64) ([]admin.Part, error) {
 	filter := s.filter
 	filter.State = state
-	if state == admin.Published {
+	switch {
+	case s.withdraws:
+		return admin.FindUndelivered(ctx, conn, filter, ids...)
+	case state == admin.Published:
 		return findHandled(ctx, conn, filter, ids)
-	}
-	if len(ids) > 0 {
+	case len(ids) > 0:
 		return admin.Choose(ctx, conn, ids, state, filter.Subscriber)
+	case s.action.Valid:
+		return findOfAction(ctx, conn, filter, s.action.UUID)
 	}
 	return admin.Find(ctx, conn, filter)
+}
+
+// findOfAction returns the deliveries that match filter, and that action has changed.
+func findOfAction(ctx context.Context, conn *pgx.Conn, filter admin.Filter, action uuid.UUID) ([]admin.Part, error) {
+	parts, err := admin.PartsOfAction(ctx, conn, action)
+	if err != nil {
+		return nil, err
+	}
+	changed := make(map[admin.Part]bool, len(parts))
+	for _, part := range parts {
+		changed[part] = true
+	}
+	matching, err := admin.Find(ctx, conn, filter)
+	return slices.DeleteFunc(matching, func(part admin.Part) bool { return !changed[part] }), err
 }
 
 // eventIDs returns the event id of each part.
@@ -128,6 +160,9 @@ func (s *selection) eventIDs() (ids []int64) {
 
 // String says how many events were found, and in which states.
 func (s *selection) String() string {
+	if s.withdraws { // The confirmation counts the deliveries.
+		return screen.Count(len(slices.Compact(s.eventIDs())), stateNoun(s.states[0]))
+	}
 	var in []string
 	for _, state := range s.states {
 		if n := s.countByState[state]; n > 0 {
@@ -148,7 +183,11 @@ func (s *selection) String() string {
 // auditRecord returns the audit record of the change: the operator, and how the events were
 // selected.
 func (s *selection) auditRecord() admin.Order {
-	return admin.Order{By: cli.Operator(), About: s.criteria()}
+	about := s.criteria()
+	if s.action.Valid {
+		about += ", of action " + s.action.UUID.String()
+	}
+	return admin.Order{By: cli.Operator(), About: about}
 }
 
 func (s *selection) criteria() string {

@@ -54,7 +54,8 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only count the events that it would delete")
 	flags.BoolVar(&requireAudit, "require-audit", false,
 		"delete only events that have a copy in audit.events (outbox audit)")
-	cli.MarkFlagOnly(flags, "older-than", "dry-run", "require-audit")
+	cli.MarkFlagOnly(flags, "dry-run", "require-audit")
+	cli.MarkFilter(flags, "older-than")
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		byFlag := flags.Changed("older-than")

@@ -144,7 +144,7 @@ handler.`,
 	})
 	events.AddTextFlag(cmd, &subscriber, "subscriber", "only the waits of the subscriber `NAME`")
 	cmd.Flags().StringArrayVar(&types, "type", nil, "only the wait for this `TYPE` or pattern, exactly as it was subscribed; can be repeated")
-	cli.MarkFlagOnly(cmd.Flags(), "subscriber", "type")
+	cli.MarkFlagOnly(cmd.Flags(), "type")
 	complete.Flag(app, cmd, "subscriber", complete.Subscribers)
 	return cmd
 }

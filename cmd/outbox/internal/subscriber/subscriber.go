@@ -85,7 +85,9 @@ replayed. Handlers run again, even those that use ` + "`outbox.TypedTx`" + `, so
 repeat. On a terminal, the command asks first.
 
 Events that are published during the replay can arrive before the replayed ones, and are then
-delivered again.`,
+delivered again. The replay takes turns with the new events of other aggregates.
+
+To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBSCRIBER`.",
 		Example: `  outbox subscriber replay billing/analytics --since 7d --dry-run
   outbox subscriber replay billing/analytics --since 7d
   outbox subscriber replay billing/analytics --since 2026-12-01`,
@@ -120,7 +122,8 @@ delivered again.`,
 		"where to start: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events")
 	cli.AddYesFlag(cmd, &yes)
-	cli.MarkFlagOnly(cmd.Flags(), "since", "dry-run")
+	cli.MarkFlagOnly(cmd.Flags(), "dry-run")
+	cli.MarkFilter(cmd.Flags(), "since")
 	return cmd
 }
 

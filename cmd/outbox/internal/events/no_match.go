@@ -1,0 +1,78 @@
+package events
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+)
+
+// distinctStates are the states that together cover all events.
+var distinctStates = []admin.State{admin.Pending, admin.Held, admin.Retrying, admin.Dead, admin.Published}
+
+// noMatchHints returns the lines that explain an empty selection. If the command is one that stops
+// events, they also name the command that stops undelivered ones.
+func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool) string {
+	if s.action.Valid {
+		return ""
+	}
+	hint, others := noMatchHint(ctx, conn, s.filter, s.states...)
+	if hint == "" {
+		return ""
+	}
+	undelivered := slices.ContainsFunc(others, func(state admin.State) bool { return slices.Contains(admin.UndeliveredStates, state) })
+	if stops && undelivered && !s.withdraws {
+		hint += "\nto withdraw undelivered events, see `outbox events pass --help`, and its --state"
+	}
+	return hint + "\n"
+}
+
+// noMatchHint explains why f has matched no event in the searched states. It also returns the
+// other states in which f matches.
+func noMatchHint(ctx context.Context, conn *pgx.Conn, f admin.Filter, searched ...admin.State) (hint string, others []admin.State) {
+	f.State = ""
+	if f == (admin.Filter{}) {
+		return "", nil
+	}
+	others = slices.DeleteFunc(slices.Clone(distinctStates), func(s admin.State) bool { return slices.Contains(searched, s) })
+	others = statesWithMatches(ctx, conn, f, others...)
+	if len(others) > 0 {
+		return "the filter matches events that are " + joinStates(others), others
+	}
+	return typeHint(f.EventType), nil
+}
+
+// statesWithMatches returns those of the given states in which f matches one of the newest events.
+// The result only serves a hint, so a failed search counts as no match.
+func statesWithMatches(ctx context.Context, conn *pgx.Conn, f admin.Filter, states ...admin.State) (matching []admin.State) {
+	for _, state := range states {
+		if f.ErrorContains != "" && (state == admin.Pending || state == admin.Held) {
+			continue // These have no error, and the search would read the whole backlog.
+		}
+		f.State = state
+		found, err := admin.List(ctx, conn, f, admin.Page{Limit: 1, Newest: true})
+		if err == nil && len(found.Events) > 0 {
+			matching = append(matching, state)
+		}
+	}
+	return matching
+}
+
+// typeHint returns a hint if eventType has the syntax of --sink-types, or another pattern's.
+func typeHint(eventType string) string {
+	if !strings.ContainsAny(eventType, "*%?,| ") {
+		return ""
+	}
+	return "--type takes one exact name, not a pattern or a list: run the command once for each type"
+}
+
+func joinStates(states []admin.State) string {
+	var names []string
+	for _, state := range states {
+		names = append(names, string(state))
+	}
+	return strings.Join(names, " or ")
+}

@@ -1,0 +1,146 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// twoSubscribers returns a database with the subscribers "mail" in g, and "books/ledger". The
+// function delivers their events.
+func twoSubscribers(t *testing.T, g workerGroup) (db *pgtest.DB, drain func()) {
+	db = pgtest.Database(t)
+	drain = func() {
+		for group, sink := range map[workerGroup]string{g: "mail", "books": "ledger"} {
+			o := outboxOn(t, db, "run", "--once", group.flag(), "--sink", sink+"=discard")
+			if o.code != cli.ExitOK {
+				t.Fatalf("%+v", o)
+			}
+		}
+	}
+	drain()
+	return db, drain
+}
+
+func wantText(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q is missing from:\n%s", part, text)
+		}
+	}
+}
+
+// The commands that a withdrawal prints select its own dead letters, and no others.
+func TestWithdraw(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, func(t *testing.T, g workerGroup) {
+		db, _ := twoSubscribers(t, g)
+		run := func(line string) string {
+			t.Helper()
+			return outboxOn(t, db, strings.Fields(line)...).succeeds(t).stdout
+		}
+		insert(t, db, 4)
+		run("events pass 1 --state pending --yes")
+		run("events pass 2 --subscriber books/ledger --yes")
+		const dead = "SELECT count(*) FROM events.outbox_failures WHERE dead"
+
+		const withdraw = "events pass --state pending --type InvoicePaid"
+		counts := []string{"books/ledger: 2 events", g.subscriber("mail") + ": 3 events", "dead retry"}
+		wantText(t, run(withdraw+" --dry-run"), append(counts, "would give up 3 pending events")...)
+		eventually(t, db, 3, dead)
+		said := run(withdraw + " --yes")
+		wantText(t, said, append(counts, "made 5 dead letters")...)
+		eventually(t, db, 8, dead)
+
+		printed := regexp.MustCompile("`outbox (dead \\w+ --action .*)`").FindAllStringSubmatch(said, -1)
+		wantText(t, run(printed[0][1]+" --subscriber books/ledger --yes"), "retrying 2 events")
+		wantText(t, run(printed[1][1]+" --yes"), "discarded 3 dead letters")
+		eventually(t, db, 3, dead)
+
+		insert(t, db, 1)
+		wantText(t, run(withdraw+" --dry-run"), "that are retrying will still be sent")
+		outboxOn(t, db, "dead", "discard", "--yes", "--action", "00000000-0000-0000-0000-000000000000").
+			fails(t, cli.ExitFailure, "no such action: nothing was changed")
+		outboxOn(t, db, "dead", "discard", "--yes", "--action", "").fails(t, cli.ExitUsage, "UUID")
+		outboxOn(t, db, "events", "pass", "1", "--state", "held", "--yes").fails(t, cli.ExitFailure, "is dead, not held")
+	})
+}
+
+func TestNoEventsMatch(t *testing.T) {
+	t.Parallel()
+	db, drain := twoSubscribers(t, "app")
+	insert(t, db, 1)
+	drain()
+	insert(t, db, 1)
+	for line, want := range map[string][]string{
+		"events discard --type InvoicePaid":           {"state dead", "pending or published", "events pass"},
+		"events pass --type InvoicePaid":              {"state retrying", "pending or published", "--state"},
+		"events pass --type InvoicePaid --state held": {"state held", "pending or published"},
+		"events retry --subscriber app/mail":          {"state retrying or dead", "are pending\n"},
+		"events resend --type Invoice*":               {"state published", "pattern"},
+		"dead retry --type InvoicePaid,Voided":        {"state dead", "list"},
+	} {
+		wantText(t, outboxOn(t, db, strings.Fields(line+" --yes")...).succeeds(t).stdout, want...)
+		wantText(t, outboxOn(t, db, strings.Fields(line+" --dry-run")...).succeeds(t).stdout, want[1:]...)
+	}
+	wantText(t, outboxOn(t, db, "events", "list", "--type", "Invoice*").stderr, "pattern")
+}
+
+// No filter of any command drops a value in silence.
+func TestRepeatedFilters(t *testing.T) {
+	t.Parallel()
+	db, _ := twoSubscribers(t, "app")
+	filters := map[string][3]string{ // a value, another way to write it, and a different value
+		"type":           {"A", "A", "B"},
+		"aggregate":      {"order/1", "order/1", "invoice"},
+		"error-contains": {"a", "a", "b"},
+		"subscriber":     {"app/mail", "app/mail", "books/ledger"},
+		"newer-than":     {"24h", "1d", "2d"},
+		"older-than":     {"24h", "1d", "2d"},
+		"since":          {"1d", "1d", "2d"},
+		"state":          {"retrying", "RETRYING", "dead"},
+		"correlation-id": {"a", "a", "b"},
+		"key-prefix":     {"a", "a", "b"},
+		"after":          {"1", "1", "2"},
+	}
+	root := newRootCommand(cli.NewApp(nil, nil, nil, io.Discard, io.Discard))
+	for line, wantCode := range map[string]int{
+		"events list": cli.ExitOK, "dead list": cli.ExitOK, "tail --follow=false": cli.ExitOK, "scheduled list": cli.ExitOK,
+		"events retry -y": cli.ExitUsage, "events resend -y": cli.ExitUsage, "events pass -y": cli.ExitUsage,
+		"dead retry -y": cli.ExitUsage, "dead discard -y": cli.ExitUsage, "archive": cli.ExitUsage,
+		"subscriber replay app/mail": cli.ExitUsage,
+	} {
+		cmd, _, err := root.Find(strings.Fields(line))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, values := range filters {
+			if cmd.Flag(name) == nil {
+				continue
+			}
+			if name == "state" && cmd.Name() == "pass" {
+				values[2] = "held"
+			}
+			twice := func(second string) outcome {
+				return outboxOn(t, db, strings.Fields(fmt.Sprintf("%s --%s %s --%[2]s %[4]s", line, name, values[0], second))...)
+			}
+			same := twice(values[1])
+			if same.code != cli.ExitOK || strings.Contains(same.stderr, "one value") {
+				t.Errorf("%s with the same --%s twice: %+v", line, name, same)
+			}
+			different := twice(values[2])
+			if different.code != wantCode || !strings.Contains(different.stderr, "--"+name+" takes one value") {
+				t.Errorf("%s with two values of --%s: %+v", line, name, different)
+			}
+		}
+	}
+
+	insert(t, db, 1)
+	wantText(t, outboxOn(t, db, "events", "list", "--aggregate", "order/1", "--aggregate", "invoice").stdout, "InvoicePaid")
+}
