@@ -108,7 +108,8 @@ func TestDocumentedRunbook(t *testing.T) {
 			analytics, _ := w.failing(500, "--group", "billing")
 			w.publish(2)
 			w.asOperator()
-			w.do("list", "4711", "4712")
+			w.do("list", "4711", "retrying")
+			w.shell("outbox events list --aggregate order/42", "4711", "4712")
 			w.do("show", "500")
 			analytics.status.Store(200)
 			w.do("pass")
@@ -145,15 +146,18 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.psql(w.take("pg_stat_activity"), w.culprit("BEGIN"))
 		},
 		"Dead letters": func(t *testing.T, w *walkthrough) {
-			w.publish(1)
+			_, worker := w.failing(422, "--group", "billing")
 			w.publish(2)
-			makeDeadLetters(t, w.db, "no such invoice", 4711, 4712)
+			w.settled(2)
+			w.stop(worker)
+			// The second rejection in a row need not be final yet.
+			w.db.Exec(t, "UPDATE events.outbox_owed SET next_retry_at = 'infinity'")
 			w.asOperator()
 			w.do("list", "4711", "4712")
 			w.do("show", "no such invoice")
 			w.do("discard")
 			w.do("retry")
-			eventually(t, w.db, "4712 t", "SELECT string_agg(concat(id, ' ', isfinite(next_retry_at)), ',') FROM events.outbox")
+			eventually(t, w.db, "4712 t", "SELECT string_agg(concat(id, ' ', isfinite(next_retry_at)), ',') FROM events.outbox_failures")
 		},
 		"Scheduled events are overdue": func(t *testing.T, w *walkthrough) {
 			w.db.Exec(t, "SELECT events.schedule('remind-42', now(), 'order', 42, 'PaymentDue', '{}')")
@@ -329,7 +333,12 @@ func (w *walkthrough) stop(worker *running) {
 	w.t.Helper()
 	worker.stop()
 	worker.ends(w.t)
-	eventually(w.t, w.db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox%'")
+	awaitNoWorker(w.t, w.db)
+}
+
+func awaitNoWorker(t *testing.T, db *pgtest.DB) {
+	t.Helper()
+	eventually(t, db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox%'")
 }
 
 // culprit leaves a session open after some statements, and returns the session's name.

@@ -165,7 +165,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }}: subscriber {{ $labels.subscriber }} has lacked an event for {{ $value | humanizeDuration }}"
-          description: "The event is kept for it. Run: outbox events list --subscriber {{ $labels.subscriber }}"
+          description: "The event is kept for it. Run: outbox status"
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-subscriber-is-behind
 
       - alert: OutboxSubscriberMissing
@@ -232,7 +232,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }}: new dead letters"
-          description: "About {{ $value | humanize }} events were given up in 15 minutes. Run: outbox dead list"
+          description: "About {{ $value | humanize }} events were given up in 15 minutes. Run: outbox dead list --newest"
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#dead-letters
 
       - alert: OutboxDeadLettersWait

@@ -256,7 +256,7 @@ tests:
           - exp_labels: {severity: warning, job: billing, subscriber: analytics}
             exp_annotations:
               summary: 'billing: subscriber analytics has lacked an event for 40m 0s'
-              description: 'The event is kept for it. Run: outbox events list --subscriber analytics'
+              description: 'The event is kept for it. Run: outbox status'
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-subscriber-is-behind
 
   - name: a backlog grows, another is worked off, a third is beyond counting, a fourth moved to another owner
@@ -322,7 +322,7 @@ tests:
           - exp_labels: {severity: warning, job: billing}
             exp_annotations:
               summary: 'billing: new dead letters'
-              description: 'About 3 events were given up in 15 minutes. Run: outbox dead list'
+              description: 'About 3 events were given up in 15 minutes. Run: outbox dead list --newest'
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#dead-letters
       - eval_time: 60m
         alertname: OutboxDeadLetters
