@@ -23,7 +23,9 @@ WITH unfinished AS (
     SELECT e.id, false, NULL
     FROM events.outbox_owed w
     JOIN events.outbox e USING (aggregate_type, aggregate_id)
+    JOIN events.outbox_subscriber s ON s.name = w.subscriber
     WHERE starts_with(w.subscriber, 'billing/') AND w.onward AND e.id > w.outbox_id
+      AND e.event_type LIKE ANY (s.patterns)
 ), by_event AS (
     SELECT id, bool_or(dead) AS dead, max(last_error) AS last_error FROM unfinished GROUP BY id
 )
