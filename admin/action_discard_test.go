@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/documented"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -157,10 +158,8 @@ func TestDiscard(t *testing.T) {
 		_, section, _ := strings.Cut(string(text), "\n## Putting an event back\n")
 		create := regexp.MustCompile(`(?m)^CREATE TEMP TABLE.*;$`).FindString(section)
 		copying := regexp.MustCompile(`(?m)^\\(copy kept \(event\)) FROM PROGRAM '.*' (WITH .*)$`).FindStringSubmatch(section)
-		insert := regexp.MustCompile("(?s)```sql\n(INSERT.*?)```").FindStringSubmatch(section)
-		insertNull := regexp.MustCompile("(?s)```sql\n(BEGIN;.*?COMMIT;\n)```").FindStringSubmatch(section)
-		if create == "" || copying == nil || insert == nil || insertNull == nil {
-			t.Fatalf("%q, %q, %q, %q", create, copying, insert, insertNull)
+		if create == "" || copying == nil {
+			t.Fatalf("%q, %q", create, copying)
 		}
 		db := pgtest.Database(t)
 		other := addEvent(t, db, 1, isDead)
@@ -184,7 +183,7 @@ func TestDiscard(t *testing.T) {
 			if _, err := conn.Conn().PgConn().CopyFrom(t.Context(), &lines, copying[1]+" FROM STDIN "+copying[2]); err != nil {
 				return err
 			}
-			for _, q := range []string{strings.ReplaceAll(insert[1], "4711", fmt.Sprint(id)), strings.ReplaceAll(insertNull[1], "4711", fmt.Sprint(null))} {
+			for _, q := range []string{putBackScript(t, id), putBackScript(t, null)} {
 				if _, err := conn.Conn().PgConn().Exec(t.Context(), q).ReadAll(); err != nil {
 					return fmt.Errorf("%s: %w", q, err)
 				}
@@ -274,13 +273,9 @@ func TestDiscardForASubscriber(t *testing.T) {
 	}
 
 	// Restore the dead letter with the SQL from the runbook.
-	text, err := os.ReadFile("../docs/recovery.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail') ON CONFLICT DO NOTHING")
 	exec(t, db, "CREATE TABLE kept AS SELECT id, $1::jsonb AS event, now() AS kept_at FROM events.outbox WHERE id = "+fmt.Sprint(part), kept.String())
-	insert := regexp.MustCompile("(?s)INSERT INTO events.outbox_owed\n.*?;").FindString(string(text))
-	exec(t, db, strings.NewReplacer("4711", fmt.Sprint(part), "billing/analytics", "mail").Replace(insert))
+	exec(t, db, putBackScript(t, part))
 	want[admin.Part{Event: part, Subscriber: "mail"}] = false
 	if got := owedRows(t, db); !maps.Equal(got, want) {
 		t.Errorf("restored: %v, want %v", got, want)
@@ -295,4 +290,52 @@ func TestDiscardForASubscriber(t *testing.T) {
 		bytes.Count(kept.Bytes(), []byte("\n")) != 2 {
 		t.Errorf("remaining: %v without %d; kept %s", got, deadForAll, kept.Bytes())
 	}
+}
+
+// TestPutBackAfterChanges restores a dead letter whose copy has no published_at, because another
+// subscriber was behind. Whatever has happened since, the event must not become due.
+func TestPutBackAfterChanges(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		change      string
+		deadLetters int
+	}{
+		"the event was archived":       {"DELETE FROM events.outbox", 1},
+		"the subscriber was forgotten": {"DELETE FROM events.outbox_subscriber", 0},
+		"the id was reused":            {"UPDATE events.outbox SET occurred_at = occurred_at + interval '1 day'", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			id := queryValue[int64](t, db, "SELECT events.publish('order', 42, 'InvoicePaid', '{}')")
+			exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail')")
+			addOwedRow(t, db, id, "mail", owedDead)
+			parts := []admin.Part{{Event: id, Subscriber: "mail"}}
+			n, err := admin.Discard(t.Context(), db.Pool, parts, admin.CopyTable(pgx.Identifier{"public", "kept"}), admin.Order{})
+			if err != nil || n != 1 {
+				t.Fatalf("got %d, error %v", n, err)
+			}
+			exec(t, db, "UPDATE events.outbox SET published_at = now();"+c.change)
+
+			exec(t, db, putBackScript(t, id))
+			if got := owedRows(t, db); len(got) != c.deadLetters {
+				t.Errorf("restored %v, want %d dead letters", got, c.deadLetters)
+			}
+			if !queryValue[bool](t, db, "SELECT published_at IS NOT NULL FROM events.outbox") {
+				t.Error("the event has no published_at, so it would be delivered and audited again")
+			}
+		})
+	}
+}
+
+// putBackScript returns the manual's script that restores an event from the table kept.
+func putBackScript(t *testing.T, id int64) string {
+	t.Helper()
+	for _, block := range documented.Blocks(t, "../docs/recovery.md") {
+		if block.Heading == "Putting an event back" && strings.HasPrefix(block.Text, "BEGIN;") {
+			return strings.ReplaceAll(block.Text, "4711", fmt.Sprint(id))
+		}
+	}
+	t.Fatal("docs/recovery.md has no script that puts an event back")
+	return ""
 }

@@ -41,11 +41,12 @@ func TestDocumentedRecovery(t *testing.T) {
 			w.settled(0)
 		},
 		"Putting an event back": func(t *testing.T, w *walkthrough) {
+			resend := w.take("resend")
+			view := w.take("outbox_discarded") + "\n"
 			load := w.take(`\copy`) + "\n"
-			whole := w.take("INSERT")
-			part := w.take("outbox_owed")
+			restore := w.take("BEGIN")
+			retry := w.take("retry")
 			cut := w.take("zcat")
-			null := w.take("BEGIN")
 			const discard = "outbox dead discard 4711 --to discarded.ndjson"
 			const rows = "SELECT coalesce(jsonb_agg(o)::text, '') FROM events.outbox o"
 			putBack := func(discard, script string) {
@@ -57,21 +58,24 @@ func TestDocumentedRecovery(t *testing.T) {
 			}
 			w.publish(1)
 			makeDeadLetters(t, w.db, "no such invoice", 4711)
-			putBack(discard, load+whole)
+			putBack(discard, load+restore)
 			// The file may have been saved on Windows.
-			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+whole)
-			putBack("outbox dead discard 4711", strings.Replace(whole, "FROM kept", "FROM events.outbox_discarded", 1))
+			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+restore)
+			putBack("outbox dead discard 4711", view+restore)
 			w.db.Exec(t, "UPDATE events.outbox SET payload = 'null'")
-			putBack(discard, load+null)
+			putBack(discard, load+restore)
 
 			w.db.Exec(t, "TRUNCATE events.outbox CASCADE; SELECT setval('events.outbox_id_seq', 4710)")
 			analytics, _ := w.failing(422, "--group", "billing")
 			w.shell(discard + ` --subscriber billing/analytics && printf '{"id": 47' >> discarded.ndjson`)
 			w.shell(cut)
-			w.psql(strings.Replace(load, "discarded.ndjson", "whole.ndjson", 1)+part, "INSERT 0 1")
+			w.psql(strings.Replace(load, "discarded.ndjson", "whole.ndjson", 1)+restore, "INSERT 0 1")
 			analytics.status.Store(200)
-			w.shell("outbox dead retry 4711")
+			w.shell(retry)
 			analytics.gets(t, "1")
+			w.settled(0)
+			w.shell(resend)
+			analytics.gets(t, "1 1")
 		},
 		"Emptying the outbox": func(t *testing.T, w *walkthrough) {
 			analytics, worker := w.failing(500)
