@@ -84,7 +84,7 @@ func printedSteps(t *testing.T, page string) map[string][]string {
 }
 
 // walkthrough follows one section of the manual as a user would: in a shell, in psql, and answering
-// "y" to prompts. The first event in its database gets the id 4711.
+// "y" to prompts.
 type walkthrough struct {
 	t      *testing.T
 	db     *pgtest.DB
@@ -97,6 +97,14 @@ type walkthrough struct {
 // walkThrough runs the scenario of each section. Every documented step must be used by a scenario.
 func walkThrough(t *testing.T, sections map[string][]string, scenes map[string]func(*testing.T, *walkthrough)) {
 	t.Helper()
+	walkThroughFrom(t, sections, scenes, func(t *testing.T) *walkthrough { return newWalkthrough(t, pgtest.Database(t)) })
+}
+
+// walkThroughFrom is [walkThrough] for scenarios that get their database from begin.
+func walkThroughFrom(
+	t *testing.T, sections map[string][]string, scenes map[string]func(*testing.T, *walkthrough), begin func(*testing.T) *walkthrough,
+) {
+	t.Helper()
 	for heading := range sections {
 		if scenes[heading] == nil {
 			t.Errorf("no test runs the section %q", heading)
@@ -105,7 +113,7 @@ func walkThrough(t *testing.T, sections map[string][]string, scenes map[string]f
 	for heading, scene := range scenes {
 		t.Run(heading, func(t *testing.T) {
 			t.Parallel()
-			w := newWalkthrough(t, pgtest.Database(t))
+			w := begin(t)
 			w.steps = sections[heading]
 			scene(t, w)
 			if len(w.steps) > 0 {
@@ -115,11 +123,18 @@ func walkThrough(t *testing.T, sections map[string][]string, scenes map[string]f
 	}
 }
 
+// newWalkthrough returns a walkthrough whose first event gets the id 4711.
 func newWalkthrough(t *testing.T, db *pgtest.DB) *walkthrough {
+	t.Helper()
+	db.Exec(t, "SELECT setval('events.outbox_id_seq', 4710)")
+	return walkthroughOn(t, db)
+}
+
+// walkthroughOn is [newWalkthrough] without any change to the database.
+func walkthroughOn(t *testing.T, db *pgtest.DB) *walkthrough {
 	t.Helper()
 	w := &walkthrough{t: t, db: db, url: db.URL, folder: t.TempDir()}
 	w.path = installCommands(t, db, w.folder)
-	db.Exec(t, "SELECT setval('events.outbox_id_seq', 4710)")
 	return w
 }
 
@@ -180,9 +195,9 @@ func (w *walkthrough) do(part string, want ...string) {
 	w.shell(w.take(part), want...)
 }
 
-func (w *walkthrough) psql(script string, want ...string) {
+func (w *walkthrough) psql(script string, want ...string) string {
 	w.t.Helper()
-	w.shell("psql -X -v ON_ERROR_STOP=1 \"$DATABASE_URL\" <<'END'\n"+script+"\nEND", want...)
+	return w.shell("psql -X -v ON_ERROR_STOP=1 \"$DATABASE_URL\" <<'END'\n"+script+"\nEND", want...)
 }
 
 // shell runs a command that must succeed and print all of want, and returns its output.

@@ -111,17 +111,17 @@ func (s *Server) New(t testing.TB, migrate Migrate) *DB {
 	if err != nil {
 		t.Fatalf("test database: %v", Explain(err))
 	}
-	return s.copy(t, template)
+	return s.Copy(t, template)
 }
 
 // Empty returns a new database without anything in it. It is dropped when the test ends.
 func (s *Server) Empty(t testing.TB) *DB {
 	t.Helper()
-	return s.copy(t, "template0")
+	return s.Copy(t, "template0")
 }
 
-// copy copies a template. The copy is dropped when the test ends.
-func (s *Server) copy(t testing.TB, template string) *DB {
+// Copy copies a database that has no sessions. The copy is dropped when the test ends.
+func (s *Server) Copy(t testing.TB, template string) *DB {
 	t.Helper()
 	ctx, end := s.beginStep(t.Context(), stepTimeout)
 	defer end()

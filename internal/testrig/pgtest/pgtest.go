@@ -80,6 +80,14 @@ func EmptyDatabase(t testing.TB) *DB {
 	return newDB(t, shared(t).Empty(t))
 }
 
+// Copy returns a copy of a [Database], which is dropped when the test ends. The template may have
+// no sessions, other than the idle ones of its pool.
+func Copy(t testing.TB, template *DB) *DB {
+	t.Helper()
+	template.Pool.Reset()
+	return newDB(t, shared(t).Copy(t, template.Name))
+}
+
 // Cluster starts a private server for a test that needs to stop, restart or configure it. The
 // server stops when the test ends. OUTBOX_TEST_DATABASE_URL cannot replace that server. It is the
 // advice for a machine that cannot start one, so with it, such a failure only skips the test.
