@@ -72,7 +72,7 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	a.wakeAt(r.lanes.StartAt())
 	rows, bytes := r.lanes.Capacity()
 	waiting := r.lanes.WaitingReloads()
-	if waiting > 0 && rows > 0 && bytes > 0 {
+	if waiting > 0 && r.canReload() {
 		a.add(readplan.Reloading, r, a.now)
 	}
 	if (l.held.active() != 0 || l.held.leader) && r.hasCapacity(rows, bytes) {
@@ -98,7 +98,7 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	case !r.retries.Next.IsZero() && r.lanes.WantsRetries():
 		a.add(readplan.ScanningRetries, r, r.retries.Next)
 	}
-	if r.replayRequested && !r.paused && rows > 0 {
+	if r.replayRequested && !r.paused && r.canReload() {
 		a.add(readplan.Preparing, r, r.prepareAt)
 	}
 	if l.sweeping == nil || l.sweeping == r {

@@ -72,6 +72,12 @@ func (r *reader) hasCapacity(rows, bytes int) bool {
 	return rows > 0 && bytes > 0 && (rows >= r.cursor.PageSize()/2 || r.lanes.NeedsWork())
 }
 
+// canReload reports whether the memory has room for a reload.
+func (r *reader) canReload() bool {
+	rows, bytes := r.lanes.ReloadCapacity()
+	return rows > 0 && bytes > 0
+}
+
 // crowdedTimeout is how long a reader with a backlog waits for handlers to shorten crowded lanes.
 const crowdedTimeout = 25 * time.Millisecond
 
@@ -161,7 +167,7 @@ func (l *fetchLoop) mayBlock(r *reader) bool {
 // as fit while a quarter of the capacity stays free for new events, but at least one.
 func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	limits := r.lanes.Limits()
-	freeRows, bytes := r.lanes.Capacity()
+	freeRows, bytes := r.lanes.ReloadCapacity()
 	maxRows := l.sizes[readplan.Reloading].Next(limits.Rows)
 	if r.replaying || r.replayRequested {
 		maxRows = l.backgroundPageSize(readplan.Reloading, limits.Rows, sharedReplayRows)
@@ -184,7 +190,7 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	r.replaying = false
 	for i, lane := range lanes {
 		result := results[i]
-		r.replaying = r.replaying || slices.ContainsFunc(result.Rows, isReplayed)
+		r.replaying = r.replaying || slices.ContainsFunc(result.Rows, (*queue.Row).Replayed)
 		r.retries.RecordFailures(result.Blocked)
 		r.recordRetries(result.Rows)
 		r.recordPayloadSize(meanPayloadSize(result.Rows))
@@ -195,8 +201,6 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	}
 	return nil
 }
-
-func isReplayed(e *queue.Row) bool { return e.Owed && e.State == queue.Pending }
 
 // scanRetries finds a page of due retries and replays, and schedules reloads of their lanes. If
 // retries have to be made due early, after an outage or a pause, it does that instead. If several

@@ -282,6 +282,7 @@ func (s *simulation) forceTask(t readplan.Task) {
 		t = readplan.Preparing
 	case t == readplan.Preparing && !r.replayRequested,
 		t == readplan.ScanningRetries && r.retries.Next.IsZero(),
+		t == readplan.Reloading && !r.canReload(),
 		t <= readplan.Fetching && (rows <= 0 || bytes <= 0):
 		return
 	case t == readplan.Fetching && uniform(4).Draw(s.T, "slow") == 3:

@@ -14,11 +14,15 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 	defer ls.mu.Unlock()
 
 	// Recompute the totals from scratch, to compare them with the counters at the end.
-	bytes := 0
+	var bytes, redeliveredRows, redeliveredBytes int
 	inFlight := map[int64]struct{}{}
 	addInFlight := func(r *Row) {
 		inFlight[r.ID] = struct{}{}
 		bytes += r.size()
+		if r.redelivered() {
+			redeliveredRows++
+			redeliveredBytes += r.size()
+		}
 	}
 	var retrying, joined, queued, queuedBytes int
 	for _, r := range running {
@@ -37,6 +41,7 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 		addInFlight(r)
 	}
 
+	ready := ls.readyLanes()
 	for key, l := range ls.byKey {
 		if l.key != key {
 			return fmt.Errorf("lane %v is filed under %v", l.key, key)
@@ -57,10 +62,9 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 		}
 		queued += len(l.queue)
 
-		_, inReloads := ls.reloads[&l.reloadState]
+		_, inReloads := ls.reloads.subsetFor(&l.reloadState)[&l.reloadState]
 		mustReload := l.deferred.nonEmpty && len(l.queue) == 0 && l.held == nil && l.owed == 0
-		listed := slices.Contains(ls.fresh.lanes[ls.fresh.head:], l) ||
-			slices.Contains(ls.retries.lanes[ls.retries.head:], l)
+		listed := slices.Contains(ready, l)
 		free := l.current == nil && l.held == nil
 		switch {
 		case l.ready != listed, l.ready != (free && len(l.queue) > 0):
@@ -71,7 +75,9 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 			return fmt.Errorf("an idle lane was not deleted: %+v", l)
 		}
 	}
-	for l := range ls.reloads {
+	reloads := maps.Clone(ls.reloads.live)
+	maps.Copy(reloads, ls.reloads.others)
+	for l := range reloads {
 		if kept, ok := ls.byKey[l.key]; !ok || &kept.reloadState != l {
 			return fmt.Errorf("a deleted lane requests a reload: %+v", l)
 		}
@@ -85,6 +91,9 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 			ls.queued, ls.queuedBytes, queued, queuedBytes)
 	case ls.bytes != bytes:
 		return fmt.Errorf("bytes in flight: got %d, want %d", ls.bytes, bytes)
+	case ls.redeliveredRows != redeliveredRows || ls.redeliveredBytes != redeliveredBytes:
+		return fmt.Errorf("replays and retries in flight: got %d (%d bytes), want %d (%d bytes)",
+			ls.redeliveredRows, ls.redeliveredBytes, redeliveredRows, redeliveredBytes)
 	case ls.running != len(running)-joined || ls.joined != joined || ls.running > ls.limits.Concurrency:
 		return fmt.Errorf("running and joined lanes: got %d and %d, want %d and %d, with %d slots",
 			ls.running, ls.joined, len(running)-joined, joined, ls.limits.Concurrency)

@@ -9,6 +9,7 @@ type reloadState struct {
 	partition   int
 	deferred    idRange
 	needsReload bool // whether the lane is in the [reloadSet]
+	live        bool // whether the lane has received an event, and the latest was not a replay
 }
 
 func newReloadState(key Aggregate) reloadState {
@@ -43,32 +44,68 @@ func (r idRange) startsAtOrBefore(id int64) bool { return r.nonEmpty && r.first 
 
 func (r idRange) contains(id int64) bool { return r.startsAtOrBefore(id) && id <= r.last }
 
-// reloadSet holds the lanes that are ready to reload their deferred events.
-type reloadSet map[*reloadState]struct{}
+// reloadSet holds the lanes that are ready to reload their deferred events. Live lanes take turns
+// with the others, so that an aggregate's new events do not wait for all lanes of a large replay.
+type reloadSet struct {
+	live, others laneSet
+	othersNext   bool
+}
+
+type laneSet map[*reloadState]struct{}
+
+func newReloadSet() reloadSet { return reloadSet{live: laneSet{}, others: laneSet{}} }
+
+func (rs *reloadSet) len() int { return len(rs.live) + len(rs.others) }
+
+// subsetFor returns the subset in which l waits for a reload.
+func (rs *reloadSet) subsetFor(l *reloadState) laneSet {
+	if l.live {
+		return rs.live
+	}
+	return rs.others
+}
 
 // set adds a lane to the set or removes it, according to reload.
-func (rs reloadSet) set(l *reloadState, reload bool) {
+func (rs *reloadSet) set(l *reloadState, reload bool) {
 	if reload == l.needsReload { // the common case, which needs no map access
 		return
 	}
 	l.needsReload = reload
 	if reload {
-		rs[l] = struct{}{}
+		rs.subsetFor(l)[l] = struct{}{}
 	} else {
-		delete(rs, l)
+		delete(rs.subsetFor(l), l)
 	}
+}
+
+// setLive sets l.live, and keeps the lane's request if it has one.
+func (rs *reloadSet) setLive(l *reloadState, live bool) {
+	if live == l.live {
+		return
+	}
+	reload := l.needsReload
+	rs.set(l, false)
+	l.live = live
+	rs.set(l, reload)
 }
 
 // take removes up to n lanes from the set and returns their requests. It clears their deferred
 // ranges, so events that are deferred later need a new request.
-func (rs reloadSet) take(n int) (list []Reload) {
-	for l := range rs {
-		if len(list) >= n {
-			break
+func (rs *reloadSet) take(n int) (list []Reload) {
+	subsets := [...]laneSet{rs.live, rs.others}
+	if rs.othersNext {
+		subsets = [...]laneSet{rs.others, rs.live}
+	}
+	rs.othersNext = !rs.othersNext
+	for _, subset := range subsets {
+		for l := range subset {
+			if len(list) >= n {
+				return list
+			}
+			list = append(list, Reload{Key: l.key, From: l.deferred.first, to: l.deferred.last})
+			l.deferred = idRange{}
+			rs.set(l, false)
 		}
-		list = append(list, Reload{Key: l.key, From: l.deferred.first, to: l.deferred.last})
-		l.deferred = idRange{}
-		rs.set(l, false)
 	}
 	return list
 }

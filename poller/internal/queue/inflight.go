@@ -7,6 +7,9 @@ type inFlightSet struct {
 	inFlight     map[int64]*Row         // keyed by event id
 	bytes        int                    // total size of the rows
 	perPartition [partition.Count]int32 // number of rows in each partition
+
+	redeliveredRows  int // number of replays and retries
+	redeliveredBytes int // their total size
 }
 
 func (f *inFlightSet) isInFlight(id int64) bool {
@@ -18,6 +21,10 @@ func (f *inFlightSet) addInFlight(r *Row) {
 	f.inFlight[r.ID] = r
 	f.bytes += r.size()
 	f.perPartition[partition.Of(r.Aggregate.ID)]++
+	if r.redelivered() {
+		f.redeliveredRows++
+		f.redeliveredBytes += r.size()
+	}
 }
 
 // removeInFlight removes a row, and reports whether it was in flight.
@@ -28,6 +35,10 @@ func (f *inFlightSet) removeInFlight(r *Row) bool {
 	delete(f.inFlight, r.ID)
 	f.bytes -= r.size()
 	f.perPartition[partition.Of(r.Aggregate.ID)]--
+	if r.redelivered() {
+		f.redeliveredRows--
+		f.redeliveredBytes -= r.size()
+	}
 	return true
 }
 

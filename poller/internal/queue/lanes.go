@@ -52,14 +52,17 @@ type Lanes struct {
 	byKey       map[Aggregate]*lane
 	queued      int // total length of the lanes' queues
 	queuedBytes int
-	fresh       readyList // ready lanes whose head has never failed
+	fresh       readyList // ready lanes whose head is a new event
+	replays     readyList // ready lanes whose head is replayed or resent
 	retries     readyList // ready lanes whose head is a retry
 
 	running   int // handler slots in use
 	retrying  int // handler slots in use by retries
 	joined    int // running lanes that share another lane's batch and slot
 	unsettled int // outcomes that count against [Limits.Unsettled]
-	turn      int // number of picks for which both ready lists were eligible
+	turn      int // number of picks for which retries competed with other events
+
+	replaysNext bool // whether the next pick prefers a replay to a new event
 
 	reloads  reloadSet
 	blocked  blockedFrom
@@ -75,12 +78,12 @@ type Lanes struct {
 type Limits struct {
 	// Concurrency is the number of handler slots. Each slot runs one handler call at a time.
 	Concurrency int
-	// Batches limits the concurrent calls with new events, if the handler takes batches. It
+	// Batches limits the concurrent calls other than retries, if the handler takes batches. It
 	// is 0 if the handler takes single events.
 	Batches int
 	// LaneCap is the number of events that a lane may always queue, however full the memory is.
 	LaneCap int
-	// Rows is the maximum number of events in flight.
+	// Rows is the maximum number of events in flight. [Lanes.Capacity] has one exception.
 	Rows int
 	// Bytes is the maximum total size of the events in flight.
 	Bytes int
@@ -125,7 +128,7 @@ func New(limits Limits, toSettler func(Outcome)) *Lanes {
 		inFlightSet: inFlightSet{inFlight: make(map[int64]*Row)},
 		partitions:  partition.All,
 		byKey:       make(map[Aggregate]*lane),
-		reloads:     make(reloadSet),
+		reloads:     newReloadSet(),
 		blocked:     make(blockedFrom),
 		suspects:    make(suspects),
 		flow:        flow.New(limits.Rate),
@@ -153,6 +156,7 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 		}
 
 		l := ls.laneFor(r.Aggregate)
+		ls.reloads.setLive(&l.reloadState, true)
 		from, wasBlocked := ls.blocked.take(r.Aggregate)
 		if wasBlocked {
 			l.deferred.add(from, math.MaxInt64)
@@ -225,6 +229,9 @@ func (ls *Lanes) Covers(key Aggregate, id int64) bool {
 // Capacity returns how many more rows and bytes may be fetched. This is the backpressure on the
 // fetch loop.
 //
+// Replays and retries count for at most three quarters of [Limits.Rows]. They refill every row that
+// becomes free, so a large replay would otherwise keep new events from being fetched until its end.
+//
 // If a slot is free and no lane is ready, a few long queues must not prevent the fetch of other
 // aggregates. The longest lanes then defer their tails to free memory. Each lane in a batch counts
 // as a busy slot here. Otherwise a fast batch handler would cause most events to be read twice.
@@ -232,11 +239,28 @@ func (ls *Lanes) Capacity() (rows, bytes int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	hasFreeSlot := ls.running+ls.joined < ls.limits.Concurrency
-	if hasFreeSlot && ls.fresh.empty() && ls.retries.empty() {
+	if hasFreeSlot && ls.readyCount() == 0 {
 		for ls.queued > ls.limits.Rows/2 || ls.queuedBytes > ls.limits.Bytes/2 {
 			ls.deferLongestTail()
 		}
 	}
+	rows, bytes = ls.unused()
+	uncounted := max(0, ls.redeliveredRows-ls.limits.Rows*3/4)
+	return rows + uncounted, bytes
+}
+
+// ReloadCapacity returns how many more rows and bytes may be reloaded. Replays and retries leave a
+// sixteenth of [Limits.Bytes] to new events, which may not exceed that limit.
+func (ls *Lanes) ReloadCapacity() (rows, bytes int) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	rows, bytes = ls.unused()
+	reserved := ls.limits.Bytes / 16
+	return rows, min(bytes, ls.limits.Bytes-reserved-ls.redeliveredBytes)
+}
+
+// unused returns what the events in flight leave of the memory limits.
+func (ls *Lanes) unused() (rows, bytes int) {
 	rows = ls.limits.Rows - len(ls.inFlight) - ls.sharedSkips.rows
 	bytes = ls.limits.Bytes - ls.bytes - ls.sharedSkips.bytes
 	return rows, bytes
@@ -258,7 +282,7 @@ func (ls *Lanes) LaneCapacity() int {
 func (ls *Lanes) NeedsWork() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return ls.fresh.len()+ls.retries.len() < ls.limits.Concurrency
+	return ls.readyCount() < ls.limits.Concurrency
 }
 
 // ApplySettlements removes events from memory after their outcomes were committed. It ignores the
@@ -309,8 +333,7 @@ func (ls *Lanes) discardPartitions(partitions partition.Set) {
 	maps.DeleteFunc(ls.blocked, func(key Aggregate, _ int64) bool {
 		return partitions.Has(partition.Of(key.ID))
 	})
-	ls.fresh.removePartitions(partitions)
-	ls.retries.removePartitions(partitions)
+	ls.unlistPartitions(partitions)
 
 	for key, l := range ls.byKey {
 		if !partitions.Has(l.partition) {
@@ -488,12 +511,4 @@ func (ls *Lanes) reconcile(l *lane) {
 	if free && len(l.queue) == 0 && !l.deferred.nonEmpty && l.owed == 0 {
 		delete(ls.byKey, l.key)
 	}
-}
-
-// listFor returns the ready list for a lane whose first event is head.
-func (ls *Lanes) listFor(head *Row) *readyList {
-	if head.State == Due {
-		return &ls.retries
-	}
-	return &ls.fresh
 }

@@ -16,6 +16,7 @@ import (
 
 // TestLanesNeitherLoseNorReorder plays the fetch loop, the handlers and the settler in random
 // order, with little memory. Every event must be finished exactly once, in its aggregate's order.
+// The oldest events are replays, which must take turns with the new ones.
 func TestLanesNeitherLoseNorReorder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -25,6 +26,9 @@ func TestLanesNeitherLoseNorReorder(t *testing.T) {
 			BlockOnFailure: !m.sometimes("no blocking"), Now: func() time.Time { return noon },
 		}
 		m.lanes = New(limits, m.submit)
+		for range m.choose(10, "replayed events") {
+			m.replay()
+		}
 		work := []func(){m.fetch, m.start, m.end, m.reload, m.commit, m.settle, m.scanRetries}
 		steps := slices.Concat([]func(){m.publish}, work, []func(){m.disturb})
 		for range 200 {
@@ -55,6 +59,7 @@ type model struct {
 	calls      [][]Run
 	submitted  []Outcome
 	committed  []Outcome
+	wentAhead  *Row // the latest new event or replay to start, if one of the other kind was ready
 	atRest     bool // nothing fails any more
 }
 
@@ -65,6 +70,7 @@ type modelEvent struct {
 	// These fields are in the database.
 	state    State
 	finished bool
+	owed     bool
 }
 
 func (m *model) choose(n int, what string) int {
@@ -87,14 +93,21 @@ func (m *model) publish() {
 	m.events = append(m.events, modelEvent{key: testKey(1 + m.choose(3, "aggregate"))})
 }
 
+// replay adds an event that an operator sends again. Only a reload finds it.
+func (m *model) replay() {
+	key := testKey(2 + m.choose(4, "aggregate"))
+	m.lanes.Defer(key, int64(len(m.events)))
+	m.events = append(m.events, modelEvent{key: key, owed: true})
+}
+
 // unfinished reads the table. Each payload is the erasure counter at that time.
 func (m *model) unfinished() (rows []*Row) {
 	failed := map[Aggregate]bool{}
 	payload := strconv.AppendInt(nil, m.erasures, 10)
 	for id, e := range m.events {
 		if !e.finished {
-			rows = append(rows, &Row{ID: int64(id), Aggregate: e.key, State: e.state, Blocked: failed[e.key], Payload: payload})
-			failed[e.key] = failed[e.key] || e.state != Pending
+			rows = append(rows, &Row{ID: int64(id), Aggregate: e.key, State: e.state, Owed: e.owed, Blocked: failed[e.key], Payload: payload})
+			failed[e.key] = failed[e.key] || e.state != Pending || e.owed
 		}
 	}
 	return rows
@@ -116,7 +129,7 @@ func (m *model) query(where func(*Row) bool) []*Row {
 
 func (m *model) fetch() {
 	m.lanes.Capacity() // which may evict events
-	rows := m.query(func(r *Row) bool { return r.ID >= m.cursor && m.holds(r.Aggregate) })
+	rows := m.query(func(r *Row) bool { return r.ID >= m.cursor && !r.Owed && m.holds(r.Aggregate) })
 	taken, _ := m.lanes.OfferPage(rows)
 	m.Logf("fetch %v", idsOf(rows[:taken]))
 	if taken > 0 {
@@ -152,6 +165,7 @@ func (m *model) start() {
 	if first == nil {
 		return
 	}
+	m.checkTurn(first)
 	batchable := func(r *Row) bool { return r.State == Pending && !r.Suspect }
 	runs := []Run{{first}}
 	if batchable(first) {
@@ -164,6 +178,25 @@ func (m *model) start() {
 		}
 	}
 	m.calls = append(m.calls, runs)
+}
+
+// checkTurn checks that neither new events nor replays are passed over twice in a row.
+func (m *model) checkTurn(first *Row) {
+	if first.State == Due {
+		return
+	}
+	otherKindWaits := slices.ContainsFunc(m.lanes.readyLanes(), func(l *lane) bool {
+		head := l.queue[0]
+		headChanged := !slices.Contains(m.lanes.listFor(head).waiting(), l)
+		return head.State == Pending && head.Owed != first.Owed && !headChanged
+	})
+	if otherKindWaits && m.wentAhead != nil && m.wentAhead.Owed == first.Owed {
+		m.Fatalf("event %d starts after %d, want replays and new events in turn", first.ID, m.wentAhead.ID)
+	}
+	m.wentAhead = nil
+	if otherKindWaits {
+		m.wentAhead = first
+	}
 }
 
 func (m *model) checkStart(r *Row, earlierInRun []int64) {
@@ -254,7 +287,7 @@ func (m *model) regainPartitions() {
 	m.lanes.SetPartitions(m.partitions)
 	m.cursor = 0
 	for id, e := range m.events {
-		if e.state == Due && !e.finished && idle.Has(partition.Of(e.key.ID)) {
+		if (e.state == Due || e.owed) && !e.finished && idle.Has(partition.Of(e.key.ID)) {
 			m.lanes.Defer(e.key, int64(id))
 		}
 	}

@@ -16,9 +16,12 @@ type readyList struct {
 func (q *readyList) empty() bool { return q.len() == 0 }
 func (q *readyList) len() int    { return len(q.lanes) - q.head }
 
+// waiting returns the listed lanes, without copying them.
+func (q *readyList) waiting() []*lane { return q.lanes[q.head:] }
+
 // removePartitions removes the lanes of the given partitions, and clears their ready flags.
 func (q *readyList) removePartitions(partitions partition.Set) {
-	kept := slices.DeleteFunc(q.lanes[q.head:], func(l *lane) bool {
+	kept := slices.DeleteFunc(q.waiting(), func(l *lane) bool {
 		if partitions.Has(l.partition) {
 			l.ready = false
 			return true
@@ -31,7 +34,7 @@ func (q *readyList) removePartitions(partitions partition.Set) {
 
 // delete removes l if it is in the list.
 func (q *readyList) delete(l *lane) {
-	if i := slices.Index(q.lanes[q.head:], l); i >= 0 {
+	if i := slices.Index(q.waiting(), l); i >= 0 {
 		copy(q.lanes[q.head+1:], q.lanes[q.head:q.head+i])
 		q.pop()
 	}
@@ -55,4 +58,40 @@ func (q *readyList) pop() *lane {
 		q.head = 0
 	}
 	return l
+}
+
+// listFor returns the ready list for a lane whose first event is head.
+func (ls *Lanes) listFor(head *Row) *readyList {
+	switch {
+	case head.State == Due:
+		return &ls.retries
+	case head.Replayed():
+		return &ls.replays
+	default:
+		return &ls.fresh
+	}
+}
+
+// readyCount returns the number of lanes on all ready lists.
+func (ls *Lanes) readyCount() int { return ls.replays.len() + ls.fresh.len() + ls.retries.len() }
+
+// readyLanes returns the lanes of all ready lists in a new slice. Replays come first, so that
+// [Lanes.park] evicts them before new events.
+func (ls *Lanes) readyLanes() []*lane {
+	return slices.Concat(ls.replays.waiting(), ls.fresh.waiting(), ls.retries.waiting())
+}
+
+// unlist removes a lane from its ready list.
+func (ls *Lanes) unlist(l *lane) {
+	l.ready = false
+	ls.replays.delete(l)
+	ls.fresh.delete(l)
+	ls.retries.delete(l)
+}
+
+// unlistPartitions removes the lanes of the given partitions from all ready lists.
+func (ls *Lanes) unlistPartitions(partitions partition.Set) {
+	ls.replays.removePartitions(partitions)
+	ls.fresh.removePartitions(partitions)
+	ls.retries.removePartitions(partitions)
 }

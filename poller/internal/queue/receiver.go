@@ -23,7 +23,7 @@ func (ls *Lanes) Receiver() flow.Status {
 func (ls *Lanes) StartAt() (at time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if !ls.stopped() && ls.fresh.len()+ls.retries.len() > 0 {
+	if !ls.stopped() && ls.readyCount() > 0 {
 		_, at = ls.flow.Permit(ls.nowIfNeeded())
 	}
 	return at
@@ -54,7 +54,7 @@ func (ls *Lanes) TakeRecalls() (ready []flow.Recall) {
 func (ls *Lanes) WantsRetries() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return !ls.flow.MayBePartialOutage() || (ls.retries.empty() && len(ls.reloads) == 0)
+	return !ls.flow.MayBePartialOutage() || (ls.retries.empty() && ls.reloads.len() == 0)
 }
 
 // nowIfNeeded returns the current time if flow control needs it, and the zero time otherwise. That
@@ -74,18 +74,6 @@ func (r *Row) flowEvent() flow.Event {
 		Failures:  r.RetryCount,
 		Retry:     r.State == Due,
 	}
-}
-
-// readyLanes returns the lanes of both ready lists in a new slice.
-func (ls *Lanes) readyLanes() []*lane {
-	return slices.Concat(ls.fresh.lanes[ls.fresh.head:], ls.retries.lanes[ls.retries.head:])
-}
-
-// unlist removes a lane from its ready list.
-func (ls *Lanes) unlist(l *lane) {
-	l.ready = false
-	ls.fresh.delete(l)
-	ls.retries.delete(l)
 }
 
 // takeProbe starts the event that flow control chooses to test the receiver with. The candidates
@@ -111,33 +99,34 @@ func (ls *Lanes) takeProbe() *Row {
 	return lanes[i].current
 }
 
-// bypassDepth is the maximum number of lanes that [Lanes.newestToBypass] examines.
+// bypassDepth is the maximum number of lanes that [Lanes.newestToBypass] examines in a list.
 const bypassDepth = 256
 
-// newestToBypass returns the index in ls.fresh.lanes of the newest lane whose head may bypass the
-// adaptive rate limit, or -1. Batch handlers never bypass the limit, because it restricts only the
-// number of calls, not the number of events in a call.
-func (ls *Lanes) newestToBypass() int {
+// newestToBypass finds the newest lane whose head may bypass the adaptive rate limit. It prefers
+// new events to replays, and returns a nil list if there is neither. Batch handlers never bypass
+// the limit, because it restricts only the number of calls, not the number of events in a call.
+func (ls *Lanes) newestToBypass() (list *readyList, index int) {
 	if ls.limits.Batches > 0 || ls.slotsFor(&ls.fresh) <= 0 {
-		return -1
+		return nil, 0
 	}
-	lanes := ls.fresh.lanes
-	for i := len(lanes) - 1; i >= max(ls.fresh.head, len(lanes)-bypassDepth); i-- {
-		if ls.flow.MayBypass(lanes[i].queue[0].flowEvent()) {
-			return i
+	for _, list := range []*readyList{&ls.fresh, &ls.replays} {
+		for i := len(list.lanes) - 1; i >= max(list.head, len(list.lanes)-bypassDepth); i-- {
+			if ls.flow.MayBypass(list.lanes[i].queue[0].flowEvent()) {
+				return list, i
+			}
 		}
 	}
-	return -1
+	return nil, 0
 }
 
 // takeNewest starts the event that [Lanes.newestToBypass] selects. It returns nil if there is none.
 func (ls *Lanes) takeNewest() *Row {
-	i := ls.newestToBypass()
-	if i < 0 {
+	list, i := ls.newestToBypass()
+	if list == nil {
 		return nil
 	}
-	l := ls.fresh.lanes[i]
-	ls.fresh.lanes = slices.Delete(ls.fresh.lanes, i, i+1)
+	l := list.lanes[i]
+	list.lanes = slices.Delete(list.lanes, i, i+1)
 	l.ready = false
 	ls.start(l)
 	return l.current

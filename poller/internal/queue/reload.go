@@ -34,8 +34,7 @@ func (ls *Lanes) Unload() {
 }
 
 func (ls *Lanes) unload() {
-	ls.fresh.removePartitions(partition.All)
-	ls.retries.removePartitions(partition.All)
+	ls.unlistPartitions(partition.All)
 	for _, l := range ls.byKey {
 		ls.deferTail(l, 0)
 		ls.reconcile(l)
@@ -46,7 +45,7 @@ func (ls *Lanes) unload() {
 func (ls *Lanes) WaitingReloads() int {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return len(ls.reloads)
+	return ls.reloads.len()
 }
 
 // TakeReloads removes and returns the reload requests of up to n lanes.
@@ -101,6 +100,7 @@ func (ls *Lanes) ApplyReload(req Reload, rows []*Row, limit int, blocked bool) {
 			ls.deferAfter(l, r.ID-1, req.to)
 			return
 		}
+		ls.reloads.setLive(&l.reloadState, !r.Replayed())
 		ls.queueOrDefer(l, r)
 		if r.State == Due && ls.limits.BlockOnFailure {
 			return // the retry blocks the remaining rows until it is settled

@@ -157,6 +157,13 @@ func (r *Row) Event(decode func(*Row) (*event.Event, error)) (*event.Event, erro
 	return r.decoded.event, r.decoded.err
 }
 
+// Replayed reports whether an operator has replayed or resent the event, and it has not failed
+// since.
+func (r *Row) Replayed() bool { return r.Owed && r.State == Pending }
+
+// redelivered reports whether the row is a replay or a retry.
+func (r *Row) redelivered() bool { return r.Owed || r.State == Due }
+
 // size returns the number of bytes that the row counts against [Limits.Bytes].
 func (r *Row) size() int { return len(r.Payload) + RowOverhead }
 

@@ -9,6 +9,8 @@ type Run []*Row
 // Gather builds a batch of up to limit events. It starts with first, which [Lanes.Next] has
 // returned, and adds ready events for which accepts returns true. Each lane gets an equal share of
 // the limit, so that a busy aggregate does not delay the others.
+//
+// first must not be a retry. A replay gathers the lanes of replays, and a new event the others.
 func (ls *Lanes) Gather(first *Row, limit int, accepts func(*Row) bool) []Run {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -20,7 +22,8 @@ func (ls *Lanes) Gather(first *Row, limit int, accepts func(*Row) bool) []Run {
 func (ls *Lanes) GatherShare(first *Row, limit int, accepts func(*Row) bool) []Run {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	share := 1 + ls.fresh.len()/(1+ls.slotsFor(&ls.fresh))
+	list := ls.listFor(first)
+	share := 1 + list.len()/(1+ls.slotsFor(list))
 	return ls.gather(first, limit, min(limit, share), accepts)
 }
 
@@ -47,11 +50,12 @@ func (ls *Lanes) gather(first *Row, limit, maxLanes int, accepts func(*Row) bool
 // join starts the head of the next ready lane as part of first's batch, without using a slot. It
 // returns nil if no lane is ready, the head does not fit, or flow control rejects it.
 func (ls *Lanes) join(first *Row, fits func(*Row) bool) *Row {
-	for !ls.stopped() && !ls.fresh.empty() {
-		l := ls.fresh.pop()
+	list := ls.listFor(first)
+	for !ls.stopped() && !list.empty() {
+		l := list.pop()
 		l.ready = false
 		r := l.queue[0]
-		if ls.listFor(r) != &ls.fresh { // a retry has become the head since the lane was listed
+		if ls.listFor(r) != list { // the head has changed since the lane was listed
 			ls.reconcile(l)
 			continue
 		}

@@ -22,10 +22,10 @@ func (ls *Lanes) Startable() int {
 	if ls.stopped() {
 		return 0
 	}
-	fresh := min(ls.fresh.len(), ls.slotsFor(&ls.fresh))
+	untried := min(ls.fresh.len()+ls.replays.len(), ls.slotsFor(&ls.fresh))
 	retries := min(ls.retries.len(), ls.slotsFor(&ls.retries))
 	if ls.flow.Unrestricted() {
-		return min(ls.limits.Concurrency-ls.running, fresh+retries)
+		return min(ls.limits.Concurrency-ls.running, untried+retries)
 	}
 
 	// Flow control is limiting calls. Each permit is valid for starting only one call.
@@ -34,14 +34,14 @@ func (ls *Lanes) Startable() int {
 	case flow.None:
 		return 0
 	case flow.Untried:
-		return min(1, fresh)
+		return min(1, untried)
 	case flow.Newest:
-		if ls.newestToBypass() < 0 {
+		if list, _ := ls.newestToBypass(); list == nil {
 			return 0
 		}
 		return 1
 	default:
-		return min(1, fresh+retries)
+		return min(1, untried+retries)
 	}
 }
 
@@ -79,6 +79,9 @@ func (ls *Lanes) slotsFor(list *readyList) int {
 // Retries and new events cannot starve each other. Retries use at most half of the slots. When both
 // are waiting, retries get every second pick while they use less than a quarter of the slots, and
 // every fourth pick otherwise.
+//
+// Replays alternate with new events in the remaining picks. Either may use all slots while none of
+// the other kind is ready.
 func (ls *Lanes) Next() *Row {
 	if !ls.hasQueued.Load() {
 		return nil
@@ -188,22 +191,29 @@ func (ls *Lanes) take(alsoRetries bool) *Row {
 			ls.reconcile(l)
 			continue
 		}
+		if list != &ls.retries {
+			ls.replaysNext = list == &ls.fresh
+		}
 		ls.start(l)
 		return r
 	}
 }
 
-// chooseList returns the ready list to serve next, or nil if neither can be served. [Lanes.Next]
+// chooseList returns the ready list to serve next, or nil if none can be served. [Lanes.Next]
 // describes the policy.
 func (ls *Lanes) chooseList(alsoRetries bool) *readyList {
+	untried := &ls.fresh
+	if !ls.replays.empty() && (ls.replaysNext || ls.fresh.empty()) {
+		untried = &ls.replays
+	}
 	retryMayRun := alsoRetries && !ls.retries.empty() && ls.slotsFor(&ls.retries) > 0
-	freshMayRun := !ls.fresh.empty() && ls.slotsFor(&ls.fresh) > 0
+	untriedMayRun := !untried.empty() && ls.slotsFor(untried) > 0
 	switch {
-	case !freshMayRun && !retryMayRun:
+	case !untriedMayRun && !retryMayRun:
 		return nil
 	case !retryMayRun:
-		return &ls.fresh
-	case !freshMayRun:
+		return untried
+	case !untriedMayRun:
 		return &ls.retries
 	}
 	ls.turn++
@@ -211,7 +221,7 @@ func (ls *Lanes) chooseList(alsoRetries bool) *readyList {
 	if ls.turn%4 == 0 || (fewRetries && ls.turn%2 == 0) {
 		return &ls.retries
 	}
-	return &ls.fresh
+	return untried
 }
 
 // start dequeues the head of a lane and makes it the lane's current event.
