@@ -66,7 +66,8 @@ func SQL() string { return createSchemaSQL + "\n" + createTableSQL }
 var (
 	// ErrNoTable means that the table audit.events does not exist.
 	ErrNoTable = errors.New("there is no table audit.events")
-	// ErrForeignTable means that audit.events was created by another application.
+	// ErrForeignTable means that audit.events was created by another application: it has neither
+	// the comment that [SQL] sets, nor its columns and primary key.
 	ErrForeignTable = errors.New("audit.events was not made by outbox")
 	// ErrPrivileges means that the database role is missing required privileges.
 	ErrPrivileges = errors.New("the role lacks privileges")
@@ -107,7 +108,8 @@ func Create(ctx context.Context, db DB) (made bool, err error) {
 	return made, nil
 }
 
-var errForeign = fmt.Errorf("%w: for an audit table of your own, give outbox.Config.OnPublished a function that writes to it", ErrForeignTable)
+var errForeign = fmt.Errorf("%w: its columns or primary key differ from those of `outbox audit sql`; "+
+	"for an audit table of your own, give outbox.Config.OnPublished a function that writes to it", ErrForeignTable)
 
 // Check verifies that audit.events exists and that the current role can use it. write requires the
 // INSERT privilege, and read requires SELECT. The error explains the fix.

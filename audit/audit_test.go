@@ -206,3 +206,36 @@ func TestCreate(t *testing.T) {
 		}
 	})
 }
+
+func TestTableIsRecognised(t *testing.T) {
+	t.Parallel()
+	const (
+		noComment = "COMMENT ON TABLE audit.events IS NULL;"
+		alter     = "ALTER TABLE audit.events "
+		dropKey   = alter + "DROP CONSTRAINT events_pkey"
+	)
+	db := pgtest.Database(t)
+	for _, tt := range []struct {
+		change string
+		want   error
+	}{
+		{noComment, nil},
+		{"COMMENT ON TABLE audit.events IS 'kept for ten years'", nil},
+		{noComment + alter + "ADD tenant text", nil},
+		{dropKey + ", DROP recorded_at", nil}, // The comment is enough.
+		{noComment + alter + "DROP last_error", audit.ErrForeignTable},
+		{noComment + alter + "ALTER payload TYPE text", audit.ErrForeignTable},
+		{noComment + dropKey, audit.ErrForeignTable},
+		{noComment + dropKey + ", ADD PRIMARY KEY (outbox_id)", audit.ErrForeignTable},
+		{alter + "RENAME TO copies; CREATE VIEW audit.events AS TABLE audit.copies", audit.ErrForeignTable},
+	} {
+		exec(t, db, "DROP SCHEMA IF EXISTS audit CASCADE;"+audit.SQL()+tt.change)
+		if err := audit.Check(t.Context(), db.Pool, true, true); !errors.Is(err, tt.want) {
+			t.Errorf("after %s: Check = %v, want %v", tt.change, err, tt.want)
+		}
+		made, err := audit.Create(t.Context(), db.Pool)
+		if made || !errors.Is(err, tt.want) {
+			t.Errorf("after %s: Create = %t, %v, want false, %v", tt.change, made, err, tt.want)
+		}
+	}
+}

@@ -59,14 +59,40 @@ FROM range r;
 
 -- name: Facts :one
 -- Reports whether the schema audit and the table audit.events exist, and which privileges the role
--- has on them. `ours` is true if `outbox audit create` made the table. The empty (SELECT) ensures
--- that there is always one row.
+-- has on them. The empty (SELECT) ensures that there is always one row.
+--
+-- `ours` is true if the table has the comment that `outbox audit create` sets, or else its columns
+-- and primary key. A team may replace the comment, and pg_dump --no-comments omits it.
 SELECT
     (n.oid IS NOT NULL)::boolean AS schema_there,
     (c.oid IS NOT NULL)::boolean AS there,
     quote_ident(current_user)::text AS role,
     COALESCE(
-        obj_description(c.oid, 'pg_class') = 'made by outbox audit create', false
+        obj_description(c.oid, 'pg_class') = 'made by outbox audit create'
+            OR (
+                ARRAY(
+                    SELECT a.attname || ' ' || t.typname
+                    FROM pg_catalog.pg_attribute a
+                    JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+                    WHERE a.attrelid = c.oid
+                ) @> ARRAY[
+                    'outbox_id int8', 'aggregate_type text', 'aggregate_id uuid', 'event_type text',
+                    'payload jsonb', 'occurred_at timestamptz', 'published_at timestamptz',
+                    'retry_count int4', 'last_error text', 'next_retry_at timestamptz',
+                    'recorded_at timestamptz'
+                ]
+                AND ARRAY(
+                    SELECT a.attname::text
+                    FROM pg_catalog.pg_constraint k
+                    JOIN pg_catalog.pg_attribute a
+                        ON a.attrelid = k.conrelid
+                        AND a.attnum = ANY (k.conkey)
+                    WHERE k.conrelid = c.oid
+                        AND k.contype = 'p'
+                    ORDER BY a.attname
+                ) = ARRAY['occurred_at', 'outbox_id']
+            ),
+        false
     )::boolean AS ours,
     COALESCE(has_schema_privilege(c.relnamespace, 'USAGE'), false)::boolean AS may_use,
     COALESCE(has_table_privilege(c.oid, 'SELECT'), false)::boolean AS may_select,
