@@ -14,6 +14,7 @@ type Screen struct {
 	// Width and Height are the size of the terminal in cells. Both are 0 for a pipe or a file.
 	Width, Height int
 	Colour        bool // whether colours are supported and wanted
+	Wide          bool // whether --output wide asks for long lists in full
 }
 
 // Of returns the capabilities of stream. NO_COLOR (https://no-color.org) or TERM=dumb in

@@ -31,14 +31,23 @@ func cutAfter(text string, head, width int) string {
 
 // ShortTypes shortens a comma-separated list of event types. It counts the types that do not fit.
 func ShortTypes(list string, width int) string {
+	if short := foldList(list, width); Width(short) <= width {
+		return short
+	}
+	return Cut(Count(1+strings.Count(list, ", "), "type"), width, false)
+}
+
+// foldList keeps the names of a comma-separated list that fit into width, and counts the others. It
+// keeps the first name even if that does not fit.
+func foldList(list string, width int) string {
 	if Width(list) <= width {
 		return list
 	}
-	types := strings.Split(list, ", ")
-	short := Cut(Count(len(types), "type"), width, false)
-	for n := 1; n < len(types); n++ {
-		longer := fmt.Sprintf("%s, +%d", strings.Join(types[:n], ", "), len(types)-n)
-		if Width(longer) > width {
+	names := strings.Split(list, ", ")
+	short := list
+	for n := 1; n < len(names); n++ {
+		longer := fmt.Sprintf("%s, +%d", strings.Join(names[:n], ", "), len(names)-n)
+		if n > 1 && Width(longer) > width {
 			break
 		}
 		short = longer

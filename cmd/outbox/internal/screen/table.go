@@ -22,6 +22,8 @@ type Column struct {
 	CutMiddle bool
 	// Shorten replaces the usual truncation. It may be nil.
 	Shorten func(text string, width int) string
+	// FoldAt is the width from which a comma-separated list is folded in a pipe. Zero means never.
+	FoldAt int
 	// Distinct forbids a truncation that makes two different values look the same.
 	Distinct bool
 	// Below moves the column's cells below their rows if the table is too cramped for its names.
@@ -56,7 +58,7 @@ const (
 
 // Table formats t. On a terminal it omits empty columns and fits the rest to the width. Otherwise
 // it prints every column in full, with "-" for an empty cell, so that awk can select fields by
-// number.
+// number. Only long lists are folded there: see [Column.FoldAt].
 func (s Screen) Table(t Table) string {
 	unlimited := s.Width == 0
 	rows := make([][]Cell, len(t.Rows))
@@ -66,6 +68,9 @@ func (s Screen) Table(t Table) string {
 		for c := range row {
 			cell := &rows[i][c]
 			cell.Text = words.Clean(cell.Text)
+			if foldAt := t.Columns[c].FoldAt; foldAt > 0 && unlimited && !s.Wide {
+				cell.Text = foldList(cell.Text, foldAt)
+			}
 			if cell.Text == "" && unlimited {
 				cell.Text = "-"
 			}

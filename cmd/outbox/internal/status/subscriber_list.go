@@ -26,7 +26,9 @@ with a + is a lower bound.
 LAG excludes dead letters, the types under WAITS FOR, and events from before the subscriber's first
 start. In JSON, LAG is lacks, and WAITS FOR is awaited_types. The state "awaited" means that only a
 standby has had the subscriber. Other commands accept its name once that version takes over.
-The JSON fields lacks_at_least and dead_at_least are true for a lower bound.`,
+The JSON fields lacks_at_least and dead_at_least are true for a lower bound.
+
+A long list of types is shortened, also in a pipe. -o wide and -o json have all types.`,
 		Example: `  outbox subscriber list
   outbox subscriber list -o json | jq -r '.subscribers[].name'`,
 	}, view.Options{Wide: true, Watch: true, ReportsLocks: true, Read: readSubscribers})
@@ -104,8 +106,8 @@ func (l subscriberList) Text(display screen.Screen) string {
 		{Title: "STATE", MinWidth: 15},
 		{Title: "LAG", AlignRight: true},
 		{Title: "DEAD", AlignRight: true},
-		{Title: "TYPES", MinWidth: 10, Shorten: screen.ShortTypes},
-		{Title: "WAITS FOR", MinWidth: 10, Shorten: screen.ShortTypes},
+		{Title: "TYPES", MinWidth: 10, Shorten: screen.ShortTypes, FoldAt: 120},
+		{Title: "WAITS FOR", MinWidth: 10, Shorten: screen.ShortTypes, FoldAt: 120},
 	}}
 	for _, s := range l.Subscribers {
 		t.Rows = append(t.Rows, []screen.Cell{

@@ -17,7 +17,7 @@ func (s *statusReport) workerTable() screen.Table {
 		{Title: "PID"},
 		{Title: "VERSION", MinWidth: 9, CutMiddle: true},
 		{Title: "SESSION", DropPriority: 2},
-		{Title: "DELIVERS TO", MinWidth: 11},
+		{Title: "DELIVERS TO", MinWidth: 11, FoldAt: 60},
 		{Title: "PARTITIONS", DropPriority: 1},
 		{Title: "STATE"},
 	}}

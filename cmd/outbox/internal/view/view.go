@@ -119,6 +119,7 @@ func render(r Report, display screen.Screen, format string) string {
 	}
 	if format == "wide" {
 		display.Width = 0
+		display.Wide = true
 	}
 	return r.Text(display) + note
 }
