@@ -215,16 +215,24 @@ func (w *Worker) build(db *database) (*listener.Listener, *poller.Poller, error)
 }
 
 func (w *Worker) newArchiver(at daily.TimeOfDay, db *database, p *poller.Poller) *daily.Archiver {
+	o := admin.ArchiveOptions{Retention: w.cfg.Retention}
+	if w.cfg.Audit {
+		o.Allow = audit.Recorded
+	}
 	return &daily.Archiver{
 		At:       at,
 		IsLeader: p.Keeper,
 		Archive: func(ctx context.Context) (admin.Archived, error) {
-			o := admin.ArchiveOptions{Retention: w.cfg.Retention}
-			if w.cfg.Audit {
-				o.Allow = audit.Recorded
-			}
 			_ = pgsession.FollowPrimary(ctx, db.Pool) // The archive reports any failure.
 			return admin.Archive(pgsession.WithOwnCallbacks(ctx), db.Pool, o)
+		},
+		Overdue: func(ctx context.Context) (bool, error) {
+			select {
+			case <-p.Started(): // The check must not delay the start.
+				return daily.Overdue(pgsession.WithOwnCallbacks(ctx), db.Pool, o)
+			case <-ctx.Done():
+				return false, ctx.Err()
+			}
 		},
 		Log: w.cfg.Log,
 	}

@@ -2,10 +2,15 @@ package outbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/worker/connect"
@@ -64,7 +69,22 @@ func TestWorkerArchives(t *testing.T) {
 	}
 	exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}', now() - i * interval '1 day' FROM generate_series(1, 40) i`)
-	w, _ := runWorker(t, Config{DatabaseURL: db.URL, ArchiveAt: "04:00", Retention: 10 * 24 * time.Hour}, nil)
+	var warned atomic.Bool
+	log := zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, level zerolog.Level, message string) {
+		if level == zerolog.WarnLevel && strings.HasPrefix(message, "archive_overdue") {
+			warned.Store(true)
+		}
+	}))
+	later := time.Now().UTC().Add(12 * time.Hour).Format("15:04")
+	w, _ := runWorker(t, Config{DatabaseURL: db.URL, ArchiveAt: later, Retention: 10 * 24 * time.Hour, Log: log}, nil)
+	pgtest.Eventually(t, func() error {
+		if !warned.Load() {
+			return errors.New("the worker has not logged archive_overdue")
+		}
+		return nil
+	})
+	waitRows(t, db, 40, "true") // The start deletes nothing.
+
 	at, err := w.cfg.archiveTime()
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,9 @@ type Archiver struct {
 	// archive.
 	IsLeader func() bool
 	Archive  func(context.Context) (admin.Archived, error)
-	Log      zerolog.Logger
+	// Overdue reports whether the archive has evidently been missed: see [Overdue].
+	Overdue func(context.Context) (bool, error)
+	Log     zerolog.Logger
 }
 
 // Run archives daily until ctx is done. If an archive fails or is interrupted, the next day's run
@@ -30,6 +32,17 @@ func (a *Archiver) Run(ctx context.Context) {
 		if a.IsLeader() {
 			a.RunOnce(ctx)
 		}
+	}
+}
+
+// WarnIfMissed logs a warning if the archive is overdue. It does not make up for the missed runs,
+// because a mistyped retention would then delete events as soon as it is deployed.
+func (a *Archiver) WarnIfMissed(ctx context.Context) {
+	overdue, _ := a.Overdue(ctx) // The archive runs the same queries, and reports their errors.
+	if overdue {
+		a.Log.Warn().Time("next_at", a.At.after(time.Now())).
+			Msg("archive_overdue: events have outlived the retention by more than a week; " +
+				"keep a worker running at the archive's time, or run `outbox archive` from cron")
 	}
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/worker/daily"
 	"github.com/outbox/outbox/internal/worker/preflight"
 	"github.com/outbox/outbox/migrations"
 )
@@ -413,25 +414,18 @@ func (e *Examination) checkIndexes(ctx context.Context) (string, error) {
 	return "no index is invalid or bloated", err
 }
 
-const (
-	// retentionSample is how many events checkRetention reads, beginning at the lowest id.
-	retentionSample = 1000
-	// archiveInterval is how long an event may outlive the retention until an archive runs.
-	archiveInterval = 7 * 24 * time.Hour
-)
-
 // checkRetention notes events that have outlived the retention. They are not a problem, because a
 // team may keep them on purpose.
 func (e *Examination) checkRetention(ctx context.Context) (string, error) {
 	if !e.canReadStatus { // Another check reports the reason.
 		return "", nil
 	}
-	days, err := e.q.OldestPublishedDays(ctx, retentionSample)
+	days, err := e.q.OldestPublishedDays(ctx, daily.Sample)
 	if err != nil {
 		return "", err
 	}
 	retention := (*flagtype.Duration)(&e.limits.Retention).String()
-	if days*24 > e.limits.Retention.Hours()+archiveInterval.Hours() {
+	if days*24 > e.limits.Retention.Hours()+daily.Grace.Hours() {
 		e.add("retention", ResultNote, "outbox archive --dry-run --older-than "+retention,
 			"the table keeps events from %.0f days ago, and grows unless an archive runs (%s explains how). "+
 				"If your retention is longer than %s, pass --retention. To count the events that can be deleted:",

@@ -1,0 +1,9 @@
+package daily
+
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func TestMain(m *testing.M) { pgtest.Main(m) }

@@ -1,0 +1,62 @@
+package daily
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+// A worker and `outbox doctor` both search the oldest events for signs that no archive runs.
+const (
+	// Sample is how many events they read at most, beginning at the lowest id.
+	Sample = 10_000
+	// Grace is how long an event may outlive the retention until an archive runs.
+	Grace = 7 * 24 * time.Hour
+)
+
+// Overdue reports whether an archive with the Retention and Allow of o would delete an event that
+// has outlived the retention by more than [Grace]. It uses the archive's own query, so an event
+// that must be kept never counts. It changes nothing, and locks no row.
+func Overdue(ctx context.Context, db admin.DB, o admin.ArchiveOptions) (overdue bool, err error) {
+	page := eventsdb.ArchiveRangeParams{
+		OnlyLook:    true,
+		After:       math.MinInt64,
+		RetentionUs: cmp.Or(o.Retention, admin.DefaultRetention).Microseconds() + Grace.Microseconds(),
+		PageSize:    admin.DefaultArchiveBatch,
+	}
+	err = pgsession.Within(ctx, db, pgsession.Writing, func(tx pgx.Tx) error {
+		q := eventsdb.New(pgsession.Statements(tx))
+		// With OnlyLook, this sets the timeouts without taking the archive's lock.
+		_, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: true, TimeoutMs: admin.DefaultArchiveTimeout.Milliseconds()})
+		if err != nil {
+			return err
+		}
+		for range Sample / page.PageSize {
+			found, err := q.ArchiveRange(ctx, page)
+			if err != nil {
+				return err
+			}
+			deletable := found.Expired
+			if o.Allow != nil && len(deletable) > 0 {
+				deletable, err = o.Allow(ctx, tx, deletable)
+				if err != nil {
+					return err
+				}
+			}
+			overdue = len(deletable) > 0
+			if overdue || found.Young || found.Scanned < page.PageSize {
+				break
+			}
+			page.After = found.LastID
+		}
+		return nil
+	})
+	return overdue, err
+}
