@@ -125,13 +125,23 @@ func TestDoctor(t *testing.T) {
 		}
 	})
 
-	t.Run("through a pooler needs the direct address", func(t *testing.T) {
+	t.Run("through a pooler needs the direct address, unless a worker has one", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
+		pooler := db.Pooled(t)
+		pooled := []string{"DATABASE_URL=" + pooler}
+		wantProblem := func(o outcome) {
+			t.Helper()
+			f := findingOf(t, o, "notifications")
+			if f.Result != doctor.ResultProblem || !strings.Contains(f.Text, "is a pooler: it passes no notifications") || !strings.Contains(f.Do, "--listen-url") {
+				t.Errorf("%+v", f)
+			}
+		}
+		wantProblem(execute(t, "", pooled, "doctor", "-o", "json"))
 		startWorker(t, db, "--sink", "discard")
-		pooled := []string{"DATABASE_URL=" + db.Pooled(t)}
+		wantProblem(execute(t, "", pooled, "doctor", "-o", "json", "--listen-url", pooler))
 		wrong := doctorFindings(t, execute(t, "", pooled, "doctor", "-o", "json"))
-		if len(wrong) != 1 || !strings.Contains(wrong[0].Text, "is a pooler: it passes no notifications") || !strings.Contains(wrong[0].Do, "--listen-url") {
+		if len(wrong) != 1 || wrong[0].Result != doctor.ResultNote || !strings.Contains(wrong[0].Text, "not tested") || !strings.Contains(wrong[0].Do, "--listen-url") {
 			t.Errorf("%+v", wrong)
 		}
 		if wrong := doctorFindings(t, execute(t, "", pooled, "doctor", "-o", "json", "--listen-url", db.URL)); len(wrong) != 0 {

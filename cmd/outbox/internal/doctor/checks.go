@@ -201,6 +201,10 @@ func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
 	took, err := e.echo(ctx)
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
 	switch {
+	case errors.Is(err, pgsession.ErrPooled) && listens && e.direct == e.main:
+		e.add("notifications", ResultNote, "outbox doctor --listen-url URL     the server's own address",
+			"notifications were not tested, because %s is a pooler. A worker has a direct connection for them. To test them:",
+			e.direct.Server())
 	case errors.Is(err, pgsession.ErrPooled):
 		e.add("notifications", ResultProblem,
 			"outbox doctor --listen-url URL     the server's own address; or --pooled, if the workers have that",
