@@ -42,20 +42,7 @@ const incident = `
 func agedInTrouble(b *testing.B, events int) *pgxpool.Pool {
 	b.Helper()
 	ctx := b.Context()
-	db, err := shared.open(b).CreateDatabase(ctx)
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() {
-		if err := db.Drop(); err != nil {
-			b.Error(err)
-		}
-	})
-	pool, err := pgxpool.NewWithConfig(ctx, db.Config())
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(pool.Close)
+	pool := emptyDatabase(b)
 	if err := aged.Fill(ctx, pool, events, aged.Subscribers); err != nil {
 		b.Fatal(err)
 	}

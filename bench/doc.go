@@ -112,6 +112,12 @@
 // and `tools/fetch-jars.sh kafka`. The webhook's receiver answers after 2 ms, to 64 requests at a
 // time.
 //
+// # Replay
+//
+// A worker drains a replay of 1,000 aggregates: 50,000 events to Redis, or 20,000 to a handler of
+// TypedTxBatch. events/s includes the worker's start and stop. events/batch is the mean size of a
+// batch or a shared transaction.
+//
 // # Middleware
 //
 // The rate of Brokers, also for RabbitMQ, and without a floor. none-events/s has no middleware.

@@ -46,6 +46,27 @@ func (s *server) open(b *testing.B) *measure.Server {
 	return s.opened
 }
 
+// emptyDatabase creates a database on the default server, and drops it when the benchmark ends.
+func emptyDatabase(b *testing.B) *pgxpool.Pool {
+	b.Helper()
+	ctx := b.Context()
+	db, err := shared.open(b).CreateDatabase(ctx)
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() {
+		if err := db.Drop(); err != nil {
+			b.Error(err)
+		}
+	})
+	pool, err := pgxpool.NewWithConfig(ctx, db.Config())
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(pool.Close)
+	return pool
+}
+
 func TestMain(m *testing.M) {
 	measure.ServeProcess()
 	os.Exit(runAll(m))

@@ -122,6 +122,7 @@ var allRows = []row{
 	drain("million", 100_000, 1_000_000),
 	sink("webhook"), sink("nats"), sink("redis"), sink("kafka"),
 	middleware("kafka"), middleware("nats"), middleware("rabbitmq"), middleware("redis"),
+	replay("redis"), replay("tx"),
 	{name: "costs", module: floors, benchmark: "Costs/all", length: time.Second, lines: []line{
 		relativeToFloor("WAL for an insert", "insert-log-B"),
 		relativeToFloor("WAL for setting `published_at`", "mark-log-B"),
@@ -194,6 +195,11 @@ func sink(name string) row {
 func middleware(broker string) row {
 	lines := []line{newLine("events/s", median("none-events/s"), median("tracing-events/s"), median("plain-events/s"))}
 	return row{name: "middleware-" + broker, module: floors, benchmark: "Middleware/" + broker + "/aggregates=1000", lines: lines}
+}
+
+func replay(handler string) row {
+	lines := []line{newLine("events per batch", median("events/batch"))}
+	return row{name: "replay-" + handler, module: floors, benchmark: "Replay/" + handler, lines: lines}
 }
 
 func besidePeers(label, unit string) line {
