@@ -251,6 +251,21 @@ func (q *Queries) EventTypes(ctx context.Context) ([]OutboxType, error) {
 	return items, nil
 }
 
+const LockAction = `-- name: LockAction :exec
+SELECT pg_advisory_xact_lock($1::int, hashtext($2::uuid::text))
+`
+
+type LockActionParams struct {
+	LockKey int32
+	ID      uuid.UUID
+}
+
+// Waits for any other transaction that is about to log the first batch of the same action.
+func (q *Queries) LockAction(ctx context.Context, arg LockActionParams) error {
+	_, err := q.db.Exec(ctx, LockAction, arg.LockKey, arg.ID)
+	return err
+}
+
 const Minutes = `-- name: Minutes :many
 
 SELECT m.minute, m.worker, m.counts
@@ -317,6 +332,41 @@ func (q *Queries) RecordAction(ctx context.Context, arg RecordActionParams) erro
 		arg.Subscribers,
 	)
 	return err
+}
+
+const RecordedAction = `-- name: RecordedAction :one
+SELECT
+    a.verb, a.operator,
+    min(a.done_at)::timestamptz AS began_at,
+    sum(cardinality(a.outbox_ids))::bigint AS deliveries,
+    bool_or(a.verb = 'replay' AND to_jsonb(a) ->> 'replayed_since' IS NOT NULL) AS replay_ended
+FROM events.outbox_action a
+WHERE a.id = $1::uuid
+GROUP BY a.verb, a.operator
+`
+
+type RecordedActionRow struct {
+	Verb        string
+	Operator    string
+	BeganAt     pgtype.Timestamptz
+	Deliveries  int64
+	ReplayEnded bool
+}
+
+// Sums up the logged batches of an action. It reads replayed_since through to_jsonb, because older
+// schemas do not have that column.
+// Index: outbox_action_pkey.
+func (q *Queries) RecordedAction(ctx context.Context, id uuid.UUID) (RecordedActionRow, error) {
+	row := q.db.QueryRow(ctx, RecordedAction, id)
+	var i RecordedActionRow
+	err := row.Scan(
+		&i.Verb,
+		&i.Operator,
+		&i.BeganAt,
+		&i.Deliveries,
+		&i.ReplayEnded,
+	)
+	return i, err
 }
 
 const RetrySchedules = `-- name: RetrySchedules :many

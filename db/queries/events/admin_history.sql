@@ -93,6 +93,23 @@ VALUES (
     sqlc.arg(subscribers)
 );
 
+-- name: LockAction :exec
+-- Waits for any other transaction that is about to log the first batch of the same action.
+SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, hashtext(sqlc.arg(id)::uuid::text));
+
+-- name: RecordedAction :one
+-- Sums up the logged batches of an action. It reads replayed_since through to_jsonb, because older
+-- schemas do not have that column.
+-- Index: outbox_action_pkey.
+SELECT
+    a.verb, a.operator,
+    min(a.done_at)::timestamptz AS began_at,
+    sum(cardinality(a.outbox_ids))::bigint AS deliveries,
+    bool_or(a.verb = 'replay' AND to_jsonb(a) ->> 'replayed_since' IS NOT NULL) AS replay_ended
+FROM events.outbox_action a
+WHERE a.id = sqlc.arg(id)::uuid
+GROUP BY a.verb, a.operator;
+
 -- name: ActionsOn :many
 -- Returns the operators' actions on an event, oldest first, each with the subscribers that it
 -- affected.

@@ -60,6 +60,9 @@ const (
 	ArchiveLock int32 = 0x61726368 // "arch"
 	// EraseLock is held during an erasure.
 	EraseLock int32 = 0x65726173 // "eras"
+	// ActionLock is held by the first transaction of an action of the console. The second key is
+	// the hashtext of the action's id.
+	ActionLock int32 = 0x6163746e // "actn"
 	// OwedLock is held by a worker of schema version 15 while it writes events.outbox_owed.
 	OwedLock int32 = 0x6f776564 // "owed"
 	// SubscriberLock is held in shared mode by an owner, once for each of its subscribers. The
