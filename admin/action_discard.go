@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -50,7 +50,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 		return 0, errors.New("a CopyFunc is required")
 	}
 
-	action := uuid.New()
+	action := once.ActionID(ctx)
 	err = inBatches(parts, func(p partBatch) error {
 		var deleted []Part
 		err := transaction.WithLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {

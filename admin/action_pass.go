@@ -7,10 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
-
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -23,7 +22,7 @@ import (
 // overtook it.
 func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
 	defer wrapError(&err, "pass")
-	return o.applyInBatches(ctx, db, uuid.New(), VerbPass, parts, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
+	return o.applyInBatches(ctx, db, once.ActionID(ctx), VerbPass, parts, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
 		return passBatch(ctx, q, p, false)
 	})
 }

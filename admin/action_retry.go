@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/once"
 )
 
 // Retried is the result of [Retry].
@@ -42,7 +43,7 @@ const LookAhead = 100
 func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err error) {
 	defer wrapError(&err, "retry")
 	done = Retried{
-		Action:    uuid.New(),
+		Action:    once.ActionID(ctx),
 		Overtaken: make(map[int64]int64),
 		Waiting:   make(map[int64]int64),
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/once"
 )
 
 // InReplay selects the deliveries that a [Replay] or [Resend] has queued, and that have not failed.
@@ -92,7 +93,7 @@ type Withdrawn struct {
 // counts the batches that were committed.
 func Withdraw(ctx context.Context, db DB, parts []Part, o Order) (done Withdrawn, err error) {
 	defer wrapError(&err, "pass")
-	done.Action = uuid.New()
+	done.Action = once.ActionID(ctx)
 	done.Parts, err = o.applyInBatches(ctx, db, done.Action, VerbPass, parts, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
 		return passBatch(ctx, q, p, true)
 	})
