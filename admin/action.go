@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/once"
 )
 
 // Verb is the kind of an operator's [Action].
@@ -106,8 +107,11 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 }
 
 // record writes the audit record of an action. q must be the transaction that makes the change, so
-// that both are committed together.
+// that both are committed together. Call it after the change, with the id from [once.ActionID].
 func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
+	if err := once.Claim(ctx, q); err != nil {
+		return err
+	}
 	changed := batchOf(parts)
 	return q.RecordAction(ctx, eventsdb.RecordActionParams{
 		ID:          action,

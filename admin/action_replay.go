@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/admin/internal/delivery"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/once"
 )
 
 // ErrReplayTooLarge is returned if a replay would exceed [ReplayOptions].Limit.
@@ -94,7 +94,7 @@ func ReplayWithProgress(
 
 	// Write one row per aggregate to events.outbox_owed, for the first event to replay. The worker
 	// continues from there through the aggregate's later events.
-	action := uuid.New()
+	action := once.ActionID(ctx)
 	for batch := range slices.Chunk(starts, batchSize) {
 		p := eventsdb.ReplayFromParams{Subscriber: subscriber}
 		var events int64

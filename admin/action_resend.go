@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/once"
 )
 
 // Resent is the result of [Resend] and [ResendParts].
@@ -126,7 +127,7 @@ func queueAgain(ctx context.Context, db DB, parts []Part, o Order) (done Resent,
 	if len(parts) == 0 {
 		return done, nil
 	}
-	done.Action = uuid.New()
+	done.Action = once.ActionID(ctx)
 	resend := func(q *eventsdb.Queries, p partBatch) (sent []Part, err error) {
 		rows, err := q.ResendBatch(ctx, eventsdb.ResendBatchParams(p))
 		for _, r := range rows {

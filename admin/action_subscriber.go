@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/transaction"
@@ -15,6 +14,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	registration "github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/schema"
 )
@@ -87,7 +87,7 @@ func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Ord
 			verb = VerbPause
 		}
 		order := Order{By: o.By, About: subscriber}
-		if err := order.record(ctx, q, uuid.New(), verb, nil); err != nil {
+		if err := order.record(ctx, q, once.ActionID(ctx), verb, nil); err != nil {
 			return err
 		}
 		return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})

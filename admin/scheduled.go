@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pg/once"
 )
 
 // overdueAfter is how late a scheduled event may be before it counts as overdue. Workers poll for
@@ -224,7 +225,7 @@ func CancelScheduledEvent(ctx context.Context, db DB, key string, scheduledAt ti
 		}
 
 		o.About = cancelled.EventType + ", due " + cancelled.DueAt.Time.UTC().Format(time.RFC3339)
-		return o.record(ctx, q, uuid.New(), VerbCancel, nil)
+		return o.record(ctx, q, once.ActionID(ctx), VerbCancel, nil)
 	})
 }
 

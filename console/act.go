@@ -10,7 +10,10 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/google/uuid"
+
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pg/once"
 )
 
 const (
@@ -43,6 +46,7 @@ type submission struct {
 	verb       admin.Verb
 	subscriber string      // empty for all subscribers
 	order      admin.Order // the audit record: the user, and how the events were chosen
+	actionID   uuid.UUID   // zero if the form has none, as in a script's request
 	form       url.Values
 }
 
@@ -85,12 +89,19 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 		order:      admin.Order{By: c.cfg.User(r), About: r.PostForm.Get("about")},
 		form:       r.PostForm,
 	}
+	if s.form.Has(actionIDField) {
+		formID, err := uuid.Parse(s.form.Get(actionIDField))
+		if err != nil {
+			return errInvalidForm
+		}
+		s.actionID = recordedID(formID, s.form)
+	}
 
 	// Continue even if the client disconnects: a half-applied action would be hard to understand.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), actionTimeout)
 	defer cancel()
 	defer c.overview.expire()
-	result, err := c.perform(ctx, s)
+	result, err := c.performOnce(ctx, s)
 
 	line := c.cfg.Log.Info()
 	if err != nil {
@@ -98,6 +109,9 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 	}
 	line.Str("action", string(s.verb)).Str("by", s.order.By).Str("about", s.order.About).
 		Int("events", result.events).Str("subscriber", s.subscriber).Msg("console_action")
+	if errors.Is(err, once.ErrRepeated) {
+		return c.showRepeated(ctx, w, http.StatusConflict, s.actionID, s.subscriber)
+	}
 	if err != nil {
 		return explainUnknownSubscriber(err)
 	}

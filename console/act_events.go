@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -44,7 +46,7 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 func (c *Console) retry(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
 	retried, err := admin.Retry(ctx, c.cfg.DB, parts, s.order)
 	if err != nil {
-		return "", err
+		return "", explainInterruption(err, retried.Parts)
 	}
 	if retried.Parts == 0 && retried.Unclaimed > 0 {
 		return "", &pageError{
@@ -59,7 +61,7 @@ func (c *Console) retry(ctx context.Context, s submission, parts []admin.Part) (
 func (c *Console) resend(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
 	resent, err := admin.Resend(ctx, c.cfg.DB, eventIDs(parts), s.subscriber, s.order)
 	if err != nil {
-		return "", err
+		return "", explainInterruption(err, resent.Parts)
 	}
 	return pageAfter(parts, resent.Parts, progressLink(resent.Action, s.subscriber))
 }
@@ -67,7 +69,7 @@ func (c *Console) resend(ctx context.Context, s submission, parts []admin.Part) 
 func (c *Console) pass(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
 	passed, err := admin.PassUndelivered(ctx, c.cfg.DB, parts, s.order)
 	if err != nil {
-		return "", err
+		return "", explainInterruption(err, passed)
 	}
 	return pageAfter(parts, passed, deliveriesLink(s.subscriber, admin.Dead))
 }
@@ -80,9 +82,19 @@ func (c *Console) discard(ctx context.Context, s submission, parts []admin.Part)
 	}
 	discarded, err := admin.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
 	if err != nil {
-		return "", err
+		return "", explainInterruption(err, discarded)
 	}
 	return deliveriesLink(s.subscriber, admin.Dead) + "&discarded=" + strconv.Itoa(discarded), nil
+}
+
+// explainInterruption converts err to a [pageError] if the action had already changed deliveries.
+func explainInterruption(err error, changed int) error {
+	if changed == 0 {
+		return err
+	}
+	text := "It had changed " + words.Quantity(int64(changed), "delivery") + ". Start a new action for the rest. " +
+		"The cause was: " + errtext.OneLine(err.Error())
+	return &pageError{http.StatusServiceUnavailable, "The action was interrupted", text}
 }
 
 // pageAfter returns the URL to show after an action: the event's page if parts belong to a single

@@ -2,12 +2,16 @@ package console
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"net/http"
 	"net/url"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pg/once"
 )
 
 // confirmPage explains an action and asks the operator to confirm it. With Progress set, it shows
@@ -61,9 +65,24 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if needsNonce(r) {
+		v.Set(nonceParam, uuid.NewString())
+		return redirect(w, "confirm?"+v.Encode())
+	}
+	formID := formIDOf(v)
+	id := recordedID(formID, v)
+	v.Del(nonceParam)
+	err = once.Check(r.Context(), c.queries(), id)
+	if errors.Is(err, once.ErrRepeated) {
+		return c.showRepeated(r.Context(), w, http.StatusOK, id, v.Get("subscriber"))
+	}
+	if err != nil {
+		return err
+	}
+
 	p := &confirmPage{
 		layout:   layout{Now: time.Now().UTC()},
-		Form:     url.Values{"do": {v.Get("do")}, "subscriber": {v.Get("subscriber")}},
+		Form:     url.Values{"do": {v.Get("do")}, "subscriber": {v.Get("subscriber")}, actionIDField: {formID.String()}},
 		BackText: "Cancel",
 	}
 	switch admin.Verb(v.Get("do")) {

@@ -32,7 +32,12 @@ type site struct {
 
 func open(t *testing.T, change func(*console.Config)) *site {
 	t.Helper()
-	s := &site{db: pgtest.Database(t)}
+	return openOn(t, pgtest.Database(t), change)
+}
+
+func openOn(t *testing.T, db *pgtest.DB, change func(*console.Config)) *site {
+	t.Helper()
+	s := &site{db: db}
 	cfg := console.Config{DB: s.db.Pool, Actions: true, Log: zerolog.New(&s.log), User: func(*http.Request) string { return "ana" }}
 	if change != nil {
 		change(&cfg)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -25,6 +27,7 @@ var templateFuncs = template.FuncMap{
 	"timeUntil":   timeUntil,
 	"date":        date,
 	"join":        strings.Join,
+	"newActionID": uuid.NewString,
 	"eventLink":   eventLink,
 	"verdictIcon": func(v admin.Verdict) template.HTML { return icon(verdictIcons[v]) },
 }

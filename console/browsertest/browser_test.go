@@ -282,6 +282,23 @@ func TestWithoutScript(t *testing.T) {
 	b.wantNoErrors(t, "without scripts")
 }
 
+// TestBack returns to a confirmation that has been submitted.
+func TestBack(t *testing.T) {
+	tier.In(t, tier.Slow)
+	n := badNight(t, 10)
+	b := open(t, console.Config{DB: n.db.Pool, Actions: true})
+	b.do(t, b.to("subscriber?name=search"))
+	b.press(t, "Pause")
+	b.press(t, "Pause search")
+	get(t, b, chromedp.Evaluate[bool](`setTimeout(() => history.back()); true`))
+	b.waitFor(t, `location.pathname.endsWith("/confirm") && document.readyState === "complete"`)
+
+	// The page still has its button if it comes from the back/forward cache. chromedp's selectors
+	// do not see such a page.
+	get(t, b, chromedp.Evaluate[bool](`setTimeout(() => document.querySelector("main button")?.click()); true`))
+	b.waitFor(t, `document.querySelector("h1").textContent === "Already submitted"`)
+}
+
 // TestKeys uses the keyboard alone.
 func TestKeys(t *testing.T) {
 	n := badNight(t, 10)

@@ -1,0 +1,109 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/once"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+const (
+	// actionIDField is the form field that identifies the form: see [recordedID].
+	actionIDField = "action-id"
+	// nonceParam is the query parameter that identifies one visit to a confirmation page.
+	nonceParam = "nonce"
+)
+
+// needsNonce reports whether r comes from a browser and has no nonce yet. A browser loads the
+// confirmation again after Back, so the action's id must follow from the URL in its history. Other
+// clients have no history, and may not follow a redirect.
+func needsNonce(r *http.Request) bool {
+	return !r.URL.Query().Has(nonceParam) && strings.Contains(r.Header.Get("Accept"), "text/html")
+}
+
+// formIDOf returns the value of [actionIDField] for a confirmation page. It depends on all
+// parameters, so that a URL that was edited by hand is a new action.
+func formIDOf(v url.Values) uuid.UUID {
+	if !v.Has(nonceParam) {
+		return uuid.New()
+	}
+	return uuid.NewSHA1(uuid.NameSpaceURL, []byte(v.Encode()))
+}
+
+// recordedID returns the id under which a form's action is recorded. A button or a script can set
+// the verb and the subscriber in v, and each choice is another action.
+func recordedID(formID uuid.UUID, v url.Values) uuid.UUID {
+	return uuid.NewSHA1(formID, []byte(v.Get("do")+" "+v.Get("subscriber")))
+}
+
+// performOnce runs an action, or returns [once.ErrRepeated] if another submission of the same form
+// has changed anything.
+func (c *Console) performOnce(ctx context.Context, s submission) (actionResult, error) {
+	if s.actionID == uuid.Nil {
+		return c.perform(ctx, s)
+	}
+	if err := once.Check(ctx, c.queries(), s.actionID); err != nil {
+		return actionResult{}, err
+	}
+
+	ctx, request := once.WithRequest(ctx, s.actionID)
+	result, err := c.perform(ctx, s)
+	if request.Claimed() {
+		return result, err
+	}
+
+	// This submission has changed nothing, perhaps because a concurrent one left it nothing to do.
+	checkErr := once.Check(ctx, c.queries(), s.actionID)
+	if errors.Is(checkErr, once.ErrRepeated) {
+		return actionResult{}, checkErr
+	}
+	return result, cmp.Or(err, checkErr)
+}
+
+// showRepeated tells the operator what the first submission of a form has done. Only a replay
+// records its end, so the page cannot call any other action in batches complete.
+func (c *Console) showRepeated(ctx context.Context, w http.ResponseWriter, status int, id uuid.UUID, subscriber string) error {
+	first, err := c.queries().RecordedAction(ctx, id)
+	if err != nil {
+		return err
+	}
+	p := &confirmPage{
+		layout:   layout{Title: "Already submitted", Now: time.Now().UTC()},
+		Question: "Already submitted",
+		Back:     subscriberLink(subscriber),
+		BackText: "View the result",
+	}
+	p.Lead = "This action was submitted at " + words.Clock(first.BeganAt.Time, p.Now) + " by " + first.Operator +
+		", and was not repeated. To run it again, start a new action."
+	if first.Deliveries > 0 {
+		p.Warnings = []string{"It has changed " + words.Quantity(first.Deliveries, "delivery") + ". " +
+			"If you selected more, it is still running, or it was interrupted, or their state had changed."}
+	}
+
+	switch admin.Verb(first.Verb) {
+	case admin.VerbRetry, admin.VerbResend:
+		p.Back = progressLink(id, subscriber)
+	case admin.VerbPass, admin.VerbDiscard:
+		p.Back = deliveriesLink(subscriber, admin.Dead)
+	case admin.VerbCancel:
+		p.Back = "scheduled"
+	case admin.VerbReplay:
+		if !first.ReplayEnded {
+			p.Warnings = []string{"The replay may not have queued all its events: it is still running, or it was interrupted."}
+		}
+	}
+	return c.render(w, "confirm", status, p)
+}
+
+func (c *Console) queries() *eventsdb.Queries { return eventsdb.New(pgsession.Statements(c.cfg.DB)) }
