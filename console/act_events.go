@@ -34,6 +34,7 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 	case admin.VerbRetry:
 		result.next, err = c.retry(ctx, s, parts)
 	case admin.VerbResend:
+		result.events = len(eventIDs(parts))
 		result.next, err = c.resend(ctx, s, parts)
 	case admin.VerbPass:
 		result.next, err = c.pass(ctx, s, parts)
@@ -56,14 +57,6 @@ func (c *Console) retry(ctx context.Context, s submission, parts []admin.Part) (
 		}
 	}
 	return pageAfter(parts, retried.Parts, progressLink(retried.Action, s.subscriber))
-}
-
-func (c *Console) resend(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
-	resent, err := admin.Resend(ctx, c.cfg.DB, eventIDs(parts), s.subscriber, s.order)
-	if err != nil {
-		return "", explainInterruption(err, resent.Parts)
-	}
-	return pageAfter(parts, resent.Parts, progressLink(resent.Action, s.subscriber))
 }
 
 func (c *Console) pass(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {

@@ -51,7 +51,7 @@ func TestActionsOnOneDelivery(t *testing.T) {
 		{"do=pass&subscriber=b", "Dead-letter Paid 1 for b?", "error of b", "a:later b:dead c:dead d:dead"},
 		{"do=retry&subscriber=c", "Retry Paid 1 for c now?", "error of c", "a:later b:dead c:due d:dead"},
 		{"do=discard&subscriber=d", "Discard Paid 1 for d?", "error of d", "a:later b:dead c:due"},
-		{"do=resend&subscriber=e", "Send Paid 1 to e again?", "outbox events resend 1 --subscriber e", "a:later b:dead c:due e:due"},
+		{"do=resend&subscriber=e", "Resend Paid 1 to e?", "outbox events resend 1 --subscriber e", "a:later b:dead c:due e:due"},
 	} {
 		page := s.shows(t, "confirm?id=1&"+step.query, step.question, step.detail, "Other subscribers are not affected")
 		if strings.Contains(page, "error of a") {

@@ -20,6 +20,7 @@ type confirmPage struct {
 	layout
 	Question, Lead string
 	Warnings       []string
+	Recipients     []recipient // the subscribers that a resend will reach
 	Samples        []sample
 	ListTitle      string // the heading of Samples
 	More, MoreHref string // the link to the events that Samples omits

@@ -21,16 +21,28 @@ const maxSamples = 3
 // confirmEvents fills in the confirmation page for retrying, resending, dead-lettering ("pass") or
 // discarding events.
 func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPage) error {
+	p.Section = "Events"
 	verb := admin.Verb(v.Get("do"))
 	subscriber := v.Get("subscriber")
 	chosen, err := c.choose(ctx, verb, v)
 	if err != nil {
 		return err
 	}
-	ids := eventIDs(chosen.parts)
-	if len(ids) == 0 {
+	selected := eventIDs(chosen.parts)
+	if len(selected) == 0 {
 		return &pageError{http.StatusNotFound, "No event matches any more", nothingChanged}
 	}
+	if verb == admin.VerbResend {
+		chosen.parts, err = admin.FindReceivers(ctx, c.cfg.DB, selected, subscriber)
+		if err != nil {
+			return err
+		}
+		if len(chosen.parts) == 0 {
+			return c.explainNoRecipients(ctx, selected, p)
+		}
+	}
+
+	ids := eventIDs(chosen.parts)
 	oldest, err := admin.Read(ctx, c.cfg.DB, ids[:min(maxSamples, len(ids))])
 	if err != nil {
 		return err
@@ -43,7 +55,6 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		return err
 	}
 
-	p.Section = "Events"
 	p.Form.Set("about", chosen.about)
 	p.Form["part"] = encodeParts(chosen.parts)
 	p.CLICommand = chosen.command
@@ -68,10 +79,10 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	case admin.VerbPass:
 		p.askPass(object)
 	case admin.VerbResend:
-		p.askResend(object)
+		p.askResend(object, chosen.parts, len(selected)-len(ids))
 	}
 	if subscriber != "" {
-		p.describeOthers(o, verb, chosen.parts)
+		p.describeOthers(o, chosen.parts)
 	}
 	if chosen.limitedTo != "" && chosen.command != "" {
 		p.Effects = append(p.Effects, "The command for a terminal has no limit, and applies to all matches.")
@@ -133,15 +144,15 @@ func newActionObject(first admin.Event, count int64, subscriber string) actionOb
 }
 
 // phrase names the events and the subscriber, if there is one: "3 events for mail".
-func (o actionObject) phrase(preposition string) string {
+func (o actionObject) phrase() string {
 	if o.subscriber == "" {
 		return o.name
 	}
-	return o.name + " " + preposition + " " + o.subscriber
+	return o.name + " for " + o.subscriber
 }
 
 func (p *confirmPage) askRetry(o actionObject) {
-	p.Question = "Retry " + o.phrase("for") + " now?"
+	p.Question = "Retry " + o.phrase() + " now?"
 	p.Button = "Retry " + words.Quantity(o.count, "event")
 	p.Effects = []string{
 		"Each is sent at once, and uses up one attempt.",
@@ -150,7 +161,7 @@ func (p *confirmPage) askRetry(o actionObject) {
 }
 
 func (p *confirmPage) askDiscard(o actionObject) {
-	p.Question = "Discard " + o.phrase("for") + "?"
+	p.Question = "Discard " + o.phrase() + "?"
 	p.Button = "Discard " + words.Quantity(o.count, "event")
 	p.Danger = true
 	p.BackText = "Keep " + o.them
@@ -166,7 +177,7 @@ func (p *confirmPage) askDiscard(o actionObject) {
 }
 
 func (p *confirmPage) askPass(o actionObject) {
-	p.Question = "Dead-letter " + o.phrase("for") + "?"
+	p.Question = "Dead-letter " + o.phrase() + "?"
 	p.Button = "Dead-letter " + words.Quantity(o.count, "event")
 	p.Lead += o.theyAre + " no longer retried, and later events of the same aggregate pass " + o.them + "."
 	p.Warnings = append(p.Warnings, "This breaks the order: "+cmp.Or(o.subscriber, "a subscriber")+" gets the later events without "+o.them+".")
@@ -174,17 +185,6 @@ func (p *confirmPage) askPass(o actionObject) {
 		"Later events that are held up can follow once running handler calls return.",
 		"A handler call that has begun is not interrupted. If it hangs, restart the worker.",
 		"A dead letter stays until an operator retries or discards it. If it is retried, it comes after them.",
-	}
-}
-
-func (p *confirmPage) askResend(o actionObject) {
-	p.Question = "Send " + o.phrase("to") + " again?"
-	p.Button = "Send again"
-	p.Lead += o.theyAre + " sent once more to " + cmp.Or(o.subscriber, "the subscribers that have received "+o.them) +
-		". A receiver that deduplicates by the public id drops the repetition."
-	p.Effects = []string{
-		"Each arrives after later events of its aggregate.",
-		"A delivery that fails is retried as usual.",
 	}
 }
 
@@ -205,7 +205,7 @@ func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
 // describeOthers explains how an action for one subscriber affects the other subscribers. A failure
 // that is stored in the event's own row, rather than per subscriber, applies to the whole unnamed
 // group. That group may have gained subscribers since the failure.
-func (p *confirmPage) describeOthers(o *admin.Overview, verb admin.Verb, parts []admin.Part) {
+func (p *confirmPage) describeOthers(o *admin.Overview, parts []admin.Part) {
 	var unnamed []string
 	for _, s := range o.Subscribers {
 		if s.Group == "" && !s.Missing {
@@ -214,7 +214,7 @@ func (p *confirmPage) describeOthers(o *admin.Overview, verb admin.Verb, parts [
 	}
 	inRow := slices.ContainsFunc(parts, func(part admin.Part) bool { return part.Subscriber == "" })
 	switch {
-	case inRow && len(unnamed) > 1 && verb != admin.VerbResend:
+	case inRow && len(unnamed) > 1:
 		p.Warnings = append(p.Warnings, "A failure here was recorded for the whole event. So the action applies to each of these "+
 			"subscribers that still waits for it: "+strings.Join(unnamed, ", ")+".")
 	case len(o.Subscribers) > 1:

@@ -83,7 +83,7 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 	p.Button = "Replay " + events
 	p.Lead = s.Name + " gets the events of its types that have occurred " + period + ": " +
 		events + " of " + words.Quantity(int64(size.Aggregates), "aggregate") + "."
-	p.Warnings = []string{"Its handler does its work again, such as sending a mail. A replay cannot be undone."}
+	p.Warnings = []string{repeatedWrites + " Those writes cannot be undone from here."}
 	p.Effects = []string{
 		"The events of each aggregate come in order. New events of that aggregate wait behind them.",
 		"Events that are delivered before you confirm are replayed too.",

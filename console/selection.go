@@ -122,7 +122,7 @@ func (c *Console) partsByID(ctx context.Context, verb admin.Verb, ids []string, 
 
 func (c *Console) partsOf(ctx context.Context, verb admin.Verb, id int64, subscriber string) ([]admin.Part, error) {
 	if verb == admin.VerbResend && subscriber == "" {
-		return []admin.Part{{Event: id}}, nil // admin.Resend finds the recipients itself.
+		return []admin.Part{{Event: id}}, nil // The caller looks up the recipients.
 	}
 	if verb == admin.VerbPass && subscriber != "" {
 		parts, err := admin.ChooseUndelivered(ctx, c.cfg.DB, []int64{id}, subscriber)

@@ -167,7 +167,7 @@ func TestScreens(t *testing.T) {
 		"event": fmt.Sprintf("event?id=%d", n.failing), "letter": fmt.Sprintf("event?id=%d", n.dead), "confirm": "confirm?do=retry&state=retrying", "discard": "confirm?do=discard&state=dead",
 		"pause": "confirm?do=pause&subscriber=warehouse", "missing": "event?id=4711",
 		"subscriber": "subscriber?name=warehouse", "failures": failures, "replay": "replay?subscriber=search",
-		"scheduled": "scheduled", "reminder": "scheduled?key=remind/1",
+		"scheduled": "scheduled", "reminder": "scheduled?key=remind/1", "resend": "confirm?do=resend&id=1&id=2&id=3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			// The layout is CSS alone, so one load of the page and of axe serves all sizes.
