@@ -80,7 +80,7 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 	if err := r.ParseForm(); err != nil {
 		return errInvalidForm
 	}
-	if err := checkText(r.PostForm); err != nil {
+	if err := checkActionParams(r.PostForm, "part"); err != nil {
 		return err
 	}
 	s := submission{

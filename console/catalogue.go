@@ -54,6 +54,7 @@ func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
 		layout: layout{Title: "Catalogue", Section: "Catalogue", Now: time.Now().UTC()},
 		Lead:   "Event types of the last 30 days. Those that need attention come first.",
 	}
+	p.Conflict = conflictWarning(r.URL.Query())
 	onlySubscriber := r.URL.Query().Get("subscriber")
 	if onlySubscriber != "" {
 		p.Lead = "Event types that " + onlySubscriber + " gets."

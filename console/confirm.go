@@ -61,8 +61,7 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 	if !c.cfg.Actions {
 		return errReadOnly
 	}
-	v := r.URL.Query()
-	err := checkText(v)
+	v, err := actionQuery(r)
 	if err != nil {
 		return err
 	}

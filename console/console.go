@@ -156,6 +156,7 @@ type layout struct {
 	Title          string
 	Section        string // the highlighted navigation entry
 	Root           string // the relative path to the console's root, for errors at nested URLs
+	Conflict       string // the result of [conflictWarning]
 	DB, Label      string
 	ReadOnly       bool
 	SearchesData   bool // whether the search box can search payloads

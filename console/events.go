@@ -118,6 +118,10 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 		Filtered:         f != admin.Filter{State: f.State} || !search.IsZero(),
 		OldestFirst:      v.Get("order") == "oldest",
 	}
+	p.Conflict = conflictWarning(r.URL.Query(), "data")
+	if p.Conflict != "" {
+		p.SelectionActions = nil
+	}
 	p.fillMenus(o)
 	if n, err := strconv.ParseInt(v.Get("discarded"), 10, 64); err == nil {
 		p.Notice = words.Quantity(n, "dead letter") + " discarded. The copies are in the table events.outbox_discarded."

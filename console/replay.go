@@ -29,7 +29,11 @@ func (c *Console) showReplay(w http.ResponseWriter, r *http.Request) error {
 	if !c.cfg.Actions {
 		return errReadOnly
 	}
-	_, s, err := c.findSubscriber(r.Context(), r.URL.Query().Get("subscriber"))
+	v, err := actionQuery(r)
+	if err != nil {
+		return err
+	}
+	_, s, err := c.findSubscriber(r.Context(), v.Get("subscriber"))
 	if err != nil {
 		return err
 	}

@@ -61,7 +61,7 @@ func (c *Console) showScheduled(w http.ResponseWriter, r *http.Request) error {
 		return explainScheduled(err)
 	}
 	p := &scheduledPage{
-		layout:        layout{Title: "Scheduled events", Section: "Scheduled"},
+		layout:        layout{Title: "Scheduled events", Section: "Scheduled", Conflict: conflictWarning(v)},
 		ScheduledPage: list,
 		Filter:        f,
 		Counts:        o.Scheduled,

@@ -128,7 +128,10 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 	if p.State == admin.Dead {
 		giveUp = button{Text: "Discard " + count + "…", Href: "confirm?do=discard&" + self}
 	}
-	p.Buttons = []button{giveUp, {Text: "Retry " + count + "…", Href: "confirm?do=retry&" + self}}
+	p.Conflict = conflictWarning(v)
+	if p.Conflict == "" {
+		p.Buttons = []button{giveUp, {Text: "Retry " + count + "…", Href: "confirm?do=retry&" + self}}
+	}
 
 	parts := class.Parts
 	if v.Has("after") {
