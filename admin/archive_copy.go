@@ -64,9 +64,11 @@ var Discarded = pgx.Identifier{"events", "outbox_discarded"}
 func CopyTable(table pgx.Identifier) CopyFunc {
 	name := table.Sanitize()
 	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+		statements := pgsession.Statements(tx)
+
 		// CREATE TABLE IF NOT EXISTS would need the CREATE privilege even if the table exists.
 		var exists bool
-		if err := tx.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL", name).Scan(&exists); err != nil {
+		if err := statements.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL", name).Scan(&exists); err != nil {
 			return tableError(name, err)
 		}
 		if !exists {
@@ -84,7 +86,7 @@ func CopyTable(table pgx.Identifier) CopyFunc {
 
 		insert := "INSERT INTO " + name + " (id, event) " +
 			"SELECT (l.line ->> 'id')::bigint, l.line FROM (" + eventsdb.EventLines + ") l"
-		inserted, err := tx.Exec(ctx, insert, ids)
+		inserted, err := statements.Exec(ctx, insert, ids)
 		if err != nil {
 			return tableError(name, err)
 		}

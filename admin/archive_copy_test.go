@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
@@ -345,4 +346,19 @@ func TestFile(t *testing.T) {
 			t.Errorf("the file has the events %v, want [1 %d]: the other program's event stays readable", got, id)
 		}
 	})
+}
+
+// The pooler runs consecutive transactions on different sessions, so a prepared statement is lost.
+func TestCopyTableBehindATransactionPooler(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	id := publish(t, db, "Placed", uuid.New())
+	conn := db.At(db.Pooled(t)).Connect(t)
+	save := admin.CopyTable(admin.Discarded)
+	for range 3 {
+		err := pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error { return save(t.Context(), tx, []int64{id}) })
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 }
