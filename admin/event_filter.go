@@ -173,13 +173,13 @@ func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
 func (f Filter) String() string {
 	text := map[State]string{
 		InReplay:    "replayed or resent events",
-		Retrying:    "events in retry",
+		Retrying:    "retrying events",
 		Dead:        "dead letters",
 		Published:   "published events",
 		Pending:     "pending events",
-		Held:        "events that are held up",
-		Unpublished: "events that are not published",
-		Waiting:     "events that a subscriber waits for",
+		Held:        "held events",
+		Unpublished: "unpublished events",
+		Waiting:     "waiting events",
 	}[f.State]
 	text = cmp.Or(text, "events")
 

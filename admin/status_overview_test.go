@@ -92,7 +92,7 @@ func TestLook(t *testing.T) {
 
 		o := readOverview(t, db)
 		if o.Verdict != admin.Warn || len(o.Problems) != 1 || o.Held != 1 || o.Pending != 0 ||
-			!strings.Contains(o.Summary, "the first event is given up on ") {
+			!strings.Contains(o.Summary, "the first event becomes a dead letter on ") {
 			t.Fatalf("unexpected overview: %+v", o)
 		}
 		p := o.Problems[0]
@@ -145,7 +145,7 @@ func TestLook(t *testing.T) {
 		waitUntil(t, "mail has failed all", func() bool { return readOverview(t, db).Retrying == 3 })
 		waitUntil(t, "the rates are recorded", func() bool { return readOverview(t, db).Subscribers[0].FailsSince != nil })
 		o := readOverview(t, db)
-		if len(o.Problems) != 1 || o.Problems[0].Title != "mail answers 500" ||
+		if len(o.Problems) != 1 || o.Problems[0].Title != "mail is failing with status 500" ||
 			o.Problems[0].Events != 3 || o.Problems[0].Filter.ErrorContains != "500 no address" {
 			t.Fatalf("%+v", o.Problems)
 		}

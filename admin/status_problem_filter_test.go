@@ -84,7 +84,7 @@ func TestRareFailuresHaveNoExactFilter(t *testing.T) {
 		addFailure(t, db, "", "Paid", text, "tomorrow")
 	}
 	p := readOverview(t, db).Problems[4]
-	if p.Title != "2 events fail for other reasons" || p.Exact {
+	if p.Title != "2 events are retrying for other reasons" || p.Exact {
 		t.Errorf("unexpected problem: %+v", p)
 	}
 }

@@ -26,7 +26,7 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 		}
 	}
 	if len(parts) == 0 {
-		return actionResult{}, &pageError{http.StatusBadRequest, "No event was chosen", nothingChanged}
+		return actionResult{}, &pageError{http.StatusBadRequest, "No event is selected", nothingChanged}
 	}
 
 	result := actionResult{events: len(parts)}

@@ -76,7 +76,7 @@ func TestPassPendingEvent(t *testing.T) {
 	s := open(t, nil)
 	s.add(t, "Paid", "published_at = NULL")
 	s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('a'), ('b')")
-	s.shows(t, "event?id=1", "Make a dead letter")
+	s.shows(t, "event?id=1", "Dead-letter…")
 	page := s.shows(t, "confirm?id=1&do=pass&subscriber=b", "Dead-letter Paid 1 for b?", "Other subscribers are not affected")
 	s.submit(t, hidden(page))
 	s.wantRow(t, owedStates, "b:dead")

@@ -57,7 +57,7 @@ func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
 	p.Conflict = conflictWarning(r.URL.Query())
 	onlySubscriber := r.URL.Query().Get("subscriber")
 	if onlySubscriber != "" {
-		p.Lead = "Event types that " + onlySubscriber + " gets."
+		p.Lead = "Event types that " + onlySubscriber + " subscribes to."
 	}
 	for _, u := range unseen {
 		if onlySubscriber != "" && u.Subscriber != onlySubscriber {
@@ -92,7 +92,7 @@ func viewType(t admin.EventType, failing map[string]bool) eventTypeRow {
 	for _, s := range t.Subscribers {
 		v.To = append(v.To, typeSubscriber{s, failing[s]})
 	}
-	v.Chart = chart(t.Name+": "+v.Rate+" a minute", chartSeries{"soft", false, &t.Calls.All}, chartSeries{"bad", false, &t.Calls.Failed})
+	v.Chart = chart(t.Name+": "+v.Rate+" events per minute", chartSeries{"soft", false, &t.Calls.All}, chartSeries{"bad", false, &t.Calls.Failed})
 	return v
 }
 

@@ -85,7 +85,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		p.describeOthers(o, chosen.parts)
 	}
 	if chosen.limitedTo != "" && chosen.command != "" {
-		p.Effects = append(p.Effects, "The command for a terminal has no limit, and applies to all matches.")
+		p.Effects = append(p.Effects, "The equivalent command has no limit, and applies to all matches.")
 	}
 	if chosen.byFilter {
 		p.Effects = append(p.Effects, "Events that have started to match since "+words.Clock(p.Now, p.Now)+" are not affected.")
@@ -107,11 +107,11 @@ func (p *confirmPage) listSamples(verb admin.Verb, oldest []admin.Event, parts [
 	more := count - int64(len(oldest))
 	switch {
 	case count == 1:
-		p.ListTitle = "The event"
+		p.ListTitle = "Event"
 	case more == 0:
-		p.ListTitle = "All of them"
+		p.ListTitle = "Events"
 	default:
-		p.ListTitle = "The oldest of them"
+		p.ListTitle = "Oldest events"
 		p.More = words.Count(more) + " more"
 		p.MoreHref = p.Back
 	}
@@ -155,8 +155,8 @@ func (p *confirmPage) askRetry(o actionObject) {
 	p.Question = "Retry " + o.phrase() + " now?"
 	p.Button = "Retry " + words.Quantity(o.count, "event")
 	p.Effects = []string{
-		"Each is sent at once, and uses up one attempt.",
-		"Those of one aggregate go out in their order. Later events that wait for them follow.",
+		"Each event is retried immediately, which uses one attempt.",
+		"The events of each aggregate are delivered in order, followed by the events that are held behind them.",
 	}
 }
 
@@ -165,11 +165,11 @@ func (p *confirmPage) askDiscard(o actionObject) {
 	p.Button = "Discard " + words.Quantity(o.count, "event")
 	p.Danger = true
 	p.BackText = "Keep " + o.them
-	p.Lead += o.theyAre + " discarded permanently, and never delivered to " + cmp.Or(o.subscriber, "the subscribers that failed") + "."
+	p.Lead += o.theyAre + " discarded, and will not be delivered to " + cmp.Or(o.subscriber, "the subscribers that failed") + "."
 	p.Effects = []string{
-		"A copy of each goes to the table events.outbox_discarded first. " +
-			"To put one back, see " + manual.URL + "recovery.md#putting-an-event-back",
-		"No other event waits for " + o.them + ".",
+		"Each event is copied to the table events.outbox_discarded first. " +
+			"To restore one, see " + manual.URL + "recovery.md#putting-an-event-back",
+		"No other event is held behind " + o.them + ".",
 	}
 	if o.count > 1 {
 		p.CountToType = strconv.FormatInt(o.count, 10)
@@ -179,12 +179,12 @@ func (p *confirmPage) askDiscard(o actionObject) {
 func (p *confirmPage) askPass(o actionObject) {
 	p.Question = "Dead-letter " + o.phrase() + "?"
 	p.Button = "Dead-letter " + words.Quantity(o.count, "event")
-	p.Lead += o.theyAre + " no longer retried, and later events of the same aggregate pass " + o.them + "."
+	p.Lead += o.theyAre + " no longer retried, and later events of the same aggregate overtake " + o.them + "."
 	p.Warnings = append(p.Warnings, "This breaks the order: "+cmp.Or(o.subscriber, "a subscriber")+" gets the later events without "+o.them+".")
 	p.Effects = []string{
-		"Later events that are held up can follow once running handler calls return.",
+		"Held events can follow once running handler calls return.",
 		"A handler call that has begun is not interrupted. If it hangs, restart the worker.",
-		"A dead letter stays until an operator retries or discards it. If it is retried, it comes after them.",
+		"A dead letter stays until an operator retries or discards it. If it is retried, it arrives out of order.",
 	}
 }
 

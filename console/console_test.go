@@ -145,7 +145,7 @@ func TestPages(t *testing.T) {
 	s.shows(t, "events?state=retrying", "<strong>1</strong> event matches", "503 Service Unavailable", "Retry this event…")
 	s.shows(t, "events?state=held", fmt.Sprintf(`waits for <a href="event?id=%d">`, failing))
 	s.shows(t, "events?error-contains=none", "Nothing matches")
-	s.shows(t, fmt.Sprintf("event?id=%d", failing), "Retry now", "1 later event</strong> of this order waits for it", `<span class="n">42</span>`)
+	s.shows(t, fmt.Sprintf("event?id=%d", failing), "Retry now", "1 later event</strong> of this order is held behind it", `<span class="n">42</span>`)
 	s.shows(t, fmt.Sprintf("event?id=%d", held), fmt.Sprintf("behind event %d", failing))
 	s.shows(t, fmt.Sprintf("events?find=%d", given), "<h1>Lost</h1>")
 }
@@ -214,14 +214,14 @@ func TestActions(t *testing.T) {
 		form := hidden(s.shows(t, "confirm?do=retry&state=retrying", "Retry 2 events now?", "503 Service Unavailable", "outbox events retry --all --state retrying"))
 		later := s.add(t, "Paid", retrying)
 		code, body := s.request(t, "POST", "act", form)
-		if code != http.StatusOK || !strings.Contains(body, "Retrying 2 events") || !strings.Contains(body, "by ana.") {
+		if code != http.StatusOK || !strings.Contains(body, "Retrying 2 deliveries") || !strings.Contains(body, "by ana.") {
 			t.Errorf("%d %s", code, body)
 		}
 		var due []int64
 		if err := s.db.Pool.QueryRow(t.Context(), "SELECT array_agg(id ORDER BY id) FROM events.outbox WHERE next_retry_at <= now()").Scan(&due); err != nil || fmt.Sprint(due) != fmt.Sprint([]int64{first, second}) {
 			t.Errorf("due: %v, want %d and %d, not %d (%v)", due, first, second, later, err)
 		}
-		if !strings.Contains(s.log.String(), `"action":"retry","by":"ana","about":"events in retry","events":2`) {
+		if !strings.Contains(s.log.String(), `"action":"retry","by":"ana","about":"retrying events","events":2`) {
 			t.Errorf("log: %s", &s.log)
 		}
 	})
@@ -299,7 +299,7 @@ func TestAttacks(t *testing.T) {
 		t.Parallel()
 		s := open(t, func(c *console.Config) { c.Actions = false })
 		id := s.add(t, "Paid", dead)
-		if body := s.shows(t, fmt.Sprintf("event?id=%d", id), "Read only"); strings.Contains(body, "Retry now") {
+		if body := s.shows(t, fmt.Sprintf("event?id=%d", id), "Read-only"); strings.Contains(body, "Retry now") {
 			t.Error("it offers what it refuses")
 		}
 		for method, path := range map[string]string{"POST": "act", "GET": "confirm?do=retry&state=dead"} {
@@ -390,7 +390,7 @@ func TestDatabaseAway(t *testing.T) {
 	if _, err := s.db.Pool.Exec(ctx, "DROP SCHEMA events CASCADE"); err != nil {
 		t.Fatal(err)
 	}
-	if code, body := s.request(t, "GET", "", nil); code != http.StatusServiceUnavailable || !strings.Contains(body, "does not answer as it should") {
+	if code, body := s.request(t, "GET", "", nil); code != http.StatusServiceUnavailable || !strings.Contains(body, "Database error") {
 		t.Errorf("%d %s", code, body)
 	}
 }

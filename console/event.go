@@ -135,14 +135,14 @@ func (p *eventPage) summarise() {
 			p.StateDetail = "for " + strings.Join(inEventState, ", ") + ". "
 		}
 		if p.Waiting.N == 0 {
-			p.StateDetail += "Nothing waits for it."
+			p.StateDetail += "It blocks no other event."
 		}
 	case admin.Published:
 		if d.Delivered() != nil {
 			p.StateDetail = "after " + words.Duration(d.PublishedAt.Sub(d.OccurredAt)) + "."
 		}
 	case admin.Held:
-		p.StateDetail = fmt.Sprintf("behind event %d, which fails.", d.BlockedBy)
+		p.StateDetail = fmt.Sprintf("behind event %d, which is retrying.", d.BlockedBy)
 	case admin.Pending:
 		p.StateDetail = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 	case admin.Waiting:
@@ -194,7 +194,7 @@ func (p *eventPage) buildTimeline() {
 	if d.Delivered() != nil {
 		text := ""
 		if len(d.Failures) > 0 {
-			text = "with attempt " + fmt.Sprint(d.Attempts+1)
+			text = "on attempt " + fmt.Sprint(d.Attempts+1)
 		}
 		moments = append(moments, moment{*d.PublishedAt, timelineStep{Kind: "past", Title: "Published", Text: text}})
 	}
@@ -237,8 +237,8 @@ func unrecordedFailures(d *admin.Detail) (steps []timelineStep) {
 // actionTitles holds the timeline title of each operator action.
 var actionTitles = map[admin.Verb]string{
 	admin.VerbRetry:   "Retried",
-	admin.VerbResend:  "Sent again",
-	admin.VerbPass:    "Made a dead letter",
+	admin.VerbResend:  "Resent",
+	admin.VerbPass:    "Dead-lettered",
 	admin.VerbDiscard: "Discarded",
 }
 
@@ -254,15 +254,15 @@ func (p *eventPage) addUpcomingSteps() {
 	for _, l := range outstanding {
 		switch {
 		case l.State == admin.Dead && l.Subscriber != "":
-			dead = append(dead, timelineStep{Kind: "last", Text: "Given up for " + l.Subscriber})
+			dead = append(dead, timelineStep{Kind: "last", Text: "Dead for " + l.Subscriber})
 		case l.State == admin.Dead && p.Unclaimed():
 			text := "Nobody subscribes to this type, in any group. A worker that subscribes to it receives the event when it starts. " +
 				"To ignore the type, " + words.HowToIgnoreAType
 			dead = append(dead, timelineStep{Kind: "last", Text: text})
 		case l.State == admin.Dead:
-			dead = append(dead, timelineStep{Kind: "last", Text: "Given up. It is not retried automatically"})
+			dead = append(dead, timelineStep{Kind: "last", Text: "Dead. It is not retried automatically"})
 		case l.Behind != 0 && l.Subscriber == "":
-			waiting = append(waiting, timelineStep{Kind: "next", Text: fmt.Sprintf("Goes out after event %d", l.Behind)})
+			waiting = append(waiting, timelineStep{Kind: "next", Text: fmt.Sprintf("Held behind event %d", l.Behind)})
 		case l.Behind != 0:
 			waiting = append(waiting, timelineStep{Kind: "next", Text: fmt.Sprintf("%s gets it after event %d", l.Subscriber, l.Behind)})
 		case l.State == admin.Waiting:
@@ -286,7 +286,7 @@ func (p *eventPage) nextAttempt(subscriber string, at time.Time) timelineStep {
 		s.Text = "in " + words.Duration(at.Sub(p.Now))
 	}
 	if subscriber != "" {
-		s.Title += " of " + subscriber
+		s.Title += " for " + subscriber
 	}
 	return s
 }
@@ -349,15 +349,15 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	}
 	add("Public id", p.PublicID.String())
 	if p.AggregateKey != "" {
-		add("Key", p.Aggregate())
+		add("Aggregate", p.Aggregate())
 	}
-	add("Aggregate", p.AggregateID.String())
-	add("Publisher", envelope.Metadata.Publisher)
+	add("Aggregate id", p.AggregateID.String())
+	add("Producer", envelope.Metadata.Publisher)
 	if id := envelope.Metadata.CorrelationID; id != "" {
-		p.IDs = append(p.IDs, identifier{Name: "Correlation", Value: id, Href: "events?find=" + url.QueryEscape(id)})
+		p.IDs = append(p.IDs, identifier{Name: "Correlation id", Value: id, Href: "events?find=" + url.QueryEscape(id)})
 	}
 	if parts := strings.Split(envelope.Metadata.TraceParent, "-"); len(parts) == 4 {
-		add("Trace", parts[1])
+		add("Trace id", parts[1])
 	}
 }
 

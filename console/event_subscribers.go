@@ -44,9 +44,9 @@ func (a *eventActions) offerRemedies(state admin.State, waiting admin.Number) {
 	case state == admin.Dead:
 		a.offer("Discard…", admin.VerbDiscard)
 	case waiting.N > 0:
-		a.offer("Let "+waiting.Of("other")+" pass…", admin.VerbPass)
+		a.offer("Dead-letter to unblock "+waiting.Of("event")+"…", admin.VerbPass)
 	default:
-		a.offer("Make a dead letter…", admin.VerbPass)
+		a.offer("Dead-letter…", admin.VerbPass)
 	}
 }
 
@@ -82,11 +82,11 @@ func (p *eventPage) listSubscribers() {
 			row.Error = o.Outstanding.LastError
 			row.Actions.offerRemedies(o.Outstanding.State, admin.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
 		case o.Outstanding != nil:
-			row.Actions.offer("Make a dead letter…", admin.VerbPass)
+			row.Actions.offer("Dead-letter…", admin.VerbPass)
 		case o.CanResend && o.Answer == admin.AnswerNotSubscribed:
 			row.Actions.offer("Send…", admin.VerbResend)
 		case o.CanResend:
-			row.Actions.offer("Send again…", admin.VerbResend)
+			row.Actions.offer("Resend…", admin.VerbResend)
 		}
 		if o.Answer == admin.AnswerNotSubscribed && !o.CanResend {
 			p.Unconcerned = append(p.Unconcerned, row)
@@ -135,7 +135,7 @@ func (p *eventPage) offerForAll() {
 	p.ForAll.ID = p.ID
 	switch {
 	case failures > 1:
-		p.ForAll.Retry = "Retry for all that failed"
+		p.ForAll.Retry = "Retry all failed deliveries"
 	case failures == 1:
 	// That subscriber's row already has the buttons.
 	case p.Unclaimed():
@@ -143,6 +143,6 @@ func (p *eventPage) offerForAll() {
 	case p.State == admin.Retrying || p.State == admin.Dead:
 		p.ForAll.offerRemedies(p.State, p.Waiting)
 	case resendable > 1:
-		p.ForAll.offer("Send again to all…", admin.VerbResend)
+		p.ForAll.offer("Resend to all…", admin.VerbResend)
 	}
 }

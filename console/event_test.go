@@ -35,7 +35,7 @@ func TestEventPageAnswersForEachSubscriber(t *testing.T) {
 		(1, 'b', now(), 1, '502', NULL, true), (1, 'b', now() + '1 s', 1, 'panic: no', '</pre><script>', false)`)
 
 	page := s.shows(t, "event?id=1", `href="events?find=r%261"`, "used no attempt", "Attempt 1 failed", "&lt;/pre&gt;&lt;script&gt;")
-	for subscriber, want := range map[string]string{hostile: "error of a", "b": "Let 1 other pass…", "mail": "Delivered", "search": "Not subscribed"} {
+	for subscriber, want := range map[string]string{hostile: "error of a", "b": "Dead-letter to unblock 1 event…", "mail": "Delivered", "search": "Not subscribed"} {
 		if row := rowOf(t, page, subscriber); !strings.Contains(row, want) {
 			t.Errorf("want %q in %s", want, row)
 		}
@@ -75,7 +75,7 @@ func TestEventPageShowsEffects(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.db.Exec(t, "SELECT events.publish('mail', 1, 'MailSent', causation_id => $1)", cause.PublicID.String())
-	s.shows(t, "event?id=1", "Cause and effects", "MailSent")
+	s.shows(t, "event?id=1", "Causation chain", "MailSent")
 }
 
 func TestEventPageAfterACrashLostAnAttempt(t *testing.T) {
@@ -88,7 +88,7 @@ func TestEventPageAfterACrashLostAnAttempt(t *testing.T) {
 	s.shows(t, "event?id=1", "2 attempts failed, 3 attempts left", "not all attempts are recorded")
 
 	s.db.Exec(t, "UPDATE events.outbox SET published_at = now(), next_retry_at = NULL")
-	s.shows(t, "event?id=1", "with attempt 3", "not all attempts are recorded")
+	s.shows(t, "event?id=1", "on attempt 3", "not all attempts are recorded")
 
 	s.db.Exec(t, `INSERT INTO events.outbox_owed
 		SELECT id, 'mail', aggregate_type, aggregate_id, false, 4, 'no', now() FROM events.outbox`)

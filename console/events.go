@@ -325,7 +325,7 @@ type listAction struct {
 var listActions = map[admin.State][]listAction{
 	admin.Retrying:  {{"Retry", admin.VerbRetry}},
 	admin.Dead:      {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
-	admin.Published: {{"Send again", admin.VerbResend}},
+	admin.Published: {{"Resend", admin.VerbResend}},
 }
 
 // offerBulk adds the actions on all events that match. A filter cannot select events to resend.
@@ -359,14 +359,15 @@ func (p *eventsPage) explainEmpty(more bool) {
 		}
 	default:
 		p.EmptyTitle = map[admin.State]string{
-			admin.Pending:  "No event is pending",
-			admin.Held:     "No event is held up",
-			admin.Retrying: "No event is in retry",
-			admin.Dead:     "There are no dead letters",
+			admin.Pending:   "No event is pending",
+			admin.Held:      "No event is held",
+			admin.Retrying:  "No event is retrying",
+			admin.Dead:      "There are no dead letters",
+			admin.Published: "There are no published events",
 		}[p.Filter.State]
 		p.EmptyTitle = cmp.Or(p.EmptyTitle, "There are no events")
-		p.EmptyText = "That is good news."
-		if p.Filter.State == admin.All || p.Filter.State == admin.Published {
+		p.EmptyText = "Events appear here while they are in this state."
+		if p.Filter.State == admin.All {
 			p.EmptyText = "The outbox has no events."
 		}
 	}

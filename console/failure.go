@@ -64,7 +64,7 @@ func (c *Console) showError(w http.ResponseWriter, r *http.Request, err error) {
 // explainFailure logs a database error and converts it to a [pageError]. The title names the cause
 // if it is a known one, such as a full pool or a connection limit.
 func (c *Console) explainFailure(r *http.Request, err error) *pageError {
-	title := "The database does not answer as it should"
+	title := "Database error"
 	switch errtext.SQLState(err) {
 	case errtext.TooManyConnections:
 		title = "The database has no connection left"

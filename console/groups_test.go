@@ -13,8 +13,8 @@ func TestResendWhileAnotherSubscriberIsBehind(t *testing.T) {
 	}
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, since) VALUES ('mail', '-infinity'), ('other', '-infinity');
 		INSERT INTO events.outbox_mark VALUES ('mail', 0, B'01'::bit(1024))`)
-	s.shows(t, "event?id=1", "Send again…")
-	if strings.Contains(s.shows(t, "event?id=2"), "Send again…") {
+	s.shows(t, "event?id=1", "Resend…")
+	if strings.Contains(s.shows(t, "event?id=2"), "Resend…") {
 		t.Error("the page offers to resend an event that nobody has")
 	}
 }
@@ -40,17 +40,17 @@ func TestPagesAgree(t *testing.T) {
 		FROM events.outbox, unnest('{a,b,c}'::text[]) s WHERE id = 1;
 		INSERT INTO events.outbox_attempt VALUES (1, 'c', now(), 1, '500')`)
 	s.shows(t, "", "Group search is down", "outbox group forget search", "(unnamed)")
-	page := s.shows(t, "event?id=1", "for a, b.", "Let 2 others pass", "For c, <strong>2 later events</strong>",
+	page := s.shows(t, "event?id=1", "for a, b.", "Dead-letter to unblock 2 events", "For c, <strong>2 later events</strong>",
 		`<strong>Unknown</strong>`, `<strong>Waiting</strong> <span class="muted">search/index has no worker`)
-	if strings.Contains(page, "Nothing waits") {
+	if strings.Contains(page, "blocks no other") {
 		t.Error("the page also says that nothing waits")
 	}
-	s.shows(t, "events?state=pending", "No event is pending", `Held up <span class="muted">2<`)
+	s.shows(t, "events?state=pending", "No event is pending", `Held <span class="muted">2<`)
 	s.shows(t, "events?state=held", "<strong>2</strong> events match")
 	s.shows(t, "events?state=dead", `Dead <span class="muted">2<`, "event matches, with 2 dead letters")
 
 	run("DELETE FROM events.outbox_owed; DELETE FROM events.outbox_subscriber WHERE group_name <> ''")
-	if page := s.shows(t, "event?id=1", "Attempt 1 failed"); strings.Contains(page, "with attempt 2") {
+	if page := s.shows(t, "event?id=1", "Attempt 1 failed"); strings.Contains(page, "on attempt 2") {
 		t.Error("published_at is shown as the time of the second attempt")
 	}
 }

@@ -36,11 +36,11 @@ func TestFewFailedCallsAreNoOutage(t *testing.T) {
 					VALUES (date_trunc('minute', now()) - $1::int * interval '2 min', gen_random_uuid(), $2)`, i, counts)
 			}
 
-			pages := s.shows(t, "", "mail answers 503") + s.shows(t, "subscriber?name=mail") +
+			pages := s.shows(t, "", "mail is failing with status 503") + s.shows(t, "subscriber?name=mail") +
 				s.shows(t, "confirm?do=retry&state=retrying")
 			for _, alarm := range []string{
-				"All its attempts have failed", "has failed every attempt", "100 %", `bad" data-label="failed"`,
-				"bad\">\n    <figcaption><span class=\"vital-name\">Failed attempts",
+				"All its attempts have failed", "has failed every attempt", "100 %", `bad" data-label="Errors/min"`,
+				"bad\">\n    <figcaption><span class=\"vital-name\">Errors",
 			} {
 				if strings.Contains(pages, alarm) != tt.outage {
 					t.Errorf("shows %q: %t", alarm, !tt.outage)

@@ -91,8 +91,8 @@ type subscriberRow struct {
 	admin.SubscriberStatus
 	Icon, Note string
 	Chart      template.HTML
-	Rate       string // attempts per minute
-	Failed     string // the percentage of attempts that failed, or their number if they are few
+	Rate       string // handler calls per minute
+	Failed     string // failed calls per minute
 	Tone       string // see [failureTone]
 	Took       string // the 95th percentile of the handler's duration
 }
@@ -176,13 +176,13 @@ func viewProblem(q admin.Problem) problemView {
 	p := problemView{Problem: q, Icon: problemIcons[q.Kind]}
 	list := "events?" + filterParams(q.Filter).Encode()
 	if q.Event != 0 {
-		p.Buttons = append(p.Buttons, button{Text: "Show it", Href: eventLink(q.Event)})
+		p.Buttons = append(p.Buttons, button{Text: "View event", Href: eventLink(q.Event)})
 	} else if q.Filter != (admin.Filter{}) {
-		p.Buttons = append(p.Buttons, button{Text: "Show them", Href: list})
+		p.Buttons = append(p.Buttons, button{Text: "View events", Href: list})
 	}
 	switch {
 	case q.Kind == admin.ProblemOverdue:
-		p.Buttons = append(p.Buttons, button{Text: "Show them", Href: "scheduled?overdue"})
+		p.Buttons = append(p.Buttons, button{Text: "View events", Href: "scheduled?overdue"})
 	case q.Kind == admin.ProblemPaused:
 		p.Buttons = append(p.Buttons, button{
 			Text:   "Resume…",
@@ -212,21 +212,21 @@ func backlogOf(o *admin.Overview) []tile {
 
 	next := "retried automatically"
 	if o.NextRetry != nil {
-		next = "the next is due"
+		next = "next retry is due"
 		if in := o.NextRetry.Sub(o.At); in > 0 {
-			next = "the next in " + words.Duration(in)
+			next = "next retry in " + words.Duration(in)
 		}
 	}
-	pending := "on their way"
+	pending := "queued or running"
 	anyGroupDown := slices.ContainsFunc(o.Groups, func(g admin.Group) bool { return len(g.Owners) == 0 })
 	if o.OldestAt != nil && (len(o.Workers.Owners) == 0 || anyGroupDown) {
-		pending = "the oldest is from " + words.Clock(*o.OldestAt, o.At)
+		pending = "oldest from " + words.Clock(*o.OldestAt, o.At)
 	}
 	return []tile{
 		newTile(admin.Pending, pending),
-		newTile(admin.Held, "wait for an earlier one"),
+		newTile(admin.Held, "behind a retrying event"),
 		newTile(admin.Retrying, next),
-		newTile(admin.Dead, "wait for a decision"),
+		newTile(admin.Dead, "to retry or discard"),
 	}
 }
 
@@ -239,13 +239,13 @@ func perMinute(v float64) string {
 }
 
 func vitalsOf(o *admin.Overview) []vital {
-	published := rateVital("Published", "Events published", &o.Rates.Published)
-	failed := rateVital("Failed attempts", "Failed attempts", &o.Rates.Failed)
+	throughput := rateVital("Throughput", "events", &o.Rates.Published)
+	failed := rateVital("Errors", "calls", &o.Rates.Failed)
 	failed.Tone = failureTone(o.Rates.Failed.Now(), slices.ContainsFunc(o.Subscribers, hasOutage))
-	return []vital{lagVital(o), published, latencyVital(o), failed}
+	return []vital{lagVital(o), throughput, latencyVital(o), failed}
 }
 
-// fewFailures is the most failed calls in a minute that are shown as a count, without an alarm.
+// fewFailures is the most failed calls in a minute that are shown without an alarm.
 const fewFailures = 2
 
 // failureTone returns the CSS class for the failed calls of the last minute.
@@ -261,16 +261,16 @@ func failureTone(failed float64, outage bool) string {
 
 func hasOutage(s admin.SubscriberStatus) bool { return s.FailsSince != nil || s.AwaySince != nil }
 
-// rateVital shows a rate per minute. subject begins the chart's label for screen readers.
-func rateVital(name, subject string, series *admin.Series) vital {
+// rateVital shows a rate per minute. counted says what the series counts, such as "events".
+func rateVital(name, counted string, series *admin.Series) vital {
 	now := perMinute(series.Now())
-	label := subject + " a minute, in the last hour: now " + now
-	return vital{Name: name, Value: now, Unit: "a minute", Chart: chart(label, chartSeries{"a", true, series})}
+	label := name + " in the last hour: now " + now + " " + counted + " per minute"
+	return vital{Name: name, Value: now, Unit: counted + "/min", Chart: chart(label, chartSeries{"a", true, series})}
 }
 
 // lagVital shows the age of the oldest undelivered event.
 func lagVital(o *admin.Overview) vital {
-	v := vital{Name: "Oldest not delivered", Value: "none"}
+	v := vital{Name: "Oldest undelivered", Value: "none"}
 	if o.OldestAt != nil {
 		age := max(0, o.At.Sub(*o.OldestAt))
 		v.Value, v.Unit, _ = strings.Cut(words.Duration(age), " ")
@@ -282,19 +282,19 @@ func lagVital(o *admin.Overview) vital {
 		}
 	}
 	history := oldestEventAges(o)
-	label := "Age of the oldest event that is not delivered, in the last hour: now " + v.Value + " " + v.Unit
+	label := "Age of the oldest undelivered event in the last hour: now " + v.Value + " " + v.Unit
 	v.Chart = chart(label, chartSeries{"a", true, &history})
 	return v
 }
 
 // latencyVital shows the median and the 99th percentile of the time from commit to handler.
 func latencyVital(o *admin.Overview) vital {
-	v := vital{Name: "Commit to handler", Value: "–"}
+	v := vital{Name: "Wait time p50", Value: "–"}
 	if median := o.Rates.Age50.Now(); median > 0 {
 		v.Value, v.Unit, _ = strings.Cut(words.Duration(seconds(median)), " ")
 		v.Detail = "p99 " + words.Duration(seconds(o.Rates.Age99.Now()))
 	}
-	label := "Time from the commit to the handler, in the last hour: now half within " + v.Value + " " + v.Unit
+	label := "Time from the commit to the handler, in the last hour: the median is now " + v.Value + " " + v.Unit
 	v.Chart = chart(label, chartSeries{"soft", false, &o.Rates.Age99}, chartSeries{"a", true, &o.Rates.Age50})
 	return v
 }
@@ -324,7 +324,7 @@ func viewGroup(g admin.Group, now time.Time) groupRow {
 	v := groupRow{
 		Group:  g,
 		Icon:   verdictIcons[verdict],
-		Note:   state,
+		Note:   stateWording.Replace(state),
 		Oldest: "–",
 		Holds:  cmp.Or(strings.Join(g.HoldsBack(), ", "), "nothing"),
 	}
@@ -334,22 +334,25 @@ func viewGroup(g admin.Group, now time.Time) groupRow {
 	return v
 }
 
+// stateWording rewords the health of a group or subscriber. Package admin keeps its own wording,
+// because scripts match it in the JSON output of commands.
+var stateWording = strings.NewReplacer("fails since", "failing since", "fails ", "retrying ", "a worker fails", "a worker is failing")
+
+func subscriberState(s *admin.SubscriberStatus, now time.Time) (string, admin.Verdict) {
+	state, verdict := s.State(now)
+	return stateWording.Replace(state), verdict
+}
+
 func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
-	v := subscriberRow{SubscriberStatus: s, Rate: perMinute(s.Calls.All.Now()), Failed: "0 %", Took: "–"}
+	v := subscriberRow{SubscriberStatus: s, Rate: perMinute(s.Calls.All.Now()), Took: "–"}
 	if s.Took95 > 0 {
 		v.Took = words.Duration(s.Took95)
 	}
-	all := s.Calls.All.Now()
 	failed := s.Calls.Failed.Now()
 	v.Tone = failureTone(failed, hasOutage(s))
-	switch v.Tone {
-	case "bad":
-		v.Failed = fmt.Sprintf("%.0f %%", max(1, 100*failed/all))
-	case "warn":
-		v.Failed = words.Quantity(int64(math.Ceil(failed)), "call")
-	}
+	v.Failed = perMinute(failed)
 
-	state, verdict := s.State(o.At)
+	state, verdict := subscriberState(&s, o.At)
 	v.Icon = verdictIcons[verdict]
 	switch {
 	case s.PausedAt != nil:
@@ -358,23 +361,23 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
 	case state != "ok":
 		v.Note = state
 	case len(s.Types) > 0:
-		v.Note = words.Quantity(int64(len(s.Types)), "type")
+		v.Note = words.Quantity(int64(len(s.Types)), "event type")
 	}
 
-	label := fmt.Sprintf("%s: %s attempts a minute, %s failed", s.Name, v.Rate, v.Failed)
+	label := fmt.Sprintf("%s: %s calls per minute, of which %s failed", s.Name, v.Rate, v.Failed)
 	v.Chart = chart(label, chartSeries{"soft", false, &s.Calls.All}, chartSeries{"bad", false, &s.Calls.Failed})
 	return v
 }
 
 func factsOf(o *admin.Overview) []fact {
-	delivering := fact{Name: "Delivering", Value: words.Quantity(int64(len(o.Workers.Owners)), "worker")}
-	standbys := fact{Name: "Standing by", Value: words.Count(o.Workers.Standbys)}
+	delivering := fact{Name: "Active", Value: words.Count(int64(len(o.Workers.Owners)))}
+	standbys := fact{Name: "Standby", Value: words.Count(o.Workers.Standbys)}
 	switch {
 	case o.Standby:
 		delivering.Value = "unknown"
 		standbys.Value = "unknown"
 	case o.Verdict == admin.Bad:
-		delivering.Value = "nobody"
+		delivering.Value = "none"
 		delivering.Tone = "bad"
 	}
 
@@ -389,7 +392,7 @@ func factsOf(o *admin.Overview) []fact {
 		notify.Tone = "bad"
 	}
 
-	last := fact{Name: "Last event handled", Value: "–"}
+	last := fact{Name: "Last activity", Value: "–"}
 	if at := o.Rates.LastAt; !at.IsZero() {
 		last.Value = words.Minute(at)
 	}

@@ -20,14 +20,14 @@ func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage
 	p.CLICommand = "outbox " + string(verb) + " " + words.ShellArgument(s.Name)
 	if verb == admin.VerbResume {
 		p.Button = "Resume " + s.Name
-		p.Lead = "Its undelivered events go out at once, also those that wait for their next attempt."
+		p.Lead = "Its backlog is delivered immediately, including the events that wait for their next attempt."
 	} else {
 		p.Button = "Pause " + s.Name
 		p.Lead = "Its events wait, and use up no attempts. Other subscribers continue."
 		p.Effects = []string{
-			"Its lag grows by about " + perMinute(s.Calls.All.Now()) + " events a minute.",
+			"Its lag grows by about " + perMinute(s.Calls.All.Now()) + " events per minute.",
 			"The pause survives restarts, and ends when an operator resumes " + s.Name + ".",
-			"Then its events go out at once, and those of one aggregate in their order.",
+			"Its backlog is then delivered, in order within each aggregate.",
 		}
 	}
 	p.Question = p.Button + "?"

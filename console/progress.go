@@ -56,17 +56,17 @@ func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 }
 
 func progressTitle(progress admin.Progress) string {
-	events := words.Quantity(progress.Events, "event")
+	deliveries := words.Quantity(progress.Events, "delivery")
 	running := progress.Left > 0
 	switch {
 	case progress.Verb == admin.VerbRetry && running:
-		return "Retrying " + events
+		return "Retrying " + deliveries
 	case progress.Verb == admin.VerbRetry:
-		return "Retried " + events
+		return "Retried " + deliveries
 	case progress.Verb == admin.VerbResend && running:
-		return "Sending " + events + " again"
+		return "Resending " + deliveries
 	case progress.Verb == admin.VerbResend:
-		return "Sent " + events + " again"
+		return "Resent " + deliveries
 	}
-	return events
+	return deliveries
 }

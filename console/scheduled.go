@@ -125,7 +125,7 @@ func explainScheduled(err error) error {
 		return &pageError{
 			status: http.StatusNotFound,
 			title:  "No event is scheduled under this key",
-			text:   "It may have been published or cancelled.",
+			text:   "It may have been enqueued or cancelled.",
 		}
 	case errors.Is(err, admin.ErrInvalidCursor):
 		return &pageError{

@@ -23,7 +23,7 @@ func (c *Console) confirmCancel(ctx context.Context, v url.Values, p *confirmPag
 	p.Lead = "It has the key “" + e.Key + "”, belongs to " + e.Aggregate() + ", and is due on " + e.DueAt.Format(dateAndTime) + "."
 	p.Effects = []string{
 		"The event is deleted, and no subscriber gets it. No copy is kept.",
-		"If it is published or rescheduled before you confirm, nothing is changed.",
+		"If it is enqueued or rescheduled before you confirm, nothing is changed.",
 	}
 	p.Button = "Cancel the event"
 	p.Danger = true
@@ -56,13 +56,13 @@ func (c *Console) cancelScheduled(ctx context.Context, s submission) (actionResu
 		err = &pageError{
 			status: http.StatusConflict,
 			title:  "The event is no longer scheduled",
-			text:   nothingChanged + " It was published meanwhile, or someone else has cancelled it.",
+			text:   nothingChanged + " It was enqueued meanwhile, or someone else has cancelled it.",
 		}
 	case errors.Is(err, admin.ErrRescheduled):
 		err = &pageError{
 			status: http.StatusConflict,
 			title:  "The event was rescheduled meanwhile",
-			text:   nothingChanged + " Open its key again to see the event that waits now.",
+			text:   nothingChanged + " Open its key again to see the event that is scheduled now.",
 		}
 	case errtext.SQLState(err) == errtext.LockNotAvailable:
 		err = &pageError{

@@ -24,7 +24,7 @@ func TestScheduledList(t *testing.T) {
 		UPDATE events.outbox_scheduled SET scheduled_at = now(); -- Only the keys tell them apart.
 		UPDATE events.outbox_scheduled SET retry_at = now() + '5 min', last_error = 'violates a check' WHERE key = 'refused'`)
 	overview := s.shows(t, "")
-	overdue := s.shows(t, linkTo(t, overview, "Show them"), "Overdue</span>", "violates a check")
+	overdue := s.shows(t, linkTo(t, overview, "View events"), "Overdue</span>", "violates a check")
 	if keys := rowLinks(overdue); !slices.Equal(keys, []string{"late", "refused"}) {
 		t.Errorf("overdue: %v", keys)
 	}
@@ -96,7 +96,7 @@ func TestCancelScheduled(t *testing.T) {
 	const counts = `SELECT ((SELECT count(*) FROM events.outbox_scheduled), (SELECT count(*) FROM events.outbox))`
 	for _, race := range []struct{ meanwhile, message, counts string }{
 		{scheduleReminder, "was rescheduled meanwhile", "(1,0)"},
-		{"UPDATE events.outbox_scheduled SET due_at = now(); SELECT events.outbox_move_due()", "was published meanwhile", "(0,1)"},
+		{"UPDATE events.outbox_scheduled SET due_at = now(); SELECT events.outbox_move_due()", "was enqueued meanwhile", "(0,1)"},
 	} {
 		form := scheduleAndAsk()
 		s.db.Exec(t, race.meanwhile)

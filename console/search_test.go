@@ -51,7 +51,7 @@ func TestSearchBox(t *testing.T) {
 	}
 	for _, text := range []string{"customer 17", "a[0]=1", "name=<script>'", `"><script>`} {
 		code, body := s.request(t, "GET", "events?find="+url.QueryEscape(text), nil)
-		if code != http.StatusNotFound || !strings.Contains(body, "What to type") || strings.Contains(body, "<script>") {
+		if code != http.StatusNotFound || !strings.Contains(body, "Search syntax") || strings.Contains(body, "<script>") {
 			t.Errorf("%q: %d %s", text, code, body)
 		}
 	}

@@ -63,8 +63,8 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 	if !slices.Contains(statesFor[verb], f.State) || verb == admin.VerbResend {
 		return selection{}, &pageError{
 			status: http.StatusBadRequest,
-			title:  "These events cannot be chosen together",
-			text:   "Choose them one by one.",
+			title:  "These events cannot be selected by a filter",
+			text:   "Select them one by one.",
 		}
 	}
 	parts, err := admin.FindOldest(ctx, c.cfg.DB, f, maxActionParts)

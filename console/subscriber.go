@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -40,7 +41,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 	}
 	group := o.Groups[slices.IndexFunc(o.Groups, func(g admin.Group) bool { return g.Name == s.Group })]
 	summary := viewSubscriber(*s, o)
-	state, _ := s.State(o.At)
+	state, _ := subscriberState(s, o.At)
 	p := &subscriberPage{
 		layout:     layout{Title: s.Name, Section: "Overview", RefreshSeconds: 5, Now: o.At},
 		Status:     s,
@@ -99,19 +100,19 @@ func replicasServing(g admin.Group, subscriber string) []admin.Replica {
 }
 
 func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
-	lag := countTile("Lag in events", s.Name, admin.Unpublished, s.Lacks, "without dead letters")
+	lag := countTile("Lag", s.Name, admin.Unpublished, s.Lacks, "events, excluding dead letters")
 	lag.State = admin.Pending
-	age := tile{Name: "Lag in seconds", State: lag.State, Href: lag.Href + "&order=oldest", Count: "0", None: true}
+	age := tile{Name: "Oldest", State: lag.State, Href: lag.Href + "&order=oldest", Count: "none", None: true}
 	if s.BehindSince != nil {
-		age.Count = words.Count(int64(max(0, now.Sub(*s.BehindSince)) / time.Second))
-		age.Note = "the oldest is from " + words.Clock(*s.BehindSince, now)
+		age.Count = words.Duration(now.Sub(*s.BehindSince))
+		age.Note = "from " + words.Clock(*s.BehindSince, now)
 		age.None = false
 	}
 	return []tile{
 		lag,
 		age,
 		countTile("Retrying", s.Name, admin.Retrying, s.Failures(admin.Retrying), "retried automatically"),
-		countTile("Dead", s.Name, admin.Dead, s.Failures(admin.Dead), "wait for a decision"),
+		countTile("Dead", s.Name, admin.Dead, s.Failures(admin.Dead), "to retry or discard"),
 	}
 }
 
@@ -120,14 +121,14 @@ func subscriberVitals(s subscriberRow) []vital {
 	for i := range successes {
 		successes[i] = max(0, s.Calls.All[i]-s.Calls.Failed[i])
 	}
-	delivered := rateVital("Delivered", "Delivered", &successes)
+	delivered := rateVital("Throughput", "events", &successes)
 	if s.Took95 > 0 {
-		delivered.Detail = "handler p95 " + s.Took
+		delivered.Detail = "duration p95 " + s.Took
 	}
-	failed := rateVital("Failed attempts", "Failed attempts", &s.Calls.Failed)
+	failed := rateVital("Errors", "calls", &s.Calls.Failed)
 	failed.Tone = s.Tone
 	if s.Tone == "bad" {
-		failed.Detail = s.Failed + " of all"
+		failed.Detail = fmt.Sprintf("error rate %.0f %%", max(1, 100*s.Calls.Failed.Now()/s.Calls.All.Now()))
 	}
 	return []vital{delivered, failed}
 }

@@ -27,7 +27,7 @@ type failureRow struct {
 	Error, Events, Href string
 }
 
-var onlyNewestFailures = "Only the newest failures are sorted by error, up to " + words.Count(admin.FailuresAtMost) + "."
+var onlyNewestFailures = "Only the newest failures are grouped by error, up to " + words.Count(admin.FailuresAtMost) + "."
 
 func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) ([]failureTable, error) {
 	var tables []failureTable

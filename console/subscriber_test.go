@@ -68,7 +68,7 @@ func TestSubscriberPage(t *testing.T) {
 	}
 	page := s.shows(t, link, "<h1>search/index</h1>", "Nobody delivers", "Group search is down", "outbox group forget search", ">Pa*<", ">Paid</a>")
 	wantAbsent(t, page, "The unnamed group is down", "sms is paused")
-	if !regexp.MustCompile(`(?s)Lag in events</span>\s*<strong>3<.*Lag in seconds</span>\s*<strong>7,\d\d\d<`).MatchString(page) {
+	if !regexp.MustCompile(`(?s)Lag</span>\s*<strong>3<.*Oldest</span>\s*<strong>2 h<`).MatchString(page) {
 		t.Errorf("want a lag of 3 events and two hours: %s", page)
 	}
 

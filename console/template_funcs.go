@@ -35,7 +35,7 @@ var templateFuncs = template.FuncMap{
 // stateLabels holds the display name of each event state.
 var stateLabels = map[admin.State]string{
 	admin.Pending:   "Pending",
-	admin.Held:      "Held up",
+	admin.Held:      "Held",
 	admin.Waiting:   "Waiting",
 	admin.Retrying:  "Retrying",
 	admin.Dead:      "Dead",

@@ -86,9 +86,9 @@ func testAdviceOnAttemptsThatDoNotCount(t *testing.T, g workerGroup) {
 		failures = "events.outbox"
 	}
 	startWorker(t, db, g.flag(), "--sink", "hook=discard")
-	advises(t, db, "status", "did not count", "!given up", "!events retry")
+	advises(t, db, "status", "did not count", "!first event becomes a dead letter", "!events retry")
 	execSQL(t, db, "UPDATE "+failures+" SET retry_count = 1, last_error = '500 Oops'")
-	advises(t, db, "status", "!did not count", "given up", "events retry")
+	advises(t, db, "status", "!did not count", "first event becomes a dead letter", "events retry")
 }
 
 func TestAdviceAfterARename(t *testing.T) {

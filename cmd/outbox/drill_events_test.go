@@ -147,7 +147,7 @@ func TestDrillFailingReceiver(t *testing.T) {
 	d.failed(6)
 	othersUntouched := d.guard("outbox_id <= 4713")
 	d.asOperator()
-	v := d.observe(expectedTexts{all: []string{"mail answers 500"}})
+	v := d.observe(expectedTexts{all: []string{"mail is failing with status 500"}})
 	if page := d.confirmation(admin.VerbRetry); !strings.Contains(page, "Retry 3 events for app/mail now?") {
 		t.Errorf("the console's button: %s", page)
 	}
@@ -157,7 +157,7 @@ func TestDrillFailingReceiver(t *testing.T) {
 	othersUntouched()
 	d.mail.getsOrders(t, 3)
 	outboxOn(t, d.db, "events", "retry", "4712", "--yes").succeeds(t)
-	d.ended("answers 500")
+	d.ended("is failing with status 500")
 }
 
 // The incident ends without an operator, so the printed command must only list.

@@ -78,7 +78,7 @@ func TestEndpoints(t *testing.T) {
 		if code, _, body := get(t, owner, "GET", "/debug"); code != 404 || !strings.Contains(body, "There is no such page") {
 			t.Errorf("%d %s", code, body)
 		}
-		if code, _, body := get(t, owner, "GET", "/"); code != 200 || !strings.Contains(body, "Healthy") || !strings.Contains(body, "Read only") {
+		if code, _, body := get(t, owner, "GET", "/"); code != 200 || !strings.Contains(body, "Healthy") || !strings.Contains(body, "Read-only") {
 			t.Errorf("the console: %d %s", code, body)
 		}
 		if code, _, _ := get(t, owner, "POST", "/readyz"); code != 404 && code != 405 {

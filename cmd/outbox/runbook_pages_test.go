@@ -153,7 +153,7 @@ func (w *walkthrough) gooseUp(dir string) {
 
 // timeDependent matches the lines of `outbox status` that end in rates or times of day. Its group
 // is the stable beginning of the line.
-var timeDependent = regexp.MustCompile(`(?m)^(.* given up |\d.* |billing/\w+ +(?:ok +\d+|fails)).*$`)
+var timeDependent = regexp.MustCompile(`(?m)^(.* becomes a dead letter |\d.* |billing/\w+ +(?:ok +\d+|fails)).*$`)
 
 // withoutRates cuts the rates and times of day from a sample of `outbox status`.
 func withoutRates(sample string) string {

@@ -20,7 +20,7 @@ billing/receipts   ok       0         48           0  0ms
 `
 
 	sampleBlockedStatus = `Delivering, with 1 problem
-Nothing is lost. If nobody acts, the first event is given up on Wednesday at 19:43 UTC.
+Nothing is lost. If nobody acts, the first event becomes a dead letter on Wednesday at 19:43 UTC.
 
 One “order” aggregate is blocked for billing/analytics
   InvoicePaid 4711 has failed once. The next attempt is in 61 s.

@@ -160,12 +160,12 @@ func (r *tutorialReader) checkConsole() {
 	program := r.start("outbox console --console-actions --addr 127.0.0.1:0")
 	address := regexp.MustCompile(`http://127\.0\.0\.1:\d+/`)
 	overview := address.FindString(program.screen.waitFor(r.t, address.MatchString))
-	failedEvent := overview + r.findInConsole(overview, `href="([^"]*)">Show it<`)
+	failedEvent := overview + r.findInConsole(overview, `href="([^"]*)">View event<`)
 	pages := map[string][]string{
 		overview: {"Delivering, with 1 problem", "One “customer” aggregate is blocked for billing/invoices"},
 		failedEvent: {
-			"What happened", "Payload", "This customer’s events, in order",
-			"Published", "Retrying", "Held up", "Retry now",
+			"Timeline", "Payload", "This customer’s events, in order",
+			"Published", "Retrying", "Held", "Retry now",
 		},
 	}
 	for url, texts := range pages {

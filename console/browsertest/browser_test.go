@@ -224,11 +224,11 @@ func TestIncident(t *testing.T) {
 
 	// Second problem: a failing event blocks one merchant. Let the later events pass.
 	b.do(t, b.to(""))
-	b.press(t, "Show it")
-	if text := b.textOf(t, ".sum"); !strings.Contains(text, "23 later events of this merchant wait for it") {
+	b.press(t, "View event")
+	if text := b.textOf(t, ".sum"); !strings.Contains(text, "23 later events of this merchant are held behind it") {
 		t.Error(text)
 	}
-	b.press(t, "Let 23 others pass")
+	b.press(t, "Dead-letter to unblock 23 events")
 	b.press(t, "Dead-letter 1 event")
 	if text := b.textOf(t, ".sum"); !strings.Contains(text, "Dead") {
 		t.Error(text)
@@ -264,7 +264,7 @@ func TestWithoutScript(t *testing.T) {
 		size, err := admin.Replay(t.Context(), n.db.Pool, "search", admin.ReplayOptions{DryRun: true})
 		return err == nil && size.Events == 10
 	})
-	b.press(t, "Count the events")
+	b.press(t, "Preview replay")
 	b.do(t, chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "10"))
 	b.press(t, "Replay 10 events")
 	if text := b.textOf(t, ".notice"); !strings.Contains(text, "Queued 10 events") {

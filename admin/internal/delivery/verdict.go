@@ -210,7 +210,7 @@ func (b *verdictBuilder) applyDeletion(i int) {
 		retried = a.Verb == verbRetry && a.DoneAt.Time.After(lastFailure)
 	}
 	if !retried {
-		b.verdict = unknownBecause("after its failures it either succeeded, or a DELETE gave it up")
+		b.verdict = unknownBecause("after its failures it either succeeded, or a DELETE removed it")
 	}
 }
 

@@ -31,7 +31,7 @@ func TestDeadLetters(t *testing.T) {
 		"one is named by its id": {
 			given{deadLetters(1, "mail", "410\n Gone")},
 			"dead",
-			says{"1 dead letter: It is not tried again", "[id 7][filter dead][1× mail: 410 Gone]"},
+			says{"1 dead letter: It is not retried automatically", "[id 7][filter dead][1× mail: 410 Gone]"},
 		},
 		"several are one problem, with the most frequent cause first": {
 			given{deadLetters(3, "crm", "gone"), deadLetters(2, "mail", "no order 7"), deadLetters(2, "mail", "no order 8")},

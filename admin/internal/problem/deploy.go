@@ -79,11 +79,11 @@ func (f *Facts) awaitedProblems(g *Group) []Problem {
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
 			Title:      title,
-			Text: fmt.Sprintf(cause+"Events since then hold up neither published_at nor the archive.",
+			Text: fmt.Sprintf(cause+"Events since then delay neither published_at nor the archive.",
 				words.Clock(awaited.Since, f.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{
 				thenCheck("Deploy a version with that subscription, which then gets the events"),
-				{"If no such version will come, give the events up", awaited.forgetCommand(g.Name)},
+				{"If no such version will come, drop the events", awaited.forgetCommand(g.Name)},
 			},
 		})
 	}

@@ -146,11 +146,11 @@ func (f *Facts) reportNoWorkers(r *Report, waiting states.Number) {
 	}
 	switch {
 	case waiting == states.Number{N: 1}:
-		r.Summary += "1 event is safe in the table, and goes out as soon as " + until
+		r.Summary += "1 event is safe in the table, and will be delivered as soon as " + until
 	case waiting.N > 0:
-		r.Summary += waiting.String() + " events are safe in the table, and go out as soon as " + until
+		r.Summary += waiting.String() + " events are safe in the table, and will be delivered as soon as " + until
 	default:
-		r.Summary += "New events are safe in the table, and go out as soon as " + until
+		r.Summary += "New events are safe in the table, and will be delivered as soon as " + until
 	}
 	onlyUnnamedGroup := len(f.Subscribers) > 0 && !f.Grouped // Otherwise downProblem gives the advice.
 	if onlyUnnamedGroup && !f.HasStandby {

@@ -47,7 +47,7 @@ func (f *Facts) deadLetterForecast() string {
 	if first.IsZero() {
 		return ""
 	}
-	return " If nobody acts, the first event is given up " + words.Moment(first, f.At) + "."
+	return " If nobody acts, the first event becomes a dead letter " + words.Moment(first, f.At) + "."
 }
 
 // unavailableProblems returns a problem for each subscriber whose circuit breaker is open.
@@ -58,7 +58,7 @@ func (f *Facts) unavailableProblems() (problems []Problem) {
 		}
 		p := f.subscriberProblem(&s, KindAway, "is unavailable",
 			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, f.At)+". "+
-				"Its events use up no attempts, and go out as soon as the receiver accepts one.")
+				"Its events use up no attempts, and are delivered as soon as the receiver accepts one.")
 		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.Reason)}}
 		problems = append(problems, p)
 	}
@@ -209,7 +209,7 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 	}
 	if class.events == 1 {
 		p.Event = class.first.Event
-		p.Title = who + " fails " + words.Quantity(1, "event")
+		p.Title = who + " is retrying " + words.Quantity(1, "event")
 		if class.held > 0 && e.AggregateType != "" {
 			p.Title = "One “" + e.AggregateType + "” aggregate is blocked"
 			if class.first.Subscriber != "" {
@@ -224,10 +224,10 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 		return p
 	}
 
-	p.Title = who + " fails " + events.String() + " events"
+	p.Title = who + " is retrying " + events.String() + " events"
 	// The status is part of the pattern, so all errors of the class have the same one.
 	if status := httpStatus.FindString(class.errors[0].Text); status != "" {
-		p.Title = who + " answers " + status
+		p.Title = who + " is failing with status " + status
 	}
 	p.Text = events.String() + " events have failed, and are retried automatically. " + next
 	if s != nil && s.FailsSince != nil {
@@ -246,7 +246,7 @@ func (f *Facts) otherFailuresProblem(classes []*failureClass) Problem {
 		p.Errors = append(p.Errors, class.errors...)
 	}
 	p.Errors = mostFrequent(p.Errors)
-	p.Title = states.Number{N: p.Events, AtLeast: f.Total.RetryingCapped}.String() + " events fail for other reasons"
+	p.Title = states.Number{N: p.Events, AtLeast: f.Total.RetryingCapped}.String() + " events are retrying for other reasons"
 	p.Text = "They are retried automatically." + inexactFilterHint
 	if p.Holds > 0 || p.HoldsAtLeast {
 		p.HoldsWhat = p.laterEventsNoun()
@@ -279,12 +279,12 @@ func (f *Facts) deadLetterProblems() []Problem {
 		Events: f.Total.Dead,
 		Title:  states.Number{N: f.Total.Dead, AtLeast: f.Total.DeadCapped}.String() + " dead letters",
 		Filter: states.Filter{State: states.Dead},
-		Text: "They are not tried again, and stay until an operator retries or discards them. " +
+		Text: "They are not retried automatically, and stay until an operator retries or discards them. " +
 			"Their subscribers continue without them.",
 	}
 	if f.Total.Dead == 1 {
 		p.Title = "1 dead letter"
-		p.Text = "It is not tried again, and stays until an operator retries or discards it. " +
+		p.Text = "It is not retried automatically, and stays until an operator retries or discards it. " +
 			"Its subscriber continues without it."
 		p.Event = f.Dead[0].LastID
 	}
@@ -376,9 +376,9 @@ func (f *Facts) overdueProblems() []Problem {
 			"Workers try those again within five minutes."
 		p.Errors = []ErrorCount{{Text: words.SingleSpaced(f.ScheduledError)}}
 	case len(f.Owners) == 0:
-		p.Text += "The next worker that runs publishes them."
+		p.Text += "The next worker that runs enqueues them."
 	default:
-		p.Text += "Workers from before schema 17 publish none. " +
+		p.Text += "Workers from before schema 17 enqueue none. " +
 			"Newer ones log scheduled_stalled if they cannot, and skip events that an open transaction has cancelled."
 	}
 	return []Problem{p}

@@ -84,7 +84,7 @@ func TestOneFailingEvent(t *testing.T) {
 			given{fails(1, "read\n timeout", attempts(3), retryIn(5*time.Minute))},
 			"failing",
 			says{
-				"shop/mail fails 1 event: Paid 1 has failed 3 times. The next attempt is in 5 min.",
+				"shop/mail is retrying 1 event: Paid 1 has failed 3 times. The next attempt is in 5 min.",
 				"[group shop][subscriber shop/mail][events 1][id 1]", "[1× read timeout]", "![holds",
 			},
 		},
@@ -126,22 +126,22 @@ func TestManyFailingEvents(t *testing.T) {
 		"similar errors are one problem, which shows the three most frequent": {
 			given{fails(1, "no order 9"), fails(1, "no order 8"), fails(1, "no order 6"), fails(2, "no order 7")},
 			"failing",
-			says{"shop/mail fails 5 events: 5 events have failed", "[2× no order 7][1× no order 6][1× no order 8]\n", "![id"},
+			says{"shop/mail is retrying 5 events: 5 events have failed", "[2× no order 7][1× no order 6][1× no order 8]\n", "![id"},
 		},
 		"each HTTP status is a problem": {
 			given{fails(2, "500 Oops"), fails(2, "502 Oops")},
 			"failing failing",
-			says{"mail answers 500", "mail answers 502"},
+			says{"mail is failing with status 500", "mail is failing with status 502"},
 		},
 		"each subscriber has its own problem": {
 			given{subscriber("crm"), fails(2, "timeout"), fails(3, "timeout", of("shop/crm"))},
 			"failing failing",
-			says{"shop/mail fails 2 events", "shop/crm fails 3 events"},
+			says{"shop/mail is retrying 2 events", "shop/crm is retrying 3 events"},
 		},
 		"the problem with the most failed and blocked events comes first": {
 			given{fails(2, "timeout"), fails(1, "refused", blocking(2))},
 			"failing failing",
-			says{"refused]\nshop/mail fails 2"},
+			says{"refused]\nshop/mail is retrying 2"},
 		},
 		"the earliest retry is the next attempt": {
 			given{fails(1, "no", retryIn(time.Hour)), fails(1, "no", retryIn(time.Minute)), fails(1, "no", retryIn(time.Hour))},
@@ -159,7 +159,7 @@ func TestManyFailingEvents(t *testing.T) {
 		"capped counts are lower bounds": {
 			given{fails(2, "timeout", blocking(1)), failuresCapped},
 			"failing",
-			says{"fails 2+ events", "[holds 2+ later events of 2+ aggregates]"},
+			says{"is retrying 2+ events", "[holds 2+ later events of 2+ aggregates]"},
 		},
 		"another subscriber's counts stay exact": {
 			given{subscriber("crm"), fails(2, "timeout", of("shop/crm"), blocking(1)), failuresCapped},
@@ -169,7 +169,7 @@ func TestManyFailingEvents(t *testing.T) {
 		"failures without a subscriber are capped with the totals": {
 			given{fails(2, "timeout", inEventRow(""), blocking(1)), failuresCapped},
 			"failing",
-			says{"A handler fails 2+ events", "[holds 2+"},
+			says{"A handler is retrying 2+ events", "[holds 2+"},
 		},
 	}.check(t)
 }
@@ -189,7 +189,7 @@ func TestAtMostFiveProblemsOfFailures(t *testing.T) {
 		"of more, the smallest share a problem that offers no retry": {
 			given{fails(1, "up"), fails(2, "down"), fourLarge},
 			five,
-			says{"3 events fail for other reasons: …retry them by id.\n[events 3][filter retrying][2× down][1× up]"},
+			says{"3 events are retrying for other reasons: …retry them by id.\n[events 3][filter retrying][2× down][1× up]"},
 		},
 		"that problem sums up the blocked events, and shows three errors": {
 			given{fourLarge, fails(1, "up", blocking(5)), fails(2, "down", blocking(1)), fails(3, "in"), fails(4, "out")},
@@ -199,7 +199,7 @@ func TestAtMostFiveProblemsOfFailures(t *testing.T) {
 		"its capped counts are lower bounds": {
 			given{fourLarge, fails(1, "up"), fails(2, "down"), failuresCapped},
 			five,
-			says{"3+ events fail for other", "[holds 0+ later events]"},
+			says{"3+ events are retrying for other", "[holds 0+ later events]"},
 		},
 	}.check(t)
 }
@@ -213,27 +213,27 @@ func TestDeadLetterForecast(t *testing.T) {
 		"the event that first runs out of attempts gives the time": {
 			given{hourly, fails(9, "500 Oops"), fails(1, "500 Oops", attempts(3), retryIn(time.Minute))},
 			"failing",
-			says{"given up at 13:01 UTC", "!did not count", "![uncounted]"},
+			says{"first event becomes a dead letter at 13:01 UTC", "!did not count", "![uncounted]"},
 		},
 		"a failure that used no attempt leads to no dead letter": {
 			given{hourly, fails(1, "later", attempts(0))},
 			"failing",
-			says{"has failed. …did not count", "[uncounted]", "!given up"},
+			says{"has failed. …did not count", "[uncounted]", "!first event becomes a dead letter"},
 		},
 		"the status 429 uses no attempt, even after others that did": {
-			given{hourly, fails(2, "429 Too Many Requests")}, "failing", says{"did not count", "[uncounted]", "!given up"},
+			given{hourly, fails(2, "429 Too Many Requests")}, "failing", says{"did not count", "[uncounted]", "!first event becomes a dead letter"},
 		},
 		"one counted attempt is enough": {
-			given{hourly, fails(1, "later"), fails(1, "later", attempts(0))}, "failing", says{"given up", "![uncounted]"},
+			given{hourly, fails(1, "later"), fails(1, "later", attempts(0))}, "failing", says{"first event becomes a dead letter", "![uncounted]"},
 		},
 		"a paused subscriber uses no attempts": {
-			given{hourly, fails(1, "timeout"), paused}, "paused", says{"!given up"},
+			given{hourly, fails(1, "timeout"), paused}, "paused", says{"!first event becomes a dead letter"},
 		},
 		"an unknown schedule gives no forecast": {
-			given{fails(1, "timeout")}, "failing", says{"!given up"},
+			given{fails(1, "timeout")}, "failing", says{"!first event becomes a dead letter"},
 		},
 		"an unknown next attempt gives no forecast": {
-			given{hourly, fails(1, "timeout", withoutRetryTime)}, "failing", says{"!given up"},
+			given{hourly, fails(1, "timeout", withoutRetryTime)}, "failing", says{"!first event becomes a dead letter"},
 		},
 	}.check(t)
 }
@@ -251,7 +251,7 @@ func TestStatusOfAWebhookIsRecognised(t *testing.T) {
 	}
 	err = webhook.Handle(t.Context(), &event.Event{Type: "Paid"})
 	examples{
-		"429 is named, and uses no attempt": {given{fails(2, fmt.Sprint(err))}, "failing", says{"answers 429", "[uncounted]"}},
+		"429 is named, and uses no attempt": {given{fails(2, fmt.Sprint(err))}, "failing", says{"is failing with status 429", "[uncounted]"}},
 	}.check(t)
 }
 

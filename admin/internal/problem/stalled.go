@@ -164,7 +164,7 @@ func (f *Facts) downProblem(g *Group) Problem {
 		Text:  "It has no worker. " + g.retentionNote(),
 		Remedies: []Remedy{
 			thenCheck("Start its program again"),
-			{"If it is permanently gone, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")},
+			{"If it is permanently gone, drop its undelivered events", "outbox group forget " + cmp.Or(g.Name, "''")},
 		},
 	}
 	if g.Name == "" {
