@@ -24,7 +24,7 @@ func TestGroupList(t *testing.T) {
 	const line = "search down 0 10,000+ 3h 0 published_at, archive"
 	for command, texts := range map[string][]string{
 		"group list":    {line},
-		"status":        {line, "PUBLISHED/MIN 10,000+ 0 0", "Holds up 10,000+ events.", "outbox group forget search"},
+		"status":        {line, "PUBLISHED/MIN 10,000+ 0 0", "Blocks 10,000+ events.", "outbox group forget search"},
 		"events show 1": {"search/index: waiting"},
 	} {
 		text := onTerminal(t, db, 80, strings.Fields(command)...)

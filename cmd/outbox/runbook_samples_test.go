@@ -25,7 +25,7 @@ Nothing is lost. If nobody acts, the first event becomes a dead letter on Wednes
 One “order” aggregate is blocked for billing/analytics
   InvoicePaid 4711 has failed once. The next attempt is in 61 s.
   500 no such invoice
-  Holds up 1 later event of this aggregate.
+  Blocks 1 later event of this aggregate.
     outbox events show 4711
 
 PENDING  HELD  RETRYING  NEXT    DEAD  OLDEST  PUBLISHED/MIN

@@ -102,7 +102,7 @@ func testProblemsComeWithTheCommandThatHelps(t *testing.T, g workerGroup) {
 		retry += " --subscriber " + g.subscriber("discard")
 	}
 	for _, want := range []string{
-		"Delivering, with ", "\n  503 it's down\n", "\n  Holds up 1 later event of 1 aggregate.\n",
+		"Delivering, with ", "\n  503 it's down\n", "\n  Blocks 1 later event of 1 aggregate.\n",
 		"\n    " + retry + " --error-contains '503 it'\\''s down'\n", "\n    outbox dead list\n",
 	} {
 		if !strings.Contains(text, want) {

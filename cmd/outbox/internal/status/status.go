@@ -158,7 +158,7 @@ func problemText(display screen.Screen, p admin.Problem) string {
 		paragraph(text)
 	}
 	if p.Holds > 0 || p.HoldsAtLeast {
-		paragraph("Holds up " + p.HoldsNumber().String() + " " + p.HoldsWhat + ".")
+		paragraph("Blocks " + p.HoldsNumber().String() + " " + p.HoldsWhat + ".")
 	}
 	for _, r := range remediesOf(p) {
 		if r.When != "" {
