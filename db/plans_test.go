@@ -200,7 +200,7 @@ var operatorCases = []planCase{
 	}, []string{"outbox_owed_pkey"}, 200},
 	{"LockOwedDead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOwedDead(ctx, eventsdb.LockOwedDeadParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
-	}, []string{"outbox_owed_due_idx", "outbox_owed_pkey"}, 300},
+	}, []string{"outbox_owed_pkey"}, 300},
 	{"LockEventsToPass", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return q.LockEventsToPass(ctx, ids(pending, 50))
 	}, []string{"outbox_pkey"}, 400},
@@ -317,6 +317,9 @@ var lookupCases = []planCase{
 	{"HeldBackOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 400},
+	{"RequestedAgain", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.RequestedAgain(ctx, eventsdb.RequestedAgainParams{Ids: ids(1, 50), Subscriber: "mail"}))
+	}, []string{"all of outbox_action", "outbox_pkey"}, 300},
 	{"LockOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOnward(ctx, eventsdb.LockOnwardParams{Ids: ids(1, 1), Subscribers: []string{"mail"}}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 600},

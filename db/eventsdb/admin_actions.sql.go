@@ -436,17 +436,21 @@ func (q *Queries) LockFailed(ctx context.Context, ids []int64) ([]LockFailedRow,
 }
 
 const LockOwedDead = `-- name: LockOwedDead :many
-SELECT w.outbox_id, w.subscriber
-FROM events.outbox_owed w
-WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
-    AND w.next_retry_at = 'infinity'
-    AND (w.outbox_id, w.subscriber) IN (
-        SELECT
-            unnest((SELECT $1::bigint[])),
-            unnest((SELECT $2::text[]))
-    )
-ORDER BY w.outbox_id, w.subscriber
-FOR UPDATE OF w
+SELECT dead.outbox_id, dead.subscriber
+FROM (
+    SELECT
+        unnest((SELECT $1::bigint[])) AS id,
+        unnest((SELECT $2::text[])) AS subscriber
+    ORDER BY 1, 2
+) delivery
+CROSS JOIN LATERAL (
+    SELECT w.outbox_id, w.subscriber
+    FROM events.outbox_owed w
+    WHERE w.outbox_id = delivery.id
+        AND w.subscriber || '' = delivery.subscriber
+        AND w.next_retry_at IS NOT DISTINCT FROM 'infinity'
+    FOR UPDATE
+) dead
 `
 
 type LockOwedDeadParams struct {
@@ -460,7 +464,7 @@ type LockOwedDeadRow struct {
 }
 
 // Locks and returns the owed rows of the given deliveries that are still dead letters.
-// Index: outbox_owed_pkey or outbox_owed_due_idx.
+// Index: outbox_owed_pkey. With =, a lookup could scan the dead letters in outbox_owed_due_idx.
 func (q *Queries) LockOwedDead(ctx context.Context, arg LockOwedDeadParams) ([]LockOwedDeadRow, error) {
 	rows, err := q.db.Query(ctx, LockOwedDead, arg.Ids, arg.Subscribers)
 	if err != nil {

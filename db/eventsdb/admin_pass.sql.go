@@ -24,15 +24,12 @@ func (q *Queries) AnnouncePass(ctx context.Context, subscribers []string) error 
 }
 
 const LockEventsToPass = `-- name: LockEventsToPass :exec
-
 SELECT FROM events.outbox o
 WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
 ORDER BY o.id
 FOR NO KEY UPDATE
 `
 
-// Turns undelivered events into dead letters, for package admin. The terms and the order of locks
-// are those of admin_actions.sql.
 // Keeps the given events from being published or deleted. The lock does not conflict with a foreign
 // key check, so it does not wait for the transaction of a hanging handler.
 // Index: outbox_pkey.
@@ -196,11 +193,11 @@ chosen AS MATERIALIZED (
     WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
         AND w.next_retry_at <> 'infinity'
         AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-        AND (w.outbox_id, w.subscriber || '') IN (
+        AND (w.outbox_id, w.subscriber) IN (
             SELECT
                 unnest((SELECT $1::bigint[])),
                 unnest((SELECT $2::text[]))
-        )
+        ) IS TRUE
 ),
 passed AS (
     UPDATE events.outbox_owed w
@@ -208,7 +205,7 @@ passed AS (
         retry_count = GREATEST(w.retry_count, 10),
         onward = false
     WHERE w.outbox_id = ANY (ARRAY(SELECT c.outbox_id FROM chosen c))
-        AND (w.outbox_id, w.subscriber || '') IN (SELECT c.outbox_id, c.subscriber FROM chosen c)
+        AND (w.outbox_id, w.subscriber) IN (SELECT c.outbox_id, c.subscriber FROM chosen c) IS TRUE
     RETURNING w.outbox_id
 ),
 continued AS MATERIALIZED (
@@ -303,6 +300,7 @@ type PassOwedRow struct {
 }
 
 // Like PassEvents, for owed rows. Run TuneLookups, AwaitOldWorkers and LockParts first.
+// IS TRUE makes an IN a hash lookup. As a join, it could compare all pairs of a batch.
 // Indexes: outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_aggregate_idx, outbox_mark_pkey.
 // chosen: the given deliveries that are in retry.
 // passed: turns them into dead letters.
@@ -449,6 +447,63 @@ func (q *Queries) PassWaitingOwed(ctx context.Context, arg PassWaitingOwedParams
 			return nil, err
 		}
 		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const RequestedAgain = `-- name: RequestedAgain :many
+
+SELECT o.id
+FROM events.outbox o
+WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
+    AND LEAST(o.published_at, o.occurred_at) <= (
+        SELECT max(a.done_at)
+        FROM events.outbox_action a
+        WHERE a.verb = 'replay'
+            AND a.about = $2::text
+    )
+UNION ALL
+(
+    SELECT unnest((SELECT $1::bigint[]))
+    INTERSECT
+    SELECT resent.id
+    FROM (
+        SELECT
+            unnest(a.outbox_ids) AS id,
+            unnest(a.subscribers) AS subscriber
+        FROM events.outbox_action a
+        WHERE a.verb = 'resend'
+    ) resent
+    WHERE resent.subscriber = $2::text
+)
+`
+
+type RequestedAgainParams struct {
+	Ids        []int64
+	Subscriber string
+}
+
+// Turns undelivered events into dead letters, for package admin. The terms and the order of locks
+// are those of admin_actions.sql.
+// Returns the given events that an operator has resent to the subscriber, or that are older than
+// its latest replay. That is the rule of ReplaysOf, whose && takes quadratic time on large arrays.
+// Index: outbox_pkey. The actions are scanned.
+func (q *Queries) RequestedAgain(ctx context.Context, arg RequestedAgainParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, RequestedAgain, arg.Ids, arg.Subscriber)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var id int64
+		if err := rows.Scan(&id); err != nil {
+			return nil, err
+		}
+		items = append(items, id)
 	}
 	if err := rows.Err(); err != nil {
 		return nil, err

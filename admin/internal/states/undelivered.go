@@ -70,15 +70,13 @@ func (r *Roster) keepRequested(ctx context.Context, events []Event) error {
 	}
 
 	requested := make(map[Part]bool)
-	for subscriber, all := range idsOf {
-		for ids := range slices.Chunk(all, FirstScanSize) { // The query compares arrays of ids.
-			rows, err := r.Queries.ReplaysOf(ctx, eventsdb.ReplaysOfParams{Ids: ids, Subscriber: subscriber})
-			if err != nil {
-				return err
-			}
-			for _, row := range rows {
-				requested[Part{ids[row.Position-1], subscriber}] = true
-			}
+	for subscriber, ids := range idsOf {
+		ids, err := r.Queries.RequestedAgain(ctx, eventsdb.RequestedAgainParams{Ids: ids, Subscriber: subscriber})
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			requested[Part{id, subscriber}] = true
 		}
 	}
 	for i, e := range events {

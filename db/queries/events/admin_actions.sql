@@ -34,18 +34,22 @@ FOR UPDATE;
 
 -- name: LockOwedDead :many
 -- Locks and returns the owed rows of the given deliveries that are still dead letters.
--- Index: outbox_owed_pkey or outbox_owed_due_idx.
-SELECT w.outbox_id, w.subscriber
-FROM events.outbox_owed w
-WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-    AND w.next_retry_at = 'infinity'
-    AND (w.outbox_id, w.subscriber) IN (
-        SELECT
-            unnest((SELECT sqlc.arg(ids)::bigint[])),
-            unnest((SELECT sqlc.arg(subscribers)::text[]))
-    )
-ORDER BY w.outbox_id, w.subscriber
-FOR UPDATE OF w;
+-- Index: outbox_owed_pkey. With =, a lookup could scan the dead letters in outbox_owed_due_idx.
+SELECT dead.outbox_id, dead.subscriber
+FROM (
+    SELECT
+        unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
+        unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
+    ORDER BY 1, 2
+) delivery
+CROSS JOIN LATERAL (
+    SELECT w.outbox_id, w.subscriber
+    FROM events.outbox_owed w
+    WHERE w.outbox_id = delivery.id
+        AND w.subscriber || '' = delivery.subscriber
+        AND w.next_retry_at IS NOT DISTINCT FROM 'infinity'
+    FOR UPDATE
+) dead;
 
 -- name: LockParts :exec
 -- Locks the owed rows of the given events for the given subscribers, or for all subscribers if that

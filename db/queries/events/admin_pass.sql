@@ -1,6 +1,34 @@
 -- Turns undelivered events into dead letters, for package admin. The terms and the order of locks
 -- are those of admin_actions.sql.
 
+-- name: RequestedAgain :many
+-- Returns the given events that an operator has resent to the subscriber, or that are older than
+-- its latest replay. That is the rule of ReplaysOf, whose && takes quadratic time on large arrays.
+-- Index: outbox_pkey. The actions are scanned.
+SELECT o.id
+FROM events.outbox o
+WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+    AND LEAST(o.published_at, o.occurred_at) <= (
+        SELECT max(a.done_at)
+        FROM events.outbox_action a
+        WHERE a.verb = 'replay'
+            AND a.about = sqlc.arg(subscriber)::text
+    )
+UNION ALL
+(
+    SELECT unnest((SELECT sqlc.arg(ids)::bigint[]))
+    INTERSECT
+    SELECT resent.id
+    FROM (
+        SELECT
+            unnest(a.outbox_ids) AS id,
+            unnest(a.subscribers) AS subscriber
+        FROM events.outbox_action a
+        WHERE a.verb = 'resend'
+    ) resent
+    WHERE resent.subscriber = sqlc.arg(subscriber)::text
+);
+
 -- name: LockEventsToPass :exec
 -- Keeps the given events from being published or deleted. The lock does not conflict with a foreign
 -- key check, so it does not wait for the transaction of a hanging handler.
@@ -178,6 +206,7 @@ FROM passed p;
 
 -- name: PassOwed :many
 -- Like PassEvents, for owed rows. Run TuneLookups, AwaitOldWorkers and LockParts first.
+-- IS TRUE makes an IN a hash lookup. As a join, it could compare all pairs of a batch.
 -- Indexes: outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_aggregate_idx, outbox_mark_pkey.
 WITH
 -- chosen: the given deliveries that are in retry.
@@ -187,11 +216,11 @@ chosen AS MATERIALIZED (
     WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
         AND w.next_retry_at <> 'infinity'
         AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-        AND (w.outbox_id, w.subscriber || '') IN (
+        AND (w.outbox_id, w.subscriber) IN (
             SELECT
                 unnest((SELECT sqlc.arg(ids)::bigint[])),
                 unnest((SELECT sqlc.arg(subscribers)::text[]))
-        )
+        ) IS TRUE
 ),
 -- passed: turns them into dead letters.
 passed AS (
@@ -200,7 +229,7 @@ passed AS (
         retry_count = GREATEST(w.retry_count, 10),
         onward = false
     WHERE w.outbox_id = ANY (ARRAY(SELECT c.outbox_id FROM chosen c))
-        AND (w.outbox_id, w.subscriber || '') IN (SELECT c.outbox_id, c.subscriber FROM chosen c)
+        AND (w.outbox_id, w.subscriber) IN (SELECT c.outbox_id, c.subscriber FROM chosen c) IS TRUE
     RETURNING w.outbox_id
 ),
 -- continued: if a chosen row was an onward row, onward_id is the next event that is not pending.
