@@ -140,6 +140,7 @@ var agedOperations = agedDrills{
 		a.expectDelivered(eventsBySubscriber{agedAnalytics: "now() - occurred_at < '7 days'"})
 		a.expectDead(agedDeadLetters)
 	},
+	"Withdraw events": drillWithdrawal,
 	"A receiver refuses everything": func(_ *testing.T, a *agedDrill) {
 		a.blockAnalytics()
 		a.asOperator()

@@ -133,6 +133,27 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.do("replay")
 			analytics.gets(t, "1 1 1")
 		},
+		"Withdraw events": func(t *testing.T, w *walkthrough) {
+			analytics := newEndpoint(t, 200)
+			w.stop(w.twoSinks(analytics, "--group", "billing"))
+			w.db.Exec(t, "SELECT events.publish('order', 42, 'ReminderDue', '1')")
+			w.publish(2)
+			w.asOperator()
+			w.do("--dry-run", "billing/analytics: 1 event")
+			w.do("pause")
+			action := printedAction(t, w.shell(w.take("pass")))
+			w.do("resume")
+			w.twoSinks(analytics, "--group", "billing")
+			analytics.gets(t, "2")
+			w.fill("--action ID", action)
+			w.do("retry")
+			analytics.gets(t, "2 1")
+			w.do("discard", "no events match")
+			w.settled(0)
+			w.do("pause")
+			w.do("pass", "no events match")
+			w.do("resume")
+		},
 		"A receiver refuses everything": func(t *testing.T, w *walkthrough) {
 			analytics, _ := w.failing(401, "--group", "billing")
 			w.asOperator()
