@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -29,6 +30,34 @@ func TestRetryWarnsOnlyOfEventsThatOvertook(t *testing.T) {
 		done, err := admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1, Subscriber: subscriber}}, admin.Order{})
 		if err != nil || done.Parts != 1 || done.Overtaken[1] != want {
 			t.Errorf("%q: %+v, %v; want %d later events", subscriber, done, err, want)
+		}
+	}
+}
+
+// Each retried event has its own look-ahead, however far apart the events of a retry are.
+func TestOvertakenCountsWithinTheLookAhead(t *testing.T) {
+	t.Parallel()
+	const events = 700
+	for _, distance := range []int64{2, 7, admin.LookAhead - 1, admin.LookAhead, admin.LookAhead + 1, admin.LookAhead + 2, 333} {
+		db := pgtest.Database(t)
+		// Two aggregates alternate, so the events of each are two ids apart.
+		isDeadAt := func(id int64) bool { return id/2%distance == 0 }
+		db.Exec(t, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at)
+			SELECT i, 'order', md5((i % 2)::text)::uuid, 'Placed', '{}', CASE WHEN i / 2 % $2 > 0 THEN now() END
+			FROM generate_series(1, $1::int) i`, events, distance)
+		db.Exec(t, "UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE published_at IS NULL")
+
+		want := make(map[int64]int64)
+		for id := int64(1); id <= events; id++ {
+			for later := id + 2; later <= min(events, id+2*admin.LookAhead); later += 2 {
+				if isDeadAt(id) && !isDeadAt(later) {
+					want[id]++
+				}
+			}
+		}
+		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.Order{})
+		if err != nil || !maps.Equal(done.Overtaken, want) {
+			t.Errorf("one dead letter in %d events: got %v, %v; want %v", distance, done.Overtaken, err, want)
 		}
 	}
 }

@@ -215,36 +215,52 @@ reader AS MATERIALIZED (
         ON s.name = l.subscriber
         OR l.subscriber = '' AND s.group_name = '' AND s.missing_since IS NULL
 )
-SELECT given.id::bigint AS id, n.later
+SELECT n.id::bigint AS id, n.later::bigint AS later
 FROM reader r
-CROSS JOIN LATERAL unnest(r.ids) AS given (id)
 CROSS JOIN LATERAL (
-    SELECT count(*) AS later
+    SELECT
+        e.id, e.is_given,
+        sum(e.received::int) OVER (
+            ORDER BY e.id ROWS BETWEEN 1 FOLLOWING AND sqlc.arg(bound)::bigint FOLLOWING
+        ) AS later
     FROM (
-        SELECT l.id, l.event_type, l.published_at
-        FROM events.outbox l
-        WHERE l.aggregate_type = ANY (ARRAY[r.aggregate_type])
-            AND l.aggregate_id = r.aggregate_id
-            AND l.id > given.id
-        ORDER BY l.aggregate_type, l.id
-        LIMIT sqlc.arg(bound)::bigint
-    ) next
-    WHERE next.event_type LIKE ANY (COALESCE(r.patterns, '{%}'))
-        -- No onward row covers the event.
-        AND (next.id > r.onward_id) IS NOT TRUE
-        -- The event is not pending for the subscriber.
-        AND (
-            next.published_at < COALESCE(r.since, 'infinity')
-            OR EXISTS (SELECT FROM events.outbox_bit(r.name, next.id))
-        )
-        AND NOT EXISTS (
-            SELECT FROM events.outbox_owed w
-            WHERE w.outbox_id = next.id
-                AND w.subscriber || '' IN (r.name, r.subscriber, '')
-            OFFSET 0
-        )
+        SELECT
+            next.id,
+            next.id = given.id AS is_given,
+            next.event_type LIKE ANY (COALESCE(r.patterns, '{%}'))
+                -- No onward row covers the event.
+                AND (next.id > r.onward_id) IS NOT TRUE
+                -- The event is not pending for the subscriber.
+                AND (
+                    next.published_at < COALESCE(r.since, 'infinity')
+                    OR EXISTS (SELECT FROM events.outbox_bit(r.name, next.id))
+                )
+                AND NOT EXISTS (
+                    SELECT FROM events.outbox_owed w
+                    WHERE w.outbox_id = next.id
+                        AND w.subscriber || '' IN (r.name, r.subscriber, '')
+                    OFFSET 0
+                ) AS received
+        FROM (
+            SELECT u.id, lead(u.id) OVER (ORDER BY u.id) AS next_id
+            FROM unnest(r.ids) AS u (id)
+        ) given
+        -- Each scan ends before the next given event, so that no event is examined twice.
+        CROSS JOIN LATERAL (
+            SELECT l.id, l.event_type, l.published_at
+            FROM events.outbox l
+            WHERE l.aggregate_type = ANY (ARRAY[r.aggregate_type])
+                AND l.aggregate_id = r.aggregate_id
+                AND l.id >= given.id
+                AND l.id <= COALESCE(given.next_id - 1, 9223372036854775807)
+            ORDER BY l.aggregate_type, l.id
+            LIMIT sqlc.arg(bound)::bigint + 1
+        ) next
+        OFFSET 0
+    ) e
 ) n
-WHERE n.later > 0;
+WHERE n.is_given
+    AND n.later > 0;
 
 -- name: RedriveBatch :exec
 -- Makes the row failures of the given events due, in the order of `ids`. Each gets a distinct time,
