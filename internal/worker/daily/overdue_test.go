@@ -31,7 +31,7 @@ func TestOverdue(t *testing.T) {
 		behind  = `UPDATE events.outbox_subscriber SET since = '-infinity';`
 		pending = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 			VALUES ('order', md5('')::uuid, 'Paid', '{}', '2020-01-01');`
-		copied  = `INSERT INTO audit.events
+		copied = `INSERT INTO audit.events
 			SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, 0 FROM events.outbox;`
 	)
 	old := published(3, 90)
