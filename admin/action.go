@@ -150,17 +150,17 @@ func (d *Detail) GivenUp(subscribers ...string) bool {
 	})
 }
 
-// applyInBatches calls change for each batch of parts, in one transaction per batch. It writes an
+// applyInBatches calls change for each of the batches, in one transaction per batch. It writes an
 // audit record for the parts that change returns, and returns how many of them were committed.
 func (o Order) applyInBatches(
 	ctx context.Context,
 	db DB,
 	action uuid.UUID,
 	verb Verb,
-	parts []Part,
+	batches []partBatch,
 	change func(*eventsdb.Queries, partBatch) ([]Part, error),
 ) (n int, err error) {
-	err = inBatches(parts, func(p partBatch) error {
+	for _, p := range batches {
 		var changed []Part
 		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			changed, err = change(q, p)
@@ -169,10 +169,10 @@ func (o Order) applyInBatches(
 			}
 			return o.record(ctx, q, action, verb, changed)
 		})
-		if err == nil {
-			n += len(changed)
+		if err != nil {
+			return n, err
 		}
-		return err
-	})
-	return n, err
+		n += len(changed)
+	}
+	return n, nil
 }

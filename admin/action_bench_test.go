@@ -22,8 +22,10 @@ func BenchmarkActions(b *testing.B) {
 	for _, shape := range []struct{ name, subscriber, aggregate string }{
 		{"named/one-aggregate", "shop/mail", "md5('')::uuid"},
 		{"named/many-aggregates", "shop/mail", "gen_random_uuid()"},
+		{"named/100-aggregates", "shop/mail", "md5((i % 100)::text)::uuid"},
 		{"lone/one-aggregate", "mail", "md5('')::uuid"},
 		{"lone/many-aggregates", "mail", "gen_random_uuid()"},
+		{"lone/100-aggregates", "mail", "md5((i % 100)::text)::uuid"},
 	} {
 		b.Run(shape.name, func(b *testing.B) {
 			few := actionTimes{}
@@ -48,7 +50,8 @@ func (a actionTimes) median(action string) float64 {
 	return slices.Sorted(slices.Values(a[action]))[len(a[action])/2]
 }
 
-// measure applies each action to n events in a new database. aggregate is an SQL expression.
+// measure applies each action to n events in a new database. aggregate is an SQL expression, in
+// which i is the event's number.
 func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) {
 	db := pgtest.Database(b)
 	defer db.Pool.Reset()
@@ -58,7 +61,7 @@ func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) 
 	db.Exec(b, eventsdb.RestoreGroups)
 	publish := func() {
 		db.Exec(b, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-			SELECT 'order', `+aggregate+`, 'Placed', '{"data": 1}' FROM generate_series(1, $1)`, n)
+			SELECT 'order', `+aggregate+`, 'Placed', '{"data": 1}' FROM generate_series(1, $1) i`, n)
 	}
 	o := bulkOperator{b.Context(), db.Pool, subscriber}
 	run := func(action string, act func() (int, error)) {

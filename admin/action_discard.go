@@ -51,7 +51,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 	}
 
 	action := once.ActionID(ctx)
-	err = inBatches(parts, func(p partBatch) error {
+	for _, p := range batchesByID(parts) {
 		var deleted []Part
 		err := transaction.WithLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			deleted, err = discardBatch(ctx, db, tx, p, save)
@@ -60,12 +60,12 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 			}
 			return o.record(ctx, q, action, VerbDiscard, deleted)
 		})
-		if err == nil {
-			discarded += len(deleted)
+		if err != nil {
+			return discarded, err
 		}
-		return err
-	})
-	return discarded, err
+		discarded += len(deleted)
+	}
+	return discarded, nil
 }
 
 // discardBatch locks, copies and deletes the dead letters in p, and returns their parts.

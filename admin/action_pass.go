@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
+
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
@@ -22,8 +24,17 @@ import (
 // overtook it.
 func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
 	defer wrapError(&err, "pass")
-	return o.applyInBatches(ctx, db, once.ActionID(ctx), VerbPass, parts, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
-		return passBatch(ctx, q, p, false)
+	return o.pass(ctx, db, once.ActionID(ctx), parts, false)
+}
+
+// pass applies [passBatch] to all parts, and returns the number of new dead letters.
+func (o Order) pass(ctx context.Context, db DB, action uuid.UUID, parts []Part, alsoWaiting bool) (int, error) {
+	batches, err := batchesByAggregate(ctx, db, parts)
+	if err != nil {
+		return 0, err
+	}
+	return o.applyInBatches(ctx, db, action, VerbPass, batches, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
+		return passBatch(ctx, q, p, alsoWaiting)
 	})
 }
 

@@ -135,6 +135,6 @@ func queueAgain(ctx context.Context, db DB, parts []Part, o Order) (done Resent,
 		}
 		return sent, err
 	}
-	done.Parts, err = o.applyInBatches(ctx, db, done.Action, VerbResend, parts, resend)
+	done.Parts, err = o.applyInBatches(ctx, db, done.Action, VerbResend, batchesByID(parts), resend)
 	return done, err
 }

@@ -32,9 +32,10 @@ type Retried struct {
 // LookAhead is how many later events of an aggregate are examined for [Retried].Overtaken.
 const LookAhead = 100
 
-// Retry makes dead letters and retrying deliveries due immediately, in id order, and skips
-// deliveries in any other state. Each [Part] identifies one delivery: use [Find] or [Choose] to get
-// them. The workers deliver asynchronously, and [Follow] reports the progress.
+// Retry makes dead letters and retrying deliveries due immediately, in id order within each
+// aggregate, and skips deliveries in any other state. Each [Part] identifies one delivery: use
+// [Find] or [Choose] to get them. The workers deliver asynchronously, and [Follow] reports the
+// progress.
 //
 // A dead letter gets one attempt, and is dead again if that fails. Meanwhile it blocks the later
 // events of its aggregate.
@@ -47,7 +48,11 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 		Overtaken: make(map[int64]int64),
 		Waiting:   make(map[int64]int64),
 	}
-	err = inBatches(parts, func(p partBatch) error {
+	batches, err := batchesByAggregate(ctx, db, parts)
+	if err != nil {
+		return done, err
+	}
+	for _, p := range batches {
 		var batch retryResult
 		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			batch, err = retryBatch(ctx, q, p)
@@ -56,12 +61,12 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 			}
 			return o.record(ctx, q, done.Action, VerbRetry, batch.parts)
 		})
-		if err == nil {
-			done.add(batch)
+		if err != nil {
+			return done, err
 		}
-		return err
-	})
-	return done, err
+		done.add(batch)
+	}
+	return done, nil
 }
 
 // retryResult is the result of retrying one batch.

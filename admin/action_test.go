@@ -62,6 +62,38 @@ func TestOvertakenCountsWithinTheLookAhead(t *testing.T) {
 	}
 }
 
+// An action's cost stays linear only if each aggregate is in few of its transactions. The events of
+// an aggregate must still become due in their order.
+func TestActionsKeepAggregatesTogether(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	registerSubscribers(t, db, "shop/mail", "search/index")
+	db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+		SELECT 'order', md5((i % 37)::text)::uuid, 'Placed', '{}' FROM generate_series(1, 1200) i`)
+	o := bulkOperator{ctx: t.Context(), db: db.Pool}
+	withdraw := func() (int, error) { return o.withdraw(admin.Unpublished) }
+	for _, act := range []func() (int, error){withdraw, o.retry, o.pass, o.retry} {
+		changed, err := act()
+		if err != nil || changed != 2400 {
+			t.Fatalf("changed %d deliveries, want 2400: %v", changed, err)
+		}
+	}
+
+	spread := queryValue[int](t, db, `SELECT max(batches) FROM (
+		SELECT count(DISTINCT a.done_at) AS batches
+		FROM events.outbox_action a JOIN events.outbox e ON e.id = ANY (a.outbox_ids)
+		GROUP BY a.id, e.aggregate_id) aggregates`)
+	if spread > 2 {
+		t.Errorf("an aggregate was in %d transactions of one action, want at most 2", spread)
+	}
+	early := queryValue[int](t, db, `SELECT count(*) FILTER (WHERE early) FROM (
+		SELECT next_retry_at <= lag(next_retry_at) OVER (PARTITION BY subscriber, aggregate_id ORDER BY outbox_id) AS early
+		FROM events.outbox_owed) deliveries`)
+	if early > 0 {
+		t.Errorf("%d deliveries are due before an earlier event of their aggregate", early)
+	}
+}
+
 // After a Pass, the next event that each subscriber has yet to receive is due, so that the worker
 // resumes the aggregate at once.
 func TestPassMakesTheNextLackedEventDue(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
@@ -94,9 +93,7 @@ type Withdrawn struct {
 func Withdraw(ctx context.Context, db DB, parts []Part, o Order) (done Withdrawn, err error) {
 	defer wrapError(&err, "pass")
 	done.Action = once.ActionID(ctx)
-	done.Parts, err = o.applyInBatches(ctx, db, done.Action, VerbPass, parts, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
-		return passBatch(ctx, q, p, true)
-	})
+	done.Parts, err = o.pass(ctx, db, done.Action, parts, true)
 	return done, err
 }
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 )
 
 // Part identifies one delivery: an event and a subscriber. [Retry], [Pass] and [Discard] act on
@@ -171,34 +170,6 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 		return nil, stateErr
 	}
 	return parts, nil
-}
-
-// batchSize is how many parts an action changes in one transaction.
-const batchSize = 500
-
-// partBatch holds parts as parallel arrays of event ids and subscribers. It converts to the
-// parameter type of every query that takes parts.
-type partBatch = eventsdb.RedriveOwedParams
-
-// batchOf converts parts. The arrays are never nil, because a nil slice would be sent as SQL NULL.
-func batchOf(parts []Part) partBatch {
-	p := partBatch{Ids: []int64{}, Subscribers: []string{}}
-	for _, part := range parts {
-		p.Ids = append(p.Ids, part.Event)
-		p.Subscribers = append(p.Subscribers, part.Subscriber)
-	}
-	return p
-}
-
-// inBatches sorts and deduplicates parts, and calls act for each batch.
-func inBatches(parts []Part, act func(p partBatch) error) error {
-	parts = slices.Compact(slices.SortedFunc(slices.Values(parts), compareParts))
-	for batch := range slices.Chunk(parts, batchSize) {
-		if err := act(batchOf(batch)); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // eventIDs returns the distinct ids of the events in parts, sorted.

@@ -198,6 +198,9 @@ var operatorCases = []planCase{
 	{"OwedOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.OwedOf(ctx, eventsdb.OwedOfParams{Ids: ids(1, 50), Subscribers: []string{"mail"}}))
 	}, []string{"outbox_owed_pkey"}, 200},
+	{"FirstOfAggregates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FirstOfAggregates(ctx, ids(dead, 50)))
+	}, []string{"outbox_pkey"}, 300},
 	{"LockOwedDead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOwedDead(ctx, eventsdb.LockOwedDeadParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_pkey"}, 300},

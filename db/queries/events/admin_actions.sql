@@ -21,6 +21,15 @@
 -- and `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
 -- explains them.
 
+-- name: FirstOfAggregates :many
+-- Returns each given event with the lowest of the given ids that belongs to the same aggregate.
+-- Index: outbox_pkey.
+SELECT
+    o.id,
+    (min(o.id) OVER (PARTITION BY o.aggregate_id, o.aggregate_type))::bigint AS first_id
+FROM events.outbox o
+WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]);
+
 -- name: LockFailed :many
 -- Locks and returns the given events that have a row failure.
 -- Index: outbox_pkey.
