@@ -80,6 +80,7 @@ func TestPassPendingEvent(t *testing.T) {
 	page := s.shows(t, "confirm?id=1&do=pass&subscriber=b", "Dead-letter Paid 1 for b?", "Other subscribers are not affected")
 	s.submit(t, hidden(page))
 	s.wantRow(t, owedStates, "b:dead")
+	wantAbsent(t, s.shows(t, "event?id=1", "Dead-lettered"), "<strong>Failed</strong>")
 }
 
 // The only subscriber of the unnamed group stores its failures in the event's own row, whether or
