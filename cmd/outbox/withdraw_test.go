@@ -72,6 +72,30 @@ func TestWithdraw(t *testing.T) {
 	})
 }
 
+// A withdrawal that can reach nobody says why.
+func TestWithdrawalWithoutSubscriber(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	insert(t, db, 1)
+	for _, state := range []string{"pending", "unpublished"} {
+		withdraw := []string{"events", "pass", "--yes", "--state", state}
+		wantText(t, outboxOn(t, db, withdraw...).succeeds(t).stdout, "no events match", "have no subscriber")
+		outboxOn(t, db, append(withdraw, "--subscriber", "mail")...).fails(t, cli.ExitFailure, `no subscriber "mail"`)
+	}
+}
+
+// A withdrawn event has a reason, also if its dead letter is stored in its own row.
+func TestWithdrawnEventHasAReason(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, func(t *testing.T, g workerGroup) {
+		db := pgtest.Database(t)
+		outboxOn(t, db, "run", "--once", g.flag(), "--sink", "discard")
+		insert(t, db, 1)
+		outboxOn(t, db, "events", "pass", "--yes", "--state", "pending").succeeds(t)
+		wantText(t, outboxOn(t, db, "dead", "list").succeeds(t).stdout, "given up by an operator")
+	})
+}
+
 func TestNoEventsMatch(t *testing.T) {
 	t.Parallel()
 	db, drain := twoSubscribers(t, "app")

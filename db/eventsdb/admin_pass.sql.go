@@ -344,7 +344,8 @@ SET next_retry_at = CASE
         WHEN o.next_retry_at IS NOT NULL OR o.id IN (SELECT b.outbox_id FROM blocker b) THEN now()
         ELSE 'infinity'
     END,
-    retry_count = GREATEST(o.retry_count, 10)
+    retry_count = GREATEST(o.retry_count, 10),
+    last_error = COALESCE(o.last_error, 'given up by an operator')
 WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
 RETURNING o.id
 `

@@ -80,7 +80,8 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 		}
 		err = s.find(ctx, conn)
 		switch {
-		case err != nil && unknown != nil:
+		case unknown != nil && (err != nil || s.withdraws):
+			// A script must not resume a subscriber after a withdrawal that has missed it.
 			return done, unknown
 		case err != nil:
 			return done, err
