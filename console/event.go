@@ -212,9 +212,6 @@ func (p *eventPage) buildTimeline() {
 	p.addUpcomingSteps()
 }
 
-// errorOfPass is the last error of an event that an operator has dead-lettered before any failure.
-const errorOfPass = "given up by an operator"
-
 // unrecordedFailures returns steps for failures that are known only from a stored last error,
 // because the attempt history has no entry for them.
 func unrecordedFailures(d *admin.Detail) (steps []timelineStep) {
@@ -225,7 +222,7 @@ func unrecordedFailures(d *admin.Detail) (steps []timelineStep) {
 			return isEventRow || f.Subscriber == l.Subscriber
 		})
 		isDuplicate := !isEventRow && l.LastError == rowFailure.LastError
-		if recorded || l.LastError == "" || l.LastError == errorOfPass || isDuplicate {
+		if recorded || l.LastError == "" || l.LastError == words.ErrorOfPass || isDuplicate {
 			continue
 		}
 		title := "Failed"
