@@ -84,18 +84,6 @@ func TestWithdrawalWithoutSubscriber(t *testing.T) {
 	}
 }
 
-// A withdrawn event has a reason, also if its dead letter is stored in its own row.
-func TestWithdrawnEventHasAReason(t *testing.T) {
-	t.Parallel()
-	inBothGroups(t, func(t *testing.T, g workerGroup) {
-		db := pgtest.Database(t)
-		outboxOn(t, db, "run", "--once", g.flag(), "--sink", "discard")
-		insert(t, db, 1)
-		outboxOn(t, db, "events", "pass", "--yes", "--state", "pending").succeeds(t)
-		wantText(t, outboxOn(t, db, "dead", "list").succeeds(t).stdout, "given up by an operator")
-	})
-}
-
 func TestNoEventsMatch(t *testing.T) {
 	t.Parallel()
 	db, drain := twoSubscribers(t, "app")

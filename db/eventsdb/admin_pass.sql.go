@@ -344,8 +344,7 @@ SET next_retry_at = CASE
         WHEN o.next_retry_at IS NOT NULL OR o.id IN (SELECT b.outbox_id FROM blocker b) THEN now()
         ELSE 'infinity'
     END,
-    retry_count = GREATEST(o.retry_count, 10),
-    last_error = COALESCE(o.last_error, 'given up by an operator')
+    retry_count = GREATEST(o.retry_count, 10)
 WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
 RETURNING o.id
 `
@@ -357,6 +356,7 @@ type PassWaitingEventsParams struct {
 
 // Makes undelivered events dead letters of the unnamed group's only subscriber. If an event or its
 // owed row was blocking the aggregate, the event becomes a retry instead, for PassEvents to finish.
+// It stores no error, because an operator's role may not update last_error.
 // Indexes: outbox_pkey, outbox_owed_pkey.
 func (q *Queries) PassWaitingEvents(ctx context.Context, arg PassWaitingEventsParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, PassWaitingEvents, arg.Ids, arg.Subscriber)

@@ -84,6 +84,7 @@ LEFT JOIN LATERAL (
 -- name: PassWaitingEvents :many
 -- Makes undelivered events dead letters of the unnamed group's only subscriber. If an event or its
 -- owed row was blocking the aggregate, the event becomes a retry instead, for PassEvents to finish.
+-- It stores no error, because an operator's role may not update last_error.
 -- Indexes: outbox_pkey, outbox_owed_pkey.
 WITH blocker AS (
     DELETE FROM events.outbox_owed w
@@ -96,8 +97,7 @@ SET next_retry_at = CASE
         WHEN o.next_retry_at IS NOT NULL OR o.id IN (SELECT b.outbox_id FROM blocker b) THEN now()
         ELSE 'infinity'
     END,
-    retry_count = GREATEST(o.retry_count, 10),
-    last_error = COALESCE(o.last_error, 'given up by an operator')
+    retry_count = GREATEST(o.retry_count, 10)
 WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 RETURNING o.id;
 
