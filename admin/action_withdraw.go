@@ -14,10 +14,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
-// InReplay selects the deliveries that a [Replay] or [Resend] has queued, and that have not failed.
-// It is valid only for [FindUndelivered].
-const InReplay State = "replayed"
-
 // UndeliveredStates lists the states that [FindUndelivered] accepts.
 var UndeliveredStates = []State{Retrying, Pending, Waiting, Held, Unpublished, InReplay}
 

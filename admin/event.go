@@ -42,6 +42,9 @@ const (
 	Unpublished State = "unpublished"
 	// All selects events in any state.
 	All State = "all"
+	// InReplay selects the deliveries that a [Replay] or [Resend] has queued, and that have not
+	// failed. It is valid only for [FindUndelivered].
+	InReplay State = "replayed"
 )
 
 // States lists the valid values of [Filter].State.

@@ -385,8 +385,8 @@ func TestEnvironment(t *testing.T) {
 		}
 		for command, flags := range map[string][]string{
 			"list": listFlags, "dead list": listFlags, "events list": listFlags, "events pass": append([]string{"state"}, actFlags...),
-			"events retry": append([]string{"wait", "timeout"}, actFlags...), "dead retry": append([]string{"wait", "timeout"}, actFlags...), "events resend": append([]string{"wait", "timeout"}, actFlags...),
-			"dead discard": append([]string{"to"}, actFlags...), "events discard": append([]string{"to"}, actFlags...),
+			"events retry": append([]string{"wait", "timeout", "action"}, actFlags...), "dead retry": append([]string{"wait", "timeout", "action"}, actFlags...), "events resend": append([]string{"wait", "timeout"}, actFlags...),
+			"dead discard": append([]string{"to", "action"}, actFlags...), "events discard": append([]string{"to", "action"}, actFlags...),
 		} {
 			for _, name := range append(flags, "aggregate", "type", "subscriber", "error-contains", "older-than", "newer-than") {
 				want = append(want, command+" --"+name)
