@@ -71,6 +71,9 @@ func TestCheck(t *testing.T) {
 	dead := func(_ *History, s *Subscriber) { s.Dead = []int{1} }
 	archived := func(h *History, _ *Subscriber) { h.Events[1].Archived = Span{3, 2500 * time.Millisecond} }
 	unprotected := func(_ *History, s *Subscriber) { s.Unprotected = []Span{{2, 5}} }
+	later := Span{4200 * time.Millisecond, 4800 * time.Millisecond}
+	archivedLater := func(h *History, _ *Subscriber) { h.Events[1].Archived = later }
+	unprotectedLater := func(_ *History, s *Subscriber) { s.Unprotected = []Span{later} }
 	narrowed := func(h *History, s *Subscriber) {
 		h.Events[1].Type = "B"
 		s.Wants["B"] = Span{0, 5}
@@ -126,6 +129,8 @@ func TestCheck(t *testing.T) {
 		{"archived too early", "a0 a2 a3", archived, []Kind{Disorder, Deleted, Lost}},
 		{"archived too early, and delivered from memory", "a0 wait a1 a2 a3", archived, []Kind{Deleted}},
 		{"archived while the subscriber was missing", "a0 a2 a3", both(archived, unprotected), nil},
+		{"archived before its repeat", "a0 a1 kill b0 b2 b3", archivedLater, []Kind{Disorder}},
+		{"archived before its repeat, while the subscriber was missing", "a0 a1 kill b0 b2 b3", both(archivedLater, unprotectedLater), nil},
 		{"kept while the subscriber was missing", "a0 a1 a2", unprotected, []Kind{Lost}},
 		{"narrowing drops an event", "a0 a2 a3", narrowed, []Kind{Lost}},
 		{"narrowing makes a dead letter", "a0 a2 a3", both(narrowed, dead), nil},

@@ -162,7 +162,8 @@ func (l *lane) checkStepBack(s strand, last, call Call) {
 func (l *lane) leftOut(s strand, last, next Call) int {
 	for _, n := range l.events {
 		e := l.Events[n]
-		if last.Event < n && n < next.Event && l.outcome[n] == Accepted && !l.dropped(e) && !e.Archived.overlaps(Span{0, last.From}) &&
+		gone := e.Archived.overlaps(Span{0, last.From}) || slices.ContainsFunc(l.Unprotected, e.Archived.overlaps)
+		if last.Event < n && n < next.Event && l.outcome[n] == Accepted && !l.dropped(e) && !gone &&
 			slices.Contains(l.strands(e), s) && !l.contested(last.Event, next.From) && !l.contested(n, next.From) {
 			return n
 		}
