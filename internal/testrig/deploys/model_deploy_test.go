@@ -57,6 +57,9 @@ func (m *model) takeOver(r release, queued []string) {
 			s.aliases[former.name] = true
 		}
 		for _, former := range r[name].formerNames {
+			if awaited := m.subscribers[former]; awaited != nil && awaited.hadStandby && !r.has(former) {
+				m.merge(awaited, s) // Only a standby has had it, or the loop above would have merged it.
+			}
 			s.aliases[former] = true
 			m.replaceName(former, name)
 		}

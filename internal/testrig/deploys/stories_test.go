@@ -121,6 +121,9 @@ var stories = map[string]string{
 	"a removed giver keeps the retry of a forgotten type": `start a=Refund b=*; fail Other y; settle; stop all;
 		start a=Refund b=Order*; forget-standby; stop all; start a=Order*<b,Refund; inspect`,
 
+	"a subscriber that only stood by is renamed": `start a=Refund b=OrderA; start a=Refund b=OrderA c=OrderA; stop new;
+		publish OrderA x; pass; stop all; start a=Refund b=OrderA d<c=OrderA; inspect`,
+
 	"a rollback of a removal moves nothing": `start ledger=OrderA mail=Refund; start ledger=OrderA,Refund; stop old;
 		publish Refund x; settle; start ledger=OrderA mail=Refund; stop old`,
 
