@@ -135,8 +135,7 @@ func passBatch(ctx context.Context, q *eventsdb.Queries, p partBatch, alsoWaitin
 	}
 
 	// As after an erasure, workers must read their queued events again.
-	slices.SortFunc(passed, compareParts)
-	passed = slices.Compact(passed)
+	passed = sortedParts(passed)
 	return passed, q.AnnouncePass(ctx, batchOf(passed).Subscribers)
 }
 

@@ -62,8 +62,8 @@ func TestOvertakenCountsWithinTheLookAhead(t *testing.T) {
 	}
 }
 
-// An action's cost stays linear only if each aggregate is in few of its transactions. The events of
-// an aggregate must still become due in their order.
+// An action handles each aggregate in at most two transactions, which keeps its cost linear.
+// The events of an aggregate must still become due in their order.
 func TestActionsKeepAggregatesTogether(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
