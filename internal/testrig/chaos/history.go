@@ -136,10 +136,15 @@ func (s *Subscriber) due(e Event) bool {
 	if !ok || e.Fate != Committed {
 		return false
 	}
-	if slices.ContainsFunc(s.Unprotected, e.Archived.overlaps) || e.Archived.overlaps(s.Added[e.Type]) {
+	if s.archivedUnprotected(e) || e.Archived.overlaps(s.Added[e.Type]) {
 		return false // The event was deleted while nothing kept it for this subscriber.
 	}
 	return wanted.From <= max(e.From, e.CommitSent) && e.To <= wanted.To
+}
+
+// archivedUnprotected reports whether the archive deleted an event within a span of Unprotected.
+func (s *Subscriber) archivedUnprotected(e Event) bool {
+	return slices.ContainsFunc(s.Unprotected, e.Archived.overlaps)
 }
 
 // skippable reports whether an old release may have skipped an event, because it did not subscribe

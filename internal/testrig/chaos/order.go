@@ -162,7 +162,7 @@ func (l *lane) checkStepBack(s strand, last, call Call) {
 func (l *lane) leftOut(s strand, last, next Call) int {
 	for _, n := range l.events {
 		e := l.Events[n]
-		gone := e.Archived.overlaps(Span{0, last.From}) || slices.ContainsFunc(l.Unprotected, e.Archived.overlaps)
+		gone := e.Archived.overlaps(Span{0, last.From}) || l.archivedUnprotected(e)
 		if last.Event < n && n < next.Event && l.outcome[n] == Accepted && !l.dropped(e) && !gone &&
 			slices.Contains(l.strands(e), s) && !l.contested(last.Event, next.From) && !l.contested(n, next.From) {
 			return n
