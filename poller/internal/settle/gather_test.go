@@ -10,19 +10,36 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 var receipt = &dispatch.Outcome{Kind: dispatch.Delivered, Receipt: true}
 
+// The documentation promises these figures, so update it when they change. All other tests derive
+// their times from the constants.
+func TestDocumentedPacing(t *testing.T) {
+	t.Parallel()
+	expect.Equal(t, "minLinger", minLinger, 10*ms, "ARCHITECTURE.md states it")
+	expect.Equal(t, "maxLinger", maxLinger, 80*ms, "docs/performance.md and ARCHITECTURE.md state it")
+	expect.Equal(t, "stampInterval", stampInterval, 100*ms, "docs/performance.md states it")
+}
+
 // Under a steady load, batching keeps the number of writes independent of the event rate. No
-// outcome waits longer than the documented 80 ms.
+// outcome waits longer than maxLinger.
 func TestMarksPerSecond(t *testing.T) {
 	t.Parallel()
-	const seconds = 5
+	const (
+		seconds = 5
+		topRate = 5000
+		// No batch fills up within maxLinger.
+		flushAt = int(topRate*maxLinger/time.Second) * 5 / 4
+		// The extra writes are those while the linger time grows, and the one at the drain.
+		maxWrites = int(seconds*time.Second/maxLinger) + 8
+	)
 	plain := queue.Delivered
 	for rate, result := range map[int]*dispatch.Outcome{
-		300: plain, 1000: plain, 3000: plain, 5000: plain,
+		300: plain, 1000: plain, 3000: plain, topRate: plain,
 		20: receipt, 50: receipt, 100: receipt, 2000: receipt,
 	} {
 		t.Run(fmt.Sprint(rate, " events a second"), func(t *testing.T) {
@@ -39,7 +56,7 @@ func TestMarksPerSecond(t *testing.T) {
 					longest = max(longest, time.Since(began)-time.Duration(batch[0].Row.ID)*interval)
 					return nil, nil
 				}
-				s := New(write, func([]queue.Settlement) {}, Batch{Outcomes: 500, Bytes: 1 << 20}, zerolog.Nop())
+				s := New(write, func([]queue.Settlement) {}, Batch{Outcomes: flushAt, Bytes: 1 << 20}, zerolog.Nop())
 				drain := make(chan struct{})
 				ended := make(chan struct{})
 				go func() {
@@ -52,7 +69,7 @@ func TestMarksPerSecond(t *testing.T) {
 				}
 				close(drain)
 				<-ended
-				if writes > 14*seconds || written != seconds*rate || longest > 80*time.Millisecond {
+				if writes > maxWrites || written != seconds*rate || longest > maxLinger {
 					t.Errorf("%d writes in %d s, of %d outcomes; one has waited for %s", writes, seconds, written, longest)
 				}
 			})
@@ -130,7 +147,7 @@ func TestSharedSkipsFillABatch(t *testing.T) {
 			s.Run(t.Context(), drain)
 
 			wantWait := max(minLinger, interval*flushAt/time.Duration(c.subscribers))
-			wantWrites := int(time.Second/minLinger) + 1
+			wantWrites := int(roundUp(time.Second, minLinger)/minLinger) + 1
 			if longest > wantWait || writes > wantWrites {
 				t.Errorf("%+v: got %d writes and a wait of %s, want at most %d and %s", c, writes, longest, wantWrites, wantWait)
 			}
@@ -144,14 +161,15 @@ func TestTimesOfWrites(t *testing.T) {
 	sharedSkip := outcome(0, 2, queue.Delivered)
 	sharedSkip.Row.AlsoSkippedBy = queue.NewSubscribers(2)
 	sharedSkip.Row.AlsoSkippedBy.Add(1)
-	// The outcomes arrive during a write of 1 ms, after which the settler would linger for 160 ms.
+	// The outcomes arrive during a write of 1 ms, after which the settler would linger for
+	// maxLinger, stretched to twice that.
 	for name, c := range map[string]struct {
 		outcome queue.Outcome
 		n       int
 		want    []time.Duration
 	}{
-		"a batch that is not full lingers":                {success, fullBatch.Outcomes - 1, []time.Duration{160 * ms}},
-		"one that shared skips just fill lingers briefly": {sharedSkip, fullBatch.Outcomes / 2, []time.Duration{10 * ms}},
+		"a batch that is not full lingers":                {success, fullBatch.Outcomes - 1, []time.Duration{2 * maxLinger}},
+		"one that shared skips just fill lingers briefly": {sharedSkip, fullBatch.Outcomes / 2, []time.Duration{minLinger}},
 		"the rest of an oversized batch does not linger":  {outcome(0, 2, receipt), 1001, []time.Duration{1 * ms, 2 * ms}},
 	} {
 		t.Run(name, func(t *testing.T) {

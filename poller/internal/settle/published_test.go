@@ -52,11 +52,11 @@ func TestMarkInHalves(t *testing.T) {
 			expect.Equal(t, "queries", len(f.queries), 2)
 		})
 	}
-	run("after a slow first half, the second is repeated, and splitting pauses for a minute", func(t *testing.T, f *fixture) {
+	run("after a slow first half, the second is repeated, and splitting pauses for splitCooldown", func(t *testing.T, f *fixture) {
 		batch := f.insert(upTo(3 * size)...)
 		f.before = func(q query) error {
 			if slices.Contains(q.bigints, half) {
-				time.Sleep(time.Second)
+				time.Sleep(10 * firstHalfTimeout)
 				expect.Equal(t, "connections in use while the first half waits", f.pool.Stat().AcquiredConns(), 1)
 			}
 			return nil
@@ -67,9 +67,9 @@ func TestMarkInHalves(t *testing.T) {
 		expect.Equal(t, "queries", len(f.takeQueries()), 3)
 		f.settle(batch[size : 2*size])
 		expect.Equal(t, "queries of the next batch", len(f.takeQueries()), 1)
-		time.Sleep(time.Minute)
+		time.Sleep(splitCooldown)
 		f.settle(batch[2*size:])
-		expect.Equal(t, "queries a minute later", len(f.takeQueries()), 2)
+		expect.Equal(t, "queries after splitCooldown", len(f.takeQueries()), 2)
 	})
 	run("a batch is not split if only one connection is free", func(t *testing.T, f *fixture) {
 		f.lock("outbox WHERE false")

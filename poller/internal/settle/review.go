@@ -87,12 +87,18 @@ func (b *backlog) add(block int64) {
 	b.visitedAt = time.Now()
 }
 
+const (
+	// backlogRestPerBlock is the time that each block after the first adds to a backlog's rest.
+	backlogRestPerBlock = 5 * time.Second
+	// maxBacklogRest limits the rest of a large backlog.
+	maxBacklogRest = time.Minute
+)
+
 // rest returns for how long reviews are skipped while the digest stays the same. They cannot end
 // altogether, because the digest shows neither that a lock on an event has ended, nor a late commit
 // before firstBlock.
 func (b *backlog) rest() time.Duration {
-	const perBlock = 5 * time.Second
-	return min(time.Duration(b.blocks-1)*perBlock, time.Minute)
+	return min(time.Duration(b.blocks-1)*backlogRestPerBlock, maxBacklogRest)
 }
 
 // isNeedless reports whether a review would only visit an unchanged backlog again. If not, the

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
@@ -38,11 +39,12 @@ func (f *fixture) reviews() (times []time.Duration) {
 	return times
 }
 
-func wholeSeconds(times []time.Duration) (seconds []int) {
-	for _, at := range times {
-		seconds = append(seconds, int(at/time.Second))
-	}
-	return seconds
+// afterBlocks returns the time from the start of a review to the search that follows n blocks with
+// nothing to stamp. Each block costs reviewIdleDelay, and a round visits blocks without a pause
+// until they have cost stampInterval.
+func afterBlocks(n int) time.Duration {
+	round := roundUp(stampInterval, reviewIdleDelay)
+	return (time.Duration(n) * reviewIdleDelay).Truncate(round)
 }
 
 func (f *fixture) leadAfter(d time.Duration) {
@@ -51,72 +53,92 @@ func (f *fixture) leadAfter(d time.Duration) {
 
 func TestWhenReviewsRun(t *testing.T) {
 	t.Parallel()
+	const slowSearch = reviewInterval / 5 // the rest after it far exceeds reviewInterval
 	run := scenarios(t, namedGroup)
-	run("only the leader reviews, every five seconds", func(t *testing.T, f *fixture) {
-		f.leadAfter(time.Second)
-		f.stampFor(11 * time.Second)
-		wantList(t, "reviews", f.reviews(), 5*time.Second, 10*time.Second)
+	run("only the leader reviews, once per reviewInterval", func(t *testing.T, f *fixture) {
+		f.leadAfter(reviewInterval / 2)
+		f.stampFor(reviewInterval * 5 / 2)
+		wantList(t, "reviews", f.reviews(), reviewInterval, 2*reviewInterval)
 	})
 	run("a named group with a hook reviews often, because it stamps for all groups", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
 		f.stamper.OnPublished = f.audit()
-		f.stampFor(600 * ms)
-		wantList(t, "reviews", f.reviews(), 0, 250*ms, 500*ms)
+		f.stampFor(shortReviewInterval * 5 / 2)
+		wantList(t, "reviews", f.reviews(), 0, shortReviewInterval, 2*shortReviewInterval)
 	})
-	run("reviews of an unchanged backlog rest for five seconds a block", func(t *testing.T, f *fixture) {
+
+	// The first review finds a backlog, and the second takes its digest. From then on the stamper
+	// checks once per reviewInterval whether the rest is over.
+	const backlogSize = 5
+	secondReview := afterBlocks(backlogSize) + reviewInterval
+	secondReviewEnd := secondReview + afterBlocks(backlogSize)
+	run("reviews of an unchanged backlog rest for backlogRestPerBlock a block", func(t *testing.T, f *fixture) {
+		const rest = (backlogSize - 1) * backlogRestPerBlock
+		lastVisit := secondReview + afterBlocks(backlogSize-1)
+		thirdReview := secondReviewEnd + roundUp(lastVisit+rest-secondReviewEnd, reviewInterval)
 		f.leadAfter(0)
-		f.unfinishedBlocks(5)
-		f.stampFor(40 * time.Second)
-		wantList(t, "seconds of the reviews", wholeSeconds(f.reviews()), 0, 5, 25)
+		f.unfinishedBlocks(backlogSize)
+		f.stampFor(thirdReview + rest*3/4)
+		wantList(t, "reviews", f.reviews(), 0, secondReview, thirdReview)
 	})
 	for name, change := range map[string]string{
 		"a flag":       "UPDATE events.outbox_mark SET bits = set_bit(bits, 9, 1) WHERE block = 4",
 		"a subscriber": "UPDATE events.outbox_subscriber SET patterns = '{Other}'",
 	} {
 		run("a change of "+name+" ends that rest", func(t *testing.T, f *fixture) {
+			secondCheck := secondReviewEnd + 2*reviewInterval
 			f.leadAfter(0)
-			f.unfinishedBlocks(5)
-			time.AfterFunc(12*time.Second, func() { f.exec(change) })
-			f.stampFor(22 * time.Second)
-			wantList(t, "seconds of the reviews", wholeSeconds(f.reviews()), 0, 5, 15)
+			f.unfinishedBlocks(backlogSize)
+			time.AfterFunc(secondCheck-reviewInterval/2, func() { f.exec(change) })
+			f.stampFor(secondCheck + reviewInterval*3/2)
+			wantList(t, "reviews", f.reviews(), 0, secondReview, secondCheck)
 		})
 	}
+
 	run("any replica reviews at once on request", func(t *testing.T, f *fixture) {
-		time.AfterFunc(1050*ms, f.stamper.Review)
-		f.stampFor(10 * time.Second)
-		wantList(t, "reviews", f.reviews(), 1050*ms)
+		const request = 10*stampInterval + stampInterval/2 // polling would serve it late
+		time.AfterFunc(request, f.stamper.Review)
+		f.stampFor(2 * reviewInterval)
+		wantList(t, "reviews", f.reviews(), request)
 	})
 	run("a request during a review is served soon after it", func(t *testing.T, f *fixture) {
 		f.unfinishedBlocks(10)
 		f.stamper.Review()
-		time.AfterFunc(10*ms, f.stamper.Review)
-		f.stampFor(790 * ms)
+		time.AfterFunc(oneRound, f.stamper.Review)
+		f.stampFor(10*reviewIdleDelay + shortReviewInterval + ms)
 		expect.Equal(t, "reviews", len(f.reviews()), 2)
 	})
 	run("a request during a review does not wait for the rest that follows slow searches", func(t *testing.T, f *fixture) {
-		f.unfinishedBlocks(10) // A review makes 11 searches.
+		const cycle = 11*slowSearch + shortReviewInterval // from one review to the next
+		f.unfinishedBlocks(10)                            // A review makes 11 searches.
 		f.before = func(q query) error {
 			if slices.Contains(q.bigints, reviewRows) {
-				time.Sleep(time.Second)
+				time.Sleep(slowSearch)
 			}
 			return nil
 		}
 		f.stamper.Review()
-		time.AfterFunc(500*ms, f.stamper.Review)
-		time.AfterFunc(11500*ms, f.stamper.Review)
-		f.stampFor(24 * time.Second)
+		time.AfterFunc(slowSearch/2, f.stamper.Review)
+		time.AfterFunc(cycle+slowSearch/2, f.stamper.Review)
+		f.stampFor(2*cycle + slowSearch)
 		expect.Equal(t, "reviews", len(f.reviews()), 3, "each request is served once the running review ends")
 	})
-	run("two slow searches in a row limit reviews to 2% of the time, until one is fast", func(t *testing.T, f *fixture) {
+	run("two slow searches in a row limit reviews to the share of pause.Rest, until one is fast", func(t *testing.T, f *fixture) {
+		var rest pause.Rest
+		rest.After(slowSearch)
+		longRest := rest.After(slowSearch)
+		second := slowSearch + reviewInterval
+		third := second + slowSearch + longRest
+		fourth := third + reviewInterval
 		f.leadAfter(0)
 		f.before = func(q query) error {
-			if q.at < 10*time.Second {
-				time.Sleep(time.Second)
+			if q.at <= second {
+				time.Sleep(slowSearch)
 			}
 			return nil
 		}
-		f.stampFor(63 * time.Second)
-		wantList(t, "reviews", f.reviews(), 0, 6*time.Second, 57*time.Second, 62*time.Second)
+		f.stampFor(fourth + reviewInterval/2)
+		wantList(t, "reviews", f.reviews(), 0, second, third, fourth)
 	})
 }
 
@@ -126,15 +148,15 @@ func TestReview(t *testing.T) {
 	run("it stamps a killed worker's events without a pause, and ends at the highest id", func(t *testing.T, f *fixture) {
 		f.abandon(-1, 1, BlockSize, math.MaxInt64)
 		f.leadAfter(0)
-		f.stampFor(time.Second)
+		f.stampFor(reviewInterval / 2)
 		wantList(t, "published events", f.published(), -1, 1, BlockSize, math.MaxInt64)
 		wantList(t, "times of searches", f.timesOf("NextToStamp"), 0, 0, 0, 0)
 	})
-	run("it visits only two blocks per interval while it stamps nothing", func(t *testing.T, f *fixture) {
+	run("it visits one block per reviewIdleDelay on average while it stamps nothing", func(t *testing.T, f *fixture) {
 		f.unfinishedBlocks(5)
 		f.leadAfter(0)
-		f.stampFor(time.Second)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, 0, 100*ms, 100*ms, 200*ms)
+		f.stampFor(reviewInterval / 2)
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, afterBlocks(1), afterBlocks(2), afterBlocks(3), afterBlocks(4))
 	})
 	run("a search that times out is repeated with fewer rows", func(t *testing.T, f *fixture) {
 		f.before = func(q query) error {

@@ -20,7 +20,7 @@ func TestStampsYieldToABacklog(t *testing.T) {
 		group string
 		steps int64 // duration of the backlog, in multiples of stampInterval
 		want  time.Duration
-	}{{"named", 0, 0}, {"named", 3, 3 * stampInterval}, {"named", 1000, maxYield}, {"", 3, 0}} {
+	}{{"named", 0, 0}, {"named", 3, 3 * stampInterval}, {"named", 1000, roundUp(maxYield, stampInterval)}, {"", 3, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			s := NewStamper(Target{Group: c.group}, nil, nil, zerolog.Nop())
 			var settler sync.WaitGroup
@@ -39,7 +39,16 @@ func TestStampsYieldToABacklog(t *testing.T) {
 	}
 }
 
-const ms = time.Millisecond
+const (
+	ms = time.Millisecond
+	// oneRound is a time in which a stamper makes only its first round of stamps.
+	oneRound = stampInterval / 2
+)
+
+// roundUp returns the lowest multiple of step that is at least d.
+func roundUp(d, step time.Duration) time.Duration {
+	return (d + step - 1).Truncate(step)
+}
 
 // stampDuring runs the stamper while work runs, and then drains it.
 func (f *fixture) stampDuring(work func()) {
@@ -73,24 +82,29 @@ func TestStamper(t *testing.T) {
 	t.Parallel()
 	run := scenarios(t, namedGroup)
 	run("it stamps at once when idle, then after its stretched interval, and at a drain", func(t *testing.T, f *fixture) {
+		const (
+			idle      = 10 * stampInterval
+			soon      = stampInterval / 10
+			stretched = 3 * stampInterval
+		)
 		f.stamper.stretch = func(d time.Duration) time.Duration { return 3 * d }
 		batch := f.insert(1, 2, 3, 4)
 		f.stampDuring(func() {
-			for i, pause := range []time.Duration{1000 * ms, 10 * ms, 300 * ms} {
+			for i, pause := range []time.Duration{idle, soon, stretched} {
 				time.Sleep(pause)
 				f.settle(batch[i : i+1])
 			}
 		})
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 1000*ms, 1300*ms, 1310*ms)
+		wantList(t, "times of stamps", f.timesOf("Stamp"), idle, idle+stretched, idle+soon+stretched)
 		wantList(t, "published events", f.published(), 1, 2, 3)
 		wantList(t, "log", logEvents(&f.log))
 	})
-	run("in an outage it tries one block a second, and forgets none", func(t *testing.T, f *fixture) {
+	run("in an outage it tries one block per stampRetryDelay, and forgets none", func(t *testing.T, f *fixture) {
 		f.settle(f.insert(1, 2, BlockSize))
 		f.observed = nil
 		f.failNext(errUnavailable, errUnavailable)
-		f.stampFor(3 * time.Second)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, time.Second, 2*time.Second, 2*time.Second)
+		f.stampFor(3 * stampRetryDelay)
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, stampRetryDelay, 2*stampRetryDelay, 2*stampRetryDelay)
 		wantList(t, "published events", f.published(), 1, 2, BlockSize)
 		wantList(t, "observed writes", f.observed, Written{Published: 2}, Written{Published: 1})
 		wantList(t, "log", logEvents(&f.log), "settle_failing", "settle_recovered")
@@ -98,28 +112,28 @@ func TestStamper(t *testing.T) {
 	run("after a timeout it stamps a block in parts", func(t *testing.T, f *fixture) {
 		f.settle(f.insert(0, 255, 256, BlockSize-1))
 		f.failNext(context.DeadlineExceeded)
-		f.stampFor(1500 * ms)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, time.Second, time.Second, time.Second, time.Second)
+		f.stampFor(stampRetryDelay * 3 / 2)
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, stampRetryDelay, stampRetryDelay, stampRetryDelay, stampRetryDelay)
 		wantList(t, "published events", f.published(), 0, 255, 256, BlockSize-1)
 	})
 	run("after a lock timeout it skips locked events", func(t *testing.T, f *fixture) {
 		f.settle(f.insert(1, 2, 3))
 		f.lock("outbox WHERE id = 2")
 		f.failNext(errLockTimeout)
-		f.stampFor(50 * ms)
+		f.stampFor(oneRound)
 		wantList(t, "published events", f.published(), 1, 3)
 		wantError(t, f.stamper.Err(), nil)
 	})
 	run("an event that the hook rejects delays no other, and is tried again", func(t *testing.T, f *fixture) {
 		f.settle(f.insert(1, 2, 3, BlockSize))
 		f.stamper.OnPublished = f.audit(2)
-		f.stampFor(50 * ms)
+		f.stampFor(oneRound)
 		wantList(t, "published events", f.published(), 1, 3, BlockSize)
 		wantList(t, "audited events", f.audited(), 1, 3, BlockSize)
 		wantText(t, "failure", f.stamper.Failure(), "event 2: ")
 
 		f.stamper.OnPublished = f.audit()
-		f.stampFor(50 * ms)
+		f.stampFor(oneRound)
 		wantList(t, "events that a mended hook audits", f.audited(), 2)
 	})
 	for name, c := range map[string]struct {
@@ -135,7 +149,7 @@ func TestStamper(t *testing.T) {
 			f.stamper.Pool = pool
 			f.stamper.enqueue(0)
 			f.failNext(c.errs...)
-			f.stampFor(50 * ms)
+			f.stampFor(oneRound)
 			expect.Equal(t, "queries", len(f.queries), len(c.errs))
 			expect.Equal(t, "resets", pool.resets, c.resets)
 			wantError(t, f.stamper.Err(), c.errs[len(c.errs)-1])
@@ -144,10 +158,10 @@ func TestStamper(t *testing.T) {
 	run("a stamp that a shutdown interrupts is not a failure", func(t *testing.T, f *fixture) {
 		f.stamper.enqueue(0)
 		f.before = func(query) error {
-			time.Sleep(time.Second)
+			time.Sleep(2 * oneRound)
 			return nil
 		}
-		f.stampFor(50 * ms)
+		f.stampFor(oneRound)
 		wantList(t, "log", logEvents(&f.log))
 	})
 }

@@ -22,18 +22,18 @@ func (f *fixture) unclaimed(ids ...int64) []queue.Outcome {
 func TestUnclaimedEvents(t *testing.T) {
 	t.Parallel()
 	inBothGroups(t, func(run scenario) {
-		run("they become dead letters a second after their last subscriber has gone", func(t *testing.T, f *fixture) {
+		run("they become dead letters wantedElsewhereTTL after their last subscriber has gone", func(t *testing.T, f *fixture) {
 			batch := f.unclaimed(1, 2, 3)
 			f.exec("INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('bank/ledger', 'bank')")
 			wantList(t, "settlement while another group subscribes", flagsOf(f.settle(batch[:1])), "1")
 			f.exec("DELETE FROM events.outbox_subscriber WHERE group_name = 'bank'")
 
-			time.Sleep(600 * time.Millisecond)
+			time.Sleep(wantedElsewhereTTL * 3 / 5)
 			f.queries = nil
 			f.settle(batch[1:2])
 			expect.Equal(t, "queries of a write while the answer is cached", len(f.queries), 1)
 
-			time.Sleep(600 * time.Millisecond)
+			time.Sleep(wantedElsewhereTTL * 3 / 5)
 			wantList(t, "settlement without a subscriber", flagsOf(f.settle(batch[2:])), "3 orphaned")
 			wantList(t, "failures", f.failures(), `3 is dead after 10: no subscriber for event type "Paid" in any group`)
 			wantList(t, "marked events", f.marked(), 1, 2, 3)
