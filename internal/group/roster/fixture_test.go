@@ -281,14 +281,3 @@ func (l *logs) want(t *testing.T, want ...string) {
 		t.Errorf("log = %q, want %q", got, want)
 	}
 }
-
-// wantError checks that err contains want, or is nil if want is empty.
-func wantError(t *testing.T, err error, want string) {
-	t.Helper()
-	switch {
-	case want == "" && err != nil:
-		t.Errorf("error = %v, want none", err)
-	case !strings.Contains(fmt.Sprint(err), want):
-		t.Errorf("error = %v, want one with %q", err, want)
-	}
-}

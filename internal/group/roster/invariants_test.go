@@ -5,6 +5,7 @@ import (
 
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestConflicts(t *testing.T) {
@@ -37,7 +38,7 @@ func TestConflicts(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			p := programOf(test.group, test.release)
 			p.Hooked = test.hooked
-			wantError(t, p.conflict(test.roster), test.want)
+			expect.Error(t, p.conflict(test.roster), test.want)
 		})
 	}
 }
@@ -61,7 +62,7 @@ func TestBrokenStateIsRefused(t *testing.T) {
 			test.broken.name = "books"
 			s.records["books"] = test.broken
 			_, _, err := programOf(unnamed, "ledger=Paid").plan(s)
-			wantError(t, err, test.want)
+			expect.Error(t, err, test.want)
 		})
 	}
 }
@@ -72,7 +73,7 @@ func TestWorkThatLosesATypeIsRefused(t *testing.T) {
 	for name, before := range map[string]record{"subscribed": {types: paid.Include}, "waiting": {waiting: paid}} {
 		t.Run(name, func(t *testing.T) {
 			w := work{changes: changes{{before, record{name: "ledger"}}}, crossings: otherMoves}
-			wantError(t, w.check(), `"ledger" would lose the events of "Paid"`)
+			expect.Error(t, w.check(), `"ledger" would lose the events of "Paid"`)
 		})
 	}
 }

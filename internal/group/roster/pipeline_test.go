@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -109,6 +110,6 @@ func TestCallThatFailsAtOnceEndsThePipeline(t *testing.T) {
 		}
 		return err
 	})
-	wantError(t, err, "refused")
-	wantError(t, errOfOther, "another statement of the pipeline has failed")
+	expect.Error(t, err, "refused")
+	expect.Error(t, errOfOther, "another statement of the pipeline has failed")
 }

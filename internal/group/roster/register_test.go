@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // wantFenced checks from another session whether a worker of shop/ledger can write its outcomes.
@@ -40,7 +41,7 @@ func TestRegister(t *testing.T) {
 			old := f.deploy("ledger=Paid")
 			f.wire.fails = func(statement string) bool { return statement == "NextOwed" }
 			_, err := f.register(f.worker("ledger=Refund"))
-			wantError(f.T, err, injected)
+			expect.Error(f.T, err, injected)
 			f.wantFenced(old, true, "the takeover would miss a late outcome")
 			f.wire.fails = nil
 			f.wantFenced(f.deploy("ledger=Paid"), false, "the old release has registered again")
@@ -61,7 +62,7 @@ func TestRegister(t *testing.T) {
 			expired, cancel := context.WithTimeout(f.Context(), 0)
 			defer cancel()
 			_, err := worker.Register(expired, f.conn, groupNumbers[named])
-			wantError(f.T, err, context.DeadlineExceeded.Error())
+			expect.Error(f.T, err, context.DeadlineExceeded.Error())
 			f.takeOver(worker)
 			f.wantLogs("subscriber_begins_with_backlog at_least:true") // It counts only one page.
 		}},
@@ -73,9 +74,9 @@ func TestRegister(t *testing.T) {
 		{"a group's hook keeps other hooks out until a release removes it", "crm", func(f *fixture) {
 			f.deploy("sync=Paid", hooked)
 			f.group = named
-			wantError(f.T, check(f, "ledger=Paid", hooked), "group crm audits events")
+			expect.Error(f.T, check(f, "ledger=Paid", hooked), "group crm audits events")
 			_, err := f.register(f.worker("ledger=Paid", hooked))
-			wantError(f.T, err, "group crm audits events")
+			expect.Error(f.T, err, "group crm audits events")
 			f.standBy("ledger=Paid", hooked)
 			f.wantRows("SELECT subscriber FROM events.outbox_period", "")
 			f.deployIn("crm", "sync=Paid")
@@ -85,8 +86,8 @@ func TestRegister(t *testing.T) {
 			f.revoke("SELECT ON events.outbox_subscription")
 			f.deploy("ledger=Paid")
 			f.must(check(f, "ledger=Refund mail=Login"))
-			wantError(f.T, check(f, "books<ledger=Paid"), "docs/roles.md")
-			wantError(f.T, check(f, "books=Paid<ledger"), "docs/roles.md")
+			expect.Error(f.T, check(f, "books<ledger=Paid"), "docs/roles.md")
+			expect.Error(f.T, check(f, "books=Paid<ledger"), "docs/roles.md")
 		}},
 		{"a group that was forgotten meanwhile registers nothing", named, func(f *fixture) {
 			f.exec("DELETE FROM events.outbox_group")
@@ -99,7 +100,7 @@ func TestRegister(t *testing.T) {
 		{"an unreadable subscriber stops only its own group", named, func(f *fixture) {
 			f.deploy("ledger=Paid")
 			f.exec("UPDATE events.outbox_subscriber SET links = '7'")
-			wantError(f.T, check(f, "ledger=Paid"), `read the subscriber "shop/ledger"`)
+			expect.Error(f.T, check(f, "ledger=Paid"), `read the subscriber "shop/ledger"`)
 			f.deployIn("crm", "sync=Paid")
 		}},
 		{"checkpoints are forgotten if the sequence was set back", named, func(f *fixture) {
