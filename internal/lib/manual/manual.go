@@ -8,10 +8,11 @@ import "regexp"
 //
 // Put no punctuation directly after the result, because terminals would make it part of the link.
 // If callers can append to a message, as they can to an error, end it with words instead of a URL.
-const URL = "https://github.com/outbox/outbox/blob/main/docs/"
+const URL = SourceURL + "docs/"
 
 // SourceURL is the top folder of the repository, for files that are not pages.
 const SourceURL = "https://github.com/outbox/outbox/blob/main/"
 
-// Link matches the URL of a page, with its anchor.
-var Link = regexp.MustCompile(regexp.QuoteMeta(URL) + `[\w/-]+\.md(?:#[\w-]+)?`)
+// Link matches the URL of a page, with its anchor. The length is bounded, because displays keep a
+// link whole, and a user's text can imitate one.
+var Link = regexp.MustCompile(regexp.QuoteMeta(URL) + `[\w/-]{1,40}\.md(?:#[\w-]{1,60})?`)

@@ -36,3 +36,26 @@ func TestDrawKeepsLink(t *testing.T) {
 		}
 	}
 }
+
+func TestImitatedLinkIsBounded(t *testing.T) {
+	t.Parallel()
+	const width, longestLink = 40, 180
+	long := strings.Repeat("x", 5000)
+	for name, text := range map[string]string{
+		"a long anchor":      manual.URL + "operations.md#" + long,
+		"a long page":        manual.URL + long + ".md",
+		"a long word before": long + link,
+		"a long word after":  link + "?" + long,
+		"many links":         strings.Repeat(link+",", 100),
+	} {
+		got := Width(CutAroundLink(text, width))
+		if got > 2*width+longestLink {
+			t.Errorf("%s: the cut text has %d cells", name, got)
+		}
+		for _, line := range Wrap(text, width) {
+			if Width(line) > longestLink {
+				t.Errorf("%s: a wrapped line has %d cells", name, Width(line))
+			}
+		}
+	}
+}

@@ -37,9 +37,16 @@ func CutAroundLink(text string, width int) string {
 	return Cut(before, width, true) + link + Cut(after, width, true)
 }
 
-// isLink reports whether text is a single word that has a link to the manual.
+// isLink reports whether text is a single word that has a link to the manual, and little else, such
+// as the brackets around it.
 func isLink(text string) bool {
-	return manual.Link.MatchString(text) && len(strings.Fields(text)) == 1
+	const maxOtherBytes = 20
+	words := strings.Fields(text)
+	if len(words) != 1 {
+		return false
+	}
+	link := manual.Link.FindString(words[0])
+	return link != "" && len(words[0])-len(link) <= maxOtherBytes
 }
 
 // Wrap breaks text into lines of at most width cells, between words where it can. With a width of 0
