@@ -63,36 +63,46 @@ func (s *Subscribers) SharePools(d *dispatch.Dispatcher, concurrency int) []disp
 	for _, a := range admissions {
 		a.pool().share().Join(a.stored, a.pool().size())
 	}
+	s.warnOfSmallPools(admissions)
 
 	limits := d.Limits()
 	types := d.Types()
 	for i, subscriber := range d.Subscribers() {
-		var slots, lacking, boundedHandlers int
+		var slots, boundedHandlers int
 		for _, a := range admissions {
 			if a.subscriber != subscriber {
 				continue
 			}
-			poolSlots, poolLacking := a.pool().share().Capacity()
+			poolSlots, _ := a.pool().share().Capacity()
 			slots = max(slots, poolSlots)
-			lacking = max(lacking, poolLacking)
 			boundedHandlers++
 		}
 
-		stored := groups.Stored(s.Group, subscriber)
-		if lacking > 0 {
-			s.Log.Warn().Str("subscriber", stored).Int("missing_connections", lacking).
-				Msg("pool_too_small: transactional subscribers can block each other; give their pool more connections than it has subscribers")
-		}
 		if boundedHandlers == 0 || cmp.Or(limits[i].Concurrency, concurrency) <= slots {
 			continue
 		}
-		s.Log.Info().Str("subscriber", stored).Int("connections", slots).
+		s.Log.Info().Str("subscriber", groups.Stored(s.Group, subscriber)).Int("connections", slots).
 			Msg("pool_shared: a transactional subscriber uses at most half of its pool; enlarge it to run more at once")
 		if boundedHandlers == len(types[i]) {
 			limits[i].Concurrency = slots + 1
 		}
 	}
 	return limits
+}
+
+// warnOfSmallPools logs one warning for each pool that is too small, with its first subscriber.
+func (s *Subscribers) warnOfSmallPools(admissions []*admission) {
+	warned := make(map[*poolShare]bool)
+	for _, a := range admissions {
+		share := a.pool().share()
+		_, lacking := share.Capacity()
+		if lacking <= 0 || warned[share] {
+			continue
+		}
+		warned[share] = true
+		s.Log.Warn().Str("subscriber", a.stored).Int("missing_connections", lacking).
+			Msg("pool_too_small: transactional subscribers can block each other; give their pool more connections than it has subscribers")
+	}
 }
 
 type subscribersKey struct{}

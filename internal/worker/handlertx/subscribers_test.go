@@ -26,7 +26,10 @@ func TestSharePools(t *testing.T) {
 		"an unlimited sql.DB counts against the service's pool":    {[]string{"a unlimited"}, 8, 16, "[5]", "pool_shared"},
 		"the largest pool of a subscriber decides":                 {[]string{"a twenty", "a pool"}, 8, 16, "[11]", "pool_shared"},
 		"a pool needs more connections than subscribers": {
-			[]string{"a pool", "b pool"}, 2, 1, "[0 0]", "pool_too_small, pool_too_small",
+			[]string{"a pool", "b pool"}, 2, 1, "[0 0]", "pool_too_small",
+		},
+		"each pool that is too small gets one warning": {
+			[]string{"a pool", "a pool", "b pool", "c other", "d other", "e twenty"}, 2, 1, "[0 0 0 0 0]", "pool_too_small, pool_too_small",
 		},
 	} {
 		l.simulate(name, 0, func(t *testing.T, s *service) {
@@ -34,6 +37,7 @@ func TestSharePools(t *testing.T) {
 			handlers := map[string]outbox.Handler{"pool": s.handler("pool", succeed)}
 			s.ServicePool = s.pool
 			handlers["none"] = wrapped(handlers["pool"])
+			handlers["other"] = outbox.TypedTx(s.newPool(), bookFunc(succeed).onPGX)
 			handlers["own"] = s.handler("own type", succeed)
 			handlers["unlimited"] = s.handler("pgx", succeed)
 			s.db.SetMaxOpenConns(0)
