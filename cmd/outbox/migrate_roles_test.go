@@ -48,4 +48,11 @@ func TestMigrateRoles(t *testing.T) {
 	for role, args := range commands {
 		execute(t, "", as(role), args...).succeeds(t)
 	}
+
+	for _, role := range []string{"outbox_publisher", "outbox_operator", "outbox_viewer"} {
+		report := execute(t, "", as(role), "doctor").stdout
+		if !strings.Contains(report, "role "+role+" is not set up for a worker") || strings.Contains(report, " ON events.") {
+			t.Errorf("doctor as %s: want a hint to connect as a worker, and none of its grants, got:\n%s", role, report)
+		}
+	}
 }

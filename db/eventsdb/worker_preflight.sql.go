@@ -11,6 +11,18 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
+const IsPublisherRole = `-- name: IsPublisherRole :one
+SELECT has_column_privilege('events.outbox', 'payload', 'INSERT')::boolean
+`
+
+// Reports whether the role may insert events.
+func (q *Queries) IsPublisherRole(ctx context.Context) (bool, error) {
+	row := q.db.QueryRow(ctx, IsPublisherRole)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
+}
+
 const IsWorkerRole = `-- name: IsWorkerRole :one
 SELECT (
     has_column_privilege('events.outbox', 'published_at', 'UPDATE')

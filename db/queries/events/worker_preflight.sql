@@ -122,6 +122,10 @@ SELECT (
     OR COALESCE(has_table_privilege(to_regclass('events.outbox_attempt')::oid, 'INSERT'), true)
 )::boolean;
 
+-- name: IsPublisherRole :one
+-- Reports whether the role may insert events.
+SELECT has_column_privilege('events.outbox', 'payload', 'INSERT')::boolean;
+
 -- name: SetRole :exec
 -- Runs SET ROLE, which takes no parameter.
 SELECT set_config('role', sqlc.arg(role)::text, false);

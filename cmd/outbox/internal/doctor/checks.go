@@ -323,7 +323,12 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if e.canReadStatus && len(w.Owners) == 0 && !isWorker {
+	isPublisher, err := e.q.IsPublisherRole(ctx)
+	if err != nil {
+		return "", err
+	}
+	hasOtherJob := e.canReadStatus || isPublisher // A role without any job gets the grants.
+	if hasOtherJob && len(w.Owners) == 0 && !isWorker {
 		e.add("privileges", ResultUnknown, "",
 			"role %s is not set up for a worker: to check the workers' privileges, connect as their role (%s describes it)",
 			e.server.Role, manual.URL+"roles.md#worker")
