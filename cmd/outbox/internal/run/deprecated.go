@@ -12,8 +12,6 @@ import (
 // warning would end up in output that scripts parse.
 func addLaneCapFlag(cmd *cobra.Command, c *outbox.Config) {
 	//lint:ignore SA1019 the flag is deprecated with its field
-	value := (*flagtype.PositiveInt)(&c.LaneCap)
-	*value = poller.DefaultLaneCap
-	cmd.Flags().Var(value, "lane-cap",
+	flagtype.PositiveIntVar(cmd.Flags(), &c.LaneCap, "lane-cap", poller.DefaultLaneCap,
 		"deprecated: how many events of one aggregate may wait in memory when the queue is nearly full")
 }

@@ -36,19 +36,7 @@ type runFlags struct {
 
 // addRunFlags adds the flags. The help lists them in the order of [FlagTopics].
 func addRunFlags(cmd *cobra.Command) *runFlags {
-	f := &runFlags{config: outbox.Config{
-		BatchSize:            poller.DefaultBatchSize,
-		MaxBatchSize:         poller.DefaultMaxBatchSize,
-		MaxBatchBytes:        poller.DefaultMaxBatchBytes,
-		Concurrency:          poller.DefaultConcurrency,
-		HandlerTimeout:       dispatch.DefaultTimeout,
-		ShutdownGrace:        poller.DefaultShutdownGrace,
-		MaxAttempts:          dispatch.DefaultMaxAttempts,
-		PollInterval:         poller.DefaultPollInterval,
-		DegradedPollInterval: poller.DefaultDegradedPollInterval,
-		Retention:            admin.DefaultRetention,
-	}}
-
+	f := &runFlags{}
 	c := &f.config
 	flags := cmd.Flags()
 
@@ -58,7 +46,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	cli.MarkFlagOnly(flags, "dry-run")
 	flags.BoolVar(&f.once, "once", false,
 		"deliver the events that are due, and exit; the exit code is 75 if another worker is running")
-	flags.Var((*flagtype.Duration)(&c.NextRunWithin), "next-run-within",
+	flagtype.DurationVar(flags, &c.NextRunWithin, "next-run-within", 0,
 		"with --once: report the group as down only if no further run completes within this time")
 
 	f.database.Add(cmd)
@@ -67,20 +55,23 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	flags.BoolVar(&c.Pooled, "pooled", false,
 		"use only a transaction pooler: poll for events, and let one replica work while the others stand by")
 
-	flags.Var((*flagtype.PositiveInt)(&c.BatchSize), "batch-size", "rows per fetch without a backlog")
-	flags.Var((*flagtype.PositiveInt)(&c.MaxBatchSize), "max-batch-size", "maximum rows per fetch")
-	flags.Var((*flagtype.ByteSize)(&c.MaxBatchBytes), "max-batch-bytes",
+	flagtype.PositiveIntVar(flags, &c.BatchSize, "batch-size", poller.DefaultBatchSize,
+		"rows per fetch without a backlog")
+	flagtype.PositiveIntVar(flags, &c.MaxBatchSize, "max-batch-size", poller.DefaultMaxBatchSize,
+		"maximum rows per fetch")
+	flagtype.ByteSizeVar(flags, &c.MaxBatchBytes, "max-batch-bytes", poller.DefaultMaxBatchBytes,
 		"bytes of payloads per fetch, as the table stores them, which may be compressed; "+
 			"memory can hold four times as much. An event that exceeds the limit by itself is still fetched")
-	flags.Var((*flagtype.PositiveInt)(&c.Concurrency), "concurrency",
+	flagtype.PositiveIntVar(flags, &c.Concurrency, "concurrency", poller.DefaultConcurrency,
 		"how many aggregates are delivered concurrently, per sink and replica")
 	flags.BoolVar(&c.DurableMarks, "durable-marks", false, "wait for fsync when recording deliveries. "+
 		"Without it, a crash of the server can repeat the deliveries of its last 0.6 s")
-	flags.Var((*flagtype.Duration)(&c.HandlerTimeout), "handler-timeout",
+	flagtype.DurationVar(flags, &c.HandlerTimeout, "handler-timeout", dispatch.DefaultTimeout,
 		"how long one delivery may take; standard output may take longer")
-	flags.Var((*flagtype.Duration)(&c.ShutdownGrace), "shutdown-grace",
+	flagtype.DurationVar(flags, &c.ShutdownGrace, "shutdown-grace", poller.DefaultShutdownGrace,
 		"how long deliveries may run after the first signal")
-	flags.Var((*flagtype.PositiveInt)(&c.MaxAttempts), "max-attempts", "how many failures make an event a dead letter")
+	flagtype.PositiveIntVar(flags, &c.MaxAttempts, "max-attempts", dispatch.DefaultMaxAttempts,
+		"how many failures make an event a dead letter")
 	flags.Func("retry-delays", "the `delays` after an event's first failure, its second, and so on; the last one repeats "+
 		"(default 1m,5m,15m,1h,3h,6h,12h,24h)",
 		func(s string) error {
@@ -88,8 +79,9 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 			c.Retry = outbox.Ladder(delays...)
 			return err
 		})
-	flags.Var((*flagtype.Duration)(&c.PollInterval), "poll-interval", "how often to poll while notifications arrive")
-	flags.Var((*flagtype.Duration)(&c.DegradedPollInterval), "degraded-poll-interval",
+	flagtype.DurationVar(flags, &c.PollInterval, "poll-interval", poller.DefaultPollInterval,
+		"how often to poll while notifications arrive")
+	flagtype.DurationVar(flags, &c.DegradedPollInterval, "degraded-poll-interval", poller.DefaultDegradedPollInterval,
 		"how often to poll while notifications do not arrive")
 
 	flags.BoolVar(&c.Audit, "audit", false, "copy each event to audit.events when its published_at is set: see outbox audit")
@@ -109,7 +101,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 			c.ArchiveZone = s
 			return nil
 		})
-	flags.Var((*flagtype.Duration)(&c.Retention), "retention",
+	flagtype.DurationVar(flags, &c.Retention, "retention", admin.DefaultRetention,
 		"how old events must be for --archive-at, counted from their published_at")
 
 	flags.Func("admin-addr", "serve the console, /metrics (Prometheus), /livez and /readyz at this `host:port`; :9090 is for this machine only",

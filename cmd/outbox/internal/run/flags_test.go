@@ -6,9 +6,13 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestRunFlags(t *testing.T) {
@@ -24,6 +28,27 @@ func TestRunFlags(t *testing.T) {
 		} {
 			if f := cmd.Flags().Lookup(name); f == nil || f.DefValue != want {
 				t.Errorf("--%s: %+v, want %s", name, f, want)
+			}
+		}
+	})
+	t.Run("show no default that they would refuse", func(t *testing.T) {
+		t.Parallel()
+		NewCommand(&cli.App{}).Flags().VisitAll(func(f *pflag.Flag) {
+			if strings.HasPrefix(f.DefValue, "0") && f.Value.Set(f.DefValue) != nil {
+				t.Errorf("--%s has the default %s: pass the library's constant", f.Name, f.DefValue)
+			}
+		})
+	})
+	t.Run("name the library's retry delays", func(t *testing.T) {
+		t.Parallel()
+		_, list, _ := strings.Cut(NewCommand(&cli.App{}).Flags().Lookup("retry-delays").Usage, "(default ")
+		delays, err := flagtype.ParseDelays(strings.TrimSuffix(list, ")"))
+		expect.NoError(t, err)
+		for attempt := 1; attempt <= dispatch.DefaultMaxAttempts; attempt++ {
+			named := delays[min(attempt, len(delays))-1]
+			got, _ := dispatch.DefaultRetry().Delay(attempt)
+			if got < named || got > named+named/10 {
+				t.Errorf("attempt %d: the library waits %s, want the help's %s plus jitter", attempt, got, named)
 			}
 		}
 	})
