@@ -128,7 +128,7 @@ func TestTracesShowNoSecret(t *testing.T) {
 	for variables, want := range map[string]string{
 		"ENDPOINT=http://ann:$1@HOST/$2?key=$3 HEADERS=X-Key=$4": "422",
 		"TRACES_ENDPOINT=https://HOST/$":                         "traces not exported",
-		"TRACES_ENDPOINT=http://HOST ENDPOINT=http://ann:$/x@h":  "malformed",
+		"TRACES_ENDPOINT=http://HOST ENDPOINT=http://ann:$/x@h":  "invalid URL",
 		"ENDPOINT=http://HOST#$@HOST":                            "percent-encode",
 	} {
 		environ := []string{"DATABASE_URL=" + db.URL}

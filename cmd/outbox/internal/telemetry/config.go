@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -64,7 +65,8 @@ func readConfig(environment map[string]string) config {
 	if !wanted {
 		return c
 	}
-	if u, err := url.Parse(endpoint); endpoint != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "") {
+	u, err := url.Parse(endpoint)
+	if endpoint != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "") {
 		// Omit the URL, which may contain a password.
 		c.ignored = append(c.ignored, fmt.Errorf("%s is not an address that begins with http:// or https://", endpointName))
 		return c
@@ -76,7 +78,7 @@ func readConfig(environment map[string]string) config {
 
 	protocol := checkOTLP("PROTOCOL", "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
 	checkOTLP("COMPRESSION", "gzip|none", "one of gzip, none")
-	checkOTLP("INSECURE", "true|false", "one of true, false")
+	insecure := checkOTLP("INSECURE", "true|false", "one of true, false")
 	checkOTLP("TIMEOUT", `\d{1,8}`, "a whole number of milliseconds")
 	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_EXPORT_TIMEOUT"} {
 		check(name, `\d{1,8}`, "a whole number of milliseconds")
@@ -92,5 +94,44 @@ func readConfig(environment map[string]string) config {
 	}
 	c.protocol = cmp.Or(protocol, "http/protobuf")
 	c.local = endpoint == ""
+	if !c.local {
+		c.corrected[endpointName] = normalEndpoint(*u, endpointName == "OTEL_EXPORTER_OTLP_ENDPOINT", insecure)
+	}
+	for _, name := range []string{"OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"} {
+		if env(name) != "" {
+			c.corrected[name] = trimHeaders(env(name))
+		}
+	}
 	return c
+}
+
+// normalEndpoint returns the address that released programs derive from an endpoint. Unlike the
+// SDK, they let the INSECURE variables override the scheme, decode the path, and clean it if it is
+// a base for all signals.
+func normalEndpoint(u url.URL, isBase bool, insecure string) string {
+	switch insecure {
+	case "true":
+		u.Scheme = "http"
+	case "false":
+		u.Scheme = "https"
+	}
+	u.RawPath = ""
+	if isBase && u.Path != "" {
+		u.Path = path.Clean(u.Path)
+	}
+	return u.String()
+}
+
+// trimHeaders removes the percent-encoded white space around each value, such as the newline of a
+// token that was read from a file. The SDK keeps it, and every export would then fail.
+func trimHeaders(list string) string {
+	headers := strings.Split(list, ",")
+	for i, header := range headers {
+		name, encoded, found := strings.Cut(header, "=")
+		value, err := url.PathUnescape(encoded)
+		if found && err == nil { // The SDK reports the others.
+			headers[i] = name + "=" + url.PathEscape(strings.TrimSpace(value))
+		}
+	}
+	return strings.Join(headers, ",")
 }

@@ -2,9 +2,7 @@ package telemetry
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -14,9 +12,6 @@ import (
 
 	"github.com/go-logr/logr"
 	"go.opentelemetry.io/otel"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
@@ -35,6 +30,7 @@ const FlushTimeout = 3 * time.Second
 // Traces exports spans. A nil *Traces is valid and exports nothing.
 type Traces struct {
 	provider *sdktrace.TracerProvider
+	exporter *exporter
 	report   func(change string, err error)
 }
 
@@ -59,7 +55,7 @@ func Open(ctx context.Context, environment map[string]string, notify func(change
 	defer errorSink.finishSetup(report)
 	otel.SetErrorHandler(errorSink)
 	otel.SetLogger(logr.New(errorSink))
-	exporter, err := config.exporter(ctx)
+	exporter, err := newExporter(ctx, config, report)
 	if err != nil {
 		errorSink.Handle(err)
 		return nil
@@ -71,9 +67,9 @@ func Open(ctx context.Context, environment map[string]string, notify func(change
 		errorSink.Handle(err)
 	}
 	return &Traces{
-		report: report,
-		provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes),
-			sdktrace.WithBatcher(&watchedExporter{SpanExporter: exporter, report: report})),
+		provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes), sdktrace.WithBatcher(exporter)),
+		exporter: exporter,
+		report:   report,
 	}
 }
 
@@ -91,30 +87,6 @@ func collectorSecrets() (secrets redact.Secrets) {
 		}
 	}
 	return secrets
-}
-
-func (c config) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
-	switch {
-	case c.protocol == "grpc" && c.local:
-		return otlptracegrpc.New(ctx, otlptracegrpc.WithInsecure())
-	case c.protocol == "grpc":
-		return otlptracegrpc.New(ctx)
-	case c.local:
-		return otlptracehttp.New(ctx, otlptracehttp.WithInsecure(), otlptracehttp.WithProxy(rejectForeignRedirect))
-	}
-	return otlptracehttp.New(ctx, otlptracehttp.WithProxy(rejectForeignRedirect))
-}
-
-// rejectForeignRedirect rejects a redirect to another server, which would receive the collector's
-// headers and path. The check is installed as the transport's Proxy function, because CheckRedirect
-// needs a custom http.Client, which would ignore the exporter's TLS variables.
-func rejectForeignRedirect(r *http.Request) (*url.URL, error) {
-	if r.Response != nil {
-		if from := r.Response.Request.URL; from.Host != r.URL.Host || from.Scheme == "https" && r.URL.Scheme != "https" {
-			return nil, errors.New("the collector redirects to another server: give that server's address")
-		}
-	}
-	return http.ProxyFromEnvironment(r)
 }
 
 // Middleware returns the middleware that traces deliveries, or nil if t is nil.
@@ -145,29 +117,10 @@ func (t *Traces) Close() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), FlushTimeout)
 	defer cancel()
+	t.exporter.beginClosing()
 	if err := t.provider.Shutdown(ctx); err != nil {
 		t.report("last_traces_not_exported", err)
 	}
-}
-
-// watchedExporter reports when exporting begins to fail, and when it works again.
-type watchedExporter struct {
-	sdktrace.SpanExporter
-	report  func(change string, err error)
-	failing bool
-}
-
-// ExportSpans reports an error instead of returning it. The SDK makes one call at a time.
-func (e *watchedExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
-	err := e.SpanExporter.ExportSpans(ctx, spans)
-	switch {
-	case err != nil && !e.failing:
-		e.report("traces_not_exported", err)
-	case err == nil && e.failing:
-		e.report("traces_exported_again", nil)
-	}
-	e.failing = err != nil
-	return nil
 }
 
 // sdkErrors receives the SDK's errors, as both its error handler and its logger. Errors during
@@ -208,9 +161,6 @@ func (c *sdkErrors) Handle(err error) {
 
 // Error implements [logr.LogSink]. It drops the key-value pairs, because a header may be secret.
 func (c *sdkErrors) Error(err error, message string, _ ...any) {
-	if _, quotes := errors.AsType[*url.Error](err); quotes {
-		err = errors.New("the address is malformed")
-	}
 	c.Handle(fmt.Errorf("%s: %w", message, err))
 }
 

@@ -1,0 +1,12 @@
+package telemetry
+
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.Isolate()
+	m.Run()
+}
