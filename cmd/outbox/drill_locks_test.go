@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -33,7 +34,7 @@ func TestDrillLockedTable(t *testing.T) {
 			d := startDrill(t, tt.args...)
 			holder := d.session("<b>deploy", "BEGIN; "+tt.sql).PgConn().PID()
 			cause := []string{fmt.Sprintf("%s is locked by session %d", tt.table, holder), "<b>deploy", "idle in transaction"}
-			v := d.observe(expectedTexts{all: cause, ready: cause})
+			v := d.observe(expectedTexts{all: cause, ready: append(slices.Clone(cause), "!not ready")})
 
 			d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
 			d.ended("is locked by")
