@@ -10,7 +10,8 @@ import (
 
 // WithCorrelationID returns a context that sets the correlation id of the events published with it.
 // The id identifies the workflow or request that the events belong to. A handler's context inherits
-// it from the event being handled. An empty id removes it.
+// it from the event being handled, except in [BatchHandler].HandleBatch, which has no single event.
+// An empty id removes it.
 //
 // A handler reads the id from e.Metadata.CorrelationID, and sinks send it as the CloudEvents
 // attribute correlationid. If clients can choose the id, validate it first: its length is not

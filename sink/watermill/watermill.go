@@ -2,6 +2,10 @@
 //
 // A partitioned broker keeps an aggregate's events in order only if they share a partition key.
 // Configure the publisher to use the metadata ce_subject, which is the aggregate id.
+//
+// The sink returns the publisher's errors unchanged, so an outage of the broker can use up the
+// attempts of events. To prevent that, wrap the publisher, and return [outbox.Unavailable] for the
+// errors that mean an outage.
 package watermill
 
 import (

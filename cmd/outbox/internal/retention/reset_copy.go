@@ -38,7 +38,8 @@ func NewResetCopyCommand(app *cli.App) *cobra.Command {
 subscribers of the copy, so that no worker, replay or retry can send an event of production.
 
 New events get public ids of their own. Scheduled events are deleted too. The audit and the copies
-of discarded events stay. Run it as the owner of schema events.
+of discarded events stay. So does events.outbox_received, so the copy's inbox still drops the events
+that production had received. Run it as the owner of schema events.
 
 On production it would lose events. It therefore accepts no connection URL from a variable, and
 needs the database's name as confirmation. It fails while a worker or a publisher is connected.

@@ -80,6 +80,9 @@ func newReplayCommand(app *cli.App) *cobra.Command {
 		Long: `Send past events to a subscriber once more, in order per aggregate. Use it to
 backfill a new subscriber.
 
+--since selects by occurred_at: each aggregate is replayed from its first event that occurred since
+then. A backdated event, or an old one that the inbox has just received, can therefore be left out.
+
 Other subscribers are not affected. Dead letters stay as they are. Archived events cannot be
 replayed. Handlers run again, even those that use ` + "`outbox.TypedTx`" + `, so their effects
 repeat. On a terminal, the command asks first.
@@ -119,7 +122,7 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 	}
 
 	cmd.Flags().Var(&since, "since",
-		"where to start: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
+		"the occurred_at to start from: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events")
 	cli.AddYesFlag(cmd, &yes)
 	cli.MarkFlagOnly(cmd.Flags(), "dry-run")
