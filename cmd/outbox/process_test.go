@@ -231,7 +231,10 @@ func TestReaderThatGoesAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer writer.Close()
-		_ = stdout.SetReadDeadline(time.Now().Add(time.Minute)) // Our writer prevents an EOF.
+		err = stdout.SetReadDeadline(time.Now().Add(time.Minute)) // Our writer prevents an EOF.
+		if err != nil {
+			t.Fatal(err)
+		}
 		cmd.Stdout = writer
 		stderr := begin(t, cmd)
 		insert(t, db, 1)
