@@ -73,20 +73,13 @@ type Message struct {
 	// advisory lock until the transaction ends, and needs no round trip of its own. [Schedule]
 	// takes no lock. Defaults to false.
 	//
-	// Each aggregate takes a slot in PostgreSQL's lock table. All sessions share about
-	// max_locks_per_transaction × max_connections slots, by default 6,400 up to PostgreSQL 18. When
-	// the table is full, statements of any session fail with "out of shared memory". Commit a bulk
-	// import in smaller transactions, or leave the lock off for it.
+	// Transactions that lock in different orders can deadlock. Separate calls lock in the order in
+	// which you make them, whereas [PublishBatch] uses a fixed order. The manual covers deadlocks,
+	// bulk imports that fill PostgreSQL's lock table, and how to limit the wait for the lock:
+	// https://github.com/outbox/outbox/blob/main/docs/publishing.md#letting-the-publish-take-the-lock
 	//
-	// Transactions that lock in different orders can deadlock. PostgreSQL then aborts one of them
-	// with SQLSTATE 40P01, and you must retry that transaction. Separate calls lock in the order in
-	// which you make them, whereas [PublishBatch] uses a fixed order. Row locks can be part of a
-	// deadlock too, so all writers must update the aggregate's row on the same side of the publish:
-	// always before it, or always after it.
-	//
-	// The wait for the lock counts towards an event's latency. `outbox status` does not report that
-	// wait, so limit it with lock_timeout, and find the holder with pg_blocking_pids. In pg_locks,
-	// these locks have the classid 1634166642, which no worker uses. Their second key is
+	// The wait for the lock counts towards an event's latency. In pg_locks, these locks have the
+	// classid 1634166642, which no worker uses. Their second key is
 	// hashtext(aggregate_type || '/' || aggregate_id), with the aggregate's UUID. That hash has 32
 	// bits, so in rare cases two aggregates share a lock.
 	LockAggregate bool `json:",omitempty"`
@@ -105,13 +98,10 @@ type Attributes = event.Attributes
 // as a CloudEvents extension. It replaces the context's attribute of that name, and an empty value
 // removes that attribute.
 //
-// Names and values are restricted, so that every sink can send them unchanged. A name has up to 20
-// lower-case ASCII letters and digits, and begins with a letter. A value has no control characters
-// or noncharacters, and no space at either end. A message can have 16 attributes, with 1,024 bytes
-// of names and values together. Publishing returns an [InvalidMessageError] otherwise.
-//
-// The names that Outbox sends itself, such as id, type and source, are reserved. So are data,
-// datacontenttype, dataschema, receivedsubject, receivedcontenttype and receivedaggregatekey.
+// Names and values are restricted, so that every sink can send them unchanged. Publishing returns
+// an [InvalidMessageError] if an attribute breaks a rule. The manual lists the rules, the limits
+// and the reserved names:
+// https://github.com/outbox/outbox/blob/main/docs/publishing.md#names-and-values
 func (m Message) WithAttribute(name, value string) Message {
 	m.Attributes = m.Attributes.With(name, value)
 	return m

@@ -29,13 +29,9 @@ type Changes struct {
 // compares the names of the Go types, if both files have them. The result is unknown if they differ
 // in a version that is still published.
 //
-// In files that other tools wrote, Check follows allOf, and $ref within the same file. If a schema
-// has "additionalProperties": false, adding a field is a breaking change. Operations and servers
-// are not compared. The result is unknown for:
-//
-//   - a $ref to another file;
-//   - a change under a keyword that Check does not interpret, such as enum, oneOf or headers;
-//   - a new field in an object that has rules such as patternProperties.
+// The manual says what Check compares in files that other tools wrote, and when the result is
+// unknown for them:
+// https://github.com/outbox/outbox/blob/main/docs/catalogue.md#files-from-other-tools
 func Check(before, after *Document) Changes {
 	var c Changes
 	for _, part := range before.skipped {

@@ -52,17 +52,8 @@
 //
 // # How failures are classified
 //
-// An event is refused if no retry could ever store it:
-//
-//   - The message is not a CloudEvent, or is compressed.
-//   - id, source or type is missing, or time is invalid.
-//   - The data is declared as JSON or base64, but cannot be decoded.
-//   - The data is in a field with the wrong name, such as Data or payload.
-//   - An attribute has two values, a JSON object has a duplicate field, or both data and
-//     data_base64 are present.
-//   - An attribute or the JSON data contains a NUL, invalid UTF-8, or half of a surrogate pair.
-//   - The database's encoding cannot represent a character, such as € in LATIN1.
-//   - The event exceeds one of the [limits], or contains a number that is too large for jsonb.
+// An event is refused if no retry could ever store it. The manual lists the
+// [reasons for a refusal]. A number that is too large for jsonb is another one.
 //
 // A refused event does not block others. [Inbox.ServeHTTP] responds with 422, which the sender's
 // webhook turns into a dead letter. [Inbox.Consume] cannot notify the sender, so it keeps the whole
@@ -75,17 +66,8 @@
 //
 // # How an event is stored
 //
-// The CloudEvents attributes are stored as follows:
-//
-//	source                         metadata.source
-//	id                             metadata.causation_id
-//	type                           event_type
-//	aggregatetype, or else source  aggregate_type
-//	subject, or else id            aggregate_id
-//	aggregatekey                   metadata.aggregate_key, if the subject is the key's hash
-//	time                           occurred_at, to the microsecond
-//	eventversion                   version; 1 unless the attribute is a positive integer
-//	correlation id, trace context  unchanged, in metadata
+// The manual says [where each attribute is stored]. The time is stored to the microsecond. The
+// attribute aggregatekey is stored as metadata.aggregate_key, if the subject is the key's hash.
 //
 // How the data is stored depends on its content type:
 //
@@ -132,19 +114,11 @@
 // dead letter. The sink notices another group's new subscription within a second after that group's
 // new version has taken over.
 //
-// A forwarded event keeps its aggregate key, its dataschema and its extensions. Three original
-// attributes are forwarded under new names:
-//
-//	subject                                          receivedsubject
-//	datacontenttype                                  receivedcontenttype
-//	an aggregatekey that does not match the subject  receivedaggregatekey
-//
-// The binary format limits the number and size of forwarded attributes (see the [limits]). The
-// structured format does not.
-//
-// Text is forwarded as a JSON string. Binary data is forwarded as the message's body, with its
-// original content type. If the sink uses the structured format, binary data goes in the field
-// data_base64 instead.
+// The manual describes the attributes and the data of [a forwarded event]. The binary format limits
+// the number and size of forwarded attributes (see the [limits]). The structured format does not.
 //
 // [limits]: https://github.com/outbox/outbox/blob/main/docs/limits.md#sending-and-receiving
+// [reasons for a refusal]: https://github.com/outbox/outbox/blob/main/docs/inbox.md#what-is-refused
+// [where each attribute is stored]: https://github.com/outbox/outbox/blob/main/docs/inbox.md#what-is-kept
+// [a forwarded event]: https://github.com/outbox/outbox/blob/main/docs/inbox.md#forwarding-received-events
 package inbox

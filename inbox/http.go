@@ -41,16 +41,10 @@ func unprocessable(reason error) *rejection {
 
 // ServeHTTP stores the events of a POST request: one CloudEvent in the binary or the structured
 // mode, or several as application/cloudevents-batch+json. It responds with 204 once they are
-// committed. The main error responses are:
-//
-//	401  the signature is missing or invalid, or its timestamp is more than 5 minutes off
-//	413  the body is larger than Config.MaxBytes
-//	415  the request is not a CloudEvent
-//	422  an event can never be stored; the other events of the request have been stored
-//	503  the database is unavailable, or one of your constraints or triggers rejects an event
-//
-// By default, a webhook sink turns 413 and 422 into a dead letter, and retries after the others. A
-// 503 does not count as an attempt.
+// committed. It responds with 422 if an event can never be stored, and with 503 if the database
+// cannot store it at the moment. The manual lists the main error responses, and what a webhook sink
+// does after each:
+// https://github.com/outbox/outbox/blob/main/docs/inbox.md#in-go-over-http
 func (i *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if rejected := i.receive(w, r); rejected != nil {
 		switch rejected.status {

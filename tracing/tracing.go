@@ -8,18 +8,9 @@
 // set-up: see outbox.Publish.
 //
 // The attributes follow the semantic conventions for messaging, version 1.43
-// (https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/):
-//
-//	messaging.system                   "outbox"
-//	messaging.operation.name, .type    "process"
-//	messaging.destination.name         the event type
-//	messaging.consumer.group.name      the subscriber
-//	messaging.message.id               the event's public id
-//	messaging.message.conversation_id  the correlation id, if there is one
-//	outbox.event_id                    the row's id, as on the span of Publish
-//	outbox.aggregate_type              the aggregate type; its id and data are never recorded
-//	outbox.attempt                     1 for the first delivery
-//	error.type                         the type of a failure's error, "panic" or "goexit"
+// (https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/). The span of Publish has
+// the same outbox.event_id. The manual lists the attributes of a delivery's span:
+// https://github.com/outbox/outbox/blob/main/docs/tracing.md#the-spans
 //
 // A batch is one span with the attribute messaging.batch.message_count. It links to each event's
 // publish span, and each link carries its event's attributes. If the event types differ, the span

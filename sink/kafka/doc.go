@@ -30,17 +30,16 @@
 // An error with "at its advertised address" means that the broker is down, or that the worker
 // cannot reach the address in its advertised.listeners.
 //
-// An event becomes a dead letter if it exceeds the topic's max.message.bytes, or the option
-// ?max-bytes=. That option also limits each request, and its default fits Azure Event Hubs.
+// The guide lists the [size limits] above which an event becomes a dead letter. The option
+// ?max-bytes= also limits each request, and its default fits Azure Event Hubs.
 //
 // When a quota applies, the sink slows down. Event Hubs can throttle with POLICY_VIOLATION, which
 // is an [ambiguous failure].
 //
 // # Dry run
 //
-// A dry run fails if a broker does not respond at the address that it advertises, the topic name is
-// invalid or matches no topic, or none of the matching topics is writable for the user. It checks
-// neither min.insync.replicas nor whether topics can be created.
+// The guide lists [what a dry run checks]. Each broker must respond at the address that it
+// advertises.
 //
 // # Receiving
 //
@@ -54,8 +53,7 @@
 //   - If retention deletes unread records, it logs entries_missed when the partition's next record
 //     arrives.
 //
-// The inbox cannot report a loss from compaction, or in a partition from which its group has never
-// read.
+// The guide says [which losses the inbox can detect].
 //
 // Kafka does not list a topic on which the user has no permission at all. With a placeholder in the
 // URL, the inbox therefore warns of such a topic when it loses the permission, but not after a
@@ -63,7 +61,7 @@
 //
 // # Further privileges
 //
-// With ?create=true, the sender needs Create on the topics.
+// The guide lists the [privileges] that ?create=true needs.
 //
 // The sink reads cleanup.policy and max.message.bytes at first use and every five minutes, which
 // requires the permission DescribeConfigs. Without that permission, the sink cannot warn of
@@ -78,4 +76,8 @@
 //
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 // [ambiguous failure]: https://github.com/outbox/outbox/blob/main/docs/failures.md#ambiguous-failures
+// [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large
+// [what a dry run checks]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
+// [which losses the inbox can detect]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#receive
+// [privileges]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#privileges
 package kafka

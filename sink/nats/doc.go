@@ -14,9 +14,7 @@
 // The stream that ?create=true creates has a duplicate window of 10 minutes, or the server's
 // default if the server does not allow 10 minutes.
 //
-// The stream does not drop a replay, a resend, or the same event from another group or sink,
-// because these get another Nats-Msg-Id. The sinks of a process cache for 10 s which streams store
-// their subjects, so stop the workers while you move one sink's subject into another sink's stream.
+// The guide says [which repeats the stream keeps], and how to move a subject to another stream.
 //
 // # Failures
 //
@@ -24,14 +22,11 @@
 // forbidden. When the server responds with "too many requests", the sink slows down. The error "no
 // room for messages" means that the server's disk or memory is full.
 //
-// An event becomes a dead letter if it exceeds the server's or the stream's size limit, or if its
-// headers exceed 64 KiB.
+// The guide lists the [size limits] above which an event becomes a dead letter.
 //
 // # Dry run
 //
-// A dry run fails if JetStream is disabled; the stream is missing, is sealed or has no_ack set; the
-// subject has an empty part, as in a..b; or the user may not receive replies. It does not check the
-// permissions to send messages and to create the stream.
+// The guide lists [what a dry run checks].
 //
 // # Receiving
 //
@@ -41,16 +36,16 @@
 // The inbox can also read work-queue streams. It percent-decodes the attributes of messages from
 // producers other than Outbox. Before NATS 2.11, all inbox processes read the same events, so one
 // process is enough. The inbox logs entries_missed if the stream's limits have removed unread
-// messages. It can detect that only in a stream with limits retention and a single subject pattern,
-// all of which it reads.
+// messages. The guide says [which losses the inbox can detect].
 //
 // # Further privileges
 //
-// With ?create=true, the sender must be allowed to publish to $JS.API.STREAM.NAMES and
-// $JS.API.STREAM.CREATE.OUTBOX.
-//
-// Optionally, allow the sender $JS.API.STREAM.NAMES and $JS.API.STREAM.INFO.OUTBOX. They enable
-// faster batches, and a dry run that checks the stream.
+// The guide lists the [privileges] that ?create=true needs, and the optional ones.
 //
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
+// [which repeats the stream keeps]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#nats
+// [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large
+// [what a dry run checks]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
+// [which losses the inbox can detect]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#receive
+// [privileges]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#privileges
 package nats

@@ -9,18 +9,13 @@
 // Only the events of one destination wait if no queue is bound, a queue is full, or the routing key
 // is forbidden. The error "takes no messages now" means that the broker's disk or memory is full.
 //
-// When a full queue with reject-publish refuses a message, every other bound queue still receives a
-// copy each time the sink tries. To limit these duplicates, the sink retries only one message per
-// routing key, with pauses that grow to a minute.
+// The guide explains the duplicates that [a full queue] with reject-publish causes.
 //
-// An event becomes a dead letter if it exceeds ?max-bytes= or the broker's max_message_size, or if
-// its headers exceed frame_max.
+// The guide lists the [size limits] above which an event becomes a dead letter.
 //
 // # Dry run
 //
-// A dry run fails if the exchange is missing, a queue addressed through the default exchange is
-// missing, or the routing key or ?max-bytes= would make every event fail. It checks neither
-// bindings nor the permissions to send messages and to create the exchange or queue.
+// The guide lists [what a dry run checks].
 //
 // # Receiving
 //
@@ -45,19 +40,16 @@
 //
 // If the virtual host creates quorum queues by default, the sink (with ?create=true) and the inbox
 // declare their queues with x-single-active-consumer and an x-delivery-limit of 2147483647. They
-// never change an existing queue. To change a queue's arguments:
-//
-//  1. Stop the sending worker, and let the inbox empty the queue.
-//  2. Delete the queue.
-//  3. Start the inbox, and then the sending worker.
+// never change an existing queue. The guide has the steps to [change the arguments of a queue].
 //
 // # Further privileges
 //
-// With ?create=exchange, the sender needs the permission configure on the exchange. With
-// ?create=true, it needs configure, write and read on "outbox".
-//
-// The copy of refused messages is optional. For the queue billing, it requires configure on
-// billing.refused, and write on amq.default.
+// The guide lists the [privileges] for ?create=, and for the optional copy of refused messages.
 //
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
+// [a full queue]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#rabbitmq
+// [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large
+// [what a dry run checks]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
+// [change the arguments of a queue]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#rabbitmq
+// [privileges]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#privileges
 package rabbitmq

@@ -9,15 +9,11 @@
 // Only the events of one destination wait if a key is forbidden, or is not a stream. The errors OOM
 // and MISCONF mean that the server's memory or disk is full.
 //
-// An event above proto-max-bulk-len becomes a dead letter, if the sink's user may read that
-// setting.
+// The guide lists the [size limits] above which an event becomes a dead letter.
 //
 // # Dry run
 //
-// A dry run fails if a primary does not respond at its announced address; the server is a Redis
-// replica or is out of memory; it has too few Redis replicas; a required command is forbidden;
-// ?stream= is empty; or the stream's key is forbidden or is not a stream. It does not check the
-// keys if the stream's name has a placeholder.
+// The guide lists [what a dry run checks]. Each primary must respond at its announced address.
 //
 // # Receiving
 //
@@ -31,20 +27,11 @@
 //
 // # Further privileges
 //
-// Some set-ups need additional privileges:
-//
-//	a database other than 0                               +select
-//	?replicas=                                            +wait; in a cluster also +watch +unwatch
-//	a cluster                                             +cluster|slots +command
-//	an inbox that takes over a group from other programs  +xautoclaim
-//
-// The following privileges are optional. Events are delivered without them.
-//
-//	+info, or else +config|get  the warning streams_evictable, when a sink or an inbox connects
-//	+config|get                 a dead letter for an event above proto-max-bulk-len
-//	+xinfo                      the warning entries_missed
-//	+type                       a dry run that checks the type of the key
-//	+client|setname             the name "outbox" in CLIENT LIST
+// The guide lists the additional [privileges] that some set-ups need, and the optional ones. The
+// warning streams_evictable is logged when a sink or an inbox connects.
 //
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
+// [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large
+// [what a dry run checks]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
+// [privileges]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#privileges
 package redis
