@@ -39,7 +39,8 @@ func TestDrawKeepsLink(t *testing.T) {
 
 func TestImitatedLinkIsBounded(t *testing.T) {
 	t.Parallel()
-	const width, longestLink = 40, 180
+	const width = 40
+	const longestLink = 180
 	long := strings.Repeat("x", 5000)
 	for name, text := range map[string]string{
 		"a long anchor":      manual.URL + "operations.md#" + long,
