@@ -355,11 +355,11 @@ func TestWrongTracesVariables(t *testing.T) {
 		{"BSP_MAX_EXPORT_BATCH_SIZE=99999999999", "is not a whole number", true},
 		{"BSP_SCHEDULE_DELAY=never", "is not a whole number", true},
 		{"SPAN_LINK_COUNT_LIMIT=all", "is not a whole number", true},
-		{"TRACES_SAMPLER=sometimes", "unsupported sampler: sometimes", true},
-		{"TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=half", "half", true},
+		{"TRACES_SAMPLER=sesame", "unsupported sampler", true},
+		{"TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=sesame", "sampler argument: invalid number", true},
 		{"EXPORTER_OTLP_CERTIFICATE=/nonexistent/ca.pem", "open /nonexistent/ca.pem", true},
 		{"EXPORTER_OTLP_HEADERS=sesame", "parse headers: missing", true},
-		{"RESOURCE_ATTRIBUTES=region", "region", true},
+		{"RESOURCE_ATTRIBUTES=sesame", "resource: missing value", true},
 	} {
 		for _, args := range [][]string{publishOf, {"run", "--once", "--sink", "discard"}} {
 			c, address := collect(t)
