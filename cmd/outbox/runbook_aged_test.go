@@ -166,10 +166,11 @@ func (a *agedDrill) catchUp() {
 	a.services.start()
 	const backlog = `SELECT (SELECT count(*) FROM events.outbox_owed WHERE next_retry_at < 'infinity')
 		+ (SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity')`
-	// An aggregate's retries run one at a time. On a busy machine, thousands outlast a single wait.
+	// An aggregate's retries run one at a time, so their rate depends on the machine's load. Each
+	// wait needs only a little progress, and fails if the workers stall.
 	left := query[int](a.t, a.db, backlog)
 	for left > 0 {
-		left = max(left-1000, 0)
+		left = max(left-100, 0)
 		eventually(a.t, a.db, true, backlog+" <= $1", left)
 	}
 }
