@@ -5,10 +5,12 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
@@ -193,20 +195,46 @@ func bookOnce(ctx context.Context, tx pgx.Tx, e *outbox.Event) error {
 }
 
 // A call that times out behind another transaction's receipt has not run the service's function.
+// The server's timeout comes first if the service has set a shorter one, or if the worker stalls.
 func TestWaitForAnOpenReceiptCostsNoAttempt(t *testing.T) {
 	inBothGroups(t, testWaitForAnOpenReceiptCostsNoAttempt)
 }
 
 func testWaitForAnOpenReceiptCostsNoAttempt(t *testing.T, group string) {
 	t.Parallel()
-	db := pgtest.Database(t)
-	backlog(t, db, "Paid", 1)
-	other := db.Connect(t)
-	if _, err := other.Exec(t.Context(), "BEGIN; SELECT events.outbox_complete(1, '"+groups.Stored(group, "ledger")+"')"); err != nil {
-		t.Fatal(err)
+	for name, c := range map[string]struct {
+		handlerTimeout time.Duration
+		setting        string
+	}{
+		"HandlerTimeout":    {200 * time.Millisecond, ""},
+		"lock_timeout":      {time.Hour, "lock_timeout"},
+		"statement_timeout": {time.Hour, "statement_timeout"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			backlog(t, db, "Paid", 1)
+			_, err := db.Connect(t).Exec(t.Context(), "BEGIN; SELECT events.outbox_complete(1, '"+groups.Stored(group, "ledger")+"')")
+			if err != nil {
+				t.Fatal(err)
+			}
+			pool := appPool(t, db)
+			if c.setting != "" { // PgBouncer would refuse the parameter.
+				pool = directPoolOf(t, db.URL, 4, func(config *pgxpool.Config) {
+					config.ConnConfig.RuntimeParams[c.setting] = "500ms"
+				})
+			}
+
+			startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: c.handlerTimeout, Group: orUnnamed(group)}, func(w *outbox.Worker) {
+				w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, succeed))
+			})
+			awaitFailures(t, db, 1, "true")
+			var attempts int
+			var cause string
+			err = db.Pool.QueryRow(t.Context(), "SELECT retry_count, last_error FROM events.outbox_failures").Scan(&attempts, &cause)
+			if err != nil || attempts != 0 || !strings.Contains(cause, "for a lock") {
+				t.Errorf("%d attempts after %q, want none after a wait for a lock; error %v", attempts, cause, err)
+			}
+		})
 	}
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 200 * time.Millisecond, Group: orUnnamed(group)}, func(w *outbox.Worker) {
-		w.Subscribe("Paid", "ledger", outbox.TypedTx(appPool(t, db), succeed))
-	})
-	awaitFailures(t, db, 1, "last_error LIKE '%for a lock%' AND retry_count = 0")
 }

@@ -249,7 +249,7 @@ func (c *call[Tx]) judge(ctx context.Context, completion *dispatch.Completion, t
 		return t.err
 	case len(c.losses) > 0: // The event may have brought the server down.
 		return dispatch.PerhapsUnavailable(fmt.Errorf("%s; then: %s", c.losses[0].Error(), t.err.Error()))
-	case errtext.Interrupted(t.err):
+	case errtext.Interrupted(t.err), timedOutOnServer(t.err):
 		return dispatch.RetryAfter(freeRetryDelay, fmt.Errorf("wait for a connection of the pool, or for a lock: %w", t.err))
 	case t.lost:
 		return dispatch.Unavailable(t.err)

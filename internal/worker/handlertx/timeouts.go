@@ -6,6 +6,8 @@ import (
 	"math"
 	"strconv"
 	"time"
+
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // A server process that is in a statement does not notice a closed socket, and a cancel request
@@ -41,6 +43,14 @@ func statementLimit(ctx context.Context) time.Duration {
 		return 0
 	}
 	return min(max(0, time.Until(deadline)), maxTimeout) + statementMargin
+}
+
+// timedOutOnServer reports whether lock_timeout or statement_timeout has ended a statement. That
+// error arrives before the call's timeout is noticed if this process stalls for longer than
+// statementMargin, or if the service has set a shorter timeout.
+func timedOutOnServer(err error) bool {
+	state := errtext.SQLState(err)
+	return state == errtext.LockNotAvailable || state == errtext.QueryCanceled
 }
 
 // milliseconds formats d as the value of a server's timeout.
