@@ -15,8 +15,8 @@ import (
 // again.
 type exporter struct {
 	usual sdktrace.SpanExporter
-	// last replaces usual while the program ends. Over HTTP it makes no retries, which would delay
-	// each exit by [FlushTimeout] while the collector is down.
+	// last replaces usual while the program ends. Over HTTP it does not retry, because retries
+	// would delay each exit by [FlushTimeout] while the collector is down.
 	last         sdktrace.SpanExporter
 	closing      context.Context
 	beginClosing context.CancelFunc
