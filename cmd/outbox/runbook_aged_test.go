@@ -166,12 +166,14 @@ func (a *agedDrill) catchUp() {
 	a.services.start()
 	const backlog = `SELECT (SELECT count(*) FROM events.outbox_owed WHERE next_retry_at < 'infinity')
 		+ (SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity')`
-	// An aggregate's retries run one at a time, so their rate depends on the machine's load. Each
-	// wait needs only a little progress, and fails if the workers stall.
+	// The rate of deliveries depends on the machine's load. So each wait needs only a little
+	// progress, and fails if the workers stall. Growth is progress too, because a replay begins with
+	// one row per aggregate, which the worker expands into one row per event.
+	const progressed = "SELECT backlog = 0 OR abs(backlog - $1) >= 100 FROM (" + backlog + ") q (backlog)"
 	left := query[int](a.t, a.db, backlog)
 	for left > 0 {
-		left = max(left-100, 0)
-		eventually(a.t, a.db, true, backlog+" <= $1", left)
+		eventually(a.t, a.db, true, progressed, left)
+		left = query[int](a.t, a.db, backlog)
 	}
 }
 
