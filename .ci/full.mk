@@ -45,8 +45,17 @@ full/race:
 full/versions:
 	$(MAKE) --file .ci/full.mk --keep-going versions/platform versions/oldest versions/newest versions/unsupported
 
-versions/platform:
-	GOTOOLCHAIN=$(NEWEST_GO) OUTBOX_PG_VERSION=$(NEWEST_PG) $(MAKE) --keep-going demo test/all lint test/compat FOR=2s
+versions/platform: export GOTOOLCHAIN = $(NEWEST_GO)
+versions/platform: export OUTBOX_PG_VERSION = $(NEWEST_PG)
+versions/platform: FOR = 2s
+versions/platform: demo versions/commands versions/rest lint test/compat
+
+# The slow tests of cmd/outbox and of e2e each fill two cores. Together they starve one another.
+versions/commands:
+	$(REPORT) -tier default,slow -in '$(COMMANDS)' $(GO_TEST)
+
+versions/rest:
+	$(REPORT) -tier default,slow -except '$(COMMANDS)' $(GO_TEST)
 
 # The newest dependencies may need the newest Go.
 versions/newest: export GOTOOLCHAIN = $(NEWEST_GO)
