@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/tier"
@@ -101,6 +102,13 @@ func (s *service) holdFirstCalls() *blocker {
 	return b
 }
 
+// untimed suspends the handler's timeout for the rest of a call that has begun its transaction. A
+// disturbance with a short timeout would otherwise also test how fast the machine commits.
+func untimed(ctx context.Context, _ execFunc, _ *outbox.Event, _ int) error {
+	timeout.Suspend(ctx)
+	return nil
+}
+
 func restartServer(s *service) {
 	held := s.holdFirstCalls()
 	defer held.release()
@@ -161,6 +169,7 @@ func addColumn(s *service) {
 // and keep them beyond that call's deadline.
 func fillPool(s *service) {
 	s.timeout = 3 * time.Second
+	s.during = untimed
 	begun := newBlocker()
 	defer begun.release()
 	s.before = func() { _ = begun.block() }
@@ -242,9 +251,9 @@ func freezeReplica(s *service) {
 	s.timeout = 10 * time.Second
 	held := newBlocker()
 	defer held.release()
-	s.during = func(_ context.Context, _ execFunc, e *outbox.Event, call int) error {
+	s.during = func(ctx context.Context, exec execFunc, e *outbox.Event, call int) error {
 		if call > 1 || e.ID > 2 { // Only the successor gets to the second round of payments.
-			return nil
+			return untimed(ctx, exec, e, call)
 		}
 		return held.block()
 	}
