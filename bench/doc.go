@@ -21,8 +21,8 @@
 // builds both sides with the working tree's benchmarks, so REF must have the API that they use.
 // bench/compare runs each side's own benchmarks of this package.
 //
-// FOR shortens the rounds, except those of rest and snapshot. ARGS passes flags to the benchmarks
-// of bench/table: ARGS=-for=2m shortens snapshot too.
+// FOR shortens the rounds, except those of rest, snapshot, guest and pool. ARGS passes flags to the
+// benchmarks of bench/table: ARGS=-for=2m shortens snapshot too.
 //
 // # Profiles
 //

@@ -34,6 +34,8 @@
 //	               here all peers run at the same time
 //	Quiet          the CPU time for 20 subscribers that are idle, or of which one is paused
 //	BesideSlow     Typed beside a subscriber that falls behind; BesideSlowDrain has a backlog
+//	Guest          the requests of a service whose worker drains a backlog on the service's pool;
+//	               calls/s counts the handlers' calls, and peak-MiB is the process's resident memory
 //	Waits          Typed at 300 and 1,000 events a second; the units wait- are samples of the
 //	               publishers' wait events, and the units alone- are measured without a consumer
 //	Headline       the README's rows, beside a floor instead of the other libraries

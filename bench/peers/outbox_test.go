@@ -21,7 +21,7 @@ const aggregates = 1000
 // outboxSystem is Outbox with its default settings, which need no tuning.
 type outboxSystem struct {
 	setup
-	pool *pgxpool.Pool // the service's pool, which only transactional handlers need
+	pool *pgxpool.Pool // the service's pool, which only transactional handlers and guests need
 	// sharesTx selects TypedTxBatch instead of TypedTx.
 	sharesTx bool
 	// hasSlow adds a slow subscriber, whose calls are not measured.
@@ -38,7 +38,7 @@ func openOutbox(ctx context.Context, at setup) (system, error) {
 }
 
 func (s outboxSystem) open(ctx context.Context) (_ system, err error) {
-	if s.work == transactional {
+	if s.work == transactional || s.service != nil {
 		s.pool, err = s.newPool(ctx, s.poolSize)
 	}
 	if err == nil && !s.migrated {
@@ -143,7 +143,7 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 	}
 	for i := range s.types {
 		name := numbered("bench"+group, i) // Equal names would look like a renamed group.
-		err = s.subscribe(w, numbered("OrderPlaced", i), name, handle, &uncommitted)
+		err = s.subscribe(w, i, name, handle, &uncommitted)
 		if err != nil {
 			return nil, err
 		}
@@ -166,10 +166,14 @@ func (s outboxSystem) startWorker(ctx context.Context, group string, handle hand
 	}
 }
 
-func (s outboxSystem) subscribe(w *outbox.Worker, eventType, name string, handle handler, uncommitted *sync.Map) error {
+func (s outboxSystem) subscribe(w *outbox.Worker, subscriber int, name string, handle handler, uncommitted *sync.Map) error {
+	eventType := numbered("OrderPlaced", s.subscribedType(subscriber))
 	switch s.work {
 	case typed:
-		return w.Subscribe(eventType, name, outbox.Typed(func(_ context.Context, _ *outbox.Event, o order) error {
+		return w.Subscribe(eventType, name, outbox.Typed(func(ctx context.Context, _ *outbox.Event, o order) error {
+			if s.service != nil {
+				return s.service.call(ctx, subscriber)
+			}
 			handle(o.N)
 			return nil
 		}))

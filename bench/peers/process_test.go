@@ -48,6 +48,14 @@ type consumerProcess struct {
 // startConsumer runs a consumer until the test ends. It returns when the consumer is ready.
 func startConsumer(tb testing.TB, c candidate, group, address, profile string) *consumerProcess {
 	tb.Helper()
+	p := startProcess(tb, c, group, address, profile)
+	p.early = p.newCalls(tb)
+	return p
+}
+
+// startProcess starts the process of a consumer, and stops it when the test ends.
+func startProcess(tb testing.TB, c candidate, group, address, profile string) *consumerProcess {
+	tb.Helper()
 	variables := []string{consumerVariable + "=" + c.String(), addressVariable + "=" + address, groupVariable + "=" + group}
 	if profile != "" && c.peer == "outbox" {
 		variables = append(variables, profileVariable+"="+profile+"."+c.settings+".prof")
@@ -62,9 +70,7 @@ func startConsumer(tb testing.TB, c candidate, group, address, profile string) *
 			tb.Errorf("the consumer: %v", err)
 		}
 	})
-	p := &consumerProcess{Process: process, group: group, answers: json.NewDecoder(process.Output)}
-	p.early = p.newCalls(tb)
-	return p
+	return &consumerProcess{Process: process, group: group, answers: json.NewDecoder(process.Output)}
 }
 
 // addressAt returns a connection URL for the database that adds roundTrip to every round trip.
@@ -115,9 +121,10 @@ func (p *consumerProcess) newCalls(tb testing.TB) (calls []call) {
 	return calls
 }
 
-// serveConsumer answers each line of its input with the new handler calls, until the input ends.
+// serveConsumer answers each line of its input with the new handler calls, until the input ends. A
+// guest writes its figures instead.
 func serveConsumer(ctx context.Context, name string) error {
-	all := slices.Concat(everySystem(), everyScene(), typedSubscribers, txSubscribers, metered(), []candidate{quietIdle, quietPaused})
+	all := slices.Concat(everySystem(), everyScene(), typedSubscribers, txSubscribers, metered(), everyGuest(), []candidate{quietIdle, quietPaused})
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.String() == name })
 	if i < 0 {
 		return fmt.Errorf("%s: there is no candidate %q", consumerVariable, name)
@@ -125,16 +132,19 @@ func serveConsumer(ctx context.Context, name string) error {
 	at := all[i].setupAt(os.Getenv(addressVariable))
 	at.migrated = true
 	at.groups = []string{os.Getenv(groupVariable)}
-	s, err := all[i].open(ctx, at)
-	if err != nil {
-		return err
-	}
-	defer s.close()
 	endProfile, err := beginProfile(os.Getenv(profileVariable))
 	if err != nil {
 		return err
 	}
 	defer endProfile()
+	if all[i].scene.guest != nil {
+		return serveGuest(ctx, all[i], at)
+	}
+	s, err := all[i].open(ctx, at)
+	if err != nil {
+		return err
+	}
+	defer s.close()
 
 	var mu sync.Mutex
 	var calls []call

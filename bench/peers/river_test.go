@@ -124,7 +124,11 @@ func (s riverSettings) newClient(system *riverSystem) (*river.Client[pgx.Tx], er
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(system.workTiny))
 	for i := range system.types {
-		river.AddWorkerArgs(workers, riverOrder{eventType: i}, river.WorkFunc(system.workOrder))
+		work := system.workOrder
+		if system.service != nil {
+			work = func(ctx context.Context, _ *river.Job[riverOrder]) error { return system.service.call(ctx, i) }
+		}
+		river.AddWorkerArgs(workers, riverOrder{eventType: i}, river.WorkFunc(work))
 	}
 	queues := map[string]river.QueueConfig{}
 	for _, group := range system.groups {
@@ -167,18 +171,28 @@ func (s *riverSystem) anyPending() string {
 		WHERE state IN ('available', 'pending', 'retryable', 'running', 'scheduled', 'cancelled', 'discarded'))`
 }
 
-// jobs returns a job for each event and group.
+// jobs returns the jobs of each event, for each group.
 func (s *riverSystem) jobs(events ...int) (jobs []river.InsertManyParams) {
 	for _, n := range events {
-		var args river.JobArgs
-		if s.work == tiny {
-			args = riverArgs{tinyData(n)}
-		} else {
-			args = riverOrder{newOrder(n), s.typeOf(n)}
-		}
-		for _, group := range s.groups {
-			jobs = append(jobs, river.InsertManyParams{Args: args, InsertOpts: &river.InsertOpts{Queue: group}})
+		for _, args := range s.argsOf(n) {
+			for _, group := range s.groups {
+				jobs = append(jobs, river.InsertManyParams{Args: args, InsertOpts: &river.InsertOpts{Queue: group}})
+			}
 		}
 	}
 	return jobs
+}
+
+// argsOf returns a job's arguments for each subscriber of event n.
+func (s *riverSystem) argsOf(n int) (all []river.JobArgs) {
+	if s.work == tiny {
+		return []river.JobArgs{riverArgs{tinyData(n)}}
+	}
+	if !s.fanOut {
+		return []river.JobArgs{riverOrder{newOrder(n), s.typeOf(n)}}
+	}
+	for subscriber := range s.types {
+		all = append(all, riverOrder{newOrder(n), subscriber})
+	}
+	return all
 }

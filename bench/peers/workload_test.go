@@ -91,10 +91,20 @@ type setup struct {
 	groups   []string      // either only "", the library's default, or the names of groups
 	migrated bool          // whether the schema and the groups exist already
 	requests *atomic.Int64 // if not nil, counts the round trips on the pool's connections
+	fanOut   bool          // whether all subscribers have the first event type
+	service  *service      // if not nil, provides the pool and the handlers of typed events
 }
 
 // typeOf returns the type of event n, from 0. The events of an aggregate have different types.
-func (s setup) typeOf(n int) int { return (n + n/aggregates) % s.types }
+func (s setup) typeOf(n int) int { return s.subscribedType((n + n/aggregates) % s.types) }
+
+// subscribedType returns the event type of a subscriber. Both count from 0.
+func (s setup) subscribedType(subscriber int) int {
+	if s.fanOut {
+		return 0
+	}
+	return subscriber
+}
 
 // numbered returns the name of the ith event type, subscriber, kind or topic.
 func numbered(name string, i int) string {
@@ -104,8 +114,12 @@ func numbered(name string, i int) string {
 	return name + strconv.Itoa(i)
 }
 
-// newPool opens a pool of the given size. A size of 0 selects the default.
+// newPool opens a pool of the given size. A size of 0 selects the default. In a service, it returns
+// the service's pool instead.
 func (s setup) newPool(ctx context.Context, connections int32) (*pgxpool.Pool, error) {
+	if s.service != nil {
+		return s.service.pool, nil
+	}
 	config, err := pgxpool.ParseConfig(s.address)
 	if err != nil {
 		return nil, err

@@ -31,7 +31,7 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 5, "how often the sides take turns")
 	flag.BoolVar(&o.write, "write", false, "write the figures into "+pageFile+" and "+detailsFile)
 	flag.StringVar(&o.profile, "profile", "", "write a CPU profile of one row to this `file`")
-	flag.DurationVar(&o.length, "for", 0, "shorten longer rounds to this, except those of rest and snapshot")
+	flag.DurationVar(&o.length, "for", 0, "shorten longer rounds to this, except those of rest, snapshot, guest and pool")
 	flag.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of the other libraries")
 	flag.StringVar(&o.bench, "bench", "", "with -ref: instead of rows, run each tree's own benchmarks that match this `pattern`")
 	flag.StringVar(&o.args, "args", "", "more `flags` for the benchmarks")
