@@ -68,6 +68,13 @@ var pastReleases = []pastRelease{
 		"named groups":        upgradeGroups,
 		"an added type":       deployAddedType,
 	}},
+	{"33aeb459", 28, map[string]func(*rollout, build){
+		"a group, and back":   upgradeAndRollBack,
+		"a rename and a move": renameAndMove,
+		"one subscriber":      upgradeOne,
+		"named groups":        upgradeGroups,
+		"an added type":       deployAddedType,
+	}},
 }
 
 // TestUpgrade replaces each past release by this build and back, while events are published.
