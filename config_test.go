@@ -15,10 +15,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/logging"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -204,6 +206,59 @@ func TestDurationsWithoutUnit(t *testing.T) {
 	if err != nil || !strings.Contains(log.String(), "ShutdownGrace is 30, which means 30ns") {
 		t.Errorf("error %v, log %q", err, log.String())
 	}
+}
+
+// This test is not parallel, because it sets a variable.
+func TestDefaultConnectTimeout(t *testing.T) {
+	const address = "postgres://127.0.0.1/shop?connect_timeout="
+	poolAt := func(address string) *pgxpool.Pool {
+		pool, err := pgxpool.New(t.Context(), address)
+		expect.NoError(t, err)
+		t.Cleanup(pool.Close)
+		return pool
+	}
+	for name, c := range map[string]struct {
+		cfg      Config
+		variable string
+		want     time.Duration
+	}{
+		"none":              {Config{DatabaseURL: "dbname=shop"}, "", 10 * time.Second},
+		"none in a pool":    {Config{Pool: poolAt(address + "0")}, "", 10 * time.Second},
+		"a shorter one":     {Config{DatabaseURL: address + "3"}, "", 10 * time.Second},
+		"DatabaseURL":       {Config{DatabaseURL: address + "30", ListenURL: address + "20"}, "", 30 * time.Second},
+		"ListenURL":         {Config{DatabaseURL: address + "20", ListenURL: address + "30"}, "", 30 * time.Second},
+		"Pool":              {Config{Pool: poolAt(address + "30")}, "", 30 * time.Second},
+		"PGCONNECT_TIMEOUT": {Config{DatabaseURL: "dbname=shop"}, "30", 30 * time.Second},
+		"an explicit value": {Config{DatabaseURL: address + "30", ConnectTimeout: time.Second}, "", time.Second},
+	} {
+		t.Setenv("PGCONNECT_TIMEOUT", c.variable)
+		cfg, err := c.cfg.withDefaults()
+		expect.NoError(t, err)
+		expect.Equal(t, name, cfg.ConnectTimeout, c.want)
+	}
+}
+
+func TestTimeoutAtStartNamesItsSetting(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	network := db.Proxy(t)
+	network.Blackhole()
+	start := func(timeout time.Duration) *Worker {
+		w, err := NewWorker(Config{DatabaseURL: db.Through(t, network), Group: "billing", ConnectTimeout: timeout})
+		expect.NoError(t, err)
+		return w
+	}
+	w := start(50 * time.Millisecond)
+	_, drainErr := w.Drain(t.Context())
+	for _, err := range []error{drainErr, w.DryRun(t.Context()), w.Run(t.Context())} {
+		expect.Error(t, err, "ConnectTimeout is 50ms")
+		expect.Equal(t, "is a timeout", errors.Is(err, context.DeadlineExceeded), true)
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	err := start(time.Minute).DryRun(ctx)
+	expect.Equal(t, "names the setting", strings.Contains(err.Error(), "ConnectTimeout"), false, "the caller's deadline has passed")
 }
 
 func TestDeprecatedLaneCap(t *testing.T) {

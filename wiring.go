@@ -53,9 +53,18 @@ func (w *Worker) open(ctx context.Context, ifReset preflight.ResetPolicy, role s
 	}
 	if err := w.checkAtStart(ctx, db, ifReset, role); err != nil {
 		db.Close(ctx)
-		return nil, err
+		return nil, w.explainTimeout(ctx, err)
 	}
 	return db, nil
+}
+
+// explainTimeout names the setting that has ended a wait at start-up. It returns other errors
+// unchanged, including those of the caller's own deadline.
+func (w *Worker) explainTimeout(ctx context.Context, err error) error {
+	if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+		return err
+	}
+	return fmt.Errorf("%w (Config.ConnectTimeout is %s; a shorter connect_timeout can apply too)", err, w.cfg.ConnectTimeout)
 }
 
 func (w *Worker) checkAtStart(ctx context.Context, db *database, ifReset preflight.ResetPolicy, role string) error {

@@ -65,6 +65,9 @@ func workerConfig(app *cli.App, cmd *cobra.Command, f *runFlags, target *databas
 		c.DatabaseURL = target.URL
 		c.ConnectTimeout = target.Config.ConnConfig.ConnectTimeout
 	}
+	if f.listen != nil && !given("connect-timeout") {
+		c.ConnectTimeout = max(c.ConnectTimeout, f.listen.Config.ConnConfig.ConnectTimeout)
+	}
 	if f.ordering.Value == "none" {
 		c.Ordering = outbox.NoOrdering
 	}

@@ -101,6 +101,24 @@ func TestRunFlags(t *testing.T) {
 			}
 		}
 	})
+	t.Run("leave the connect timeout to the URLs", func(t *testing.T) {
+		t.Parallel()
+		for line, want := range map[string]string{
+			"--listen-url postgres://direct/db?connect_timeout=3":                       "10s",
+			"--listen-url postgres://direct/db?connect_timeout=30":                      "30s",
+			"--listen-url postgres://direct/db?connect_timeout=30 --connect-timeout 5s": "5s",
+		} {
+			app := &cli.App{Env: map[string]string{"PGHOST": "h"}}
+			cmd := &cobra.Command{Use: "run"}
+			f := addRunFlags(cmd)
+			expect.NoError(t, cmd.ParseFlags(strings.Fields(line)))
+			target, err := database.Resolve(app, cmd, &f.database)
+			expect.NoError(t, err)
+			c, err := workerConfig(app, cmd, f, target)
+			expect.NoError(t, err)
+			expect.Equal(t, line, c.ConnectTimeout.String(), want)
+		}
+	})
 	t.Run("that were left open give way to those that were set", func(t *testing.T) {
 		t.Parallel()
 		for line, want := range map[string][4]string{
