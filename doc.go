@@ -121,6 +121,8 @@
 //	Undeliverable(err)  the event cannot be sent,   yes      nothing: dead letter at once
 //	                    e.g. it is too large
 //
+// Each wrapper returns nil for a nil error, so RetryAfter(d, nil) reports the event as delivered.
+//
 // Return Undeliverable if your own validation rejects the data, and Permanent if the receiver does.
 // Data that cannot be decoded never reaches a typed handler: it fails with [ErrDecode] and is
 // retried like a plain error, because a newer build may decode it.

@@ -3,9 +3,15 @@ package dispatch
 import (
 	"errors"
 	"net"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+
+	"github.com/outbox/outbox/internal/lib/logging"
 )
 
 // Permanent wraps an error that no retry can fix. The event becomes a dead letter immediately.
@@ -39,12 +45,37 @@ func Undeliverable(err error) error {
 // The delay is at least one second and at most ten years. It is extended if more than 1,000 events
 // per second request a retry. If d is not positive, RetryAfter has no effect.
 //
-// RetryAfter(d, nil) is nil, which reports success.
-func RetryAfter(d time.Duration, err error) error {
-	if err == nil {
-		return nil
+// RetryAfter(d, nil) is nil, so the event counts as delivered. If d is positive, the warning
+// delay_without_error goes to slog.Default(), once for each call site.
+func RetryAfter(d time.Duration, err error) error { return withDelay("RetryAfter", d, err) }
+
+// withDelay wraps err with a delay, on behalf of the named wrapper. It returns nil if err is nil.
+func withDelay(wrapper string, d time.Duration, err error) error {
+	if err != nil {
+		return &retryAfterError{err: err, after: d}
 	}
-	return &retryAfterError{err: err, after: d}
+	if d > 0 {
+		warnOfNilError(wrapper)
+	}
+	return nil
+}
+
+// warnedCallers has the call sites that [warnOfNilError] has logged. One warning for the process
+// would let a harmless RetryAfter(d, send()) hide a call that drops events.
+var warnedCallers sync.Map
+
+func warnOfNilError(wrapper string) {
+	const wrapperFrame = 2 // above this function and withDelay
+	pc, file, line, _ := runtime.Caller(wrapperFrame + 1)
+	if strings.HasSuffix(runtime.FuncForPC(pc).Name(), "/outbox."+wrapper) { // the root package's
+		_, file, line, _ = runtime.Caller(wrapperFrame + 2)
+	}
+	caller := file + ":" + strconv.Itoa(line)
+	_, repeated := warnedCallers.LoadOrStore(wrapper+" at "+caller, true)
+	if !repeated {
+		logging.Default.Warn().Str("wrapper", wrapper).Str("called_at", caller).
+			Msg("delay_without_error: the error is nil, so the event counts as delivered and is not retried")
+	}
 }
 
 // Unavailable reports that err was caused by the receiver and not by the event: the receiver is
@@ -97,10 +128,11 @@ func PerhapsBlocked(err error) error {
 // most calls are throttled, the subscriber slows to the rate that the receiver accepts.
 //
 // If an event is throttled again while others succeed, the receiver's limit is assumed to be per
-// tenant. Then only the event's aggregate waits, with exponential backoff. Throttled(pause, nil) is
-// nil.
+// tenant. Then only the event's aggregate waits, with exponential backoff.
+//
+// Throttled(pause, nil) is nil, and warns as [RetryAfter] does.
 func Throttled(pause time.Duration, err error) error {
-	return withScope(RetryAfter(pause, err), scopedError{scope: ScopeRate})
+	return withScope(withDelay("Throttled", pause, err), scopedError{scope: ScopeRate})
 }
 
 // Impatient removes any requested delay from err, for tests that should not wait. The attempt
