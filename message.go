@@ -41,7 +41,8 @@ type Message struct {
 	// fields. It also rejects a value that contains an opaque protobuf message: see
 	// [Definition.WithCodec]. If the loss is limited to a field, which is stored as {} or can never
 	// be decoded, the publish succeeds. The warning data_type_lossy then goes to slog.Default(),
-	// once for each type. Tag a field json:"-" if it need not be stored.
+	// once for each type. The same holds if an embedded type with a marshaler, such as time.Time,
+	// replaces the fields beside it. Tag a field json:"-" if it need not be stored.
 	//
 	// PostgreSQL stores the data as jsonb. Numbers keep every digit, but white space, key order and
 	// duplicate keys are lost.

@@ -108,6 +108,9 @@ func checkOf(u use) *Check {
 func (c *Check) visit(u use, path string, entered map[use]bool) {
 	if u.hasMethod() {
 		c.storesData = true
+		for _, d := range u.promotionDefects() {
+			c.report(u, d.under(path))
+		}
 		return
 	}
 	u.hasUnmarshaler = u.hasUnmarshaler || decodesItself(u.t)

@@ -20,12 +20,13 @@ type defect struct {
 type fault string
 
 const (
-	storedEmpty  fault = "is stored as {}"
-	needsPointer fault = "is stored as {}, because its marshaler has a pointer receiver"
-	omitted      fault = "is not stored"
-	keyCollides  fault = "is not stored, because another field has the same JSON name"
-	opaque       fault = "is an opaque protobuf message, whose fields encoding/json skips"
-	undecodable  fault = "can never be decoded"
+	storedEmpty    fault = "is stored as {}"
+	needsPointer   fault = "is stored as {}, because its marshaler has a pointer receiver"
+	omitted        fault = "is not stored"
+	keyCollides    fault = "is not stored, because another field has the same JSON name"
+	replacesFields fault = "is embedded, so it replaces the fields beside it"
+	opaque         fault = "is an opaque protobuf message, whose fields encoding/json skips"
+	undecodable    fault = "can never be decoded"
 )
 
 // element stands in a path for any index or map key, because keys are payload.
@@ -75,6 +76,8 @@ func advice(defects []defect) string {
 		return "use a pointer to it"
 	case keyCollides:
 		return "give each field its own name in a json tag"
+	case replacesFields:
+		return "give the embedded field a name, or give the struct its own methods MarshalJSON and UnmarshalJSON"
 	case undecodable:
 		return "use another type, or add an UnmarshalJSON method; for a oneof, publish a new version with protojson and Definition.WithCodec"
 	}

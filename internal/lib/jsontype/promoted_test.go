@@ -1,0 +1,123 @@
+package jsontype
+
+import (
+	"encoding/json"
+	"math/big"
+	"reflect"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+)
+
+type (
+	stamped struct {
+		time.Time
+		Cents int
+	}
+	onlyTime struct{ time.Time }
+
+	// ownMethods, ownPointerMethods and ownGeneric replace the methods of their embedded field.
+	ownMethods        stamped
+	ownPointerMethods stamped
+	ownGeneric[T any] struct {
+		time.Time
+		Part T
+	}
+	// ownText does not, because encoding/json prefers the promoted MarshalJSON.
+	ownText stamped
+
+	promotedGeneric[T any] ownGeneric[T]
+)
+
+func (ownMethods) MarshalJSON() ([]byte, error)         { return []byte("1"), nil }
+func (*ownMethods) UnmarshalJSON([]byte) error          { return nil }
+func (*ownPointerMethods) MarshalJSON() ([]byte, error) { return []byte("1"), nil }
+func (*ownPointerMethods) UnmarshalJSON([]byte) error   { return nil }
+func (ownGeneric[T]) MarshalJSON() ([]byte, error)      { return []byte("1"), nil }
+func (*ownGeneric[T]) UnmarshalJSON([]byte) error       { return nil }
+func (ownText) MarshalText() ([]byte, error)            { return []byte("1"), nil }
+func (*ownText) UnmarshalText([]byte) error             { return nil }
+
+func TestPromotedMarshalerThatReplacesFields(t *testing.T) {
+	for name, c := range map[string]struct {
+		data reflect.Type
+		want string // the embedded field, or "" if nothing is lost
+	}{
+		"a time":           {reflect.TypeFor[stamped](), "Time (time.Time)"},
+		"behind a pointer": {reflect.TypeFor[*stamped](), "Time (time.Time)"},
+		"in a list":        {reflect.TypeFor[struct{ Lines []*stamped }](), "Lines[].Time (time.Time)"},
+		"in a base":        {reflect.TypeFor[struct{ stamped }](), "stamped.Time (time.Time)"},
+		"a generic type":   {reflect.TypeFor[promotedGeneric[int]](), "Time (time.Time)"},
+		"its own text":     {reflect.TypeFor[ownText](), "Time (time.Time)"},
+		"a UUID": {reflect.TypeFor[struct {
+			uuid.UUID
+			Cents int
+		}](), "UUID (uuid.UUID)"},
+		"a pointer with a tag": {reflect.TypeFor[struct {
+			*time.Time `json:"at"`
+			Cents      int
+		}](), "Time (*time.Time)"},
+		"a pointer receiver": {reflect.TypeFor[*struct {
+			big.Int
+			Cents int
+		}](), "Int (big.Int)"},
+		"through a base": {reflect.TypeFor[struct {
+			onlyTime
+			Amount
+		}](), "onlyTime (jsontype.onlyTime)"},
+		"a UUID beside a time": {reflect.TypeFor[struct {
+			uuid.UUID
+			time.Time
+		}](), "Time (time.Time)"},
+
+		"no other field":          {reflect.TypeFor[onlyTime](), ""},
+		"its own methods":         {reflect.TypeFor[ownMethods](), ""},
+		"those behind a pointer":  {reflect.TypeFor[*ownMethods](), ""},
+		"those of a base":         {reflect.TypeFor[struct{ ownMethods }](), ""},
+		"its own pointer methods": {reflect.TypeFor[*ownPointerMethods](), ""},
+		"its own generic methods": {reflect.TypeFor[ownGeneric[int]](), ""},
+		"generic and a pointer":   {reflect.TypeFor[*ownGeneric[*int]](), ""},
+		"a field with a name":     {reflect.TypeFor[struct{ At, Until time.Time }](), ""},
+		"fields that are never stored": {reflect.TypeFor[*struct {
+			time.Time
+			sync.Mutex
+			Marker
+			Ignored int `json:"-"`
+			valid   bool
+		}](), ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for way, check := range map[string]*Check{"encoding": Encoding(c.data), "decoding": Decoding(c.data)} {
+				got, _, _ := strings.Cut(describe(check.defects), " is embedded")
+				if got != c.want || check.Refusal != nil {
+					t.Errorf("%s: got %q and the refusal %v, want %q and none", way, got, check.Refusal, c.want)
+				}
+			}
+		})
+	}
+}
+
+func TestValueWithAPromotedMarshalerIsStoredWithAWarning(t *testing.T) {
+	type cycle struct {
+		*cycle
+		time.Time
+	}
+	for _, data := range []reflect.Value{
+		reflect.ValueOf(stamped{Cents: 42}),
+		reflect.ValueOf(map[string]any{"paid": stamped{Cents: 42}}),
+		reflect.ValueOf(ownPointerMethods{Cents: 42}), // A value has only the promoted MarshalText.
+		reflect.ValueOf(cycle{cycle: nil}),
+	} {
+		text, err := json.Marshal(data.Interface())
+		if err != nil || strings.Contains(string(text), "42") {
+			t.Fatalf("%s: got %s and the error %v, want only the time", data.Type(), text, err)
+		}
+		warning, err := checkAnew(data)
+		if err != nil || !strings.Contains(warning, "give the embedded field a name") {
+			t.Errorf("%s: got the warning %q and the error %v, want only a warning", data.Type(), warning, err)
+		}
+	}
+}
