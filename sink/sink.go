@@ -28,8 +28,8 @@ type Sink interface {
 
 // Options configures the sink that [Parse] returns.
 type Options struct {
-	// Source is the CloudEvents source of every event. A webhook and "stdout" require it. For a
-	// broker, it defaults to "/outbox".
+	// Source is the CloudEvents source of every event. The sink "stdout" requires it. For a
+	// webhook or a broker, it defaults to "/outbox".
 	Source string
 	// DryRun prevents [Checker.Check] from creating anything, even if the address asks for it.
 	DryRun bool

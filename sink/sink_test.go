@@ -82,7 +82,7 @@ func TestParse(t *testing.T) {
 		t.Parallel()
 		for spec, opts := range map[string]Options{
 			"stdout":             {},
-			"http://example.com": {},
+			"http://example.com": {Source: "my shop"},
 			"http://":            {Source: source},
 			"http:example.com":   {Source: source},
 		} {

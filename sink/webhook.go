@@ -52,7 +52,8 @@ type WebhookConfig struct {
 	// values. The files are read like SecretFiles.
 	HeaderFiles map[string][]string
 
-	// Source is the CloudEvents source of every event: see [cloudevent.CheckSource]. Required.
+	// Source is the CloudEvents source of every event: see [cloudevent.CheckSource]. Set it to
+	// name your service. Defaults to "/outbox".
 	Source string
 
 	// Structured selects the structured mode of CloudEvents. The body is then the whole event, as
@@ -150,6 +151,7 @@ type Webhook struct {
 // NewWebhook returns a webhook, or an error that lists every problem with cfg. It does not connect.
 func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	cfg.Log = logging.OrDefault(cfg.Log)
+	cfg.Source = cmp.Or(cfg.Source, "/outbox") // as for a broker
 	address, urlErr := parseWebhookURL(cfg.URL)
 	header, headerErr := checkedHeader(cfg.Header)
 	files, filesErr := openHeaderFiles(cfg)

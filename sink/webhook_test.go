@@ -805,13 +805,29 @@ func TestNewWebhook(t *testing.T) {
 		}
 	})
 
+	t.Run("has the default source of the brokers", func(t *testing.T) {
+		t.Parallel()
+		sources := make(chan string, 1)
+		server := serve(t, func(_ http.ResponseWriter, r *http.Request) { sources <- r.Header.Get("ce-source") })
+		w, err := NewWebhook(WebhookConfig{URL: server.URL})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := w.Handle(t.Context(), newEvent(1)); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-sources; got != "/outbox" {
+			t.Errorf("got the source %q, want /outbox", got)
+		}
+	})
+
 	t.Run("reports every problem at once", func(t *testing.T) {
 		t.Parallel()
-		_, err := NewWebhook(WebhookConfig{URL: "example.com", Secrets: []string{"s3cret"}, Permanent: []int{200, 503}, Timeout: -1})
+		_, err := NewWebhook(WebhookConfig{URL: "example.com", Source: "my shop", Secrets: []string{"s3cret"}, Permanent: []int{200, 503}, Timeout: -1})
 		if err == nil {
 			t.Fatal("no error")
 		}
-		for _, want := range []string{"URL", "source is empty", "whsec_", "status 200 cannot", "status 503 cannot", "timeout"} {
+		for _, want := range []string{"URL", "source is not a URI", "whsec_", "status 200 cannot", "status 503 cannot", "timeout"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%q does not contain %q", err, want)
 			}
