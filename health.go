@@ -136,7 +136,8 @@ func (w *Worker) Check(ctx context.Context) error {
 	if w.poller.Load() == nil {
 		return errors.New("the worker is not running")
 	}
-	return w.database.Load().monitor.Check(ctx)
+	db := w.database.Load()
+	return db.monitor.Check(db.WithLoginBackoff(ctx))
 }
 
 // LiveHandler answers a liveness probe with 200 while the process runs. It does not check the

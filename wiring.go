@@ -117,6 +117,7 @@ func (w *Worker) startTasks(
 	w.database.Store(db)
 	w.poller.Store(p)
 
+	ctx = db.WithLoginBackoff(ctx)
 	pollerCtx, quit := context.WithCancelCause(w.health.Overdue.NewContext(w.transactional.NewContext(ctx)))
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var tasks sync.WaitGroup

@@ -23,12 +23,32 @@ func Acquire(ctx context.Context, pool Pool) (*pgxpool.Conn, error) {
 	}
 	for tries := pool.Stat().IdleConns(); tries > 0; tries = min(tries-1, pool.Stat().IdleConns()) {
 		tryCtx, cancel := context.WithTimeout(ctx, PingTimeout)
-		conn, err := pool.Acquire(tryCtx)
+		conn, err := acquireWithBackoff(tryCtx, pool)
 		timedOut := err != nil && tryCtx.Err() != nil && ctx.Err() == nil
 		cancel()
 		if !timedOut {
 			return conn, err
 		}
 	}
-	return pool.Acquire(ctx)
+	return acquireWithBackoff(ctx, pool)
+}
+
+// acquireWithBackoff is pool.Acquire, but obeys the [LoginBackoff] in ctx if the pool would have to
+// log in. The connections that the pool already has stay in use.
+func acquireWithBackoff(ctx context.Context, pool Pool) (conn *pgxpool.Conn, err error) {
+	backoff := loginBackoffOf(ctx, pool)
+	if backoff.lastRejection() == nil || !needsLogin(pool.Stat()) {
+		conn, err = pool.Acquire(ctx)
+		backoff.recordRejection(err)
+		return conn, err
+	}
+	err = backoff.Try(ctx, func(ctx context.Context) error {
+		conn, err = pool.Acquire(ctx)
+		return err
+	})
+	return conn, err
+}
+
+func needsLogin(stat *pgxpool.Stat) bool {
+	return stat.IdleConns() == 0 && stat.AcquiredConns() < stat.MaxConns()
 }

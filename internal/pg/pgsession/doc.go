@@ -8,6 +8,7 @@
 //     a transaction pooler. They leave the session's settings unchanged.
 //   - [WithSpare] keeps a worker's statements from waiting for a service's pool.
 //   - [FollowPrimary] and [Renew] move a pool off a standby server after a failover.
+//   - [LoginBackoff] keeps a worker from repeating a rejected login.
 //
 // A service is the application that embeds Outbox. An owner is a worker whose session holds its
 // group's advisory lock. A pooled worker connects only through a transaction pooler, so it holds

@@ -40,7 +40,7 @@ func CheckPool(ctx context.Context, pool, other Pool) error {
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, FullAfter)
 	defer cancel()
-	conn, err := pool.Acquire(waitCtx)
+	conn, err := Acquire(waitCtx, pool)
 	if err == nil {
 		conn.Release()
 		return nil

@@ -104,15 +104,19 @@ func closeIfReadOnly(ctx context.Context, pool Pool) {
 var errNotCopyable = errors.New("the pool's configuration opens no connection outside the pool")
 
 // connectOutsidePool opens a standalone connection with the pool's configuration.
-func connectOutsidePool(ctx context.Context, pool Pool) (*pgx.Conn, error) {
+func connectOutsidePool(ctx context.Context, pool Pool) (conn *pgx.Conn, err error) {
 	config := pool.Config() // Config returns a copy, so the hook may modify it.
 	if !pgusable.Config(config.ConnConfig) {
 		return nil, errNotCopyable
 	}
-	if config.BeforeConnect != nil {
-		if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {
-			return nil, err
+	err = loginBackoffOf(ctx, pool).Try(ctx, func(ctx context.Context) error {
+		if config.BeforeConnect != nil {
+			if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {
+				return err
+			}
 		}
-	}
-	return pgx.ConnectConfig(ctx, config.ConnConfig)
+		conn, err = pgx.ConnectConfig(ctx, config.ConnConfig)
+		return err
+	})
+	return conn, err
 }

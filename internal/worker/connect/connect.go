@@ -45,6 +45,8 @@ type Database struct {
 	main   *pgx.ConnConfig // the pool's connection settings
 	direct *pgx.ConnConfig // the settings for long-lived sessions; main without a ListenURL
 
+	mainLogins, directLogins pgsession.LoginBackoff
+
 	// checked is the session that Check has opened, until it is handed out.
 	checked atomic.Pointer[pgx.Conn]
 	// mainIsDirect is true once Check has found no transaction pooler behind the main address.
@@ -76,6 +78,8 @@ func New(ctx context.Context, cfg Config) (*Database, error) {
 	if db.direct == nil {
 		db.direct = db.main
 	}
+	db.mainLogins.Credentials = db.credentialsAt(db.main)
+	db.directLogins.Credentials = db.credentialsAt(db.direct)
 	return db, nil
 }
 

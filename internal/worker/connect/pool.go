@@ -40,6 +40,7 @@ func (db *Database) openPools(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
+		config.BeforeConnect = db.mainLogins.BeforeConnect
 	}
 	config.PingTimeout = max(config.PingTimeout, pgsession.PingTimeout)
 	if config.ConnConfig.RuntimeParams == nil {
@@ -127,7 +128,7 @@ func (db *Database) WatchPools(ctx context.Context) error {
 	var acquisitions int64
 	for pause.For(ctx, watchInterval) == nil {
 		if db.Spare.Stat().TotalConns() == 0 {
-			_ = touch(ctx, db.Spare) // The statements that need a connection report an outage.
+			_ = db.touch(ctx, db.Spare) // The statements that need a connection report an outage.
 		}
 		if db.cfg.Pool == nil {
 			continue
@@ -140,16 +141,21 @@ func (db *Database) WatchPools(ctx context.Context) error {
 		if !mayBeClosed {
 			continue
 		}
-		if err := touch(ctx, db.cfg.Pool); errors.Is(err, puddle.ErrClosedPool) {
+		if err := db.touch(ctx, db.cfg.Pool); errors.Is(err, puddle.ErrClosedPool) {
 			return ErrPoolClosed
 		}
 	}
 	return nil
 }
 
-// touch acquires a connection, and releases it.
-func touch(ctx context.Context, pool *pgxpool.Pool) error {
-	ctx, cancel := context.WithTimeout(ctx, watchInterval) // The login continues in the background.
+// touch acquires a connection, and releases it. It waits for a slow login, because a rejection that
+// nobody sees would begin no backoff.
+func (db *Database) touch(ctx context.Context, pool *pgxpool.Pool) error {
+	ctx, cancel := context.WithTimeout(ctx, db.cfg.ConnectTimeout)
 	defer cancel()
-	return pool.AcquireFunc(ctx, func(*pgxpool.Conn) error { return nil })
+	conn, err := pgsession.Acquire(ctx, pool)
+	if err == nil {
+		conn.Release()
+	}
+	return err
 }

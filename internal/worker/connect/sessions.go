@@ -113,11 +113,9 @@ func (db *Database) open(ctx context.Context, target *pgx.ConnConfig, role strin
 	return conn, nil
 }
 
-// dial opens a long-lived session. hostTimeout limits the connection attempt to each host. A direct
-// session caches prepared statements even if the pool does not, because no other client shares its
-// server connection.
-func (db *Database) dial(ctx context.Context, target *pgx.ConnConfig, role string, hostTimeout time.Duration) (conn *pgx.Conn, err error) {
-	timeout.Progress(ctx)
+// logIn connects to target. A direct session caches prepared statements even if the pool does not,
+// because no other client shares its server connection.
+func (db *Database) logIn(ctx context.Context, target *pgx.ConnConfig, role string, hostTimeout time.Duration) (*pgx.Conn, error) {
 	config, err := db.withCredentials(ctx, target)
 	if err != nil {
 		return nil, fmt.Errorf("the pool's BeforeConnect: %w", err)
@@ -127,12 +125,20 @@ func (db *Database) dial(ctx context.Context, target *pgx.ConnConfig, role strin
 		ctx = pgsession.WithPassedAddress(ctx)
 	}
 	if db.cfg.Pooled {
-		conn, err = pgsession.ConnectPooled(ctx, config)
-	} else {
-		config.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
-		config.StatementCacheCapacity = max(config.StatementCacheCapacity, statementCacheSize)
-		conn, err = pgx.ConnectConfig(ctx, pgsession.Config(config, role))
+		return pgsession.ConnectPooled(ctx, config)
 	}
+	config.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
+	config.StatementCacheCapacity = max(config.StatementCacheCapacity, statementCacheSize)
+	return pgx.ConnectConfig(ctx, pgsession.Config(config, role))
+}
+
+// dial opens a long-lived session. hostTimeout limits the connection attempt to each host.
+func (db *Database) dial(ctx context.Context, target *pgx.ConnConfig, role string, hostTimeout time.Duration) (conn *pgx.Conn, err error) {
+	timeout.Progress(ctx)
+	err = db.loginsAt(target).Try(ctx, func(ctx context.Context) error {
+		conn, err = db.logIn(ctx, target, role, hostTimeout)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
