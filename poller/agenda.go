@@ -44,6 +44,7 @@ func (l *fetchLoop) choose() (readplan.Task, *reader, time.Time) {
 		return readplan.ReadingStates, nil, time.Time{}
 	}
 
+	l.memory.Reclaim(now)
 	a := agenda{now: now, next: l.statesDueAt}
 	fetchAt, _ := l.nextFetch(now)
 	for _, r := range l.readers {
@@ -86,7 +87,7 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	}
 	// The remaining tasks create more lanes (per-aggregate queues) that wait for a reload. Those
 	// use memory, so their number is limited.
-	if waiting >= l.cfg.MaxBatchSize {
+	if waiting >= l.cfg.maxWaitingLanes() {
 		if l.sweeping == r && len(l.readers) > 1 {
 			l.sweeping = nil // Let the other readers be swept.
 		}

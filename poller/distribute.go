@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"math"
 	"slices"
 
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -13,10 +14,12 @@ type offer struct {
 
 	// These are the results of [fetchLoop.distribute].
 	taken   int  // how many of ids the reader has consumed
-	stopped bool // the next row has no payload, so the reader must fetch it again
+	stopped bool // the next row has no payload or no room, so the reader must fetch it again
 	fresh   int  // the wanted events that were new to the reader
 
-	wanted []*queue.Row // consumed, but not yet queued
+	wanted  []*queue.Row // consumed, but not yet queued
+	bytes   int          // the size of all consumed rows that are wanted
+	checkAt int          // the value of bytes at which the reader's room must be read again
 }
 
 // distribute queues each row for the readers that want its type, and skips it once for all others.
@@ -44,6 +47,10 @@ func (l *fetchLoop) distribute(rows []*queue.Row, offers []offer) (fresh int) {
 			switch {
 			case !o.reader.isPending(row):
 			case slices.Contains(audience, o.reader.index):
+				fits := o.checkRoom()
+				if !fits {
+					continue
+				}
 				own := copyIf(shared, row)
 				l.assign(o.reader, own, audience)
 				o.add(own)
@@ -63,15 +70,41 @@ func (l *fetchLoop) distribute(rows []*queue.Row, offers []offer) (fresh int) {
 			fresh++
 		}
 	}
+	copies := 0
 	for j := range offers {
-		offers[j].reader.recordPayloadSize(payloadBytes)
-		offers[j].flush()
+		o := &offers[j]
+		o.reader.recordPayloadSize(payloadBytes)
+		o.flush()
+		if o.taken > 0 {
+			o.reader.queuedPerRow = o.fresh * (payloadBytes + queue.RowOverhead) / o.taken
+		}
+		copies += o.fresh
 	}
+	l.copiesPerRow = copies / max(1, len(rows))
 	return fresh + offers[0].fresh
 }
 
-// copyIf returns a copy of row if several readers share it. Each copy is a separate allocation, so
-// that a subscriber's waiting events do not keep the payloads of their whole pages in memory.
+// checkRoom stops the reader before its current row if it has used up its room in the shared
+// memory. A reader's first wanted row always fits.
+func (o *offer) checkRoom() (fits bool) {
+	if o.bytes < o.checkAt {
+		return true
+	}
+	o.flush() // Events that the lanes defer take no room.
+	_, room, limited := o.reader.lanes.Room()
+	switch {
+	case !limited:
+		o.checkAt = math.MaxInt
+	case room > 0 || o.bytes == 0:
+		o.checkAt = o.bytes + room
+	default:
+		o.taken--
+		o.stopped = true
+	}
+	return !o.stopped
+}
+
+// copyIf returns a copy of row if several readers share it.
 func copyIf(shared bool, row *queue.Row) *queue.Row {
 	if shared {
 		return new(*row)
@@ -83,6 +116,7 @@ func copyIf(shared bool, row *queue.Row) *queue.Row {
 // a row at once, to learn whether the reader stops there.
 func (o *offer) add(row *queue.Row) {
 	o.wanted = append(o.wanted, row)
+	o.bytes += len(row.Payload) + queue.RowOverhead
 	if row.Payload == nil {
 		o.flush()
 	}

@@ -89,13 +89,14 @@ func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 }
 
 // planFetch builds the request for first's next page, and returns the readers that will share it. A
-// reader with any free capacity accepts the whole page, so that readers of equal speed stay
-// together.
+// reader with any free capacity accepts the whole page if the shared memory allows, so that readers
+// of equal speed stay together.
 func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*reader, req fetch.Request, err error) {
 	rows, bytes := first.lanes.Capacity()
 	req.MaxBytes = min(bytes, l.cfg.MaxBatchBytes)
 	page, _ := first.pageSize()
-	req.Limit = l.sizes[readplan.Fetching].Next(first.rowsThatFit(min(page, rows), req.MaxBytes))
+	rows = l.rowsWithinBudget(first, min(page, rows))
+	req.Limit = l.sizes[readplan.Fetching].Next(first.rowsThatFit(rows, req.MaxBytes))
 	req.Expected = first.cursor.ExpectedRows(req.Limit)
 	candidates := append(make([]*reader, 0, len(l.readers)), first)
 	for _, r := range l.readers {
@@ -118,6 +119,19 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 	}
 	req.Gaps = cursor.Union(req.Gaps)
 	return readers, req, nil
+}
+
+// rowsWithinBudget limits a page to about the rows for which r has room in the shared memory. Each
+// subscriber of an event queues its own row, so it also limits those rows to the size of a page.
+func (l *fetchLoop) rowsWithinBudget(r *reader, rows int) int {
+	room, _, limited := r.lanes.Room()
+	if !limited {
+		return rows
+	}
+	if l.copiesPerRow > 1 {
+		rows = min(rows, l.cfg.MaxBatchBytes/(l.copiesPerRow*queue.RowOverhead))
+	}
+	return min(rows, room/max(1, r.queuedPerRow))
 }
 
 // sharePage returns those of candidates that can share a page with the first, and the ids to read.

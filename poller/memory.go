@@ -33,9 +33,11 @@ func (p *Poller) resetMemory() {
 			p.settle(o)
 		}
 	}
+	budget := p.cfg.budget()
 	for i, s := range p.cfg.readers() {
 		limits := p.cfg.limitsOf(i)
 		limits.Now = p.now
+		limits.Budget = budget
 		lanes := queue.New(limits, toSettler)
 		m.subscribers = append(m.subscribers, &subscriber{Subscriber: s, index: i, lanes: lanes})
 		m.Add(lanes)

@@ -33,6 +33,7 @@ type reader struct {
 	since         queue.Moment           // events published before this time are skipped
 	replaying     bool                   // the last reload returned replayed events
 	payloadBytes  int                    // mean payload size in the last read
+	queuedPerRow  int                    // bytes that the last fetch has queued, for each of its rows
 	lastTurn      [readplan.NumTasks]int // per task, the turn in which it last ran for this reader
 
 	// These fields belong to [fetchLoop.prepare].
@@ -217,7 +218,7 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 		l.statesFresh = false // One read of the states shows which of them have no retries.
 		return nil
 	}
-	limit := l.sizes[readplan.ScanningRetries].Next(l.cfg.MaxBatchSize)
+	limit := l.sizes[readplan.ScanningRetries].Next(l.cfg.maxWaitingLanes())
 	var known queue.Known
 	if r.retries.SeenUntil.Valid {
 		known = r.lanes.KnownDeferred()

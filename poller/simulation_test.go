@@ -392,6 +392,7 @@ func (s *simulation) externalAction() {
 		s.db.now += int64(1 + uniform(10).Draw(s.T, "µs"))
 	case 15:
 		s.stamp()
+		s.squeeze()
 	case 19:
 		name := pick(s, s.names())
 		s.db.advanceCheckpoint(name)
@@ -409,6 +410,11 @@ func (s *simulation) externalAction() {
 			s.redrive()
 		}
 	}
+}
+
+// squeeze lets the budget reclaim memory.
+func (s *simulation) squeeze() {
+	s.loop.memory.Reclaim(s.loop.poller.now())
 }
 
 // uniform generates integers in [0, n) about evenly. rapid's own ranges prefer small numbers.

@@ -108,7 +108,8 @@ func (r *Runner) deliver(row *queue.Row) {
 // startNext lets another goroutine take the events that remain after a call has taken row.
 func (r *Runner) startNext(row *queue.Row) {
 	r.Start()
-	if row.Paced { // the fetch loop sets a timer if flow control delays the next call
+	// The fetch loop sets a timer if flow control delays the next call.
+	if row.Paced || row.MadeRoom {
 		r.cfg.WakeLoop()
 	}
 }

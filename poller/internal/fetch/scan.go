@@ -11,7 +11,7 @@ import (
 )
 
 // scanner decodes the results of the fetch queries. It replaces sqlc's generated code on this hot
-// path, to save allocations: the rows of a page share one slice, and type names are interned.
+// path, to save allocations: scan plans are cached, and type names are interned.
 type scanner struct {
 	names map[string]string // interned aggregate types and event types
 
@@ -37,7 +37,7 @@ const maxNames = 1000
 // is not an event. It carries the ids of late commits, which read stores in lateIDs.
 func (sc *scanner) read(result pgx.Rows, req Request, lateIDs *[]int64) ([]*queue.Row, error) {
 	defer result.Close()
-	rows := make([]queue.Row, 0, req.Expected) // The rows of a page are freed together.
+	rows := make([]*queue.Row, 0, req.Expected)
 	bytesLeft := req.MaxBytes
 	for result.Next() {
 		if err := sc.scan(result, bytesLeft >= 0); err != nil {
@@ -49,17 +49,12 @@ func (sc *scanner) read(result pgx.Rows, req Request, lateIDs *[]int64) ([]*queu
 		} else {
 			sc.row.State = queue.State(sc.state)
 			sc.row.PublishedAt = queue.MomentOf(sc.publishedAt)
-			rows = append(rows, sc.row)
+			rows = append(rows, new(sc.row)) // A waiting row must not keep its page in memory.
 			bytesLeft -= len(sc.row.Payload)
 		}
 		sc.row = queue.Row{}
 	}
-
-	list := make([]*queue.Row, len(rows))
-	for i := range rows {
-		list[i] = &rows[i]
-	}
-	return list, result.Err()
+	return rows, result.Err()
 }
 
 func (sc *scanner) scan(result pgx.Rows, withPayload bool) error {

@@ -24,11 +24,15 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 			redeliveredBytes += r.size()
 		}
 	}
+	var exempt, settling int // see [Budget]
 	var retrying, joined, queued, queuedBytes int
 	for _, r := range running {
 		addInFlight(r)
 		if l := ls.byKey[r.Aggregate]; l == nil || l.current != r {
 			return fmt.Errorf("event %d is running and not its lane's current one: %+v", r.ID, l)
+		}
+		if !r.lane.joined {
+			exempt += r.size()
 		}
 		switch {
 		case r.lane.joined:
@@ -39,6 +43,9 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 	}
 	for _, r := range unsettled {
 		addInFlight(r)
+		if r.settling { // The others are the later events of a batch.
+			settling += r.size()
+		}
 	}
 
 	ready := ls.readyLanes()
@@ -91,6 +98,8 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 			ls.queued, ls.queuedBytes, queued, queuedBytes)
 	case ls.bytes != bytes:
 		return fmt.Errorf("bytes in flight: got %d, want %d", ls.bytes, bytes)
+	case ls.limits.Budget != nil && (ls.account.charged != bytes-exempt || ls.account.settling != settling):
+		return fmt.Errorf("account: got %+v, want %d bytes charged, and %d settling", ls.account, bytes-exempt, settling)
 	case ls.redeliveredRows != redeliveredRows || ls.redeliveredBytes != redeliveredBytes:
 		return fmt.Errorf("replays and retries in flight: got %d (%d bytes), want %d (%d bytes)",
 			ls.redeliveredRows, ls.redeliveredBytes, redeliveredRows, redeliveredBytes)

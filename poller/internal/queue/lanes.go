@@ -62,6 +62,8 @@ type Lanes struct {
 	unsettled int // outcomes that count against [Limits.Unsettled]
 	turn      int // number of picks for which retries competed with other events
 
+	account account
+
 	replaysNext bool // whether the next pick prefers a replay to a new event
 
 	reloads  reloadSet
@@ -98,6 +100,8 @@ type Limits struct {
 	// while this many expensive outcomes (see [Outcome.WritesRow]) are unsettled, so that a
 	// shutdown can write them all in time. Zero means no limit.
 	Unsettled int
+	// Budget further limits the memory, together with other subscribers. It may be nil.
+	Budget *Budget
 }
 
 // PerLane returns the queue limit for each of the given number of lanes. Together they get half of
@@ -238,23 +242,36 @@ func (ls *Lanes) Covers(key Aggregate, id int64) bool {
 func (ls *Lanes) Capacity() (rows, bytes int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	hasFreeSlot := ls.running+ls.joined < ls.limits.Concurrency
-	if hasFreeSlot && ls.readyCount() == 0 {
+	if ls.starving() {
 		for ls.queued > ls.limits.Rows/2 || ls.queuedBytes > ls.limits.Bytes/2 {
 			ls.deferLongestTail()
 		}
 	}
+	fitsBudget := ls.makeRoom()
 	rows, bytes = ls.unused()
+	if !fitsBudget {
+		bytes = 0
+	}
 	uncounted := max(0, ls.redeliveredRows-ls.limits.Rows*3/4)
 	return rows + uncounted, bytes
 }
 
+// starving reports whether a slot is free, but no lane is ready.
+func (ls *Lanes) starving() bool {
+	return ls.running+ls.joined < ls.limits.Concurrency && ls.readyCount() == 0
+}
+
 // ReloadCapacity returns how many more rows and bytes may be reloaded. Replays and retries leave a
-// sixteenth of [Limits.Bytes] to new events, which may not exceed that limit.
+// sixteenth of [Limits.Bytes] to new events, which may not exceed that limit. A reload takes half
+// of the room in the [Budget], so that [Lanes.Capacity] does not have to defer its events again.
 func (ls *Lanes) ReloadCapacity() (rows, bytes int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	rows, bytes = ls.unused()
+	if ls.limits.Budget != nil {
+		bytes = min(bytes, (ls.room(0)+1)/2)
+		ls.account.full = ls.account.full || bytes <= 0
+	}
 	reserved := ls.limits.Bytes / 16
 	return rows, min(bytes, ls.limits.Bytes-reserved-ls.redeliveredBytes)
 }
@@ -427,6 +444,8 @@ func (ls *Lanes) insert(l *lane, r *Row) {
 	}
 	ls.countQueued(1, r)
 	ls.addInFlight(r)
+	ls.charge(r, 1)
+	ls.account.credit = max(0, ls.account.credit-r.size())
 	ls.reconcile(l)
 }
 
@@ -451,6 +470,10 @@ func (ls *Lanes) forget(r *Row) {
 	wasInFlight := ls.removeInFlight(r)
 	if !wasInFlight {
 		return
+	}
+	ls.charge(r, -1)
+	if r.settling {
+		ls.account.settling -= r.size()
 	}
 	if r.Owed && ls.limits.BlockOnFailure {
 		r.lane.owed--

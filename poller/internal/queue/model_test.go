@@ -25,6 +25,9 @@ func TestLanesNeitherLoseNorReorder(t *testing.T) {
 			Concurrency: 1 + m.choose(3, "slots"), LaneCap: 2, Rows: 8, Bytes: math.MaxInt,
 			BlockOnFailure: !m.sometimes("no blocking"), Now: func() time.Time { return noon },
 		}
+		if m.sometimes("budget") {
+			limits.Budget = &Budget{Bytes: m.choose(8, "budget") * RowOverhead, Minimum: 1 + m.choose(2*RowOverhead, "minimum")}
+		}
 		m.lanes = New(limits, m.submit)
 		for range m.choose(10, "replayed events") {
 			m.replay()
@@ -44,6 +47,10 @@ func TestLanesNeitherLoseNorReorder(t *testing.T) {
 			for _, step := range work {
 				m.step(step)
 			}
+		}
+		m.step(m.settle)
+		if inFlight, _ := m.lanes.Counts(); inFlight == 0 && limits.Budget != nil && limits.Budget.used.Load() != 0 {
+			t.Fatalf("%d bytes of the budget are used, want 0: no event is in flight", limits.Budget.used.Load())
 		}
 	})
 }
@@ -128,7 +135,10 @@ func (m *model) query(where func(*Row) bool) []*Row {
 }
 
 func (m *model) fetch() {
-	m.lanes.Capacity() // which may evict events
+	_, room := m.lanes.Capacity() // which may evict events
+	if room == 0 && m.atRest {
+		return
+	}
 	rows := m.query(func(r *Row) bool { return r.ID >= m.cursor && !r.Owed && m.holds(r.Aggregate) })
 	taken, _ := m.lanes.OfferPage(rows)
 	m.Logf("fetch %v", idsOf(rows[:taken]))
@@ -138,6 +148,9 @@ func (m *model) fetch() {
 }
 
 func (m *model) reload() {
+	if _, room := m.lanes.ReloadCapacity(); room <= 0 && m.atRest {
+		return
+	}
 	requests := m.lanes.TakeReloads(math.MaxInt)
 	slices.SortFunc(requests, func(a, b Reload) int { return bytes.Compare(a.Key.ID[:], b.Key.ID[:]) })
 	for _, req := range requests {

@@ -134,13 +134,18 @@ func (ls *Lanes) takeNewest() *Row {
 
 // park frees memory for new events while the receiver fails the queued ones. Once the queues exceed
 // three quarters of the memory limit, park stores the heads of ready lanes as retries, without
-// calling the handler, until the queues are down to one quarter.
+// calling the handler, until the queues are down to one quarter. If the [Budget] has no room, the
+// limit is what the subscriber has queued.
 //
 // The events of batch handlers are never parked. Retries are delivered one by one, so they would be
 // slow to drain.
 func (ls *Lanes) park(now time.Time) {
+	bytes := ls.limits.Bytes
+	if ls.limits.Budget != nil && ls.fetchRoom() <= 0 {
+		bytes = ls.queuedBytes
+	}
 	exceedsQuarters := func(quarters int) bool {
-		return ls.queued > ls.limits.Rows/4*quarters || ls.queuedBytes > ls.limits.Bytes/4*quarters
+		return ls.queued > ls.limits.Rows/4*quarters || ls.queuedBytes > bytes/4*quarters
 	}
 	if !ls.flow.MayBePartialOutage() || ls.limits.Batches > 0 || !exceedsQuarters(3) {
 		return

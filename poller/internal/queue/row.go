@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -90,12 +91,16 @@ type Row struct {
 	// Paced is true if flow control was limiting calls when this event started. The next call may
 	// then need a timer: see [Lanes.StartAt].
 	Paced bool
+	// MadeRoom is true if the event's start has let a fetch fit into the [Budget] again.
+	MadeRoom bool
 
 	decoded *decoded // cache shared by all copies of the row; nil if there are no copies
 	lanes   *Lanes   // the subscriber's lanes, once they have accepted the row
 	lane    *lane    // nil if the row was skipped or dropped
 	// stale is true if the row was fetched before an erasure: see [Lanes.NoteErasures].
 	stale bool
+	// settling is true once the row has an outcome.
+	settling bool
 	// countsAsUnsettled is true if the row's outcome counts against [Limits.Unsettled].
 	countsAsUnsettled bool
 	// reloadAfterSettle is true if the event became due again while it was in flight.
@@ -167,8 +172,9 @@ func (r *Row) redelivered() bool { return r.Owed || r.State == Due }
 // size returns the number of bytes that the row counts against [Limits.Bytes].
 func (r *Row) size() int { return len(r.Payload) + RowOverhead }
 
-// RowOverhead is the approximate size in bytes of a row without its payload.
-const RowOverhead = 300
+// RowOverhead is the approximate size in bytes of a row without its payload, but with a lane and
+// their entries in the maps.
+const RowOverhead = 600
 
 // errInvalidTime is returned for an occurred_at that cannot be represented in JSON.
 var errInvalidTime = errors.New("occurred_at is not a time between the years 0 and 9999")
@@ -217,6 +223,8 @@ type decoded struct {
 	once  sync.Once
 	event *event.Event
 	err   error
+	// holders is the number of rows that charge the payload to the [Budget].
+	holders atomic.Int32
 }
 
 // Outcome pairs a row with the result that the settler must write for it.

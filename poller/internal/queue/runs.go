@@ -134,7 +134,7 @@ func (ls *Lanes) Split(runs []Run, running *Aggregate) (rest []Run) {
 	if len(rest) > 0 && ls.running < slotsBefore {
 		rest[0][0].lane.joined = false
 		ls.joined--
-		ls.running++
+		ls.takeSlot(rest[0][0].lane)
 	}
 	return rest
 }

@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/outbox/outbox/poller/internal/partition"
 )
@@ -11,6 +12,8 @@ import (
 type Set struct {
 	all  []*Lanes
 	turn atomic.Uint32 // round-robin counter for [Set.Next]
+
+	reclaimedAt time.Time // see [Set.Reclaim]
 }
 
 // Add adds the lanes of a subscriber. Call it before the set is used.

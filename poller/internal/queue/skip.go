@@ -15,7 +15,8 @@ func (r *Row) skipped() bool { return r.Unwanted && r.State == Pending && !r.Owe
 func (ls *Lanes) skip(r *Row) {
 	r.lanes = ls
 	ls.addInFlight(r)
-	ls.toSettler(Outcome{Row: r, Result: Delivered})
+	ls.charge(r, 1)
+	ls.passToSettler(Outcome{Row: r, Result: Delivered})
 }
 
 // Skip skips a pending event for the given subscribers, and takes ownership of both arguments. It

@@ -57,7 +57,8 @@ func (ls *Lanes) submit(o Outcome) {
 		o.Row.countsAsUnsettled = true
 		ls.unsettled++
 	}
-	ls.toSettler(o)
+	ls.recordHandled(o.Row)
+	ls.passToSettler(o)
 }
 
 // slotsFor returns how many of the free slots the lanes on list may use.
@@ -104,6 +105,7 @@ func (ls *Lanes) Next() *Row {
 	}
 	if r != nil {
 		r.Paced = !ls.flow.Unrestricted()
+		r.MadeRoom = ls.madeRoom()
 		r.lane.call = ls.flow.Start(permit, now)
 		r.lane.isProbe = permit == flow.Probe
 	}
@@ -240,25 +242,31 @@ func (ls *Lanes) start(l *lane) {
 	if l.joined {
 		ls.joined++
 	} else {
-		ls.running++
-		if r.State == Due {
-			ls.retrying++
-		}
+		ls.takeSlot(l)
 	}
 	ls.reconcile(l)
+}
+
+// takeSlot gives the current event of a lane its own slot.
+func (ls *Lanes) takeSlot(l *lane) {
+	ls.running++
+	if l.current.State == Due {
+		ls.retrying++
+	}
+	ls.charge(l.current, -1)
 }
 
 // freeSlot frees the handler slot of a row's lane, and returns the lane.
 func (ls *Lanes) freeSlot(r *Row) *lane {
 	l := r.lane
-	switch {
-	case l.joined:
+	if l.joined {
 		ls.joined--
-	case l.current.State == Due:
+	} else {
 		ls.running--
-		ls.retrying--
-	default:
-		ls.running--
+		if l.current.State == Due {
+			ls.retrying--
+		}
+		ls.charge(l.current, 1)
 	}
 	l.current = nil
 	l.joined = false

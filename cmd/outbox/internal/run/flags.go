@@ -60,8 +60,8 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	flagtype.PositiveIntVar(flags, &c.MaxBatchSize, "max-batch-size", poller.DefaultMaxBatchSize,
 		"maximum rows per fetch")
 	flagtype.ByteSizeVar(flags, &c.MaxBatchBytes, "max-batch-bytes", poller.DefaultMaxBatchBytes,
-		"bytes of payloads per fetch, as the table stores them, which may be compressed; "+
-			"memory can hold four times as much. An event that exceeds the limit by itself is still fetched")
+		"bytes of payloads per fetch; all sinks share a memory of four times as much for waiting "+
+			"events, which count uncompressed. An event that exceeds the limit by itself is still fetched")
 	flagtype.PositiveIntVar(flags, &c.Concurrency, "concurrency", poller.DefaultConcurrency,
 		"how many aggregates are delivered concurrently, per sink and replica")
 	flags.BoolVar(&c.DurableMarks, "durable-marks", false, "wait for fsync when recording deliveries. "+
