@@ -112,7 +112,7 @@ var ErrDecode = dispatch.ErrDecode
 func WithTimeout(d time.Duration) SubscribeOption { return dispatch.WithTimeout(d) }
 
 // WithConcurrency overrides [Config.Concurrency] for one subscriber. All subscriptions with the
-// same subscriber name share the limit.
+// same subscriber name share the limit. The subscriber is then never held back for [Config.Pool].
 func WithConcurrency(n int) SubscribeOption { return dispatch.WithConcurrency(n) }
 
 // WithRate sets a subscriber's rate limit, in each replica. WithRate(20, time.Second) allows 20

@@ -161,6 +161,7 @@ func (w *Worker) pollerConfig(db *database) poller.Config {
 	cfg.Declarations = w.dispatcher.Declarations()
 	cfg.Audience = w.dispatcher.Audience
 	cfg.Limits = w.transactional.SharePools(w.dispatcher, cmp.Or(w.cfg.Concurrency, poller.DefaultConcurrency))
+	cfg.YieldsToPool = w.yieldsToPool()
 	cfg.Deliver = w.dispatcher.Deliver
 	cfg.Unclaimed = w.dispatcher.Unclaimed
 	cfg.Received = w.dispatcher.Received()
@@ -172,6 +173,21 @@ func (w *Worker) pollerConfig(db *database) poller.Config {
 	cfg.Listening = func() bool { return false }
 	cfg.Suspect = func(string) {}
 	return cfg
+}
+
+// yieldsToPool returns which subscribers are held back for the service's pool: those that may use
+// it, and for which the user has chosen no concurrency.
+func (w *Worker) yieldsToPool() (yields []bool) {
+	if w.cfg.Pool == nil || w.cfg.Concurrency > 0 {
+		return nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	limits := w.dispatcher.Limits()
+	for i, name := range w.dispatcher.Subscribers() {
+		yields = append(yields, w.mayUsePool[name] && limits[i].Concurrency == 0)
+	}
+	return yields
 }
 
 // build creates the listener and the poller, and wires them to each other. With [Config.Pooled] the

@@ -62,6 +62,7 @@
 //	observe.go     hooks and counters for metrics
 //	term.go        setting up a session, and restarting the loop after errors
 //	memory.go      the events in flight, and their reset after a failover
+//	yield.go       holding calls back that would only wait for the service's pool
 //	drain.go       running until nothing is left to deliver
 //
 // The fetch loop and its tasks:

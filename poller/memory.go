@@ -38,6 +38,9 @@ func (p *Poller) resetMemory() {
 		limits := p.cfg.limitsOf(i)
 		limits.Now = p.now
 		limits.Budget = budget
+		if i < len(p.cfg.YieldsToPool) && p.cfg.YieldsToPool[i] {
+			limits.OpenWindow = p.openWindow
+		}
 		lanes := queue.New(limits, toSettler)
 		m.subscribers = append(m.subscribers, &subscriber{Subscriber: s, index: i, lanes: lanes})
 		m.Add(lanes)

@@ -412,8 +412,9 @@ func (s *simulation) externalAction() {
 	}
 }
 
-// squeeze lets the budget reclaim memory.
+// squeeze changes a subscriber's window as package yield could, and lets the budget reclaim memory.
 func (s *simulation) squeeze() {
+	pick(s, s.loop.readers).lanes.SetWindow(uniform(3).Draw(s.T, "window"))
 	s.loop.memory.Reclaim(s.loop.poller.now())
 }
 

@@ -24,6 +24,12 @@ type Subscribers struct {
 	warned     sync.Map // of [warning]
 }
 
+// IsTransactional reports whether h comes from [OnPGX] or [OnSQL].
+func IsTransactional(h dispatch.Handler) bool {
+	_, ok := h.(*handler)
+	return ok
+}
+
 // WithAdmission returns opts, extended by an admission if h comes from [OnPGX] or [OnSQL].
 func (s *Subscribers) WithAdmission(subscriber string, h dispatch.Handler, opts []dispatch.SubscribeOption) []dispatch.SubscribeOption {
 	ours, ok := h.(*handler)

@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/partition"
+	"github.com/outbox/outbox/poller/internal/yield"
 )
 
 // Lanes holds one subscriber's events in one FIFO queue, or lane, per aggregate. It lets aggregates
@@ -63,6 +64,8 @@ type Lanes struct {
 	turn      int // number of picks for which retries competed with other events
 
 	account account
+	window  int             // the slots that package yield allows, or 0 if its window is closed
+	ended   yield.Durations // of the calls that have ended since [Lanes.TakeCalls]
 
 	replaysNext bool // whether the next pick prefers a replay to a new event
 
@@ -102,6 +105,9 @@ type Limits struct {
 	Unsettled int
 	// Budget further limits the memory, together with other subscribers. It may be nil.
 	Budget *Budget
+	// OpenWindow is set if the subscriber yields to the service's pool. It is called with the lock
+	// held, before a second call starts, and returns the first limit: see package yield.
+	OpenWindow func() int
 }
 
 // PerLane returns the queue limit for each of the given number of lanes. Together they get half of
@@ -122,6 +128,7 @@ type lane struct {
 	isProbe bool      // whether that call is a probe of flow control
 	joined  bool      // whether current shares another lane's batch and slot
 	owed    int       // owed events in flight; always 0 without head-of-line blocking
+	began   time.Time // when current got its slot; set only if the subscriber yields
 }
 
 // New returns empty lanes. toSettler receives each outcome, and is called with the lock held.

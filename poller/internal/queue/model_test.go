@@ -28,6 +28,9 @@ func TestLanesNeitherLoseNorReorder(t *testing.T) {
 		if m.sometimes("budget") {
 			limits.Budget = &Budget{Bytes: m.choose(8, "budget") * RowOverhead, Minimum: 1 + m.choose(2*RowOverhead, "minimum")}
 		}
+		if m.sometimes("yields") {
+			limits.OpenWindow = func() int { return 1 }
+		}
 		m.lanes = New(limits, m.submit)
 		for range m.choose(10, "replayed events") {
 			m.replay()
@@ -174,9 +177,13 @@ func (m *model) scanRetries() {
 }
 
 func (m *model) start() {
+	startable := m.lanes.Startable()
 	first := m.lanes.Next()
 	if first == nil {
 		return
+	}
+	if window := m.lanes.window; startable == 0 || window > 0 && m.lanes.running > window {
+		m.Fatalf("event %d starts as call %d, want none: %d were startable, and the window is %d", first.ID, m.lanes.running, startable, window)
 	}
 	m.checkTurn(first)
 	batchable := func(r *Row) bool { return r.State == Pending && !r.Suspect }
@@ -279,6 +286,8 @@ func (m *model) settle() {
 
 func (m *model) disturb() {
 	switch {
+	case m.lanes.Limits().OpenWindow != nil && m.sometimes("adjust the window"):
+		m.lanes.SetWindow(m.choose(3, "window"))
 	case m.sometimes("erase"):
 		m.erasures++
 		m.lanes.NoteErasures(m.erasures)

@@ -19,13 +19,18 @@ func (ls *Lanes) Startable() int {
 	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.stopped() {
+	return ls.startable(ls.slots())
+}
+
+// startable returns how many handlers could be started if the subscriber had that many slots.
+func (ls *Lanes) startable(slots int) int {
+	if ls.stopped() || ls.running >= slots {
 		return 0
 	}
-	untried := min(ls.fresh.len()+ls.replays.len(), ls.slotsFor(&ls.fresh))
-	retries := min(ls.retries.len(), ls.slotsFor(&ls.retries))
+	untried := min(ls.fresh.len()+ls.replays.len(), ls.slotsWithin(slots, &ls.fresh))
+	retries := max(0, min(ls.retries.len(), ls.slotsWithin(slots, &ls.retries)))
 	if ls.flow.Unrestricted() {
-		return min(ls.limits.Concurrency-ls.running, untried+retries)
+		return min(slots-ls.running, untried+retries)
 	}
 
 	// Flow control is limiting calls. Each permit is valid for starting only one call.
@@ -62,11 +67,13 @@ func (ls *Lanes) submit(o Outcome) {
 }
 
 // slotsFor returns how many of the free slots the lanes on list may use.
-func (ls *Lanes) slotsFor(list *readyList) int {
-	free := ls.limits.Concurrency - ls.running
+func (ls *Lanes) slotsFor(list *readyList) int { return max(0, ls.slotsWithin(ls.slots(), list)) }
+
+func (ls *Lanes) slotsWithin(slots int, list *readyList) int {
+	free := slots - ls.running
 	switch {
 	case list == &ls.retries:
-		return min(free, max(1, ls.limits.Concurrency/2)-ls.retrying)
+		return min(free, max(1, slots/2)-ls.retrying)
 	case ls.limits.Batches > 0:
 		return min(free, ls.limits.Batches-(ls.running-ls.retrying))
 	default:
@@ -92,6 +99,7 @@ func (ls *Lanes) Next() *Row {
 	if ls.stopped() {
 		return nil
 	}
+	ls.openWindow()
 	now := ls.nowIfNeeded()
 	permit, _ := ls.flow.Permit(now)
 	var r *Row
@@ -219,7 +227,7 @@ func (ls *Lanes) chooseList(alsoRetries bool) *readyList {
 		return &ls.retries
 	}
 	ls.turn++
-	fewRetries := ls.retrying < ls.limits.Concurrency/4
+	fewRetries := ls.retrying < ls.slots()/4
 	if ls.turn%4 == 0 || (fewRetries && ls.turn%2 == 0) {
 		return &ls.retries
 	}
@@ -254,6 +262,9 @@ func (ls *Lanes) takeSlot(l *lane) {
 		ls.retrying++
 	}
 	ls.charge(l.current, -1)
+	if ls.limits.OpenWindow != nil {
+		l.began = ls.limits.Now()
+	}
 }
 
 // freeSlot frees the handler slot of a row's lane, and returns the lane.
@@ -267,6 +278,9 @@ func (ls *Lanes) freeSlot(r *Row) *lane {
 			ls.retrying--
 		}
 		ls.charge(l.current, 1)
+		if ls.window > 0 {
+			ls.ended.Add(ls.limits.Now().Sub(l.began))
+		}
 	}
 	l.current = nil
 	l.joined = false
