@@ -92,11 +92,11 @@ test/install: ## install the brokers, the browser and the languages that some te
 test/rest: bin/testreport ## run the default tests that `make test` leaves out
 	$(REPORT) -except '$(CORE)' $(GO_TEST)
 
-# The models run on one goroutine, and `make test` has given them their 100 cases. Package flow has
-# nothing but such tests.
+# The models run on one goroutine, and `make test` has given them their 100 cases. The packages flow
+# and yield have nothing but such tests.
 test/race: PACKAGES = $(CONCURRENT)
 test/race: bin/testreport ## run tests with the race detector (PACKAGES=./e2e TIER=default,slow)
-	CGO_ENABLED=1 RAPID_CHECKS=5 $(REPORT) -tier $(TIER) -in '$(PACKAGES)' -except ./poller/internal/flow $(GO_TEST) $(RACE)
+	CGO_ENABLED=1 RAPID_CHECKS=5 $(REPORT) -tier $(TIER) -in '$(PACKAGES)' -except './poller/internal/flow ./poller/internal/yield' $(GO_TEST) $(RACE)
 
 test/compat: ## fail on an incompatible change since the last release
 	tools/compat/check.sh

@@ -69,7 +69,8 @@ func (ls *Lanes) recordHandled(r *Row) {
 	}
 }
 
-// room returns how many more bytes the budget allows. exempt bytes do not count against the minimum.
+// room returns how many more bytes the budget allows. The exempt bytes do not count against the
+// minimum.
 func (ls *Lanes) room(exempt int) int {
 	b := ls.limits.Budget
 	a := &ls.account

@@ -86,7 +86,7 @@ func (e *evidence) add(calls Calls, now round) {
 	e.judge(calls.Running, now)
 }
 
-// judge sets waits. It takes strong evidence to begin yielding, and a clearly lower slope to end it.
+// judge sets waits. Yielding begins with strong evidence, and ends with a clearly lower slope.
 func (e *evidence) judge(running int, now round) {
 	meanX := e.x / e.n
 	meanY := e.y / e.n

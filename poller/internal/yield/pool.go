@@ -103,9 +103,12 @@ func (p *Pool) adjust(now round, windows []*Window) {
 	}
 	target := now.ownQueue() + baseFactor*p.base(now, windows, yielding)
 	for _, w := range windows {
-		if w.yields() {
+		switch {
+		case w.limit > 0 && !w.calls.HeldBack && now.hasRoom():
+			w.rest(now)
+		case w.yields():
 			w.approach(max(0, target-max(0, others))/float64(len(yielding)), now)
-		} else {
+		default:
 			w.try(now, others > 2*target)
 		}
 		w.calls.Ended = Durations{}

@@ -75,7 +75,7 @@ func (d draw) poolUser() handler {
 }
 
 // property checks a rule for random scenarios, to which check adds the handlers. The rules are
-// statistical: with more seeds, about one scenario in a hundred needs a longer warm-up.
+// statistical: with more seeds, about one scenario in a hundred misses its threshold.
 func property(t *testing.T, check func(*testing.T, draw, scenario)) {
 	t.Parallel()
 	for seed := range *seeds {
@@ -185,6 +185,21 @@ func TestHangingCallStopsNoSubscriber(t *testing.T) {
 		calls := simulate(sc, true).calls
 		if calls[0] < calls[1]/10 {
 			t.Errorf("call %d hangs: got the calls %v, want the first subscriber to go on", hangs, calls)
+		}
+	}
+}
+
+// Live events keep the window open after a backlog that has reduced it.
+func TestBurstAfterABacklogStartsQuickly(t *testing.T) {
+	t.Parallel()
+	for quiet, want := range map[time.Duration]int{time.Second: atOnce, 3 * time.Second: concurrency} {
+		others := query(20 * ms)
+		others.events = 60
+		first := handler{queries: 1, query: ms, after: 200 * ms, quietFrom: 3 * time.Second, quietUntil: 3*time.Second + quiet}
+		sc := scenario{handlers: append([]handler{first}, others.times(10)...), jitter: 0.02}
+		sc.length = first.quietUntil + 3*Interval
+		if got := simulate(sc, true).runningAtEnd; got < want {
+			t.Errorf("after %s of live events, a burst runs %d calls, want at least %d", quiet, got, want)
 		}
 	}
 }

@@ -16,13 +16,14 @@ const (
 
 // handler describes the calls of a subscriber that has a backlog.
 type handler struct {
-	before, after time.Duration // outside the pool
-	queries       int
-	query         time.Duration // how long each query holds a connection
-	cached        float64       // the share of calls that skip their queries
-	from          time.Duration // when the backlog begins
-	hangs         int           // if positive, the call with this number never ends
-	events        int           // its size; 0 if it never ends
+	before, after         time.Duration // outside the pool
+	queries               int
+	query                 time.Duration // how long each query holds a connection
+	cached                float64       // the share of calls that skip their queries
+	from                  time.Duration // when the backlog begins
+	quietFrom, quietUntil time.Duration // a period in which it has only two events at a time
+	hangs                 int           // if positive, the call with this number never ends
+	events                int           // its size; 0 if it never ends
 }
 
 // scenario is a service with a pool, and the subscribers that share it.
@@ -40,13 +41,14 @@ type scenario struct {
 
 // result holds the figures from after the warm-up.
 type result struct {
-	p50         time.Duration // of the requests
-	utilisation float64       // the share of the pool's time in which its connections were in use
-	calls       []int         // for each subscriber
-	mostRunning int           // the most calls that one subscriber has run at once, also during the warm-up
-	finished    time.Duration // when the last call ended
-	reduced     bool          // a window has reported a lasting reduction
-	open        bool          // a window is still open
+	p50          time.Duration // of the requests
+	utilisation  float64       // the share of the pool's time in which its connections were in use
+	calls        []int         // for each subscriber
+	mostRunning  int           // the most calls that one subscriber has run at once, also during the warm-up
+	runningAtEnd int           // the calls of the first subscriber
+	finished     time.Duration // when the last call ended
+	reduced      bool          // a window has reported a lasting reduction
+	open         bool          // a window is still open
 }
 
 // simulation plays a scenario in virtual time. Its pool behaves like puddle, which pgx uses: it
@@ -96,6 +98,7 @@ func simulate(sc scenario, limited bool) result {
 		sub := &subscriber{handler: h, index: i}
 		s.subscribers = append(s.subscribers, sub)
 		s.after(h.from+time.Duration(i+1)*time.Microsecond, func() { s.startCalls(sub) })
+		s.after(max(h.from, h.quietUntil), func() { s.startCalls(sub) })
 	}
 	for range s.clients {
 		s.after(s.clientsFrom, s.client)
@@ -119,6 +122,7 @@ func simulate(sc scenario, limited bool) result {
 	slices.Sort(s.waits)
 	s.p50 = s.waits[len(s.waits)/2]
 	s.open = s.stepping
+	s.runningAtEnd = s.subscribers[0].running
 	return s.result
 }
 
@@ -179,6 +183,9 @@ func (s *simulation) read() Reading {
 }
 
 func (s *simulation) wantsCall(sub *subscriber) bool {
+	if s.now > sub.quietFrom && s.now < sub.quietUntil {
+		return sub.running < 2
+	}
 	return s.now > sub.from && sub.running < concurrency && (sub.events == 0 || sub.started < sub.events)
 }
 

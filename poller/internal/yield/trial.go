@@ -9,7 +9,7 @@ const (
 	harmless = 1.25
 	// longWait is the wait, in seconds, from which a trial lowers the limit instead of raising it.
 	longWait = 0.25
-	// maxWaits is how many of the pool's waits a trial allows for the calls that it needs as evidence.
+	// maxWaits is how long a trial waits for calls to end, as a multiple of the pool's wait.
 	maxWaits = 10
 	// stuckAfter is the length, in seconds, from which a round that cannot end allows trials.
 	stuckAfter = 0.1
@@ -59,8 +59,8 @@ func (w *Window) try(now round, crowded bool) {
 	w.trial = trial{at: now.At, factor: factor, wait: now.wait}
 }
 
-// tryStuck replaces try while a full pool hardly moves. Calls that outnumber its acquisitions cannot
-// have waited for it.
+// tryStuck replaces try while a full pool hardly moves. Calls that outnumber its acquisitions
+// cannot have waited for it.
 func (w *Window) tryStuck(now round) {
 	if w.calls.HeldBack && now.length > stuckAfter && w.calls.Ended.n > now.acquired && !w.yields() {
 		w.limit *= 2

@@ -37,9 +37,10 @@ type Window struct {
 
 	trial trial
 
-	runningAtFloor int     // see [Pool.base]
-	silentFor      float64 // the seconds for which no call has ended, while the subscriber yields
-	reducedFor     float64 // the seconds for which the subscriber has yielded and held calls back
+	runningAtFloor int       // see [Pool.base]
+	yieldedAt      time.Time // when the subscriber last had to keep to its share
+	silentFor      float64   // the seconds for which no call has ended, while the subscriber yields
+	reducedFor     float64   // the seconds for which the subscriber has yielded and held calls back
 
 	demand   int // the most calls that were wanted at once since demandAt
 	demandAt time.Time
@@ -58,7 +59,7 @@ func (w *Window) Record(calls Calls) {
 // Limit returns how many calls may run at once, or 0 if the window is closed.
 func (w *Window) Limit() int { return int(w.limit + 0.5) }
 
-// Reduced reports whether the subscriber has had to yield for seconds since the window opened.
+// Reduced reports whether the subscriber has had to yield for seconds during this backlog.
 func (w *Window) Reduced() bool { return w.reducedFor > lastingAfter }
 
 func (w *Window) yields() bool { return w.evidence.waits > 0 }
@@ -69,6 +70,7 @@ func (w *Window) waiting(now round) float64 { return w.evidence.waiting(w.calls.
 // approach moves the limit to where share of the subscriber's calls are in the pool's queue. It
 // spreads the change over half of a call's duration, because the effect takes time to show.
 func (w *Window) approach(share float64, now round) {
+	w.yieldedAt = now.At
 	change := share - w.waiting(now)
 	if now.hasRoom() { // The pool's capacity is unknown, and may be far away.
 		change = max(change, w.limit/4)
@@ -89,6 +91,15 @@ func (w *Window) approach(share float64, now round) {
 	if w.silentFor > hangFactor*duration { // The running calls are not in the pool's queue.
 		w.limit = max(w.limit, oneMore)
 		w.silentFor = 0
+	}
+}
+
+// rest applies while the pool has room and no call is held back. It prepares for a burst, and ends
+// the yielding once the backlog is over.
+func (w *Window) rest(now round) {
+	w.limit = max(w.limit, float64(FirstLimit(now.Reading)))
+	if w.yields() && now.At.Sub(w.yieldedAt) > demandPeriod {
+		*w = Window{limit: w.limit}
 	}
 }
 
