@@ -175,8 +175,8 @@ func (w *Worker) pollerConfig(db *database) poller.Config {
 	return cfg
 }
 
-// yieldsToPool returns which subscribers are held back for the service's pool: those that may use
-// it, and for which the user has chosen no concurrency.
+// yieldsToPool returns which subscribers are held back for the service's pool: those with a
+// handler that is neither a sink nor transactional, unless the user has chosen their concurrency.
 func (w *Worker) yieldsToPool() (yields []bool) {
 	if w.cfg.Pool == nil || w.cfg.Concurrency > 0 {
 		return nil
@@ -185,7 +185,8 @@ func (w *Worker) yieldsToPool() (yields []bool) {
 	defer w.mu.Unlock()
 	limits := w.dispatcher.Limits()
 	for i, name := range w.dispatcher.Subscribers() {
-		yields = append(yields, w.mayUsePool[name] && limits[i].Concurrency == 0)
+		hasOrdinary := w.ownHandlers[name] > w.transactional.Handlers(name)
+		yields = append(yields, hasOrdinary && limits[i].Concurrency == 0)
 	}
 	return yields
 }

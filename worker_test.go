@@ -5,15 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/worker/connect"
+	"github.com/outbox/outbox/sink"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -137,5 +141,43 @@ func TestSubscriberIsEitherFormerOrUnrelated(t *testing.T) {
 	err := w.Subscribe("Paid", "ledger", Typed(ignore[int]), WithFormerSubscriber("mail"), WithUnrelatedSubscriber("mail"))
 	if want := `"mail" cannot be both`; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("error = %v, want %s: the two options contradict each other", err, want)
+	}
+}
+
+func TestYieldsToPool(t *testing.T) {
+	t.Parallel()
+	pool, err := pgxpool.New(t.Context(), "postgres://127.0.0.1:1/unused")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(pool.Close)
+	w, err := NewWorker(Config{Pool: pool, Group: "shop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	plain := func(context.Context, *Event, int) error { return nil }
+	inTx := func(context.Context, pgx.Tx, *Event, int) error { return nil }
+	paid := Define[int]("Paid", "order")
+	err = errors.Join(
+		paid.Subscribe(w, "plain", plain),
+		paid.Subscribe(w, "chosen", plain, WithConcurrency(64)),
+		paid.SubscribeTx(w, "definition", pool, inTx),
+		paid.SubscribeTxBatch(w, "batch", pool, inTx),
+		w.Subscribe("Paid", "typed", TypedTx(pool, inTx)),
+		w.Subscribe("Paid", "sink", sink.Discard{}),
+		paid.SubscribeTx(w, "mixed", pool, inTx),
+		w.Subscribe("Placed", "mixed", Typed(plain)),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for i, yields := range w.yieldsToPool() {
+		if yields {
+			got = append(got, w.dispatcher.Subscribers()[i])
+		}
+	}
+	if want := []string{"plain", "mixed"}; !slices.Equal(got, want) {
+		t.Errorf("the subscribers %v yield, want %v: only ordinary handlers without a chosen concurrency", got, want)
 	}
 }

@@ -24,12 +24,6 @@ type Subscribers struct {
 	warned     sync.Map // of [warning]
 }
 
-// IsTransactional reports whether h comes from [OnPGX] or [OnSQL].
-func IsTransactional(h dispatch.Handler) bool {
-	_, ok := h.(*handler)
-	return ok
-}
-
 // WithAdmission returns opts, extended by an admission if h comes from [OnPGX] or [OnSQL].
 func (s *Subscribers) WithAdmission(subscriber string, h dispatch.Handler, opts []dispatch.SubscribeOption) []dispatch.SubscribeOption {
 	ours, ok := h.(*handler)
@@ -49,6 +43,18 @@ func (s *Subscribers) WithAdmission(subscriber string, h dispatch.Handler, opts 
 		return o.subscriber == subscriber && o.handler.shares && o.handler.db == ours.db
 	})
 	return append(opts, dispatch.WithSharedTx(s.admissions[first]))
+}
+
+// Handlers returns the number of a subscriber's transactional handlers.
+func (s *Subscribers) Handlers(subscriber string) (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, a := range s.admissions {
+		if a.subscriber == subscriber {
+			n++
+		}
+	}
+	return n
 }
 
 // bounded returns the admissions whose pool is known.
