@@ -28,7 +28,7 @@ type yielder struct {
 type yieldMember struct {
 	poller  *Poller
 	windows []yield.Window // one for each subscriber
-	warned  bool           // handlers_held_back was logged, and no window has closed since
+	warned  bool           // handlers_held_back was logged for the current backlog
 }
 
 // yielders holds the yielder of each pool that a running poller yields to.
@@ -113,19 +113,22 @@ func (y *yielder) step() (again bool) {
 // apply passes the limits to the queues, and logs a lasting reduction once.
 func (m *yieldMember) apply(poolSize int) {
 	p := m.poller
-	var reduced []string
+	var yielding []string
+	reduced := false
 	for i, s := range p.memory().subscribers {
-		s.lanes.SetWindow(m.windows[i].Limit())
-		if m.windows[i].Reduced() {
-			reduced = append(reduced, s.Name)
+		w := &m.windows[i]
+		s.lanes.SetWindow(w.Limit())
+		reduced = reduced || w.Reduced()
+		if w.Yields() && !m.warned {
+			yielding = append(yielding, s.Name)
 		}
 	}
 	p.handlers.Start()
-	if len(reduced) > 0 && !m.warned {
-		p.log.Warn().Strs("subscribers", reduced).Int("connections", poolSize).
+	if reduced && !m.warned {
+		p.log.Warn().Strs("subscribers", yielding).Int("connections", poolSize).
 			Msg("handlers_held_back: their calls would only wait for the service's pool; to drain faster, raise pool_max_conns, or give the handlers a pool of their own")
 	}
-	m.warned = len(reduced) > 0
+	m.warned = reduced
 }
 
 func readPool(pool *pgxpool.Pool) yield.Reading {

@@ -48,6 +48,8 @@ type evidence struct {
 	// waits is the slope if the calls follow the pool, and otherwise 0. It estimates how often a
 	// call waits for a connection.
 	waits float64
+	// likely is true if the calls seem to follow the pool, even if its wait has hardly varied.
+	likely bool
 }
 
 // duration predicts the duration of a call at the given wait.
@@ -105,13 +107,16 @@ func (e *evidence) judge(running int, now round) {
 		return
 	}
 	e.waits = max(0, slope)
-	significant := slope > max(required, significance*standardError) && math.Sqrt(varX) > minVariation*meanX
-	explained := slope*slope*varX > minExplained*varY || meanY < meanX
+	significant := slope > max(required, significance*standardError)
 	// Calls that have started together get longer with the time alone, so later ones must confirm.
 	confirmed := e.n > 1.5*float64(running)
 	// A receiver that slows down at the same time makes more calls wait than the queue has.
 	fitsQueue := now.queue > 2*now.ownQueue() && e.waiting(running, now.wait) < 2*now.queue
-	if !significant || !explained || !confirmed || !fitsQueue {
+	e.likely = significant && confirmed && fitsQueue
+
+	varied := math.Sqrt(varX) > minVariation*meanX
+	explained := slope*slope*varX > minExplained*varY || meanY < meanX
+	if !e.likely || !varied || !explained {
 		e.waits = 0
 	}
 }

@@ -13,6 +13,8 @@ const (
 	queuePerConnection = 0.75
 	// baseFactor is how many times as long as the service's own queue the whole queue may get.
 	baseFactor = 5
+	// maxWait is the longest wait, in seconds, that the base can justify.
+	maxWait = 1
 	// memory is how long the base holds, and about how long the evidence of a call counts.
 	memory = 20 * time.Second
 	// settleTime is the least time over which a short queue can be judged.
@@ -45,9 +47,10 @@ func (r round) hasRoom() bool { return r.queue < r.ownQueue()/3 }
 
 // Pool adjusts the windows of all subscribers that share a pool. The zero value is ready for use.
 type Pool struct {
-	last Reading // zero while all windows are closed
-	rate float64 // acquisitions per second
-	span float64 // the time over which rate is averaged
+	last    Reading // zero while all windows are closed
+	wasFull bool    // at the previous reading
+	rate    float64 // acquisitions per second
+	span    float64 // the time over which rate is averaged
 
 	reducibleAt time.Time // when the windows could last have shortened the queue
 	floorAt     time.Time // when they last could not
@@ -57,6 +60,10 @@ type Pool struct {
 // Step adjusts the windows, after each has got its [Window.Record]. It reports whether any of them
 // is still open.
 func (p *Pool) Step(r Reading, windows []*Window) (open bool) {
+	// A released connection looks idle until its waiter runs, so one reading proves no room.
+	wasFull := p.wasFull
+	p.wasFull = r.Full
+	r.Full = r.Full || wasFull
 	if p.last.At.IsZero() {
 		p.last = r
 	}
@@ -96,17 +103,17 @@ func (p *Pool) adjust(now round, windows []*Window) {
 	others := now.queue // the waiters that belong to no yielding subscriber
 	for _, w := range windows {
 		w.evidence.add(w.calls, now)
-		if w.yields() {
+		if w.Yields() {
 			yielding = append(yielding, w)
 			others -= w.waiting(now)
 		}
 	}
-	target := now.ownQueue() + baseFactor*p.base(now, windows, yielding)
+	target := now.ownQueue() + min(baseFactor*p.base(now, windows, yielding), maxWait*p.rate)
 	for _, w := range windows {
 		switch {
 		case w.limit > 0 && !w.calls.HeldBack && now.hasRoom():
 			w.rest(now)
-		case w.yields():
+		case w.Yields():
 			w.approach(max(0, target-max(0, others))/float64(len(yielding)), now)
 		default:
 			w.try(now, others > 2*target)
@@ -121,7 +128,7 @@ func (p *Pool) adjust(now round, windows []*Window) {
 // The floor is where each subscriber that yields, or whose window is still on trial, runs one call.
 func (p *Pool) base(now round, windows, yielding []*Window) float64 {
 	reducible := slices.ContainsFunc(windows, func(w *Window) bool {
-		return w.calls.Running > 1 && (w.yields() || w.calls.HeldBack)
+		return w.calls.Running > 1 && (w.Yields() || w.calls.HeldBack)
 	})
 	if reducible {
 		p.reducibleAt = now.At

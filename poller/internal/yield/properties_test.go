@@ -203,3 +203,18 @@ func TestBurstAfterABacklogStartsQuickly(t *testing.T) {
 		}
 	}
 }
+
+// The pool reports rarely, looks idle after each release, and many requests gather in its queue.
+func TestSlowQueries(t *testing.T) {
+	t.Parallel()
+	for _, slow := range []time.Duration{300 * ms, 500 * ms, time.Second} {
+		sc := scenario{handlers: query(slow).times(3), wakeUp: 5 * ms, jitter: 0.002, warmUp: 30 * time.Second, length: 30 * time.Second}
+		if got := simulate(sc, true); got.mostRunning > atOnce || got.p50 > slow {
+			t.Errorf("queries of %s: got %d calls at once and a p50 of %s, want at most 8 and one query", slow, got.mostRunning, got.p50)
+		}
+	}
+	sc := scenario{handlers: query(500 * ms).times(10), jitter: 0.002, warmUp: 30 * time.Second, length: 30 * time.Second}
+	if got := simulate(sc, true).p50; got > 2500*ms {
+		t.Errorf("got a p50 of %s, want at most 2.5 s: the waiting requests justify no longer queue", got)
+	}
+}

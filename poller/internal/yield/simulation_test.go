@@ -34,7 +34,8 @@ type scenario struct {
 	clients                   int
 	clientsFrom, clientsUntil time.Duration
 	clientQuery               time.Duration
-	jitter                    float64 // the deviation of the logarithm of every duration
+	wakeUp                    time.Duration // how long a waiter needs to take a released connection
+	jitter                    float64       // the deviation of the logarithm of every duration
 	warmUp, length            time.Duration
 	seed                      uint64
 }
@@ -61,10 +62,11 @@ type simulation struct {
 	now     time.Duration
 	timers  []timer // the latest first
 
-	inUse    int
-	waiters  []func()
-	acquired int64
-	waited   time.Duration
+	releasedAt time.Duration
+	inUse      int
+	waiters    []func()
+	acquired   int64
+	waited     time.Duration
 
 	pool        Pool
 	stepping    bool
@@ -145,6 +147,7 @@ func (s *simulation) use(d time.Duration, done func()) {
 		s.waited += s.now - began
 		s.after(s.about(d), func() {
 			s.inUse--
+			s.releasedAt = s.now
 			s.serve()
 			done()
 		})
@@ -179,7 +182,9 @@ func (s *simulation) request() {
 }
 
 func (s *simulation) read() Reading {
-	return Reading{At: time.Unix(0, 0).Add(s.now), Size: s.size, Full: s.inUse == s.size, Acquired: s.acquired, Waited: s.waited}
+	// A released connection looks idle until its waiter runs.
+	full := s.inUse == s.size && s.now-s.releasedAt >= s.wakeUp
+	return Reading{At: time.Unix(0, 0).Add(s.now), Size: s.size, Full: full, Acquired: s.acquired, Waited: s.waited}
 }
 
 func (s *simulation) wantsCall(sub *subscriber) bool {

@@ -33,6 +33,10 @@ func (w *Window) try(now round, crowded bool) {
 		last.at = now.At
 		return
 	}
+	if w.evidence.likely && !w.calls.HeldBack && now.At.Sub(w.dippedAt) > memory {
+		w.dip(now)
+		return
+	}
 	// Calls that are quicker than the pool's wait cannot have waited for it.
 	quick := last.ended >= w.limit && w.calls.Ended.sum < 0.75*now.wait*w.calls.Ended.n
 	if !w.calls.HeldBack || !quick && !now.showsEffectOf(last.at) {
@@ -59,10 +63,19 @@ func (w *Window) try(now round, crowded bool) {
 	w.trial = trial{at: now.At, factor: factor, wait: now.wait}
 }
 
+// dip lowers the limit by a third for the duration of a call. A subscriber that runs all the calls
+// that it wants would otherwise never vary the wait.
+func (w *Window) dip(now round) {
+	call := time.Duration(w.evidence.duration(now.wait) * float64(time.Second))
+	w.limit = max(1, float64(w.calls.Running)*2/3)
+	w.dippedAt = now.At
+	w.trial = trial{at: now.At.Add(call), wait: now.wait}
+}
+
 // tryStuck replaces try while a full pool hardly moves. Calls that outnumber its acquisitions
 // cannot have waited for it.
 func (w *Window) tryStuck(now round) {
-	if w.calls.HeldBack && now.length > stuckAfter && w.calls.Ended.n > now.acquired && !w.yields() {
+	if w.calls.HeldBack && now.length > stuckAfter && w.calls.Ended.n > now.acquired && !w.Yields() {
 		w.limit *= 2
 	}
 }

@@ -35,7 +35,8 @@ type Window struct {
 	calls    Calls
 	evidence evidence
 
-	trial trial
+	trial    trial
+	dippedAt time.Time // see [Window.dip]
 
 	runningAtFloor int       // see [Pool.base]
 	yieldedAt      time.Time // when the subscriber last had to keep to its share
@@ -62,7 +63,8 @@ func (w *Window) Limit() int { return int(w.limit + 0.5) }
 // Reduced reports whether the subscriber has had to yield for seconds during this backlog.
 func (w *Window) Reduced() bool { return w.reducedFor > lastingAfter }
 
-func (w *Window) yields() bool { return w.evidence.waits > 0 }
+// Yields reports whether the subscriber's calls are known to wait for the pool.
+func (w *Window) Yields() bool { return w.evidence.waits > 0 }
 
 // waiting estimates how many of the running calls are in the pool's queue.
 func (w *Window) waiting(now round) float64 { return w.evidence.waiting(w.calls.Running, now.wait) }
@@ -98,7 +100,7 @@ func (w *Window) approach(share float64, now round) {
 // the yielding once the backlog is over.
 func (w *Window) rest(now round) {
 	w.limit = max(w.limit, float64(FirstLimit(now.Reading)))
-	if w.yields() && now.At.Sub(w.yieldedAt) > demandPeriod {
+	if w.Yields() && now.At.Sub(w.yieldedAt) > demandPeriod {
 		*w = Window{limit: w.limit}
 	}
 }
