@@ -95,16 +95,10 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 	rows, bytes := first.lanes.Capacity()
 	req.MaxBytes = min(bytes, l.cfg.MaxBatchBytes)
 	page, _ := first.pageSize()
-	rows = l.rowsWithinBudget(first, min(page, rows))
-	req.Limit = l.sizes[readplan.Fetching].Next(first.rowsThatFit(rows, req.MaxBytes))
-	req.Expected = first.cursor.ExpectedRows(req.Limit)
+	req.Limit = l.sizes[readplan.Fetching].Next(first.rowsThatFit(min(page, rows), req.MaxBytes))
 	candidates := append(make([]*reader, 0, len(l.readers)), first)
 	for _, r := range l.readers {
-		if r == first || r.backfilling {
-			continue
-		}
-		rows, bytes := r.lanes.Capacity()
-		if rows > 0 && bytes > 0 {
+		if r != first && !r.backfilling && r.lanes.CanShare() {
 			candidates = append(candidates, r)
 		}
 	}
@@ -112,6 +106,11 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 		return nil, req, err
 	}
 	readers, req.Spans = sharePage(candidates, req.Limit)
+	if fitting := l.rowsWithinBudget(readers, req.Limit); fitting < req.Limit {
+		req.Limit = fitting
+		readers, req.Spans = sharePage(readers, req.Limit)
+	}
+	req.Expected = first.cursor.ExpectedRows(req.Limit)
 	req.Readers = make([]roster.Subscriber, 0, len(readers))
 	for _, r := range readers {
 		req.Readers = append(req.Readers, r.Subscriber)
@@ -121,17 +120,24 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 	return readers, req, nil
 }
 
-// rowsWithinBudget limits a page to about the rows for which r has room in the shared memory. Each
-// subscriber of an event queues its own row, so it also limits those rows to the size of a page.
-func (l *fetchLoop) rowsWithinBudget(r *reader, rows int) int {
-	room, _, limited := r.lanes.Room()
-	if !limited {
-		return rows
+// rowsWithinBudget limits a page to about the rows for which all its readers have room in the
+// shared memory, so that none has to read them again. Each subscriber of an event queues its own
+// row, so it also limits those rows to the size of a page.
+func (l *fetchLoop) rowsWithinBudget(readers []*reader, rows int) int {
+	for i, r := range readers {
+		own, room, limited := r.lanes.Room()
+		if !limited {
+			return rows
+		}
+		if i == 0 {
+			room = own
+		}
+		rows = min(rows, room/max(1, r.queuedPerRow))
 	}
 	if l.copiesPerRow > 1 {
-		rows = min(rows, l.cfg.MaxBatchBytes/(l.copiesPerRow*queue.RowOverhead))
+		rows = min(rows, max(l.cfg.BatchSize, l.cfg.MaxBatchBytes/(l.copiesPerRow*queue.RowOverhead)))
 	}
-	return min(rows, room/max(1, r.queuedPerRow))
+	return max(1, rows)
 }
 
 // sharePage returns those of candidates that can share a page with the first, and the ids to read.

@@ -2,6 +2,7 @@ package poller
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -25,6 +26,15 @@ func (c *rowCountingDB) Page(ctx context.Context, req fetch.Request) (fetch.Page
 // behind without delaying the others, and shares their fetches again after catching up.
 func TestReadersSharePages(t *testing.T) {
 	t.Parallel()
+	// Time ages the progress that the shared memory remembers, so the machine's speed matters. At
+	// even slower speeds, the waiting queues count as stalled, and are returned to the database.
+	for _, perTask := range []time.Duration{0, 1, 2, 3, 5, 7, 10, 15, 25} {
+		perTask *= time.Millisecond
+		t.Run(fmt.Sprint(perTask, " for each task"), func(t *testing.T) { testReadersSharePages(t, perTask) })
+	}
+}
+
+func testReadersSharePages(t *testing.T, perTask time.Duration) {
 	cfg := smallPages
 	cfg.Subscribers = []string{"a", "b", "c"}
 	cfg.Types = [][]string{{"*"}, {"*"}, {"*"}}
@@ -35,6 +45,14 @@ func TestReadersSharePages(t *testing.T) {
 	loop := newTestLoop(t, db, cfg)
 	var outcomes []queue.Outcome
 	loop.poller.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
+	now := time.Now().Add(time.Hour) // so that the loop's own clock ages nothing
+	loop.memory.Reclaim(now)
+	run := func() {
+		for runNextTask(t, loop) {
+			now = now.Add(perTask)
+			loop.memory.Reclaim(now)
+		}
+	}
 	var got [3]int
 	deliver := func(events int) (fetched int) {
 		for n := range events {
@@ -44,7 +62,7 @@ func TestReadersSharePages(t *testing.T) {
 		}
 		db.rows = 0
 		loop.wakePending = true
-		runUntilIdle(t, loop)
+		run()
 		for loop.memory.CanStart() {
 			for r := loop.memory.Next(); r != nil; r = loop.memory.Next() {
 				got[r.Subscriber]++
@@ -52,7 +70,7 @@ func TestReadersSharePages(t *testing.T) {
 			}
 			loop.applySettlements(db.settle(outcomes))
 			outcomes = nil
-			runUntilIdle(t, loop)
+			run()
 		}
 		return db.rows
 	}

@@ -15,6 +15,8 @@ import (
 //     events as it has handled in the last moment.
 //  4. A subscriber may replace half of what it has handled. So its retries and new events get their
 //     turns while its queue shrinks.
+//  5. A subscriber may share another one's fetch while any of the budget is free. Otherwise those
+//     of about the same speed would drift apart, and each would read the table by itself.
 //
 // If the budget runs low, subscribers that have slowed down give their room up: see [Set.Reclaim].
 type Budget struct {
@@ -31,7 +33,7 @@ type account struct {
 	settling int  // the part of charged that has an outcome
 	handled  int  // recently handled events; halved every reclaimInterval
 	credit   int  // see rule 4
-	evicted  bool // rule 2 does not apply until the subscriber has no lanes left
+	evicted  bool // rules 2 and 5 do not apply until the subscriber has no lanes left
 	full     bool // the fetch loop has found no room, and sets no timer for that
 }
 
@@ -120,18 +122,33 @@ func (ls *Lanes) madeRoom() bool {
 	return true
 }
 
-// Room returns how many bytes of new events a fetch should aim at, and how many it may queue. The
-// difference lets subscribers of about the same speed keep sharing their fetches. limited is false
-// if there is no [Budget].
-func (ls *Lanes) Room() (aim, most int, limited bool) {
+// Room returns how many bytes of new events the subscriber may fetch for itself, and how many it may
+// accept from a fetch that it shares. limited is false if there is no [Budget].
+func (ls *Lanes) Room() (own, shared int, limited bool) {
 	if ls.limits.Budget == nil {
 		return 0, 0, false
 	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.makeRoom()
-	aim = ls.room(ls.redeliveredBytes)
-	return aim, aim + ls.account.handled, true
+	return ls.room(ls.redeliveredBytes), ls.sharedRoom(), true
+}
+
+// sharedRoom applies rule 5.
+func (ls *Lanes) sharedRoom() int {
+	if ls.account.evicted {
+		return ls.fetchRoom()
+	}
+	return max(ls.fetchRoom(), ls.limits.Budget.free())
+}
+
+// CanShare reports whether the subscriber has room for a fetch that another one makes.
+func (ls *Lanes) CanShare() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	rows, bytes := ls.capacity()
+	fitsBudget := ls.makeRoom() || ls.sharedRoom() > 0
+	return rows > 0 && bytes > 0 && fitsBudget
 }
 
 const (

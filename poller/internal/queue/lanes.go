@@ -249,16 +249,22 @@ func (ls *Lanes) Covers(key Aggregate, id int64) bool {
 func (ls *Lanes) Capacity() (rows, bytes int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	rows, bytes = ls.capacity()
+	fitsBudget := ls.makeRoom()
+	if !fitsBudget {
+		return rows, 0
+	}
+	return rows, bytes
+}
+
+// capacity is [Lanes.Capacity] without the [Budget].
+func (ls *Lanes) capacity() (rows, bytes int) {
 	if ls.starving() {
 		for ls.queued > ls.limits.Rows/2 || ls.queuedBytes > ls.limits.Bytes/2 {
 			ls.deferLongestTail()
 		}
 	}
-	fitsBudget := ls.makeRoom()
 	rows, bytes = ls.unused()
-	if !fitsBudget {
-		bytes = 0
-	}
 	uncounted := max(0, ls.redeliveredRows-ls.limits.Rows*3/4)
 	return rows + uncounted, bytes
 }
