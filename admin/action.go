@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
@@ -23,13 +21,14 @@ type Verb string
 const (
 	VerbRetry   Verb = "retry"   // [Retry]
 	VerbResend  Verb = "resend"  // [Resend]
-	VerbPass    Verb = "pass"    // [Pass]
+	VerbPass    Verb = "pass"    // [Pass] and [Withdraw]
 	VerbDiscard Verb = "discard" // [Discard]
 	VerbPause   Verb = "pause"   // [Pause]
 	VerbResume  Verb = "resume"  // [Resume]
 	VerbErase   Verb = "erase"   // [Erase]
 	VerbReplay  Verb = "replay"  // [Replay]; lets workers tell a replay from a redelivery
 	VerbCancel  Verb = "cancel"  // [CancelScheduledEvent]
+	VerbEnd     Verb = "end"     // [Withdraw], for the deliveries of a replay or resend
 )
 
 // Order is the caller's input to the audit record of an action: who asked for it, and how the
@@ -56,56 +55,6 @@ type Action struct {
 	Subscribers []string `json:"subscribers,omitempty"`
 }
 
-// Progress reports what has happened to the deliveries of an [Action], such as a retry. [Follow]
-// returns it.
-type Progress struct {
-	Action
-	// Events counts the deliveries that the action changed. It is the sum of the next four fields.
-	Events int64 `json:"events"`
-	// Published counts the deliveries that have succeeded.
-	Published int64 `json:"published"`
-	// Failed counts the deliveries that have failed again since the action.
-	Failed int64 `json:"failed"`
-	// Gone counts the deliveries whose event has been deleted.
-	Gone int64 `json:"gone"`
-	// Left counts the deliveries that have no result yet.
-	Left int64 `json:"left"`
-	// FailedEvents holds up to five of the events that failed again.
-	FailedEvents []Event `json:"failed_events"`
-}
-
-// ErrNoAction is returned by [Follow] if no action has the given id.
-var ErrNoAction = errors.New("no such action")
-
-// Follow returns the current progress of an action, or [ErrNoAction]. id is the Action field of
-// [Retried] or [Resent]. Follow does not wait: poll it until [Progress].Left is 0.
-func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
-	defer wrapError(&err, "follow an action")
-	err = transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-		r, err := q.ActionProgress(ctx, id)
-		if errors.Is(err, pgx.ErrNoRows) {
-			return ErrNoAction
-		}
-		if err != nil {
-			return err
-		}
-
-		p.Action = Action{Verb: Verb(r.Verb), By: r.Operator, At: r.BeganAt.Time.UTC(), About: r.About}
-		p.Events = r.Events
-		p.Published = r.Published
-		p.Failed = r.Failed
-		p.Gone = r.Gone
-		p.Left = r.Events - r.Published - r.Failed - r.Gone
-		subscribers, err := states.ReadRoster(ctx, q)
-		if err != nil {
-			return err
-		}
-		p.FailedEvents, err = readEvents(ctx, subscribers, r.FailedIds)
-		return err
-	})
-	return p, err
-}
-
 // record writes the audit record of an action. q must be the transaction that makes the change, so
 // that both are committed together. Call it after the change, with the id from [once.ActionID].
 func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
@@ -122,9 +71,6 @@ func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID
 		Subscribers: changed.Subscribers,
 	})
 }
-
-// Done returns how many deliveries have succeeded, failed again or been deleted.
-func (p Progress) Done() int64 { return p.Events - p.Left }
 
 // Describe summarises one of the event's actions: who took it, for which subscribers, and whether
 // they have received the event since. An example is "by ana, for mail: delivered".
@@ -150,6 +96,14 @@ func (d *Detail) GivenUp(subscribers ...string) bool {
 	})
 }
 
+// recordIfAny is like [Order.record], but records nothing for no parts.
+func (o Order) recordIfAny(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
+	if len(parts) == 0 {
+		return nil
+	}
+	return o.record(ctx, q, action, verb, parts)
+}
+
 // applyInBatches calls change for each of the batches, in one transaction per batch. It writes an
 // audit record for the parts that change returns, and returns how many of them were committed.
 func (o Order) applyInBatches(
@@ -164,10 +118,10 @@ func (o Order) applyInBatches(
 		var changed []Part
 		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			changed, err = change(q, p)
-			if err != nil || len(changed) == 0 {
+			if err != nil {
 				return err
 			}
-			return o.record(ctx, q, action, verb, changed)
+			return o.recordIfAny(ctx, q, action, verb, changed)
 		})
 		if err != nil {
 			return n, err

@@ -101,9 +101,29 @@ func discardBatch(
 	if err := transaction.SetIdleTimeout(ctx, db, q); err != nil {
 		return nil, err
 	}
+	if err := keepOutOfReplays(ctx, q, deleted); err != nil {
+		return nil, err
+	}
 	owedParts := batchOf(deleted[len(dead):])
 	if err := q.DiscardOwed(ctx, eventsdb.DiscardOwedParams(owedParts)); err != nil {
 		return nil, err
 	}
 	return deleted, q.DiscardBatch(ctx, dead)
+}
+
+// keepOutOfReplays makes the running replays skip the given dead letters even after their deletion.
+func keepOutOfReplays(ctx context.Context, q *eventsdb.Queries, dead []Part) error {
+	replaying, err := q.ReplayingSubscribers(ctx)
+	if err != nil {
+		return err
+	}
+	var reached []Part
+	for _, s := range replaying {
+		for _, part := range dead {
+			if part.Subscriber == s.Name || part.Subscriber == "" && s.GroupName == "" {
+				reached = append(reached, Part{part.Event, s.Name})
+			}
+		}
+	}
+	return expandPast(ctx, q, reached)
 }

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
-
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -24,31 +23,48 @@ import (
 // overtook it.
 func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
 	defer wrapError(&err, "pass")
-	return o.pass(ctx, db, once.ActionID(ctx), parts, false)
+	return o.pass(ctx, db, parts, false)
 }
 
-// pass applies [passBatch] to all parts, and returns the number of new dead letters.
-func (o Order) pass(ctx context.Context, db DB, action uuid.UUID, parts []Part, alsoWaiting bool) (int, error) {
+// pass makes dead letters of the retrying parts, and of the waiting ones too if alsoWaiting is set.
+// It returns the number of new dead letters.
+func (o Order) pass(ctx context.Context, db DB, parts []Part, alsoWaiting bool) (int, error) {
 	batches, err := batchesByAggregate(ctx, db, parts)
 	if err != nil {
 		return 0, err
 	}
-	return o.applyInBatches(ctx, db, action, VerbPass, batches, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
-		return passBatch(ctx, q, p, alsoWaiting)
+	return o.applyInBatches(ctx, db, once.ActionID(ctx), VerbPass, batches, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
+		if err := lockToPass(ctx, q, p); err != nil {
+			return nil, err
+		}
+		if !alsoWaiting {
+			return passRetrying(ctx, q, p, nil)
+		}
+		r, err := states.ReadRoster(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		byID := make(map[int64]*states.Derived)
+		err = r.ForEachState(ctx, p.Ids, false, func(s *states.Derived) { byID[s.ID] = s })
+		if err != nil {
+			return nil, err
+		}
+		return passOutstanding(ctx, r, p, byID)
 	})
 }
 
 // PassUndelivered is like [Pass], but also takes deliveries that have not failed, such as an event
 // that crashes the process. Their parts must name the subscriber: use [ChooseUndelivered] or
-// [FindUndelivered].
+// [FindUndelivered]. The results are ordinary dead letters, which a retry by filter selects. To stop
+// events that must never be sent, use [Withdraw].
 //
 // A running worker drops the event from its queue within about a second. A handler call that has
 // begun is not interrupted, and its aggregate waits until it returns or the worker restarts. Its
 // outcome leaves the dead letter in place. The exception is the unnamed group's only subscriber,
 // whose late success counts as the event's first delivery.
 func PassUndelivered(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
-	done, err := Withdraw(ctx, db, parts, o)
-	return done.Parts, err
+	defer wrapError(&err, "pass")
+	return o.pass(ctx, db, parts, true)
 }
 
 // ErrSeveralSubscribers means that [ChooseUndelivered] needs the name of a subscriber.
@@ -84,7 +100,7 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 			case len(deliveries) == 1: // Dead letters count, so that a repeated call hits nobody else.
 				parts = append(parts, Part{s.ID, waiting[0]})
 			default:
-				ambiguous = fmt.Errorf("event %d waits for %s: %w", s.ID, strings.Join(waiting, ", "), ErrSeveralSubscribers)
+				ambiguous = fmt.Errorf("event %d waits for %s: %w", s.ID, words.Clean(strings.Join(waiting, ", ")), ErrSeveralSubscribers)
 			}
 		})
 	})
@@ -100,19 +116,20 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 	return parts, nil
 }
 
-// passBatch turns the retrying deliveries in p into dead letters, and the waiting ones too if
-// alsoWaiting is set. It returns the new dead letters.
-func passBatch(ctx context.Context, q *eventsdb.Queries, p partBatch, alsoWaiting bool) (passed []Part, err error) {
-	if err := lockToPass(ctx, q, p); err != nil {
+// passOutstanding turns the waiting and the retrying deliveries in p into dead letters, and returns
+// them. byID has the states of their events.
+func passOutstanding(ctx context.Context, r *states.Roster, p partBatch, byID map[int64]*states.Derived) ([]Part, error) {
+	// The waiting ones come first, so that passRetrying does not make them due.
+	passed, err := passWaiting(ctx, r, p, byID)
+	if err != nil {
 		return nil, err
 	}
-	if alsoWaiting { // These come first, so that the queries below do not make them due.
-		passed, err = passWaiting(ctx, q, p)
-		if err != nil {
-			return nil, err
-		}
-	}
+	return passRetrying(ctx, r.Queries, p, passed)
+}
 
+// passRetrying turns the retrying deliveries in p into dead letters, and returns them together with
+// passed, the result of [passWaiting].
+func passRetrying(ctx context.Context, q *eventsdb.Queries, p partBatch, passed []Part) ([]Part, error) {
 	whole := wholeEventIDs(p)
 	for _, part := range passed {
 		if part.Subscriber == "" {
@@ -150,29 +167,25 @@ func lockToPass(ctx context.Context, q *eventsdb.Queries, p partBatch) error {
 	if err := q.LockEventsToPass(ctx, p.Ids); err != nil {
 		return err
 	}
+	if err := lockOnward(ctx, q, p); err != nil {
+		return err
+	}
+	return q.LockParts(ctx, eventsdb.LockPartsParams(p))
+}
+
+// lockOnward keeps workers from expanding the replays that reach the deliveries of p.
+func lockOnward(ctx context.Context, q *eventsdb.Queries, p partBatch) error {
 	for {
 		complete, err := q.LockOnward(ctx, eventsdb.LockOnwardParams(p))
-		if err != nil {
+		if err != nil || complete {
 			return err
-		}
-		if complete {
-			return q.LockParts(ctx, eventsdb.LockPartsParams(p))
 		}
 	}
 }
 
 // passWaiting stores a failure for each waiting delivery in p, where its worker would store it.
-func passWaiting(ctx context.Context, q *eventsdb.Queries, p partBatch) (passed []Part, err error) {
-	r, err := states.ReadRoster(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	byID := make(map[int64]*states.Derived)
-	err = r.ForEachState(ctx, p.Ids, false, func(s *states.Derived) { byID[s.ID] = s })
-	if err != nil {
-		return nil, err
-	}
-
+func passWaiting(ctx context.Context, r *states.Roster, p partBatch, byID map[int64]*states.Derived) (passed []Part, err error) {
+	q := r.Queries
 	lone := r.LoneSubscriber()
 	var inRow []int64
 	var marked, unmarked []Part

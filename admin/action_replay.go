@@ -7,12 +7,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/delivery"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
@@ -44,8 +47,9 @@ type Replayed struct {
 // Replay queues past events for delivery to subscriber, in order within each aggregate. Use it to
 // rebuild a projection, or to give a new subscriber the history.
 //
-// The subscriber's dead letters stay dead. An event that is published during the call can arrive
-// before the replayed ones, and is then delivered again after them.
+// The subscriber's dead letters stay dead, and withdrawn events are skipped: see [SkippedByReplay].
+// An event that is published during the call can arrive before the replayed ones, and is then
+// delivered again after them. To end a replay, [Withdraw] its deliveries in the state [InReplay].
 //
 // The search for the events is one transaction, which grows with their number. Replay then commits
 // in batches. Even after an error, the result counts the batches that were committed.
@@ -66,6 +70,7 @@ func ReplayWithProgress(
 
 	// Find the first event to replay in each aggregate.
 	var starts []eventsdb.FirstSinceRow
+	var withdrawn []withdrawnEvent
 	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
 		err := q.TuneLookups(ctx)
 		if err != nil {
@@ -74,9 +79,14 @@ func ReplayWithProgress(
 		if err := o.checkLimit(ctx, q, subscriber); err != nil {
 			return err
 		}
+		withdrawn, err = withdrawnFrom(ctx, q, subscriber, o.Since)
+		if err != nil {
+			return err
+		}
 		starts, err = q.FirstSince(ctx, eventsdb.FirstSinceParams{
 			Since:      pgtype.Timestamptz{Time: o.Since, Valid: true},
 			Subscriber: subscriber,
+			Withdrawn:  convertAll(withdrawn, func(e withdrawnEvent) int64 { return e.ID }),
 		})
 		return err
 	})
@@ -95,24 +105,24 @@ func ReplayWithProgress(
 	// Write one row per aggregate to events.outbox_owed, for the first event to replay. The worker
 	// continues from there through the aggregate's later events.
 	action := once.ActionID(ctx)
+	withdrawnIn := make(map[aggregate.Ref][]Part)
+	for _, e := range withdrawn {
+		ref := aggregate.Ref{Type: e.AggregateType, ID: e.AggregateID}
+		withdrawnIn[ref] = append(withdrawnIn[ref], Part{e.ID, subscriber})
+	}
 	for batch := range slices.Chunk(starts, batchSize) {
 		p := eventsdb.ReplayFromParams{Subscriber: subscriber}
 		var events int64
+		var skipped []Part
 		for _, start := range batch {
 			p.AggregateTypes = append(p.AggregateTypes, start.AggregateType)
 			p.AggregateIds = append(p.AggregateIds, start.AggregateID)
 			p.FromIds = append(p.FromIds, start.ID)
 			events += start.Events
+			skipped = append(skipped, withdrawnIn[aggregate.Ref{Type: start.AggregateType, ID: start.AggregateID}]...)
 		}
 		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-			if err := q.ReplayFrom(ctx, p); err != nil {
-				return err
-			}
-			err := q.ForgetReplayedReceipts(ctx, eventsdb.ForgetReplayedReceiptsParams(p))
-			if err != nil {
-				return err
-			}
-			return Order{By: o.By, About: subscriber}.record(ctx, q, action, VerbReplay, nil)
+			return o.replayBatch(ctx, q, action, p, skipped, done.Aggregates == 0)
 		})
 		if err != nil {
 			return done, err
@@ -124,6 +134,99 @@ func ReplayWithProgress(
 		}
 	}
 	return done, delivery.RecordReplayEnd(ctx, q, action, o.Since)
+}
+
+// replayBatch queues the aggregates of p, without the deliveries in skipped.
+func (o ReplayOptions) replayBatch(
+	ctx context.Context, q *eventsdb.Queries, action uuid.UUID, p eventsdb.ReplayFromParams, skipped []Part, isFirst bool,
+) error {
+	if isFirst {
+		if err := reasons.NewLog(q).RecordReplayStart(ctx, p.Subscriber); err != nil {
+			return err
+		}
+	}
+	if err := q.ReplayFrom(ctx, p); err != nil {
+		return err
+	}
+	if err := q.ForgetReplayedReceipts(ctx, eventsdb.ForgetReplayedReceiptsParams(p)); err != nil {
+		return err
+	}
+	if err := expandPast(ctx, q, skipped); err != nil {
+		return err
+	}
+	return Order{By: o.By, About: p.Subscriber}.record(ctx, q, action, VerbReplay, nil)
+}
+
+// expandPast keeps the running replays from queueing the given deliveries.
+func expandPast(ctx context.Context, q *eventsdb.Queries, parts []Part) error {
+	if len(parts) == 0 {
+		return nil
+	}
+	p := batchOf(parts)
+	if err := q.TuneLookups(ctx); err != nil {
+		return err
+	}
+	if err := lockOnward(ctx, q, p); err != nil {
+		return err
+	}
+	return q.ExpandPast(ctx, eventsdb.ExpandPastParams(p))
+}
+
+// SkippedByReplay returns the deliveries that a [Replay] since the given time leaves out because
+// they are withdrawn.
+func SkippedByReplay(ctx context.Context, db DB, subscriber string, since time.Time) (skipped map[Part]Withdrawal, err error) {
+	defer wrapError(&err, "find withdrawals")
+	skipped = make(map[Part]Withdrawal)
+	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
+		withdrawn, err := withdrawnFrom(ctx, q, subscriber, since)
+		for _, e := range withdrawn {
+			if e.Recent {
+				skipped[Part{e.ID, subscriber}] = e.withdrawal
+			}
+		}
+		return err
+	})
+	return skipped, err
+}
+
+// withdrawnEvent is an event of a subscriber's types that is withdrawn from it.
+type withdrawnEvent struct {
+	eventsdb.WantedAmongRow
+	withdrawal Withdrawal
+}
+
+// withdrawnFrom returns all events that are withdrawn from a subscriber. Those from before since
+// count too, because a replay follows the ids in each aggregate.
+func withdrawnFrom(ctx context.Context, q *eventsdb.Queries, subscriber string, since time.Time) (found []withdrawnEvent, err error) {
+	log := reasons.NewLog(q)
+	ids, err := log.EverWithdrawn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for page := range slices.Chunk(ids, findPageSize) {
+		wanted, err := q.WantedAmong(ctx, eventsdb.WantedAmongParams{
+			Subscriber: subscriber,
+			Ids:        page,
+			Since:      pgtype.Timestamptz{Time: since, Valid: true},
+		})
+		if err != nil {
+			return nil, err
+		}
+		withdrawals, err := log.Withdrawals(ctx, convertAll(wanted, func(e eventsdb.WantedAmongRow) int64 { return e.ID }))
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range wanted {
+			w := withdrawals.Of(e.ID, subscriber)
+			if w == nil && e.InRow {
+				w = withdrawals.Of(e.ID, "")
+			}
+			if w != nil {
+				found = append(found, withdrawnEvent{e, Withdrawal(*w)})
+			}
+		}
+	}
+	return found, nil
 }
 
 // checkLimit returns [ErrReplayTooLarge] if the replay would exceed o.Limit.

@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
@@ -25,9 +26,42 @@ type Resent struct {
 // FindHandled returns the sorted ids of the events that match f and can be passed to [Resend].
 // These are the published events, and the unpublished ones that f.Subscriber has already handled.
 // If f.Subscriber is empty, any subscriber counts. f.State is ignored.
+//
+// Unless f has IncludeWithdrawn, it leaves out an event that Resend would send to a subscriber from
+// which it is withdrawn.
 func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) {
+	ids, err = findHandled(ctx, db, f)
+	if err != nil || f.IncludeWithdrawn {
+		return ids, err
+	}
+	defer wrapError(&err, "find handled events")
+	isWithdrawn := make(map[int64]bool)
+	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
+		log := reasons.NewLog(q)
+		exist, err := log.HasWithdrawals(ctx)
+		if err != nil || !exist {
+			return err
+		}
+		receivers, err := receiversOf(ctx, q, ids, f.Subscriber)
+		if err != nil {
+			return err
+		}
+		withdrawn, err := withdrawalsAmong(ctx, log, receivers)
+		for part := range withdrawn {
+			isWithdrawn[part.Event] = true
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(ids, func(id int64) bool { return isWithdrawn[id] }), nil
+}
+
+func findHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) {
 	subscriber := f.Subscriber
 	f.Subscriber = ""
+	f.IncludeWithdrawn = true
 
 	// Read the unpublished events first, so that an event that is published meanwhile is not
 	// missed.
@@ -68,7 +102,10 @@ func findReceivers(ctx context.Context, db DB, ids []int64, subscriber string) (
 			return nil, err
 		}
 	}
+	return receiversOf(ctx, q, ids, subscriber)
+}
 
+func receiversOf(ctx context.Context, q *eventsdb.Queries, ids []int64, subscriber string) (parts []Part, err error) {
 	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: states.SortedUnique(ids), Subscriber: subscriber})
 	if err != nil {
 		return nil, err

@@ -2,12 +2,15 @@ package admin
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
@@ -27,6 +30,9 @@ type Retried struct {
 	// Waiting holds the events that are still blocked by an earlier event of their aggregate. It
 	// maps an event's id to the id of the blocking event.
 	Waiting map[int64]int64
+	// Unserved counts those of Parts whose subscriber is missing, or has dropped the event's type.
+	// They wait for a version that has the subscription.
+	Unserved int
 }
 
 // LookAhead is how many later events of an aggregate are examined for [Retried].Overtaken.
@@ -132,6 +138,19 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 		r.waiting = append(r.waiting, eventsdb.HeldBackRow(held))
 	}
 	r.overtaken, err = q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: due.Ids, Subscribers: due.Subscribers, Bound: LookAhead})
+	if err != nil {
+		return r, err
+	}
+
+	// An event without a subscriber stays as it is, but the log must show the end of its withdrawal.
+	var unclaimed []Part
+	for _, o := range r.owed {
+		if o.Subscriber == "" {
+			unclaimed = append(unclaimed, Part{Event: o.OutboxID})
+		}
+	}
+	withdrawn, err := withdrawalsAmong(ctx, reasons.NewLog(q), unclaimed)
+	r.parts = append(r.parts, slices.SortedFunc(maps.Keys(withdrawn), compareParts)...)
 	return r, err
 }
 
@@ -140,8 +159,11 @@ func (r *Retried) add(batch retryResult) {
 	r.Parts += batch.count
 	r.Unclaimed += batch.unclaimed
 	for _, o := range batch.owed {
-		if o.Subscriber == "" {
+		switch {
+		case o.Subscriber == "":
 			r.Unclaimed++
+		case !o.Served:
+			r.Unserved++
 		}
 	}
 	for _, o := range batch.overtaken {

@@ -28,8 +28,8 @@ func TestFindUndelivered(t *testing.T) {
 	}
 
 	for state, want := range map[admin.State]string{
-		admin.Unpublished: "[{1 b/b} {2 b/b} {3 a/a} {3 b/b} {4 a/a} {4 b/b} {6 a/a} {6 b/b}]",
-		admin.Pending:     "[{1 b/b} {2 b/b} {3 b/b} {4 b/b} {6 a/a} {6 b/b}]",
+		admin.Unpublished: "[{1 b/b} {2 b/b} {3 a/a} {3 b/b} {4 a/a} {4 b/b} {5 } {6 a/a} {6 b/b}]",
+		admin.Pending:     "[{1 b/b} {2 b/b} {3 b/b} {4 b/b} {5 } {6 a/a} {6 b/b}]",
 		admin.Waiting:     "[{1 b/b} {2 b/b} {3 b/b} {4 b/b} {6 a/a} {6 b/b}]",
 		admin.Held:        "[{4 a/a}]",
 		admin.Retrying:    "[{3 a/a}]",

@@ -20,7 +20,7 @@ import (
 // waiting, held, retrying, dead. That applies whether or not published_at is set.
 type State string
 
-// The states of an event. Unpublished and All are valid only in a [Filter].
+// The states of an event. Unpublished and those after it are valid only in a [Filter].
 const (
 	// Pending means that the event awaits delivery and has never failed. In a Filter, it includes
 	// Waiting.
@@ -42,13 +42,15 @@ const (
 	Unpublished State = "unpublished"
 	// All selects events in any state.
 	All State = "all"
-	// InReplay selects the deliveries that a [Replay] or [Resend] has queued, and that have not
-	// failed. It is valid only for [FindUndelivered].
+	// InReplay selects the outstanding deliveries that a [Replay] or [Resend] has queued. Their dead
+	// letters count only until the subscriber's next replay or resend.
 	InReplay State = "replayed"
+	// InWithdrawal selects the dead letters that an operator has withdrawn: see [Withdraw].
+	InWithdrawal State = "withdrawn"
 )
 
 // States lists the valid values of [Filter].State.
-var States = []State{Unpublished, Pending, Held, Waiting, Retrying, Dead, Published, All}
+var States = []State{Unpublished, Pending, Held, Waiting, Retrying, Dead, Published, All, InReplay, InWithdrawal}
 
 // Event is a row of events.outbox, together with its delivery state.
 type Event struct {
@@ -94,6 +96,8 @@ type Event struct {
 	//
 	// Deprecated: Use LackedBy.
 	Deliveries []Delivery `json:"deliveries,omitempty"`
+	// Withdrawal is as in [Lack]. It is set only if LackedBy is empty.
+	Withdrawal *Withdrawal `json:"withdrawal,omitempty"`
 }
 
 // Lack is an outstanding delivery: it describes why one subscriber has not received an event yet.
@@ -120,6 +124,8 @@ type Lack struct {
 	LaterWaiting int64 `json:"later_waiting,omitempty"`
 	// Held is true if the event named by Behind has failed.
 	Held bool `json:"held,omitempty"`
+	// Withdrawal is set if the delivery is a dead letter because an operator has withdrawn it.
+	Withdrawal *Withdrawal `json:"withdrawal,omitempty"`
 
 	// fromEventRow is true if the state comes from the retry columns of events.outbox.
 	fromEventRow bool
@@ -184,6 +190,9 @@ func Read(ctx context.Context, db DB, ids []int64) (events []Event, err error) {
 func readEvents(ctx context.Context, r *states.Roster, ids []int64) ([]Event, error) {
 	events := make([]Event, 0, len(ids))
 	if err := r.ForEachState(ctx, ids, false, func(s *states.Derived) { events = append(events, eventOf(s.Event)) }); err != nil {
+		return events, err
+	}
+	if err := addWithdrawals(ctx, r, events); err != nil {
 		return events, err
 	}
 	return events, addAggregateKeys(ctx, r.Queries, events)

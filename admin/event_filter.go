@@ -38,6 +38,9 @@ type Filter struct {
 	OlderThan time.Duration
 	// NewerThan selects the events that occurred less than this long ago.
 	NewerThan time.Duration
+	// IncludeWithdrawn makes [Find] and [FindHandled] return withdrawn deliveries too. Lists and counts
+	// always include them.
+	IncludeWithdrawn bool
 
 	// aggregateName is the text passed to SetAggregate. It is empty if AggregateType and
 	// AggregateID reproduce that text, and it has no other reading.
@@ -172,14 +175,15 @@ func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
 // key, which can be personal data.
 func (f Filter) String() string {
 	text := map[State]string{
-		InReplay:    "replayed or resent events",
-		Retrying:    "retrying events",
-		Dead:        "dead letters",
-		Published:   "published events",
-		Pending:     "pending events",
-		Held:        "held events",
-		Unpublished: "unpublished events",
-		Waiting:     "waiting events",
+		InReplay:     "replayed or resent events",
+		InWithdrawal: "withdrawn events",
+		Retrying:     "retrying events",
+		Dead:         "dead letters",
+		Published:    "published events",
+		Pending:      "pending events",
+		Held:         "held events",
+		Unpublished:  "unpublished events",
+		Waiting:      "waiting events",
 	}[f.State]
 	text = cmp.Or(text, "events")
 
@@ -258,13 +262,17 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 	return l, err
 }
 
-// completePage fills in the aggregate keys and attempt counts of events. If the first page is
-// empty, it checks that f.Subscriber exists, so that a typo does not look like an empty backlog.
+// completePage fills in the aggregate keys, withdrawals and attempt counts of events. If the first
+// page is empty, it checks that f.Subscriber exists, so that a typo does not look like an empty
+// backlog.
 func completePage(ctx context.Context, r *states.Roster, f Filter, p Page, events []Event) error {
 	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
 		return checkSubscriberExists(ctx, r.Queries, f.Subscriber)
 	}
 	if err := addAggregateKeys(ctx, r.Queries, events); err != nil {
+		return err
+	}
+	if err := addWithdrawals(ctx, r, events); err != nil {
 		return err
 	}
 	return countAttempts(ctx, r.Queries, events)

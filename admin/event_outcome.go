@@ -37,6 +37,9 @@ type Outcome struct {
 	Outstanding *Lack `json:"outstanding,omitempty"`
 	// CanResend is true if [Resend] would send the event to this subscriber.
 	CanResend bool `json:"can_resend,omitempty"`
+	// Withdrawal is set if an operator has withdrawn the delivery. The answer is then
+	// [AnswerOutstanding] while its dead letter exists, and [AnswerDiscarded] otherwise.
+	Withdrawal *Withdrawal `json:"withdrawal,omitempty"`
 }
 
 // Failed reports whether the delivery is retrying or dead.
@@ -64,6 +67,7 @@ func (d *Detail) deliveredTo(subscribers []string) bool {
 // outcomeOf converts the outcome for one of the event's subscribers.
 func (d *Detail) outcomeOf(found delivery.Outcome) Outcome {
 	o := Outcome{Subscriber: found.Subscriber, Answer: Answer(found.Answer), Reason: found.Reason, CanResend: found.CanResend}
+	o.Withdrawal = (*Withdrawal)(found.Withdrawal)
 	if found.Outstanding == nil {
 		return o
 	}
@@ -81,7 +85,9 @@ func (d *Detail) outcomeOf(found delivery.Outcome) Outcome {
 		l.LaterWaiting = d.LaterWaiting
 	case l.State == Dead:
 		l.Attempts = d.Attempts
+		l.Withdrawal = d.Withdrawal
 	}
+	o.Withdrawal = l.Withdrawal
 	o.Outstanding = &l
 	return o
 }

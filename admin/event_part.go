@@ -22,7 +22,8 @@ type Part struct {
 }
 
 // Find returns all deliveries that match f, sorted by event id. Pass them to [Retry], [Pass] or
-// [Discard].
+// [Discard]. It leaves out withdrawn deliveries, unless f has IncludeWithdrawn or the state
+// [InWithdrawal].
 //
 // Find reads a large result in several transactions. All parts of one event come from the same
 // transaction.
@@ -40,7 +41,13 @@ func FindOldest(ctx context.Context, db DB, f Filter, limit int) (parts []Part, 
 	if limit < 0 {
 		limit = math.MaxInt
 	}
-	return scanInPages(ctx, db, (*states.Roster).ScanParts, f, limit, findPageSize)
+	scan := func(
+		r *states.Roster, ctx context.Context, filter states.Filter, p states.Page, scanLimit int64, visit func(states.Event),
+	) (*int64, error) {
+		filter.SkipWithdrawn = !f.IncludeWithdrawn
+		return r.ScanParts(ctx, filter, p, scanLimit, visit)
+	}
+	return scanInPages(ctx, db, scan, f, limit, findPageSize)
 }
 
 // findPageSize is how many matching events [Find] reads in one transaction.

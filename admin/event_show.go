@@ -116,7 +116,15 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 		return nil, err
 	}
 
-	d.Has = slices.DeleteFunc(slices.Clone(s.DoneBy), func(name string) bool { return d.GivenUp(name) })
+	withdrawals, err := r.Log.Withdrawals(ctx, []int64{id})
+	if err != nil {
+		return nil, err
+	}
+	d.Event.addWithdrawals(withdrawals)
+
+	d.Has = slices.DeleteFunc(slices.Clone(s.DoneBy), func(name string) bool {
+		return d.GivenUp(name) || withdrawals.Of(id, name) != nil
+	})
 	for _, l := range s.Outstanding {
 		if l.Subscriber != "" {
 			d.Lacks = append(d.Lacks, l.Subscriber)
@@ -131,12 +139,13 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 		return nil, err
 	}
 	found, err := delivery.Outcomes(ctx, r, &delivery.Event{
-		Derived:   s,
-		Failures:  failures,
-		Actions:   actions,
-		Stopped:   d.Stopped,
-		Unclaimed: d.Unclaimed(),
-		GivenUp:   d.GivenUp(""),
+		Derived:     s,
+		Failures:    failures,
+		Actions:     actions,
+		Stopped:     d.Stopped,
+		Unclaimed:   d.Unclaimed(),
+		GivenUp:     d.GivenUp(""),
+		Withdrawals: withdrawals,
 	})
 	if err != nil {
 		return nil, err

@@ -240,3 +240,21 @@ func whyNotCancelled(ctx context.Context, q *eventsdb.Queries, key string) error
 	}
 	return ErrNotScheduled
 }
+
+// FindScheduled returns the keys of the scheduled events that have the type and the aggregate of f,
+// earliest first. It ignores the other fields of f, and reads the whole schedule.
+func FindScheduled(ctx context.Context, db DB, f Filter) (keys []string, err error) {
+	defer wrapError(&err, "find scheduled events")
+	q := transaction.Queries(db)
+	readable, err := q.ScheduledReadable(ctx)
+	if err != nil || !readable {
+		return nil, err
+	}
+	rows, err := q.ScheduledOfType(ctx, f.EventType)
+	for _, row := range rows {
+		if f.MatchesAggregate(row.AggregateType, row.AggregateID) {
+			keys = append(keys, row.Key)
+		}
+	}
+	return keys, err
+}

@@ -29,7 +29,7 @@ type ErrorClass struct {
 }
 
 // FailuresByError groups a subscriber's failed deliveries by their error, largest class first.
-// state must be [Retrying] or [Dead].
+// state must be [Retrying] or [Dead]. Withdrawn deliveries are no failures, and are left out.
 //
 // It reads only the newest [FailuresAtMost] failures. complete is false if there may be older ones.
 func FailuresByError(
@@ -47,6 +47,7 @@ func FailuresByError(
 	c := errorClassifier{byText: make(map[string]int), byPattern: make(map[string]int)}
 	err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
 		r = r.ForSubscriber(filter.Subscriber)
+		filter.SkipWithdrawn = true
 		next, err := r.ScanPage(ctx, filter, states.Page{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
 		complete = next == nil
 		return err

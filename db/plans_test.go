@@ -320,8 +320,8 @@ var lookupCases = []planCase{
 	{"HeldBackOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 400},
-	{"RequestedAgain", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.RequestedAgain(ctx, eventsdb.RequestedAgainParams{Ids: ids(1, 50), Subscriber: "mail"}))
+	{"RequestsOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Ids: ids(1, 50), Subscriber: "mail"}))
 	}, []string{"all of outbox_action", "outbox_pkey"}, 300},
 	{"LockOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOnward(ctx, eventsdb.LockOnwardParams{Ids: ids(1, 1), Subscribers: []string{"mail"}}))

@@ -13,92 +13,147 @@ import (
 )
 
 const ActionProgress = `-- name: ActionProgress :one
-SELECT
-    a.verb, a.operator,
-    min(a.done_at)::timestamptz AS began_at,
-    a.about,
-    count(p.id) AS events,
-    count(p.id) FILTER (WHERE p.state = 'published') AS published,
-    count(p.id) FILTER (WHERE p.state = 'failed') AS failed,
-    count(p.id) FILTER (WHERE p.state = 'gone') AS gone,
-    (
-        COALESCE(array_agg(p.id ORDER BY p.id) FILTER (WHERE p.state = 'failed'), '{}')
-    )[1:5]::bigint[] AS failed_ids
-FROM events.outbox_action a
-CROSS JOIN (
-    SELECT ARRAY(SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '') AS names
-) named
-LEFT JOIN LATERAL (
+WITH
+registered AS MATERIALIZED (
     SELECT
-        u.id,
+        COALESCE(array_agg(s.name), '{}') AS names,
+        COALESCE(array_agg(s.name) FILTER (WHERE s.group_name <> ''), '{}') AS named
+    FROM events.outbox_subscriber s
+),
+changed AS MATERIALIZED (
+    SELECT
+        u.id, u.done_at, o.id IS NULL AS gone, o.published_at,
+        o.next_retry_at = 'infinity' AS dead_row,
+        COALESCE(h.holder, u.subscriber) AS subscriber
+    FROM (
+        SELECT a.done_at, unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
+        FROM events.outbox_action a
+        WHERE a.id = $1
+    ) u
+    LEFT JOIN events.outbox o ON o.id = u.id
+    LEFT JOIN (
+        SELECT
+            unnest($2::text[]) AS name,
+            unnest($3::text[]) AS event_type,
+            unnest($4::text[]) AS holder
+    ) h ON h.name = u.subscriber AND h.event_type = o.event_type
+),
+later AS MATERIALIZED (
+    SELECT
+        c.id, c.subscriber,
+        min(l.done_at) FILTER (WHERE l.verb IN ('discard', 'end'))
+            < COALESCE(min(l.done_at) FILTER (WHERE l.verb = 'resend'), 'infinity') AS removed,
+        bool_or(l.verb = 'pass') AS passed
+    FROM (
+        SELECT b.verb, b.done_at, unnest(b.outbox_ids) AS id, unnest(b.subscribers) AS subscriber
+        FROM events.outbox_action b
+        WHERE b.verb IN ('pass', 'discard', 'end', 'resend')
+            AND b.id <> $1
+            AND b.done_at > $5::timestamptz
+    ) l
+    JOIN changed c ON c.id = l.id AND c.done_at < l.done_at
+    CROSS JOIN registered r
+    WHERE l.subscriber = c.subscriber
+        OR '' IN (l.subscriber, c.subscriber)
+            AND l.subscriber <> ALL (r.named) AND c.subscriber <> ALL (r.named)
+        OR l.subscriber <> '' AND l.subscriber <> ALL (r.names)
+    GROUP BY c.id, c.subscriber
+),
+states AS (
+    SELECT
+        c.id,
         CASE
-            WHEN o.id IS NULL THEN 'gone'
+            WHEN c.gone THEN 'gone'
+            WHEN l.removed THEN 'stopped'
+            WHEN w.outbox_id IS NULL AND c.subscriber <> ''
+            THEN CASE WHEN c.subscriber = ANY (r.names) THEN 'published' ELSE 'stopped' END
             WHEN w.outbox_id IS NULL
-                AND (
-                    u.subscriber <> ''
-                    OR o.published_at IS NOT NULL
-                        AND NOT EXISTS (
-                            SELECT FROM events.outbox_owed x
-                            WHERE x.outbox_id = u.id
-                                AND x.subscriber <> ALL (named.names)
-                        )
+                AND c.published_at IS NOT NULL
+                AND NOT EXISTS (
+                    SELECT FROM events.outbox_owed x
+                    WHERE x.outbox_id = c.id
+                        AND x.subscriber <> ALL (r.named)
                 )
             THEN 'published'
             WHEN EXISTS (
                 SELECT FROM events.outbox_attempt t
-                WHERE t.outbox_id = u.id
-                    AND t.ended_at >= a.done_at
+                WHERE t.outbox_id = c.id
+                    AND t.ended_at >= c.done_at
                     AND (
-                        t.subscriber = u.subscriber
-                        OR u.subscriber = '' AND t.subscriber <> ALL (named.names)
+                        t.subscriber = c.subscriber
+                        OR c.subscriber = '' AND t.subscriber <> ALL (r.named)
                     )
             )
             THEN 'failed'
+            WHEN l.passed AND COALESCE(w.next_retry_at = 'infinity', c.dead_row) THEN 'stopped'
             ELSE 'left'
         END AS state
-    FROM (
-        SELECT
-            unnest(a.outbox_ids) AS id,
-            unnest(a.subscribers) AS subscriber
-    ) u
-    LEFT JOIN events.outbox o ON o.id = u.id
-    LEFT JOIN events.outbox_owed w
-        ON w.outbox_id = u.id
-        AND w.subscriber = u.subscriber
-) p ON true
-WHERE a.id = $1
-GROUP BY a.verb, a.operator, a.about
+    FROM changed c
+    CROSS JOIN registered r
+    LEFT JOIN later l ON l.id = c.id AND l.subscriber = c.subscriber
+    LEFT JOIN events.outbox_owed w ON w.outbox_id = c.id AND w.subscriber = c.subscriber
+)
+SELECT
+    count(*) AS events,
+    count(*) FILTER (WHERE p.state = 'published') AS published,
+    count(*) FILTER (WHERE p.state = 'failed') AS failed,
+    count(*) FILTER (WHERE p.state = 'gone') AS gone,
+    count(*) FILTER (WHERE p.state = 'stopped') AS stopped,
+    (
+        COALESCE(array_agg(p.id ORDER BY p.id) FILTER (WHERE p.state = 'failed'), '{}')
+    )[1:5]::bigint[] AS failed_ids
+FROM states p
 `
 
+type ActionProgressParams struct {
+	ID         uuid.UUID
+	Names      []string
+	EventTypes []string
+	Holders    []string
+	BeganAt    pgtype.Timestamptz
+}
+
 type ActionProgressRow struct {
-	Verb      string
-	Operator  string
-	BeganAt   pgtype.Timestamptz
-	About     string
 	Events    int64
 	Published int64
 	Failed    int64
 	Gone      int64
+	Stopped   int64
 	FailedIds []int64
 }
 
-// Counts the deliveries of a recorded action by their current state: published, failed again since
-// the action, or gone (deleted). The rest are still in progress. failed_ids has up to five
-// examples. A delivery with an empty subscriber belongs to the unnamed group, so named groups are
-// ignored for it.
+// Counts the deliveries of a recorded action by their current state. The rest are still in
+// progress. failed_ids has up to five examples.
+//
+//	published  No owed row is left, and no operator has removed it.
+//	failed     It has failed again since the action.
+//	gone       Its event is deleted.
+//	stopped    An operator has passed, discarded or ended it, or has removed its subscriber. What
+//	           follows a later resend belongs to that resend.
+//
+// A delivery with an empty subscriber belongs to the unnamed group, so named groups are ignored for
+// it. The parallel arrays say which subscriber (`holders`) now has the deliveries of a recorded
+// name and event type. The query scans the log for later actions.
 // Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
-func (q *Queries) ActionProgress(ctx context.Context, id uuid.UUID) (ActionProgressRow, error) {
-	row := q.db.QueryRow(ctx, ActionProgress, id)
+// registered: the subscribers' names.
+// changed: the action's deliveries, under today's subscribers.
+// later: the later actions on those deliveries. They may use a name that no longer exists.
+// states: the state of each delivery.
+func (q *Queries) ActionProgress(ctx context.Context, arg ActionProgressParams) (ActionProgressRow, error) {
+	row := q.db.QueryRow(ctx, ActionProgress,
+		arg.ID,
+		arg.Names,
+		arg.EventTypes,
+		arg.Holders,
+		arg.BeganAt,
+	)
 	var i ActionProgressRow
 	err := row.Scan(
-		&i.Verb,
-		&i.Operator,
-		&i.BeganAt,
-		&i.About,
 		&i.Events,
 		&i.Published,
 		&i.Failed,
 		&i.Gone,
+		&i.Stopped,
 		&i.FailedIds,
 	)
 	return i, err
@@ -117,13 +172,14 @@ func (q *Queries) AwaitOldWorkers(ctx context.Context, lockKey int32) error {
 }
 
 const BatchesOfAction = `-- name: BatchesOfAction :many
-SELECT a.outbox_ids, a.subscribers
+SELECT a.done_at, a.outbox_ids, a.subscribers
 FROM events.outbox_action a
 WHERE a.id = $1
 ORDER BY a.done_at
 `
 
 type BatchesOfActionRow struct {
+	DoneAt      pgtype.Timestamptz
 	OutboxIds   []int64
 	Subscribers []string
 }
@@ -139,7 +195,7 @@ func (q *Queries) BatchesOfAction(ctx context.Context, id uuid.UUID) ([]BatchesO
 	items := []BatchesOfActionRow{}
 	for rows.Next() {
 		var i BatchesOfActionRow
-		if err := rows.Scan(&i.OutboxIds, &i.Subscribers); err != nil {
+		if err := rows.Scan(&i.DoneAt, &i.OutboxIds, &i.Subscribers); err != nil {
 			return nil, err
 		}
 		items = append(items, i)
@@ -231,6 +287,36 @@ func (q *Queries) EventLines(ctx context.Context, ids []int64) ([][]byte, error)
 		return nil, err
 	}
 	return items, nil
+}
+
+const FirstOfAction = `-- name: FirstOfAction :one
+SELECT a.verb, a.operator, a.done_at, a.about
+FROM events.outbox_action a
+WHERE a.id = $1
+    AND a.verb NOT IN ('withdraw', 'withdraw-all')
+ORDER BY a.done_at
+LIMIT 1
+`
+
+type FirstOfActionRow struct {
+	Verb     string
+	Operator string
+	DoneAt   pgtype.Timestamptz
+	About    string
+}
+
+// Returns the first row of an action, except for the row that marks a withdrawal.
+// Index: outbox_action_pkey.
+func (q *Queries) FirstOfAction(ctx context.Context, id uuid.UUID) (FirstOfActionRow, error) {
+	row := q.db.QueryRow(ctx, FirstOfAction, id)
+	var i FirstOfActionRow
+	err := row.Scan(
+		&i.Verb,
+		&i.Operator,
+		&i.DoneAt,
+		&i.About,
+	)
+	return i, err
 }
 
 const FirstOfAggregates = `-- name: FirstOfAggregates :many
@@ -763,7 +849,13 @@ FROM (
 WHERE w.outbox_id = r.id
     AND w.subscriber = r.subscriber
     AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-RETURNING w.outbox_id, w.subscriber
+RETURNING w.outbox_id, w.subscriber, EXISTS (
+    SELECT FROM events.outbox_subscriber s
+    WHERE s.name = w.subscriber
+        AND s.missing_since IS NULL
+        AND (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id)
+            LIKE ANY (s.patterns)
+) AS served
 `
 
 type RedriveOwedParams struct {
@@ -774,11 +866,13 @@ type RedriveOwedParams struct {
 type RedriveOwedRow struct {
 	OutboxID   int64
 	Subscriber string
+	Served     bool
 }
 
 // Like RedriveBatch, for failed owed rows. A row with an empty subscriber is returned unchanged: no
-// subscriber wanted its event, which must wait until one does. Run LockParts first.
-// Index: outbox_owed_pkey.
+// subscriber wanted its event, which must wait until one does. `served` is false if the subscriber
+// is missing, or no longer has the event's type. Run LockParts first.
+// Indexes: outbox_owed_pkey, outbox_pkey.
 func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]RedriveOwedRow, error) {
 	rows, err := q.db.Query(ctx, RedriveOwed, arg.Ids, arg.Subscribers)
 	if err != nil {
@@ -788,7 +882,7 @@ func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]Red
 	items := []RedriveOwedRow{}
 	for rows.Next() {
 		var i RedriveOwedRow
-		if err := rows.Scan(&i.OutboxID, &i.Subscriber); err != nil {
+		if err := rows.Scan(&i.OutboxID, &i.Subscriber, &i.Served); err != nil {
 			return nil, err
 		}
 		items = append(items, i)
@@ -872,4 +966,41 @@ SELECT
 func (q *Queries) TuneOperation(ctx context.Context, lockTimeoutMs int64) error {
 	_, err := q.db.Exec(ctx, TuneOperation, lockTimeoutMs)
 	return err
+}
+
+const TypesOfAction = `-- name: TypesOfAction :many
+SELECT DISTINCT u.subscriber::text AS subscriber, o.event_type
+FROM (
+    SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
+    FROM events.outbox_action a
+    WHERE a.id = $1
+) u
+JOIN events.outbox o ON o.id = u.id
+`
+
+type TypesOfActionRow struct {
+	Subscriber string
+	EventType  string
+}
+
+// Returns the distinct pairs of a subscriber and an event type among an action's deliveries.
+// Indexes: outbox_action_pkey, outbox_pkey.
+func (q *Queries) TypesOfAction(ctx context.Context, id uuid.UUID) ([]TypesOfActionRow, error) {
+	rows, err := q.db.Query(ctx, TypesOfAction, id)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []TypesOfActionRow{}
+	for rows.Next() {
+		var i TypesOfActionRow
+		if err := rows.Scan(&i.Subscriber, &i.EventType); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }

@@ -24,12 +24,15 @@ func (q *Queries) AnnouncePass(ctx context.Context, subscribers []string) error 
 }
 
 const LockEventsToPass = `-- name: LockEventsToPass :exec
+
 SELECT FROM events.outbox o
 WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
 ORDER BY o.id
 FOR NO KEY UPDATE
 `
 
+// Turns undelivered events into dead letters, for package admin. The terms and the order of locks
+// are those of admin_actions.sql.
 // Keeps the given events from being published or deleted. The lock does not conflict with a foreign
 // key check, so it does not wait for the transaction of a hanging handler.
 // Index: outbox_pkey.
@@ -448,63 +451,6 @@ func (q *Queries) PassWaitingOwed(ctx context.Context, arg PassWaitingOwedParams
 			return nil, err
 		}
 		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const RequestedAgain = `-- name: RequestedAgain :many
-
-SELECT o.id
-FROM events.outbox o
-WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
-    AND LEAST(o.published_at, o.occurred_at) <= (
-        SELECT max(a.done_at)
-        FROM events.outbox_action a
-        WHERE a.verb = 'replay'
-            AND a.about = $2::text
-    )
-UNION ALL
-(
-    SELECT unnest((SELECT $1::bigint[]))
-    INTERSECT
-    SELECT resent.id
-    FROM (
-        SELECT
-            unnest(a.outbox_ids) AS id,
-            unnest(a.subscribers) AS subscriber
-        FROM events.outbox_action a
-        WHERE a.verb = 'resend'
-    ) resent
-    WHERE resent.subscriber = $2::text
-)
-`
-
-type RequestedAgainParams struct {
-	Ids        []int64
-	Subscriber string
-}
-
-// Turns undelivered events into dead letters, for package admin. The terms and the order of locks
-// are those of admin_actions.sql.
-// Returns the given events that an operator has resent to the subscriber, or that are older than
-// its latest replay. That is the rule of ReplaysOf, whose && takes quadratic time on large arrays.
-// Index: outbox_pkey. The actions are scanned.
-func (q *Queries) RequestedAgain(ctx context.Context, arg RequestedAgainParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, RequestedAgain, arg.Ids, arg.Subscriber)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		items = append(items, id)
 	}
 	if err := rows.Err(); err != nil {
 		return nil, err

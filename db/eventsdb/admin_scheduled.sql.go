@@ -380,6 +380,40 @@ func (q *Queries) ScheduledByKey(ctx context.Context, keys []string) ([]Schedule
 	return items, nil
 }
 
+const ScheduledOfType = `-- name: ScheduledOfType :many
+SELECT s.key, s.aggregate_type, s.aggregate_id
+FROM events.outbox_scheduled s
+WHERE $1::text IN ('', s.event_type)
+ORDER BY s.due_at, s.key
+`
+
+type ScheduledOfTypeRow struct {
+	Key           string
+	AggregateType string
+	AggregateID   uuid.UUID
+}
+
+// Returns the events of one type, or of all types if that is empty. It scans the table.
+func (q *Queries) ScheduledOfType(ctx context.Context, eventType string) ([]ScheduledOfTypeRow, error) {
+	rows, err := q.db.Query(ctx, ScheduledOfType, eventType)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []ScheduledOfTypeRow{}
+	for rows.Next() {
+		var i ScheduledOfTypeRow
+		if err := rows.Scan(&i.Key, &i.AggregateType, &i.AggregateID); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const ScheduledPayload = `-- name: ScheduledPayload :one
 SELECT s.payload
 FROM events.outbox_scheduled s

@@ -298,7 +298,8 @@ type RecordMoveParams struct {
 
 // Adds a row to a subscriber's history with the events that a move has reassigned, if there are
 // any. `types` are the subscriber's types after the move. db/schema/14_subscription_history.sql
-// explains `ceded` and `inherited`. A range cannot end at the highest id, so NULLIF leaves it open.
+// explains `ceded` and `inherited`. An event that is both owed and inherited is a replay or resend.
+// A range cannot end at the highest id, so NULLIF leaves it open.
 func (q *Queries) RecordMove(ctx context.Context, arg RecordMoveParams) error {
 	_, err := q.db.Exec(ctx, RecordMove,
 		arg.Types,

@@ -321,6 +321,59 @@ func (q *Queries) SetPeriodTypes(ctx context.Context, arg SetPeriodTypesParams) 
 	return err
 }
 
+const SkippedAmong = `-- name: SkippedAmong :many
+WITH periods AS MATERIALIZED (
+    SELECT
+        p.subscriber, p.number, p.unread + '{}'::int8multirange AS unread, p.published_from,
+        p.awaited, p.served
+    FROM events.outbox_period p
+)
+SELECT e.id, p.subscriber::text AS subscriber
+FROM events.outbox e
+CROSS JOIN LATERAL (
+    SELECT DISTINCT ON (k.subscriber) k.subscriber, k.awaited, k.served
+    FROM periods k
+    WHERE e.id <@ k.unread
+        AND COALESCE(e.published_at, 'infinity') >= k.published_from
+    ORDER BY k.subscriber, k.number DESC
+) p
+WHERE e.id = ANY ((SELECT $1::bigint[])::bigint[])
+    AND (
+        SELECT bool_and(t.name <> ALL (p.served))
+        FROM unnest(p.awaited || p.served) AS t (name)
+        WHERE e.event_type
+            LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+    )
+`
+
+type SkippedAmongRow struct {
+	ID         int64
+	Subscriber string
+}
+
+// Like SkippedEvents, for the given events and the periods of all subscribers. It also returns the
+// deliveries that have an owed row.
+// Index: outbox_pkey.
+func (q *Queries) SkippedAmong(ctx context.Context, ids []int64) ([]SkippedAmongRow, error) {
+	rows, err := q.db.Query(ctx, SkippedAmong, ids)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []SkippedAmongRow{}
+	for rows.Next() {
+		var i SkippedAmongRow
+		if err := rows.Scan(&i.ID, &i.Subscriber); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const SkippedEvents = `-- name: SkippedEvents :one
 WITH
 periods AS MATERIALIZED (

@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/group/reasons"
 )
 
 // Answer says whether a subscriber has received an event.
@@ -33,6 +34,7 @@ type Outcome struct {
 	Reason      string
 	Outstanding *states.Delivery
 	CanResend   bool
+	Withdrawal  *reasons.Withdrawal // set only for the answer Discarded
 }
 
 // Event is an event with its state and its history.
@@ -43,6 +45,8 @@ type Event struct {
 	Stopped   map[string]string // why a subscriber currently receives no events
 	Unclaimed bool              // it is a dead letter because its type has no subscriber
 	GivenUp   bool              // an operator has discarded the event as a whole
+
+	Withdrawals *reasons.Withdrawals
 }
 
 // Outcomes returns the event's outcome for each subscriber, sorted by name.
@@ -79,11 +83,15 @@ func Outcomes(ctx context.Context, r *states.Roster, d *Event) ([]Outcome, error
 			o.Reason = "the running worker has not registered its subscribers"
 		default:
 			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
+			if w := d.Withdrawals.Of(d.ID, m.Name); w != nil && !history.replayedAnyway(m.Name) {
+				v = verdict{Discarded, "withdrawn by " + w.By}
+				o.Withdrawal = w
+			}
 			o.Answer = v.answer
 			o.Reason = v.reason
 			o.CanResend = slices.Contains(d.DoneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
 		}
-		if (o.Answer == Outstanding || o.Answer == Discarded) && history.mayHaveRepeated(m.Name) {
+		if (o.Answer == Outstanding || o.Answer == Discarded) && history.mayHaveRepeated(m.Name) && !d.isWithdrawn(m.Name) {
 			o.Reason = strings.TrimPrefix(o.Reason+"; it may have been delivered before a resend or replay", "; ")
 		}
 		all = append(all, o)
@@ -166,6 +174,15 @@ func withStandbys(all []Outcome, awaiting []string) []Outcome {
 	}
 	slices.SortFunc(all, func(a, b Outcome) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
 	return all
+}
+
+// isWithdrawn reports whether the event is withdrawn from a subscriber, which thus never had it.
+func (d *Event) isWithdrawn(subscriber string) bool {
+	name := subscriber
+	if outstanding := d.OutstandingFor(subscriber); len(outstanding) > 0 {
+		name = outstanding[0].Part(d.ID).Subscriber
+	}
+	return d.Withdrawals.Of(d.ID, name) != nil
 }
 
 // outcomeOf returns the outcome for a subscriber that has yet to receive the event.

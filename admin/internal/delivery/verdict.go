@@ -12,7 +12,7 @@ import (
 // verdict says whether a subscriber received an event whose delivery is no longer
 // outstanding. Successful deliveries are not recorded, so the verdict is inferred from the
 // subscriber's subscriptions: the time spans in which its name and event types did not change.
-// Four rules apply:
+// Five rules apply:
 //
 //  1. The subscriber read the event during the last subscription that began while the event was
 //     still unread. It handled the event if the types matched, and skipped it otherwise.
@@ -21,6 +21,7 @@ import (
 //     a new subscriber claims an event that had no subscriber, and when an operator acts.
 //  3. If two histories are possible and their answers differ, the answer is unknown.
 //  4. A move or merge records the events that it reassigns, which overrides rules 1 and 2.
+//  5. A replay or resend that an operator has ended is no evidence of a delivery.
 type verdict struct {
 	answer Answer
 	reason string
@@ -57,6 +58,7 @@ const (
 	verbRetry   = "retry"
 	verbResend  = "resend"
 	verbDiscard = "discard"
+	verbEnd     = "end"
 )
 
 // verdictBuilder steps through one subscriber's history, and updates the verdict as it goes.
@@ -116,6 +118,17 @@ func (b *verdictBuilder) conclude(v verdict, recorded time.Time) {
 	b.verdict = v
 }
 
+// concludeRead is like [verdictBuilder.conclude], for a record that the delivery was outstanding at
+// the given time. It applies rule 5 of [verdict].
+func (b *verdictBuilder) concludeRead(v verdict, recorded time.Time) {
+	switch b.fateOf(b.subscriber.Name, recorded) {
+	case completed:
+		b.conclude(v, recorded)
+	case perhapsEnded:
+		b.verdict = b.verdict.or(v, "a replay or resend was ended, perhaps before it had delivered this event")
+	}
+}
+
 // applyRead applies rule 1 of [verdict] to s.
 func (b *verdictBuilder) applyRead(s subscription) {
 	switch {
@@ -143,7 +156,7 @@ func (b *verdictBuilder) applyOwed(s subscription) {
 	switch {
 	case !s.matches:
 	case s.Owed, claimed && !b.claimContested(s):
-		b.conclude(readAgain, s.RecordedAt.Time)
+		b.concludeRead(readAgain, s.RecordedAt.Time)
 	case claimed:
 		b.verdict = b.verdict.or(readAgain, "the event had no subscriber, and this one may have claimed it")
 	case s.MaybeOwed:
@@ -156,7 +169,7 @@ const reasonCeded = "a deploy left this event to another subscriber"
 // applyMove applies rule 4 of [verdict] to s.
 func (b *verdictBuilder) applyMove(s subscription) {
 	switch {
-	case s.Inherited:
+	case s.Inherited && !s.Owed:
 		b.verdict = unknownBecause("a merged subscriber or an earlier version has settled it")
 	case s.Ceded && b.mayHaveRepeated(s.Subscriber):
 		b.verdict = unknownBecause(reasonCeded + ", perhaps only for a resend or replay")
@@ -224,12 +237,12 @@ func (b *verdictBuilder) applyActions(i int) {
 		case !b.during(i, a.DoneAt.Time):
 		case a.Verb == verbDiscard && slices.Contains(a.Subscribers, "") && b.verdict.answer == Discarded:
 			discardedAt = a.DoneAt.Time
-		case !slices.Contains(a.Subscribers, s.Name):
+		case !slices.Contains(a.Subscribers, s.Name), a.Verb == verbEnd:
 		case a.Verb == verbDiscard:
 			discardedAt = a.DoneAt.Time
 			b.conclude(verdict{Discarded, "by " + a.Operator}, a.DoneAt.Time)
 		case s.matches:
-			b.conclude(b.verdict.then(s.onRead), a.DoneAt.Time)
+			b.concludeRead(b.verdict.then(s.onRead), a.DoneAt.Time)
 		}
 	}
 
@@ -249,11 +262,12 @@ func (b *verdictBuilder) applyReplay(i int, replay eventsdb.ReplaysReachingRow, 
 	included := replay.Since.Valid && !b.event.OccurredAt.Before(replay.Since.Time) && !b.subscriber.Withheld
 	withinSubscription := b.during(i, replay.BeganAt.Time) && b.during(i, replay.EndedAt.Time)
 	undisturbed := withinSubscription && replay.BeganAt.Time.After(discardedAt)
-	if included && undisturbed {
-		b.conclude(readAgain, replay.BeganAt.Time)
-		return
+	switch {
+	case included && undisturbed:
+		b.concludeRead(readAgain, replay.BeganAt.Time)
+	case b.fateOf(b.subscriber.Name, replay.BeganAt.Time) != ended:
+		b.verdict = b.verdict.or(readAgain, "a replay may have included this event")
 	}
-	b.verdict = b.verdict.or(readAgain, "a replay may have included this event")
 }
 
 // checkSkip double-checks the verdict "not subscribed". It looks for signs that a subscriber of
@@ -276,19 +290,4 @@ func (b *verdictBuilder) checkSkip() {
 	case b.subscriber.Wanted && b.verdict.reason == "":
 		b.verdict.reason = "it subscribed to this type later"
 	}
-}
-
-// mayHaveRepeated reports whether an operator may have resent or replayed the event to subscriber.
-func (h *subscriptionHistory) mayHaveRepeated(subscriber string) bool {
-	names := []string{subscriber}
-	for _, s := range h.subscriptionsOf(subscriber) {
-		names = append(names, s.Name)
-	}
-	isOwn := func(name string) bool { return slices.Contains(names, name) }
-	resent := slices.ContainsFunc(h.event.Actions, func(a eventsdb.ActionsOnRow) bool {
-		return a.Verb == verbResend && slices.ContainsFunc(a.Subscribers, isOwn)
-	})
-	return resent || slices.ContainsFunc(h.replays, func(r eventsdb.ReplaysReachingRow) bool {
-		return isOwn(r.Subscriber) && r.EndedAt.Time.After(h.event.OccurredAt)
-	})
 }

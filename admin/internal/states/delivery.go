@@ -26,7 +26,20 @@ const (
 	Unpublished State = "unpublished"
 	All         State = "all"
 	InReplay    State = "replayed"
+	Withdrawn   State = "withdrawn"
 )
+
+// stored returns the state in which the tables have the deliveries that are in s. Only package
+// reasons can tell [InReplay] and [Withdrawn] from the others.
+func (s State) stored() State {
+	switch s {
+	case InReplay:
+		return Unpublished
+	case Withdrawn:
+		return Dead
+	}
+	return s
+}
 
 // Delivery is an outstanding delivery: the part of an admin.Lack that this package derives.
 type Delivery struct {
@@ -43,6 +56,10 @@ type Delivery struct {
 	// fromOwedRow is true if the state comes from a row of events.outbox_owed, for this event or an
 	// earlier one.
 	fromOwedRow bool
+
+	// Idle is true if only a later deploy would make a worker attempt the delivery. Only
+	// [Roster.Stoppable] sets it.
+	Idle bool
 }
 
 // Standing is like the field State, but distinguishes [Held] from [Waiting].

@@ -23,6 +23,8 @@ type Filter struct {
 	ErrorContains string
 	OlderThan     time.Duration
 	NewerThan     time.Duration
+	// SkipWithdrawn leaves out the dead letters that an operator has withdrawn.
+	SkipWithdrawn bool
 }
 
 // Page selects one page of a scan. It converts from admin.Page.
@@ -35,7 +37,7 @@ type Page struct {
 // scanParams converts f to the parameters of a query that examines up to limit events.
 func (f Filter) scanParams(limit int64) eventsdb.LookOldestParams {
 	return eventsdb.LookOldestParams{
-		State:         string(cmp.Or(f.State, Unpublished)),
+		State:         string(cmp.Or(f.State.stored(), Unpublished)),
 		AggregateType: pgvalue.TextOrNil(f.AggregateType),
 		AggregateID:   f.AggregateID,
 		EventType:     pgvalue.TextOrNil(f.EventType),
@@ -70,7 +72,7 @@ func (f Filter) apply(s *Derived) (e Event, matches bool) {
 	}
 
 	deliveries := s.OutstandingFor(f.Subscriber)
-	state := f.State
+	state := f.State.stored()
 	switch worst := s.eventFor(deliveries).State; state {
 	case Pending, Waiting, Held:
 		// These states match only if they are the event's worst state. Pending includes Waiting.

@@ -20,17 +20,18 @@ const FirstScanSize = 250
 // [Source]) find candidate ids through indexes, each examining at most scanLimit events. Then the
 // state of each candidate is derived and tested against f.
 func (r *Roster) ScanPage(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
-	return r.scanPageWith(ctx, r.Matching, f, p, scanLimit, visit)
+	return r.scanPageWith(ctx, r.Sources, r.Matching, f, p, scanLimit, visit)
 }
 
 // matcher returns the events among ids that match f, in ascending id order.
 type matcher func(ctx context.Context, f Filter, ids []int64) ([]Event, error)
 
-// scanPageWith is like [Roster.ScanPage], but tests the candidates with match.
+// scanPageWith is like [Roster.ScanPage], with other candidates or another test.
 func (r *Roster) scanPageWith(
-	ctx context.Context, match matcher, f Filter, p Page, scanLimit int64, visit func(Event),
+	ctx context.Context, sourcesOf func(context.Context, Filter) ([]Source, error), match matcher,
+	f Filter, p Page, scanLimit int64, visit func(Event),
 ) (next *int64, err error) {
-	sources, err := r.PerAggregateType(ctx, f, r.Sources)
+	sources, err := r.PerAggregateType(ctx, f, sourcesOf)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +61,16 @@ func (r *Roster) scanPageWith(
 }
 
 // Matching is the default [matcher]. It derives the full state of each event.
-func (r *Roster) Matching(ctx context.Context, f Filter, ids []int64) (found []Event, err error) {
+func (r *Roster) Matching(ctx context.Context, f Filter, ids []int64) ([]Event, error) {
+	found, err := r.matchingStored(ctx, f, ids)
+	if err != nil {
+		return nil, err
+	}
+	return r.keepByReason(ctx, f, found)
+}
+
+// matchingStored is [Roster.Matching] without the conditions that [Roster.keepByReason] tests.
+func (r *Roster) matchingStored(ctx context.Context, f Filter, ids []int64) (found []Event, err error) {
 	err = r.ForEachState(ctx, ids, false, func(s *Derived) {
 		if e, matches := f.apply(s); matches {
 			found = append(found, e)
@@ -178,6 +188,8 @@ func (s Span) startsBefore(other Span) bool {
 
 // Sources returns the sources that together find every event that can match f.
 func (r *Roster) Sources(ctx context.Context, f Filter) ([]Source, error) {
+	replayed := f.State == InReplay
+	f.State = f.State.stored()
 	switch {
 	case f.State == Published:
 		return []Source{r.RowSource(f, Published)}, nil
@@ -212,6 +224,9 @@ func (r *Roster) Sources(ctx context.Context, f Filter) ([]Source, error) {
 		return nil, err
 	}
 	sources := []Source{r.owedSource(f), onward}
+	if replayed {
+		return sources, nil
+	}
 	if f.Subscriber == "" {
 		sources = append(sources, r.RowSource(f, Unpublished))
 		members = slices.DeleteFunc(members, (*Member).IsFormer)
@@ -273,8 +288,8 @@ func (r *Roster) idsFromOwed(
 // ScanParts is a faster [Roster.ScanPage] for admin.Count and admin.Find, which only need to know
 // which deliveries match. The events passed to visit may have only ID and LackedBy set.
 func (r *Roster) ScanParts(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
-	if f.State == Dead || f.State == Retrying {
-		return r.scanPageWith(ctx, r.matchingFailures, f, p, scanLimit, visit)
+	if f.State.stored() == Dead || f.State == Retrying {
+		return r.scanPageWith(ctx, r.Sources, r.matchingFailures, f, p, scanLimit, visit)
 	}
 	return r.ScanPage(ctx, f, p, scanLimit, visit)
 }
@@ -290,7 +305,7 @@ func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 	if err != nil {
 		return nil, err
 	}
-	found, err := r.Matching(ctx, f, failedRows)
+	found, err := r.matchingStored(ctx, f, failedRows)
 	if err != nil {
 		return nil, err
 	}
@@ -303,7 +318,7 @@ func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 		_, rowFailed := slices.BinarySearch(failedRows, row.OutboxID)
 		l := owedDelivery(row)
 		otherSubscriber := f.Subscriber != "" && f.Subscriber != l.Subscriber
-		matches := !otherSubscriber && l.State == f.State && f.matchesError(l.LastError)
+		matches := !otherSubscriber && l.State == f.State.stored() && f.matchesError(l.LastError)
 		if rowFailed || !matches {
 			continue
 		}
@@ -319,5 +334,5 @@ func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 	}
 
 	slices.SortFunc(found, func(a, b Event) int { return cmp.Compare(a.ID, b.ID) })
-	return found, nil
+	return r.keepByReason(ctx, f, found)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -17,6 +18,7 @@ import (
 // methods of Roster. A roster is valid only within its transaction.
 type Roster struct {
 	Queries *eventsdb.Queries
+	Log     *reasons.Log
 	Members []*Member // sorted by name
 	// hasRowInRetry is true if some event is retrying according to the retry columns of
 	// events.outbox. Only the unnamed group uses those columns.
@@ -74,7 +76,7 @@ func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 		groupRunning[row.GroupName] = groupRunning[row.GroupName] || row.Served
 	}
 
-	r := &Roster{Queries: q, hasRowInRetry: len(inRetry) > 0}
+	r := &Roster{Queries: q, Log: reasons.NewLog(q), hasRowInRetry: len(inRetry) > 0}
 	for _, row := range rows {
 		servedBySchema15 := row.Served && row.MissingSince.Valid && row.GroupName == ""
 		if servedBySchema15 {
@@ -115,6 +117,7 @@ func namesOf(members []*Member) []string {
 func (r *Roster) ForGroup(group string) *Roster {
 	return &Roster{
 		Queries:        r.Queries,
+		Log:            r.Log,
 		Members:        r.MembersWhere(func(m *Member) bool { return m.GroupName == group || m.Name == "" }),
 		hasRowInRetry:  r.hasRowInRetry && group == "",
 		namedGroupOnly: group != "",

@@ -288,8 +288,9 @@ WHERE o.id = r.id
 
 -- name: RedriveOwed :many
 -- Like RedriveBatch, for failed owed rows. A row with an empty subscriber is returned unchanged: no
--- subscriber wanted its event, which must wait until one does. Run LockParts first.
--- Index: outbox_owed_pkey.
+-- subscriber wanted its event, which must wait until one does. `served` is false if the subscriber
+-- is missing, or no longer has the event's type. Run LockParts first.
+-- Indexes: outbox_owed_pkey, outbox_pkey.
 UPDATE events.outbox_owed w
 SET next_retry_at = CASE
     WHEN w.subscriber = '' THEN w.next_retry_at
@@ -308,7 +309,13 @@ FROM (
 WHERE w.outbox_id = r.id
     AND w.subscriber = r.subscriber
     AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-RETURNING w.outbox_id, w.subscriber;
+RETURNING w.outbox_id, w.subscriber, EXISTS (
+    SELECT FROM events.outbox_subscriber s
+    WHERE s.name = w.subscriber
+        AND s.missing_since IS NULL
+        AND (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id)
+            LIKE ANY (s.patterns)
+) AS served;
 
 -- name: DiscardBatch :exec
 -- Deletes the given events whose own row is a dead letter. If another subscriber still needs an
@@ -399,69 +406,137 @@ FROM sent;
 -- name: BatchesOfAction :many
 -- Returns the deliveries that an action has changed, in one row for each of its transactions.
 -- Index: outbox_action_pkey.
-SELECT a.outbox_ids, a.subscribers
+SELECT a.done_at, a.outbox_ids, a.subscribers
 FROM events.outbox_action a
 WHERE a.id = sqlc.arg(id)
 ORDER BY a.done_at;
 
--- name: ActionProgress :one
--- Counts the deliveries of a recorded action by their current state: published, failed again since
--- the action, or gone (deleted). The rest are still in progress. failed_ids has up to five
--- examples. A delivery with an empty subscriber belongs to the unnamed group, so named groups are
--- ignored for it.
--- Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
-SELECT
-    a.verb, a.operator,
-    min(a.done_at)::timestamptz AS began_at,
-    a.about,
-    count(p.id) AS events,
-    count(p.id) FILTER (WHERE p.state = 'published') AS published,
-    count(p.id) FILTER (WHERE p.state = 'failed') AS failed,
-    count(p.id) FILTER (WHERE p.state = 'gone') AS gone,
-    (
-        COALESCE(array_agg(p.id ORDER BY p.id) FILTER (WHERE p.state = 'failed'), '{}')
-    )[1:5]::bigint[] AS failed_ids
+-- name: FirstOfAction :one
+-- Returns the first row of an action, except for the row that marks a withdrawal.
+-- Index: outbox_action_pkey.
+SELECT a.verb, a.operator, a.done_at, a.about
 FROM events.outbox_action a
-CROSS JOIN (
-    SELECT ARRAY(SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '') AS names
-) named
-LEFT JOIN LATERAL (
+WHERE a.id = sqlc.arg(id)
+    AND a.verb NOT IN ('withdraw', 'withdraw-all')
+ORDER BY a.done_at
+LIMIT 1;
+
+-- name: TypesOfAction :many
+-- Returns the distinct pairs of a subscriber and an event type among an action's deliveries.
+-- Indexes: outbox_action_pkey, outbox_pkey.
+SELECT DISTINCT u.subscriber::text AS subscriber, o.event_type
+FROM (
+    SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
+    FROM events.outbox_action a
+    WHERE a.id = sqlc.arg(id)
+) u
+JOIN events.outbox o ON o.id = u.id;
+
+-- name: ActionProgress :one
+-- Counts the deliveries of a recorded action by their current state. The rest are still in
+-- progress. failed_ids has up to five examples.
+--
+--   published  No owed row is left, and no operator has removed it.
+--   failed     It has failed again since the action.
+--   gone       Its event is deleted.
+--   stopped    An operator has passed, discarded or ended it, or has removed its subscriber. What
+--              follows a later resend belongs to that resend.
+--
+-- A delivery with an empty subscriber belongs to the unnamed group, so named groups are ignored for
+-- it. The parallel arrays say which subscriber (`holders`) now has the deliveries of a recorded
+-- name and event type. The query scans the log for later actions.
+-- Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
+WITH
+-- registered: the subscribers' names.
+registered AS MATERIALIZED (
     SELECT
-        u.id,
+        COALESCE(array_agg(s.name), '{}') AS names,
+        COALESCE(array_agg(s.name) FILTER (WHERE s.group_name <> ''), '{}') AS named
+    FROM events.outbox_subscriber s
+),
+-- changed: the action's deliveries, under today's subscribers.
+changed AS MATERIALIZED (
+    SELECT
+        u.id, u.done_at, o.id IS NULL AS gone, o.published_at,
+        o.next_retry_at = 'infinity' AS dead_row,
+        COALESCE(h.holder, u.subscriber) AS subscriber
+    FROM (
+        SELECT a.done_at, unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
+        FROM events.outbox_action a
+        WHERE a.id = sqlc.arg(id)
+    ) u
+    LEFT JOIN events.outbox o ON o.id = u.id
+    LEFT JOIN (
+        SELECT
+            unnest(sqlc.arg(names)::text[]) AS name,
+            unnest(sqlc.arg(event_types)::text[]) AS event_type,
+            unnest(sqlc.arg(holders)::text[]) AS holder
+    ) h ON h.name = u.subscriber AND h.event_type = o.event_type
+),
+-- later: the later actions on those deliveries. They may use a name that no longer exists.
+later AS MATERIALIZED (
+    SELECT
+        c.id, c.subscriber,
+        min(l.done_at) FILTER (WHERE l.verb IN ('discard', 'end'))
+            < COALESCE(min(l.done_at) FILTER (WHERE l.verb = 'resend'), 'infinity') AS removed,
+        bool_or(l.verb = 'pass') AS passed
+    FROM (
+        SELECT b.verb, b.done_at, unnest(b.outbox_ids) AS id, unnest(b.subscribers) AS subscriber
+        FROM events.outbox_action b
+        WHERE b.verb IN ('pass', 'discard', 'end', 'resend')
+            AND b.id <> sqlc.arg(id)
+            AND b.done_at > sqlc.arg(began_at)::timestamptz
+    ) l
+    JOIN changed c ON c.id = l.id AND c.done_at < l.done_at
+    CROSS JOIN registered r
+    WHERE l.subscriber = c.subscriber
+        OR '' IN (l.subscriber, c.subscriber)
+            AND l.subscriber <> ALL (r.named) AND c.subscriber <> ALL (r.named)
+        OR l.subscriber <> '' AND l.subscriber <> ALL (r.names)
+    GROUP BY c.id, c.subscriber
+),
+-- states: the state of each delivery.
+states AS (
+    SELECT
+        c.id,
         CASE
-            WHEN o.id IS NULL THEN 'gone'
+            WHEN c.gone THEN 'gone'
+            WHEN l.removed THEN 'stopped'
+            WHEN w.outbox_id IS NULL AND c.subscriber <> ''
+            THEN CASE WHEN c.subscriber = ANY (r.names) THEN 'published' ELSE 'stopped' END
             WHEN w.outbox_id IS NULL
-                AND (
-                    u.subscriber <> ''
-                    OR o.published_at IS NOT NULL
-                        AND NOT EXISTS (
-                            SELECT FROM events.outbox_owed x
-                            WHERE x.outbox_id = u.id
-                                AND x.subscriber <> ALL (named.names)
-                        )
+                AND c.published_at IS NOT NULL
+                AND NOT EXISTS (
+                    SELECT FROM events.outbox_owed x
+                    WHERE x.outbox_id = c.id
+                        AND x.subscriber <> ALL (r.named)
                 )
             THEN 'published'
             WHEN EXISTS (
                 SELECT FROM events.outbox_attempt t
-                WHERE t.outbox_id = u.id
-                    AND t.ended_at >= a.done_at
+                WHERE t.outbox_id = c.id
+                    AND t.ended_at >= c.done_at
                     AND (
-                        t.subscriber = u.subscriber
-                        OR u.subscriber = '' AND t.subscriber <> ALL (named.names)
+                        t.subscriber = c.subscriber
+                        OR c.subscriber = '' AND t.subscriber <> ALL (r.named)
                     )
             )
             THEN 'failed'
+            WHEN l.passed AND COALESCE(w.next_retry_at = 'infinity', c.dead_row) THEN 'stopped'
             ELSE 'left'
         END AS state
-    FROM (
-        SELECT
-            unnest(a.outbox_ids) AS id,
-            unnest(a.subscribers) AS subscriber
-    ) u
-    LEFT JOIN events.outbox o ON o.id = u.id
-    LEFT JOIN events.outbox_owed w
-        ON w.outbox_id = u.id
-        AND w.subscriber = u.subscriber
-) p ON true
-WHERE a.id = sqlc.arg(id)
-GROUP BY a.verb, a.operator, a.about;
+    FROM changed c
+    CROSS JOIN registered r
+    LEFT JOIN later l ON l.id = c.id AND l.subscriber = c.subscriber
+    LEFT JOIN events.outbox_owed w ON w.outbox_id = c.id AND w.subscriber = c.subscriber
+)
+SELECT
+    count(*) AS events,
+    count(*) FILTER (WHERE p.state = 'published') AS published,
+    count(*) FILTER (WHERE p.state = 'failed') AS failed,
+    count(*) FILTER (WHERE p.state = 'gone') AS gone,
+    count(*) FILTER (WHERE p.state = 'stopped') AS stopped,
+    (
+        COALESCE(array_agg(p.id ORDER BY p.id) FILTER (WHERE p.state = 'failed'), '{}')
+    )[1:5]::bigint[] AS failed_ids
+FROM states p;

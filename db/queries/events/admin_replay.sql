@@ -9,6 +9,8 @@
 --   - It is not a dead letter of the subscriber (next_retry_at = 'infinity').
 --   - It is not withheld: a dead letter of the service's previous poller that the subscriber has
 --     skipped (see admin_adoption.sql).
+--   - It is not withdrawn. Once its dead letter is discarded, only the operators' log says so, which
+--     an expansion does not read. So no onward row may precede such an event: see ExpandPast.
 --
 -- The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
 -- right index. The legend in poller_fetch.sql explains them.
@@ -62,8 +64,8 @@ FROM (
 
 -- name: FirstSince :many
 -- Finds the replayable events that occurred at or after the given time. For each aggregate it
--- returns the first id and the number of events. It scans type by type, so that the index can skip
--- all older events. Run TuneLookups first.
+-- returns the first id and the number of events, without those in `withdrawn`. It scans type by
+-- type, so that the index can skip all older events. Run TuneLookups first.
 -- Index: outbox_event_type_occurred_idx.
 WITH RECURSIVE
 -- types: the distinct event types, found with one index lookup each.
@@ -114,6 +116,7 @@ WHERE (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
             AND x.next_retry_at = 'infinity'
         OFFSET 0
     )
+    AND o.id NOT IN (SELECT unnest(sqlc.arg(withdrawn)::bigint[]))
 GROUP BY o.aggregate_type, o.aggregate_id
 ORDER BY min(o.id);
 
@@ -192,10 +195,205 @@ WHERE s.name = sqlc.arg(subscriber)::text
             AND x.next_retry_at = 'infinity'
     );
 
+-- name: ReplayingSubscribers :many
+-- Returns the subscribers that have an onward row.
+-- Index: outbox_owed_onward_idx.
+SELECT s.name, s.group_name
+FROM events.outbox_subscriber s
+WHERE EXISTS (
+    SELECT FROM events.outbox_owed w
+    WHERE w.subscriber = s.name
+        AND w.onward
+        AND isfinite(w.next_retry_at)
+);
+
+-- name: ExpandPast :exec
+-- Takes the given deliveries out of the replays that would reach them. It expands each onward row
+-- up to the last given event of its aggregate, and writes a new onward row after that. Existing
+-- owed rows stay. Run LockOnward first.
+--
+-- Unlike ExpandOnward, it cannot wait for the events in flight. So it also queues the pending ones,
+-- and the last event that the replay delivers is still the aggregate's newest.
+-- Indexes: outbox_pkey, outbox_owed_aggregate_idx, outbox_owed_pkey, outbox_aggregate_idx.
+WITH
+-- lane: the given events of each aggregate and subscriber, and the onward rows that reach them.
+lane AS MATERIALIZED (
+    SELECT g.*, s.patterns, s.group_name, s.withheld, onward.ids AS onward_ids
+    FROM (
+        SELECT
+            o.aggregate_type, o.aggregate_id, delivery.subscriber,
+            max(delivery.id) AS last_id,
+            range_agg(int8range(delivery.id, NULLIF(delivery.id, 9223372036854775807), '[]')) AS ids
+        FROM (
+            SELECT
+                unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
+                unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
+        ) delivery
+        CROSS JOIN LATERAL (
+            SELECT e.aggregate_type, e.aggregate_id
+            FROM events.outbox e
+            WHERE e.id = delivery.id
+            OFFSET 0
+        ) o
+        GROUP BY o.aggregate_type, o.aggregate_id, delivery.subscriber
+    ) g
+    JOIN events.outbox_subscriber s ON s.name = g.subscriber
+    CROSS JOIN LATERAL (
+        SELECT ARRAY(
+            SELECT w.outbox_id
+            FROM events.outbox_owed w
+            WHERE w.aggregate_type = ANY (ARRAY[g.aggregate_type])
+                AND w.aggregate_id = g.aggregate_id
+                AND w.subscriber = g.subscriber
+                AND w.outbox_id <= g.last_id
+                AND w.next_retry_at < 'infinity'
+                AND w.onward IS NOT FALSE
+            ORDER BY w.aggregate_type, w.outbox_id
+        ) AS ids
+        OFFSET 0
+    ) onward
+    WHERE onward.ids <> '{}'
+),
+-- heads: those onward rows. `stays` is as in ExpandOnward.
+heads AS MATERIALIZED (
+    SELECT
+        w.outbox_id, l.subscriber,
+        w.last_error IS NOT NULL
+            OR (SELECT e.event_type FROM events.outbox e WHERE e.id = h.id) LIKE ANY (l.patterns)
+            AS stays
+    FROM lane l, unnest(l.onward_ids) AS h (id)
+    CROSS JOIN LATERAL (
+        SELECT x.outbox_id, x.last_error
+        FROM events.outbox_owed x
+        WHERE x.outbox_id = ANY (ARRAY[h.id])
+            AND x.subscriber || '' = l.subscriber
+        ORDER BY x.outbox_id
+        OFFSET 0
+    ) w
+),
+-- plain: turns the heads that stay into plain rows.
+plain AS (
+    UPDATE events.outbox_owed w
+    SET onward = false
+    WHERE w.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM heads h))
+        AND (w.outbox_id, w.subscriber) IN (
+            SELECT h.outbox_id, h.subscriber FROM heads h WHERE h.stays
+        ) IS TRUE
+),
+-- unwanted: deletes the other heads.
+unwanted AS (
+    DELETE FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM heads h WHERE NOT h.stays))
+        AND (w.outbox_id, w.subscriber) IN (
+            SELECT h.outbox_id, h.subscriber FROM heads h WHERE NOT h.stays
+        ) IS TRUE
+)
+INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+SELECT n.id, l.subscriber, l.aggregate_type, l.aggregate_id, n.id > l.last_id
+FROM lane l
+CROSS JOIN LATERAL (
+    VALUES
+        (l.onward_ids[1], l.last_id, NULL),
+        (l.last_id, 9223372036854775807, 1)
+) span (after_id, to_id, most)
+CROSS JOIN LATERAL (
+    SELECT e.id
+    FROM events.outbox e
+    WHERE e.aggregate_type = ANY (ARRAY[l.aggregate_type])
+        AND e.aggregate_id = l.aggregate_id
+        AND e.id > span.after_id
+        AND e.id <= span.to_id
+        AND NOT e.id <@ l.ids
+        AND e.event_type LIKE ANY (l.patterns)
+        AND (
+            e.next_retry_at IS NULL
+            OR NOT e.id <@ l.withheld AND (l.group_name <> '' OR e.published_at IS NOT NULL)
+        )
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_owed x
+            WHERE x.outbox_id = ANY (ARRAY[e.id])
+                AND x.subscriber || '' = l.subscriber
+                AND x.next_retry_at = 'infinity'
+            ORDER BY x.outbox_id
+            OFFSET 0
+        )
+    ORDER BY e.aggregate_type, e.id
+    LIMIT span.most
+) n
+ORDER BY 1, 2
+ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+
+-- name: DeleteRequested :exec
+-- Deletes the owed rows of the given deliveries. Those rows have blocked their aggregates, and a
+-- worker resumes an aggregate only when it finds a due row. So the next pending event gets one,
+-- unless another owed row comes first. Run ExpandPast and LockParts first.
+-- Indexes: outbox_owed_pkey, outbox_aggregate_idx, outbox_mark_pkey.
+WITH
+-- chosen: the given deliveries.
+chosen AS MATERIALIZED (
+    SELECT
+        unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
+        unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
+),
+-- deleted: deletes their rows.
+deleted AS (
+    DELETE FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+        AND (w.outbox_id, w.subscriber) IN (SELECT c.id, c.subscriber FROM chosen c) IS TRUE
+    RETURNING w.outbox_id, w.subscriber, w.aggregate_type, w.aggregate_id
+)
+INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+SELECT n.id, lane.subscriber, lane.aggregate_type, lane.aggregate_id, false
+FROM (
+    SELECT d.subscriber, d.aggregate_type, d.aggregate_id, min(d.outbox_id) AS first_id
+    FROM deleted d
+    GROUP BY d.subscriber, d.aggregate_type, d.aggregate_id
+) lane
+JOIN events.outbox_subscriber s ON s.name = lane.subscriber
+CROSS JOIN LATERAL (
+    SELECT e.id
+    FROM events.outbox e
+    WHERE e.aggregate_type = ANY (ARRAY[lane.aggregate_type])
+        AND e.aggregate_id = lane.aggregate_id
+        AND e.id > lane.first_id
+        AND (e.id, s.name) NOT IN (SELECT c.id, c.subscriber FROM chosen c)
+        AND COALESCE(
+            (
+                SELECT w.next_retry_at < 'infinity'
+                FROM events.outbox_owed w
+                WHERE w.outbox_id = ANY (ARRAY[e.id])
+                    AND w.subscriber || '' = s.name
+                ORDER BY w.outbox_id
+            ),
+            e.event_type LIKE ANY (s.patterns)
+                AND COALESCE(e.published_at, 'infinity') >= s.since
+                AND (e.next_retry_at IS NULL OR s.group_name <> '')
+                AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
+        )
+    ORDER BY e.aggregate_type, e.id
+    LIMIT 1
+) n
+ORDER BY 1, 2
+ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+
+-- name: WantedAmong :many
+-- Returns the given events that are of the subscriber's types. `recent` says whether an event
+-- occurred at or after the given time, and in_row whether a failure in its own row would apply.
+-- Index: outbox_pkey.
+SELECT
+    e.id, e.aggregate_type, e.aggregate_id,
+    (e.occurred_at >= sqlc.arg(since)::timestamptz)::boolean AS recent,
+    (s.group_name = '' AND e.published_at IS NULL)::boolean AS in_row
+FROM events.outbox e
+JOIN events.outbox_subscriber s
+    ON s.name = sqlc.arg(subscriber)::text
+    AND e.event_type LIKE ANY (s.patterns)
+WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]);
+
 -- name: RecordReplayEnd :exec
 -- Logs that a replay has queued all events since the given time, by copying the log row of its last
 -- batch. A replay that found no events has no such row, so nothing is logged. The copy's done_at is
--- one microsecond later, not now(), because ReplaysOf treats all events up to done_at as replayed.
+-- one microsecond later, not now(), because RequestsOf treats all events up to done_at as replayed.
 -- Index: outbox_action_pkey.
 INSERT INTO events.outbox_action (
     id, done_at, verb, operator, about, outbox_ids, subscribers, replayed_since

@@ -72,6 +72,13 @@ WHERE l.key = ANY (
 ORDER BY l.due_at, l.scheduled_at
 LIMIT sqlc.arg(bound)::bigint;
 
+-- name: ScheduledOfType :many
+-- Returns the events of one type, or of all types if that is empty. It scans the table.
+SELECT s.key, s.aggregate_type, s.aggregate_id
+FROM events.outbox_scheduled s
+WHERE sqlc.arg(event_type)::text IN ('', s.event_type)
+ORDER BY s.due_at, s.key;
+
 -- name: ScanScheduled :many
 -- Returns a page of the events that match ListScheduled's filter, in the order in which workers
 -- move them. It scans up to scan_limit events after the position given by the after_* parameters.

@@ -199,7 +199,8 @@ SET bits = k.bits | EXCLUDED.bits;
 -- name: RecordMove :exec
 -- Adds a row to a subscriber's history with the events that a move has reassigned, if there are
 -- any. `types` are the subscriber's types after the move. db/schema/14_subscription_history.sql
--- explains `ceded` and `inherited`. A range cannot end at the highest id, so NULLIF leaves it open.
+-- explains `ceded` and `inherited`. An event that is both owed and inherited is a replay or resend.
+-- A range cannot end at the highest id, so NULLIF leaves it open.
 INSERT INTO events.outbox_subscription (
     subscriber, name, group_name, types, published_from, unread, owed, ceded, inherited
 )

@@ -221,6 +221,33 @@ SELECT
     CASE WHEN NOT sqlc.arg(count_only)::boolean THEN s.ids END::bigint[] AS ids
 FROM skipped s;
 
+-- name: SkippedAmong :many
+-- Like SkippedEvents, for the given events and the periods of all subscribers. It also returns the
+-- deliveries that have an owed row.
+-- Index: outbox_pkey.
+WITH periods AS MATERIALIZED (
+    SELECT
+        p.subscriber, p.number, p.unread + '{}'::int8multirange AS unread, p.published_from,
+        p.awaited, p.served
+    FROM events.outbox_period p
+)
+SELECT e.id, p.subscriber::text AS subscriber
+FROM events.outbox e
+CROSS JOIN LATERAL (
+    SELECT DISTINCT ON (k.subscriber) k.subscriber, k.awaited, k.served
+    FROM periods k
+    WHERE e.id <@ k.unread
+        AND COALESCE(e.published_at, 'infinity') >= k.published_from
+    ORDER BY k.subscriber, k.number DESC
+) p
+WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+    AND (
+        SELECT bool_and(t.name <> ALL (p.served))
+        FROM unnest(p.awaited || p.served) AS t (name)
+        WHERE e.event_type
+            LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+    );
+
 -- name: OweSkipped :execrows
 -- Queues the given events for delivery to a subscriber. FOR KEY SHARE waits for a concurrent
 -- archive run, so that a deleted event is skipped instead of violating the foreign key.

@@ -172,6 +172,9 @@ func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queri
 		if more || err != nil {
 			return more, err
 		}
+		if err := r.keepWithdrawn(ctx, conn, q); err != nil {
+			return false, err
+		}
 		return false, q.EndClaims(ctx, r.Names())
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/group/scans"
 )
 
@@ -45,13 +46,9 @@ func (e Editor) readProgress(ctx context.Context, involved changes, ids []int64)
 	events := make(map[int64]movingEvent)
 	for _, c := range involved {
 		name := c.after.name
-		replays, err := e.Queries.ReplaysOf(ctx, eventsdb.ReplaysOfParams{Subscriber: name, Ids: ids})
+		requests, err := reasons.Requests(ctx, e.Queries, name, ids)
 		if err != nil {
 			return nil, err
-		}
-		replayed := make(map[int64]bool)
-		for _, replay := range replays {
-			replayed[ids[replay.Position-1]] = true
 		}
 		handled, err := e.handledByRetired(ctx, name, ids)
 		if err != nil {
@@ -65,6 +62,7 @@ func (e Editor) readProgress(ctx context.Context, involved changes, ids []int64)
 			if events[row.ID].progress == nil {
 				events[row.ID] = movingEvent{row.EventType, make(map[string]progress)}
 			}
+			_, requested := requests[row.ID]
 			events[row.ID].progress[name] = progress{
 				subscriber:  name,
 				readsBefore: periods.Matches(c.before.readTypes, row.EventType),
@@ -72,7 +70,7 @@ func (e Editor) readProgress(ctx context.Context, involved changes, ids []int64)
 				unread:      row.Unread,
 				owed:        row.Owed,
 				failed:      row.Failed,
-				replayed:    row.Owed && replayed[row.ID],
+				replayed:    row.Owed && requested,
 				receipt:     row.Receipt,
 				subscribed:  handled[row.ID] || periods.Matches(row.TypesThen, row.EventType),
 			}
@@ -121,6 +119,6 @@ func (own edits) write(ctx context.Context, q *eventsdb.Queries, r record) error
 		Types:      r.types,
 		Owed:       owed,
 		Ceded:      own.ids(func(e edit) bool { return e.ceded }),
-		Inherited:  own.ids(func(e edit) bool { return e.inherited }),
+		Inherited:  own.ids(func(e edit) bool { return e.inherited || e.requested }),
 	})
 }

@@ -30,6 +30,7 @@ type edit struct {
 	finish      bool   // delete the owed row and the receipt
 	ceded       bool   // note in the history that the subscriber has not handled the event, despite its bit
 	inherited   bool   // note in the history that the event counts as handled by the subscriber
+	requested   bool   // note in the history that the owed row is an operator's request
 }
 
 // edits holds one subscriber's edits, by event id.
@@ -87,21 +88,28 @@ func (list moves) reassign(events map[int64]movingEvent, merge bool) map[string]
 // handled stays handled, unless an operator has replayed it. It gets any other pending event.
 func (p progress) gets(givers []progress) bool {
 	all := append([]progress{p}, givers...)
-	pending := slices.ContainsFunc(all, progress.isPending) && !slices.ContainsFunc(all, progress.isHandled)
-	return pending || slices.ContainsFunc(all, progress.isReplayed)
+	return isFirstDelivery(all) || slices.ContainsFunc(all, progress.isReplayed)
+}
+
+// isFirstDelivery reports whether one of the subscribers has yet to get an event that none has
+// handled.
+func isFirstDelivery(all []progress) bool {
+	waits := func(p progress) bool { return p.isPending() && !p.replayed }
+	return slices.ContainsFunc(all, waits) && !slices.ContainsFunc(all, progress.isHandled)
 }
 
 // keep leaves the event to the subscriber, with a giver's retry or dead letter. A giver that keeps
 // an event gets it as a dead letter, which is delivered when the type returns.
 func (p progress) keep(givers []progress) edit {
 	failed := slices.IndexFunc(givers, func(giver progress) bool { return giver.failed })
+	requested := !isFirstDelivery(append([]progress{p}, givers...))
 	switch {
 	case failed >= 0 && !p.failed:
-		return edit{owe: true, mark: p.unread, failureFrom: givers[failed].subscriber}
-	case p.unread && p.readsNow:
+		return edit{owe: true, mark: p.unread, failureFrom: givers[failed].subscriber, requested: requested}
+	case p.unread && p.readsNow && !requested:
 		return edit{} // The normal fetch delivers the event.
 	}
-	return edit{owe: true, mark: p.unread}
+	return edit{owe: true, mark: p.unread, requested: requested}
 }
 
 // giveUp makes sure that the subscriber does not get the event.

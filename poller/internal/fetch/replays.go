@@ -3,7 +3,7 @@ package fetch
 import (
 	"context"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/replays"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -16,12 +16,12 @@ func (s *Source) tagReplays(ctx context.Context, subscriber string, rows []*queu
 	if len(rows) == 0 || s.replays == nil {
 		return nil
 	}
-	p := eventsdb.ReplaysOfParams{Subscriber: subscriber}
-	for _, r := range rows {
-		p.Ids = append(p.Ids, r.ID)
+	ids := make([]int64, len(rows))
+	for i, r := range rows {
+		ids[i] = r.ID
 	}
 	return s.session.Run(ctx, "look for replays", func(ctx context.Context) error {
-		found, err := s.session.Queries.ReplaysOf(ctx, p)
+		requests, err := reasons.Requests(ctx, s.session.Queries, subscriber, ids)
 		if errtext.SQLState(err) == errtext.InsufficientPrivilege {
 			// This privilege is optional for a worker. Do not ask again on this session.
 			s.replays = nil
@@ -30,13 +30,17 @@ func (s *Source) tagReplays(ctx context.Context, subscriber string, rows []*queu
 		if len(s.replays) > maxReplays {
 			clear(s.replays)
 		}
-		for _, f := range found {
-			if s.replays[f.Action] == nil {
-				origin := *s.Origin
-				origin.HandlerContext = replays.With(origin.HandlerContext, f.Action.String())
-				s.replays[f.Action] = &origin
+		for _, r := range rows {
+			request, requested := requests[r.ID]
+			if !requested {
+				continue
 			}
-			rows[f.Position-1].Origin = s.replays[f.Action]
+			if s.replays[request.Action] == nil {
+				origin := *s.Origin
+				origin.HandlerContext = replays.With(origin.HandlerContext, request.Action.String())
+				s.replays[request.Action] = &origin
+			}
+			r.Origin = s.replays[request.Action]
 		}
 		return err
 	})

@@ -52,6 +52,6 @@ func TestReplays(t *testing.T) {
 			expect.NoError(t, err)
 			wantList(t, "actions", actionsOf(rows), "")
 		}
-		wantList(t, "queries", f.queries, "ReloadLanes", "ReplaysOf", "ReloadLanes")
+		wantList(t, "queries", f.queries, "ReloadLanes", "RequestsOf", "ReloadLanes")
 	})
 }

@@ -111,11 +111,10 @@ func measureServer(
 	}
 	progress := func(string, float64) {}
 	if screen.IsTerminal(app.Stderr) {
-		const clearLine = "\r\x1b[K"
 		progress = func(name string, done float64) {
-			fmt.Fprintf(app.Stderr, "%s%3.0f %%  %s", clearLine, 100*done, name)
+			fmt.Fprintf(app.Stderr, "%s%3.0f %%  %s", screen.ClearLine, 100*done, name)
 		}
-		defer fmt.Fprint(app.Stderr, clearLine)
+		defer fmt.Fprint(app.Stderr, screen.ClearLine)
 	}
 	r.Results, err = measure.RunQuick(ctx, server, budget, progress)
 	return r, err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -32,6 +33,9 @@ type change struct {
 	stops bool
 	// explain returns the lines that precede the confirmation's question. It may be nil.
 	explain func(ctx context.Context, conn *pgx.Conn, s *selection) (string, error)
+	// leftOut returns the lines about matching events that the action does not change, even if it
+	// changes none. It may be nil.
+	leftOut func(ctx context.Context, conn *pgx.Conn, s *selection) (string, error)
 	// dryRun runs additional checks for --dry-run. It may be nil.
 	dryRun func(ctx context.Context, conn *pgx.Conn) error
 	// apply performs the action. It can fail partway: the result then counts the changes that were
@@ -56,7 +60,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	cli.AddYesFlag(cmd, &yes)
 	flags.BoolVar(&s.dryRun, "dry-run", false, "only count the selected events")
 	cli.MarkFlagOnly(flags, "all", "dry-run")
-	if slices.Contains(s.states, admin.Dead) {
+	if s.sends || slices.Contains(s.states, admin.Dead) {
 		s.addActionFlag(cmd)
 	}
 	if c.supportsWait {
@@ -98,6 +102,15 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 		if len(s.parts) > 0 && !s.withdraws && (yes || s.dryRun) && !screen.IsTerminal(app.Stdout) {
 			details = ""
 		}
+		notes, err := c.notes(ctx, app, conn, s)
+		if err != nil {
+			return done, err
+		}
+		if yes && !s.dryRun && len(s.parts) > 0 {
+			defer func() { err = errors.Join(err, app.Printf("%s", notes)) }()
+		} else {
+			details += notes
+		}
 
 		switch {
 		case s.dryRun:
@@ -138,9 +151,27 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	})
 }
 
+// notes returns the lines about the matching events that c leaves out. A pass without --state writes
+// them to standard error instead, because scripts may parse its output.
+func (c change) notes(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (string, error) {
+	if c.leftOut == nil {
+		return SkippedNote(s.skipped, s.filter), nil
+	}
+	notes, err := c.leftOut(ctx, conn, s)
+	if s.withdraws {
+		return notes, err
+	}
+	for line := range strings.Lines(notes) {
+		app.Warn(strings.TrimSpace(line), nil)
+	}
+	return "", err
+}
+
 // details returns the lines that describe the effect of c on s, or that explain why s is empty.
 func (c change) details(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
 	switch {
+	case len(s.parts) == 0 && len(s.skipped) > 0:
+		return "", nil
 	case len(s.parts) == 0:
 		return s.noMatchHints(ctx, conn, c.stops), nil
 	case c.explain == nil:
@@ -149,14 +180,15 @@ func (c change) details(ctx context.Context, conn *pgx.Conn, s *selection) (stri
 	return c.explain(ctx, conn, s)
 }
 
-// countBySubscriber returns a line with the number of events for each subscriber in parts.
-func countBySubscriber(parts []admin.Part) (lines string) {
+// countBySubscriber returns a line with the number of events for each subscriber in parts. unnamed
+// is the label of the parts that name no subscriber.
+func countBySubscriber(parts []admin.Part, unnamed string) (lines string) {
 	counts := make(map[string]int)
 	for _, part := range parts {
 		counts[part.Subscriber]++
 	}
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		lines += fmt.Sprintf("  %s: %s\n", cmp.Or(words.Clean(name), "the unnamed group"), screen.Count(counts[name], "event"))
+		lines += fmt.Sprintf("  %s: %s\n", cmp.Or(words.Clean(name), unnamed), screen.Count(counts[name], "event"))
 	}
 	return lines
 }

@@ -39,6 +39,7 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 		cmd.Short = "List pending, failed or delivered events"
 		cmd.Example = `  outbox events list                                       undelivered events
   outbox events list --state retrying --type InvoicePaid
+  outbox events list --state withdrawn
   outbox events list --state published --newest --limit 10
   outbox events list --subscriber billing/analytics        undelivered to analytics
   outbox events list --data order_id=17                    also published events
@@ -200,6 +201,7 @@ func (p *Page) Text(display screen.Screen) string {
 				NextRetryAt: e.NextRetryAt,
 				LastError:   e.LastError,
 				Behind:      e.BlockedBy,
+				Withdrawal:  e.Withdrawal,
 			}}
 		}
 		for _, l := range undelivered {
@@ -207,13 +209,16 @@ func (p *Page) Text(display screen.Screen) string {
 				l.LastError = fmt.Sprintf("waits for event %d", l.Behind)
 				l.NextRetryAt = nil
 			}
+			if l.Withdrawal != nil && l.LastError == "" {
+				l.LastError = words.ErrorOfPass
+			}
 			subscriber := ""
 			if len(e.LackedBy) > 0 {
 				subscriber = SubscriberLabel(l.Subscriber)
 			}
 			table.Rows = append(table.Rows, []screen.Cell{
 				{Text: fmt.Sprint(e.ID)},
-				{Text: string(l.Standing()), Tone: StateTone(l.State)},
+				{Text: stateName(l), Tone: toneOf(l)},
 				{Text: e.EventType},
 				{Text: subscriber, Whole: l.State == admin.Retrying || l.State == admin.Dead},
 				{Text: when(p.now, &e.OccurredAt)},
@@ -225,6 +230,21 @@ func (p *Page) Text(display screen.Screen) string {
 		}
 	}
 	return display.Table(table)
+}
+
+// stateName returns the word for a delivery's state. It tells a withdrawal from a failure.
+func stateName(l admin.Lack) string {
+	if l.Withdrawal != nil {
+		return string(admin.InWithdrawal)
+	}
+	return string(l.Standing())
+}
+
+func toneOf(l admin.Lack) screen.Tone {
+	if l.Withdrawal != nil {
+		return screen.Plain
+	}
+	return StateTone(l.State)
 }
 
 // StateTone returns the colour of a state.

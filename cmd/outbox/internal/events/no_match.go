@@ -19,10 +19,6 @@ func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool
 	if s.action.Valid {
 		return ""
 	}
-	takesPending := s.withdraws && (s.states[0] == admin.Pending || s.states[0] == admin.Unpublished)
-	if takesPending && len(statesWithMatches(ctx, conn, s.filter, admin.Pending)) > 0 {
-		return "the filter matches pending events that have no subscriber, and those cannot be withdrawn\n"
-	}
 	hint, others := noMatchHint(ctx, conn, s.filter, s.states...)
 	if hint == "" {
 		return ""

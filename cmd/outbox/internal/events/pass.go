@@ -4,13 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 func newPassCommand(app *cli.App) *cobra.Command {
@@ -22,19 +28,24 @@ func newPassCommand(app *cli.App) *cobra.Command {
 the later events of their aggregates.
 
 An id can name any undelivered event, such as one that crashes the service; add --subscriber if
-several subscribers wait for it. Filters select only retrying events, unless --state names another
-state. That withdraws the events from every subscriber, or from the one that --subscriber names:
+several subscribers wait for it. Filters select only retrying events. Both make ordinary dead
+letters, which ` + "`outbox dead retry`" + ` sends later, after the events that passed them. If
+order matters to the receiver, fix the cause instead.
 
-  unpublished   all undelivered events: pending, held and retrying
+Another --state withdraws the events. Only an id or --action gets them back: a retry, resend or
+replay by filter skips them, even after their discard. Without --subscriber, that holds for all
+subscribers, including those that a later deploy adds.
+
+  unpublished   all undelivered events: pending, held and retrying, or waiting for a deploy
   pending       events that have not failed, and are not held
   waiting       the same, if they are pending for only some subscribers
   held          events that wait for an earlier, failed event of their aggregate
-  replayed      events of a replay or resend, unless they have failed
+  dead          ordinary dead letters
+  replayed      events of a replay or resend. This ends it, and leaves no dead letter
 
 Pause the subscribers before you withdraw events. A running worker learns of a passed event within
-about a second, and can still start it until then. A handler call that has begun still blocks its
-aggregate: restart the worker if it hangs. ` + "`outbox dead retry`" + ` sends a dead letter later,
-after the events that passed it. If order matters to the receiver, fix the cause instead.`,
+about a second, and can still start it until then. A handler call that has begun can still succeed.
+It also blocks its aggregate: restart the worker if it hangs.`,
 		Example: `  outbox events pass 4711
   outbox events pass 4711 --subscriber billing/mail
   outbox events pass --state unpublished --type Overdue --newer-than 2h
@@ -42,7 +53,7 @@ after the events that passed it. If order matters to the receiver, fix the cause
 	}
 
 	s := &selection{states: []admin.State{admin.Retrying}, undelivered: true}
-	state := AddStateFlag(cmd, "", "`STATE` is retrying, or one of those above", admin.UndeliveredStates...)
+	state := AddStateFlag(cmd, "", "`STATE` is retrying, or one of those above", slices.Concat(admin.UndeliveredStates, []admin.State{admin.Dead})...)
 	cmd.PreRun = func(*cobra.Command, []string) {
 		s.withdraws = state.Value != "" && state.Value != string(admin.Retrying)
 		if s.withdraws {
@@ -54,6 +65,7 @@ after the events that passed it. If order matters to the receiver, fix the cause
 		verb:    "give up",
 		stops:   true,
 		explain: explainPass,
+		leftOut: stillSent,
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
 			if s.withdraws {
 				return withdraw(ctx, app, conn, s)
@@ -63,27 +75,44 @@ after the events that passed it. If order matters to the receiver, fix the cause
 	})
 }
 
-// explainPass says whose deliveries become dead letters, and which matching ones are left out.
+// explainPass says whose deliveries are stopped, and how.
 func explainPass(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
-	text := "These deliveries become dead letters, and `outbox dead retry` gets them back:\n" + countBySubscriber(s.parts)
-	if !s.withdraws || len(s.ids) > 0 || s.states[0] == admin.Unpublished {
-		return text, nil
+	if !s.withdraws {
+		return "These deliveries become dead letters, and `outbox dead retry` gets them back:\n" +
+			countBySubscriber(s.parts, "the unnamed group"), nil
 	}
+	text := "These deliveries are withdrawn, and only an id or --action gets them back:\n"
+	if s.states[0] == admin.InReplay {
+		text = "These deliveries are taken out of their replay or resend:\n"
+	}
+	text += countBySubscriber(s.parts, "no subscriber, or the whole unnamed group")
+	running, err := runningSubscribers(ctx, conn, s.parts)
+	unpaused := slices.DeleteFunc(running, func(r eventsdb.KnownSubscribersRow) bool { return r.PausedAt.Valid })
+	if len(unpaused) > 0 {
+		text += "Not paused, and so still receiving them: " + namesOf(unpaused) + ".\n"
+	}
+	return text, err
+}
 
-	others := []admin.State{admin.Held, admin.Retrying}
-	advice := "--state unpublished includes them"
-	switch s.states[0] {
-	case admin.InReplay:
-		others = []admin.State{admin.Retrying}
-		advice = "check whether they belong to the replay"
-	case admin.Held:
-		others = []admin.State{admin.Pending, admin.Retrying}
+// runningSubscribers returns the subscribers of parts that a worker runs now.
+func runningSubscribers(ctx context.Context, conn *pgx.Conn, parts []admin.Part) ([]eventsdb.KnownSubscribersRow, error) {
+	named := make(map[string]bool)
+	for _, part := range parts {
+		named[part.Subscriber] = true
 	}
-	others = statesWithMatches(ctx, conn, s.filter, others...)
-	if len(others) > 0 {
-		text += fmt.Sprintf("Matching events that are %s will still be sent: %s.\n", joinStates(others), advice)
+	all, err := database.Queries(conn).KnownSubscribers(ctx, int64(pgnames.SubscriberLock))
+	return slices.DeleteFunc(all, func(r eventsdb.KnownSubscribersRow) bool {
+		isNamed := named[r.Name] || named[""] && r.GroupName == ""
+		return !isNamed || !r.Served
+	}), err
+}
+
+func namesOf(subscribers []eventsdb.KnownSubscribersRow) string {
+	var names []string
+	for _, s := range subscribers {
+		names = append(names, words.Clean(s.Name))
 	}
-	return text, nil
+	return strings.Join(names, ", ")
 }
 
 // pass gives up retrying events, or events that were chosen by id, and prints the result.
@@ -102,17 +131,43 @@ func pass(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (chan
 	return changeResult{events: n}, errors.Join(err, printErr)
 }
 
-// withdraw turns the selected deliveries into dead letters, and prints how to get them back.
+// withdraw stops the selected deliveries, and prints how to get them back.
 func withdraw(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (changeResult, error) {
-	done, err := admin.Withdraw(ctx, conn, s.parts, s.auditRecord())
+	done, err := withdrawWithProgress(ctx, app, conn, s)
 	if done.Parts == 0 && err != nil {
 		return changeResult{}, err
 	}
-	text := fmt.Sprintf("made %s%s\n", screen.Count(done.Parts, "dead letter"), s.skippedNote(done.Parts, err))
-	if done.Parts > 0 {
+
+	dead := done.Parts - done.Ended
+	var results []string
+	if dead > 0 || s.states[0] != admin.InReplay {
+		results = append(results, "made "+screen.Count(dead, "dead letter"))
+	}
+	if done.Ended > 0 || len(results) == 0 {
+		results = append(results, "took "+screen.Count(done.Ended, "event")+" out of a replay or resend")
+	}
+	text := strings.Join(results, ", and ") + s.skippedNote(done.Parts, err) + "\n"
+	if dead > 0 {
 		text += fmt.Sprintf("to get them back: `outbox dead retry --action %s`\n"+
 			"to delete them:   `outbox dead discard --action %[1]s`\n", done.Action)
 	}
+
+	running, runningErr := runningSubscribers(ctx, conn, s.parts)
+	if len(running) > 0 && s.states[0] != admin.Dead {
+		text += "Handler calls that are still running can succeed, although their events count as stopped: " + namesOf(running) + ".\n"
+	}
 	printErr := app.Printf("%s", text)
-	return changeResult{events: done.Parts}, errors.Join(err, printErr)
+	return changeResult{events: done.Parts}, errors.Join(err, printErr, runningErr)
+}
+
+// withdrawWithProgress runs the withdrawal, with a progress line if standard error is a terminal.
+func withdrawWithProgress(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (admin.Withdrawn, error) {
+	options := admin.WithdrawOptions{Order: s.auditRecord(), Everyone: s.filter.Subscriber == ""}
+	if screen.IsTerminal(app.Stderr) {
+		defer fmt.Fprint(app.Stderr, screen.ClearLine)
+		options.Progress = func(examined, all int) {
+			fmt.Fprintf(app.Stderr, "%sstopped %d %% of %s", screen.ClearLine, 100*examined/all, screen.Count(all, "event"))
+		}
+	}
+	return admin.WithdrawWith(ctx, conn, s.parts, options)
 }

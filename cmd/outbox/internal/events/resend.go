@@ -17,7 +17,7 @@ import (
 )
 
 func newResendCommand(app *cli.App) *cobra.Command {
-	s := &selection{states: []admin.State{admin.Published}}
+	s := &selection{states: []admin.State{admin.Published}, sends: true}
 	cmd := &cobra.Command{
 		Use:   "resend [ID …]",
 		Short: "Send delivered events once more",
@@ -29,24 +29,21 @@ their aggregates.
 It also finds events that are not published yet because another subscriber is behind. They go only
 to the subscribers that have handled them.
 
+Filters skip withdrawn events. To get those back after their discard, give their ids, or --action.
+
 To resend past events in order, use ` + "`outbox subscriber replay`.",
 		Example: `  outbox events resend 4711 --subscriber billing/receipts
   outbox events resend --type InvoicePaid --newer-than 2h --subscriber billing/receipts --wait`,
 	}
 
-	var receivers []admin.Part // the deliveries that the confirmation has named
 	changeCommand(app, cmd, s, change{
 		verb:         "resend",
 		supportsWait: true,
-		explain: func(ctx context.Context, conn *pgx.Conn, s *selection) (text string, err error) {
-			receivers, err = admin.FindReceivers(ctx, conn, s.eventIDs(), s.filter.Subscriber)
-			if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown && s.dryRun {
-				return "", nil // A dry run has only warned of that.
-			}
-			return explainResend(receivers, s.filter.Subscriber), err
+		explain: func(_ context.Context, _ *pgx.Conn, s *selection) (string, error) {
+			return explainResend(s.receivers, s.filter.Subscriber), nil
 		},
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
-			done, err := admin.ResendParts(ctx, conn, receivers, s.auditRecord())
+			done, err := admin.ResendParts(ctx, conn, s.receivers, s.auditRecord())
 			switch {
 			case done.Parts > 0:
 			case err != nil:
@@ -67,7 +64,7 @@ func explainResend(receivers []admin.Part, subscriber string) string {
 	if len(receivers) == 0 {
 		return "No subscriber gets these events, or they are already queued.\n"
 	}
-	text := "These subscribers get events again:\n" + countBySubscriber(receivers) +
+	text := "These subscribers get events again:\n" + countBySubscriber(receivers, "") +
 		"Their handlers run again and repeat their writes, even transactional ones.\n"
 	if subscriber == "" {
 		text += "To send to only one subscriber, add --subscriber.\n"
@@ -75,12 +72,12 @@ func explainResend(receivers []admin.Part, subscriber string) string {
 	return text
 }
 
-// findHandled returns the events to resend: those with the given ids, or else those that match
-// filter. It includes events that are unpublished only because another subscriber has not received
-// them.
-func findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) ([]admin.Part, error) {
-	var err error
-	if len(ids) == 0 {
+// findHandled returns the events to resend, and sets s.receivers. They are those with the given ids,
+// or else those that match filter. It includes events that are unpublished only because another
+// subscriber has not received them.
+func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) (parts []admin.Part, err error) {
+	byFilter := len(ids) == 0
+	if byFilter {
 		ids, err = admin.FindHandled(ctx, conn, filter)
 	} else {
 		err = checkHandled(ctx, conn, filter.Subscriber, ids)
@@ -88,11 +85,47 @@ func findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids [
 	if err != nil {
 		return nil, err
 	}
-	var parts []admin.Part
+	s.receivers, err = admin.FindReceivers(ctx, conn, ids, filter.Subscriber)
+	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown && (s.dryRun || len(ids) == 0) {
+		err = nil // The caller warns of that.
+	}
+	if err == nil && byFilter {
+		ids, err = s.narrowResend(ctx, conn, filter, ids)
+	}
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
 		parts = append(parts, admin.Part{Event: id})
 	}
-	return parts, nil
+	return parts, err
+}
+
+// narrowResend applies [selection.narrow] to s.receivers, and returns the events that remain.
+func (s *selection) narrowResend(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) (left []int64, err error) {
+	s.receivers, err = s.narrow(ctx, conn, s.receivers)
+	if err != nil {
+		return nil, err
+	}
+	if !s.action.Valid { // Count those that are still dead letters too.
+		filter.State = admin.InWithdrawal
+		dead, err := admin.Find(ctx, conn, filter)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := s.narrow(ctx, conn, dead); err != nil {
+			return nil, err
+		}
+	}
+
+	drops := make(map[int64]bool)
+	for _, id := range ids {
+		drops[id] = s.action.Valid
+	}
+	for part := range s.skipped {
+		drops[part.Event] = true
+	}
+	for _, part := range s.receivers {
+		drops[part.Event] = false
+	}
+	return slices.DeleteFunc(ids, func(id int64) bool { return drops[id] }), nil
 }
 
 // checkHandled returns an [*admin.StateError] for the events that are neither published nor handled

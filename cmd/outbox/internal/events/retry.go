@@ -32,7 +32,7 @@ If one of the given ids is not a dead letter, nothing is changed.`,
   outbox dead retry --all --yes`,
 	}
 
-	s := &selection{states: []admin.State{state}}
+	s := &selection{states: []admin.State{state}, sends: true}
 	if state == "" {
 		cmd.Short = "Retry failed events now, including dead letters"
 		cmd.Long = `Retry failed events now, once their receiver works again. This covers dead letters
@@ -55,8 +55,11 @@ If one of the given ids has not failed, nothing is changed.`
 
 	cmd.Long += `
 
+Filters and --all skip withdrawn events. To get those back, give their ids, or --action.
+
 Without a terminal, the command needs --yes, or it changes nothing and exits with 2. With --wait,
-it exits with 1 if an event fails again, and with 3 if events are still waiting after --timeout.`
+it exits with 1 if an event fails again or an operator stops it, and with 3 if events are still
+waiting after --timeout.`
 
 	return changeCommand(app, cmd, s, change{
 		verb:         "retry",
@@ -113,6 +116,10 @@ func retryNotes(done admin.Retried, subscriber string) string {
 	if done.Unclaimed > 0 {
 		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next worker that does will deliver them\n",
 			screen.Count(done.Unclaimed, "event"))
+	}
+	if done.Unserved > 0 {
+		fmt.Fprintf(&b, "the subscriber of %s is missing, or has dropped the type: they wait for a version that has it\n",
+			screen.Count(done.Unserved, "event"))
 	}
 	return b.String()
 }

@@ -29,14 +29,20 @@ type selection struct {
 	withdraws bool
 	// undelivered lets ids name any undelivered event, unless --state is given.
 	undelivered bool
+	// sends is set for a command that causes deliveries. Its filters skip withdrawn events.
+	sends bool
 
 	// parts is the result of find. A part is a whole event, or its delivery to one subscriber.
 	parts []admin.Part
 	// countByState counts the parts in each state.
 	countByState map[admin.State]int
+	// receivers holds the deliveries of a resend, whose parts are whole events.
+	receivers []admin.Part
+	// skipped holds the matching deliveries that were left out because they are withdrawn.
+	skipped map[admin.Part]admin.Withdrawal
 }
 
-// addActionFlag adds --action. No other filter tells the dead letters of a withdrawal from others.
+// addActionFlag adds --action, the only filter that gets withdrawn events back.
 func (s *selection) addActionFlag(cmd *cobra.Command) {
 	cmd.Flags().Func("action", "only events of the withdrawal with this `ID`", func(text string) error {
 		id, err := uuid.Parse(text)
@@ -70,6 +76,7 @@ func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 // in none of them.
 func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 	s.countByState = make(map[admin.State]int)
+	s.skipped = make(map[admin.Part]admin.Withdrawal)
 	matched := make(map[int64]bool)
 	var stateErr *admin.StateError
 	for _, state := range s.states {
@@ -123,31 +130,20 @@ func (s *selection) findUndelivered(ctx context.Context, conn *pgx.Conn) (err er
 func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state admin.State, ids []int64) ([]admin.Part, error) {
 	filter := s.filter
 	filter.State = state
+	filter.IncludeWithdrawn = !s.withdraws
 	switch {
-	case s.withdraws:
+	case s.withdraws && state != admin.Dead:
 		return admin.FindUndelivered(ctx, conn, filter, ids...)
 	case state == admin.Published:
-		return findHandled(ctx, conn, filter, ids)
+		return s.findHandled(ctx, conn, filter, ids)
 	case len(ids) > 0:
 		return admin.Choose(ctx, conn, ids, state, filter.Subscriber)
-	case s.action.Valid:
-		return findOfAction(ctx, conn, filter, s.action.UUID)
 	}
-	return admin.Find(ctx, conn, filter)
-}
-
-// findOfAction returns the deliveries that match filter, and that action has changed.
-func findOfAction(ctx context.Context, conn *pgx.Conn, filter admin.Filter, action uuid.UUID) ([]admin.Part, error) {
-	parts, err := admin.PartsOfAction(ctx, conn, action)
-	if err != nil {
-		return nil, err
+	parts, err := admin.Find(ctx, conn, filter)
+	if err != nil || s.withdraws {
+		return parts, err
 	}
-	changed := make(map[admin.Part]bool, len(parts))
-	for _, part := range parts {
-		changed[part] = true
-	}
-	matching, err := admin.Find(ctx, conn, filter)
-	return slices.DeleteFunc(matching, func(part admin.Part) bool { return !changed[part] }), err
+	return s.narrow(ctx, conn, parts)
 }
 
 // eventIDs returns the event id of each part.

@@ -31,7 +31,8 @@ func newShowCommand(app *cli.App) *cobra.Command {
 		Long: `Show an event's state, history and payload.
 
 In JSON, the answer of each outcome is delivered, not_subscribed, unknown, discarded or outstanding.
-The last one covers waiting, held, retrying and dead.`,
+The last one covers waiting, held, retrying and dead. A withdrawn delivery is outstanding or
+discarded, and has the field withdrawal.`,
 		Example: `  outbox events show 4711
   outbox events show 6df6b489-3483-567c-94d3-86e8c2cc6166   the id that receivers see
   outbox events show 4711 -o json | jq .payload.data
@@ -177,7 +178,8 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 	add("event", fmt.Sprintf("%d, %s", d.ID, name), screen.Bold)
 	if len(d.LackedBy) == 0 {
 		delivery := admin.Lack{State: d.State, Attempts: d.Attempts, AttemptsLeft: d.AttemptsLeft, NextRetryAt: d.NextRetryAt}
-		add("state", d.stateText(delivery), StateTone(d.State))
+		delivery.Withdrawal = d.Withdrawal
+		add("state", d.stateText(delivery), toneOf(delivery))
 		add("error", errtext.WithoutBrokerAddress(d.LastError), screen.Plain)
 	}
 
@@ -196,7 +198,7 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 		}
 	}
 	if len(d.LackedBy) == 0 {
-		facts = append(facts, d.remedies(admin.Lack{State: d.State, LaterWaiting: d.LaterWaiting})...)
+		facts = append(facts, d.remedies(admin.Lack{State: d.State, LaterWaiting: d.LaterWaiting, Withdrawal: d.Withdrawal})...)
 	}
 
 	add("aggregate", aggregateLabel(display, d.Event), screen.Plain)
@@ -209,7 +211,10 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 
 // stateText describes the delivery state of the event, overall or for one subscriber.
 func (d eventDetail) stateText(l admin.Lack) string {
-	text := string(l.Standing())
+	text := stateName(l)
+	if w := l.Withdrawal; w != nil {
+		text += " by " + words.Clean(w.By) + ", action " + w.Action.String()
+	}
 	if l.Held && l.State == admin.Waiting {
 		return text + fmt.Sprintf(" behind event %d of its aggregate, which is retrying", l.Behind)
 	}

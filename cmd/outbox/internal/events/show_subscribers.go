@@ -19,7 +19,7 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 	}
 	for _, l := range d.LackedBy {
 		if l.Subscriber == "" {
-			add("", d.stateText(l), StateTone(l.State))
+			add("", d.stateText(l), toneOf(l))
 			facts = append(facts, d.failureFacts(l)...)
 		}
 	}
@@ -31,7 +31,7 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 		switch o.Answer {
 		case admin.AnswerOutstanding:
 			answer = d.stateText(*o.Outstanding)
-			tone = StateTone(o.Outstanding.State)
+			tone = toneOf(*o.Outstanding)
 		case admin.AnswerDelivered:
 			tone = screen.Good
 		}
@@ -105,6 +105,8 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 		// --subscriber cannot select a failure that has no subscriber. Without that flag, the
 		// command would also change the other subscribers' failures.
 		return nil
+	case l.Withdrawal != nil:
+		return []screen.Fact{command("get it back", admin.VerbRetry), command("or delete it", admin.VerbDiscard)}
 	case l.Subscriber == "" && d.Unclaimed():
 		return []screen.Fact{
 			{Name: "to deliver it", Text: "start a worker that subscribes to its type, in any group"},

@@ -36,9 +36,8 @@ func (f *waitFlags) add(cmd *cobra.Command) {
 const waitPollInterval = 250 * time.Millisecond
 
 // waitForOutcome polls until every event of an action has an outcome, or timeout expires. It
-// returns an error if an event failed again or is still waiting.
+// returns an error if an event failed again, was stopped or is still waiting.
 func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uuid.UUID, timeout time.Duration) error {
-	const clearLine = "\r\x1b[K"
 	display := screen.Of(app.Stderr, app.Env)
 	deadline := time.After(timeout)
 	for {
@@ -49,7 +48,7 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 		timedOut := false
 		if p.Left > 0 {
 			if display.Width > 0 {
-				fmt.Fprint(app.Stderr, clearLine, screen.Cut(outcomeSummary(p), display.Width-1, false))
+				fmt.Fprint(app.Stderr, screen.ClearLine, screen.Cut(outcomeSummary(p), display.Width-1, false))
 			}
 			select {
 			case <-ctx.Done():
@@ -62,7 +61,7 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 			case <-time.After(waitPollInterval):
 			}
 			if display.Width > 0 {
-				fmt.Fprint(app.Stderr, clearLine)
+				fmt.Fprint(app.Stderr, screen.ClearLine)
 			}
 			if !timedOut {
 				continue
@@ -74,6 +73,8 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 		switch {
 		case p.Failed > 0:
 			return errors.New(words.Quantity(p.Failed, "event") + " failed again")
+		case p.Stopped > 0:
+			return errors.New("an operator has stopped " + words.Quantity(p.Stopped, "event"))
 		case timedOut:
 			return cli.WithExitCode(cli.ExitWaitTimeout, fmt.Errorf("still waiting for %s after %s",
 				words.Quantity(p.Left, "event"), (*flagtype.Duration)(&timeout)))
@@ -88,7 +89,7 @@ func outcomeSummary(p admin.Progress) string {
 	for _, part := range []struct {
 		n    int64
 		what string
-	}{{p.Failed, "failed again"}, {p.Gone, "deleted"}, {p.Left, "still waiting"}} {
+	}{{p.Failed, "failed again"}, {p.Gone - p.Stopped, "deleted"}, {p.Stopped, "stopped by an operator"}, {p.Left, "still waiting"}} {
 		if part.n > 0 {
 			text += ", " + words.Count(part.n) + " " + part.what
 		}

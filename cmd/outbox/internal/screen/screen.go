@@ -35,6 +35,9 @@ func Of(stream any, environment map[string]string) Screen {
 	}
 }
 
+// ClearLine erases the line of a terminal, so that the next progress report can replace it.
+const ClearLine = "\r" + clearLine
+
 // IsTerminal reports whether stream is a terminal.
 func IsTerminal(stream any) bool {
 	file, ok := stream.(*os.File)

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
@@ -83,9 +84,9 @@ backfill a new subscriber.
 --since selects by occurred_at: each aggregate is replayed from its first event that occurred since
 then. A backdated event, or an old one that the inbox has just received, can therefore be left out.
 
-Other subscribers are not affected. Dead letters stay as they are. Archived events cannot be
-replayed. Handlers run again, even those that use ` + "`outbox.TypedTx`" + `, so their effects
-repeat. On a terminal, the command asks first.
+Other subscribers are not affected. Dead letters stay as they are, and withdrawn events are skipped.
+Archived events cannot be replayed. Handlers run again, even those that use
+` + "`outbox.TypedTx`" + `, so their effects repeat. On a terminal, the command asks first.
 
 Events that are published during the replay can arrive before the replayed ones, and are then
 delivered again. The replay takes turns with the new events of other aggregates.
@@ -96,8 +97,13 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
   outbox subscriber replay billing/analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
 		options := admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()}
+		skipped, err := admin.SkippedByReplay(ctx, conn, name, since.Time)
+		if err != nil {
+			return err
+		}
+		note := events.SkippedNote(skipped, admin.Filter{Subscriber: name})
 		if !dryRun && !yes && screen.IsTerminal(app.Stdin) && screen.IsTerminal(app.Stderr) {
-			confirmed, err := confirmReplay(ctx, app, conn, name, options)
+			confirmed, err := confirmReplay(ctx, app, conn, name, options, note)
 			if !confirmed {
 				return err
 			}
@@ -110,8 +116,8 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 		if dryRun {
 			verb = "would get"
 		}
-		return errors.Join(err, app.Printf("%s %s %s of %s again\n",
-			words.Clean(name), verb, screen.Count(done.Events, "event"), screen.Count(done.Aggregates, "aggregate")))
+		return errors.Join(err, app.Printf("%s %s %s of %s again\n%s",
+			words.Clean(name), verb, screen.Count(done.Events, "event"), screen.Count(done.Aggregates, "aggregate"), note))
 	})
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
@@ -130,8 +136,9 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 	return cmd
 }
 
-// confirmReplay reports whether a replay may go ahead. If it has any events, the user must confirm.
-func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o admin.ReplayOptions) (bool, error) {
+// confirmReplay reports whether a replay may go ahead. If it has any events, the user must confirm,
+// and sees note first.
+func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o admin.ReplayOptions, note string) (bool, error) {
 	o.DryRun = true
 	planned, err := replay(ctx, app, conn, name, o)
 	if err != nil || planned.Events == 0 {
@@ -139,7 +146,7 @@ func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name strin
 	}
 	question := fmt.Sprintf("The handler runs again, so its effects repeat, even with TypedTx. Replay %s to %s?",
 		screen.Count(planned.Events, "event"), words.Clean(name))
-	return app.Confirm(ctx, question)
+	return app.Confirm(ctx, note+question)
 }
 
 // replay runs [admin.Replay], with a progress line if standard error is a terminal.
@@ -147,12 +154,11 @@ func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o ad
 	if !screen.IsTerminal(app.Stderr) {
 		return admin.Replay(ctx, conn, name, o)
 	}
-	const clearLine = "\r\x1b[K"
 	fmt.Fprint(app.Stderr, "looking for the events")
-	defer fmt.Fprint(app.Stderr, clearLine)
+	defer fmt.Fprint(app.Stderr, screen.ClearLine)
 	return admin.ReplayWithProgress(ctx, conn, name, o, func(done, all admin.Replayed) {
 		fmt.Fprintf(app.Stderr, "%squeued %d %% of %s",
-			clearLine, 100*done.Events/all.Events, screen.Count(all.Events, "event"))
+			screen.ClearLine, 100*done.Events/all.Events, screen.Count(all.Events, "event"))
 	})
 }
 

@@ -1,0 +1,173 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/admin/internal/transaction"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/reasons"
+)
+
+// Progress reports what has happened to the deliveries of an [Action], such as a retry. [Follow]
+// returns it.
+type Progress struct {
+	Action
+	// Events counts the deliveries that the action changed. It is the sum of the next four fields.
+	Events int64 `json:"events"`
+	// Published counts the deliveries that have succeeded.
+	Published int64 `json:"published"`
+	// Failed counts the deliveries that have failed again since the action.
+	Failed int64 `json:"failed"`
+	// Gone counts the deliveries whose event has been deleted, or that an operator has stopped.
+	Gone int64 `json:"gone"`
+	// Left counts the deliveries that have no result yet.
+	Left int64 `json:"left"`
+	// FailedEvents holds up to five of the events that failed again.
+	FailedEvents []Event `json:"failed_events"`
+	// Stopped is the part of Gone that an operator has passed, withdrawn, discarded or ended, or
+	// whose subscriber was forgotten.
+	Stopped int64 `json:"stopped,omitempty"`
+}
+
+// Done returns how many deliveries have succeeded, failed again or gone.
+func (p Progress) Done() int64 { return p.Events - p.Left }
+
+// ErrNoAction is returned by [Follow] if no action has the given id.
+var ErrNoAction = errors.New("no such action")
+
+// Follow returns the current progress of an action, or [ErrNoAction]. id is the Action field of
+// [Retried] or [Resent]. Follow does not wait: poll it until [Progress].Left is 0.
+func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
+	defer wrapError(&err, "follow an action")
+	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
+		first, err := q.FirstOfAction(ctx, id)
+		if errors.Is(err, pgx.ErrNoRows) {
+			return ErrNoAction
+		}
+		if err != nil {
+			return err
+		}
+		p.Action = Action{Verb: Verb(first.Verb), By: first.Operator, At: first.DoneAt.Time.UTC(), About: first.About}
+
+		params := eventsdb.ActionProgressParams{ID: id, BeganAt: first.DoneAt}
+		if err := addHolders(ctx, q, &params); err != nil {
+			return err
+		}
+		r, err := q.ActionProgress(ctx, params)
+		if err != nil {
+			return err
+		}
+		p.Events = r.Events
+		p.Published = r.Published
+		p.Failed = r.Failed
+		p.Stopped = r.Stopped
+		p.Gone = r.Gone + r.Stopped
+		p.Left = p.Events - p.Published - p.Failed - p.Gone
+		subscribers, err := states.ReadRoster(ctx, q)
+		if err != nil {
+			return err
+		}
+		p.FailedEvents, err = readEvents(ctx, subscribers, r.FailedIds)
+		return err
+	})
+	return p, err
+}
+
+// addHolders tells ActionProgress which subscribers have the action's deliveries today.
+func addHolders(ctx context.Context, q *eventsdb.Queries, p *eventsdb.ActionProgressParams) error {
+	history, err := reasons.NewLog(q).History(ctx)
+	if err != nil || !history.ChangedSince(p.BeganAt.Time) {
+		return err
+	}
+	pairs, err := q.TypesOfAction(ctx, p.ID)
+	for _, pair := range pairs {
+		holders := history.Holders(reasons.Entry{Name: pair.Subscriber, At: p.BeganAt.Time, EventType: pair.EventType})
+		if len(holders) == 0 || pair.Subscriber == "" && history.IsUnnamed(holders[0]) {
+			continue
+		}
+		p.Names = append(p.Names, pair.Subscriber)
+		p.EventTypes = append(p.EventTypes, pair.EventType)
+		p.Holders = append(p.Holders, holders[0])
+	}
+	return err
+}
+
+// PartsOfAction returns the deliveries that an action has changed, whatever their state is now, or
+// [ErrNoAction]. They name the subscribers that have them today, after any rename or move.
+func PartsOfAction(ctx context.Context, db DB, action uuid.UUID) (parts []Part, err error) {
+	defer wrapError(&err, "read action "+action.String())
+	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
+		batches, err := q.BatchesOfAction(ctx, action)
+		if err != nil {
+			return err
+		}
+		if len(batches) == 0 {
+			return ErrNoAction
+		}
+		for _, batch := range batches {
+			for i, subscriber := range batch.Subscribers {
+				parts = append(parts, Part{batch.OutboxIds[i], subscriber})
+			}
+		}
+		parts, err = todaysParts(ctx, q, action, batches[0].DoneAt.Time, parts)
+		return err
+	})
+	return parts, err
+}
+
+// todaysParts follows the parts that an action has recorded at the given time to their subscribers.
+func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at time.Time, recorded []Part) ([]Part, error) {
+	log := reasons.NewLog(q)
+	history, err := log.History(ctx)
+	inRow := slices.ContainsFunc(recorded, func(p Part) bool { return p.Subscriber == "" })
+	if err != nil || !inRow && !history.ChangedSince(at) {
+		return recorded, err
+	}
+	ids := eventIDs(recorded)
+	withdrawals, err := log.Withdrawals(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	events, err := q.StoppedEvents(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+
+	// A withdrawal can also bind subscribers that it does not name.
+	var parts []Part
+	typeOf := make(map[int64]string)
+	bound := make(map[int64]bool)
+	subscribers := append(history.Subscribers(), "")
+	for _, e := range events {
+		typeOf[e.ID] = e.EventType
+		for _, name := range subscribers {
+			w := withdrawals.Of(e.ID, name)
+			if w != nil && w.Action == action && (name != "" || !w.Discarded) {
+				parts = append(parts, Part{e.ID, name})
+				bound[e.ID] = true
+			}
+		}
+	}
+
+	holdersOf := make(map[reasons.Entry][]string)
+	for _, p := range recorded {
+		entry := reasons.Entry{Name: p.Subscriber, At: at, EventType: typeOf[p.Event]}
+		if _, known := holdersOf[entry]; !known && p.Subscriber != "" {
+			holdersOf[entry] = history.Holders(entry)
+		}
+		for _, name := range holdersOf[entry] {
+			parts = append(parts, Part{p.Event, name})
+		}
+		if len(holdersOf[entry]) == 0 && (p.Subscriber != "" || !bound[p.Event]) {
+			parts = append(parts, p)
+		}
+	}
+	return sortedParts(parts), nil
+}

@@ -1,0 +1,107 @@
+package events
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+// stillSent returns a line for each kind of event that matches the filter of a pass, but that the
+// pass does not stop. Each line says how to stop those events.
+func stillSent(ctx context.Context, conn *pgx.Conn, s *selection) (text string, err error) {
+	if len(s.ids) > 0 || s.states[0] == admin.InReplay {
+		return "", nil
+	}
+	for _, note := range []func(context.Context, *pgx.Conn, *selection) (string, error){otherStatesNote, deadLettersNote, scheduledNote} {
+		line, err := note(ctx, conn, s)
+		if err != nil {
+			return "", err
+		}
+		text += line
+	}
+	return text, nil
+}
+
+// otherStatesNote names the other states in which undelivered events match.
+func otherStatesNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
+	chosen := s.states[0]
+	if chosen == admin.Unpublished {
+		return "", nil
+	}
+	var others []admin.State
+	for _, state := range []admin.State{admin.Pending, admin.Held, admin.Retrying} {
+		f := s.filter
+		f.State = state
+		// Only a failure has an error, and the search would read the whole backlog.
+		if state == chosen || f.ErrorContains != "" && state != admin.Retrying {
+			continue
+		}
+		found, err := admin.HasUndelivered(ctx, conn, f)
+		if found && chosen == admin.Waiting && state == admin.Pending { // Pending includes Waiting.
+			var pending []admin.Part
+			pending, err = admin.FindUndelivered(ctx, conn, f)
+			found = len(pending) > len(s.parts)
+		}
+		if err != nil {
+			return "", err
+		}
+		if found {
+			others = append(others, state)
+		}
+	}
+	if len(others) == 0 {
+		return "", nil
+	}
+	return fmt.Sprintf("Matching events that are %s will still be sent: --state unpublished includes them.\n", joinStates(others)), nil
+}
+
+// deadLettersNote counts the ordinary dead letters that match a withdrawal.
+func deadLettersNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
+	if !s.withdraws || s.states[0] == admin.Dead {
+		return "", nil
+	}
+	f := s.filter
+	f.State = admin.Dead
+	dead, err := admin.Find(ctx, conn, f)
+	selected := make(map[admin.Part]bool, len(s.parts))
+	for _, part := range s.parts {
+		selected[part] = true
+	}
+	dead = slices.DeleteFunc(dead, func(part admin.Part) bool { return selected[part] })
+	if err != nil || len(dead) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf("A retry would still send %s: --state dead withdraws those.\n", screen.Count(len(dead), "matching dead letter")), nil
+}
+
+// maxNamedKeys limits the keys in the command that cancels scheduled events.
+const maxNamedKeys = 100
+
+// scheduledNote counts the scheduled events that will match once they are due.
+func scheduledNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
+	f := s.filter
+	isSpecific := f.EventType != "" || f.Aggregate() != ""
+	if f.ErrorContains != "" || f.OlderThan > 0 || !isSpecific && !s.withdraws {
+		return "", nil
+	}
+	keys, err := admin.FindScheduled(ctx, conn, f)
+	if err != nil || len(keys) == 0 {
+		return "", err
+	}
+	text := screen.Count(len(keys), "matching scheduled event") + " will still be sent when due, and may include good ones. "
+	if !isSpecific {
+		return text + "`outbox scheduled list` shows them, and `outbox scheduled cancel KEY` cancels one.\n", nil
+	}
+	which := "them"
+	if len(keys) > maxNamedKeys {
+		which = fmt.Sprintf("the first %d", maxNamedKeys)
+		keys = keys[:maxNamedKeys]
+	}
+	return text + fmt.Sprintf("To cancel %s for all subscribers: `outbox scheduled cancel %s`\n", which, words.Clean(words.ShellArgument(keys...))), nil
+}

@@ -1,0 +1,209 @@
+package reasons
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// Withdrawal is the action that keeps a delivery from being made.
+type Withdrawal struct {
+	Action    uuid.UUID
+	By        string
+	At        time.Time
+	Discarded bool // its dead letter has been discarded since
+}
+
+// withdrawalActions holds all withdrawals of the log, by id.
+type withdrawalActions map[uuid.UUID]eventsdb.WithdrawalsRow
+
+func (l *Log) readActions(ctx context.Context) (withdrawalActions, error) {
+	access, err := l.readAccess(ctx)
+	if err != nil || !access.ReadsLog || l.actions != nil {
+		return l.actions, err
+	}
+	rows, err := l.q.Withdrawals(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read the withdrawals: %w", err)
+	}
+	l.actions = make(withdrawalActions)
+	for _, row := range rows {
+		l.actions[row.ID] = row
+	}
+	return l.actions, nil
+}
+
+// HasWithdrawals reports whether an operator has ever withdrawn an event.
+func (l *Log) HasWithdrawals(ctx context.Context) (bool, error) {
+	actions, err := l.readActions(ctx)
+	return len(actions) > 0, err
+}
+
+// EverWithdrawn returns the sorted ids of the existing events that a withdrawal has named.
+func (l *Log) EverWithdrawn(ctx context.Context) ([]int64, error) {
+	actions, err := l.readActions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var ids []int64
+	for action := range actions {
+		batches, err := l.q.PassedEvents(ctx, action)
+		if err != nil {
+			return nil, fmt.Errorf("read the withdrawn events: %w", err)
+		}
+		ids = append(ids, slices.Concat(batches...)...)
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), nil
+}
+
+// record is one delivery in a row of the log.
+type record struct {
+	*eventsdb.ActionsAmongRow
+	subscriber string
+}
+
+// Withdrawals answers for a set of events which of their deliveries are withdrawn.
+type Withdrawals struct {
+	actions withdrawalActions
+	history *History
+	records map[int64][]record // oldest first
+	events  map[int64]eventsdb.StoppedEventsRow
+	links   map[linkKey]link // a cache, because a row of the log has many events of few types
+}
+
+type linkKey struct {
+	Entry
+	subscriber string
+}
+
+// Withdrawals reads what the log says about the given events.
+func (l *Log) Withdrawals(ctx context.Context, ids []int64) (*Withdrawals, error) {
+	w := &Withdrawals{
+		records: make(map[int64][]record),
+		events:  make(map[int64]eventsdb.StoppedEventsRow),
+		links:   make(map[linkKey]link),
+	}
+	if len(ids) == 0 {
+		return w, nil
+	}
+	var err error
+	w.actions, err = l.readActions(ctx)
+	if err != nil || len(w.actions) == 0 {
+		return w, err
+	}
+
+	ids = slices.Compact(slices.Sorted(slices.Values(ids)))
+	since := w.actions.firstTime()
+	err = l.searchByIDs(ctx, ids, func(page []int64) error {
+		rows, err := l.q.ActionsAmong(ctx, eventsdb.ActionsAmongParams{Ids: page, Since: since})
+		for i := range rows {
+			w.add(&rows[i])
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the actions on events: %w", err)
+	}
+	if len(w.records) == 0 {
+		return w, nil
+	}
+
+	events, err := l.q.StoppedEvents(ctx, slices.Sorted(maps.Keys(w.records)))
+	if err != nil {
+		return nil, fmt.Errorf("read the withdrawn events: %w", err)
+	}
+	for _, e := range events {
+		w.events[e.ID] = e
+	}
+	w.history, err = l.History(ctx)
+	return w, err
+}
+
+func (all withdrawalActions) firstTime() pgtype.Timestamptz {
+	first := slices.MinFunc(slices.Collect(maps.Values(all)), func(a, b eventsdb.WithdrawalsRow) int {
+		return a.BeganAt.Time.Compare(b.BeganAt.Time)
+	})
+	return first.BeganAt
+}
+
+// add keeps the records of each event from its first withdrawal on.
+func (w *Withdrawals) add(row *eventsdb.ActionsAmongRow) {
+	_, withdraws := w.actions[row.ID]
+	for i, id := range row.Ids {
+		if withdraws || w.records[id] != nil {
+			w.records[id] = append(w.records[id], record{row, row.Subscribers[i]})
+		}
+	}
+}
+
+// Of returns the withdrawal of an event's delivery to a subscriber, or nil. The empty name stands
+// for a row failure, or for an event without a subscriber.
+func (w *Withdrawals) Of(id int64, subscriber string) *Withdrawal {
+	found, link := w.follow(id, subscriber, tookOver)
+	if found == nil {
+		found, link = w.follow(id, subscriber, joined)
+	}
+	isDead := slices.Contains(w.events[id].DeadFor, subscriber)
+	if found != nil && link == isNamed && !found.Discarded && !isDead {
+		return nil // A running call has succeeded, or the dead letter is not under this name.
+	}
+	return found
+}
+
+// follow replays an event's records for one subscriber, and skips those with a weaker link than
+// weakest. A subscriber that has only joined is bound only by [VerbWithdrawAll]. It also returns
+// the link of the withdrawal.
+func (w *Withdrawals) follow(id int64, subscriber string, weakest link) (found *Withdrawal, foundLink link) {
+	e, exists := w.events[id]
+	if !exists {
+		return nil, unrelated
+	}
+	var beforeResend *Withdrawal
+	var resentAt time.Time
+	for _, r := range w.records[id] {
+		at := r.DoneAt.Time
+		link := w.linkOf(Entry{r.subscriber, at, e.EventType}, subscriber)
+		action, isWithdrawal := w.actions[r.ID]
+		switch {
+		case link < weakest || at.Before(e.ExistsSince.Time):
+		case r.Verb == VerbPass && isWithdrawal:
+			if link > joined || action.Everyone {
+				found = &Withdrawal{Action: r.ID, By: action.Operator, At: at.UTC()}
+				foundLink = link
+			}
+		case r.Verb == VerbDiscard:
+			if found != nil {
+				found.Discarded = true
+			}
+		case r.Verb == VerbEnd:
+			if found == nil && resentAt.After(r.ReplayedAt.Time) {
+				found = beforeResend
+			}
+		case r.Verb == VerbResend:
+			beforeResend = found
+			resentAt = at
+			found = nil
+		default:
+			found = nil
+		}
+	}
+	return found, foundLink
+}
+
+func (w *Withdrawals) linkOf(e Entry, subscriber string) link {
+	key := linkKey{e, subscriber}
+	found, cached := w.links[key]
+	if !cached {
+		found = w.history.linkOf(e, subscriber)
+		w.links[key] = found
+	}
+	return found
+}
