@@ -37,8 +37,8 @@ type Problem struct {
 	Group string
 	// HoldsAtLeast is true if Holds is only a lower bound.
 	HoldsAtLeast bool
-	// Uncounted is true if the latest failures did not count towards the retry limit, as after the
-	// HTTP status 429.
+	// Uncounted is true if the latest failures did not count towards the retry limit, as after
+	// outbox.Throttled or a webhook's status 429.
 	Uncounted bool
 	// Remedies lists ways to fix or investigate a problem of the workers, the groups, the database
 	// or scheduled events. They are alternatives, not steps. The first one never loses events.

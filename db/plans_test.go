@@ -339,6 +339,11 @@ var statusCases = []planCase{
 	{"DeadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.DeadEvents(ctx, 50))
 	}, []string{"outbox_dead_idx", "outbox_owed_due_idx"}, 300},
+	{"LatestFreeAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.LatestFreeAttempts(ctx, eventsdb.LatestFreeAttemptsParams{
+			Ids: ids(waiting, 50), Subscribers: slices.Repeat([]string{"mail"}, 50), DeadRetryCount: 10,
+		}))
+	}, []string{"outbox_attempt_pkey", "outbox_owed_pkey", "outbox_pkey"}, 700},
 	{"UnpublishedTypes", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.UnpublishedTypes(ctx, 50))
 	}, []string{"outbox_unpublished_idx"}, 100},

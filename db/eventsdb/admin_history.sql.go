@@ -251,6 +251,70 @@ func (q *Queries) EventTypes(ctx context.Context) ([]OutboxType, error) {
 	return items, nil
 }
 
+const LatestFreeAttempts = `-- name: LatestFreeAttempts :one
+SELECT COALESCE(array_agg(d.position), '{}')::int[] AS positions
+FROM (
+    SELECT u.id, u.position, ($1::text[])[u.position] AS subscriber
+    FROM unnest((SELECT $2::bigint[])) WITH ORDINALITY AS u (id, position)
+) d
+CROSS JOIN LATERAL (
+    SELECT a.error, to_jsonb(a) @> '{"free": true}' AS free
+    FROM events.outbox_attempt a
+    WHERE a.outbox_id = d.id AND a.subscriber = d.subscriber
+    ORDER BY a.ended_at DESC
+    LIMIT 1
+) newest
+CROSS JOIN LATERAL (
+    SELECT w.retry_count, w.last_error
+    FROM events.outbox_owed w
+    WHERE w.outbox_id = d.id AND w.subscriber = d.subscriber
+    UNION ALL
+    SELECT o.retry_count, o.last_error
+    FROM events.outbox o
+    WHERE o.id = d.id
+    LIMIT 1
+) failure
+WHERE CASE
+    WHEN NOT newest.free AND newest.error = failure.last_error THEN false
+    WHEN failure.retry_count = $3::int THEN true
+    ELSE failure.retry_count <= (
+        SELECT count(*)
+        FROM (
+            SELECT to_jsonb(a) @> '{"free": true}' AS free
+            FROM events.outbox_attempt a
+            WHERE a.outbox_id = d.id AND a.subscriber = d.subscriber
+            ORDER BY a.ended_at
+            LIMIT 50
+        ) oldest
+        WHERE NOT oldest.free
+    )
+END
+`
+
+type LatestFreeAttemptsParams struct {
+	Subscribers    []string
+	Ids            []int64
+	DeadRetryCount int32
+}
+
+// Takes failed deliveries as parallel arrays, and returns the positions, from 1, of those whose
+// latest attempt was free (see AttemptsOf).
+//
+// The history omits an attempt that the handler itself has declared free, as with Throttled. So the
+// latest attempt was also free if the history's newest row is not the delivery's current failure.
+//
+// Workers write the history later than the failure, and a crash can lose rows. So the history is
+// trusted only if it has all attempts that retry_count has counted. To bound the cost, these must
+// be among its first 50 rows. A retried dead letter is an exception, because its retry_count was
+// raised to `dead_retry_count`.
+// Indexes: outbox_attempt_pkey, outbox_owed_pkey, outbox_pkey.
+func (q *Queries) LatestFreeAttempts(ctx context.Context, arg LatestFreeAttemptsParams) ([]int32, error) {
+	row := q.db.QueryRow(ctx, LatestFreeAttempts, arg.Subscribers, arg.Ids, arg.DeadRetryCount)
+	var positions []int32
+	err := row.Scan(&positions)
+	return positions, err
+}
+
 const LockAction = `-- name: LockAction :exec
 SELECT pg_advisory_xact_lock($1::int, hashtext($2::uuid::text))
 `

@@ -14,17 +14,11 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// lastAttemptWasFree reports whether the latest failure is known not to have counted towards the
-// retry limit.
-func (d failedDelivery) lastAttemptWasFree() bool {
-	return d.RetryCount == 0 || httpStatus.FindString(d.LastError) == "429"
-}
-
 // usesUpAttempts reports whether d is on its way to becoming a dead letter.
 func (f *Facts) usesUpAttempts(d failedDelivery) bool {
 	s := f.statusOf(d.firstSubscriber())
 	isAttempted := s == nil || s.Active
-	return isAttempted && !d.lastAttemptWasFree()
+	return isAttempted && !d.Free
 }
 
 // deadLetterForecast returns a sentence that predicts when the first retrying event will become a
@@ -85,7 +79,7 @@ func (c *failureClass) add(failure failedDelivery) {
 	c.events += failure.Events
 	c.held += failure.Held
 	c.blockedAggregates += failure.Blocked
-	c.usedAttempt = c.usedAttempt || !failure.lastAttemptWasFree()
+	c.usedAttempt = c.usedAttempt || !failure.Free
 	c.nextRetry.KeepEarlier(failure.NextRetry.ID, failure.NextRetry.At)
 }
 

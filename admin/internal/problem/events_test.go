@@ -20,7 +20,8 @@ type failure struct {
 	states.Delivery
 	eventType   string
 	subscribers []string
-	later       int // the events that wait behind it
+	later       int  // the events that wait behind it
+	free        bool // the history shows that the latest attempt did not count
 }
 
 type detail func(*failure)
@@ -30,6 +31,7 @@ func of(subscriber string) detail    { return func(f *failure) { f.subscribers =
 func attempts(n int) detail          { return func(f *failure) { f.RetryCount = n } }
 func blocking(later int) detail      { return func(f *failure) { f.later = later } }
 func retryIn(d time.Duration) detail { return func(f *failure) { f.NextRetryAt = new(noon.Add(d)) } }
+func free(f *failure)                { f.free = true }
 func withoutRetryTime(f *failure)    { f.NextRetryAt = nil }
 
 // inEventRow is a failure that is stored in events.outbox, where its subscribers share it.
@@ -56,6 +58,7 @@ func fails(n int, lastError string, details ...detail) fact {
 			AggregateType: "order",
 			RetryCount:    f.RetryCount,
 			LastError:     f.LastError,
+			Free:          f.free || f.RetryCount == 0,
 			Events:        int64(n),
 			FirstID:       o.lastID + 1,
 			Held:          int64(n * f.later),
@@ -220,8 +223,11 @@ func TestDeadLetterForecast(t *testing.T) {
 			"failing",
 			says{"has failed. …did not count", "[uncounted]", "!first event becomes a dead letter"},
 		},
-		"the status 429 uses no attempt, even after others that did": {
-			given{hourly, fails(2, "429 Too Many Requests")}, "failing", says{"did not count", "[uncounted]", "!first event becomes a dead letter"},
+		"a throttled call uses no attempt, even after others that did": {
+			given{hourly, fails(2, "429 Too Many Requests", free)}, "failing", says{"did not count", "[uncounted]", "!first event becomes a dead letter"},
+		},
+		"an error that only quotes the status 429 uses an attempt": {
+			given{hourly, fails(2, "429 Too Many Requests")}, "failing", says{"!did not count", "![uncounted]", "first event becomes a dead letter"},
 		},
 		"one counted attempt is enough": {
 			given{hourly, fails(1, "later"), fails(1, "later", attempts(0))}, "failing", says{"first event becomes a dead letter", "![uncounted]"},
@@ -251,7 +257,7 @@ func TestStatusOfAWebhookIsRecognised(t *testing.T) {
 	}
 	err = webhook.Handle(t.Context(), &event.Event{Type: "Paid"})
 	examples{
-		"429 is named, and uses no attempt": {given{fails(2, fmt.Sprint(err))}, "failing", says{"is failing with status 429", "[uncounted]"}},
+		"429 is named, and uses no attempt": {given{fails(2, fmt.Sprint(err), free)}, "failing", says{"is failing with status 429", "[uncounted]"}},
 	}.check(t)
 }
 

@@ -52,6 +52,7 @@ type Failure struct {
 	EventType, AggregateType string
 	RetryCount               int
 	LastError                string // cut to ErrorLength
+	Free                     bool   // the latest attempt is known not to have counted
 
 	Events    int64     // the number of failed events
 	FirstID   int64     // the lowest of their ids
@@ -140,6 +141,7 @@ func (r *Roster) CountEvents(ctx context.Context, now time.Time, limit int64, pu
 	c := r.newCounter(now, limit, purpose)
 	steps := []func(context.Context) error{
 		c.selectOldestUnpublished, c.selectUnmarked, c.countOwed, c.countFailedRows, c.sumUp,
+		c.findFreeAttempts,
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {

@@ -79,6 +79,56 @@ WHERE a.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND NOT to_jsonb(a) @> '{"free": true}'
 GROUP BY a.outbox_id, a.subscriber;
 
+-- name: LatestFreeAttempts :one
+-- Takes failed deliveries as parallel arrays, and returns the positions, from 1, of those whose
+-- latest attempt was free (see AttemptsOf).
+--
+-- The history omits an attempt that the handler itself has declared free, as with Throttled. So the
+-- latest attempt was also free if the history's newest row is not the delivery's current failure.
+--
+-- Workers write the history later than the failure, and a crash can lose rows. So the history is
+-- trusted only if it has all attempts that retry_count has counted. To bound the cost, these must
+-- be among its first 50 rows. A retried dead letter is an exception, because its retry_count was
+-- raised to `dead_retry_count`.
+-- Indexes: outbox_attempt_pkey, outbox_owed_pkey, outbox_pkey.
+SELECT COALESCE(array_agg(d.position), '{}')::int[] AS positions
+FROM (
+    SELECT u.id, u.position, (sqlc.arg(subscribers)::text[])[u.position] AS subscriber
+    FROM unnest((SELECT sqlc.arg(ids)::bigint[])) WITH ORDINALITY AS u (id, position)
+) d
+CROSS JOIN LATERAL (
+    SELECT a.error, to_jsonb(a) @> '{"free": true}' AS free
+    FROM events.outbox_attempt a
+    WHERE a.outbox_id = d.id AND a.subscriber = d.subscriber
+    ORDER BY a.ended_at DESC
+    LIMIT 1
+) newest
+CROSS JOIN LATERAL (
+    SELECT w.retry_count, w.last_error
+    FROM events.outbox_owed w
+    WHERE w.outbox_id = d.id AND w.subscriber = d.subscriber
+    UNION ALL
+    SELECT o.retry_count, o.last_error
+    FROM events.outbox o
+    WHERE o.id = d.id
+    LIMIT 1
+) failure
+WHERE CASE
+    WHEN NOT newest.free AND newest.error = failure.last_error THEN false
+    WHEN failure.retry_count = sqlc.arg(dead_retry_count)::int THEN true
+    ELSE failure.retry_count <= (
+        SELECT count(*)
+        FROM (
+            SELECT to_jsonb(a) @> '{"free": true}' AS free
+            FROM events.outbox_attempt a
+            WHERE a.outbox_id = d.id AND a.subscriber = d.subscriber
+            ORDER BY a.ended_at
+            LIMIT 50
+        ) oldest
+        WHERE NOT oldest.free
+    )
+END;
+
 -- name: RecordAction :exec
 -- Logs one batch of an operator's action. outbox_ids and subscribers are parallel arrays. `about`
 -- says how the events were selected, or names the subscriber of a replay. An empty operator
