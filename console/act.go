@@ -110,7 +110,7 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 	line.Str("action", string(s.verb)).Str("by", s.order.By).Str("about", s.order.About).
 		Int("events", result.events).Str("subscriber", s.subscriber).Msg("console_action")
 	if errors.Is(err, once.ErrRepeated) {
-		return c.showRepeated(ctx, w, http.StatusConflict, s.actionID, s.subscriber)
+		return c.showRepeated(ctx, w, http.StatusConflict, s.actionID, s.form)
 	}
 	if err != nil {
 		return explainUnknownSubscriber(err)

@@ -64,7 +64,7 @@ func (c *Console) pass(ctx context.Context, s submission, parts []admin.Part) (n
 	if err != nil {
 		return "", explainInterruption(err, passed)
 	}
-	return pageAfter(parts, passed, deliveriesLink(s.subscriber, admin.Dead))
+	return pageAfter(parts, passed, deadLettersLink(s.form))
 }
 
 func (c *Console) discard(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
@@ -77,7 +77,7 @@ func (c *Console) discard(ctx context.Context, s submission, parts []admin.Part)
 	if err != nil {
 		return "", explainInterruption(err, discarded)
 	}
-	return deliveriesLink(s.subscriber, admin.Dead) + "&discarded=" + strconv.Itoa(discarded), nil
+	return deadLettersLink(s.form) + "&discarded=" + strconv.Itoa(discarded), nil
 }
 
 // explainInterruption converts err to a [pageError] if the action had already changed deliveries.

@@ -72,12 +72,14 @@ func (c *Console) performOnce(ctx context.Context, s submission) (actionResult, 
 }
 
 // showRepeated tells the operator what the first submission of a form has done. Only a replay
-// records its end, so the page cannot call any other action in batches complete.
-func (c *Console) showRepeated(ctx context.Context, w http.ResponseWriter, status int, id uuid.UUID, subscriber string) error {
+// records its end, so the page cannot call any other action in batches complete. v holds the
+// parameters of the form or of its confirmation page.
+func (c *Console) showRepeated(ctx context.Context, w http.ResponseWriter, status int, id uuid.UUID, v url.Values) error {
 	first, err := c.queries().RecordedAction(ctx, id)
 	if err != nil {
 		return err
 	}
+	subscriber := v.Get("subscriber")
 	p := &confirmPage{
 		layout:   layout{Title: "Already submitted", Now: time.Now().UTC()},
 		Question: "Already submitted",
@@ -95,7 +97,7 @@ func (c *Console) showRepeated(ctx context.Context, w http.ResponseWriter, statu
 	case admin.VerbRetry, admin.VerbResend:
 		p.Back = progressLink(id, subscriber)
 	case admin.VerbPass, admin.VerbDiscard:
-		p.Back = deliveriesLink(subscriber, admin.Dead)
+		p.Back = deadLettersLink(v)
 	case admin.VerbCancel:
 		p.Back = "scheduled"
 	case admin.VerbReplay:

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"net/http"
 	"net/url"
 	"time"
@@ -74,7 +73,7 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 	v.Del(nonceParam)
 	err = once.Check(r.Context(), c.queries(), id)
 	if errors.Is(err, once.ErrRepeated) {
-		return c.showRepeated(r.Context(), w, http.StatusOK, id, v.Get("subscriber"))
+		return c.showRepeated(r.Context(), w, http.StatusOK, id, v)
 	}
 	if err != nil {
 		return err
@@ -102,11 +101,4 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 	}
 	p.Title = p.Question
 	return c.render(w, "confirm", http.StatusOK, p)
-}
-
-// without returns a copy of v without one parameter.
-func without(v url.Values, name string) url.Values {
-	rest := maps.Clone(v)
-	rest.Del(name)
-	return rest
 }

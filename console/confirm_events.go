@@ -56,15 +56,10 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	}
 
 	p.Form.Set("about", chosen.about)
+	p.Form.Set(listParam, listBehind(v).Encode())
 	p.Form["part"] = encodeParts(chosen.parts)
 	p.CLICommand = chosen.command
-	p.Back = "events?" + without(v, "do").Encode()
-	if v.Has("error-class") {
-		p.Back = "failures?" + without(v, "do").Encode()
-	}
-	if len(v["id"]) == 1 {
-		p.Back = eventLink(ids[0])
-	}
+	p.Back = backLink(v, ids[0])
 	count := int64(len(ids))
 	p.listSamples(verb, oldest, chosen.parts, count)
 	p.describeSelection(chosen, count)

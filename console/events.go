@@ -41,6 +41,7 @@ type eventsPage struct {
 	Count, Match     string       // the list's heading, such as "3" and "events match"
 	BulkActions      []button     // the actions on all matching events
 	SelectionActions []listAction // the actions on the selected rows
+	ListQuery        string       // the value of [listParam]
 	PrevHref         string
 	NextHref         string
 	OldestFirst      bool
@@ -114,6 +115,7 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 		Age:              v.Get("newer-than"),
 		Query:            search,
 		SelectionActions: listActions[f.State],
+		ListQuery:        listQuery(v).Encode(),
 		MixedStates:      f.State == admin.All || f.State == admin.Unpublished,
 		Filtered:         f != admin.Filter{State: f.State} || !search.IsZero(),
 		OldestFirst:      v.Get("order") == "oldest",
@@ -336,7 +338,9 @@ func (p *eventsPage) offerBulk() {
 	}
 	for _, action := range p.SelectionActions {
 		if action.Verb != admin.VerbResend {
-			p.BulkActions = append(p.BulkActions, filterButton(action.Text+suffix, action.Verb, p.Filter))
+			b := filterButton(action.Text+suffix, action.Verb, p.Filter)
+			b.Href += "&" + listParam + "=" + url.QueryEscape(p.ListQuery)
+			p.BulkActions = append(p.BulkActions, b)
 		}
 	}
 }
