@@ -35,7 +35,7 @@ func (r *registry) Received() []map[string]bool {
 }
 
 // skip returns the outcome for an event that s skips. The event counts as delivered, unless it
-// would be lost unnoticed, in which case it becomes a dead letter. The first skip is logged.
+// has a [Dispatcher.deadReason], in which case it becomes a dead letter. The first skip is logged.
 func (d *Dispatcher) skip(s *subscription, e *event.Event) Outcome {
 	if e.Type != event.RefusedType && !s.skipLogged.Load() {
 		alreadyLogged := s.skipLogged.Swap(true)
@@ -45,8 +45,8 @@ func (d *Dispatcher) skip(s *subscription, e *event.Event) Outcome {
 		}
 	}
 
-	text := CleanError(d.unhandledReason(e))
-	if text == "" || (d.cfg.HandledElsewhere != nil && d.cfg.HandledElsewhere(e.Type)) {
+	text := CleanError(d.deadReason(e))
+	if text == "" {
 		return Outcome{Kind: Delivered, Passed: true}
 	}
 	if d.cfg.Called != nil {
@@ -56,6 +56,25 @@ func (d *Dispatcher) skip(s *subscription, e *event.Event) Outcome {
 		d.cfg.Failed(Failure{Event: e, Subscriber: s.name, Error: text})
 	}
 	return Outcome{Kind: Dead, Passed: true, Error: text, Ended: time.Now()}
+}
+
+// replayAdvice tells an operator how to get a skipped event to another subscriber.
+const replayAdvice = "a retry does not reach other subscribers, so replay the event to them, and then discard this dead letter"
+
+// deadReason returns the error text for a skipped event that must not count as delivered, or "".
+//
+// A retry never counts as delivered, even if another subscriber has the type by now. That
+// subscriber may have started after the event, and a retry does not call it.
+func (d *Dispatcher) deadReason(e *event.Event) string {
+	reason := d.unhandledReason(e)
+	handled := reason == "" || (d.cfg.HandledElsewhere != nil && d.cfg.HandledElsewhere(e.Type))
+	switch {
+	case !handled:
+		return reason
+	case e.Attempt > 1:
+		return fmt.Sprintf("received from %s, and this subscriber skips %s: %s", e.Metadata.Source, e.Type, replayAdvice)
+	}
+	return ""
 }
 
 // unhandledReason returns the error text for a received event that every subscription skips. It
@@ -74,7 +93,6 @@ func (r *registry) unhandledReason(e *event.Event) string {
 	if slices.ContainsFunc(subscriptions, func(s *subscription) bool { return !s.skipsByDefault }) {
 		return ""
 	}
-	return fmt.Sprintf("received from %s, and nobody handles %s: a sink for every type sends no received events; name the type, or * for all; "+
-		"a retry does not reach other subscribers, so replay it to a new one first",
-		e.Metadata.Source, e.Type)
+	return fmt.Sprintf("received from %s, and nobody handles %s: a sink for every type sends no received events; name the type, or * for all; %s",
+		e.Metadata.Source, e.Type, replayAdvice)
 }

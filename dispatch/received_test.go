@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/uuid"
@@ -184,6 +185,44 @@ func TestReceivedEventThatOnlyASinkMatches(t *testing.T) {
 			wantEqual(t, "outcome", d.Dispatch(t.Context(), 0, e).Kind, tc.kind)
 			wantEqual(t, "reported calls", len(seen.calls), tc.reports)
 			wantEqual(t, "reported failures", len(seen.failures), tc.reports)
+		})
+	}
+}
+
+func TestRetryOfASkippedEventStaysDead(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name      string
+		eventType string
+		elsewhere bool // another group handles the type
+		beside    bool // a subscriber in the sink's group does
+		options   []dispatch.SubscribeOption
+	}{
+		{name: "nobody has the type", eventType: eventType},
+		{name: "another group has the type", eventType: eventType, elsewhere: true},
+		{name: "the sink's group has the type", eventType: eventType, beside: true},
+		{name: "the sink declines it", eventType: eventType, options: []dispatch.SubscribeOption{dispatch.WithReceived(false)}},
+		{name: "another group has refused messages", eventType: event.RefusedType, elsewhere: true},
+		{name: "the sink's group has refused messages", eventType: event.RefusedType, beside: true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			d, _ := newObserved(t, dispatch.Config{HandledElsewhere: func(string) bool { return tc.elsewhere }})
+			must(t, d.Subscribe(dispatch.AnyType, "sink", new(broker), tc.options...))
+			if tc.beside {
+				must(t, d.Subscribe(tc.eventType, "app", new(broker), dispatch.WithReceived(true)))
+			}
+			e := newEvent()
+			e.Type = tc.eventType
+			e.Metadata.Source = "/elsewhere"
+			e.Attempt = 11
+
+			outcomes := []dispatch.Outcome{d.Dispatch(t.Context(), 0, e)}
+			d.DeliverBatch(t.Context(), 0, []*event.Event{e}, func(o []dispatch.Outcome) { outcomes = append(outcomes, o...) })
+			for _, got := range outcomes {
+				wantEqual(t, "outcome", got.Kind, dispatch.Dead)
+				wantEqual(t, "advice in "+got.Error, strings.Contains(got.Error, "then discard"), true)
+			}
 		})
 	}
 }

@@ -127,7 +127,7 @@ func TestReplayOfAnUnhandledReceivedEvent(t *testing.T) {
 			db := pgtest.Database(t)
 			relay := startRelay(t, db)
 			diesAtRelay(t, db, "OrderPaid")
-			awaitFailures(t, db, 1, "dead AND last_error LIKE '%replay it to a new one first'")
+			awaitFailures(t, db, 1, "dead AND last_error LIKE '%nobody handles%replay the event to them, and then discard%'")
 			eventually(t, db.Pool, 1, "published_at IS NOT NULL")
 			expect.NoError(t, relay.stop()) // A running relay caches the other groups' types.
 
@@ -139,6 +139,12 @@ func TestReplayOfAnUnhandledReceivedEvent(t *testing.T) {
 			expect.NoError(t, err)
 			startRelay(t, db)
 			expect.Equal(t, "the replayed event", receive(t, events).ID, 1)
+			awaitFailures(t, db, 1, "dead AND last_error LIKE '%this subscriber skips OrderPaid%'")
+
+			parts, err := admin.Find(t.Context(), db.Pool, admin.Filter{State: admin.Dead, ErrorContains: "a retry does not reach"})
+			expect.NoError(t, err)
+			_, err = admin.Discard(t.Context(), db.Pool, parts, admin.CopyTable(admin.Discarded), admin.Order{})
+			expect.NoError(t, err)
 			awaitFailures(t, db, 0, "true")
 		})
 	}
