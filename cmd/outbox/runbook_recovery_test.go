@@ -61,6 +61,7 @@ func TestDocumentedRecovery(t *testing.T) {
 			putBack(discard, load+restore)
 			// The file may have been saved on Windows.
 			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+restore)
+			putBack(`printf '\n \t\r\n' >> discarded.ndjson && `+discard, load+restore) // blank lines
 			putBack("outbox dead discard 4711", view+restore)
 			w.db.Exec(t, "UPDATE events.outbox SET payload = 'null'")
 			putBack(discard, load+restore)
