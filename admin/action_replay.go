@@ -49,7 +49,8 @@ type Replayed struct {
 //
 // The subscriber's dead letters stay dead, and withdrawn events are skipped: see [SkippedByReplay].
 // An event that is published during the call can arrive before the replayed ones, and is then
-// delivered again after them. To end a replay, [Withdraw] its deliveries in the state [InReplay].
+// delivered again after them. A pooled worker can do that for about a second after the call. To end
+// a replay, [Withdraw] its deliveries in the state [InReplay].
 //
 // The search for the events is one transaction, which grows with their number. Replay then commits
 // in batches. Even after an error, the result counts the batches that were committed.

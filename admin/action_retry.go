@@ -80,6 +80,7 @@ type retryResult struct {
 	parts     []Part // the retried deliveries, for the audit record
 	count     int    // like len(parts), but a failure in events.outbox counts only once
 	unclaimed int    // failures in events.outbox whose event type has no subscriber
+	unserved  int64
 	owed      []eventsdb.RedriveOwedRow
 	overtaken []eventsdb.OvertakersRow
 	waiting   []eventsdb.HeldBackRow
@@ -130,6 +131,10 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 		}
 	}
 	due := batchOf(r.parts)
+	r.unserved, err = q.CountUnserved(ctx, eventsdb.CountUnservedParams(due))
+	if err != nil {
+		return r, err
+	}
 	heldOwed, err := q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams(due))
 	if err != nil {
 		return r, err
@@ -158,12 +163,10 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 func (r *Retried) add(batch retryResult) {
 	r.Parts += batch.count
 	r.Unclaimed += batch.unclaimed
+	r.Unserved += int(batch.unserved)
 	for _, o := range batch.owed {
-		switch {
-		case o.Subscriber == "":
+		if o.Subscriber == "" {
 			r.Unclaimed++
-		case !o.Served:
-			r.Unserved++
 		}
 	}
 	for _, o := range batch.overtaken {

@@ -42,6 +42,14 @@ func readFacts(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (err 
 		if err != nil {
 			return fmt.Errorf("read the dead letters: %w", err)
 		}
+		f.Withdrawn, err = f.NewestWithdrawn(ctx, ProblemsAtMost+1)
+		if err != nil {
+			return fmt.Errorf("find the withdrawn events: %w", err)
+		}
+	}
+	f.Replayed, err = f.Replaying(ctx)
+	if err != nil {
+		return fmt.Errorf("find the running replays: %w", err)
 	}
 	f.IDs, err = q.EventIDRange(ctx)
 	if err != nil {

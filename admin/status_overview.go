@@ -63,13 +63,16 @@ type Overview struct {
 	Groups []Group
 	// Scheduled counts the events that are scheduled for later.
 	Scheduled Scheduled
+	// Withdrawn counts those of Dead that an operator has withdrawn.
+	Withdrawn int64
 
 	capped map[State]bool // the states whose count stopped at the limit
 }
 
-// Number returns the count for state, which is [Pending], [Held], [Retrying] or [Dead].
+// Number returns the count for state, which is [Pending], [Held], [Retrying], [Dead] or
+// [InWithdrawal].
 func (o *Overview) Number(state State) Number {
-	counts := map[State]int64{Pending: o.Pending, Held: o.Held, Retrying: o.Retrying, Dead: o.Dead}
+	counts := map[State]int64{Pending: o.Pending, Held: o.Held, Retrying: o.Retrying, Dead: o.Dead, InWithdrawal: o.Withdrawn}
 	return Number{N: counts[state], AtLeast: o.capped[state]}
 }
 
@@ -212,6 +215,7 @@ func (o *Overview) setCounts(f *problem.Facts) {
 	o.Held = t.Held
 	o.Retrying = t.Retrying
 	o.Dead = t.Dead
+	o.Withdrawn = f.WithdrawnOf("")
 	o.NextRetry = t.NextRetry.TimeOrNil()
 	o.OldestAt = t.Oldest.TimeOrNil()
 	o.Due = t.Due
@@ -219,10 +223,11 @@ func (o *Overview) setCounts(f *problem.Facts) {
 	o.OldestPendingAge = t.FirstPending.Age(o.At)
 
 	o.capped = map[State]bool{
-		Pending:  t.Capped,
-		Held:     f.HeldCapped(),
-		Retrying: t.RetryingCapped,
-		Dead:     t.DeadCapped,
+		Pending:      t.Capped,
+		Held:         f.HeldCapped(),
+		Retrying:     t.RetryingCapped,
+		Dead:         t.DeadCapped,
+		InWithdrawal: t.DeadCapped && o.Withdrawn > 0,
 	}
 
 	for i := range o.Groups {

@@ -80,6 +80,8 @@ const (
 	ProblemSlow    ProblemKind = "slow"    // events lag, although none of them has failed
 
 	ProblemThrottled ProblemKind = "throttled" // a worker limits its rate at a receiver's request
+	ProblemWithdrawn ProblemKind = "withdrawn" // an operator has withdrawn events
+	ProblemReplaying ProblemKind = "replaying" // a subscriber gets a replay or resend
 
 	ProblemDown      ProblemKind = "down"      // a group has no worker
 	ProblemDiffering ProblemKind = "differing" // a standby is configured differently

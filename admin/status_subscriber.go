@@ -59,6 +59,10 @@ type SubscriberStatus struct {
 	// limits itself. RateLimitStatus is the HTTP status that caused it, such as "429", if known.
 	RateLimit       float64
 	RateLimitStatus string
+	// Withdrawn counts those of Dead that an operator has withdrawn.
+	Withdrawn int64
+	// Replaying is true if the subscriber has outstanding deliveries of a replay or resend.
+	Replaying bool
 
 	ownPoller     bool               // a placeholder for the service's pre-Outbox poller; see [OwnPoller]
 	down          bool               // the subscriber's group has no worker
@@ -112,6 +116,8 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts
 		failing:     Number{t.Retrying, t.RetryingCapped},
 		dead:        Number{t.Dead, t.DeadCapped},
 	}
+	s.Withdrawn = f.WithdrawnOf(m.Name)
+	s.Replaying = slices.Contains(f.Replayed, m.Name)
 	s.addLimits(g)
 	s.ownPoller = g.OwnPoller && m.OwnPoller
 	if f.IsOnlySubscriber(m.Name) {
@@ -210,8 +216,12 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 		return "fails " + s.failing.Of("event"), Warn
 	case s.late != nil:
 		return "behind", Warn
+	case s.Dead > s.Withdrawn:
+		return Number{s.Dead - s.Withdrawn, s.dead.AtLeast}.Of("dead letter"), Warn
 	case s.Dead > 0:
-		return s.dead.Of("dead letter"), Warn
+		return s.dead.String() + " withdrawn", Warn
+	case s.Replaying:
+		return "replaying", Well
 	case s.betweenRuns:
 		return "between runs", Well
 	}

@@ -51,6 +51,8 @@ func backLink(v url.Values, firstEvent int64) string {
 // deadLettersLink returns the URL of the dead letters that match the list behind an action.
 func deadLettersLink(v url.Values) string {
 	list := listBehind(v)
-	list.Set("state", string(admin.Dead))
+	if list.Get("state") != string(admin.InWithdrawal) {
+		list.Set("state", string(admin.Dead))
+	}
 	return "events?" + list.Encode()
 }

@@ -30,7 +30,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	}
 	selected := eventIDs(chosen.parts)
 	if len(selected) == 0 {
-		return &pageError{http.StatusNotFound, "No event matches any more", nothingChanged}
+		return &pageError{http.StatusNotFound, "No event matches any more", strings.TrimSpace(nothingChanged + " " + chosen.skipped)}
 	}
 	if verb == admin.VerbResend {
 		chosen.parts, err = admin.FindReceivers(ctx, c.cfg.DB, selected, subscriber)
@@ -75,6 +75,14 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		p.askPass(object)
 	case admin.VerbResend:
 		p.askResend(object, chosen.parts, len(selected)-len(ids))
+	}
+	if chosen.skipped != "" {
+		p.Effects = append(p.Effects, chosen.skipped)
+	}
+	if sends := verb == admin.VerbRetry || verb == admin.VerbResend; sends && !chosen.byFilter {
+		if err := c.warnOfWithdrawn(ctx, chosen.parts, p); err != nil {
+			return err
+		}
 	}
 	if subscriber != "" {
 		p.describeOthers(o, chosen.parts)

@@ -20,6 +20,7 @@ import (
 type eventPage struct {
 	layout
 	*admin.Detail
+	ShownState  admin.State  // see [shownState]
 	StateDetail string       // the text that follows the state in the header
 	Waiting     admin.Number // the number of later events that this event blocks
 	WaitingFor  string       // the subscribers for which they are blocked; empty for all
@@ -99,6 +100,7 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	if !isFinal || hasOpenDelivery {
 		p.RefreshSeconds = 5
 	}
+	p.ShownState = shownState(d.Event)
 	p.summarise()
 	p.listSubscribers()
 	p.offerForAll()
@@ -240,6 +242,7 @@ var actionTitles = map[admin.Verb]string{
 	admin.VerbResend:  "Resent",
 	admin.VerbPass:    "Dead-lettered",
 	admin.VerbDiscard: "Discarded",
+	admin.VerbEnd:     "Replay or resend ended",
 }
 
 // addUpcomingSteps appends the outstanding deliveries to the timeline: first the next attempts in
@@ -249,10 +252,12 @@ func (p *eventPage) addUpcomingSteps() {
 	var waiting, dead []timelineStep
 	outstanding := p.LackedBy
 	if len(outstanding) == 0 && p.State != admin.Published && p.State != admin.Pending {
-		outstanding = []admin.Lack{{State: p.State, NextRetryAt: p.NextRetryAt, Behind: p.BlockedBy}}
+		outstanding = []admin.Lack{{State: p.State, NextRetryAt: p.NextRetryAt, Behind: p.BlockedBy, Withdrawal: p.Withdrawal}}
 	}
 	for _, l := range outstanding {
 		switch {
+		case l.Withdrawal != nil:
+			dead = append(dead, timelineStep{Kind: "last", Text: "Withdrawn from " + cmp.Or(l.Subscriber, "its subscribers")})
 		case l.State == admin.Dead && l.Subscriber != "":
 			dead = append(dead, timelineStep{Kind: "last", Text: "Dead for " + l.Subscriber})
 		case l.State == admin.Dead && p.Unclaimed():

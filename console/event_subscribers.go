@@ -77,7 +77,15 @@ func (p *eventPage) listSubscribers() {
 			row.Answer = stateLabel(l.Standing())
 			row.Note = p.progressOf(o)
 		}
+		if o.Withdrawal != nil {
+			row.Icon = string(admin.InWithdrawal)
+			row.Answer = stateLabel(admin.InWithdrawal)
+			row.Note = "by " + o.Withdrawal.By + ", action " + o.Withdrawal.Action.String()
+		}
 		switch {
+		case o.Withdrawal != nil && o.Failed():
+			row.Actions.offer("Retry…", admin.VerbRetry)
+			row.Actions.offer("Discard…", admin.VerbDiscard)
 		case o.Failed():
 			row.Error = o.Outstanding.LastError
 			row.Actions.offerRemedies(o.Outstanding.State, admin.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
@@ -125,6 +133,9 @@ func (p *eventPage) progressOf(o admin.Outcome) string {
 func (p *eventPage) offerForAll() {
 	var failures, resendable int
 	for _, o := range p.Outcomes {
+		if o.Withdrawal != nil {
+			return // A button for all would send it without a word.
+		}
 		if o.Failed() {
 			failures++
 		}

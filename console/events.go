@@ -305,11 +305,13 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool)
 	if n == 0 && complete {
 		p.Tabs[selected].Count = ""
 	}
-	noun := map[admin.State]string{admin.Retrying: "retry", admin.Dead: "dead letter"}[p.Filter.State]
+	noun := map[admin.State]string{admin.Retrying: "retry", admin.Dead: "dead letter", admin.InWithdrawal: "dead letter"}[p.Filter.State]
 	if noun == "" || !complete {
 		return nil
 	}
-	parts, err := admin.FindOldest(r.Context(), c.cfg.DB, p.Filter, n)
+	f := p.Filter
+	f.IncludeWithdrawn = true
+	parts, err := admin.FindOldest(r.Context(), c.cfg.DB, f, n)
 	if len(parts) > n {
 		p.Tabs[selected].Count = words.Count(int64(len(parts)))
 		p.Match += ", with " + words.Quantity(int64(len(parts)), noun) + " among the subscribers"
@@ -325,19 +327,22 @@ type listAction struct {
 
 // listActions holds the actions that the list of each state offers.
 var listActions = map[admin.State][]listAction{
-	admin.Retrying:  {{"Retry", admin.VerbRetry}},
-	admin.Dead:      {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
-	admin.Published: {{"Resend", admin.VerbResend}},
+	admin.Retrying:     {{"Retry", admin.VerbRetry}},
+	admin.Dead:         {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
+	admin.InWithdrawal: {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
+	admin.Published:    {{"Resend", admin.VerbResend}},
 }
 
-// offerBulk adds the actions on all events that match. A filter cannot select events to resend.
+// offerBulk adds the actions on all events that match. A filter cannot select events to resend, or
+// withdrawn ones to retry.
 func (p *eventsPage) offerBulk() {
 	suffix := " all " + p.Count + " events…"
 	if p.Count == "1" {
 		suffix = " this event…"
 	}
 	for _, action := range p.SelectionActions {
-		if action.Verb != admin.VerbResend {
+		getsBack := action.Verb == admin.VerbRetry && p.Filter.State == admin.InWithdrawal
+		if action.Verb != admin.VerbResend && !getsBack {
 			b := filterButton(action.Text+suffix, action.Verb, p.Filter)
 			b.Href += "&" + listParam + "=" + url.QueryEscape(p.ListQuery)
 			p.BulkActions = append(p.BulkActions, b)
@@ -390,9 +395,17 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
 		v.Error = ""
 	}
 
+	if e.Withdrawal != nil {
+		v.Error = withdrawnBy(e.Withdrawal)
+	}
+	v.State = shownState(e)
+
 	next := e.NextRetryAt
 	var undelivered []string
-	for _, l := range e.LackedBy { // one entry for each subscriber that has not received the event
+	for _, l := range failuresFirst(e.LackedBy) { // one for each subscriber that has not received the event
+		if l.Withdrawal != nil {
+			l.LastError = withdrawnBy(l.Withdrawal)
+		}
 		if l.Behind != 0 && (v.BlockedBy == 0 || v.BlockedBy == l.Behind) {
 			v.BlockedBy = l.Behind
 			v.BlockedText = l.Subscriber + " waits for"
@@ -402,7 +415,7 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
 			v.MaxAttempts = o.Rates.MaxAttemptsOf(l.Subscriber)
 		}
 		undelivered = append(undelivered, l.Subscriber)
-		if l.LastError != "" && v.Error != "" && l.LastError != e.LastError && l.Subscriber != "" {
+		if l.LastError != "" && v.Error != "" && l.LastError != e.LastError && l.Subscriber != "" && l.Withdrawal == nil {
 			v.AlsoFailed = append(v.AlsoFailed, l.Subscriber)
 		}
 		if l.LastError != "" && v.Error == "" {
@@ -435,6 +448,9 @@ func tabsOf(o *admin.Overview) []tab {
 			t.Count = ""
 		}
 		tabs = append(tabs, tab{Name: t.Name, Count: t.Count, Href: t.Href, State: t.State})
+	}
+	if n := o.Number(admin.InWithdrawal); n.N > 0 {
+		tabs = append(tabs, tab{Name: "Withdrawn", Count: n.String(), Href: "events?state=withdrawn", State: admin.InWithdrawal})
 	}
 	return append(tabs, tab{Name: "Published", Href: "events?state=published", State: admin.Published})
 }

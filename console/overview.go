@@ -170,6 +170,8 @@ var problemIcons = map[admin.ProblemKind]string{
 	admin.ProblemReadOnly:     "bad",
 	admin.ProblemConnections:  "warn",
 	admin.ProblemInvalidIndex: "warn",
+	admin.ProblemWithdrawn:    "withdrawn",
+	admin.ProblemReplaying:    "pending",
 }
 
 func viewProblem(q admin.Problem) problemView {

@@ -77,7 +77,7 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		return err
 	case size.Events == 0:
 		p.Question = "Nothing to replay"
-		p.Lead = "The outbox has no event " + period + " that " + s.Name + " can get again. Undelivered events and dead letters are not replayed."
+		p.Lead = "The outbox has no event " + period + " that " + s.Name + " can get again. Undelivered events, dead letters and withdrawn events are not replayed."
 		p.BackText = "Back"
 		return nil
 	}
@@ -92,6 +92,13 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		"The events of each aggregate are delivered in order. New events of that aggregate wait behind them.",
 		"Events that are delivered before you confirm are replayed too.",
 		"Dead letters stay dead, and archived events are not sent. Other subscribers are not affected.",
+	}
+	skipped, err := admin.SkippedByReplay(ctx, c.cfg.DB, s.Name, since)
+	if err != nil {
+		return err
+	}
+	if len(skipped) > 0 {
+		p.Effects = append(p.Effects, "The replay skips "+words.Quantity(int64(len(skipped)), "withdrawn event")+"."+howToGetBack)
 	}
 	if s.PausedAt != nil {
 		p.Effects = append(p.Effects, s.Name+" is paused, so the events wait until an operator resumes it.")

@@ -24,6 +24,7 @@ type selection struct {
 	limitedTo string // "oldest" or "newest" if a limit may have cut off further matches
 	about     string // a description of the selection, for the audit record
 	command   string // the equivalent CLI command
+	skipped   string // a sentence about the withdrawn matches that a retry leaves out
 }
 
 // statesFor lists the delivery states to which each action applies.
@@ -60,13 +61,15 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 	if err != nil {
 		return selection{}, &pageError{http.StatusBadRequest, "Invalid filter", err.Error()}
 	}
-	if !slices.Contains(statesFor[verb], f.State) || verb == admin.VerbResend {
+	discardsWithdrawn := verb == admin.VerbDiscard && f.State == admin.InWithdrawal
+	if !slices.Contains(statesFor[verb], f.State) && !discardsWithdrawn || verb == admin.VerbResend {
 		return selection{}, &pageError{
 			status: http.StatusBadRequest,
 			title:  "These events cannot be selected by a filter",
 			text:   "Select them one by one.",
 		}
 	}
+	f.IncludeWithdrawn = verb == admin.VerbDiscard
 	parts, err := admin.FindOldest(ctx, c.cfg.DB, f, maxActionParts)
 	if err != nil {
 		return selection{}, err
@@ -75,11 +78,17 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 	if len(s.parts) == maxActionParts {
 		s.limitedTo = "oldest"
 	}
+	if verb == admin.VerbRetry && f.State == admin.Dead {
+		s.skipped, err = c.skippedByFilter(ctx, f)
+	}
+	if discardsWithdrawn {
+		return s, nil // No command has this filter.
+	}
 	if len(statesFor[verb]) == 1 {
 		f.State = "" // The command implies the state, so omit the flag.
 	}
 	s.command = "outbox events " + string(verb) + " --all" + filterFlags(f)
-	return s, nil
+	return s, err
 }
 
 func (c *Console) chooseByError(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {

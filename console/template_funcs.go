@@ -34,12 +34,13 @@ var templateFuncs = template.FuncMap{
 
 // stateLabels holds the display name of each event state.
 var stateLabels = map[admin.State]string{
-	admin.Pending:   "Pending",
-	admin.Held:      "Held",
-	admin.Waiting:   "Waiting",
-	admin.Retrying:  "Retrying",
-	admin.Dead:      "Dead",
-	admin.Published: "Published",
+	admin.Pending:      "Pending",
+	admin.Held:         "Held",
+	admin.Waiting:      "Waiting",
+	admin.Retrying:     "Retrying",
+	admin.Dead:         "Dead",
+	admin.Published:    "Published",
+	admin.InWithdrawal: "Withdrawn",
 }
 
 func stateLabel(s admin.State) string { return stateLabels[s] }
@@ -97,6 +98,7 @@ var iconShapes = map[string]string{
 	"held":      `<circle cx="8" cy="8" r="5.25"/><path d="M6.6 6v4M9.4 6v4"/>`,
 	"retrying":  `<path d="M13.25 8A5.25 5.25 0 1 1 11.4 4"/><path d="M11.75 1.6v2.75H9"/>`,
 	"dead":      `<circle class="solid" cx="8" cy="8" r="6"/><path class="cut" d="m5.9 5.9 4.2 4.2m0-4.2-4.2 4.2"/>`,
+	"withdrawn": `<circle cx="8" cy="8" r="5.25"/><path d="m4.3 11.7 7.4-7.4"/>`,
 	"published": `<path d="m3.25 8.5 3.25 3.25 6.25-7"/>`,
 	"ok":        `<circle class="solid" cx="8" cy="8" r="3.5"/>`,
 	"well":      `<circle class="solid" cx="8" cy="8" r="6.5"/><path class="cut" d="m5.1 8.3 2.1 2.1 3.8-4.3"/>`,

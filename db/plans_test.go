@@ -322,7 +322,7 @@ var lookupCases = []planCase{
 	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 400},
 	{"RequestsOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Ids: ids(1, 50), Subscriber: "mail"}))
-	}, []string{"all of outbox_action", "outbox_pkey"}, 300},
+	}, []string{"all of outbox_action", "outbox_subscription_pkey", "outbox_pkey"}, 300},
 	{"LockOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOnward(ctx, eventsdb.LockOnwardParams{Ids: ids(1, 1), Subscribers: []string{"mail"}}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 600},

@@ -26,6 +26,7 @@ var withdrawSeeds = flag.Uint64("withdraw-seeds", 12, "the number of seeds of Te
 
 // A withdrawal stops exactly the selected deliveries, whether they are pending, held, retrying or
 // replayed. The other events arrive once and in order, and so do the withdrawn ones after a retry.
+// That retry brings back no delivery of a replay or resend.
 func TestRandomWithdrawals(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
@@ -53,20 +54,24 @@ func TestRandomWithdrawals(t *testing.T) {
 			}
 
 			filter := admin.Filter{State: admin.Unpublished, EventType: "Mistake", Subscriber: s.mail}
-			withdrawn := ofType(slices.Concat(again, fresh), "Mistake")
+			withdrawn := ofType(fresh, "Mistake")
+			ended := ofType(again, "Mistake")
+			repeated := ofType(again, "Paid")
 			kept := ofType(slices.Concat(again, fresh), "Paid")
 			if len(again) > 0 && s.chance("end the replay") {
 				filter = admin.Filter{State: admin.InReplay}
-				withdrawn = again
+				withdrawn = nil
+				ended = again
+				repeated = nil
 				kept = fresh
 			}
-			action := s.withdraw(filter, len(withdrawn))
+			action := s.withdraw(filter, len(withdrawn)+len(ended))
 
 			if s.chance("undo before the resume") {
 				s.undo(action)
 				if filter.State == admin.InReplay || s.chance("keep it undone") {
 					s.resume()
-					s.expect(slices.Concat(again, fresh))
+					s.expect(slices.Concat(repeated, fresh))
 					return
 				}
 				action = s.withdraw(filter, len(withdrawn))

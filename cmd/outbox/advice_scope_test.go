@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
@@ -62,6 +63,14 @@ var adviceRows = []adviceRow{
 	{
 		name: "paused, in the console", kind: admin.ProblemPaused, command: "confirm?do=resume", subscriber: "-report",
 		own: []string{"-report Paid"}, follow: (*brokenOutbox).press,
+	},
+	{
+		name: "replaying", kind: admin.ProblemReplaying, command: "outbox events pass", subscriber: "ledger", own: []string{},
+		cause: (*brokenOutbox).replayWithoutWorker,
+		follow: func(b *brokenOutbox, command string) {
+			b.follow(command)
+			b.stop = b.start(b.group, runningRelease)
+		},
 	},
 	{
 		name: "own poller", kind: admin.ProblemSlow, command: "outbox subscriber forget", about: admin.OwnPoller,
@@ -112,7 +121,7 @@ var harmlessCommands = []string{
 // harmlessKinds are the problems for which only harmlessCommands are suggested.
 var harmlessKinds = []admin.ProblemKind{
 	admin.ProblemAway, admin.ProblemDead, admin.ProblemThrottled, admin.ProblemDiffering, admin.ProblemStarting,
-	admin.ProblemStopping, admin.ProblemOverdue,
+	admin.ProblemStopping, admin.ProblemOverdue, admin.ProblemWithdrawn,
 }
 
 // A suggested command affects only the events of its problem.
@@ -154,6 +163,12 @@ func (row adviceRow) run(b *brokenOutbox) {
 	b.wantRetriesPostponed(row.own)
 	b.mend()
 	b.wantDelivered(row.own)
+}
+
+// replayWithoutWorker stops the running release, and replays the ledger's events.
+func (b *brokenOutbox) replayWithoutWorker() {
+	b.stop()
+	outboxOn(b.t, b.db, "subscriber", "replay", "--since", "1d", groups.Stored(b.group, "ledger")).succeeds(b.t)
 }
 
 // queueLock makes a migration wait for its lock behind a report.

@@ -110,7 +110,7 @@ func TestAdviceAfterARename(t *testing.T) {
 			t.Errorf("%s: exit code %d", line, o.code)
 		}
 	}
-	advises(t, db, "events pass --dry-run --subscriber app/post").succeeds(t)
+	advises(t, db, "events pass --dry-run --subscriber app/post").leavesPending(t)
 	advises(t, db, "group forget app", "has not received 3 events, and has 1 dead letter")
 }
 

@@ -108,6 +108,16 @@ func (o outcome) succeeds(t *testing.T) outcome {
 	return o
 }
 
+// leavesPending is like succeeds, for a pass that warns of the pending events that it leaves alone.
+func (o outcome) leavesPending(t *testing.T) outcome {
+	t.Helper()
+	const warning = "outbox: Matching events that are pending will still be sent: --state unpublished includes them.\n"
+	if o.code != cli.ExitOK || o.stderr != warning {
+		t.Fatalf("exit code %d, stderr: %s", o.code, o.stderr)
+	}
+	return o
+}
+
 // fails fails the test unless the exit code is code, standard output is empty, and standard error
 // is one line that contains all of want.
 func (o outcome) fails(t *testing.T, code int, want ...string) {

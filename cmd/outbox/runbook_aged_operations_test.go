@@ -141,6 +141,7 @@ var agedOperations = agedDrills{
 		a.expectDead(agedDeadLetters)
 	},
 	"Withdraw events": drillWithdrawal,
+	"End a replay":    drillEndOfReplay,
 	"A receiver refuses everything": func(_ *testing.T, a *agedDrill) {
 		a.blockAnalytics()
 		a.asOperator()

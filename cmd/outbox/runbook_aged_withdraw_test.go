@@ -9,7 +9,7 @@ import (
 )
 
 // drillWithdrawal withdraws 50,000 mistaken events from two groups, and gets them back. They share
-// their aggregates with 5,000 payments. Then it ends a mistaken replay to the ledger.
+// their aggregates with 5,000 payments.
 func drillWithdrawal(t *testing.T, a *agedDrill) {
 	const (
 		mistakes  = 50000
@@ -38,19 +38,21 @@ func drillWithdrawal(t *testing.T, a *agedDrill) {
 	a.fill("--action ID", action)
 	a.do("retry")
 	a.expectDelivered(eventsBySubscriber{agedAnalytics: isMistake, agedIndex: isMistake})
-	discard := a.take("discard")
-	a.shell(discard, "no events match")
+	a.do("discard", "no events match")
+	a.do("resend", "no events match")
 	a.expectDead(agedDeadLetters)
+}
 
-	a.services.stop()
+// drillEndOfReplay ends a mistaken replay of all events to the ledger.
+func drillEndOfReplay(_ *testing.T, a *agedDrill) {
+	a.asOperator()
 	a.shell("outbox subscriber replay " + agedLedger + " --since 41d")
 	a.pay(10) // These wait behind the replay of order/42, and must not end with it.
 	a.fill(agedAnalytics, agedLedger)
 	a.do("pause")
 	a.services.start()
-	replay := printedAction(t, a.shell(a.take("pass")))
+	a.do("pass", "out of a replay or resend")
 	a.do("resume")
-	a.shell(strings.Replace(discard, action, replay, 1))
 	a.expectDelivered(forEverySubscriber("id > (SELECT max(id) - 10 FROM events.outbox)"))
 	a.expectDead(agedDeadLetters)
 }

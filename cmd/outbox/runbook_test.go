@@ -149,10 +149,25 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.do("retry")
 			analytics.gets(t, "2 1")
 			w.do("discard", "no events match")
+			w.do("resend", "no events match")
 			w.settled(0)
+		},
+		"End a replay": func(t *testing.T, w *walkthrough) {
+			analytics := newEndpoint(t, 200)
+			w.publish(1)
+			worker := w.twoSinks(analytics, "--group", "billing")
+			analytics.gets(t, "1")
+			w.settled(0)
+			w.stop(worker)
+			w.asOperator()
 			w.do("pause")
-			w.do("pass", "no events match")
+			w.shell("outbox subscriber replay billing/analytics --since 1d")
+			w.publish(2)
+			w.do("pass", "took 1 event out of a replay")
 			w.do("resume")
+			w.twoSinks(analytics, "--group", "billing")
+			analytics.gets(t, "1 2")
+			w.settled(0)
 		},
 		"A receiver refuses everything": func(t *testing.T, w *walkthrough) {
 			analytics, _ := w.failing(401, "--group", "billing")

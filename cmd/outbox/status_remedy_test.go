@@ -63,8 +63,8 @@ func TestPassTakesTheFlagsOfRetry(t *testing.T) {
 	db := pgtest.Database(t)
 	insert(t, db, 3)
 	execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, next_retry_at = now() + interval '1 h' WHERE id < 3")
-	advises(t, db, "events pass --state retrying --dry-run", "would give up 2 failed events").succeeds(t)
-	outboxOn(t, db, "events", "pass", "--state", "dead", "--yes").fails(t, cli.ExitUsage, "retrying")
+	advises(t, db, "events pass --state retrying --dry-run", "would give up 2 failed events").leavesPending(t)
+	outboxOn(t, db, "events", "pass", "--state", "published", "--yes").fails(t, cli.ExitUsage, "retrying")
 }
 
 // A worker without a group would take the events of the table's own poller.

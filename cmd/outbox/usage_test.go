@@ -385,7 +385,7 @@ func TestEnvironment(t *testing.T) {
 		}
 		for command, flags := range map[string][]string{
 			"list": listFlags, "dead list": listFlags, "events list": listFlags, "events pass": append([]string{"state"}, actFlags...),
-			"events retry": append([]string{"wait", "timeout", "action"}, actFlags...), "dead retry": append([]string{"wait", "timeout", "action"}, actFlags...), "events resend": append([]string{"wait", "timeout"}, actFlags...),
+			"events retry": append([]string{"wait", "timeout", "action"}, actFlags...), "dead retry": append([]string{"wait", "timeout", "action"}, actFlags...), "events resend": append([]string{"wait", "timeout", "action"}, actFlags...),
 			"dead discard": append([]string{"to", "action"}, actFlags...), "events discard": append([]string{"to", "action"}, actFlags...),
 		} {
 			for _, name := range append(flags, "aggregate", "type", "subscriber", "error-contains", "older-than", "newer-than") {

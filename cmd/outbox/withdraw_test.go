@@ -72,15 +72,14 @@ func TestWithdraw(t *testing.T) {
 	})
 }
 
-// A withdrawal that can reach nobody says why.
-func TestWithdrawalWithoutSubscriber(t *testing.T) {
+// A withdrawal fails for an unknown subscriber, so that no script goes on to resume one.
+func TestWithdrawalFromUnknownSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	insert(t, db, 1)
 	for _, state := range []string{"pending", "unpublished"} {
-		withdraw := []string{"events", "pass", "--yes", "--state", state}
-		wantText(t, outboxOn(t, db, withdraw...).succeeds(t).stdout, "no events match", "have no subscriber")
-		outboxOn(t, db, append(withdraw, "--subscriber", "mail")...).fails(t, cli.ExitFailure, `no subscriber "mail"`)
+		outboxOn(t, db, "events", "pass", "--yes", "--state", state, "--subscriber", "mail").
+			fails(t, cli.ExitFailure, `no subscriber "mail"`)
 	}
 }
 
@@ -98,8 +97,12 @@ func TestNoEventsMatch(t *testing.T) {
 		"events resend --type Invoice*":               {"state published", "pattern"},
 		"dead retry --type InvoicePaid,Voided":        {"state dead", "list"},
 	} {
-		wantText(t, outboxOn(t, db, strings.Fields(line+" --yes")...).succeeds(t).stdout, want...)
-		wantText(t, outboxOn(t, db, strings.Fields(line+" --dry-run")...).succeeds(t).stdout, want[1:]...)
+		check := outcome.succeeds
+		if line == "events pass --type InvoicePaid" {
+			check = outcome.leavesPending
+		}
+		wantText(t, check(outboxOn(t, db, strings.Fields(line+" --yes")...), t).stdout, want...)
+		wantText(t, check(outboxOn(t, db, strings.Fields(line+" --dry-run")...), t).stdout, want[1:]...)
 	}
 	wantText(t, outboxOn(t, db, "events", "list", "--type", "Invoice*").stderr, "pattern")
 }

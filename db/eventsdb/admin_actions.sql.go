@@ -206,6 +206,34 @@ func (q *Queries) BatchesOfAction(ctx context.Context, id uuid.UUID) ([]BatchesO
 	return items, nil
 }
 
+const CountUnserved = `-- name: CountUnserved :one
+SELECT count(*)
+FROM (
+    SELECT
+        unnest((SELECT $1::bigint[])) AS id,
+        unnest((SELECT $2::text[])) AS subscriber
+) delivery
+LEFT JOIN events.outbox_subscriber s ON s.name = delivery.subscriber AND s.missing_since IS NULL
+WHERE delivery.subscriber <> ''
+    AND (
+        (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id) LIKE ANY (s.patterns)
+    ) IS NOT TRUE
+`
+
+type CountUnservedParams struct {
+	Ids         []int64
+	Subscribers []string
+}
+
+// Counts the given deliveries whose subscriber is missing, or no longer has the event's type.
+// Index: outbox_pkey.
+func (q *Queries) CountUnserved(ctx context.Context, arg CountUnservedParams) (int64, error) {
+	row := q.db.QueryRow(ctx, CountUnserved, arg.Ids, arg.Subscribers)
+	var count int64
+	err := row.Scan(&count)
+	return count, err
+}
+
 const DiscardBatch = `-- name: DiscardBatch :exec
 DELETE FROM events.outbox
 WHERE id = ANY ((SELECT $1::bigint[])::bigint[])
@@ -849,13 +877,7 @@ FROM (
 WHERE w.outbox_id = r.id
     AND w.subscriber = r.subscriber
     AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-RETURNING w.outbox_id, w.subscriber, EXISTS (
-    SELECT FROM events.outbox_subscriber s
-    WHERE s.name = w.subscriber
-        AND s.missing_since IS NULL
-        AND (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id)
-            LIKE ANY (s.patterns)
-) AS served
+RETURNING w.outbox_id, w.subscriber
 `
 
 type RedriveOwedParams struct {
@@ -866,13 +888,11 @@ type RedriveOwedParams struct {
 type RedriveOwedRow struct {
 	OutboxID   int64
 	Subscriber string
-	Served     bool
 }
 
 // Like RedriveBatch, for failed owed rows. A row with an empty subscriber is returned unchanged: no
-// subscriber wanted its event, which must wait until one does. `served` is false if the subscriber
-// is missing, or no longer has the event's type. Run LockParts first.
-// Indexes: outbox_owed_pkey, outbox_pkey.
+// subscriber wanted its event, which must wait until one does. Run LockParts first.
+// Index: outbox_owed_pkey.
 func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]RedriveOwedRow, error) {
 	rows, err := q.db.Query(ctx, RedriveOwed, arg.Ids, arg.Subscribers)
 	if err != nil {
@@ -882,7 +902,7 @@ func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]Red
 	items := []RedriveOwedRow{}
 	for rows.Next() {
 		var i RedriveOwedRow
-		if err := rows.Scan(&i.OutboxID, &i.Subscriber, &i.Served); err != nil {
+		if err := rows.Scan(&i.OutboxID, &i.Subscriber); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

@@ -340,6 +340,67 @@ func (q *Queries) RowsInRetry(ctx context.Context, bound int64) ([]int64, error)
 	return items, nil
 }
 
+const SampleQueued = `-- name: SampleQueued :many
+SELECT s.name::text AS subscriber, array_agg(DISTINCT w.outbox_id)::bigint[] AS ids
+FROM (SELECT unnest($1::text[]) AS name) s
+CROSS JOIN LATERAL (
+    (
+        SELECT f.outbox_id, f.retry_count, f.last_error
+        FROM events.outbox_owed f
+        WHERE f.subscriber = s.name AND f.next_retry_at <= now()
+        ORDER BY f.next_retry_at, f.outbox_id
+        LIMIT 20
+    )
+    UNION ALL
+    (
+        SELECT l.outbox_id, l.retry_count, l.last_error
+        FROM events.outbox_owed l
+        WHERE l.subscriber = s.name AND l.next_retry_at <= now()
+        ORDER BY l.next_retry_at DESC, l.outbox_id DESC
+        LIMIT 20
+    )
+    UNION ALL
+    (
+        SELECT o.outbox_id, o.retry_count, o.last_error
+        FROM events.outbox_owed o
+        WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
+        ORDER BY o.subscriber, o.outbox_id
+        LIMIT 20
+    )
+) w
+WHERE w.retry_count = 0
+    AND w.last_error IS NULL
+GROUP BY s.name
+`
+
+type SampleQueuedRow struct {
+	Subscriber string
+	Ids        []int64
+}
+
+// Returns some owed rows of each given subscriber that have not failed: among its first and last
+// due rows, and its first onward rows. Run TuneLookups first.
+// Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
+func (q *Queries) SampleQueued(ctx context.Context, subscribers []string) ([]SampleQueuedRow, error) {
+	rows, err := q.db.Query(ctx, SampleQueued, subscribers)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []SampleQueuedRow{}
+	for rows.Next() {
+		var i SampleQueuedRow
+		if err := rows.Scan(&i.Subscriber, &i.Ids); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const SchemaVersion = `-- name: SchemaVersion :one
 SELECT events.outbox_schema_version()::int AS version
 `

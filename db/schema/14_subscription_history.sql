@@ -30,10 +30,10 @@
 --   - A worker crashed or lost its session while it handled the event, and the next worker added or
 --     removed the event's type.
 
--- One row for each time that a subscriber was registered, returned, or changed its types or name.
--- The row records which events were undelivered at that moment. An event was read under the last
--- row at whose start it was unread: its id is in `unread`, and its published_at is NULL or at least
--- published_from. The archive deletes the rows that are older than all events.
+-- One row for each time that a subscriber was registered, returned, changed its types or name, or
+-- began a replay. It records which events were undelivered at that moment. An event was read under
+-- the last row at whose start it was unread: its id is in `unread`, and its published_at is NULL or
+-- at least published_from. The archive deletes the rows that are older than all events.
 CREATE TABLE events.outbox_subscription (
     subscriber      TEXT NOT NULL,                         -- follows a rename
     recorded_at     TIMESTAMPTZ NOT NULL DEFAULT clock_timestamp(),

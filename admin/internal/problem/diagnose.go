@@ -53,6 +53,8 @@ func (f *Facts) Diagnose() *Report {
 		f.pausedProblems(),
 		f.overdueProblems(),
 		f.deadLetterProblems(),
+		f.withdrawnProblems(),
+		f.replayProblems(),
 	)
 
 	switch {
@@ -84,6 +86,10 @@ func (f *Facts) Diagnose() *Report {
 			r.Summary = "The subscribers of the workers that deliver lose nothing."
 		}
 		r.Summary += f.deadLetterForecast()
+	case len(f.Replayed) > 0:
+		r.Verdict = Well
+		r.Headline = "Delivering, with a replay"
+		r.Summary = "New events of the replayed aggregates wait behind it."
 	case len(r.Problems) > 0:
 		r.Verdict = Well
 		r.Headline = "Delivering, except for dropped types"

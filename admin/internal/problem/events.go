@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -259,77 +259,6 @@ func (f *Facts) pausedProblems() (problems []Problem) {
 	return problems
 }
 
-const unclaimedText = "An event becomes a dead letter if its type has no subscriber in any group. " +
-	"It stays until a worker subscribes to the type, or an operator discards it. " +
-	"To ignore a type, " + words.HowToIgnoreAType + "."
-
-// deadLetterProblems returns one problem for all dead letters, or nil if there are none.
-func (f *Facts) deadLetterProblems() []Problem {
-	if f.Total.Dead == 0 {
-		return nil
-	}
-	p := Problem{
-		Kind:   KindDead,
-		Events: f.Total.Dead,
-		Title:  states.Number{N: f.Total.Dead, AtLeast: f.Total.DeadCapped}.String() + " dead letters",
-		Filter: states.Filter{State: states.Dead},
-		Text: "They are not retried automatically, and stay until an operator retries or discards them. " +
-			"Their subscribers continue without them.",
-	}
-	if f.Total.Dead == 1 {
-		p.Title = "1 dead letter"
-		p.Text = "It is not retried automatically, and stays until an operator retries or discards it. " +
-			"Its subscriber continues without it."
-		p.Event = f.Dead[0].LastID
-	}
-	isUnclaimed := func(d eventsdb.DeadEventsRow) bool { return d.Unclaimed }
-	switch failed := slices.DeleteFunc(slices.Clone(f.Dead), isUnclaimed); {
-	case len(failed) == 0:
-		p.Text = unclaimedText
-	case len(failed) < len(f.Dead):
-		p.Text += " " + unclaimedText
-	}
-	if slices.ContainsFunc(f.Dead, isUnclaimed) && slices.ContainsFunc(f.Groups, Group.isAddingTypes) {
-		p.Text = "A deploy is in progress, and will deliver the events of the types that it adds. Do not discard those. " + p.Text
-	}
-
-	p.Errors = mostFrequent(f.countDeadErrors())
-	return []Problem{p}
-}
-
-// countDeadErrors counts the dead letters of each subscriber and cause, under the first such error.
-func (f *Facts) countDeadErrors() (counts []ErrorCount) {
-	indexOf := make(map[subscriberError]int)
-	for _, d := range f.Dead {
-		text := words.SingleSpaced(d.Error)
-		key := subscriberError{d.Subscriber, ErrorPattern(text) + wrappedCause(text)}
-		if d.Unclaimed {
-			key.message = text // The quoted type is the cause.
-		}
-		if i, seen := indexOf[key]; seen {
-			counts[i].Events += d.Events
-			continue
-		}
-		if d.Subscriber != "" {
-			text = d.Subscriber + ": " + text
-		}
-		indexOf[key] = len(counts)
-		counts = append(counts, ErrorCount{d.Events, text})
-	}
-	return counts
-}
-
-// wrappedCause returns the pattern of the last part of a wrapped error, which can lie beyond the
-// start that [ErrorPattern] compares. An HTTP response has no such part.
-func wrappedCause(text string) string {
-	masked := variableParts.ReplaceAllString(text, "…")
-	i := strings.LastIndex(masked, ": ")
-	if i < 0 || httpStatus.MatchString(text) {
-		return ""
-	}
-	return ErrorPattern(masked[i:])
-}
-
 var (
 	// variableParts matches the parts that vary between errors with the same cause: quoted strings,
 	// UUIDs and numbers.
@@ -347,6 +276,30 @@ func ErrorPattern(text string) string {
 		rest = strings.ToValidUTF8(rest[:100], "")
 	}
 	return status + variableParts.ReplaceAllString(rest, "…")
+}
+
+// replayProblems returns a problem for each subscriber that gets a replay or resend.
+func (f *Facts) replayProblems() (problems []Problem) {
+	for _, name := range f.Replayed {
+		p := Problem{
+			Kind:       KindReplaying,
+			Subscriber: name,
+			Title:      name + " is replaying",
+			Text: "An operator has replayed or resent past events to it: see “Resend and replay” in " +
+				manual.URL + "operations.md for what that does.",
+			Filter: states.Filter{State: states.InReplay, Subscriber: name},
+			Remedies: []Remedy{
+				{"To see those events", "outbox events list --state replayed" + words.Flag("subscriber", name)},
+				{"If it was a mistake, end it", "outbox events pass --state replayed" + words.Flag("subscriber", name)},
+			},
+			deliberate: true,
+		}
+		if s := f.statusOf(name); s != nil {
+			p.Group = s.Group
+		}
+		problems = append(problems, p)
+	}
+	return problems
 }
 
 // overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.

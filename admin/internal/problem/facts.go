@@ -21,6 +21,10 @@ type Facts struct {
 	UsedAttempts map[string]int
 	// Dead holds the newest dead letters, grouped by subscriber and error.
 	Dead []eventsdb.DeadEventsRow
+	// Withdrawn holds those of the newest dead letters that an operator has withdrawn.
+	Withdrawn []states.Delivery
+	// Replayed names the subscribers that get a replay or resend.
+	Replayed []string
 	// IDs holds the lowest and the highest event id.
 	IDs eventsdb.EventIDRangeRow
 	// Successors lists the pairs of subscribers that look like an undeclared rename.

@@ -17,7 +17,7 @@ type Problem struct {
 	Uncounted         bool
 	Remedies          []Remedy
 
-	deliberate bool // the events wait because a deploy has dropped their type
+	deliberate bool // the events wait because of a dropped type or a replay
 }
 
 // Remedy is one way to fix a problem. When is the text that introduces Command.
@@ -51,6 +51,8 @@ const (
 	KindMarks     Kind = "marks"
 	KindWorker    Kind = "worker"
 	KindDegraded  Kind = "degraded"
+	KindWithdrawn Kind = "withdrawn"
+	KindReplaying Kind = "replaying"
 )
 
 // isFault reports whether the problem lowers the verdict.

@@ -307,6 +307,9 @@ func (f *Facts) lagProblem(s *Subscriber) Problem {
 			"“A handler hangs” in " + manual.URL + "operations.md for what to do."
 		return f.subscriberProblem(s, KindStuck, "is stuck", text, restartRemedies(*late.Worker)...)
 	}
+	if slices.Contains(f.Replayed, s.Name) {
+		return f.subscriberProblem(s, KindSlow, "is behind", text+"It gets a replay or resend, which can explain that.")
+	}
 	text += "The handler may be slow: see “Backlog grows” in " + manual.URL + "operations.md for what to do."
 	return f.subscriberProblem(s, KindSlow, "is behind", text)
 }

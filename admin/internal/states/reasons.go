@@ -42,7 +42,7 @@ func (e Event) deliveries() []Delivery {
 	if len(e.LackedBy) > 0 {
 		return e.LackedBy
 	}
-	return []Delivery{{State: e.State, FromEventRow: true}}
+	return []Delivery{{State: e.State, LastError: e.LastError, FromEventRow: true}}
 }
 
 // keepDeliveries returns the events that have a delivery to keep, with only those deliveries.
@@ -100,4 +100,39 @@ func (r *Roster) Requested(ctx context.Context, events []Event) (map[Part]bool, 
 		}
 	}
 	return requested, nil
+}
+
+// Replaying returns the subscribers that have deliveries of a replay or resend. It examines a sample.
+func (r *Roster) Replaying(ctx context.Context) (names []string, err error) {
+	owing := r.MembersWhere(func(m *Member) bool { return m.Owed && m.Registered })
+	if len(owing) == 0 {
+		return nil, nil
+	}
+	samples, err := r.Queries.SampleQueued(ctx, namesOf(owing))
+	if err != nil {
+		return nil, err
+	}
+	for _, sample := range samples {
+		requests, err := r.Log.Requests(ctx, sample.Subscriber, sample.Ids, false)
+		if err != nil {
+			return nil, err
+		}
+		if len(requests) > 0 {
+			names = append(names, sample.Subscriber)
+		}
+	}
+	return names, nil
+}
+
+// NewestWithdrawn returns the withdrawn dead letters among those of the newest limit events that have
+// one.
+func (r *Roster) NewestWithdrawn(ctx context.Context, limit int) (withdrawn []Delivery, err error) {
+	exist, err := r.Log.HasWithdrawals(ctx)
+	if err != nil || !exist {
+		return nil, err
+	}
+	_, err = r.ScanParts(ctx, Filter{State: Withdrawn}, Page{Limit: limit, Newest: true}, int64(limit), func(e Event) {
+		withdrawn = append(withdrawn, e.deliveries()...)
+	})
+	return withdrawn, err
 }

@@ -288,9 +288,8 @@ WHERE o.id = r.id
 
 -- name: RedriveOwed :many
 -- Like RedriveBatch, for failed owed rows. A row with an empty subscriber is returned unchanged: no
--- subscriber wanted its event, which must wait until one does. `served` is false if the subscriber
--- is missing, or no longer has the event's type. Run LockParts first.
--- Indexes: outbox_owed_pkey, outbox_pkey.
+-- subscriber wanted its event, which must wait until one does. Run LockParts first.
+-- Index: outbox_owed_pkey.
 UPDATE events.outbox_owed w
 SET next_retry_at = CASE
     WHEN w.subscriber = '' THEN w.next_retry_at
@@ -309,13 +308,22 @@ FROM (
 WHERE w.outbox_id = r.id
     AND w.subscriber = r.subscriber
     AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-RETURNING w.outbox_id, w.subscriber, EXISTS (
-    SELECT FROM events.outbox_subscriber s
-    WHERE s.name = w.subscriber
-        AND s.missing_since IS NULL
-        AND (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id)
-            LIKE ANY (s.patterns)
-) AS served;
+RETURNING w.outbox_id, w.subscriber;
+
+-- name: CountUnserved :one
+-- Counts the given deliveries whose subscriber is missing, or no longer has the event's type.
+-- Index: outbox_pkey.
+SELECT count(*)
+FROM (
+    SELECT
+        unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
+        unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
+) delivery
+LEFT JOIN events.outbox_subscriber s ON s.name = delivery.subscriber AND s.missing_since IS NULL
+WHERE delivery.subscriber <> ''
+    AND (
+        (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id) LIKE ANY (s.patterns)
+    ) IS NOT TRUE;
 
 -- name: DiscardBatch :exec
 -- Deletes the given events whose own row is a dead letter. If another subscriber still needs an

@@ -64,10 +64,14 @@ replays AS MATERIALIZED (
     SELECT r.id, r.began_at, r.ended_at, p.recorded_at, p.published_from, p.unread, p.owed
     FROM (
         SELECT a.id, min(a.done_at) AS began_at, max(a.done_at) AS ended_at
-        FROM events.outbox_action a
+        FROM (
+            SELECT b.id, b.done_at, b.about
+            FROM events.outbox_action b
+            WHERE b.verb = 'replay'
+                AND b.outbox_ids = '{}'
+            OFFSET 0
+        ) a
         JOIN names n ON n.name = a.about AND a.done_at >= n.valid_from AND a.done_at < n.valid_to
-        WHERE a.outbox_ids = '{}'
-            AND a.verb = 'replay'
         GROUP BY a.id
     ) r
     LEFT JOIN LATERAL (

@@ -109,7 +109,8 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	}
 
 	for _, p := range view.FoldProblems(o.Problems) {
-		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting || p.Kind == admin.ProblemAwaited || p.Kind == admin.ProblemDegraded {
+		harmless := []admin.ProblemKind{admin.ProblemStarting, admin.ProblemAwaited, admin.ProblemDegraded, admin.ProblemReplaying}
+		if len(p.Remedies) == 0 || slices.Contains(harmless, p.Kind) {
 			e.statusProblems = append(e.statusProblems, p)
 			continue
 		}

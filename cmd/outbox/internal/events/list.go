@@ -45,7 +45,7 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
   outbox events list --data order_id=17                    also published events
   outbox events list --state dead -o json | jq -r '.events[].id'`
 		chosen = AddStateFlag(cmd, admin.Unpublished,
-			"only events in this state; a search defaults to all", admin.States...)
+			"only events in this `STATE`: "+joinStates(admin.States)+"; a search defaults to all", admin.States...)
 	}
 
 	cmd.Long = cmd.Short + `. The oldest event comes first. If an event's state differs between

@@ -74,5 +74,8 @@ func joinStates(states []admin.State) string {
 	for _, state := range states {
 		names = append(names, string(state))
 	}
+	if n := len(names); n > 3 {
+		return strings.Join(names[:n-1], ", ") + " or " + names[n-1]
+	}
 	return strings.Join(names, " or ")
 }

@@ -27,25 +27,17 @@ func newPassCommand(app *cli.App) *cobra.Command {
 		Long: `Turn undelivered events into dead letters. They are then not sent, and no longer block
 the later events of their aggregates.
 
-An id can name any undelivered event, such as one that crashes the service; add --subscriber if
-several subscribers wait for it. Filters select only retrying events. Both make ordinary dead
-letters, which ` + "`outbox dead retry`" + ` sends later, after the events that passed them. If
-order matters to the receiver, fix the cause instead.
+An id can name any undelivered event, such as one that crashes the service. Filters select only
+retrying events. Both make ordinary dead letters, which a retry sends out of order. Another --state
+withdraws the events: a retry, resend or replay by filter skips them, even after their discard.
 
-Another --state withdraws the events. Only an id or --action gets them back: a retry, resend or
-replay by filter skips them, even after their discard. Without --subscriber, that holds for all
-subscribers, including those that a later deploy adds.
+  unpublished       all undelivered events: pending, held, retrying, or waiting for a deploy
+  pending, waiting  events that have not failed and are not held; waiting: for some subscribers only
+  held, dead        events behind an earlier, failed event of their aggregate; ordinary dead letters
+  replayed          events of a replay or resend. This ends it, and leaves no dead letter
 
-  unpublished   all undelivered events: pending, held and retrying, or waiting for a deploy
-  pending       events that have not failed, and are not held
-  waiting       the same, if they are pending for only some subscribers
-  held          events that wait for an earlier, failed event of their aggregate
-  dead          ordinary dead letters
-  replayed      events of a replay or resend. This ends it, and leaves no dead letter
-
-Pause the subscribers before you withdraw events. A running worker learns of a passed event within
-about a second, and can still start it until then. A handler call that has begun can still succeed.
-It also blocks its aggregate: restart the worker if it hangs.`,
+Pause the subscribers first, because a worker can still start an event for about a second. A call
+that has begun can still succeed, and blocks its aggregate: restart the worker if it hangs.`,
 		Example: `  outbox events pass 4711
   outbox events pass 4711 --subscriber billing/mail
   outbox events pass --state unpublished --type Overdue --newer-than 2h
@@ -81,7 +73,7 @@ func explainPass(ctx context.Context, conn *pgx.Conn, s *selection) (string, err
 		return "These deliveries become dead letters, and `outbox dead retry` gets them back:\n" +
 			countBySubscriber(s.parts, "the unnamed group"), nil
 	}
-	text := "These deliveries are withdrawn, and only an id or --action gets them back:\n"
+	text := "These deliveries are withdrawn, and only `outbox dead retry` with ids or --action gets them back:\n"
 	if s.states[0] == admin.InReplay {
 		text = "These deliveries are taken out of their replay or resend:\n"
 	}

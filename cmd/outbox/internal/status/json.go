@@ -71,6 +71,7 @@ type reportJSON struct {
 	Notify        string        `json:"notify"`
 	Scheduled     int64         `json:"scheduled"`
 	Overdue       int64         `json:"scheduled_overdue"`
+	Withdrawn     int64         `json:"withdrawn"`
 	DeprecatedJSON
 }
 
@@ -98,6 +99,8 @@ func (s *statusReport) MarshalJSON() ([]byte, error) {
 			"rate_limit_status": sub.RateLimitStatus,
 			"failing":           sub.Failing,
 			"dead":              sub.Dead,
+			"withdrawn":         sub.Withdrawn,
+			"replaying":         sub.Replaying,
 			"waiting":           sub.Waiting,
 			"behind_since":      sub.BehindSince,
 			"calls_a_minute":    sub.Calls.All.Now(),
@@ -112,6 +115,7 @@ func (s *statusReport) MarshalJSON() ([]byte, error) {
 		Held:           s.Held,
 		Retrying:       s.Retrying,
 		Dead:           s.Dead,
+		Withdrawn:      s.Withdrawn,
 		OldestAt:       s.OldestAt,
 		NextRetryAt:    s.NextRetry,
 		Published:      s.Rates.Published.Now(),

@@ -32,7 +32,7 @@ subscribers, and the workers.
   PENDING         events that are waiting for delivery, or being delivered
   HELD            events that wait behind a failed event of the same aggregate
   RETRYING, NEXT  deliveries that have failed, and when the next retry is due
-  DEAD            deliveries that have failed permanently, and stay until an operator acts
+  DEAD            deliveries that have failed permanently or are withdrawn, until an operator acts
   OLDEST          the age of the oldest undelivered event, not counting dead letters
   PUBLISHED/MIN   how many events get their published_at set per minute
   LAG             the pending, held and retrying events of a group or subscriber

@@ -78,7 +78,8 @@ func subject(p admin.Problem) string {
 func FailuresFirst(problems []Problem) []Problem {
 	rank := func(p Problem) int {
 		switch p.Kind {
-		case admin.ProblemPaused, admin.ProblemStarting, admin.ProblemStopping, admin.ProblemAwaited, admin.ProblemDegraded:
+		case admin.ProblemPaused, admin.ProblemStarting, admin.ProblemStopping, admin.ProblemAwaited, admin.ProblemDegraded,
+			admin.ProblemWithdrawn, admin.ProblemReplaying:
 			return 1
 		}
 		return 0
