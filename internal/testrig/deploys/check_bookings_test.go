@@ -49,7 +49,7 @@ func (p *player) judgeBookings(next release) error {
 		e := p.events[b.Event]
 		e.unrecorded = e.unrecorded || r.wasCut
 		r.booked = append(r.booked, e)
-		err = p.model.book(e, b.Subscriber, r.release)
+		err = p.model.book(e, b.Subscriber, r)
 		if err != nil {
 			return err
 		}
@@ -81,11 +81,17 @@ func (p *player) settle() error {
 			return fmt.Errorf("%w: replica %d writes no outcomes: %s", errWorker, r.number, r.worker.Health().Reason)
 		}
 	}
-	return nil
+	return p.expireRepeats()
 }
 
 func (p *player) checkDue() error {
 	for _, e := range p.model.events {
+		for _, s := range p.model.all() {
+			hasFailed := e.failed && (e.rejected || e.defect.failsFor(s.name))
+			if s.repeats[e].duty == must && p.model.reaches(s, e) && !hasFailed {
+				return fmt.Errorf("%w: the repeat of %s to %s", errLost, e, s.name)
+			}
+		}
 		for _, s := range p.model.due(e) {
 			switch {
 			case e.defect.failsFor(s.name) && e.failed:

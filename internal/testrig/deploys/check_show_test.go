@@ -25,7 +25,10 @@ func (p *player) inspect() error {
 			err = p.eventually(func() error { return p.checkShow(e) })
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return p.eventually(p.checkProgress)
 }
 
 // sample returns the events to show. Showing all of them doubles the cost of a history.
@@ -72,20 +75,25 @@ func isDead(o admin.Outcome) bool { return o.Outstanding != nil && o.Outstanding
 
 // mayLack reports whether Outbox may count e as outstanding for s.
 func (m *model) mayLack(s *subscriber, e *event) bool {
-	return s.debts[e].duty != mustNot || s.handled[e] && e.unrecorded && !m.reaches(s, e)
+	return s.debts[e].duty != mustNot || s.isTouched(e) || s.handled[e] && e.unrecorded && !m.reaches(s, e)
 }
 
 // contradiction returns the fact that makes an outcome false, or "".
 func (m *model) contradiction(s *subscriber, e *event, o admin.Outcome) string {
 	d := s.debts[e]
+	w := s.withdrawn[e]
 	switch {
 	case o.Answer == admin.AnswerUnknown:
 		return ""
-	case o.Answer == admin.AnswerDiscarded:
+	case w != nil && w.discarded && s.registered && o.Answer != admin.AnswerDiscarded:
+		return "it is withdrawn and discarded"
+	case w != nil && !w.discarded && !isDead(o):
+		return "it is withdrawn"
+	case o.Answer == admin.AnswerDiscarded && (!e.discarded || !e.blurred && (s.handled[e] || d.duty == must)):
 		return "nobody has discarded it"
 	case o.Answer == admin.AnswerDelivered && !s.handled[e]:
 		return "it is not booked"
-	case o.Answer == admin.AnswerNotSubscribed && s.handled[e]:
+	case o.Answer == admin.AnswerNotSubscribed && s.handled[e] && !e.backfilled:
 		return "it is booked"
 	case o.Answer == admin.AnswerNotSubscribed && d.duty == must:
 		return "it is owed"

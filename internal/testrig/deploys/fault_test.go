@@ -18,4 +18,11 @@ const (
 	errStatus   fault = "admin.Look is wrong"
 	errWorker   fault = "a worker does not work"
 	errRefused  fault = "an operator's action failed"
+
+	errWithdrawn fault = "a withdrawn delivery has come back"
+	errEscaped   fault = "a withdrawal has missed a delivery"
+	errTaken     fault = "an action has stopped the wrong delivery"
+	errLeftover  fault = "an ended replay has left a dead letter"
+	errParts     fault = "admin.PartsOfAction is wrong"
+	errFollow    fault = "admin.Follow is wrong"
 )

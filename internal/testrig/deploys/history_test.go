@@ -50,6 +50,19 @@ const (
 	begin   verb = "begin"   // TYPE AGGREGATE: publish in a transaction that stays open
 	commit  verb = "commit"  // commit that transaction
 
+	schedule verb = "schedule" // TYPE AGGREGATE: schedule an event for tomorrow
+	mature   verb = "mature"   // let the scheduled event become due
+	relapse  verb = "relapse"  // [reject]: let the handlers fail or reject all booked events
+
+	withdraw  verb = "withdraw"   // TYPE [SUBSCRIBER]: withdraw the unpublished events
+	giveUp    verb = "give-up"    // TYPE: admin.PassUndelivered, if no replica runs
+	discard   verb = "discard"    // discard the withdrawn deliveries, by action
+	restore   verb = "restore"    // [id]: retry, and get the withdrawn deliveries back by action or id
+	retryAll  verb = "retry-all"  // retry, and retry all other dead letters by filter
+	resend    verb = "resend"     // TYPE SUBSCRIBER: resend by filter
+	replay    verb = "replay"     // SUBSCRIBER: replay all events
+	endReplay verb = "end-replay" // end the replays and resends of all subscribers
+
 	retry   verb = "retry"          // repair, and retry the rejected events
 	pause   verb = "pause"          // SUBSCRIBER
 	resume  verb = "resume"         // resume all subscribers

@@ -24,6 +24,7 @@ var (
 	waitTimeout = flag.Duration("wait", 30*time.Second, "how long to wait for something that must happen")
 	ownStory    = flag.String("story", "", "a story for TestStories to play instead of its own")
 	showLogs    = flag.Bool("logs", false, "print the steps, the bookings and the workers' logs")
+	without     = flag.String("without", "", "the verbs to leave out of random histories, separated by commas; \"actions\" plays only deploys")
 	shows       = flag.Int("shows", 3, "how many events a random history shows at each inspection; 0 checks only bookings")
 )
 
@@ -38,9 +39,10 @@ type stage struct {
 
 // tally counts what the histories have checked.
 type tally struct {
-	bookings atomic.Int64
-	answers  atomic.Int64 // of admin.Show
-	unknown  atomic.Int64 // among those answers
+	bookings  atomic.Int64
+	answers   atomic.Int64 // of admin.Show
+	unknown   atomic.Int64 // among those answers
+	withdrawn atomic.Int64 // deliveries
 }
 
 // newStage starts a private server, because the shared one allows too few connections.

@@ -44,6 +44,11 @@ func (m *model) standBy(r release, d duty) {
 // takeOver makes r the working release. queued names the subscribers that have owed rows. The model
 // cannot know that for events that a subscriber only may handle, and compareStatus checks them.
 func (m *model) takeOver(r release, queued []string) {
+	changed := map[eventType][]side{}
+	for _, t := range eventTypes {
+		losers, gainers := m.sides(r, t)
+		changed[t] = slices.Concat(losers, gainers)
+	}
 	for _, name := range r.names() {
 		s := m.subscriber(name)
 		for _, former := range m.formerSelves(r, name) {
@@ -66,6 +71,7 @@ func (m *model) takeOver(r release, queued []string) {
 	}
 	for _, t := range eventTypes {
 		m.reassign(r, t)
+		m.redirectReplays(t, changed[t])
 	}
 	replacesLone := !m.named && len(m.release) == 1 && len(r) == 1
 	for _, s := range m.all() {
@@ -79,7 +85,7 @@ func (m *model) takeOver(r release, queued []string) {
 		case s.running:
 			s.registered = true
 			clear(s.leftover)
-		case removed && s.isEmpty(slices.Contains(queued, s.name)):
+		case removed && s.isEmpty(slices.Contains(queued, s.name), m.events):
 			s.unregister()
 		}
 		s.halted = s.paused && (s.halted || !r.subscribesLike(m.release))
@@ -140,6 +146,13 @@ func (m *model) formerSelves(r release, name string) []*subscriber {
 
 // merge makes two subscribers one. An event that either has handled stays handled.
 func (m *model) merge(from, into *subscriber) {
+	widensReplay := into.registered && len(from.repeats)+len(into.repeats) > 0
+	for _, e := range m.events {
+		m.inherit(e, into, from)
+		if widensReplay && into.withdrawn[e] == nil {
+			into.allowRepeat(e)
+		}
+	}
 	maps.Copy(into.handled, from.handled)
 	maps.Copy(into.aliases, from.aliases)
 	maps.DeleteFunc(into.tooOld, func(e *event, _ bool) bool { return !from.tooOld[e] })
@@ -181,6 +194,7 @@ func (m *model) reassign(r release, t eventType) {
 		s := m.subscriber(name)
 		switch wants := r[name].wants(t); {
 		case wants && !s.types[t]:
+			m.admit(s, t, r)
 			m.add(s, t)
 		case !wants && s.types[t]:
 			s.types[t] = false
@@ -201,7 +215,7 @@ func (m *model) add(s *subscriber, t eventType) {
 // offerEarlier allows s to handle the events of type t from before its subscription.
 func (m *model) offerEarlier(s *subscriber, t eventType) {
 	for _, e := range m.eventsOf(t) {
-		if s.debts[e].duty == mustNot && !s.handled[e] && !s.tooOld[e] && !e.passed {
+		if s.debts[e].duty == mustNot && !s.handled[e] && !s.tooOld[e] && !e.passed && s.withdrawn[e] == nil {
 			s.debts[e] = debt{duty: may}
 		}
 	}
@@ -227,7 +241,10 @@ func (s *subscriber) excuse(matches func(*event) bool) {
 
 // isEmpty reports whether s has no types, waits or debts. An optional debt counts only if s has
 // owed rows, such as the dead letter of a forgotten type.
-func (s *subscriber) isEmpty(hasOwedRows bool) bool {
+func (s *subscriber) isEmpty(hasOwedRows bool, events []*event) bool {
+	if hasOwedRows && slices.ContainsFunc(events, s.isTouched) {
+		return false
+	}
 	for _, d := range s.debts {
 		if d.duty == must || d.duty == may && hasOwedRows {
 			return false
@@ -236,7 +253,8 @@ func (s *subscriber) isEmpty(hasOwedRows bool) bool {
 	return !slices.ContainsFunc(eventTypes, func(t eventType) bool { return s.types[t] || s.waits[t].duty == must })
 }
 
-// collector returns the working release, plus a subscription for each event that still waits.
+// collector returns the working release, plus a subscription for each event that still waits or is
+// withdrawn.
 func (m *model) collector() release {
 	r := release{}
 	for name, s := range m.release {
@@ -244,7 +262,8 @@ func (m *model) collector() release {
 	}
 	for _, s := range m.all() {
 		for _, e := range m.events {
-			if s.debts[e].duty == must && !r[s.name].wants(e.eventType) {
+			isKept := s.debts[e].duty == must || s.withdrawn[e] != nil && s.registered
+			if isKept && !r[s.name].wants(e.eventType) {
 				r[s.name] = r[s.name].with(string(e.eventType))
 			}
 		}

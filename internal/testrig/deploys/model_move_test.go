@@ -91,6 +91,9 @@ func (m *model) move(t eventType, handovers []crossing) {
 		giversOf[c.taker.subscriber] = append(giversOf[c.taker.subscriber], c.giver.subscriber)
 	}
 	for _, e := range m.eventsOf(t) {
+		for taker, givers := range giversOf {
+			m.inherit(e, taker, givers...)
+		}
 		relieved := set[*subscriber]{}
 		for taker, givers := range giversOf {
 			giverHandled := slices.ContainsFunc(givers, func(s *subscriber) bool { return s.handled[e] })
@@ -105,6 +108,7 @@ func (m *model) move(t eventType, handovers []crossing) {
 			}
 		}
 		for giver, isRelieved := range relieved {
+			delete(giver.withdrawn, e)
 			giver.debts[e] = debt{duty: giver.debts[e].duty}
 			if isRelieved {
 				delete(giver.debts, e)

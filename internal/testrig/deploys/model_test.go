@@ -7,7 +7,8 @@ import (
 )
 
 // model says which subscriber of one group must handle which event. This file has its state and the
-// rules for events. model_deploy_test.go and model_move_test.go have the rules for releases.
+// rules for events. model_deploy_test.go and model_move_test.go have the rules for releases, and
+// model_action_test.go has those for withdrawals and replays.
 type model struct {
 	named       bool
 	release     release  // the release that took over last
@@ -38,6 +39,14 @@ type event struct {
 	// unrecorded is true if a replica lost its sessions after booking the event. Outbox may then
 	// count the delivery as outstanding until it has called the handler again.
 	unrecorded bool
+
+	bookings   int
+	reordered  bool // a withdrawal has let later events overtake it
+	orphaned   bool // it was withdrawn without a subscriber, so nobody gets it
+	discarded  bool // an operator has discarded a withdrawn delivery
+	resent     bool // a resend has brought a discarded delivery back
+	backfilled bool // a replay or resend has given it to a subscriber that did not owe it
+	blurred    bool // see [model.blur]
 }
 
 func (e *event) String() string {
@@ -92,6 +101,8 @@ type subscriber struct {
 	continues  map[eventType]set[string] // whose work on each type the author has handed to it
 	leftover   set[eventType]            // see keepPatterns
 	debts      map[*event]debt
+	withdrawn  map[*event]*withdrawal
+	repeats    map[*event]repeat
 	handled    set[*event]
 	tooOld     set[*event] // the events from before its first start
 }
@@ -109,6 +120,8 @@ func (m *model) subscriber(name string) *subscriber {
 			continues: map[eventType]set[string]{},
 			leftover:  set[eventType]{},
 			debts:     map[*event]debt{},
+			withdrawn: map[*event]*withdrawal{},
+			repeats:   map[*event]repeat{},
 			handled:   set[*event]{},
 			tooOld:    maps.Clone(m.closedBefore[name]),
 		}
@@ -141,15 +154,22 @@ func (m *model) commit(e *event) {
 	}
 }
 
-// book judges and records that a subscriber of release r has handled e.
-func (m *model) book(e *event, name string, r release) error {
+// book judges and records that a subscriber of a replica has handled e.
+func (m *model) book(e *event, name string, by *replica) error {
 	s := m.subscriber(name)
+	r := by.release
+	if r.subscribesLike(m.release) {
+		judged, err := m.bookAfterAction(s, e, by)
+		if judged {
+			return err
+		}
+	}
 	switch {
 	case s.handled[e]:
 		return fmt.Errorf("%w: %s by %s", errTwice, e, name)
 	case !r.subscribesLike(m.release):
 		return fmt.Errorf("%w: %s by %s of %q, want only bookings of %q", errUnfenced, e, name, r, m.release)
-	case s.debts[e].duty == mustNot:
+	case s.debts[e].duty == mustNot && !e.blurred:
 		return fmt.Errorf("%w: %s by %s", errNotOwed, e, name)
 	case s.halted:
 		return fmt.Errorf("%w: %s by %s", errPaused, e, name)
@@ -158,20 +178,27 @@ func (m *model) book(e *event, name string, r release) error {
 	}
 	for _, earlier := range m.events[:slices.Index(m.events, e)] {
 		ordered := earlier.aggregate == e.aggregate && earlier.eventType == e.eventType && earlier.id < e.id
+		ordered = ordered && !earlier.reordered
 		if ordered && s.debts[earlier].duty == must && !earlier.rejected && !e.rejected {
 			return fmt.Errorf("%w: %s by %s, want the aggregate's earlier %s first", errOrder, e, name, earlier)
 		}
 	}
+	s.noteBooking(e)
+	return nil
+}
+
+func (s *subscriber) noteBooking(e *event) {
 	delete(s.debts, e)
 	s.handled[e] = true
 	e.booked = true
-	return nil
+	e.bookings++
 }
 
 // reaches reports whether nothing keeps a worker from calling s with e.
 func (m *model) reaches(s *subscriber, e *event) bool {
 	blocked := slices.ContainsFunc(m.events, func(earlier *event) bool {
-		fails := earlier.defect.failsFor(s.name) && s.runs(earlier.eventType) && s.debts[earlier].duty != mustNot
+		isOwed := s.debts[earlier].duty != mustNot || s.repeats[earlier].times > 0 || earlier.blurred
+		fails := earlier.defect.failsFor(s.name) && s.runs(earlier.eventType) && isOwed
 		return fails && earlier.aggregate == e.aggregate && earlier.id < e.id
 	})
 	return s.runs(e.eventType) && !s.paused && !blocked
@@ -182,14 +209,19 @@ func (m *model) due(e *event) []*subscriber {
 	return slices.DeleteFunc(m.all(), func(s *subscriber) bool { return s.debts[e].duty != must || !m.reaches(s, e) })
 }
 
-// archive judges and records that the archive has deleted e.
+// archive judges and records that the archive or a discard has deleted e.
 func (m *model) archive(e *event) error {
 	for _, s := range m.all() {
 		isKept := m.named || !s.wasMissing || s.debts[e].backlog
 		if s.debts[e].duty == must && s.types[e.eventType] && isKept {
 			return fmt.Errorf("%w: %s, which %s lacks", errArchived, e, s.name)
 		}
+		if w := s.withdrawn[e]; w != nil && !w.discarded && s.runs(e.eventType) {
+			return fmt.Errorf("%w: %s, which is a withdrawn dead letter of %s", errArchived, e, s.name)
+		}
 		delete(s.debts, e)
+		delete(s.withdrawn, e)
+		delete(s.repeats, e)
 	}
 	m.events = slices.DeleteFunc(m.events, func(other *event) bool { return other == e })
 	return nil

@@ -30,6 +30,9 @@ func (p *player) insert(s step) (pgx.Tx, *event, error) {
 func (p *player) commit(tx pgx.Tx, e *event) error {
 	p.events[e.id] = e
 	p.model.commit(e)
+	if p.config.Pooled {
+		p.model.overtakeReplays(e)
+	}
 	return tx.Commit(p.ctx)
 }
 
@@ -55,6 +58,41 @@ func (p *player) commitLate() error {
 	}
 	p.lateTx = nil
 	return p.commit(tx, p.lateEvent)
+}
+
+func (p *player) schedule(s step) error {
+	if p.scheduled != nil {
+		return nil
+	}
+	p.scheduled = &event{eventType: eventType(s.arg(0)), aggregate: s.arg(1)}
+	_, err := p.db.Pool.Exec(p.ctx, `INSERT INTO events.outbox_scheduled (key, due_at, aggregate_type, aggregate_id, event_type, payload)
+		VALUES ('key', now() + '1 day', 'order', md5($1)::uuid, $2, '{"version": 1, "data": {}}')`, s.arg(1), s.arg(0))
+	return err
+}
+
+// mature moves the scheduled event itself, because the model must know when it is committed.
+func (p *player) mature() error {
+	e := p.scheduled
+	if e == nil {
+		return nil
+	}
+	p.scheduled = nil
+	tx, err := p.db.Pool.Begin(p.ctx)
+	if err != nil {
+		return err
+	}
+	_, err = tx.Exec(p.ctx, `UPDATE events.outbox_scheduled SET due_at = now() - interval '1 second';
+		SET LOCAL outbox.move_at_most = 1; SELECT events.outbox_move_due()`)
+	if err == nil {
+		err = tx.QueryRow(p.ctx, "SELECT coalesce(max(id), 0) FROM events.outbox").Scan(&e.id)
+	}
+	if err == nil && (e.id == 0 || p.events[e.id] != nil) {
+		err = fmt.Errorf("%w: the scheduled %s is gone", errLost, e.eventType)
+	}
+	if err != nil {
+		return errors.Join(err, tx.Rollback(p.ctx))
+	}
+	return p.commit(tx, e)
 }
 
 // eventIDs returns the ids of the events in the table that meet an SQL condition.

@@ -110,6 +110,11 @@ func (p *player) archive() error {
 	if err != nil {
 		return refused(err)
 	}
+	return p.judgeDeletions()
+}
+
+func (p *player) judgeDeletions() error {
+	p.noteStop()
 	kept, err := p.eventIDs("true")
 	if err != nil {
 		return err

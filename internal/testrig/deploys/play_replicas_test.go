@@ -79,8 +79,7 @@ func (p *player) followTakeover() error {
 		return err
 	}
 	p.author.noteTakeover(next, replicas[owner].declarations)
-	var queued []string
-	err = p.db.Pool.QueryRow(p.ctx, "SELECT array_agg(split_part(subscriber, '/', -1)) FROM events.outbox_owed").Scan(&queued)
+	queued, err := p.queued()
 	if err != nil {
 		return err
 	}
@@ -93,6 +92,12 @@ func (p *player) followTakeover() error {
 		p.model.standBy(r.release, may)
 	}
 	return p.judgeBookings(nil)
+}
+
+// queued returns the names of the subscribers that have owed rows.
+func (p *player) queued() (names []string, err error) {
+	err = p.db.Pool.QueryRow(p.ctx, "SELECT array_agg(split_part(subscriber, '/', -1)) FROM events.outbox_owed").Scan(&names)
+	return names, err
 }
 
 func (p *player) selected(which selection) []*replica {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
@@ -38,6 +39,10 @@ type player struct {
 
 	lateTx    pgx.Tx // nil unless a publisher's transaction is open
 	lateEvent *event
+	scheduled *event // nil unless an event is scheduled
+
+	withdrawals []uuid.UUID // those that no restore has undone
+	followed    []*followed
 }
 
 const allEvents = math.MaxInt
@@ -81,7 +86,7 @@ func (s *stage) play(t *testing.T, h history, shows int) error {
 
 // finish removes every obstacle, and deploys a release that collects the events that still wait.
 func (p *player) finish() error {
-	err := p.doAll("commit", "wake", "retry", "resume", "inspect")
+	err := p.doAll("commit", "mature", "wake", "retry", "resume", "inspect")
 	if err != nil || len(p.replicas) == 0 {
 		return err
 	}
@@ -141,6 +146,12 @@ func (p *player) do(s step) error {
 		return p.forgetStandby()
 	case archive:
 		return p.archive()
+	case schedule:
+		return p.schedule(s)
+	case mature:
+		return p.mature()
+	case withdraw, giveUp, discard, restore, retryAll, resend, replay, endReplay, relapse:
+		return p.act(s)
 	case settle:
 		return p.settle()
 	case inspect:
