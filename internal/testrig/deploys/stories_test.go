@@ -135,6 +135,9 @@ var stories = map[string]string{
 
 	"a dropped type frees its aggregates": `start mail=OrderA,Refund; delay Refund x; publish OrderA x; settle;
 		stop all; start mail=OrderA; inspect`,
+
+	"a withdrawal outlasts a rollback": `start a=OrderA,Refund; stop all; start a=OrderA; publish Refund x; pass;
+		stop all; withdraw Refund; start b<a=OrderA,Refund; retry-all; replay b; inspect; restore`,
 }
 
 // lateSuccess leaves an event that is handled, but has become a dead letter without a subscriber.
@@ -180,10 +183,9 @@ var additions = map[string]struct{ group, old, new string }{
 	"a subscriber beside several":    {"unnamed", "all=* mail=OrderA", "all=* mail=OrderA ledger=Refund"},
 }
 
-func TestStories(t *testing.T) {
-	s := newStage(t)
-	defer s.wait()
-	tell := func(name, story string) {
+// teller returns a function that plays a story as a subtest.
+func (s *stage) teller(t *testing.T) func(name, story string) {
+	return func(name, story string) {
 		s.run(t, name, func(t *testing.T) {
 			h := parseHistory(story)
 			err := s.play(t, h, allEvents)
@@ -196,6 +198,12 @@ func TestStories(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStories(t *testing.T) {
+	s := newStage(t)
+	defer s.wait()
+	tell := s.teller(t)
 	if *ownStory != "" {
 		tell("own", *ownStory)
 		return

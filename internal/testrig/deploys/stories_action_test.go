@@ -1,0 +1,75 @@
+package deploys
+
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/tier"
+)
+
+const (
+	// undelivered leaves an event that no call can have fetched.
+	undelivered = "start a=Refund; stop all; publish Refund x;"
+	// delivered leaves two events whose repeats wait for the next start.
+	delivered = "start a=Refund; publish Refund x; publish Refund x; settle; stop all;"
+)
+
+// actionStories state the rules for withdrawals and replays.
+var actionStories = map[string]string{
+	// Only an id or the action gets a withdrawn delivery back.
+	"a retry by filter skips it": undelivered + "withdraw Refund; retry-all; start a=Refund; inspect",
+	"a replay skips it":          delivered + "publish Refund x; withdraw Refund; discard; replay a; start a=Refund; inspect",
+	"a running replay skips it": `start a=OrderA,Refund; publish OrderA x; settle; stop all; replay a;
+		publish Refund x; withdraw Refund; discard; start a=OrderA,Refund; inspect`,
+	"a resend by filter skips it":   undelivered + "withdraw Refund; discard; resend Refund a; start a=Refund; inspect",
+	"the action gets it back":       undelivered + "withdraw Refund; start a=Refund; inspect; restore",
+	"the id gets it back":           undelivered + "withdraw Refund; start a=Refund; inspect; restore id",
+	"the action undoes the discard": undelivered + "withdraw Refund; discard; start a=Refund; inspect; restore",
+	"the id undoes the discard":     undelivered + "withdraw Refund; discard; start a=Refund; inspect; restore id",
+	"a pass is no withdrawal":       undelivered + "give-up Refund; start a=Refund; inspect; retry-all",
+
+	// A withdrawal stops every match that would still be sent.
+	"it waits for a dropped type": `start a=OrderA,Refund; start a=OrderA; stop old; publish Refund x;
+		withdraw Refund; inspect; start a=OrderA,Refund; stop old; retry-all; replay a; inspect; restore`,
+	"it waits for a standby":         "start a=OrderA; start a=OrderA,Refund; publish Refund x; pass; withdraw Refund; stop old; inspect",
+	"it waits for any subscriber":    "publish Refund x; withdraw Refund; start a=Refund; publish Refund x",
+	"a scheduled event is delivered": undelivered + "schedule Refund x; withdraw Refund; start a=Refund; mature",
+	"a later subscriber is not bound": `start a=Refund; pause a; start a=Refund b=Refund; publish Refund x;
+		withdraw Refund; stop old; inspect`,
+
+	// Ending a replay or resend restores the state before it.
+	"an ended replay leaves nothing": delivered + "replay a; end-replay; retry-all; start a=Refund; inspect; replay a",
+	"a retrying replay ends":         delivered + "relapse; replay a; start a=Refund; settle; stop all; end-replay; start a=Refund",
+	"a dead replay ends":             delivered + "relapse reject; replay a; start a=Refund; settle; stop all; end-replay; start a=Refund",
+	"a withdrawal ends a replay":     delivered + "replay a; withdraw Refund; start a=Refund; inspect; replay a",
+	"a queued first delivery remains": `start a=OrderA; start a=OrderA,Refund; publish Refund y; publish OrderA x;
+		pass; pause a; stop old; stop all; replay a; end-replay; start a=OrderA,Refund`,
+
+	// "Delivered" means that a handler has succeeded.
+	"an ended resend is not delivered":   delivered + "resend Refund a; end-replay; start a=Refund; inspect",
+	"a withdrawn retry is not delivered": undelivered + "withdraw Refund; restore; withdraw Refund; discard; start a=Refund; inspect",
+	"a late success is booked once":      "start a=Refund; stall Refund x after; withdraw Refund; wake; inspect; restore",
+	"a late call is booked once":         "start a=Refund; stall Refund x before; withdraw Refund; wake; inspect; restore",
+
+	// A rename or move changes none of these answers.
+	"the action follows a rename": undelivered + "withdraw Refund; start b<a=Refund; inspect; restore",
+	"the action follows a move": `start a=OrderA,Refund; stop all; publish Refund x; withdraw Refund;
+		start a=OrderA b=Refund<a; inspect; restore`,
+	"a discard follows a move and its rollback": `start a=OrderA,Refund; stop all; publish Refund x; withdraw Refund; discard;
+		start a=OrderA b=Refund<a; replay b; inspect; stop all; start a=OrderA,Refund; replay a; inspect`,
+	"a discard follows a rename":   undelivered + "withdraw Refund; discard; start b<a=Refund; inspect",
+	"a replay ends after a rename": delivered + "replay a; rename a b; end-replay; start b=Refund; inspect",
+	"a replay ends after a move": `start a=OrderA,Refund; publish Refund x; settle; relapse; replay a; settle; stop all;
+		start a=OrderA b=Refund<a; stop all; end-replay; repair; start a=OrderA b=Refund<a; inspect`,
+}
+
+func TestActionStories(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Histories)
+	s := newStage(t)
+	defer s.wait()
+	tell := s.teller(t)
+	for name, steps := range actionStories {
+		tell(name+", named", "named;"+steps)
+		tell(name+", unnamed", "unnamed terse;"+steps)
+		tell(name+", beside a relay", "unnamed relay;"+steps)
+	}
+}
