@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,7 +28,7 @@ func TestHistories(t *testing.T) {
 	for ; played < *histories && (*playFor == 0 || time.Since(began) < *playFor); played++ {
 		seed := first + played
 		s.run(t, fmt.Sprint(seed), func(t *testing.T) {
-			h := generate(seed, *maxDeploys)
+			h := withActions(generate(seed, *maxDeploys), seed, strings.Split(*without, ","))
 			err := s.play(t, h, *shows)
 			if errors.Is(err, errSurprise) {
 				surprises.Add(1)
@@ -48,6 +49,7 @@ func TestHistories(t *testing.T) {
 	answers := s.tally.answers.Load()
 	unknown := s.tally.unknown.Load()
 	t.Logf("%d histories, %d bookings, %d answers, of which %d unknown", played, s.tally.bookings.Load(), answers, unknown)
+	t.Logf("%d deliveries were withdrawn", s.tally.withdrawn.Load())
 	t.Logf("%d histories have ended early: %v", surprises.Load(), errSurprise)
 	t.Logf("%d bookings have shared a transaction", sharedBookings.Load())
 	if played >= 100 && sharedBookings.Load() == 0 {
