@@ -100,7 +100,8 @@ func addHolders(ctx context.Context, q *eventsdb.Queries, p *eventsdb.ActionProg
 }
 
 // PartsOfAction returns the deliveries that an action has changed, whatever their state is now, or
-// [ErrNoAction]. They name the subscribers that have them today, after any rename or move.
+// [ErrNoAction]. They name the subscribers that have them today, after any rename or move. A
+// subscriber that is not registered is left out, unless it has a dead letter.
 func PartsOfAction(ctx context.Context, db DB, action uuid.UUID) (parts []Part, err error) {
 	defer wrapError(&err, "read action "+action.String())
 	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
@@ -126,9 +127,13 @@ func PartsOfAction(ctx context.Context, db DB, action uuid.UUID) (parts []Part, 
 func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at time.Time, recorded []Part) ([]Part, error) {
 	log := reasons.NewLog(q)
 	history, err := log.History(ctx)
-	inRow := slices.ContainsFunc(recorded, func(p Part) bool { return p.Subscriber == "" })
-	if err != nil || !inRow && !history.ChangedSince(at) {
-		return recorded, err
+	if err != nil {
+		return nil, err
+	}
+	subscribers := history.Subscribers()
+	allRegistered := !slices.ContainsFunc(recorded, func(p Part) bool { return !slices.Contains(subscribers, p.Subscriber) })
+	if history.IsEmpty() || allRegistered && !history.ChangedSince(at) {
+		return recorded, nil
 	}
 	ids := eventIDs(recorded)
 	withdrawals, err := log.Withdrawals(ctx, ids)
@@ -142,11 +147,11 @@ func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at 
 
 	// A withdrawal can also bind subscribers that it does not name.
 	var parts []Part
-	typeOf := make(map[int64]string)
+	byID := make(map[int64]eventsdb.StoppedEventsRow)
 	bound := make(map[int64]bool)
-	subscribers := append(history.Subscribers(), "")
+	subscribers = append(subscribers, "")
 	for _, e := range events {
-		typeOf[e.ID] = e.EventType
+		byID[e.ID] = e
 		for _, name := range subscribers {
 			w := withdrawals.Of(e.ID, name)
 			if w != nil && w.Action == action && (name != "" || !w.Discarded) {
@@ -158,14 +163,14 @@ func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at 
 
 	holdersOf := make(map[reasons.Entry][]string)
 	for _, p := range recorded {
-		entry := reasons.Entry{Name: p.Subscriber, At: at, EventType: typeOf[p.Event]}
+		entry := reasons.Entry{Name: p.Subscriber, At: at, EventType: byID[p.Event].EventType}
 		if _, known := holdersOf[entry]; !known && p.Subscriber != "" {
 			holdersOf[entry] = history.Holders(entry)
 		}
 		for _, name := range holdersOf[entry] {
 			parts = append(parts, Part{p.Event, name})
 		}
-		if len(holdersOf[entry]) == 0 && (p.Subscriber != "" || !bound[p.Event]) {
+		if p.Subscriber == "" && !bound[p.Event] || slices.Contains(byID[p.Event].DeadFor, p.Subscriber) && len(holdersOf[entry]) == 0 {
 			parts = append(parts, p)
 		}
 	}

@@ -38,7 +38,8 @@ type Outcome struct {
 	// CanResend is true if [Resend] would send the event to this subscriber.
 	CanResend bool `json:"can_resend,omitempty"`
 	// Withdrawal is set if an operator has withdrawn the delivery. The answer is then
-	// [AnswerOutstanding] while its dead letter exists, and [AnswerDiscarded] otherwise.
+	// [AnswerOutstanding] while its dead letter exists, and [AnswerDiscarded] after that. It is
+	// [AnswerNotSubscribed] if the subscriber got the type too late to have a dead letter.
 	Withdrawal *Withdrawal `json:"withdrawal,omitempty"`
 }
 

@@ -538,6 +538,12 @@ func (q *Queries) RequestsOf(ctx context.Context, arg RequestsOfParams) ([]Reque
 }
 
 const StoppedEvents = `-- name: StoppedEvents :many
+WITH absent AS MATERIALIZED (
+    SELECT s.name, s.since
+    FROM events.outbox_subscriber s
+    WHERE s.group_name = ''
+        AND s.since < 'infinity'
+)
 SELECT
     e.id, e.event_type,
     (CASE
@@ -555,7 +561,13 @@ SELECT
         UNION ALL
         SELECT ''
         WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity'
-    )::text[] AS dead_for
+    )::text[] AS dead_for,
+    ARRAY(
+        SELECT s.name
+        FROM absent s
+        WHERE COALESCE(e.published_at, 'infinity') >= s.since
+            AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
+    )::text[] AS kept_for
 FROM events.outbox e
 WHERE e.id = ANY ((SELECT $1::bigint[])::bigint[])
 `
@@ -565,12 +577,14 @@ type StoppedEventsRow struct {
 	EventType   string
 	ExistsSince pgtype.Timestamptz
 	DeadFor     []string
+	KeptFor     []string
 }
 
 // Returns the given events with the subscribers of their dead letters. The empty name stands for a
 // row failure, or for an event without a subscriber. A record from before exists_since means
 // another event with the same id. It is NULL if the publisher has chosen a time in the future.
-// Indexes: outbox_pkey, outbox_owed_pkey.
+// kept_for names the subscribers that have left the unnamed group without reading the event.
+// Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) StoppedEvents(ctx context.Context, ids []int64) ([]StoppedEventsRow, error) {
 	rows, err := q.db.Query(ctx, StoppedEvents, ids)
 	if err != nil {
@@ -585,6 +599,7 @@ func (q *Queries) StoppedEvents(ctx context.Context, ids []int64) ([]StoppedEven
 			&i.EventType,
 			&i.ExistsSince,
 			&i.DeadFor,
+			&i.KeptFor,
 		); err != nil {
 			return nil, err
 		}

@@ -34,7 +34,7 @@ type Outcome struct {
 	Reason      string
 	Outstanding *states.Delivery
 	CanResend   bool
-	Withdrawal  *reasons.Withdrawal // set only for the answer Discarded
+	Withdrawal  *reasons.Withdrawal // not set for an outstanding delivery
 }
 
 // Event is an event with its state and its history.
@@ -84,7 +84,10 @@ func Outcomes(ctx context.Context, r *states.Roster, d *Event) ([]Outcome, error
 		default:
 			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
 			if w := d.Withdrawals.Of(d.ID, m.Name); w != nil && !history.replayedAnyway(m.Name) {
-				v = verdict{Discarded, "withdrawn by " + w.By}
+				v = verdict{NotSubscribed, "withdrawn by " + w.By}
+				if w.Discarded {
+					v.answer = Discarded
+				}
 				o.Withdrawal = w
 			}
 			o.Answer = v.answer

@@ -5,6 +5,12 @@ import (
 	"time"
 )
 
+// isReplayStart reports whether s was recorded by the query RecordReplayStart.
+func (s subscription) isReplayStart() bool { return s.RecordedAt.Time.Equal(s.RegisteredAt.Time) }
+
+// isSettled reports whether the event was neither unread nor owed at the start of a replay.
+func (s subscription) isSettled() bool { return !(s.Unread && s.Unpublished) && !s.Owed }
+
 // namesOf returns the names that a subscriber has had.
 func (h *subscriptionHistory) namesOf(subscriber string) []string {
 	names := []string{subscriber}
@@ -67,8 +73,7 @@ func (h *subscriptionHistory) replayedAnyway(subscriber string) bool {
 	previous := discards[len(discards)-1]
 	for _, at := range began {
 		recordsStart := func(s subscription) bool {
-			recorded := s.RecordedAt.Time
-			return recorded.Equal(s.RegisteredAt.Time) && recorded.After(previous) && !recorded.After(at)
+			return s.isReplayStart() && s.RecordedAt.Time.After(previous) && !s.RecordedAt.Time.After(at)
 		}
 		if !slices.ContainsFunc(h.subscriptionsOf(subscriber), recordsStart) {
 			return true

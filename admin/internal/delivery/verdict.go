@@ -67,6 +67,8 @@ type verdictBuilder struct {
 	subscriber eventsdb.SubscribersOfEventRow
 	timeline   []subscription // the subscriber's subscriptions, oldest first
 	verdict    verdict
+	// wasDelivered is true if the verdict was "delivered" when a replay or resend found the event settled.
+	wasDelivered bool
 }
 
 // verdictFor infers whether subscriber, whose subscriptions are in timeline, received the event.
@@ -83,6 +85,7 @@ func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventR
 	b := &verdictBuilder{subscriptionHistory: h, subscriber: subscriber, timeline: timeline}
 	b.verdict = unknownBecause("the event is older than the history of subscriptions")
 	for i, s := range timeline {
+		b.wasDelivered = b.wasDelivered || b.verdict.answer == Delivered && s.isReplayStart() && s.isSettled()
 		b.applyRead(s)
 		b.applyOwed(s)
 		b.applyMove(s)
@@ -171,6 +174,7 @@ func (b *verdictBuilder) applyMove(s subscription) {
 	switch {
 	case s.Inherited && !s.Owed:
 		b.verdict = unknownBecause("a merged subscriber or an earlier version has settled it")
+	case s.Ceded && b.wasDelivered:
 	case s.Ceded && b.mayHaveRepeated(s.Subscriber):
 		b.verdict = unknownBecause(reasonCeded + ", perhaps only for a resend or replay")
 	case s.Ceded:
@@ -242,6 +246,7 @@ func (b *verdictBuilder) applyActions(i int) {
 			discardedAt = a.DoneAt.Time
 			b.conclude(verdict{Discarded, "by " + a.Operator}, a.DoneAt.Time)
 		case s.matches:
+			b.wasDelivered = b.wasDelivered || b.verdict.answer == Delivered && a.Verb == verbResend
 			b.concludeRead(b.verdict.then(s.onRead), a.DoneAt.Time)
 		}
 	}

@@ -307,7 +307,14 @@ ORDER BY a.done_at;
 -- Returns the given events with the subscribers of their dead letters. The empty name stands for a
 -- row failure, or for an event without a subscriber. A record from before exists_since means
 -- another event with the same id. It is NULL if the publisher has chosen a time in the future.
--- Indexes: outbox_pkey, outbox_owed_pkey.
+-- kept_for names the subscribers that have left the unnamed group without reading the event.
+-- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
+WITH absent AS MATERIALIZED (
+    SELECT s.name, s.since
+    FROM events.outbox_subscriber s
+    WHERE s.group_name = ''
+        AND s.since < 'infinity'
+)
 SELECT
     e.id, e.event_type,
     (CASE
@@ -325,7 +332,13 @@ SELECT
         UNION ALL
         SELECT ''
         WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity'
-    )::text[] AS dead_for
+    )::text[] AS dead_for,
+    ARRAY(
+        SELECT s.name
+        FROM absent s
+        WHERE COALESCE(e.published_at, 'infinity') >= s.since
+            AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
+    )::text[] AS kept_for
 FROM events.outbox e
 WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]);
 

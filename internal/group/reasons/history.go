@@ -62,6 +62,9 @@ func (h *History) ChangedSince(at time.Time) bool {
 	})
 }
 
+// IsEmpty reports whether the history is unavailable, or has never had a subscriber.
+func (h *History) IsEmpty() bool { return len(h.timelines) == 0 }
+
 // Subscribers returns the names of today's subscribers.
 func (h *History) Subscribers() (names []string) {
 	for _, t := range h.timelines {

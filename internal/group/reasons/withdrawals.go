@@ -151,8 +151,10 @@ func (w *Withdrawals) Of(id int64, subscriber string) *Withdrawal {
 	if found == nil {
 		found, link = w.follow(id, subscriber, joined)
 	}
-	isDead := slices.Contains(w.events[id].DeadFor, subscriber)
-	if found != nil && link == isNamed && !found.Discarded && !isDead {
+	// A lone subscriber that leaves also leaves its row failures to the next one.
+	e := w.events[id]
+	isOpen := slices.Contains(e.DeadFor, subscriber) || slices.Contains(e.KeptFor, subscriber)
+	if found != nil && link == isNamed && !found.Discarded && !isOpen {
 		return nil // A running call has succeeded, or the dead letter is not under this name.
 	}
 	return found

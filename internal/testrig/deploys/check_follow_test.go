@@ -42,7 +42,7 @@ func (p *player) checkProgress() error {
 		isOver := true
 		for _, part := range f.parts {
 			e := p.events[part.Event]
-			if e.bookings > f.bookings[e] || e.booked && (e.unrecorded || e.blurred) {
+			if e.bookings > f.bookings[e] || e.booked && (e.unrecorded || e.blurred || e.merged) {
 				booked++
 			}
 			isOpen := func(s *subscriber) bool { return s.withdrawn[e] == nil && p.model.mayLack(s, e) }

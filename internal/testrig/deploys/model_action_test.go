@@ -94,6 +94,7 @@ func (m *model) bookAfterAction(s *subscriber, e *event, by *replica) (bool, err
 // are combined. A withdrawal that meets another kind of delivery has no defined result.
 func (m *model) inherit(e *event, heir *subscriber, givers ...*subscriber) {
 	for _, giver := range givers {
+		e.merged = e.merged || heir.handled[e] || giver.handled[e]
 		if r := giver.repeats[e]; r.times > 0 {
 			heir.repeats[e] = repeat{r.duty, r.times + heir.repeats[e].times}
 		}

@@ -46,6 +46,7 @@ type event struct {
 	discarded  bool // an operator has discarded a withdrawn delivery
 	resent     bool // a resend has brought a discarded delivery back
 	backfilled bool // a replay or resend has given it to a subscriber that did not owe it
+	merged     bool // a merge or move may have counted an earlier booking for another subscriber
 	blurred    bool // see [model.blur]
 }
 

@@ -165,8 +165,8 @@ func (p *player) judgeWithdrawal(e *event, only string, taken, dead []admin.Part
 	isOrphan := whole && !e.booked
 	for _, s := range p.model.all() {
 		d := s.debts[e]
-		isSelected := s.registered && (only == "" || only == s.name)
 		isNamed := slices.Contains(taken, admin.Part{Event: e.id, Subscriber: p.stored(s.name)})
+		isSelected := (s.registered || isNamed) && (only == "" || only == s.name)
 		isRepeat := s.repeats[e].times > 0
 		isOrphan = isOrphan && !(s.registered && (d.duty != mustNot || isRepeat || s.withdrawn[e] != nil))
 		if isSelected {

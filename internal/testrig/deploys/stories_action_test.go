@@ -33,8 +33,10 @@ var actionStories = map[string]string{
 	"it waits for a standby":         "start a=OrderA; start a=OrderA,Refund; publish Refund x; pass; withdraw Refund; stop old; inspect",
 	"it waits for any subscriber":    "publish Refund x; withdraw Refund; start a=Refund; publish Refund x",
 	"a scheduled event is delivered": undelivered + "schedule Refund x; withdraw Refund; start a=Refund; mature",
-	"a later subscriber is not bound": `start a=Refund; pause a; start a=Refund b=Refund; publish Refund x;
+	"it waits for a standby's new subscriber": `start a=Refund; pause a; start a=Refund b=Refund; publish Refund x;
 		withdraw Refund; stop old; inspect`,
+	"a standby's subscriber is not bound by another's withdrawal": `start a=Refund; pause a; start a=Refund b=Refund;
+		publish Refund x; withdraw Refund a; stop old; inspect`,
 
 	// Ending a replay or resend restores the state before it.
 	"an ended replay leaves nothing": delivered + "replay a; end-replay; retry-all; start a=Refund; inspect; replay a",

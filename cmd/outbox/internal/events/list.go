@@ -39,7 +39,6 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
 		cmd.Short = "List pending, failed or delivered events"
 		cmd.Example = `  outbox events list                                       undelivered events
   outbox events list --state retrying --type InvoicePaid
-  outbox events list --state withdrawn
   outbox events list --state published --newest --limit 10
   outbox events list --subscriber billing/analytics        undelivered to analytics
   outbox events list --data order_id=17                    also published events

@@ -31,8 +31,8 @@ func newShowCommand(app *cli.App) *cobra.Command {
 		Long: `Show an event's state, history and payload.
 
 In JSON, the answer of each outcome is delivered, not_subscribed, unknown, discarded or outstanding.
-The last one covers waiting, held, retrying and dead. A withdrawn delivery is outstanding or
-discarded, and has the field withdrawal.`,
+The last one covers waiting, held, retrying and dead. A withdrawn delivery also has the field
+withdrawal.`,
 		Example: `  outbox events show 4711
   outbox events show 6df6b489-3483-567c-94d3-86e8c2cc6166   the id that receivers see
   outbox events show 4711 -o json | jq .payload.data
