@@ -85,7 +85,6 @@ func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) 
 	db.Exec(b, "UPDATE events.outbox SET published_at = now()")
 	run("resend", o.resend)
 	run("end-resend", func() (int, error) { return o.withdraw(admin.InReplay) })
-	db.Exec(b, "TRUNCATE events.outbox_owed")
 	run("replay", o.replay)
 	run("end-replay", func() (int, error) { return o.withdraw(admin.InReplay) })
 }
@@ -102,11 +101,12 @@ func (o bulkOperator) withdraw(state admin.State) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return admin.PassUndelivered(o.ctx, o.db, parts, admin.Order{})
+	done, err := admin.Withdraw(o.ctx, o.db, parts, admin.Order{})
+	return done.Parts, err
 }
 
 func (o bulkOperator) retry() (int, error) {
-	parts, err := admin.Find(o.ctx, o.db, admin.Filter{State: admin.Dead})
+	parts, err := admin.Find(o.ctx, o.db, admin.Filter{State: admin.Dead, IncludeWithdrawn: true})
 	if err != nil {
 		return 0, err
 	}

@@ -55,8 +55,8 @@ func (o Order) pass(ctx context.Context, db DB, parts []Part, alsoWaiting bool) 
 
 // PassUndelivered is like [Pass], but also takes deliveries that have not failed, such as an event
 // that crashes the process. Their parts must name the subscriber: use [ChooseUndelivered] or
-// [FindUndelivered]. The results are ordinary dead letters, which a retry by filter selects. To stop
-// events that must never be sent, use [Withdraw].
+// [FindUndelivered]. The results are ordinary dead letters, which a retry by filter selects. To
+// stop events that must never be sent, use [Withdraw].
 //
 // A running worker drops the event from its queue within about a second. A handler call that has
 // begun is not interrupted, and its aggregate waits until it returns or the worker restarts. Its

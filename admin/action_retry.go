@@ -147,7 +147,8 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 		return r, err
 	}
 
-	// An event without a subscriber stays as it is, but the log must show the end of its withdrawal.
+	// An event without a subscriber stays as it is, but the log must show the end of its
+	// withdrawal.
 	var unclaimed []Part
 	for _, o := range r.owed {
 		if o.Subscriber == "" {

@@ -44,8 +44,8 @@ func FindUndelivered(ctx context.Context, db DB, f Filter, ids ...int64) (parts 
 	return scanInPages(ctx, db, (*states.Roster).ScanUndelivered, f, math.MaxInt, findPageSize)
 }
 
-// HasUndelivered reports whether [FindUndelivered] would find a delivery among the newest events. It
-// examines no more of them than [List] does for one page.
+// HasUndelivered reports whether [FindUndelivered] would find a delivery among the newest events.
+// It examines no more of them than [List] does for one page.
 func HasUndelivered(ctx context.Context, db DB, f Filter) (found bool, err error) {
 	defer wrapError(&err, "find undelivered events")
 	if err := f.validateUndelivered(); err != nil {
@@ -109,8 +109,8 @@ type Withdrawn struct {
 // WithdrawOptions configures [WithdrawWith].
 type WithdrawOptions struct {
 	Order
-	// Everyone also withdraws the events from subscribers that get their type later. By default, that
-	// applies only to one that takes the type over from a subscriber of the parts.
+	// Everyone also withdraws the events from subscribers that get their type later. By default,
+	// that applies only to one that takes the type over from a subscriber of the parts.
 	Everyone bool
 	// Progress is called after each batch, with the number of parts examined so far. It may be nil.
 	Progress func(examined, all int)
@@ -119,8 +119,8 @@ type WithdrawOptions struct {
 // Withdraw stops deliveries that must not be made. Use [FindUndelivered] to get the parts.
 //
 // A first delivery becomes a withdrawn dead letter, and so does an ordinary dead letter. [Find],
-// [FindHandled] and [Replay] skip it, even after it is discarded. To get it back, pass the result of
-// [PartsOfAction] to [Retry], or to [ResendParts] after a discard.
+// [FindHandled] and [Replay] skip it, even after it is discarded. To get it back, pass the result
+// of [PartsOfAction] to [Retry], or to [ResendParts] after a discard.
 //
 // A delivery of a replay or resend is ended instead. It is then as it was before that request, and
 // leaves no dead letter.

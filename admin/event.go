@@ -42,8 +42,8 @@ const (
 	Unpublished State = "unpublished"
 	// All selects events in any state.
 	All State = "all"
-	// InReplay selects the outstanding deliveries that a [Replay] or [Resend] has queued. Their dead
-	// letters count only until the subscriber's next replay or resend.
+	// InReplay selects the outstanding deliveries that a [Replay] or [Resend] has queued. Their
+	// dead letters count only until the subscriber's next replay or resend.
 	InReplay State = "replayed"
 	// InWithdrawal selects the dead letters that an operator has withdrawn: see [Withdraw].
 	InWithdrawal State = "withdrawn"

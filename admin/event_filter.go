@@ -38,8 +38,8 @@ type Filter struct {
 	OlderThan time.Duration
 	// NewerThan selects the events that occurred less than this long ago.
 	NewerThan time.Duration
-	// IncludeWithdrawn makes [Find] and [FindHandled] return withdrawn deliveries too. Lists and counts
-	// always include them.
+	// IncludeWithdrawn makes [Find] and [FindHandled] return withdrawn deliveries too. Lists and
+	// counts always include them.
 	IncludeWithdrawn bool
 
 	// aggregateName is the text passed to SetAggregate. It is empty if AggregateType and

@@ -8,7 +8,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// shownState is like e.State, but tells an event whose dead letters are all withdrawn from a failure.
+// shownState is like e.State, but tells an event whose dead letters are all withdrawn from a
+// failure.
 func shownState(e admin.Event) admin.State {
 	hasFailed := func(l admin.Lack) bool { return l.State == admin.Dead && l.Withdrawal == nil }
 	isWithdrawn := e.Withdrawal != nil || len(e.LackedBy) > 0 && !slices.ContainsFunc(e.LackedBy, hasFailed)
@@ -36,7 +37,8 @@ func failuresFirst(all []admin.Lack) []admin.Lack {
 // howToGetBack follows a sentence that counts skipped events.
 const howToGetBack = " To get those back, select them one by one, or use the command that their withdrawal has printed."
 
-// skippedByFilter returns a sentence that counts the withdrawn matches of f, or "" if there are none.
+// skippedByFilter returns a sentence that counts the withdrawn matches of f, or "" if there are
+// none.
 func (c *Console) skippedByFilter(ctx context.Context, f admin.Filter) (string, error) {
 	f.State = admin.InWithdrawal
 	n, complete, err := admin.Count(ctx, c.cfg.DB, f, admin.ProblemsAtMost)

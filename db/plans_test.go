@@ -323,6 +323,15 @@ var lookupCases = []planCase{
 	{"RequestsOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Ids: ids(1, 50), Subscriber: "mail"}))
 	}, []string{"all of outbox_action", "outbox_subscription_pkey", "outbox_pkey"}, 300},
+	{"StoppedEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.StoppedEvents(ctx, ids(1, 50)))
+	}, []string{"all of outbox_subscriber", "outbox_owed_pkey", "outbox_pkey"}, 400},
+	{"CountUnserved", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.CountUnserved(ctx, eventsdb.CountUnservedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
+	}, []string{"outbox_subscriber_pkey", "outbox_pkey"}, 300},
+	{"SampleQueued", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.SampleQueued(ctx, []string{"mail"}))
+	}, []string{"outbox_owed_due_idx", "outbox_owed_onward_idx"}, 100},
 	{"LockOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOnward(ctx, eventsdb.LockOnwardParams{Ids: ids(1, 1), Subscribers: []string{"mail"}}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 600},

@@ -227,3 +227,11 @@ func TestConfirmationsNameTheSubscribers(t *testing.T) {
 	eventually(t, db, "app/mail", "SELECT string_agg(subscriber, ' ') FROM events.outbox_owed")
 	wantText(t, onTerminal(t, db, 120, "events", "resend", "2", "--dry-run"), "app/mail: 1 event", "books/ledger: 1 event")
 }
+
+func TestWithdrawalShowsItsProgress(t *testing.T) {
+	t.Parallel()
+	db, _ := twoSubscribers(t, testGroup)
+	insert(t, db, 500)
+	shown := onTerminal(t, db, 80, "events", "pass", "--state", "unpublished", "--yes")
+	wantText(t, shown, "stopped 50 % of 1,000 events", screen.ClearLine+"made 1,000 dead letters")
+}

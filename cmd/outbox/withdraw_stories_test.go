@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -298,6 +299,24 @@ func TestEndingAReplayThatHasFailed(t *testing.T) {
 	})
 }
 
+func TestWithdrawalAndReplayFollowAGroupsName(t *testing.T) {
+	inStories(t, func(s operatorStory) {
+		s.deploy("mail=Paid,Wrong", "")
+		s.publish("Paid")
+		s.deploy("mail=Paid,Wrong", "1")
+		s.publish("Wrong", "Paid")
+		action := s.withdraw("")
+		s.do("subscriber replay @mail --since 1d", "1 event")
+		outboxOn(s.t, s.db, "group", "rename", string(s.group), "shop").succeeds(s.t)
+		s.group = "shop"
+		s.do("events pass --state replayed --yes", "took 1 event out")
+		s.do("dead retry --all --yes", "skipping 1 withdrawn event")
+		s.deploy("mail=Paid,Wrong", "3")
+		s.do("dead retry --yes "+action, "retrying 1 event")
+		s.deploy("mail=Paid,Wrong", "2")
+	})
+}
+
 func TestRetryForADroppedType(t *testing.T) {
 	t.Parallel()
 	s := operatorStory{t, pgtest.Database(t), testGroup}
@@ -306,4 +325,42 @@ func TestRetryForADroppedType(t *testing.T) {
 	s.do("events pass 1 --yes")
 	s.deploy("mail=Paid", "")
 	s.do("dead retry 1 --yes", "the subscriber of 1 event is missing, or has dropped the type")
+}
+
+// The previous release's replay sent discarded events, and did not record its start.
+func TestWithdrawalThatThePreviousReleaseHasReplayed(t *testing.T) {
+	t.Parallel()
+	s := operatorStory{t, pgtest.Database(t), testGroup}
+	s.deploy("mail=Wrong", "")
+	s.publish("Wrong")
+	s.do("dead discard --yes " + s.withdraw(""))
+	execSQL(t, s.db, `INSERT INTO events.outbox_action (verb, operator, about, outbox_ids, subscribers, replayed_since)
+		VALUES ('replay', 'ana', 'app/mail', '{}', '{}', now() - interval '1 day')`)
+	s.answer(1, "mail", "delivered")
+}
+
+func TestWaitForStoppedEvents(t *testing.T) {
+	inStories(t, func(s operatorStory) {
+		s.deploy("mail=Paid", "")
+		s.publish("Paid")
+		s.deploy("mail=Paid", "1")
+		waited := make(chan outcome)
+		go func() { waited <- outboxOn(s.t, s.db, "events", "resend", "1", "--yes", "--wait") }()
+		eventually(s.t, s.db, 1, "SELECT count(*) FROM events.outbox_owed")
+		s.do("events pass --state replayed --yes")
+		o := <-waited
+		if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "0 of 1 delivered, 1 stopped by an operator") {
+			s.t.Errorf("%+v", o)
+		}
+	})
+}
+
+func TestWithdrawalNamesRunningSubscribers(t *testing.T) {
+	t.Parallel()
+	s := operatorStory{t, pgtest.Database(t), testGroup}
+	receiver := newAnswering(t, http.StatusInternalServerError)
+	startWorker(t, s.db, s.group.flag(), "--sink", "mail="+receiver.URL)
+	s.publish("Wrong")
+	eventually(t, s.db, 1, "SELECT count(*) FROM events.outbox_failures")
+	s.withdraw("", "Not paused, and so still receiving them: app/mail.", "still running can succeed")
 }

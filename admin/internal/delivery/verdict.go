@@ -67,7 +67,8 @@ type verdictBuilder struct {
 	subscriber eventsdb.SubscribersOfEventRow
 	timeline   []subscription // the subscriber's subscriptions, oldest first
 	verdict    verdict
-	// wasDelivered is true if the verdict was "delivered" when a replay or resend found the event settled.
+	// wasDelivered is true if the verdict was "delivered" when a replay or resend found the event
+	// settled.
 	wasDelivered bool
 }
 

@@ -64,8 +64,8 @@ func (f *Facts) failedDead() (failed []eventsdb.DeadEventsRow) {
 	return failed
 }
 
-// deadLetterProblems returns one problem for all dead letters that are not withdrawn, or nil if there
-// are none.
+// deadLetterProblems returns one problem for all dead letters that are not withdrawn, or nil if
+// there are none.
 func (f *Facts) deadLetterProblems() []Problem {
 	n := f.Total.Dead - f.WithdrawnOf("")
 	if n == 0 {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -87,4 +88,33 @@ func TestDeadLettersAreCountedBySubscriberAndCause(t *testing.T) {
 			t.Errorf("%s: got %d lines, want %d, one for each subscriber and cause: %v", name, len(got), c.lines, got)
 		}
 	}
+}
+
+// withdrawn adds n dead letters that an operator has withdrawn.
+func withdrawn(n int, subscriber, lastError string) fact {
+	return func(o *outbox) {
+		deadLetters(int64(n), subscriber, lastError)(o)
+		for range n {
+			o.Withdrawn = append(o.Withdrawn, states.Delivery{Subscriber: subscriber, LastError: lastError})
+		}
+	}
+}
+
+func TestWithdrawnEvents(t *testing.T) {
+	t.Parallel()
+	examples{
+		"they are no failures": {
+			given{withdrawn(3, "mail", "given up")},
+			"withdrawn",
+			says{"3 withdrawn events", "[events 3][filter withdrawn]", "!given up"},
+		},
+		"failures stand apart from them": {
+			given{withdrawn(300, "mail", "given up"), deadLetters(2, "mail", "gone")},
+			"dead withdrawn",
+			says{"2 dead letters", "[events 2][filter dead][2× mail: gone]", "300 withdrawn events", "!given up"},
+		},
+		"a passed event without an error has a cause": {
+			given{deadLetters(1, "", "")}, "dead", says{"[1× given up by an operator]"},
+		},
+	}.check(t)
 }

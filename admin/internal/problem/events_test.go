@@ -341,3 +341,19 @@ func TestOverdueScheduledEvents(t *testing.T) {
 		"a cron job excuses no running worker":    {given{overdue, betweenRuns, otherGroup()}, "overdue", nil},
 	}.check(t)
 }
+
+func TestReplays(t *testing.T) {
+	t.Parallel()
+	replaying := func(o *outbox) { o.Replayed = []string{"shop/mail"} }
+	examples{
+		"a replay is named, but is no fault": {
+			given{replaying},
+			"replaying",
+			says{"well: Delivering, with a replay", "2. …`outbox events pass --state replayed --subscriber shop/mail`"},
+		},
+		"it explains a lag": {given{replaying, late}, "slow replaying", says{"gets a replay", "!may be slow"}},
+		"a hung handler comes first": {
+			given{replaying, stuck}, "stuck replaying", says{"A handler hangs"},
+		},
+	}.check(t)
+}

@@ -76,8 +76,9 @@ func (r *Roster) WithdrawalsOf(ctx context.Context, events []Event) (*reasons.Wi
 	return r.Log.Withdrawals(ctx, ids)
 }
 
-// Requested returns those of the events' deliveries that belong to a replay or resend. A dead letter
-// counts only if it comes from its subscriber's latest request, because earlier ones are over.
+// Requested returns those of the events' deliveries that belong to a replay or resend. A dead
+// letter counts only if it comes from its subscriber's latest request, because earlier ones are
+// over.
 func (r *Roster) Requested(ctx context.Context, events []Event) (map[Part]bool, error) {
 	idsOf := make(map[bySubscriber[bool]][]int64) // the key says whether they are dead letters
 	for _, e := range events {
@@ -102,7 +103,8 @@ func (r *Roster) Requested(ctx context.Context, events []Event) (map[Part]bool, 
 	return requested, nil
 }
 
-// Replaying returns the subscribers that have deliveries of a replay or resend. It examines a sample.
+// Replaying returns the subscribers that have deliveries of a replay or resend. It examines a
+// sample.
 func (r *Roster) Replaying(ctx context.Context) (names []string, err error) {
 	owing := r.MembersWhere(func(m *Member) bool { return m.Owed && m.Registered })
 	if len(owing) == 0 {
@@ -124,8 +126,8 @@ func (r *Roster) Replaying(ctx context.Context) (names []string, err error) {
 	return names, nil
 }
 
-// NewestWithdrawn returns the withdrawn dead letters among those of the newest limit events that have
-// one.
+// NewestWithdrawn returns the withdrawn dead letters among those of the newest limit events that
+// have one.
 func (r *Roster) NewestWithdrawn(ctx context.Context, limit int) (withdrawn []Delivery, err error) {
 	exist, err := r.Log.HasWithdrawals(ctx)
 	if err != nil || !exist {

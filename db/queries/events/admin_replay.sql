@@ -9,8 +9,8 @@
 --   - It is not a dead letter of the subscriber (next_retry_at = 'infinity').
 --   - It is not withheld: a dead letter of the service's previous poller that the subscriber has
 --     skipped (see admin_adoption.sql).
---   - It is not withdrawn. Once its dead letter is discarded, only the operators' log says so, which
---     an expansion does not read. So no onward row may precede such an event: see ExpandPast.
+--   - It is not withdrawn. Once its dead letter is discarded, only the operators' log says so,
+--     which an expansion does not read. So no onward row may precede such an event: see ExpandPast.
 --
 -- The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
 -- right index. The legend in poller_fetch.sql explains them.

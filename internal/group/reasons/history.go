@@ -16,8 +16,8 @@ type History struct{ timelines []timeline }
 
 // Entry is the part of a logged delivery that decides whose it is today.
 type Entry struct {
-	// Name is the subscriber's name at that time. The empty name stands for those subscribers of the
-	// unnamed group that had the type, of which there may be none.
+	// Name is the subscriber's name at that time. The empty name stands for those subscribers of
+	// the unnamed group that had the type, of which there may be none.
 	Name      string
 	At        time.Time
 	EventType string

@@ -34,7 +34,8 @@ const (
 	VerbEnd = "end"
 	// VerbWithdraw is a row without deliveries, which makes the passes of its action a withdrawal.
 	VerbWithdraw = "withdraw"
-	// VerbWithdrawAll is like VerbWithdraw, but also applies to subscribers that get the type later.
+	// VerbWithdrawAll is like VerbWithdraw, but also applies to subscribers that get the type
+	// later.
 	VerbWithdrawAll = "withdraw-all"
 )
 

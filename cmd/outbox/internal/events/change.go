@@ -151,8 +151,8 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	})
 }
 
-// notes returns the lines about the matching events that c leaves out. A pass without --state writes
-// them to standard error instead, because scripts may parse its output.
+// notes returns the lines about the matching events that c leaves out. A pass without --state
+// writes them to standard error instead, because scripts may parse its output.
 func (c change) notes(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (string, error) {
 	if c.leftOut == nil {
 		return SkippedNote(s.skipped, s.filter), nil
@@ -161,10 +161,13 @@ func (c change) notes(ctx context.Context, app *cli.App, conn *pgx.Conn, s *sele
 	if s.withdraws {
 		return notes, err
 	}
+	if err != nil { // Such a pass must also work on an older schema.
+		app.Warn("cannot tell whether other matching events will still be sent", err)
+	}
 	for line := range strings.Lines(notes) {
 		app.Warn(strings.TrimSpace(line), nil)
 	}
-	return "", err
+	return "", nil
 }
 
 // details returns the lines that describe the effect of c on s, or that explain why s is empty.

@@ -72,9 +72,9 @@ func explainResend(receivers []admin.Part, subscriber string) string {
 	return text
 }
 
-// findHandled returns the events to resend, and sets s.receivers. They are those with the given ids,
-// or else those that match filter. It includes events that are unpublished only because another
-// subscriber has not received them.
+// findHandled returns the events to resend, and sets s.receivers. They are those with the given
+// ids, or else those that match filter. It includes events that are unpublished only because
+// another subscriber has not received them.
 func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) (parts []admin.Part, err error) {
 	byFilter := len(ids) == 0
 	if byFilter {

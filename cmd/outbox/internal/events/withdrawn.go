@@ -16,8 +16,8 @@ import (
 )
 
 // narrow returns those of the deliveries that a filter has found to which the command applies. With
-// --action, those are the deliveries of that action. Otherwise a command that sends events skips the
-// withdrawn ones. It adds the withdrawn deliveries that it leaves out to s.skipped.
+// --action, those are the deliveries of that action. Otherwise a command that sends events skips
+// the withdrawn ones. It adds the withdrawn deliveries that it leaves out to s.skipped.
 func (s *selection) narrow(ctx context.Context, conn *pgx.Conn, found []admin.Part) ([]admin.Part, error) {
 	if s.action.Valid {
 		return s.narrowToAction(ctx, conn, found)
