@@ -23,6 +23,9 @@ type Withdrawal struct {
 	At time.Time `json:"at"`
 	// Discarded is true if its dead letter has been discarded since.
 	Discarded bool `json:"discarded,omitempty"`
+	// DeadLetter is true if the delivery has a dead letter, so that [Retry] gets it back. Otherwise
+	// [ResendParts] does.
+	DeadLetter bool `json:"dead_letter"`
 }
 
 // FindWithdrawals returns the withdrawal of each of the given deliveries that is withdrawn.

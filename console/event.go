@@ -300,6 +300,7 @@ func (p *eventPage) nextAttempt(subscriber string, at time.Time) timelineStep {
 func (p *eventPage) listNeighbours(a admin.Around) {
 	view := func(e admin.Event, depth int) neighbour {
 		n := neighbour{Event: e, At: clockTime(e.OccurredAt, p.Now), Depth: depth}
+		n.State = shownState(e)
 		if e.ID != p.ID {
 			n.Href = eventLink(e.ID)
 		}

@@ -339,6 +339,43 @@ func TestWithdrawalThatThePreviousReleaseHasReplayed(t *testing.T) {
 	s.answer(1, "mail", "delivered")
 }
 
+// The previous release has replayed a discarded event, and has ended that replay with a pass.
+func TestWithdrawalInAReplayThatThePreviousReleaseHasEnded(t *testing.T) {
+	t.Parallel()
+	s := operatorStory{t, pgtest.Database(t), testGroup}
+	s.deploy("mail=Wrong", "")
+	s.publish("Wrong")
+	s.do("dead discard --yes " + s.withdraw(""))
+	execSQL(t, s.db, "INSERT INTO events.outbox_owed SELECT id, 'app/mail', aggregate_type, aggregate_id, true FROM events.outbox")
+	s.do("events pass 1 --yes")
+	s.sendByFilters("mail", "skipping 1 withdrawn event")
+	s.deploy("mail=Wrong", "")
+}
+
+func TestWithdrawalWhoseDiscardHasDeletedTheEvents(t *testing.T) {
+	t.Parallel()
+	s := operatorStory{t, pgtest.Database(t), ""}
+	s.deploy("mail=Wrong", "")
+	s.publish("Wrong")
+	action := s.withdraw("")
+	s.do("dead discard --yes " + action)
+	s.do("events resend --yes "+action, "no events match", "putting-an-event-back")
+}
+
+func TestWithdrawalBesideAReplay(t *testing.T) {
+	inStories(t, func(s operatorStory) {
+		s.deploy("mail=Wrong", "")
+		s.publish("Wrong")
+		s.deploy("mail=Wrong", "1")
+		s.do("subscriber replay @mail --since 1d")
+		s.publish("Wrong")
+		s.withdraw("", "only taken out of it", "made 1 dead letter, and took 1 event out")
+		s.deploy("mail=Wrong", "")
+		s.answer(1, "mail", "delivered")
+		s.answer(2, "mail", "outstanding, withdrawn")
+	})
+}
+
 func TestWaitForStoppedEvents(t *testing.T) {
 	inStories(t, func(s operatorStory) {
 		s.deploy("mail=Paid", "")
@@ -362,5 +399,5 @@ func TestWithdrawalNamesRunningSubscribers(t *testing.T) {
 	startWorker(t, s.db, s.group.flag(), "--sink", "mail="+receiver.URL)
 	s.publish("Wrong")
 	eventually(t, s.db, 1, "SELECT count(*) FROM events.outbox_failures")
-	s.withdraw("", "Not paused, and so still receiving them: app/mail.", "still running can succeed")
+	s.withdraw("", "Running, and not paused: app/mail.", "still running can succeed")
 }

@@ -84,7 +84,7 @@ func Outcomes(ctx context.Context, r *states.Roster, d *Event) ([]Outcome, error
 		default:
 			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
 			if w := d.Withdrawals.Of(d.ID, m.Name); w != nil && !history.replayedAnyway(m.Name) {
-				v = verdict{NotSubscribed, "withdrawn by " + w.By}
+				v = verdict{NotSubscribed, "withdrawn by " + w.By + ", action " + w.Action.String()}
 				if w.Discarded {
 					v.answer = Discarded
 				}

@@ -15,10 +15,11 @@ import (
 
 // Withdrawal is the action that keeps a delivery from being made.
 type Withdrawal struct {
-	Action    uuid.UUID
-	By        string
-	At        time.Time
-	Discarded bool // its dead letter has been discarded since
+	Action     uuid.UUID
+	By         string
+	At         time.Time
+	Discarded  bool // its dead letter has been discarded since
+	DeadLetter bool // the subscriber has a dead letter for it
 }
 
 // withdrawalActions holds all withdrawals of the log, by id.
@@ -147,28 +148,42 @@ func (w *Withdrawals) add(row *eventsdb.ActionsAmongRow) {
 // Of returns the withdrawal of an event's delivery to a subscriber, or nil. The empty name stands
 // for a row failure, or for an event without a subscriber.
 func (w *Withdrawals) Of(id int64, subscriber string) *Withdrawal {
-	found, link := w.follow(id, subscriber, tookOver)
+	found := w.follow(id, subscriber, tookOver)
 	if found == nil {
-		found, link = w.follow(id, subscriber, joined)
+		found = w.follow(id, subscriber, joined)
+	}
+	if found == nil {
+		return nil
+	}
+
+	e := w.events[id]
+	found.DeadLetter = slices.Contains(e.DeadFor, subscriber)
+	if found.DeadLetter || found.inRow && slices.Contains(e.DeadFor, "") {
+		found.Discarded = false // An operator has restored the dead letter from its copy.
 	}
 	// A lone subscriber that leaves also leaves its row failures to the next one.
-	e := w.events[id]
-	isOpen := slices.Contains(e.DeadFor, subscriber) || slices.Contains(e.KeptFor, subscriber)
-	if found != nil && link == isNamed && !found.Discarded && !isOpen {
+	isOpen := found.DeadLetter || slices.Contains(e.KeptFor, subscriber)
+	if found.link == isNamed && !found.Discarded && !isOpen {
 		return nil // A running call has succeeded, or the dead letter is not under this name.
 	}
-	return found
+	return &found.Withdrawal
+}
+
+// finding is a withdrawal that applies to a subscriber.
+type finding struct {
+	Withdrawal
+	link  link
+	inRow bool // it names the subscriber only as a member of the unnamed group
 }
 
 // follow replays an event's records for one subscriber, and skips those with a weaker link than
-// weakest. A subscriber that has only joined is bound only by [VerbWithdrawAll]. It also returns
-// the link of the withdrawal.
-func (w *Withdrawals) follow(id int64, subscriber string, weakest link) (found *Withdrawal, foundLink link) {
+// weakest. A subscriber that has only joined is bound only by [VerbWithdrawAll].
+func (w *Withdrawals) follow(id int64, subscriber string, weakest link) (found *finding) {
 	e, exists := w.events[id]
 	if !exists {
-		return nil, unrelated
+		return nil
 	}
-	var beforeResend *Withdrawal
+	var beforeResend *finding
 	var resentAt time.Time
 	for _, r := range w.records[id] {
 		at := r.DoneAt.Time
@@ -178,12 +193,12 @@ func (w *Withdrawals) follow(id int64, subscriber string, weakest link) (found *
 		case link < weakest || at.Before(e.ExistsSince.Time):
 		case r.Verb == VerbPass && isWithdrawal:
 			if link > joined || action.Everyone {
-				found = &Withdrawal{Action: r.ID, By: action.Operator, At: at.UTC()}
-				foundLink = link
+				withdrawal := Withdrawal{Action: r.ID, By: action.Operator, At: at.UTC()}
+				found = &finding{withdrawal, link, link == isNamed && r.subscriber == ""}
 			}
-		case r.Verb == VerbDiscard:
+		case r.Verb == VerbDiscard, r.Verb == VerbPass: // Earlier releases ended a replay with a pass.
 			if found != nil {
-				found.Discarded = true
+				found.Discarded = r.Verb == VerbDiscard
 			}
 		case r.Verb == VerbEnd:
 			if found == nil && resentAt.After(r.ReplayedAt.Time) {
@@ -193,11 +208,11 @@ func (w *Withdrawals) follow(id int64, subscriber string, weakest link) (found *
 			beforeResend = found
 			resentAt = at
 			found = nil
-		default:
+		default: // a retry
 			found = nil
 		}
 	}
-	return found, foundLink
+	return found
 }
 
 func (w *Withdrawals) linkOf(e Entry, subscriber string) link {

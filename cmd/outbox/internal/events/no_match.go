@@ -5,9 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/manual"
 )
 
 // distinctStates are the states that together cover all events.
@@ -17,7 +19,7 @@ var distinctStates = []admin.State{admin.Pending, admin.Held, admin.Retrying, ad
 // events, they also name the command that stops undelivered ones.
 func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool) string {
 	if s.action.Valid {
-		return ""
+		return deletedHint(ctx, conn, s.action.UUID)
 	}
 	hint, others := noMatchHint(ctx, conn, s.filter, s.states...)
 	if hint == "" {
@@ -28,6 +30,20 @@ func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool
 		hint += "\nto withdraw undelivered events, see `outbox events pass --help`, and its --state"
 	}
 	return hint + "\n"
+}
+
+// deletedHint says how to restore an action's events, if the first of them no longer exists. The
+// result only serves a hint, so a failed search gives none.
+func deletedHint(ctx context.Context, conn *pgx.Conn, action uuid.UUID) string {
+	parts, err := admin.PartsOfAction(ctx, conn, action)
+	if err != nil || len(parts) == 0 {
+		return ""
+	}
+	found, err := admin.Read(ctx, conn, []int64{parts[0].Event})
+	if err != nil || len(found) > 0 {
+		return ""
+	}
+	return "events of this action have been deleted: see " + manual.URL + "recovery.md#putting-an-event-back\n"
 }
 
 // noMatchHint explains why f has matched no event in the searched states. It also returns the

@@ -78,10 +78,16 @@ func explainPass(ctx context.Context, conn *pgx.Conn, s *selection) (string, err
 		text = "These deliveries are taken out of their replay or resend:\n"
 	}
 	text += countBySubscriber(s.parts, "no subscriber, or the whole unnamed group")
+	if s.states[0] == admin.Dead {
+		return text, nil
+	}
+	if s.states[0] != admin.InReplay && len(statesWithMatches(ctx, conn, s.filter, admin.InReplay)) > 0 {
+		text += "Those of a replay or resend are only taken out of it, so a later replay sends them again.\n"
+	}
 	running, err := runningSubscribers(ctx, conn, s.parts)
 	unpaused := slices.DeleteFunc(running, func(r eventsdb.KnownSubscribersRow) bool { return r.PausedAt.Valid })
 	if len(unpaused) > 0 {
-		text += "Not paused, and so still receiving them: " + namesOf(unpaused) + ".\n"
+		text += "Running, and not paused: " + namesOf(unpaused) + ".\n"
 	}
 	return text, err
 }

@@ -142,7 +142,11 @@ func (d eventDetail) history() (facts []screen.Fact) {
 	}
 
 	for _, a := range d.Actions {
-		entries = append(entries, entry{a.At, string(a.Verb) + " " + d.Describe(a), screen.Plain})
+		what := string(a.Verb)
+		if a.Verb == admin.VerbEnd {
+			what = "end of a replay or resend"
+		}
+		entries = append(entries, entry{a.At, what + " " + d.Describe(a), screen.Plain})
 	}
 	if d.Delivered() != nil {
 		text := "published, after " + screen.Duration(d.PublishedAt.Sub(d.OccurredAt))

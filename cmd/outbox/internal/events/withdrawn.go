@@ -40,7 +40,7 @@ func (s *selection) narrowToAction(ctx context.Context, conn *pgx.Conn, found []
 		return nil, err
 	}
 
-	// A retry gets the dead letters back, and a resend the discarded ones. Each names the others.
+	// A retry gets the dead letters back, and a resend the others. Each names what it leaves.
 	resends := s.states[0] == admin.Published
 	selected := make(map[admin.Part]bool, len(changed))
 	for _, part := range changed {
@@ -52,7 +52,7 @@ func (s *selection) narrowToAction(ctx context.Context, conn *pgx.Conn, found []
 	}
 	for part, w := range withdrawn {
 		ofSubscriber := s.filter.Subscriber == "" || s.filter.Subscriber == part.Subscriber
-		if s.sends && ofSubscriber && w.Discarded != resends && !isFound[part] {
+		if s.sends && ofSubscriber && w.DeadLetter == resends && !isFound[part] {
 			s.skipped[part] = w
 		}
 	}
@@ -73,7 +73,7 @@ func SkippedNote(skipped map[admin.Part]admin.Withdrawal, f admin.Filter) string
 	counts := make(map[string]int)
 	for _, w := range skipped {
 		command := "outbox dead retry"
-		if w.Discarded {
+		if !w.DeadLetter {
 			command = "outbox events resend"
 		}
 		command += " --action " + w.Action.String() + words.Flag("type", f.EventType) +
