@@ -89,12 +89,14 @@ func addHolders(ctx context.Context, q *eventsdb.Queries, p *eventsdb.ActionProg
 	pairs, err := q.TypesOfAction(ctx, p.ID)
 	for _, pair := range pairs {
 		holders := history.Holders(reasons.Entry{Name: pair.Subscriber, At: p.BeganAt.Time, EventType: pair.EventType})
-		if len(holders) == 0 || pair.Subscriber == "" && history.IsUnnamed(holders[0]) {
+		if pair.Subscriber == "" && slices.ContainsFunc(holders, history.IsUnnamed) {
 			continue
 		}
-		p.Names = append(p.Names, pair.Subscriber)
-		p.EventTypes = append(p.EventTypes, pair.EventType)
-		p.Holders = append(p.Holders, holders[0])
+		for _, holder := range holders {
+			p.Names = append(p.Names, pair.Subscriber)
+			p.EventTypes = append(p.EventTypes, pair.EventType)
+			p.Holders = append(p.Holders, holder)
+		}
 	}
 	return err
 }

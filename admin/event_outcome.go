@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/outbox/outbox/admin/internal/delivery"
@@ -88,7 +89,7 @@ func (d *Detail) outcomeOf(found delivery.Outcome) Outcome {
 		l.Attempts = d.Attempts
 		l.Withdrawal = d.Withdrawal
 	}
-	o.Withdrawal = l.Withdrawal
+	o.Withdrawal = cmp.Or(l.Withdrawal, o.Withdrawal)
 	o.Outstanding = &l
 	return o
 }

@@ -22,9 +22,19 @@ registered AS MATERIALIZED (
 ),
 changed AS MATERIALIZED (
     SELECT
-        u.id, u.done_at, o.id IS NULL AS gone, o.published_at,
+        u.id, u.done_at, o.id IS NULL AS gone, o.event_type, o.published_at,
         o.next_retry_at = 'infinity' AS dead_row,
-        COALESCE(h.holder, u.subscriber) AS subscriber
+        h.holders || u.subscriber AS names,
+        COALESCE(
+            CASE WHEN cardinality(h.holders) > 1 THEN (
+                SELECT min(x.subscriber)
+                FROM events.outbox_owed x
+                WHERE x.outbox_id = u.id
+                    AND x.subscriber || '' = ANY (h.holders)
+            ) END,
+            h.holders[1],
+            u.subscriber
+        ) AS subscriber
     FROM (
         SELECT a.done_at, unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
         FROM events.outbox_action a
@@ -32,10 +42,14 @@ changed AS MATERIALIZED (
     ) u
     LEFT JOIN events.outbox o ON o.id = u.id
     LEFT JOIN (
-        SELECT
-            unnest($2::text[]) AS name,
-            unnest($3::text[]) AS event_type,
-            unnest($4::text[]) AS holder
+        SELECT k.name, k.event_type, array_agg(k.holder) AS holders
+        FROM (
+            SELECT
+                unnest($2::text[]) AS name,
+                unnest($3::text[]) AS event_type,
+                unnest($4::text[]) AS holder
+        ) k
+        GROUP BY k.name, k.event_type
     ) h ON h.name = u.subscriber AND h.event_type = o.event_type
 ),
 later AS MATERIALIZED (
@@ -53,7 +67,7 @@ later AS MATERIALIZED (
     ) l
     JOIN changed c ON c.id = l.id AND c.done_at < l.done_at
     CROSS JOIN registered r
-    WHERE l.subscriber = c.subscriber
+    WHERE l.subscriber = ANY (c.names)
         OR '' IN (l.subscriber, c.subscriber)
             AND l.subscriber <> ALL (r.named) AND c.subscriber <> ALL (r.named)
         OR l.subscriber <> '' AND l.subscriber <> ALL (r.names)
@@ -74,6 +88,13 @@ states AS (
                     WHERE x.outbox_id = c.id
                         AND x.subscriber <> ALL (r.named)
                 )
+                -- Otherwise it is only kept for a missing subscriber.
+                AND (
+                    SELECT bool_or(s.missing_since IS NULL)
+                    FROM events.outbox_subscriber s
+                    WHERE s.group_name = ''
+                        AND c.event_type LIKE ANY (s.patterns)
+                ) IS NOT FALSE
             THEN 'published'
             WHEN EXISTS (
                 SELECT FROM events.outbox_attempt t
@@ -132,8 +153,9 @@ type ActionProgressRow struct {
 //	           follows a later resend belongs to that resend.
 //
 // A delivery with an empty subscriber belongs to the unnamed group, so named groups are ignored for
-// it. The parallel arrays say which subscriber (`holders`) now has the deliveries of a recorded
-// name and event type. The query scans the log for later actions.
+// it. The parallel arrays say which subscribers (`holders`) can now have the deliveries of a
+// recorded name and event type. The one with an owed row counts, or else the first. The query scans
+// the log for later actions.
 // Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
 // registered: the subscribers' names.
 // changed: the action's deliveries, under today's subscribers.

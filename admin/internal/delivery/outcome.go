@@ -34,7 +34,7 @@ type Outcome struct {
 	Reason      string
 	Outstanding *states.Delivery
 	CanResend   bool
-	Withdrawal  *reasons.Withdrawal // not set for an outstanding delivery
+	Withdrawal  *reasons.Withdrawal // not set for a dead letter
 }
 
 // Event is an event with its state and its history.
@@ -83,8 +83,8 @@ func Outcomes(ctx context.Context, r *states.Roster, d *Event) ([]Outcome, error
 			o.Reason = "the running worker has not registered its subscribers"
 		default:
 			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
-			if w := d.Withdrawals.Of(d.ID, m.Name); w != nil && !history.replayedAnyway(m.Name) {
-				v = verdict{NotSubscribed, "withdrawn by " + w.By + ", action " + w.Action.String()}
+			if w := d.Withdrawals.Of(d.ID, m.Name); w != nil && !history.gotAnyway(current, w.At) {
+				v = verdict{NotSubscribed, withdrawnBy(w)}
 				if w.Discarded {
 					v.answer = Discarded
 				}
@@ -196,5 +196,13 @@ func (d *Event) outcomeOf(l states.Delivery) Outcome {
 	} else if slices.Contains(d.KeptFor, l) {
 		o.Reason = l.Subscriber + " is missing"
 	}
+	if w := d.Withdrawals.Of(d.ID, l.Subscriber); w != nil && l.State != states.Dead {
+		o.Reason = strings.TrimSuffix(withdrawnBy(w)+"; "+o.Reason, "; ")
+		o.Withdrawal = w
+	}
 	return o
+}
+
+func withdrawnBy(w *reasons.Withdrawal) string {
+	return "withdrawn by " + w.By + ", action " + w.Action.String()
 }

@@ -3,6 +3,8 @@ package delivery
 import (
 	"slices"
 	"time"
+
+	"github.com/outbox/outbox/db/eventsdb"
 )
 
 // isReplayStart reports whether s was recorded by the query RecordReplayStart.
@@ -52,6 +54,21 @@ func (h *subscriptionHistory) requestTimes(subscriber string) []time.Time {
 // mayHaveRepeated reports whether an operator may have resent or replayed the event to subscriber.
 func (h *subscriptionHistory) mayHaveRepeated(subscriber string) bool {
 	return len(h.requestTimes(subscriber)) > 0
+}
+
+// gotAnyway reports whether a subscriber may have received an event that is withdrawn since the
+// given time. It can have had the type earlier, and have taken it back after the withdrawal.
+func (h *subscriptionHistory) gotAnyway(subscriber eventsdb.SubscribersOfEventRow, withdrawnAt time.Time) bool {
+	before := slices.DeleteFunc(h.subscriptionsOf(subscriber.Name), func(s subscription) bool {
+		return s.RecordedAt.Time.After(withdrawnAt)
+	})
+	if n := len(before); n > 0 && !before[n-1].matches && !before[n-1].Owed {
+		subscriber.Types = before[n-1].Types
+		if h.verdictFor(subscriber, before).answer == Delivered {
+			return true
+		}
+	}
+	return h.replayedAnyway(subscriber.Name)
 }
 
 // replayedAnyway reports whether a replay of an earlier release may have sent the event after its

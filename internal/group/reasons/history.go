@@ -91,8 +91,8 @@ func (h *History) timelineOf(subscriber string) timeline {
 	return nil
 }
 
-// Holders returns the subscribers that have the entry's delivery today: the named one after its
-// renames, or else those that have taken its type over.
+// Holders returns the subscribers that can have the entry's delivery today. That is the named one
+// after its renames. If it no longer has the type, those that have taken the type over come first.
 func (h *History) Holders(e Entry) []string {
 	var named, namedWithType, takers []string
 	for _, t := range h.timelines {
@@ -104,16 +104,14 @@ func (h *History) Holders(e Entry) []string {
 			namedWithType = append(namedWithType, name)
 		case link == isNamed:
 			named = append(named, name)
-		case link == tookOver && hasType:
+		case link == tookOver:
 			takers = append(takers, name)
 		}
 	}
-	for _, holders := range [][]string{namedWithType, takers} {
-		if len(holders) > 0 {
-			return holders
-		}
+	if len(namedWithType) > 0 {
+		return namedWithType
 	}
-	return named
+	return append(takers, named...)
 }
 
 // link is the relation of a subscriber to an [Entry].

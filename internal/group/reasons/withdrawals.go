@@ -189,12 +189,14 @@ func (w *Withdrawals) follow(id int64, subscriber string, weakest link) (found *
 		at := r.DoneAt.Time
 		link := w.linkOf(Entry{r.subscriber, at, e.EventType}, subscriber)
 		action, isWithdrawal := w.actions[r.ID]
+		inRow := link == isNamed && r.subscriber == ""
 		switch {
 		case link < weakest || at.Before(e.ExistsSince.Time):
+		case inRow && found != nil && !found.inRow: // The subscriber has a dead letter of its own.
 		case r.Verb == VerbPass && isWithdrawal:
 			if link > joined || action.Everyone {
 				withdrawal := Withdrawal{Action: r.ID, By: action.Operator, At: at.UTC()}
-				found = &finding{withdrawal, link, link == isNamed && r.subscriber == ""}
+				found = &finding{withdrawal, link, inRow}
 			}
 		case r.Verb == VerbDiscard, r.Verb == VerbPass: // Earlier releases ended a replay with a pass.
 			if found != nil {

@@ -95,7 +95,8 @@ func (p progress) gets(givers []progress) bool {
 // handled.
 func isFirstDelivery(all []progress) bool {
 	waits := func(p progress) bool { return p.isPending() && !p.replayed }
-	return slices.ContainsFunc(all, waits) && !slices.ContainsFunc(all, progress.isHandled)
+	hasHad := func(p progress) bool { return p.isHandled() || p.replayed && p.subscribed }
+	return slices.ContainsFunc(all, waits) && !slices.ContainsFunc(all, hasHad)
 }
 
 // keep leaves the event to the subscriber, with a giver's retry or dead letter. A giver that keeps

@@ -87,7 +87,7 @@ func (m *model) contradiction(s *subscriber, e *event, o admin.Outcome) string {
 		return ""
 	case w != nil && w.discarded && s.registered && o.Answer != admin.AnswerDiscarded:
 		return "it is withdrawn and discarded"
-	case w != nil && !w.discarded && !isDead(o):
+	case w != nil && !w.discarded && !isDead(o) && (s.running || o.Withdrawal == nil):
 		return "it is withdrawn"
 	case o.Answer == admin.AnswerDiscarded && (!e.discarded || !e.blurred && (s.handled[e] || d.duty == must)):
 		return "nobody has discarded it"

@@ -169,17 +169,17 @@ func (p *player) judgeWithdrawal(e *event, only string, taken, dead []admin.Part
 		isSelected := (s.registered || isNamed) && (only == "" || only == s.name)
 		isRepeat := s.repeats[e].times > 0
 		isOrphan = isOrphan && !(s.registered && (d.duty != mustNot || isRepeat || s.withdrawn[e] != nil))
-		if isSelected {
+		if staysDead := !isNamed && p.names(dead, s, e); isSelected && !staysDead {
 			s.endRepeat(e, p.isBusy(s, e))
 		}
 		switch {
 		case !isSelected:
 			isOpen = isOpen || whole && s.registered && d.duty != mustNot
-		case e.resent && d.duty != mustNot, e.blurred:
+		case e.resent && d.duty != mustNot, isRepeat && d.duty == may, e.blurred:
 			isOpen = true
 		case isNamed && d.dead && !e.retried:
 			return fmt.Errorf("%w: %s was an ordinary dead letter of %s", errTaken, e, s.name)
-		case isNamed && d.duty != mustNot, d.duty == must && !d.dead && p.names(taken, s, e):
+		case isNamed && d.duty != mustNot, d.duty == must && (!d.dead || e.retried) && p.names(taken, s, e):
 			s.withdrawn[e] = &withdrawal{duty: d.duty, callers: p.callers(s, e)}
 			delete(s.debts, e)
 			p.tally.withdrawn.Add(1)

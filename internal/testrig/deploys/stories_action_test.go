@@ -30,8 +30,16 @@ var actionStories = map[string]string{
 	// A withdrawal stops every match that would still be sent.
 	"it waits for a dropped type": `start a=OrderA,Refund; start a=OrderA; stop old; publish Refund x;
 		withdraw Refund; inspect; start a=OrderA,Refund; stop old; retry-all; replay a; inspect; restore`,
-	"it waits for a standby":         "start a=OrderA; start a=OrderA,Refund; publish Refund x; pass; withdraw Refund; stop old; inspect",
-	"it waits for any subscriber":    "publish Refund x; withdraw Refund; start a=Refund; publish Refund x",
+	"it waits for a standby":      "start a=OrderA; start a=OrderA,Refund; publish Refund x; pass; withdraw Refund; stop old; inspect",
+	"it waits for any subscriber": "publish Refund x; withdraw Refund; start a=Refund; publish Refund x",
+	"another's retry does not reach a missing subscriber": `start a=OrderA b=OrderA,OrderB; kill all; reject OrderA x;
+		start b=OrderA<a,OrderB; withdraw OrderA; retry-all`,
+	"a missing subscriber shows its withdrawal": `start a=*; fail OrderA y; publish Refund y; withdraw Refund;
+		start c=OrderA<a; stop old`,
+	"a replay stays one in a merge": `start a=Refund; start b=Refund; stop old; publish Refund x; settle; stop all;
+		replay b; rename a b; withdraw Refund; start b=Refund`,
+	"a retry for a missing subscriber is not delivered": `start a=OrderA,OrderB; reject OrderB x; settle; kill all;
+		start d=OrderA; retry-all`,
 	"a scheduled event is delivered": undelivered + "schedule Refund x; withdraw Refund; start a=Refund; mature",
 	"it waits for a standby's new subscriber": `start a=Refund; pause a; start a=Refund b=Refund; publish Refund x;
 		withdraw Refund; stop old; inspect`,
