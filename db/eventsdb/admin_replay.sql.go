@@ -195,7 +195,7 @@ lane AS MATERIALIZED (
 ),
 heads AS MATERIALIZED (
     SELECT
-        w.outbox_id, l.subscriber,
+        w.outbox_id, l.subscriber, w.outbox_id <@ l.ids AS given,
         w.last_error IS NOT NULL
             OR (SELECT e.event_type FROM events.outbox e WHERE e.id = h.id) LIKE ANY (l.patterns)
             AS stays
@@ -212,7 +212,7 @@ heads AS MATERIALIZED (
 plain AS (
     UPDATE events.outbox_owed w
     SET onward = false
-    WHERE w.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM heads h))
+    WHERE w.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM heads h WHERE NOT h.given))
         AND (w.outbox_id, w.subscriber) IN (
             SELECT h.outbox_id, h.subscriber FROM heads h WHERE h.stays
         ) IS TRUE
@@ -274,7 +274,7 @@ type ExpandPastParams struct {
 // Indexes: outbox_pkey, outbox_owed_aggregate_idx, outbox_owed_pkey, outbox_aggregate_idx.
 // lane: the given events of each aggregate and subscriber, and the onward rows that reach them.
 // heads: those onward rows. `stays` is as in ExpandOnward.
-// plain: turns the heads that stay into plain rows.
+// plain: turns the heads that stay into plain rows. DeleteRequested deletes the given ones.
 // unwanted: deletes the other heads.
 func (q *Queries) ExpandPast(ctx context.Context, arg ExpandPastParams) error {
 	_, err := q.db.Exec(ctx, ExpandPast, arg.Ids, arg.Subscribers)

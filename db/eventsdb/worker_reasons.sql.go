@@ -13,6 +13,15 @@ import (
 )
 
 const ActionsAmong = `-- name: ActionsAmong :many
+WITH
+first AS MATERIALIZED (
+    SELECT min(w.done_at) AS done_at
+    FROM events.outbox_action w
+    WHERE w.id = ANY ($2::uuid[])
+        AND w.verb = 'pass'
+        AND w.outbox_ids[1] <= ($1::bigint[])[cardinality($1::bigint[])]
+        AND w.outbox_ids[cardinality(w.outbox_ids)] >= ($1::bigint[])[1]
+)
 SELECT
     a.id, a.verb, a.done_at,
     u.ids::bigint[] AS ids,
@@ -30,14 +39,15 @@ CROSS JOIN LATERAL (
     FROM (SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber) d
     WHERE d.id IN (SELECT unnest($1::bigint[])) IS TRUE
 ) u
-WHERE a.outbox_ids && $1::bigint[]
-    AND a.done_at >= $2::timestamptz
+WHERE (SELECT f.done_at FROM first f) IS NOT NULL
+    AND a.outbox_ids && $1::bigint[]
+    AND a.done_at >= (SELECT f.done_at FROM first f)
 ORDER BY a.done_at
 `
 
 type ActionsAmongParams struct {
-	Ids   []int64
-	Since pgtype.Timestamptz
+	Ids         []int64
+	Withdrawals []uuid.UUID
 }
 
 type ActionsAmongRow struct {
@@ -49,12 +59,14 @@ type ActionsAmongRow struct {
 	ReplayedAt  pgtype.Timestamptz
 }
 
-// Returns the log's rows about the given events from the time `since`, oldest first, without the
-// deliveries of other events. The end of a request also has the time of the last replay before it.
-// Run PreferBitmaps first.
-// Index: outbox_action_events_idx.
+// Returns the log's rows about the given events, oldest first, without the deliveries of other
+// events. The end of a request also has the time of the last replay before it. `ids` must be
+// sorted, as those of a pass are. Run PreferBitmaps first.
+// Indexes: outbox_action_pkey, outbox_action_events_idx.
+// first: the first of the `withdrawals` that can include one of the events. Earlier rows are left
+// out. If there is none, the index is not searched at all.
 func (q *Queries) ActionsAmong(ctx context.Context, arg ActionsAmongParams) ([]ActionsAmongRow, error) {
-	rows, err := q.db.Query(ctx, ActionsAmong, arg.Ids, arg.Since)
+	rows, err := q.db.Query(ctx, ActionsAmong, arg.Ids, arg.Withdrawals)
 	if err != nil {
 		return nil, err
 	}
@@ -701,7 +713,6 @@ const Withdrawals = `-- name: Withdrawals :many
 SELECT
     a.id,
     min(a.operator)::text AS operator,
-    min(a.done_at)::timestamptz AS began_at,
     bool_or(a.verb = 'withdraw-all') AS everyone
 FROM events.outbox_action a
 WHERE a.verb IN ('withdraw', 'withdraw-all')
@@ -712,7 +723,6 @@ GROUP BY a.id
 type WithdrawalsRow struct {
 	ID       uuid.UUID
 	Operator string
-	BeganAt  pgtype.Timestamptz
 	Everyone bool
 }
 
@@ -728,12 +738,7 @@ func (q *Queries) Withdrawals(ctx context.Context) ([]WithdrawalsRow, error) {
 	items := []WithdrawalsRow{}
 	for rows.Next() {
 		var i WithdrawalsRow
-		if err := rows.Scan(
-			&i.ID,
-			&i.Operator,
-			&i.BeganAt,
-			&i.Everyone,
-		); err != nil {
+		if err := rows.Scan(&i.ID, &i.Operator, &i.Everyone); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

@@ -257,7 +257,7 @@ lane AS MATERIALIZED (
 -- heads: those onward rows. `stays` is as in ExpandOnward.
 heads AS MATERIALIZED (
     SELECT
-        w.outbox_id, l.subscriber,
+        w.outbox_id, l.subscriber, w.outbox_id <@ l.ids AS given,
         w.last_error IS NOT NULL
             OR (SELECT e.event_type FROM events.outbox e WHERE e.id = h.id) LIKE ANY (l.patterns)
             AS stays
@@ -271,11 +271,11 @@ heads AS MATERIALIZED (
         OFFSET 0
     ) w
 ),
--- plain: turns the heads that stay into plain rows.
+-- plain: turns the heads that stay into plain rows. DeleteRequested deletes the given ones.
 plain AS (
     UPDATE events.outbox_owed w
     SET onward = false
-    WHERE w.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM heads h))
+    WHERE w.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM heads h WHERE NOT h.given))
         AND (w.outbox_id, w.subscriber) IN (
             SELECT h.outbox_id, h.subscriber FROM heads h WHERE h.stays
         ) IS TRUE

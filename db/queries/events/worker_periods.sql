@@ -240,7 +240,8 @@ CROSS JOIN LATERAL (
         AND COALESCE(e.published_at, 'infinity') >= k.published_from
     ORDER BY k.subscriber, k.number DESC
 ) p
-WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+WHERE EXISTS (SELECT FROM periods)
+    AND e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND (
         SELECT bool_and(t.name <> ALL (p.served))
         FROM unnest(p.awaited || p.served) AS t (name)

@@ -270,7 +270,6 @@ SELECT
 SELECT
     a.id,
     min(a.operator)::text AS operator,
-    min(a.done_at)::timestamptz AS began_at,
     bool_or(a.verb = 'withdraw-all') AS everyone
 FROM events.outbox_action a
 WHERE a.verb IN ('withdraw', 'withdraw-all')
@@ -278,10 +277,21 @@ WHERE a.verb IN ('withdraw', 'withdraw-all')
 GROUP BY a.id;
 
 -- name: ActionsAmong :many
--- Returns the log's rows about the given events from the time `since`, oldest first, without the
--- deliveries of other events. The end of a request also has the time of the last replay before it.
--- Run PreferBitmaps first.
--- Index: outbox_action_events_idx.
+-- Returns the log's rows about the given events, oldest first, without the deliveries of other
+-- events. The end of a request also has the time of the last replay before it. `ids` must be
+-- sorted, as those of a pass are. Run PreferBitmaps first.
+-- Indexes: outbox_action_pkey, outbox_action_events_idx.
+WITH
+-- first: the first of the `withdrawals` that can include one of the events. Earlier rows are left
+-- out. If there is none, the index is not searched at all.
+first AS MATERIALIZED (
+    SELECT min(w.done_at) AS done_at
+    FROM events.outbox_action w
+    WHERE w.id = ANY (sqlc.arg(withdrawals)::uuid[])
+        AND w.verb = 'pass'
+        AND w.outbox_ids[1] <= (sqlc.arg(ids)::bigint[])[cardinality(sqlc.arg(ids)::bigint[])]
+        AND w.outbox_ids[cardinality(w.outbox_ids)] >= (sqlc.arg(ids)::bigint[])[1]
+)
 SELECT
     a.id, a.verb, a.done_at,
     u.ids::bigint[] AS ids,
@@ -299,8 +309,9 @@ CROSS JOIN LATERAL (
     FROM (SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber) d
     WHERE d.id IN (SELECT unnest(sqlc.arg(ids)::bigint[])) IS TRUE
 ) u
-WHERE a.outbox_ids && sqlc.arg(ids)::bigint[]
-    AND a.done_at >= sqlc.arg(since)::timestamptz
+WHERE (SELECT f.done_at FROM first f) IS NOT NULL
+    AND a.outbox_ids && sqlc.arg(ids)::bigint[]
+    AND a.done_at >= (SELECT f.done_at FROM first f)
 ORDER BY a.done_at;
 
 -- name: StoppedEvents :many

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
 )
@@ -102,9 +101,9 @@ func (l *Log) Withdrawals(ctx context.Context, ids []int64) (*Withdrawals, error
 	}
 
 	ids = slices.Compact(slices.Sorted(slices.Values(ids)))
-	since := w.actions.firstTime()
+	withdrawals := slices.Collect(maps.Keys(w.actions))
 	err = l.searchByIDs(ctx, ids, func(page []int64) error {
-		rows, err := l.q.ActionsAmong(ctx, eventsdb.ActionsAmongParams{Ids: page, Since: since})
+		rows, err := l.q.ActionsAmong(ctx, eventsdb.ActionsAmongParams{Ids: page, Withdrawals: withdrawals})
 		for i := range rows {
 			w.add(&rows[i])
 		}
@@ -126,13 +125,6 @@ func (l *Log) Withdrawals(ctx context.Context, ids []int64) (*Withdrawals, error
 	}
 	w.history, err = l.History(ctx)
 	return w, err
-}
-
-func (all withdrawalActions) firstTime() pgtype.Timestamptz {
-	first := slices.MinFunc(slices.Collect(maps.Values(all)), func(a, b eventsdb.WithdrawalsRow) int {
-		return a.BeganAt.Time.Compare(b.BeganAt.Time)
-	})
-	return first.BeganAt
 }
 
 // add keeps the records of each event from its first withdrawal on.
