@@ -50,20 +50,13 @@ func (a actionTimes) median(action string) float64 {
 	return slices.Sorted(slices.Values(a[action]))[len(a[action])/2]
 }
 
-// measure applies each action to n events in a new database. aggregate is an SQL expression, in
-// which i is the event's number.
+// measure applies each action to n events. aggregate is an SQL expression, in which i is the
+// event's number.
 func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) {
-	db := pgtest.Database(b)
-	defer db.Pool.Reset()
-	db.Exec(b, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns)
-		VALUES ($1, COALESCE(substring($1 FROM '(.*)/'), ''), '{Placed}', '{Placed}')`, subscriber)
-	db.Exec(b, "UPDATE events.outbox_subscriber SET since = '-infinity' WHERE group_name <> ''")
-	db.Exec(b, eventsdb.RestoreGroups)
-	publish := func() {
+	publish := func(db *pgtest.DB) {
 		db.Exec(b, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			SELECT 'order', `+aggregate+`, 'Placed', '{"data": 1}' FROM generate_series(1, $1) i`, n)
 	}
-	o := bulkOperator{b.Context(), db.Pool, subscriber}
 	run := func(action string, act func() (int, error)) {
 		began := time.Now()
 		changed, err := act()
@@ -73,20 +66,43 @@ func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) 
 		a[action] = append(a[action], time.Since(began).Seconds())
 	}
 
-	publish()
+	// The other actions skip withdrawn events, so those get a database of their own.
+	db := databaseOf(b, subscriber)
+	o := bulkOperator{b.Context(), db.Pool, subscriber}
+	publish(db)
 	run("withdraw", func() (int, error) { return o.withdraw(admin.Unpublished) })
+	db.Pool.Reset()
+
+	db = databaseOf(b, subscriber)
+	defer db.Pool.Reset()
+	o.db = db.Pool
+	publish(db)
+	if err := o.giveUp(); err != nil {
+		b.Fatal(err)
+	}
 	run("retry", o.retry)
 	run("pass", o.pass)
 	run("discard", o.discard)
 
 	if !strings.Contains(subscriber, "/") { // Its discard has deleted the events.
-		publish()
+		publish(db)
 	}
 	db.Exec(b, "UPDATE events.outbox SET published_at = now()")
 	run("resend", o.resend)
 	run("end-resend", func() (int, error) { return o.withdraw(admin.InReplay) })
+	db.Exec(b, "TRUNCATE events.outbox_owed") // It is empty, but for the dead tuples.
 	run("replay", o.replay)
 	run("end-replay", func() (int, error) { return o.withdraw(admin.InReplay) })
+}
+
+// databaseOf returns a new database in which the subscriber is registered.
+func databaseOf(b *testing.B, subscriber string) *pgtest.DB {
+	db := pgtest.Database(b)
+	db.Exec(b, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns)
+		VALUES ($1, COALESCE(substring($1 FROM '(.*)/'), ''), '{Placed}', '{Placed}')`, subscriber)
+	db.Exec(b, "UPDATE events.outbox_subscriber SET since = '-infinity' WHERE group_name <> ''")
+	db.Exec(b, eventsdb.RestoreGroups)
+	return db
 }
 
 // bulkOperator applies an action to all eligible events, and returns their number.
@@ -105,8 +121,20 @@ func (o bulkOperator) withdraw(state admin.State) (int, error) {
 	return done.Parts, err
 }
 
-func (o bulkOperator) retry() (int, error) {
-	parts, err := admin.Find(o.ctx, o.db, admin.Filter{State: admin.Dead, IncludeWithdrawn: true})
+// giveUp makes ordinary dead letters of all pending events.
+func (o bulkOperator) giveUp() error {
+	parts, err := admin.FindUndelivered(o.ctx, o.db, admin.Filter{State: admin.Unpublished})
+	if err != nil {
+		return err
+	}
+	_, err = admin.PassUndelivered(o.ctx, o.db, parts, admin.Order{})
+	return err
+}
+
+func (o bulkOperator) retry() (int, error) { return o.retryMatches(admin.Filter{State: admin.Dead}) }
+
+func (o bulkOperator) retryMatches(f admin.Filter) (int, error) {
+	parts, err := admin.Find(o.ctx, o.db, f)
 	if err != nil {
 		return 0, err
 	}
