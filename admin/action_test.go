@@ -72,7 +72,7 @@ func TestActionsKeepAggregatesTogether(t *testing.T) {
 		SELECT 'order', md5((i % 37)::text)::uuid, 'Placed', '{}' FROM generate_series(1, 1200) i`)
 	o := bulkOperator{ctx: t.Context(), db: db.Pool}
 	withdraw := func() (int, error) { return o.withdraw(admin.Unpublished) }
-	retryWithdrawn := func() (int, error) { return o.retryMatches(admin.Filter{State: admin.Withdrawn}) }
+	retryWithdrawn := func() (int, error) { return o.retryMatches(admin.Filter{State: admin.InWithdrawal}) }
 	for _, act := range []func() (int, error){withdraw, retryWithdrawn, o.pass, o.retry} {
 		changed, err := act()
 		if err != nil || changed != 2400 {
