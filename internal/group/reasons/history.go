@@ -120,6 +120,7 @@ type link int
 const (
 	unrelated link = iota // it had the type too, and so a delivery of its own, or it never got the type
 	joined                // it got the type later, beside the named subscriber
+	replaced              // it got the type after the named subscriber was forgotten or merged
 	tookOver              // it got the type later, when the named subscriber no longer had it
 	isNamed               // the entry names it
 )
@@ -153,6 +154,10 @@ func (h *History) link(e Entry, t timeline) link {
 		}
 		if slices.ContainsFunc(h.timelines, stillHasType) {
 			return joined
+		}
+		wasForgotten := func(giver timeline) bool { return giver.isNamedBy(e) && giver.isGoneAt(t[i].RegisteredAt.Time) }
+		if e.Name != "" && slices.ContainsFunc(h.timelines, wasForgotten) {
+			return replaced
 		}
 		return tookOver
 	}

@@ -140,7 +140,7 @@ func (w *Withdrawals) add(row *eventsdb.ActionsAmongRow) {
 // Of returns the withdrawal of an event's delivery to a subscriber, or nil. The empty name stands
 // for a row failure, or for an event without a subscriber.
 func (w *Withdrawals) Of(id int64, subscriber string) *Withdrawal {
-	found := w.follow(id, subscriber, tookOver)
+	found := w.follow(id, subscriber, replaced)
 	if found == nil {
 		found = w.follow(id, subscriber, joined)
 	}

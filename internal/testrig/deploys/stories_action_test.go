@@ -66,6 +66,8 @@ var actionStories = map[string]string{
 		start a=OrderA b=Refund<a; inspect; restore`,
 	"a discard follows a move and its rollback": `start a=OrderA,Refund; stop all; publish Refund x; withdraw Refund; discard;
 		start a=OrderA b=Refund<a; replay b; inspect; stop all; start a=OrderA,Refund; replay a; inspect`,
+	"a later subscriber does not hold a merged one's resend": `start a=OrderA; pause a; publish OrderA x; withdraw OrderA;
+		start b=Order* c=OrderA; stop old; resend OrderA c; stop all; rename a c; start c=OrderA d=OrderA; inspect`,
 	"a discard follows a rename":   undelivered + "withdraw Refund; discard; start b<a=Refund; inspect",
 	"a replay ends after a rename": delivered + "replay a; rename a b; end-replay; start b=Refund; inspect",
 	"a replay ends after a move": `start a=OrderA,Refund; publish Refund x; settle; relapse; replay a; settle; stop all;
