@@ -321,7 +321,7 @@ var lookupCases = []planCase{
 		return ignored(q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 400},
 	{"RequestsOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Ids: ids(1, 50), Subscriber: "mail"}))
+		return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Ids: ids(1, 50), Subscribers: []string{"mail"}}))
 	}, []string{"all of outbox_action", "outbox_subscription_pkey", "outbox_pkey"}, 300},
 	{"StoppedEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.StoppedEvents(ctx, ids(1, 50)))
@@ -330,7 +330,7 @@ var lookupCases = []planCase{
 		return ignored(q.CountUnserved(ctx, eventsdb.CountUnservedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_subscriber_pkey", "outbox_pkey"}, 300},
 	{"SampleQueued", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.SampleQueued(ctx, []string{"mail"}))
+		return ignored(q.SampleQueued(ctx, eventsdb.SampleQueuedParams{Subscribers: []string{"mail"}, Most: 20}))
 	}, []string{"outbox_owed_due_idx", "outbox_owed_onward_idx"}, 100},
 	{"LockOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOnward(ctx, eventsdb.LockOnwardParams{Ids: ids(1, 1), Subscribers: []string{"mail"}}))

@@ -349,7 +349,7 @@ CROSS JOIN LATERAL (
         FROM events.outbox_owed f
         WHERE f.subscriber = s.name AND f.next_retry_at <= now()
         ORDER BY f.next_retry_at, f.outbox_id
-        LIMIT 20
+        LIMIT $2::int
     )
     UNION ALL
     (
@@ -357,7 +357,7 @@ CROSS JOIN LATERAL (
         FROM events.outbox_owed l
         WHERE l.subscriber = s.name AND l.next_retry_at <= now()
         ORDER BY l.next_retry_at DESC, l.outbox_id DESC
-        LIMIT 20
+        LIMIT $2::int
     )
     UNION ALL
     (
@@ -365,7 +365,7 @@ CROSS JOIN LATERAL (
         FROM events.outbox_owed o
         WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
         ORDER BY o.subscriber, o.outbox_id
-        LIMIT 20
+        LIMIT $2::int
     )
 ) w
 WHERE w.retry_count = 0
@@ -373,16 +373,21 @@ WHERE w.retry_count = 0
 GROUP BY s.name
 `
 
+type SampleQueuedParams struct {
+	Subscribers []string
+	Most        int32
+}
+
 type SampleQueuedRow struct {
 	Subscriber string
 	Ids        []int64
 }
 
-// Returns some owed rows of each given subscriber that have not failed: among its first and last
-// due rows, and its first onward rows. Run TuneLookups first.
+// Returns some owed rows of each given subscriber that have not failed: up to `most` each of its
+// first and last due rows, and of its first onward rows. Run TuneLookups first.
 // Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
-func (q *Queries) SampleQueued(ctx context.Context, subscribers []string) ([]SampleQueuedRow, error) {
-	rows, err := q.db.Query(ctx, SampleQueued, subscribers)
+func (q *Queries) SampleQueued(ctx context.Context, arg SampleQueuedParams) ([]SampleQueuedRow, error) {
+	rows, err := q.db.Query(ctx, SampleQueued, arg.Subscribers, arg.Most)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/reasons"
 )
 
@@ -110,20 +111,18 @@ func (r *Roster) Replaying(ctx context.Context) (names []string, err error) {
 	if len(owing) == 0 {
 		return nil, nil
 	}
-	samples, err := r.Queries.SampleQueued(ctx, namesOf(owing))
-	if err != nil {
+	most := min(max(300/len(owing), 1), 20) // About a thousand deliveries in all.
+	samples, err := r.Queries.SampleQueued(ctx, eventsdb.SampleQueuedParams{Subscribers: namesOf(owing), Most: int32(most)})
+	if err != nil || len(samples) == 0 {
 		return nil, err
 	}
+	var subscribers []string
+	var ids []int64
 	for _, sample := range samples {
-		requests, err := r.Log.Requests(ctx, sample.Subscriber, sample.Ids, false)
-		if err != nil {
-			return nil, err
-		}
-		if len(requests) > 0 {
-			names = append(names, sample.Subscriber)
-		}
+		subscribers = append(subscribers, slices.Repeat([]string{sample.Subscriber}, len(sample.Ids))...)
+		ids = append(ids, sample.Ids...)
 	}
-	return names, nil
+	return r.Log.Requesting(ctx, subscribers, ids)
 }
 
 // NewestWithdrawn returns the withdrawn dead letters among those of the newest limit events that

@@ -200,8 +200,8 @@ FROM events.outbox_group g
 ORDER BY g.name COLLATE "C";
 
 -- name: SampleQueued :many
--- Returns some owed rows of each given subscriber that have not failed: among its first and last
--- due rows, and its first onward rows. Run TuneLookups first.
+-- Returns some owed rows of each given subscriber that have not failed: up to `most` each of its
+-- first and last due rows, and of its first onward rows. Run TuneLookups first.
 -- Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
 SELECT s.name::text AS subscriber, array_agg(DISTINCT w.outbox_id)::bigint[] AS ids
 FROM (SELECT unnest(sqlc.arg(subscribers)::text[]) AS name) s
@@ -211,7 +211,7 @@ CROSS JOIN LATERAL (
         FROM events.outbox_owed f
         WHERE f.subscriber = s.name AND f.next_retry_at <= now()
         ORDER BY f.next_retry_at, f.outbox_id
-        LIMIT 20
+        LIMIT sqlc.arg(most)::int
     )
     UNION ALL
     (
@@ -219,7 +219,7 @@ CROSS JOIN LATERAL (
         FROM events.outbox_owed l
         WHERE l.subscriber = s.name AND l.next_retry_at <= now()
         ORDER BY l.next_retry_at DESC, l.outbox_id DESC
-        LIMIT 20
+        LIMIT sqlc.arg(most)::int
     )
     UNION ALL
     (
@@ -227,7 +227,7 @@ CROSS JOIN LATERAL (
         FROM events.outbox_owed o
         WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
         ORDER BY o.subscriber, o.outbox_id
-        LIMIT 20
+        LIMIT sqlc.arg(most)::int
     )
 ) w
 WHERE w.retry_count = 0

@@ -7,8 +7,9 @@
 -- poller_fetch.sql explains the other terms, and the idioms that steer the planner.
 
 -- name: RequestsOf :many
--- Returns those of a subscriber's outstanding deliveries that a request has queued. The others are
--- first deliveries, whether they are pending, have failed, or were queued by a deploy.
+-- Returns those of some outstanding deliveries that a request has queued. The others are first
+-- deliveries, whether they are pending, have failed, or were queued by a deploy. `subscribers` is
+-- parallel to `ids`, or has one name for all of them.
 --
 -- The later record decides. The history says when an event last had to be delivered for the first
 -- time. A resend lists its deliveries. A replay takes all that were settled when it began, which
@@ -17,22 +18,27 @@
 --   position  The index in `ids`, from 1.
 --   action    The latest request that covers the event. After a move, an id that stands for that.
 --   outdated  Whether the subscriber has had another request since the one that queued the
---             delivery. That scans the log, so it is false unless `compare` is set.
+--             delivery. That scans the log, so it is false unless `compare` is set, which needs
+--             a single subscriber.
 --
 -- Indexes: outbox_subscription_pkey, outbox_action_events_idx, outbox_pkey, outbox_owed_pkey,
 -- outbox_mark_pkey.
 WITH
--- asked: the given ids, with their positions.
+-- asked: the given deliveries, with their positions.
 asked AS MATERIALIZED (
-    SELECT
-        generate_subscripts(sqlc.arg(ids)::bigint[], 1)::int AS position,
-        unnest(sqlc.arg(ids)::bigint[]) AS id
+    SELECT u.position, u.id, COALESCE(u.name, (sqlc.arg(subscribers)::text[])[1]) AS subscriber
+    FROM (
+        SELECT
+            generate_subscripts(sqlc.arg(ids)::bigint[], 1)::int AS position,
+            unnest(sqlc.arg(ids)::bigint[]) AS id,
+            unnest(sqlc.arg(subscribers)::text[]) AS name
+    ) u
 ),
--- history: the subscriber's subscriptions. A history that does not begin with its registration has
+-- history: a subscriber's subscriptions. A history that does not begin with its registration has
 -- been restarted, so its first name also holds for the time before.
 history AS MATERIALIZED (
     SELECT
-        h.name, h.recorded_at, h.published_from, h.unclaimed,
+        h.subscriber, h.name, h.recorded_at, h.published_from, h.unclaimed,
         CASE
             WHEN row_number() OVER w = 1 AND h.types IS DISTINCT FROM '{}' THEN '-infinity'
             ELSE h.recorded_at
@@ -47,23 +53,26 @@ history AS MATERIALIZED (
             FROM unnest(h.types) AS t (name)
         ) END) OVER w AS patterns_before
     FROM events.outbox_subscription h
-    WHERE h.subscriber = sqlc.arg(subscriber)::text
+    WHERE h.subscriber = ANY (sqlc.arg(subscribers)::text[])
         AND h.forgotten_at IS NULL
-    WINDOW w AS (ORDER BY h.recorded_at)
+    WINDOW w AS (PARTITION BY h.subscriber ORDER BY h.recorded_at)
 ),
 -- names: the names under which the log has the subscriber.
 names AS MATERIALIZED (
-    SELECT h.name, h.valid_from, h.valid_to
+    SELECT h.subscriber, h.name, h.valid_from, h.valid_to
     FROM history h
     UNION ALL
-    SELECT sqlc.arg(subscriber)::text, '-infinity', 'infinity'
-    WHERE NOT EXISTS (SELECT FROM history)
+    SELECT u.name, u.name, '-infinity', 'infinity'
+    FROM (SELECT DISTINCT unnest(sqlc.arg(subscribers)::text[]) AS name) u
+    WHERE u.name NOT IN (SELECT h.subscriber FROM history h)
 ),
 -- replays: its replays, each with the last record of its progress before that replay.
 replays AS MATERIALIZED (
-    SELECT r.id, r.began_at, r.ended_at, p.recorded_at, p.published_from, p.unread, p.owed
+    SELECT
+        r.subscriber, r.id, r.began_at, r.ended_at,
+        p.recorded_at, p.published_from, p.unread, p.owed
     FROM (
-        SELECT a.id, min(a.done_at) AS began_at, max(a.done_at) AS ended_at
+        SELECT n.subscriber, a.id, min(a.done_at) AS began_at, max(a.done_at) AS ended_at
         FROM (
             SELECT b.id, b.done_at, b.about
             FROM events.outbox_action b
@@ -72,21 +81,22 @@ replays AS MATERIALIZED (
             OFFSET 0
         ) a
         JOIN names n ON n.name = a.about AND a.done_at >= n.valid_from AND a.done_at < n.valid_to
-        GROUP BY a.id
+        GROUP BY n.subscriber, a.id
     ) r
     LEFT JOIN LATERAL (
         SELECT h.recorded_at, h.published_from, h.unread, h.owed + h.unclaimed AS owed
         FROM history h
-        WHERE h.recorded_at <= r.began_at
+        WHERE h.subscriber = r.subscriber
+            AND h.recorded_at <= r.began_at
             AND h.published_from < 'infinity'
         ORDER BY h.recorded_at DESC
         LIMIT 1
     ) p ON true
     ORDER BY r.began_at DESC
 ),
--- resent: the latest resend of each event.
+-- resent: the latest resend of each delivery.
 resent AS MATERIALIZED (
-    SELECT DISTINCT ON (a.outbox_id) a.outbox_id, a.id, a.done_at
+    SELECT DISTINCT ON (a.outbox_id, n.subscriber) a.outbox_id, n.subscriber, a.id, a.done_at
     FROM (
         SELECT b.id, b.done_at, unnest(b.outbox_ids) AS outbox_id, unnest(b.subscribers) AS name
         FROM events.outbox_action b
@@ -94,16 +104,16 @@ resent AS MATERIALIZED (
             AND b.outbox_ids && sqlc.arg(ids)::bigint[]
     ) a
     JOIN names n ON n.name = a.name AND a.done_at >= n.valid_from AND a.done_at < n.valid_to
-    ORDER BY a.outbox_id, a.done_at DESC
+    ORDER BY a.outbox_id, n.subscriber, a.done_at DESC
 ),
 -- records: what is known about each delivery. A deploy has queued it at first_at, if the type was
 -- new then. At retyped_at it has perhaps only revived a row, which renews the row's time.
 records AS MATERIALIZED (
     SELECT
-        k.position, e.id, e.published_at, e.at, h.first_at, h.retyped_at, h.moved_at,
+        k.position, k.subscriber, e.id, e.published_at, e.at, h.first_at, h.retyped_at, h.moved_at,
         s.id AS resend, s.done_at AS resent_at
     FROM asked k
-    LEFT JOIN resent s ON s.outbox_id = k.id
+    LEFT JOIN resent s ON s.outbox_id = k.id AND s.subscriber = k.subscriber
     CROSS JOIN LATERAL (
         SELECT
             o.id, o.event_type,
@@ -129,6 +139,7 @@ records AS MATERIALIZED (
             ) AS retyped_at,
             max(x.recorded_at) FILTER (WHERE e.id <@ x.moved) AS moved_at
         FROM history x
+        WHERE x.subscriber = k.subscriber
     ) h
     WHERE EXISTS (SELECT FROM replays)
         OR EXISTS (SELECT FROM resent)
@@ -140,7 +151,8 @@ queued AS MATERIALIZED (
     SELECT d.*, (
         SELECT r.began_at
         FROM replays r
-        WHERE r.began_at > d.first_at
+        WHERE r.subscriber = d.subscriber
+            AND r.began_at > d.first_at
             AND r.ended_at >= d.at
             AND CASE
                 WHEN NOT (d.id <@ r.owed OR d.id <@ r.unread AND d.published_at >= r.published_from)
@@ -149,7 +161,7 @@ queued AS MATERIALIZED (
                 ELSE NOT EXISTS (
                     SELECT FROM events.outbox_owed w
                     WHERE w.outbox_id = ANY (ARRAY[d.id])
-                        AND w.subscriber || '' = sqlc.arg(subscriber)::text
+                        AND w.subscriber || '' = d.subscriber
                         AND (
                             w.retry_count > 0
                             OR w.last_error IS NOT NULL
@@ -159,7 +171,7 @@ queued AS MATERIALIZED (
                     OFFSET 0
                 ) AND NOT EXISTS (
                     SELECT FROM events.outbox_subscriber s
-                    WHERE s.name = sqlc.arg(subscriber)::text
+                    WHERE s.name = d.subscriber
                         AND d.published_at >= s.since
                         AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, d.id))
                 )
@@ -189,7 +201,11 @@ SELECT
         ))
     END IS TRUE)::boolean AS outdated
 FROM queued q
-LEFT JOIN (SELECT r.id, r.began_at FROM replays r LIMIT 1) latest ON true
+LEFT JOIN (
+    SELECT DISTINCT ON (r.subscriber) r.subscriber, r.id, r.began_at
+    FROM replays r
+    ORDER BY r.subscriber, r.began_at DESC
+) latest ON latest.subscriber = q.subscriber
 WHERE GREATEST(q.resent_at, q.moved_at, q.replayed_at) > q.first_at;
 
 -- name: RecordReplayStart :exec

@@ -125,7 +125,7 @@ func TestReplayOfAnUnpublishedEvent(t *testing.T) {
 		"UPDATE events.outbox SET published_at = now()",
 	} {
 		o.exec(step)
-		found, err := eventsdb.New(o.db.Pool).RequestsOf(t.Context(), eventsdb.RequestsOfParams{Ids: []int64{1, 2}, Subscriber: "a/mail"})
+		found, err := eventsdb.New(o.db.Pool).RequestsOf(t.Context(), eventsdb.RequestsOfParams{Ids: []int64{1, 2}, Subscribers: []string{"a/mail"}})
 		if err != nil || len(found) != 1 || found[0].Position != 1 {
 			t.Errorf("after %s: %+v, %v", step, found, err)
 		}

@@ -47,8 +47,30 @@ func (l *Log) Requests(ctx context.Context, subscriber string, ids []int64, comp
 	}
 	found := make(map[int64]Request)
 	return found, l.searchByIDs(ctx, ids, func(page []int64) error {
-		return addRequests(ctx, l.q, eventsdb.RequestsOfParams{Subscriber: subscriber, Ids: page, Compare: compare}, found)
+		p := eventsdb.RequestsOfParams{Subscribers: []string{subscriber}, Ids: page, Compare: compare}
+		return addRequests(ctx, l.q, p, found)
 	})
+}
+
+// Requesting returns the sorted names of the subscribers that have a request among some outstanding
+// deliveries. subscribers and ids are parallel.
+func (l *Log) Requesting(ctx context.Context, subscribers []string, ids []int64) (names []string, err error) {
+	known, err := l.KnowsRequests(ctx)
+	if err != nil || !known {
+		return nil, err
+	}
+	if err := l.q.PreferBitmaps(ctx); err != nil {
+		return nil, err
+	}
+	rows, err := l.q.RequestsOf(ctx, eventsdb.RequestsOfParams{Subscribers: subscribers, Ids: ids})
+	if err != nil {
+		return nil, fmt.Errorf("find replayed and resent events: %w", err)
+	}
+	for _, row := range rows {
+		names = append(names, subscribers[row.Position-1])
+	}
+	slices.Sort(names)
+	return slices.Compact(names), l.q.TuneLookups(ctx)
 }
 
 // RecordReplayStart records what a subscriber has yet to receive. Call it in the transaction of a

@@ -50,7 +50,7 @@ type Request struct {
 // Requests returns the requests among a subscriber's outstanding deliveries, by event id.
 func Requests(ctx context.Context, q *eventsdb.Queries, subscriber string, ids []int64) (map[int64]Request, error) {
 	found := make(map[int64]Request)
-	return found, addRequests(ctx, q, eventsdb.RequestsOfParams{Subscriber: subscriber, Ids: ids}, found)
+	return found, addRequests(ctx, q, eventsdb.RequestsOfParams{Subscribers: []string{subscriber}, Ids: ids}, found)
 }
 
 func addRequests(ctx context.Context, q *eventsdb.Queries, p eventsdb.RequestsOfParams, found map[int64]Request) error {
