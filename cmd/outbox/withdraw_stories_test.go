@@ -66,7 +66,7 @@ func (s operatorStory) do(line string, want ...string) string {
 	prefix := strings.TrimSuffix(s.group.subscriber("x"), "x")
 	o := outboxOn(s.t, s.db, strings.Fields(strings.ReplaceAll(line, "@", prefix))...)
 	if o.code != cli.ExitOK {
-		s.t.Fatalf("%s: %+v", line, o)
+		s.t.Fatalf("%s: got %+v, want the exit code 0", line, o)
 	}
 	wantText(s.t, o.stdout+o.stderr, want...)
 	return o.stdout

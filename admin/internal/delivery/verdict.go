@@ -6,6 +6,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/groups"
 )
 
@@ -56,9 +57,9 @@ const maxActions = 100
 // The verbs of events.outbox_action that affect a verdict.
 const (
 	verbRetry   = "retry"
-	verbResend  = "resend"
-	verbDiscard = "discard"
-	verbEnd     = "end"
+	verbResend  = reasons.VerbResend
+	verbDiscard = reasons.VerbDiscard
+	verbEnd     = reasons.VerbEnd
 )
 
 // verdictBuilder steps through one subscriber's history, and updates the verdict as it goes.
