@@ -105,6 +105,9 @@ func TestPeriodicPlansAfterABacklog(t *testing.T) {
 				"NextToStamp": func(q *eventsdb.Queries) error {
 					return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{FromID: math.MinInt64 + 1, GroupName: group, PageSize: 10_000}))
 				},
+				"FinishedBlocks": func(q *eventsdb.Queries) error {
+					return ignored(q.FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{GroupName: group, PageSize: 10_000, MostBlocks: 100}))
+				},
 				"Stamp": func(q *eventsdb.Queries) error {
 					return ignored(q.Stamp(ctx, eventsdb.StampParams{FromID: 1024, ToID: 2047, GroupName: group}))
 				},

@@ -2,11 +2,16 @@ package db_test
 
 import (
 	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // An event gets its published_at once every subscriber that counts has processed it.
@@ -131,6 +136,89 @@ func TestNextToStamp(t *testing.T) {
 			t.Errorf("block = %d, want 1: only a named group has marks in block 0", got)
 		}
 	})
+}
+
+// TestFinishedBlocksAgreeWithStamp compares the two copies of the rule for a finished event. The
+// search must also give the same blocks whatever the size of its pages.
+func TestFinishedBlocksAgreeWithStamp(t *testing.T) {
+	t.Parallel()
+	d := pgtest.Database(t)
+	const blocks = 12
+	var finished, unfinished int
+	for seed := range uint64(40) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		oneOf := func(choices ...string) string { return choices[random.IntN(len(choices))] }
+		group := oneOf("shop", "")
+		names := []string{mail, crm, search}
+		if group == "" {
+			names = []string{legacy, "slow", mail}
+		}
+		tx := begin(t, d)
+		for _, name := range names {
+			exec(t, tx, subscribes(name), subscriberHas(name, oneOf("patterns = '{%}'", "patterns = '{Pl%,Sent}'", "patterns = '{}'", otherTypes)),
+				subscriberHas(name, oneOf("missing_since = NULL", "missing_since = NULL", goneMissing)))
+		}
+		for _, n := range random.Perm(2 * blocks)[:blocks] {
+			id := int64(n/2-2)<<10 + int64(n%2*1023)
+			exec(t, tx, fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
+				VALUES (%d, 'order', gen_random_uuid(), '%s', '{}')`, id, oneOf("Placed", "Paid", "Sent")),
+				eventHas(id, oneOf("retry_count = 0", "retry_count = 0", "retry_count = 10", isPublished, isDue, "retry_count = 10, next_retry_at = now()")))
+			for _, name := range names {
+				if random.IntN(3) > 0 {
+					exec(t, tx, hasMarked(name, id))
+				}
+			}
+		}
+
+		q := eventsdb.New(tx)
+		params := eventsdb.FinishedBlocksParams{GroupName: group, PageSize: 1 + random.Int32N(blocks), MostBlocks: 1 + random.Int32N(4)}
+		found := finishedBlocks(t, q, params)
+		var want []int64
+		for block := int64(-2); block < blocks; block++ {
+			stamped := must(q.Stamp(t.Context(), eventsdb.StampParams{GroupName: group, FromID: block << 10, ToID: block<<10 + 1023}))(t)
+			if len(stamped) > 0 {
+				want = append(want, block)
+			}
+		}
+		equal(t, fmt.Sprint("finished blocks with the seed ", seed), found, want)
+		equal(t, fmt.Sprint("finished blocks after the stamps with the seed ", seed), finishedBlocks(t, q, params), nil)
+		finished += len(want)
+		unfinished += len(eventsWhere(t, tx, "published_at IS NULL"))
+		_ = tx.Rollback(t.Context())
+	}
+	if finished < 50 || unfinished < 50 {
+		t.Errorf("the examples had %d finished blocks and %d unfinished events, want many of both", finished, unfinished)
+	}
+}
+
+// finishedBlocks reads all pages of the query FinishedBlocks.
+func finishedBlocks(t *testing.T, q *eventsdb.Queries, params eventsdb.FinishedBlocksParams) (blocks []int64) {
+	t.Helper()
+	type page struct {
+		Blocks []int64
+		After  *int64
+	}
+	params.FromID = math.MinInt64 + 1
+	for {
+		news, err := q.FinishedBlocks(t.Context(), params)
+		if errors.Is(err, pgx.ErrNoRows) {
+			return blocks
+		}
+		found := decoded[page](t, must(news, err)(t))
+		blocks = slices.Compact(append(blocks, found.Blocks...))
+		if found.After == nil {
+			return blocks
+		}
+		params.FromID = *found.After + 1
+	}
+}
+
+// Stamp would take such a dead letter for finished, but only an operator's retry should lead to it.
+func TestFinishedBlocksSkipDeadLetters(t *testing.T) {
+	t.Parallel()
+	tx := begin(t, exampleDatabase(t), subscribes(legacy), hasMarked(legacy, sameBit), hasMarked(legacy, theEvent), eventHas(sameBit, isDead))
+	got := finishedBlocks(t, eventsdb.New(tx), eventsdb.FinishedBlocksParams{PageSize: 1, MostBlocks: 1})
+	equal(t, "finished blocks", got, []int64{theEvent >> 10})
 }
 
 const noBlock = -1

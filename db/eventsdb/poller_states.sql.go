@@ -110,31 +110,6 @@ func (q *Queries) DueScanned(ctx context.Context, arg DueScannedParams) (string,
 	return scans, err
 }
 
-const MarksDigest = `-- name: MarksDigest :one
-SELECT COALESCE(bit_xor(r.digest), 0)::bigint AS digest
-FROM (
-    SELECT hashtextextended(g::text, 0) AS digest FROM events.outbox_group g
-    UNION ALL
-    SELECT hashtextextended((to_jsonb(s) - 'swept')::text, (
-        SELECT COALESCE(bit_xor(hashtextextended(m::text, 0)), 0)
-        FROM events.outbox_mark m
-        WHERE m.subscriber = s.name
-            AND m.block >= $1::bigint
-    ))
-    FROM events.outbox_subscriber s
-) r
-`
-
-// Returns a digest of what Stamp reads besides the events: the groups, the subscribers, and their
-// flags from a block on.
-// Index: outbox_mark_pkey.
-func (q *Queries) MarksDigest(ctx context.Context, fromBlock int64) (int64, error) {
-	row := q.db.QueryRow(ctx, MarksDigest, fromBlock)
-	var digest int64
-	err := row.Scan(&digest)
-	return digest, err
-}
-
 const ReaderStates = `-- name: ReaderStates :many
 
 SELECT json_strip_nulls(json_build_object(

@@ -2,27 +2,19 @@
 -- runs these queries on the connection pool. A worker with only one subscriber in the unnamed group
 -- uses poller_settle.sql instead.
 --
---   group     The subscribers of one worker program. In the unnamed group, group_name is ''.
---   owed row  A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
---   flag      A subscriber's bit for an event, in events.outbox_mark. It is set once the subscriber
---             has handled the event, skipped it, or been given an owed row for it.
---   block     The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
---   missing   A subscriber is missing if its group last started without it.
---   stamp     To set an event's published_at once its subscribers have marked it.
---
 -- A (SELECT set_config(...)) IS NOT NULL condition is always true. It changes a setting for the
 -- transaction without another round trip. Unless `durable` is set, the commit does not wait for
 -- fsync.
 
 -- name: Settle :many
--- Writes a batch of delivery outcomes as flags and owed rows, and returns the owed rows that it
+-- Writes a batch of delivery outcomes as bits and owed rows, and returns the owed rows that it
 -- wrote. If the stored events may differ from those that were fetched, as after a failover, it
 -- writes nothing and returns one row in which `recognised` is false.
 -- db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
 -- explains `subscriber` and `registration`.
 --
--- With an incremental sort, the function would get the order of its flags from the index of the
--- subscribers, and would compare every flag with every subscriber. Without flags, the setting stays
+-- With an incremental sort, the function would get the order of its bits from the index of the
+-- subscribers, and would compare every bit with every subscriber. Without bits, the setting stays
 -- as it is, because a lone subscriber's hook shares the transaction.
 SELECT
     (s.subscriber_name IS NOT NULL)::boolean AS recognised,
@@ -84,12 +76,14 @@ WHERE EXISTS (
 -- A named group never stamps an event whose own row shows 10 or more failures. That is a dead
 -- letter of the service's previous poller, and is left to the operator.
 --
+-- FinishedBlocks has the same rule, and TestFinishedBlocksAgreeWithStamp compares the two.
+--
 --   hooked       Whether this worker runs a hook (the audit or OnPublished) when it stamps.
 --   skip_locked  Whether to skip locked events instead of waiting for them.
 --
 -- Index: outbox_unpublished_idx.
 WITH
--- required: the subscribers whose flags count. For the unnamed group, these are its own subscribers
+-- required: the subscribers whose bits count. For the unnamed group, these are its own subscribers
 -- that are not missing. For a named group, they are the subscribers of all groups. A named group
 -- gets no rows, and so stamps nothing, if the unnamed group has a subscriber or if stamping is
 -- reserved for another worker's hook.
@@ -170,7 +164,7 @@ FROM stamped;
 
 -- name: NextToStamp :one
 -- Returns the next block in which Stamp may find work, or no row. It finds the first unpublished
--- event at or after from_id that is not a dead letter, and from there the first block with flags.
+-- event at or after from_id that is not a dead letter, and from there the first block with bits.
 -- If page_size events in a row are dead letters, it starts from the last of them. The subscribers
 -- that count are the same as in Stamp.
 -- Indexes: outbox_unpublished_idx, outbox_mark_pkey.
@@ -216,3 +210,78 @@ WHERE
     )
 ORDER BY n.block
 LIMIT 1;
+
+-- name: FinishedBlocks :one
+-- Reads the first page_size unpublished events from from_id on, and returns the blocks in which
+-- Stamp would change one of them. Like NextToStamp, which decides whether this worker may stamp at
+-- all, it skips dead letters. It checks at most most_blocks blocks.
+--
+-- The result is JSON (see internal/pg/pgjson). `after` is the id after which the search continues.
+-- There is no row if nothing is finished and no event follows, as beside a stuck aggregate.
+--
+-- Events of one type share a row, and so do subscribers with the same bits. A NULL type stands for
+-- an event with a next_retry_at, which every subscriber must mark. The arrays keep the estimated
+-- cost below the threshold for JIT.
+-- Indexes: outbox_pkey, outbox_mark_pkey, and those of events.outbox_scan.
+WITH
+page AS MATERIALIZED (
+    SELECT s.unmarked AS ids, s.reached
+    FROM events.outbox_scan(
+        NULL,
+        int8multirange(int8range(sqlc.arg(from_id)::bigint, NULL)),
+        true,
+        sqlc.arg(page_size)::int
+    ) AS s (unmarked, reached)
+),
+waiting AS MATERIALIZED (
+    SELECT
+        e.id >> 10 AS block,
+        CASE WHEN e.next_retry_at IS NULL THEN e.event_type END AS event_type,
+        bit_or(set_bit(0::bit(1024), (e.id & 1023)::int, 1)) AS bits
+    FROM events.outbox e
+    WHERE e.id = ANY ((SELECT p.ids FROM page p)::bigint[])
+        AND (e.next_retry_at IS NULL OR e.retry_count < 10 OR sqlc.arg(group_name)::text = '')
+    GROUP BY 1, 2
+),
+checked AS MATERIALIZED (
+    SELECT ARRAY(
+        SELECT DISTINCT w.block FROM waiting w ORDER BY 1 LIMIT sqlc.arg(most_blocks)::int
+    ) AS blocks
+),
+progress AS MATERIALIZED (
+    SELECT r.block, r.bits, array_agg(r.pattern) AS patterns
+    FROM (
+        SELECT b.block, unnest(s.patterns || NULL::text) AS pattern, COALESCE((
+            SELECT m.bits FROM events.outbox_mark m
+            WHERE m.subscriber = s.name AND m.block = b.block
+        ), 0::bit(1024)) AS bits
+        FROM events.outbox_subscriber s, (SELECT unnest(c.blocks) AS block FROM checked c) b
+        WHERE sqlc.arg(group_name)::text <> '' OR s.group_name = '' AND s.missing_since IS NULL
+    ) r
+    GROUP BY 1, 2
+),
+finished AS (
+    SELECT w.block
+    FROM waiting w
+    JOIN progress p ON p.block = w.block
+    GROUP BY w.block, w.event_type, w.bits
+    HAVING bit_count(w.bits & bit_or(p.bits) & bit_and(CASE
+        WHEN w.event_type IS NULL OR w.event_type LIKE ANY (p.patterns) THEN p.bits
+        ELSE w.bits
+    END)) > 0
+)
+SELECT json_strip_nulls(to_json(found))::json AS news
+FROM (
+    SELECT
+        (SELECT array_agg(DISTINCT f.block ORDER BY f.block) FROM finished f) AS blocks,
+        LEAST(p.reached, c.blocks[sqlc.arg(most_blocks)::int] << 10 | 1023) AS after
+    FROM page p, checked c
+) found
+WHERE found.blocks IS NOT NULL OR found.after IS NOT NULL;
+
+-- name: OtherGroupExists :execrows
+-- Returns a row without columns if another group has a subscriber.
+SELECT
+WHERE EXISTS (
+    SELECT FROM events.outbox_subscriber s WHERE s.group_name <> sqlc.arg(group_name)::text
+);

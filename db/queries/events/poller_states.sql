@@ -207,20 +207,3 @@ FROM (
     UNION ALL
     SELECT p::text FROM events.outbox_period p WHERE p.group_name = sqlc.arg(group_name)::text
 ) r;
-
--- name: MarksDigest :one
--- Returns a digest of what Stamp reads besides the events: the groups, the subscribers, and their
--- flags from a block on.
--- Index: outbox_mark_pkey.
-SELECT COALESCE(bit_xor(r.digest), 0)::bigint AS digest
-FROM (
-    SELECT hashtextextended(g::text, 0) AS digest FROM events.outbox_group g
-    UNION ALL
-    SELECT hashtextextended((to_jsonb(s) - 'swept')::text, (
-        SELECT COALESCE(bit_xor(hashtextextended(m::text, 0)), 0)
-        FROM events.outbox_mark m
-        WHERE m.subscriber = s.name
-            AND m.block >= sqlc.arg(from_block)::bigint
-    ))
-    FROM events.outbox_subscriber s
-) r;

@@ -33,7 +33,8 @@ func isStartupStatement(sql string) bool {
 		eventsdb.RosterGroups, eventsdb.RosterSubscribers, eventsdb.PeriodsOfGroup,
 		// The first turn of each task.
 		eventsdb.NewestAreWanted, eventsdb.UnmarkedSpans, eventsdb.ReadSequence, eventsdb.MoveDue,
-		eventsdb.NextToStamp, eventsdb.WriteReport, eventsdb.DeleteReport:
+		eventsdb.NextToStamp, eventsdb.FinishedBlocks, eventsdb.OtherGroupExists,
+		eventsdb.WriteReport, eventsdb.DeleteReport:
 		return true
 	}
 	return strings.HasPrefix(sql, "LISTEN ")

@@ -4,11 +4,11 @@
 // The package uses these terms:
 //
 //   - An event is settled for a subscriber when that subscriber's outcome is committed.
-//   - A flag is a subscriber's bit for an event in events.outbox_mark. Every outcome sets it.
-//   - A block is a range of 1,024 ids. One row holds a subscriber's flags for one block.
+//   - A subscriber has one bit for each event, in events.outbox_mark. Every outcome sets it.
+//   - A block is a range of 1,024 ids. One row holds a subscriber's bits for one block.
 //   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
 //   - To stamp an event is to set its published_at, once all of its subscribers have marked it.
-//   - A lone subscriber is the only subscriber of the unnamed group. It needs no flags, and writes
+//   - A lone subscriber is the only subscriber of the unnamed group. It needs no bits, and writes
 //     its outcomes directly to the columns of events.outbox.
 //
 // # A lone subscriber

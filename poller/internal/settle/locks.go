@@ -31,7 +31,7 @@ func (st *Store) lockedEvents(ctx context.Context, batch []queue.Outcome) ([]int
 	return slices.Compact(locked), nil
 }
 
-// lockedByMarks returns the ids of the outcomes that would set a flag in a locked row.
+// lockedByMarks returns the ids of the outcomes that would set a bit in a locked row.
 func (st *Store) lockedByMarks(ctx context.Context, batch []queue.Outcome) (ids []int64, err error) {
 	planned := PlanWrites(batch, Rules{Subscribers: st.Subscribers}).Settle
 	marks, err := st.queries().LockedMarks(ctx, eventsdb.LockedMarksParams{

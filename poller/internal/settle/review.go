@@ -9,13 +9,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgjson"
 )
 
 // ReviewAll scans all unpublished events without sleeping, and sets published_at on those that
 // every subscriber has finished with. Call it only after [Stamper.Run] has returned.
 func (s *Stamper) ReviewAll(ctx context.Context) error {
 	s.reviewFrom = reviewStart
-	for s.reviewFrom != noReview {
+	for s.reviewing() {
 		s.reviewAt = time.Now()
 		if err := s.reviewUntil(ctx, s.reviewAt.Add(stampInterval)); err != nil {
 			return err
@@ -24,9 +25,11 @@ func (s *Stamper) ReviewAll(ctx context.Context) error {
 	return nil
 }
 
-// reviewUntil starts a review if one is due, and advances it block by block until the deadline.
+func (s *Stamper) reviewing() bool { return s.reviewFrom != noReview || len(s.finished) > 0 }
+
+// reviewUntil starts a review if one is due, and advances it step by step until the deadline.
 func (s *Stamper) reviewUntil(ctx context.Context, deadline time.Time) error {
-	if s.reviewFrom == noReview {
+	if !s.reviewing() {
 		requested := s.reviewRequested.Swap(false)
 		if !requested && (time.Now().Before(s.reviewAt) || !s.isLeader()) {
 			if time.Now().After(s.reviewAt) {
@@ -34,118 +37,128 @@ func (s *Stamper) reviewUntil(ctx context.Context, deadline time.Time) error {
 			}
 			return nil
 		}
-		needless, err := s.isNeedless(ctx, requested)
-		if needless || err != nil {
-			s.endReview()
-			return err
-		}
 		s.reviewAt = time.Now()
 		s.reviewFrom = reviewStart
+		if err := s.lookForOtherGroups(ctx); err != nil {
+			return err
+		}
 	}
 
 	for began := time.Now(); s.reviewAt.Before(deadline) && began.Before(deadline); began = time.Now() {
-		block, err := s.nextBlock(ctx)
-		s.slowestSearch = max(s.slowestSearch, time.Since(began))
-		if errors.Is(err, pgx.ErrNoRows) {
-			s.endReview()
-			return nil
+		step := s.search
+		if len(s.finished) > 0 {
+			step = s.stampFinished
 		}
-		if err != nil {
-			return err
-		}
-		n, err := s.stampBlock(ctx, block)
-		s.reviewFrom = (block + 1) << blockBits
-		if s.reviewFrom == math.MinInt64 { // overflow: this block holds the highest possible id
+		delay, err := step(ctx)
+		if !s.reviewing() {
 			s.endReview()
 			return err
 		}
 		if err != nil {
 			return err
 		}
-		if n == 0 {
-			s.backlog.add(block)
-			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + reviewIdleDelay)
+		if delay > 0 {
+			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + delay)
 		}
 	}
 	return nil
 }
 
-// backlog describes the blocks in which the last review has found nothing to stamp. They can wait
-// for days, as for a paused subscriber, and each costs a review two statements.
-type backlog struct {
-	blocks     int
-	firstBlock int64
-	visitedAt  time.Time
-	digest     int64 // the result of MarksDigest before that review, or 0
-}
-
-func (b *backlog) add(block int64) {
-	if b.blocks == 0 {
-		b.firstBlock = block
+// search finds the blocks with finished events in the next page of unpublished ones. A backlog can
+// wait for days, so a page without such a block is followed by a delay.
+func (s *Stamper) search(ctx context.Context) (delay time.Duration, err error) {
+	began := time.Now()
+	page, err := s.nextPage(ctx)
+	s.reviewSize.Record(err)
+	took := time.Since(began)
+	s.slowestSearch = max(s.slowestSearch, took)
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return 0, err
 	}
-	b.blocks++
-	b.visitedAt = time.Now()
+	s.finished = page.Blocks
+	s.reviewFrom = noReview
+	if page.After == nil || *page.After == math.MaxInt64 {
+		return 0, nil
+	}
+	s.reviewFrom = *page.After + 1
+	if len(page.Blocks) > 0 {
+		return 0, nil
+	}
+	return max(reviewIdleDelay, s.pageRest.After(took)), nil
 }
 
-const (
-	// backlogRestPerBlock is the time that each block after the first adds to a backlog's rest.
-	backlogRestPerBlock = 5 * time.Second
-	// maxBacklogRest limits the rest of a large backlog.
-	maxBacklogRest = time.Minute
-)
-
-// rest returns for how long reviews are skipped while the digest stays the same. They cannot end
-// altogether, because the digest shows neither that a lock on an event has ended, nor a late commit
-// before firstBlock.
-func (b *backlog) rest() time.Duration {
-	return min(time.Duration(b.blocks-1)*backlogRestPerBlock, maxBacklogRest)
+// reviewPage is the result of the query FinishedBlocks.
+type reviewPage struct {
+	Blocks []int64
+	After  *int64 // nil on the last page
 }
 
-// isNeedless reports whether a review would only visit an unchanged backlog again. If not, the
-// caller must begin one.
-func (s *Stamper) isNeedless(ctx context.Context, requested bool) (bool, error) {
-	last := s.backlog
-	s.backlog = backlog{}
-	if requested || last.rest() <= 0 {
-		return false, nil
+// nextPage returns pgx.ErrNoRows at the end. Its first query spares an idle worker the second,
+// which is longer and takes more time to plan.
+func (s *Stamper) nextPage(ctx context.Context) (page reviewPage, err error) {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	rows := s.reviewSize.Next(reviewRows)
+	block, err := s.queries().NextToStamp(ctx, eventsdb.NextToStampParams{
+		FromID:    s.reviewFrom,
+		GroupName: s.Group,
+		Hooked:    s.OnPublished != nil,
+		PageSize:  int64(rows),
+	})
+	if err != nil {
+		return page, err
+	}
+	news, err := s.queries().FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{
+		FromID:     max(s.reviewFrom, block<<blockBits),
+		GroupName:  s.Group,
+		PageSize:   int32(rows),
+		MostBlocks: int32(max(1, rows/reviewRowsPerBlock)),
+	})
+	if err == nil {
+		err = pgjson.Update(&page, news)
+	}
+	return page, err
+}
+
+// stampFinished stamps the next block that the search has found. That changes nothing if its events
+// are locked, or another worker was quicker.
+func (s *Stamper) stampFinished(ctx context.Context) (delay time.Duration, err error) {
+	block := s.finished[0]
+	s.finished = s.finished[1:]
+	n, err := s.stampBlock(ctx, block)
+	if n == 0 {
+		delay = reviewIdleDelay
+	}
+	return delay, err
+}
+
+// lookForOtherGroups updates s.stampsForOthers, at most once per reviewInterval.
+func (s *Stamper) lookForOtherGroups(ctx context.Context) error {
+	if s.Group == "" || s.OnPublished == nil || time.Since(s.groupsReadAt) < reviewInterval {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	digest, err := s.queries().MarksDigest(ctx, last.firstBlock)
-	if err == nil && digest == last.digest && time.Since(last.visitedAt) < last.rest() {
-		s.backlog = last
-		return true, nil
+	rows, err := s.queries().OtherGroupExists(ctx, s.Group)
+	if err != nil {
+		return err
 	}
-	s.backlog.digest = digest
-	return false, err
+	s.stampsForOthers = rows > 0
+	s.groupsReadAt = time.Now()
+	return nil
 }
 
-// endReview ends the running review, if any, and schedules the next one.
+// endReview schedules the next review.
 func (s *Stamper) endReview() {
-	s.reviewFrom = noReview
 	rest := s.rest.After(s.slowestSearch)
 	s.slowestSearch = 0
 	switch {
 	case s.reviewRequested.Load():
 		rest = shortReviewInterval
-	case s.Group != "" && s.OnPublished != nil:
+	case s.stampsForOthers:
 		rest = max(rest, shortReviewInterval)
 	default:
 		rest = max(rest, reviewInterval)
 	}
 	s.reviewAt = time.Now().Add(rest)
-}
-
-// nextBlock returns the next block that the review must visit, or pgx.ErrNoRows at the end.
-func (s *Stamper) nextBlock(ctx context.Context) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	block, err := s.queries().NextToStamp(ctx, eventsdb.NextToStampParams{
-		FromID:    s.reviewFrom,
-		GroupName: s.Group,
-		Hooked:    s.OnPublished != nil,
-		PageSize:  int64(s.reviewSize.Next(reviewRows)),
-	})
-	s.reviewSize.Record(err)
-	return block, err
 }

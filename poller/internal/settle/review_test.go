@@ -21,28 +21,35 @@ func (f *fixture) abandon(ids ...int64) {
 	expect.NoError(f.t, err)
 }
 
+// blocksPerPage is the number of blocks that one search checks.
+const blocksPerPage = reviewRows / reviewRowsPerBlock
+
 // unfinishedBlocks gives each of the first n blocks an event that cannot be stamped yet.
 func (f *fixture) unfinishedBlocks(n int64) {
+	ids := make([]int64, n)
 	for block := range n {
-		f.insert(block * BlockSize)
+		ids[block] = block * BlockSize
 	}
+	f.insert(ids...)
 	f.exec("INSERT INTO events.outbox_mark SELECT 'shop/mail', id >> 10, 0::bit(1024) FROM events.outbox")
 }
+
+const otherGroupStarts = "INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('crm/sync', 'crm')"
 
 // reviews returns the times at which reviews have begun.
 func (f *fixture) reviews() (times []time.Duration) {
 	for _, q := range f.queries {
-		if slices.Contains(q.bigints, reviewStart) {
+		if q.name == "NextToStamp" && slices.Contains(q.bigints, reviewStart) {
 			times = append(times, q.at)
 		}
 	}
 	return times
 }
 
-// afterBlocks returns the time from the start of a review to the search that follows n blocks with
-// nothing to stamp. Each block costs reviewIdleDelay, and a round visits blocks without a pause
-// until they have cost stampInterval.
-func afterBlocks(n int) time.Duration {
+// afterSteps returns the time from the start of a review to the step that follows n steps in vain.
+// Each costs reviewIdleDelay, and a round makes steps without a pause until they have cost
+// stampInterval.
+func afterSteps(n int) time.Duration {
 	round := roundUp(stampInterval, reviewIdleDelay)
 	return (time.Duration(n) * reviewIdleDelay).Truncate(round)
 }
@@ -63,35 +70,42 @@ func TestWhenReviewsRun(t *testing.T) {
 	run("a named group with a hook reviews often, because it stamps for all groups", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
 		f.stamper.OnPublished = f.audit()
+		f.exec(otherGroupStarts)
 		f.stampFor(shortReviewInterval * 5 / 2)
 		wantList(t, "reviews", f.reviews(), 0, shortReviewInterval, 2*shortReviewInterval)
 	})
-
-	// The first review finds a backlog, and the second takes its digest. From then on the stamper
-	// checks once per reviewInterval whether the rest is over.
-	const backlogSize = 5
-	secondReview := afterBlocks(backlogSize) + reviewInterval
-	secondReviewEnd := secondReview + afterBlocks(backlogSize)
-	run("reviews of an unchanged backlog rest for backlogRestPerBlock a block", func(t *testing.T, f *fixture) {
-		const rest = (backlogSize - 1) * backlogRestPerBlock
-		lastVisit := secondReview + afterBlocks(backlogSize-1)
-		thirdReview := secondReviewEnd + roundUp(lastVisit+rest-secondReviewEnd, reviewInterval)
+	run("it does so only while another group exists", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
-		f.unfinishedBlocks(backlogSize)
-		f.stampFor(thirdReview + rest*3/4)
-		wantList(t, "reviews", f.reviews(), 0, secondReview, thirdReview)
+		f.stamper.OnPublished = f.audit()
+		time.AfterFunc(reviewInterval*3/2, func() { f.exec(otherGroupStarts) })
+		time.AfterFunc(reviewInterval*5/2, func() { f.exec("DELETE FROM events.outbox_subscriber WHERE group_name = 'crm'") })
+		f.stampFor(reviewInterval * 9 / 2)
+		want := []time.Duration{0, reviewInterval}
+		for at := 2 * reviewInterval; at <= 3*reviewInterval; at += shortReviewInterval {
+			want = append(want, at)
+		}
+		wantList(t, "reviews", f.reviews(), append(want, 4*reviewInterval)...)
+		expect.Equal(t, "checks for another group", len(f.timesOf("OtherGroupExists")), 5)
+	})
+	run("another group does not concern a group without a hook", func(t *testing.T, f *fixture) {
+		f.leadAfter(0)
+		f.exec(otherGroupStarts)
+		f.stampFor(reviewInterval * 3 / 2)
+		wantList(t, "queries", f.takeQueries(), "NextToStamp", "NextToStamp")
 	})
 	for name, change := range map[string]string{
-		"a flag":       "UPDATE events.outbox_mark SET bits = set_bit(bits, 9, 1) WHERE block = 4",
-		"a subscriber": "UPDATE events.outbox_subscriber SET patterns = '{Other}'",
+		"a bit":        "UPDATE events.outbox_mark SET bits = set_bit(bits, 0, 1) WHERE subscriber = 'shop/mail' AND block = 4",
+		"a subscriber": "UPDATE events.outbox_subscriber SET patterns = '{Other}' WHERE name = 'shop/mail'",
 	} {
-		run("a change of "+name+" ends that rest", func(t *testing.T, f *fixture) {
-			secondCheck := secondReviewEnd + 2*reviewInterval
+		run("reviews stamp no block of a backlog, until "+name+" changes", func(t *testing.T, f *fixture) {
 			f.leadAfter(0)
-			f.unfinishedBlocks(backlogSize)
-			time.AfterFunc(secondCheck-reviewInterval/2, func() { f.exec(change) })
-			f.stampFor(secondCheck + reviewInterval*3/2)
-			wantList(t, "reviews", f.reviews(), 0, secondReview, secondCheck)
+			f.unfinishedBlocks(5)
+			f.exec(otherGroupStarts + "; INSERT INTO events.outbox_mark VALUES ('crm/sync', 4, ~0::bit(1024))")
+			time.AfterFunc(reviewInterval*3/2, func() { f.exec(change) })
+			f.stampFor(reviewInterval * 7 / 2)
+			wantList(t, "reviews", f.reviews(), 0, reviewInterval, 2*reviewInterval, 3*reviewInterval)
+			wantList(t, "times of stamps", f.timesOf("Stamp"), 2*reviewInterval)
+			wantList(t, "published events", f.published(), 4*BlockSize)
 		})
 	}
 
@@ -102,19 +116,17 @@ func TestWhenReviewsRun(t *testing.T) {
 		wantList(t, "reviews", f.reviews(), request)
 	})
 	run("a request during a review is served soon after it", func(t *testing.T, f *fixture) {
-		f.unfinishedBlocks(10)
+		f.unfinishedBlocks(10 * blocksPerPage)
 		f.stamper.Review()
 		time.AfterFunc(oneRound, f.stamper.Review)
 		f.stampFor(10*reviewIdleDelay + shortReviewInterval + ms)
 		expect.Equal(t, "reviews", len(f.reviews()), 2)
 	})
 	run("a request during a review does not wait for the rest that follows slow searches", func(t *testing.T, f *fixture) {
-		const cycle = 11*slowSearch + shortReviewInterval // from one review to the next
-		f.unfinishedBlocks(10)                            // A review makes 11 searches.
-		f.before = func(q query) error {
-			if slices.Contains(q.bigints, reviewRows) {
-				time.Sleep(slowSearch)
-			}
+		const cycle = 2*slowSearch + shortReviewInterval // from one review to the next
+		f.unfinishedBlocks(10)                           // A search has two statements.
+		f.before = func(query) error {
+			time.Sleep(slowSearch)
 			return nil
 		}
 		f.stamper.Review()
@@ -150,13 +162,40 @@ func TestReview(t *testing.T) {
 		f.leadAfter(0)
 		f.stampFor(reviewInterval / 2)
 		wantList(t, "published events", f.published(), -1, 1, BlockSize, math.MaxInt64)
-		wantList(t, "times of searches", f.timesOf("NextToStamp"), 0, 0, 0, 0)
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, 0, 0, 0)
+		wantList(t, "times of searches", f.timesOf("NextToStamp"), 0)
 	})
-	run("it visits one block per reviewIdleDelay on average while it stamps nothing", func(t *testing.T, f *fixture) {
-		f.unfinishedBlocks(5)
+	run("it visits one block per reviewIdleDelay on average while their events are locked", func(t *testing.T, f *fixture) {
+		f.abandon(0, BlockSize, 2*BlockSize, 3*BlockSize, 4*BlockSize)
+		f.stamper.lockedAt = time.Now()
+		f.lock("outbox")
 		f.leadAfter(0)
 		f.stampFor(reviewInterval / 2)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, afterBlocks(1), afterBlocks(2), afterBlocks(3), afterBlocks(4))
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, afterSteps(1), afterSteps(2), afterSteps(3), afterSteps(4))
+	})
+	run("it reads one page of a backlog per reviewIdleDelay on average, and stamps what follows", func(t *testing.T, f *fixture) {
+		f.unfinishedBlocks(4 * blocksPerPage)
+		f.abandon(4 * blocksPerPage * BlockSize)
+		f.leadAfter(0)
+		f.stampFor(reviewInterval / 2)
+		wantList(t, "times of searches", f.timesOf("FinishedBlocks"), 0, afterSteps(1), afterSteps(2), afterSteps(3), afterSteps(4))
+		wantList(t, "times of stamps", f.timesOf("Stamp"), afterSteps(4))
+	})
+	run("slow pages of a backlog are limited to the share of pause.Rest", func(t *testing.T, f *fixture) {
+		const slowPage = 2 * stampInterval
+		var rest pause.Rest
+		rest.After(slowPage)
+		longRest := rest.After(slowPage)
+		f.unfinishedBlocks(4 * blocksPerPage)
+		f.before = func(q query) error {
+			if q.name == "FinishedBlocks" {
+				time.Sleep(slowPage)
+			}
+			return nil
+		}
+		f.leadAfter(0)
+		f.stampFor(longRest * 5 / 2)
+		wantList(t, "times of searches", f.timesOf("FinishedBlocks"), 0, slowPage, slowPage+longRest, slowPage+2*longRest)
 	})
 	run("a search that times out is repeated with fewer rows", func(t *testing.T, f *fixture) {
 		f.before = func(q query) error {
@@ -169,11 +208,12 @@ func TestReview(t *testing.T) {
 		expect.NoError(t, f.stamper.ReviewAll(t.Context()))
 	})
 	run("ReviewAll never pauses", func(t *testing.T, f *fixture) {
-		f.unfinishedBlocks(3)
-		f.abandon(3 * BlockSize)
+		f.unfinishedBlocks(3 * blocksPerPage)
+		f.abandon(3 * blocksPerPage * BlockSize)
 		expect.NoError(t, f.stamper.ReviewAll(t.Context()))
-		wantList(t, "published events", f.published(), 3*BlockSize)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, 0, 0, 0)
+		wantList(t, "published events", f.published(), 3*blocksPerPage*BlockSize)
+		wantList(t, "times of searches", f.timesOf("FinishedBlocks"), 0, 0, 0, 0)
+		wantList(t, "times of stamps", f.timesOf("Stamp"), 0)
 	})
 	run("ReviewAll reports every error, and the hook takes effect once", func(t *testing.T, f *fixture) {
 		f.abandon(1)

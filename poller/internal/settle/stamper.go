@@ -22,13 +22,13 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Stamper stamps events: it sets published_at once every subscriber has set its flag in
-// events.outbox_mark. It runs after the flags are committed, because two subscribers that finish
-// concurrently would not see each other's flags within their transactions. Delivery never waits for
+// Stamper stamps events: it sets published_at once every subscriber has set its bit in
+// events.outbox_mark. It runs after the bits are committed, because two subscribers that finish
+// concurrently would not see each other's bits within their transactions. Delivery never waits for
 // it.
 //
 // The stamper works on blocks of 1,024 ids, and normally visits only the blocks in which this
-// worker has set flags. It also runs a periodic review: a scan of all unpublished events, which
+// worker has set bits. It also runs a periodic review: a scan of all unpublished events, which
 // catches those that were locked or whose worker was killed.
 type Stamper struct {
 	Target
@@ -38,7 +38,7 @@ type Stamper struct {
 	Condition
 
 	mu              sync.Mutex
-	blocks          map[int64]struct{} // blocks with new flags; guarded by mu
+	blocks          map[int64]struct{} // blocks with new bits; guarded by mu
 	wake            chan struct{}
 	reviewRequested atomic.Bool
 
@@ -46,11 +46,14 @@ type Stamper struct {
 
 	lockedAt   time.Time // last time that a stamp failed on a locked event
 	reviewAt   time.Time // time of the next review, or of the running review's next step
-	reviewFrom int64     // id at which the running review resumes, or noReview
+	reviewFrom int64     // id at which the running review's search resumes, or noReview
+	finished   []int64   // blocks that the search has found, and the review has yet to stamp
 
-	slowestSearch time.Duration // the running review's longest search for a block
-	rest          pause.Rest
-	backlog       backlog
+	slowestSearch  time.Duration // the running review's longest search
+	rest, pageRest pause.Rest    // after a review, and after a page with nothing to stamp
+
+	stampsForOthers bool      // this is a named group with a hook, and another group exists
+	groupsReadAt    time.Time // when that was last checked
 }
 
 const (
@@ -65,20 +68,23 @@ const (
 	stampRetryDelay = time.Second
 	// reviewInterval is the time between two reviews.
 	reviewInterval = 5 * time.Second
-	// shortReviewInterval applies to a named group with an OnPublished hook. That group stamps on
-	// behalf of all groups, and discovers their flags only through reviews.
+	// shortReviewInterval applies to a named group with an OnPublished hook, while another group
+	// exists. It stamps on behalf of all groups, and discovers their bits only through reviews.
 	shortReviewInterval = 250 * time.Millisecond
-	// reviewIdleDelay limits the cost of reviews. It is added after each step that stamps nothing.
+	// reviewIdleDelay is the shortest delay after a step of a review that was in vain.
 	reviewIdleDelay = 50 * time.Millisecond
-	// reviewRows is the maximum number of dead letters that one step of a review skips.
+	// reviewRows is the maximum number of events that one statement of a review reads.
 	reviewRows = 10_000
+	// reviewRowsPerBlock limits the blocks of that statement, each of which costs a lookup for each
+	// subscriber.
+	reviewRowsPerBlock = 100
 	// skipLockedFor is how long stamps use SKIP LOCKED after one has failed on a locked event.
 	skipLockedFor = time.Minute
 )
 
 // Special values of Stamper.reviewFrom.
 const (
-	noReview    = math.MinInt64     // no review is running
+	noReview    = math.MinInt64     // no search is left
 	reviewStart = math.MinInt64 + 1 // the position at which a review starts
 )
 
@@ -97,7 +103,7 @@ func NewStamper(t Target, isLeader func() bool, stretch func(time.Duration) time
 	}
 }
 
-// enqueue schedules blocks for stamping, after flags were committed in them.
+// enqueue schedules blocks for stamping, after bits were committed in them.
 func (s *Stamper) enqueue(blocks ...int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,7 +135,7 @@ func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
 		switch {
 		case err != nil:
 			interval = stampRetryDelay
-		case s.reviewFrom == noReview:
+		case !s.reviewing():
 			interval = s.stretch(stampInterval)
 		}
 		running := sleepUntil(ctx, began.Add(interval), nil, drain)
@@ -145,8 +151,8 @@ func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
 }
 
 // yieldToBacklog postpones stamping, for up to maxYield, while a named group works through a
-// backlog. The flags alone make the group's progress durable, and stamping costs the server more
-// than fetching events and setting their flags.
+// backlog. The bits alone make the group's progress durable, and stamping costs the server more
+// than fetching events and setting their bits.
 func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
 	if s.Group == "" {
 		return

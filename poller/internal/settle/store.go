@@ -23,7 +23,7 @@ type Target struct {
 	// Subscribers holds the subscribers' names as stored in the database, by subscriber index.
 	Subscribers []string
 	// Lone is true for the only subscriber of the unnamed group. Its outcomes go to the columns of
-	// events.outbox, instead of to flags in events.outbox_mark.
+	// events.outbox, instead of to bits in events.outbox_mark.
 	Lone bool
 	// Durable makes the commit of successes wait for fsync. Failures always wait for it.
 	Durable bool
@@ -81,7 +81,7 @@ type Store struct {
 	noSplitUntil time.Time
 }
 
-// NewStore returns a store that writes to t, and notifies s whenever it has set flags.
+// NewStore returns a store that writes to t, and notifies s whenever it has set bits.
 func NewStore(t Target, s *Stamper) *Store { return &Store{Target: t, stamper: s} }
 
 // settleTimeout limits one write. It is generous, because a slow fsync is no reason to repeat the

@@ -18,7 +18,7 @@ type Rules struct {
 	// Subscribers holds the subscribers' names as stored in the database, by subscriber index.
 	Subscribers []string
 	// Columns writes outcomes to the columns of events.outbox, which suits only a single
-	// subscriber. Otherwise each outcome sets a flag in events.outbox_mark, and a failure also
+	// subscriber. Otherwise each outcome sets a bit in events.outbox_mark, and a failure also
 	// writes an owed row: the subscriber's retry or dead letter in events.outbox_owed.
 	Columns bool
 	// wantedElsewhere holds the event types that other services subscribe to.
