@@ -412,12 +412,13 @@ func TestReloadLanes(t *testing.T) {
 			{"the same without blocking", behind, held, []bool{false, false}, false},
 		} {
 			var blocked []bool
+			from := []int64{c.two, c.one, 1, 1}
 			rows := reload(t, func(p *eventsdb.ReloadLanesParams) {
-				p.FromIds = []int64{c.two, c.one, 1, 1}
+				p.FromIds = from
 				p.HoldBack = c.holdBack
 			})
 			for _, r := range rows {
-				blocked = append(blocked, r.Blocked)
+				blocked = append(blocked, r.Blocker < from[r.Lane-1])
 			}
 			equal(t, c.name, blocked, c.want)
 		}

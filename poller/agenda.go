@@ -72,8 +72,8 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	}
 	a.wakeAt(r.lanes.StartAt())
 	rows, bytes := r.lanes.Capacity()
-	waiting := r.lanes.WaitingReloads()
-	if waiting > 0 && r.canReload() {
+	r.lanes.HurryBlocked()
+	if r.lanes.WaitingReloads() > 0 && r.canReload() {
 		a.add(readplan.Reloading, r, a.now)
 	}
 	if (l.held.active() != 0 || l.held.leader) && r.hasCapacity(rows, bytes) {
@@ -87,9 +87,12 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	}
 	// The remaining tasks create more lanes (per-aggregate queues) that wait for a reload. Those
 	// use memory, so their number is limited.
-	if waiting >= l.cfg.maxWaitingLanes() {
+	if l.holdsUpScans(r) {
 		if l.sweeping == r && len(l.readers) > 1 {
 			l.sweeping = nil // Let the other readers be swept.
+		}
+		if !r.ahead.Next.IsZero() && r.lanes.MayOvertakeReplays(l.cfg.maxWaitingLanes()) {
+			a.add(readplan.ScanningRetries, r, r.ahead.Next)
 		}
 		return
 	}

@@ -126,10 +126,16 @@ func (db *modelDB) limit(small int) int {
 	return small
 }
 
-func (db *modelDB) Expand(
-	_ context.Context, subscriber string, busy []uuid.UUID, _ int,
-) (heads []readplan.Due, err error) {
-	for _, d := range slices.Clone(db.owed) {
+func (db *modelDB) Expand(_ context.Context, subscriber string, busy []uuid.UUID, _ int) ([]readplan.Due, error) {
+	return db.expand(subscriber, slices.Clone(db.owed), busy)
+}
+
+func (db *modelDB) ExpandOne(_ context.Context, subscriber string, id int64, _ int) ([]readplan.Due, error) {
+	return db.expand(subscriber, slices.DeleteFunc(slices.Clone(db.owed), func(d *owedRow) bool { return d.id != id }), nil)
+}
+
+func (db *modelDB) expand(subscriber string, candidates []*owedRow, busy []uuid.UUID) (heads []readplan.Due, err error) {
+	for _, d := range candidates {
 		if d.subscriber != subscriber || !d.onward || !d.live() || db.inOtherPartition(d.key) || slices.Contains(busy, d.key.ID) {
 			continue
 		}

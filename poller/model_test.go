@@ -311,8 +311,26 @@ func (db *modelDB) Reload(
 			}
 		}
 		results[i].Blocked = len(results[i].Rows) > 0 && db.blocked(s.Name, l.Key, l.From)
+		if len(results[i].Rows) > 0 {
+			results[i].Blocker = db.blocker(s.Name, l)
+		}
 	}
 	return results, nil
+}
+
+// blocker returns the event that keeps a reload from being used, or else the reload's first id. An
+// owed event precedes one whose own row is in retry.
+func (db *modelDB) blocker(subscriber string, l queue.Reload) int64 {
+	if !db.blocked(subscriber, l.Key, l.From) {
+		return l.From
+	}
+	for _, d := range db.owed {
+		if d.subscriber == subscriber && d.key == l.Key && d.id < l.From && d.live() {
+			return d.id
+		}
+	}
+	first := slices.IndexFunc(db.records, func(r *record) bool { return r.key == l.Key && db.blocked(subscriber, l.Key, r.id+1) })
+	return db.records[first].id
 }
 
 // lastToReload returns the highest id that a reload may read. If the first event that blocks the
@@ -374,7 +392,7 @@ func (db *modelDB) Due(
 	_ context.Context, subscriber string, at *readplan.Retries, known queue.Known, limit int,
 ) (d readplan.DuePage, err error) {
 	var next nextRetry
-	add := func(r *record) {
+	add := func(r *record, replayed bool) {
 		switch {
 		case r.retryAt == noRetry:
 		case r.retryAt == deadLetter:
@@ -382,15 +400,15 @@ func (db *modelDB) Due(
 		case r.retryAt > db.now:
 			next.add(db, r.key, r.retryAt)
 		case db.after(at, r):
-			d.Rows = append(d.Rows, readplan.Due{ID: r.id, Aggregate: r.key, At: timestamp(r.retryAt)})
+			d.Rows = append(d.Rows, readplan.Due{ID: r.id, Aggregate: r.key, At: timestamp(r.retryAt), Replayed: replayed})
 		}
 	}
 	for _, r := range db.records {
 		if !r.published && !db.named() {
-			add(r)
+			add(r, false)
 		}
 		if o := db.findOwed(r.id, subscriber); o != nil {
-			add(&record{id: r.id, key: r.key, retryAt: o.retryAt})
+			add(&record{id: r.id, key: r.key, retryAt: o.retryAt}, !o.failed)
 		}
 	}
 	slices.SortStableFunc(d.Rows, func(a, b readplan.Due) int { return a.At.Time.Compare(b.At.Time) })
@@ -399,7 +417,7 @@ func (db *modelDB) Due(
 	for i, r := range page {
 		seen := at.SeenUntil.Valid && !queue.MomentOf(at.SeenUntil).Before(queue.MomentOf(r.At))
 		needless := db.inOtherPartition(r.Aggregate) || knows(known, r.Aggregate, r.ID) || db.blocked(subscriber, r.Aggregate, r.ID)
-		if seen && needless && i < len(page)-1 {
+		if (seen && needless || at.SkipsReplays && r.Replayed) && i < len(page)-1 {
 			d.Omitted++
 		} else {
 			d.Rows = append(d.Rows, r)

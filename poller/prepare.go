@@ -61,12 +61,17 @@ func (l *fetchLoop) expandReplays(ctx context.Context, r *reader) (progressed bo
 	}
 	if !r.backfilling { // After a backfill, the reader restarts and finds these rows anyway.
 		for _, h := range heads {
-			r.retries.RecordFailures(true)
-			r.reloadUnread(h)
-			r.lanes.DeferRange(h.Aggregate, h.ID, math.MaxInt64)
+			r.deferExpanded(h)
 		}
 	}
 	return len(heads) > 0, err
+}
+
+// deferExpanded schedules the reload of a replay request that has just been expanded.
+func (r *reader) deferExpanded(head readplan.Due) {
+	r.retries.RecordFailures(true)
+	r.reloadUnread(head)
+	r.lanes.DeferRange(head.Aggregate, head.ID, math.MaxInt64)
 }
 
 // backfill advances a one-time scan of the table. A subscriber needs one if it asks for past

@@ -24,6 +24,7 @@ type reader struct {
 	*subscriber
 	cursor  cursor.Cursor
 	retries readplan.Retries
+	ahead   readplan.Retries // see [fetchLoop.scanAhead]
 
 	behind        bool                   // there may be more rows to fetch
 	crowdedSince  time.Time              // zero unless the lanes are crowded; see pageSize
@@ -59,6 +60,7 @@ func newReader(sub *subscriber, c cursor.Cursor) *reader {
 func (r *reader) restart() {
 	r.rewind(checkpoint.BeforeAll)
 	r.retries.Restart(time.Now())
+	r.ahead.Restart(time.Now())
 }
 
 // rewind makes the next fetch start after id.
@@ -200,13 +202,21 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 		}
 		r.lanes.ApplyReload(lane, result.Rows, perLane, result.Blocked)
 	}
-	return nil
+	for i, lane := range lanes {
+		if lane.Urgent && err == nil {
+			err = l.hurryBlocker(ctx, r, lane.Key, results[i])
+		}
+	}
+	return err
 }
 
 // scanRetries finds a page of due retries and replays, and schedules reloads of their lanes. If
 // retries have to be made due early, after an outage or a pause, it does that instead. If several
 // readers have just restarted their scans, it first requests a read of the states.
 func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
+	if l.holdsUpScans(r) {
+		return l.scanAhead(ctx, r)
+	}
 	if len(r.recalls) > 0 {
 		return l.recallRetries(ctx, r)
 	}
@@ -234,14 +244,22 @@ func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 		l.stats.wakes.retries.Add(1)
 	}
 	for _, d := range found.Rows {
-		if l.drain.postpones(r, d.ID) {
-			continue
-		}
-		r.reloadUnread(d)
-		r.lanes.Defer(d.Aggregate, d.ID)
+		l.deferDue(r, d)
 	}
 	r.retries.RecordScan(time.Now(), found, len(found.Rows)+found.Omitted == limit)
 	return nil
+}
+
+// deferDue schedules the reload of a due event. That is urgent unless it is replayed.
+func (l *fetchLoop) deferDue(r *reader, d readplan.Due) {
+	if l.drain.postpones(r, d.ID) {
+		return
+	}
+	r.reloadUnread(d)
+	r.lanes.Defer(d.Aggregate, d.ID)
+	if !d.Replayed {
+		r.lanes.Hurry(d.Aggregate)
+	}
 }
 
 // reloadUnread keeps a due event above the cursor from overtaking the earlier events of its

@@ -140,16 +140,22 @@ func (s *simulation) Backfill(
 	return s.view().Backfill(ctx, sub, after, rows)
 }
 
-// Expand starts a replay. It forgets the deliveries of the replayed events, so that the checks
+func (s *simulation) Expand(ctx context.Context, subscriber string, busy []uuid.UUID, rows int) ([]readplan.Due, error) {
+	return s.expand(subscriber, func() ([]readplan.Due, error) { return s.view().Expand(ctx, subscriber, busy, rows) })
+}
+
+func (s *simulation) ExpandOne(ctx context.Context, subscriber string, id int64, rows int) ([]readplan.Due, error) {
+	return s.expand(subscriber, func() ([]readplan.Due, error) { return s.view().ExpandOne(ctx, subscriber, id, rows) })
+}
+
+// expand starts a replay. It forgets the deliveries of the replayed events, so that the checks
 // expect them again, in order.
-func (s *simulation) Expand(
-	ctx context.Context, subscriber string, busy []uuid.UUID, rows int,
-) ([]readplan.Due, error) {
+func (s *simulation) expand(subscriber string, statement func() ([]readplan.Due, error)) ([]readplan.Due, error) {
 	if err := s.beginStatement("expand"); err != nil {
 		return nil, err
 	}
 	defer s.interleave()
-	heads, err := s.view().Expand(ctx, subscriber, busy, rows)
+	heads, err := statement()
 	for _, h := range heads {
 		s.Logf("expand from %d for %s", h.ID, subscriber)
 		for _, r := range s.db.records {

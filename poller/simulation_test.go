@@ -276,6 +276,7 @@ func (s *simulation) forceTask(t readplan.Task) {
 		r = cmp.Or(loop.sweeping, r)
 		s.db.sweepOutside(r.Name)
 	}
+	r.lanes.HurryBlocked()
 	rows, bytes := r.lanes.Capacity()
 	switch {
 	case r.backfilling:

@@ -225,20 +225,23 @@ func (c *comparison) compareReads() {
 	c.requireSame("reload", func(s statements) (text string, err error) {
 		results, err := s.Reload(ctx, subscriber, []queue.Reload{{Key: aggregateKey(1), From: after}, {Key: aggregateKey(2), From: -2000}}, 0, req.Limit, 1<<20)
 		for _, r := range results {
-			text += fmt.Sprintln(r.Blocked, showRows(r.Rows))
+			text += fmt.Sprintln(r.Blocked, r.Blocker, showRows(r.Rows))
 		}
 		return text, err
 	})
 	known := c.drawKnown()
 	repeated := rapid.Bool().Draw(c.T, "repeated scan")
+	skipsReplays := !repeated && rapid.Bool().Draw(c.T, "scan ahead")
 	c.requireSame("fetchDue", func(s statements) (string, error) {
 		var at readplan.Retries
 		at.Restart(time.Now())
+		at.SkipsReplays = skipsReplays
 		if repeated {
 			at.SeenUntil = timestamp(deadLetter)
 		}
 		d, err := s.Due(ctx, subscriber.Name, &at, known, req.Limit)
-		return fmt.Sprint(dueIDs(d.Rows), d.Omitted, d.HasWaiting, d.HasDead), err
+		retries := slices.DeleteFunc(slices.Clone(d.Rows), func(due readplan.Due) bool { return due.Replayed })
+		return fmt.Sprint(dueIDs(d.Rows), dueIDs(retries), d.Omitted, d.HasWaiting, d.HasDead), err
 	})
 	sweep := fetch.SweepRequest{
 		Subscriber:  subscriber.Name,
@@ -329,6 +332,13 @@ func (c *comparison) compareWrites() {
 	ctx := context.Background()
 	names := c.model.program.Names()
 	busy := []uuid.UUID{aggregateKey(1).ID}[:uniform(2).Draw(c.T, "busy")]
+	if len(c.model.owed) > 0 {
+		id := c.model.owed[0].id
+		c.requireSame("expandOne", func(s statements) (string, error) {
+			heads, err := s.ExpandOne(ctx, names[0], id, prepareRows)
+			return fmt.Sprint(dueIDs(heads)), err
+		})
+	}
 	c.requireSame("expand", func(s statements) (string, error) {
 		heads, err := s.Expand(ctx, names[0], busy, prepareRows)
 		return fmt.Sprint(dueIDs(heads)), err

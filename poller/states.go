@@ -131,6 +131,9 @@ func (l *fetchLoop) countFleet(ctx context.Context, now time.Time) error {
 func (r *reader) pollRetries(stored readplan.Stored, now time.Time) {
 	inFlight, _ := r.lanes.Counts()
 	r.retries.Poll(now, stored, inFlight == 0)
+	if stored.Due && !stored.Scanned {
+		r.ahead.Next = now
+	}
 }
 
 // pollStillDue is pollRetries for the readers that also had due retries at the previous poll. Those
@@ -143,7 +146,11 @@ func (l *fetchLoop) pollStillDue(ctx context.Context, readers []*reader, now tim
 	var scans []*readplan.Retries
 	for _, r := range readers {
 		names = append(names, r.Name)
-		scans = append(scans, &r.retries)
+		scan := &r.retries
+		if l.holdsUpScans(r) && r.lanes.MayOvertakeReplays(l.cfg.maxWaitingLanes()) {
+			scan = &r.ahead
+		}
+		scans = append(scans, scan)
 	}
 	list, err := l.source.DueScanned(ctx, names, scans)
 	for i, stored := range list {

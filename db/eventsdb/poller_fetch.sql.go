@@ -133,15 +133,16 @@ const FetchDue = `-- name: FetchDue :many
         due.id, due.aggregate_type, due.aggregate_id, due.next_retry_at,
         NULL::bigint AS next_in_us,
         false AS dead,
+        due.replayed::boolean AS replayed,
         due.nth::int AS nth
     FROM (
         SELECT
-            page.id, page.aggregate_type, page.aggregate_id, page.next_retry_at,
+            page.id, page.aggregate_type, page.aggregate_id, page.next_retry_at, page.replayed,
             row_number() OVER w AS nth,
             lead(page.id) OVER w IS NULL AS is_last
         FROM (
             (
-                SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+                SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at, false AS replayed
                 FROM events.outbox d
                 WHERE NOT $2::boolean
                     AND d.published_at IS NULL
@@ -155,7 +156,9 @@ const FetchDue = `-- name: FetchDue :many
             )
             UNION ALL
             (
-                SELECT d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+                SELECT
+                    d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at,
+                    d.retry_count = 0 AND d.last_error IS NULL
                 FROM events.outbox_owed d
                 WHERE d.subscriber = $5::text
                     AND d.next_retry_at <= now()
@@ -170,16 +173,17 @@ const FetchDue = `-- name: FetchDue :many
         WINDOW w AS (ROWS CURRENT ROW)
     ) due
     WHERE CASE
-        WHEN due.is_last OR (due.next_retry_at <= $6::timestamptz) IS NOT TRUE
+        WHEN $6::boolean THEN due.is_last OR NOT due.replayed
+        WHEN due.is_last OR (due.next_retry_at <= $7::timestamptz) IS NOT TRUE
         THEN true
-        WHEN ($7::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 1
-            OR due.id <@ (SELECT $8::text::int8multirange)
+        WHEN ($8::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 1
+            OR due.id <@ (SELECT $9::text::int8multirange)
             OR due.id <@ (
-                (SELECT jsonb_object($9::text[]))
+                (SELECT jsonb_object($10::text[]))
                     ->> (due.aggregate_id::text || due.aggregate_type)
             )::int8range
         THEN false
-        ELSE NOT $10::boolean OR NOT EXISTS (
+        ELSE NOT $11::boolean OR NOT EXISTS (
             SELECT FROM events.outbox_blockers(
                 $5::text,
                 $2::boolean,
@@ -208,7 +212,7 @@ SELECT
         FROM (
             SELECT
                 v.next_retry_at AS at,
-                ($7::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
+                ($8::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
             FROM (
                 (
                     SELECT w.next_retry_at, w.aggregate_id
@@ -232,7 +236,7 @@ SELECT
                 )
             ) v
             ORDER BY v.next_retry_at
-            LIMIT CASE $7::bigint WHEN 0 THEN 1 ELSE 100 END
+            LIMIT CASE $8::bigint WHEN 0 THEN 1 ELSE 100 END
         ) upcoming
         HAVING count(*) > 0
     ),
@@ -256,20 +260,21 @@ SELECT
         ),
         false
     ),
-    0
+    false, 0
 `
 
 type FetchDueParams struct {
-	PageSize   int64
-	Named      bool
-	AfterTime  pgtype.Timestamptz
-	AfterID    int64
-	Subscriber string
-	SeenUntil  pgtype.Timestamptz
-	Others     int64
-	KnownIds   string
-	KnownLanes []string
-	HoldBack   bool
+	PageSize    int64
+	Named       bool
+	AfterTime   pgtype.Timestamptz
+	AfterID     int64
+	Subscriber  string
+	SkipReplays bool
+	SeenUntil   pgtype.Timestamptz
+	Others      int64
+	KnownIds    string
+	KnownLanes  []string
+	HoldBack    bool
 }
 
 type FetchDueRow struct {
@@ -279,6 +284,7 @@ type FetchDueRow struct {
 	NextRetryAt   pgtype.Timestamptz
 	NextInUs      *int64
 	Dead          bool
+	Replayed      bool
 	Nth           int32
 }
 
@@ -286,7 +292,8 @@ type FetchDueRow struct {
 // after_id). The page includes the partitions of other workers. `nth` numbers its rows from 1.
 //
 // Up to the time seen_until, the result omits the rows that are known, blocked or in another
-// worker's partition. It always has the page's last row, which is the next position.
+// worker's partition. With skip_replays, it omits the rows that are `replayed`, which have not
+// failed. It always has the page's last row, which is the next position.
 //
 // The result's last row has the id 0, and is a summary:
 //
@@ -303,6 +310,7 @@ func (q *Queries) FetchDue(ctx context.Context, arg FetchDueParams) ([]FetchDueR
 		arg.AfterTime,
 		arg.AfterID,
 		arg.Subscriber,
+		arg.SkipReplays,
 		arg.SeenUntil,
 		arg.Others,
 		arg.KnownIds,
@@ -323,6 +331,7 @@ func (q *Queries) FetchDue(ctx context.Context, arg FetchDueParams) ([]FetchDueR
 			&i.NextRetryAt,
 			&i.NextInUs,
 			&i.Dead,
+			&i.Replayed,
 			&i.Nth,
 		); err != nil {
 			return nil, err
@@ -1167,7 +1176,7 @@ func (q *Queries) ReadPayload(ctx context.Context, id int64) ([]byte, error) {
 
 const ReloadLanes = `-- name: ReloadLanes :many
 SELECT
-    lanes.lane, lanes.blocked, refill.id, refill.event_type, refill.occurred_at, refill.retry_count,
+    lanes.lane, lanes.blocker, refill.id, refill.event_type, refill.occurred_at, refill.retry_count,
     refill.state, refill.owed, refill.marked,
     CASE
         WHEN refill.state < 2
@@ -1183,17 +1192,17 @@ FROM (
     -- first_owed and last_block save lookups for each event.
     SELECT
         request.lane, request.aggregate_type, request.aggregate_id, request.from_id,
-        (
-            $4::boolean
-            AND EXISTS (
-                SELECT FROM events.outbox_blockers(
-                    $5::text,
-                    $2::boolean,
-                    request.aggregate_type, request.aggregate_id,
-                    GREATEST(request.from_id, -9223372036854775807) - 1
-                )
-            )
-        )::boolean AS blocked,
+        COALESCE((
+            SELECT earlier.event_id
+            FROM events.outbox_blockers(
+                $4::text,
+                $2::boolean,
+                request.aggregate_type, request.aggregate_id,
+                GREATEST(request.from_id, -9223372036854775807) - 1
+            ) AS earlier (event_id, replayed)
+            WHERE $5::boolean
+            LIMIT 1
+        ), request.from_id)::bigint AS blocker,
         COALESCE((
             SELECT
                 CASE
@@ -1201,11 +1210,11 @@ FROM (
                     THEN blocker.event_id
                 END
             FROM events.outbox_blockers(
-                $5::text,
+                $4::text,
                 $2::boolean,
                 request.aggregate_type, request.aggregate_id, 9223372036854775807
             ) AS blocker (event_id, replayed)
-            WHERE $4::boolean
+            WHERE $5::boolean
             LIMIT 1
         ), 9223372036854775807) AS to_id,
         (
@@ -1213,7 +1222,7 @@ FROM (
             FROM events.outbox_owed owed_row
             WHERE owed_row.aggregate_type = ANY (ARRAY[request.aggregate_type])
                 AND owed_row.aggregate_id = request.aggregate_id
-                AND owed_row.subscriber = $5::text
+                AND owed_row.subscriber = $4::text
                 AND owed_row.next_retry_at < 'infinity'
                 AND owed_row.outbox_id >= request.from_id
             ORDER BY owed_row.aggregate_type, owed_row.outbox_id
@@ -1222,7 +1231,7 @@ FROM (
         (
             SELECT m.block
             FROM events.outbox_mark m
-            WHERE m.subscriber = $5::text
+            WHERE m.subscriber = $4::text
             ORDER BY m.block DESC
             LIMIT 1
         ) AS last_block
@@ -1270,12 +1279,12 @@ CROSS JOIN LATERAL (
                     WHEN stored.published_at < (
                         SELECT s.since
                         FROM events.outbox_subscriber s
-                        WHERE s.name = $5::text
+                        WHERE s.name = $4::text
                     )
                     THEN true
                     WHEN stored.id >> 10 <= lanes.last_block
                     THEN EXISTS (
-                        SELECT FROM events.outbox_bit($5::text, stored.id)
+                        SELECT FROM events.outbox_bit($4::text, stored.id)
                     )
                     ELSE false
                 END AS marked,
@@ -1295,7 +1304,7 @@ CROSS JOIN LATERAL (
                         FROM events.outbox_owed owed_row
                         WHERE owed_row.aggregate_type = ANY (ARRAY[stored.aggregate_type])
                             AND owed_row.aggregate_id = stored.aggregate_id
-                            AND owed_row.subscriber = $5::text
+                            AND owed_row.subscriber = $4::text
                             AND owed_row.next_retry_at < 'infinity'
                             AND owed_row.outbox_id BETWEEN stored.id AND stored.id
                         ORDER BY owed_row.aggregate_type, owed_row.outbox_id
@@ -1336,7 +1345,7 @@ CROSS JOIN LATERAL (
                     FROM events.outbox_owed owed_row
                     WHERE owed_row.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
                         AND owed_row.aggregate_id = lanes.aggregate_id
-                        AND owed_row.subscriber = $5::text
+                        AND owed_row.subscriber = $4::text
                         AND owed_row.next_retry_at < 'infinity'
                         AND owed_row.outbox_id > scan_end.id
                     ORDER BY owed_row.aggregate_type, owed_row.outbox_id
@@ -1377,8 +1386,8 @@ type ReloadLanesParams struct {
 	MaxBytes       int64
 	Named          bool
 	Patterns       []string
-	HoldBack       bool
 	Subscriber     string
+	HoldBack       bool
 	AggregateTypes []string
 	AggregateIds   []uuid.UUID
 	FromIds        []int64
@@ -1388,7 +1397,7 @@ type ReloadLanesParams struct {
 
 type ReloadLanesRow struct {
 	Lane       int32
-	Blocked    bool
+	Blocker    int64
 	ID         int64
 	EventType  string
 	OccurredAt pgtype.Timestamptz
@@ -1405,7 +1414,7 @@ type ReloadLanesRow struct {
 // event, because no later one can be delivered yet.
 //
 //	lane     The aggregate's position in the arrays, from 1.
-//	blocked  Whether an event before from_id blocks the aggregate.
+//	blocker  The id of an event before from_id that blocks the aggregate, or else from_id.
 //	owed     Whether the event has an owed row, which then provides state and retry_count. An
 //	         onward row has state 2 until ExpandOnward has processed it.
 //
@@ -1424,8 +1433,8 @@ func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]Rel
 		arg.MaxBytes,
 		arg.Named,
 		arg.Patterns,
-		arg.HoldBack,
 		arg.Subscriber,
+		arg.HoldBack,
 		arg.AggregateTypes,
 		arg.AggregateIds,
 		arg.FromIds,
@@ -1441,7 +1450,7 @@ func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]Rel
 		var i ReloadLanesRow
 		if err := rows.Scan(
 			&i.Lane,
-			&i.Blocked,
+			&i.Blocker,
 			&i.ID,
 			&i.EventType,
 			&i.OccurredAt,

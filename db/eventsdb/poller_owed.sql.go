@@ -90,14 +90,16 @@ locked AS MATERIALIZED (
     WHERE h.subscriber = ANY (ARRAY[$1::text])
         AND h.onward
         AND isfinite(h.next_retry_at)
-        AND ($2::bigint >> (uuid_hash(h.aggregate_id) & 63)) & 1 = 0
-        AND h.aggregate_id NOT IN (SELECT unnest($3::uuid[]))
+        AND h.outbox_id BETWEEN COALESCE($2::bigint, -9223372036854775807 - 1)
+            AND COALESCE($2::bigint, 9223372036854775807)
+        AND ($3::bigint >> (uuid_hash(h.aggregate_id) & 63)) & 1 = 0
+        AND h.aggregate_id NOT IN (SELECT unnest($4::uuid[]))
     ORDER BY h.subscriber, h.outbox_id
-    LIMIT LEAST($4::bigint / 4 + 1, 200)
+    LIMIT LEAST($5::bigint / 4 + 1, 200)
     FOR UPDATE OF h SKIP LOCKED
 ),
 head AS MATERIALIZED (
-    SELECT l.outbox_id, l.aggregate_type, l.aggregate_id, l.stays, $4::bigint / count(*) OVER () AS most
+    SELECT l.outbox_id, l.aggregate_type, l.aggregate_id, l.stays, $5::bigint / count(*) OVER () AS most
     FROM locked l
     WHERE l.outbox_id IN (
         SELECT min(k.outbox_id)
@@ -161,6 +163,7 @@ FROM head h
 
 type ExpandOnwardParams struct {
 	Subscriber string
+	OnlyID     *int64
 	Others     int64
 	Busy       []uuid.UUID
 	Most       int64
@@ -191,9 +194,10 @@ type ExpandOnwardRow struct {
 // onward row, from which a later batch continues. That row's event may be of a type that the
 // subscriber does not want, because events of all types count towards the limit.
 //
-//	most    The approximate number of rows to write.
-//	busy    Aggregates to skip, because their events in flight are not yet recorded as done.
-//	others  A bit mask of the partitions to skip, because other workers handle them.
+//	most     The approximate number of rows to write.
+//	busy     Aggregates to skip, because their events in flight are not yet recorded as done.
+//	others   A bit mask of the partitions to skip, because other workers handle them.
+//	only_id  If not NULL, the event of the only row to expand. It must be its aggregate's first.
 //
 // Indexes: outbox_owed_onward_idx, outbox_owed_aggregate_idx, outbox_owed_pkey,
 // outbox_aggregate_idx, outbox_pkey.
@@ -208,6 +212,7 @@ type ExpandOnwardRow struct {
 func (q *Queries) ExpandOnward(ctx context.Context, arg ExpandOnwardParams) ([]ExpandOnwardRow, error) {
 	rows, err := q.db.Query(ctx, ExpandOnward,
 		arg.Subscriber,
+		arg.OnlyID,
 		arg.Others,
 		arg.Busy,
 		arg.Most,

@@ -582,7 +582,7 @@ ORDER BY page.id;
 -- event, because no later one can be delivered yet.
 --
 --   lane     The aggregate's position in the arrays, from 1.
---   blocked  Whether an event before from_id blocks the aggregate.
+--   blocker  The id of an event before from_id that blocks the aggregate, or else from_id.
 --   owed     Whether the event has an owed row, which then provides state and retry_count. An
 --            onward row has state 2 until ExpandOnward has processed it.
 --
@@ -597,7 +597,7 @@ ORDER BY page.id;
 -- Indexes: outbox_aggregate_idx, outbox_unpublished_idx, outbox_owed_aggregate_idx,
 -- outbox_mark_pkey, outbox_subscriber_pkey.
 SELECT
-    lanes.lane, lanes.blocked, refill.id, refill.event_type, refill.occurred_at, refill.retry_count,
+    lanes.lane, lanes.blocker, refill.id, refill.event_type, refill.occurred_at, refill.retry_count,
     refill.state, refill.owed, refill.marked,
     CASE
         WHEN refill.state < 2
@@ -613,17 +613,17 @@ FROM (
     -- first_owed and last_block save lookups for each event.
     SELECT
         request.*,
-        (
-            sqlc.arg(hold_back)::boolean
-            AND EXISTS (
-                SELECT FROM events.outbox_blockers(
-                    sqlc.arg(subscriber)::text,
-                    sqlc.arg(named)::boolean,
-                    request.aggregate_type, request.aggregate_id,
-                    GREATEST(request.from_id, -9223372036854775807) - 1
-                )
-            )
-        )::boolean AS blocked,
+        COALESCE((
+            SELECT earlier.event_id
+            FROM events.outbox_blockers(
+                sqlc.arg(subscriber)::text,
+                sqlc.arg(named)::boolean,
+                request.aggregate_type, request.aggregate_id,
+                GREATEST(request.from_id, -9223372036854775807) - 1
+            ) AS earlier (event_id, replayed)
+            WHERE sqlc.arg(hold_back)::boolean
+            LIMIT 1
+        ), request.from_id)::bigint AS blocker,
         COALESCE((
             SELECT
                 CASE
@@ -813,7 +813,8 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
 -- after_id). The page includes the partitions of other workers. `nth` numbers its rows from 1.
 --
 -- Up to the time seen_until, the result omits the rows that are known, blocked or in another
--- worker's partition. It always has the page's last row, which is the next position.
+-- worker's partition. With skip_replays, it omits the rows that are `replayed`, which have not
+-- failed. It always has the page's last row, which is the next position.
 --
 -- The result's last row has the id 0, and is a summary:
 --   next_in_us  Microseconds until this worker's next retry, at most a year. If the next 100
@@ -827,6 +828,7 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
         due.id, due.aggregate_type, due.aggregate_id, due.next_retry_at,
         NULL::bigint AS next_in_us,
         false AS dead,
+        due.replayed::boolean AS replayed,
         due.nth::int AS nth
     FROM (
         SELECT
@@ -835,7 +837,7 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
             lead(page.id) OVER w IS NULL AS is_last
         FROM (
             (
-                SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+                SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at, false AS replayed
                 FROM events.outbox d
                 WHERE NOT sqlc.arg(named)::boolean
                     AND d.published_at IS NULL
@@ -849,7 +851,9 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
             )
             UNION ALL
             (
-                SELECT d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+                SELECT
+                    d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at,
+                    d.retry_count = 0 AND d.last_error IS NULL
                 FROM events.outbox_owed d
                 WHERE d.subscriber = sqlc.arg(subscriber)::text
                     AND d.next_retry_at <= now()
@@ -864,6 +868,7 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
         WINDOW w AS (ROWS CURRENT ROW)
     ) due
     WHERE CASE
+        WHEN sqlc.arg(skip_replays)::boolean THEN due.is_last OR NOT due.replayed
         WHEN due.is_last OR (due.next_retry_at <= sqlc.narg(seen_until)::timestamptz) IS NOT TRUE
         THEN true
         WHEN (sqlc.arg(others)::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 1
@@ -950,4 +955,4 @@ SELECT
         ),
         false
     ),
-    0;
+    false, 0;

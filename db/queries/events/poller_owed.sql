@@ -19,9 +19,10 @@
 -- onward row, from which a later batch continues. That row's event may be of a type that the
 -- subscriber does not want, because events of all types count towards the limit.
 --
---   most    The approximate number of rows to write.
---   busy    Aggregates to skip, because their events in flight are not yet recorded as done.
---   others  A bit mask of the partitions to skip, because other workers handle them.
+--   most     The approximate number of rows to write.
+--   busy     Aggregates to skip, because their events in flight are not yet recorded as done.
+--   others   A bit mask of the partitions to skip, because other workers handle them.
+--   only_id  If not NULL, the event of the only row to expand. It must be its aggregate's first.
 --
 -- Indexes: outbox_owed_onward_idx, outbox_owed_aggregate_idx, outbox_owed_pkey,
 -- outbox_aggregate_idx, outbox_pkey.
@@ -48,6 +49,8 @@ locked AS MATERIALIZED (
     WHERE h.subscriber = ANY (ARRAY[sqlc.arg(subscriber)::text])
         AND h.onward
         AND isfinite(h.next_retry_at)
+        AND h.outbox_id BETWEEN COALESCE(sqlc.narg(only_id)::bigint, -9223372036854775807 - 1)
+            AND COALESCE(sqlc.narg(only_id)::bigint, 9223372036854775807)
         AND (sqlc.arg(others)::bigint >> (uuid_hash(h.aggregate_id) & 63)) & 1 = 0
         AND h.aggregate_id NOT IN (SELECT unnest(sqlc.arg(busy)::uuid[]))
     ORDER BY h.subscriber, h.outbox_id

@@ -23,16 +23,17 @@ func (s *Source) Due(
 	ctx context.Context, subscriber string, r *readplan.Retries, known queue.Known, limit int,
 ) (page readplan.DuePage, err error) {
 	found, err := session.Query(ctx, s.session, "fetch due retries", s.session.Queries.FetchDue, eventsdb.FetchDueParams{
-		Subscriber: subscriber,
-		Named:      s.Named,
-		Others:     int64(s.others),
-		AfterTime:  r.AfterTime,
-		AfterID:    r.AfterID,
-		PageSize:   int64(limit),
-		SeenUntil:  r.SeenUntil,
-		HoldBack:   s.BlockOnFailure,
-		KnownIds:   knownIDs(known),
-		KnownLanes: knownLanes(known),
+		Subscriber:  subscriber,
+		Named:       s.Named,
+		Others:      int64(s.others),
+		AfterTime:   r.AfterTime,
+		AfterID:     r.AfterID,
+		PageSize:    int64(limit),
+		SeenUntil:   r.SeenUntil,
+		SkipReplays: r.SkipsReplays,
+		HoldBack:    s.BlockOnFailure,
+		KnownIds:    knownIDs(known),
+		KnownLanes:  knownLanes(known),
 	})
 	for _, f := range found {
 		if f.NextRetryAt.Valid {
@@ -40,6 +41,7 @@ func (s *Source) Due(
 				ID:        f.ID,
 				Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
 				At:        f.NextRetryAt,
+				Replayed:  f.Replayed,
 			})
 			page.Omitted = int(f.Nth) - len(page.Rows)
 			continue
@@ -94,16 +96,20 @@ func (s *Source) MakeDue(ctx context.Context, subscriber string, limit int) (n i
 // Expand turns replay requests, which ask for all events of an aggregate from some id onward, into
 // one row of events.outbox_owed per event. It writes about limit rows, and returns the first event
 // of each expanded request. It skips the aggregates in busy, which have events in flight.
-func (s *Source) Expand(
-	ctx context.Context, subscriber string, busy []uuid.UUID, limit int,
-) (heads []readplan.Due, err error) {
+func (s *Source) Expand(ctx context.Context, subscriber string, busy []uuid.UUID, limit int) ([]readplan.Due, error) {
+	return s.expand(ctx, eventsdb.ExpandOnwardParams{Subscriber: subscriber, Busy: busy, Most: int64(limit)})
+}
+
+// ExpandOne is [Source.Expand] for the request that begins at the event id, if there is one. That
+// must be the first request of its aggregate, which must have no events in flight.
+func (s *Source) ExpandOne(ctx context.Context, subscriber string, id int64, limit int) ([]readplan.Due, error) {
+	return s.expand(ctx, eventsdb.ExpandOnwardParams{Subscriber: subscriber, OnlyID: &id, Most: int64(limit)})
+}
+
+func (s *Source) expand(ctx context.Context, params eventsdb.ExpandOnwardParams) (heads []readplan.Due, err error) {
+	params.Others = int64(s.others)
 	err = s.session.RunWrite(ctx, "prepare a replay", func(ctx context.Context) error {
-		found, err := s.session.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{
-			Subscriber: subscriber,
-			Others:     int64(s.others),
-			Busy:       busy,
-			Most:       int64(limit),
-		})
+		found, err := s.session.Queries.ExpandOnward(ctx, params)
 		for _, f := range found {
 			heads = append(heads, readplan.Due{
 				ID:        f.OutboxID,

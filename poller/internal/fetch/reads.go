@@ -93,7 +93,8 @@ func (s *Source) ByID(
 // Reloaded is the result of [Source.Reload] for one aggregate.
 type Reloaded struct {
 	Rows    []*queue.Row
-	Blocked bool // an earlier event of the aggregate awaits a retry or replay
+	Blocked bool  // an earlier event of the aggregate awaits a retry or replay
+	Blocker int64 // the id of that event
 }
 
 // Reload reads the next events for each of lanes, the in-memory queues of single aggregates.
@@ -136,7 +137,8 @@ func (s *Source) Reload(
 				Marked:     f.Marked,
 			}
 			r := &results[f.Lane-1]
-			r.Blocked = f.Blocked
+			r.Blocked = f.Blocker < lanes[f.Lane-1].From
+			r.Blocker = f.Blocker
 			r.Rows = append(r.Rows, e)
 			rows = append(rows, e)
 		}

@@ -83,6 +83,7 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 		}
 	}
 	reloads := maps.Clone(ls.reloads.live)
+	maps.Copy(reloads, ls.reloads.urgent)
 	maps.Copy(reloads, ls.reloads.others)
 	for l := range reloads {
 		if kept, ok := ls.byKey[l.key]; !ok || &kept.reloadState != l {

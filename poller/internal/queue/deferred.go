@@ -10,6 +10,7 @@ type reloadState struct {
 	deferred    idRange
 	needsReload bool // whether the lane is in the [reloadSet]
 	live        bool // whether the lane has received an event, and the latest was not a replay
+	urgent      bool // see [Lanes.Hurry]
 }
 
 func newReloadState(key Aggregate) reloadState {
@@ -44,25 +45,31 @@ func (r idRange) startsAtOrBefore(id int64) bool { return r.nonEmpty && r.first 
 
 func (r idRange) contains(id int64) bool { return r.startsAtOrBefore(id) && id <= r.last }
 
-// reloadSet holds the lanes that are ready to reload their deferred events. Live lanes take turns
-// with the others, so that an aggregate's new events do not wait for all lanes of a large replay.
+// reloadSet holds the lanes that are ready to reload their deferred events. Its subsets take turns,
+// so that neither new events nor retries wait for all lanes of a large replay.
 type reloadSet struct {
-	live, others laneSet
-	othersNext   bool
+	live, urgent, others laneSet
+	turn                 int // the subset that goes first next time
 }
 
 type laneSet map[*reloadState]struct{}
 
-func newReloadSet() reloadSet { return reloadSet{live: laneSet{}, others: laneSet{}} }
+func newReloadSet() reloadSet {
+	return reloadSet{live: laneSet{}, urgent: laneSet{}, others: laneSet{}}
+}
 
-func (rs *reloadSet) len() int { return len(rs.live) + len(rs.others) }
+func (rs *reloadSet) len() int { return len(rs.live) + len(rs.urgent) + len(rs.others) }
 
 // subsetFor returns the subset in which l waits for a reload.
 func (rs *reloadSet) subsetFor(l *reloadState) laneSet {
-	if l.live {
+	switch {
+	case l.live:
 		return rs.live
+	case l.urgent:
+		return rs.urgent
+	default:
+		return rs.others
 	}
-	return rs.others
 }
 
 // set adds a lane to the set or removes it, according to reload.
@@ -91,18 +98,21 @@ func (rs *reloadSet) setLive(l *reloadState, live bool) {
 
 // take removes up to n lanes from the set and returns their requests. It clears their deferred
 // ranges, so events that are deferred later need a new request.
-func (rs *reloadSet) take(n int) (list []Reload) {
-	subsets := [...]laneSet{rs.live, rs.others}
-	if rs.othersNext {
-		subsets = [...]laneSet{rs.others, rs.live}
+func (rs *reloadSet) take(n int, onlyUrgent bool) (list []Reload) {
+	subsets := []laneSet{rs.live, rs.urgent, rs.others}
+	if onlyUrgent {
+		subsets = []laneSet{rs.urgent}
 	}
-	rs.othersNext = !rs.othersNext
-	for _, subset := range subsets {
-		for l := range subset {
+	first := rs.turn
+	for i := first; i < first+len(subsets); i++ {
+		for l := range subsets[i%len(subsets)] {
 			if len(list) >= n {
 				return list
 			}
-			list = append(list, Reload{Key: l.key, From: l.deferred.first, to: l.deferred.last})
+			if len(list) == 0 && !onlyUrgent {
+				rs.turn = (i + 1) % len(subsets)
+			}
+			list = append(list, Reload{Key: l.key, From: l.deferred.first, to: l.deferred.last, Urgent: l.urgent})
 			l.deferred = idRange{}
 			rs.set(l, false)
 		}
@@ -115,4 +125,5 @@ func (rs *reloadSet) take(n int) (list []Reload) {
 type Reload struct {
 	Key      Aggregate
 	From, to int64
+	Urgent   bool // see [Lanes.Hurry]
 }

@@ -71,6 +71,7 @@ type Lanes struct {
 
 	reloads  reloadSet
 	blocked  blockedFrom
+	awaiting []Aggregate // see [Lanes.HurryBlocked]
 	suspects suspects
 	flow     flow.Control
 	recalls  []flow.Recall // requests to retry early, withheld until their events are settled
@@ -162,7 +163,7 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 			continue
 		}
 		if r.Blocked && ls.limits.BlockOnFailure {
-			ls.blocked.add(r.Aggregate, r.ID)
+			ls.blockNew(r)
 			continue
 		}
 
@@ -286,7 +287,7 @@ func (ls *Lanes) ReloadCapacity() (rows, bytes int) {
 		ls.account.full = ls.account.full || bytes <= 0
 	}
 	reserved := ls.limits.Bytes / 16
-	return rows, min(bytes, ls.limits.Bytes-reserved-ls.redeliveredBytes)
+	return rows + ls.urgentRows(), min(bytes, ls.limits.Bytes-reserved-ls.redeliveredBytes)
 }
 
 // unused returns what the events in flight leave of the memory limits.
@@ -538,7 +539,7 @@ func (ls *Lanes) reconcile(l *lane) {
 	free := l.current == nil && l.held == nil
 	if free && len(l.queue) > 0 && !l.ready {
 		l.ready = true
-		ls.listFor(l.queue[0]).push(l)
+		ls.list(l)
 	}
 
 	nextIsDeferred := l.deferred.nonEmpty && (len(l.queue) == 0 || l.deferred.first < l.queue[0].ID)

@@ -72,6 +72,18 @@ func (ls *Lanes) listFor(head *Row) *readyList {
 	}
 }
 
+// list puts a lane at the end of its ready list. An urgent replay precedes the other replays.
+func (ls *Lanes) list(l *lane) {
+	q := ls.listFor(l.queue[0])
+	q.push(l)
+	if l.urgent && q == &ls.replays {
+		lanes := q.waiting()
+		at := slices.IndexFunc(lanes, func(other *lane) bool { return !other.urgent || other == l })
+		copy(lanes[at+1:], lanes[at:])
+		lanes[at] = l
+	}
+}
+
 // readyCount returns the number of lanes on all ready lists.
 func (ls *Lanes) readyCount() int { return ls.replays.len() + ls.fresh.len() + ls.retries.len() }
 

@@ -52,7 +52,8 @@ func (ls *Lanes) WaitingReloads() int {
 func (ls *Lanes) TakeReloads(n int) []Reload {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	list := ls.reloads.take(n)
+	rows, _ := ls.unused()
+	list := ls.reloads.take(n, rows <= 0 && ls.urgentRows() > 0)
 	for i := range list {
 		from, wasBlocked := ls.blocked.take(list[i].Key)
 		if wasBlocked {

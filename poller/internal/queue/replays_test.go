@@ -2,6 +2,7 @@ package queue
 
 import (
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -127,5 +128,73 @@ func TestFlowControlSeesReplays(t *testing.T) {
 		b.offerAll(400)
 		b.replayAll(300)
 		b.deliver(400, 300)
+	})
+}
+
+func TestUrgentLanes(t *testing.T) {
+	t.Parallel()
+	subtest(t, "their replays go first, in the order in which they became ready", func(t *testing.T) {
+		b := newLanesFixture(t, withSlots(1))
+		b.replayAll(100, 200, 300, 301, 400)
+		b.Hurry(testKey(4))
+		b.Hurry(testKey(3))
+		b.audit()
+		b.deliver(400, 300, 301, 100, 200)
+	})
+	subtest(t, "their reloads alternate with those of a replay", func(t *testing.T) {
+		b := newLanesFixture(t)
+		for n := 1; n < 100; n++ {
+			b.Defer(testKey(n), int64(100*n))
+			if n < 10 {
+				b.Hurry(testKey(n))
+			}
+		}
+		for i := range 6 {
+			expect.Equal(t, "urgent", b.TakeReloads(1)[0].Urgent, i%2 == 0, "neither kind may starve")
+		}
+	})
+	subtest(t, "only they may exceed a memory that is full of replays, by an eighth", func(t *testing.T) {
+		b := newLanesFixture(t, withRows(16))
+		for n := 1; n < 100; n++ {
+			b.Defer(testKey(n), int64(100*n))
+			if n%2 == 0 {
+				b.Hurry(testKey(n))
+			}
+		}
+		loaded := 0
+		for rows, _ := b.ReloadCapacity(); rows > 0; rows, _ = b.ReloadCapacity() {
+			request := b.TakeReloads(1)[0]
+			expect.Equal(t, "the reload has room, or is urgent", loaded < 16 || request.Urgent, true, "the reserve is not for the replay")
+			b.ApplyReload(request, []*Row{owedRow(request.From, Pending)}, 2, false)
+			loaded++
+		}
+		expect.Equal(t, "loaded events", loaded, 18, "the reserve is bounded")
+	})
+	subtest(t, "a blocked new event gets one, but only once and while replays wait", func(t *testing.T) {
+		b := newLanesFixture(t)
+		blocked := func(id int64) *Row {
+			row := testRow(id, Pending)
+			row.Blocked = true
+			return row
+		}
+		b.OfferPage([]*Row{blocked(501), blocked(502)})
+		b.HurryBlocked()
+		b.expectReloads()
+		b.replayAll(100)
+		b.HurryBlocked()
+		b.ApplyReload(b.expectReloads(501)[0], nil, 2, true)
+		b.OfferPage([]*Row{blocked(503)})
+		b.HurryBlocked()
+		b.expectReloads()
+	})
+	subtest(t, "the blocked aggregates that wait for one are bounded", func(t *testing.T) {
+		b := newLanesFixture(t)
+		for n := range 2 * maxAwaiting {
+			b.OfferPage([]*Row{{ID: int64(n), Aggregate: Aggregate{Type: strconv.Itoa(n)}, Blocked: true}})
+		}
+		b.replayAll(100)
+		b.HurryBlocked()
+		expect.Equal(t, "reloads", b.WaitingReloads(), maxHurried, "a retry competes with them")
+		expect.Equal(t, "the others", len(b.awaiting), maxAwaiting-maxHurried, "they use memory")
 	})
 }

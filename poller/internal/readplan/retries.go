@@ -22,6 +22,8 @@ type Retries struct {
 	// SeenUntil is set while a scan is repeated as a precaution. It is the time that the previous
 	// scan had reached. Up to there, the scan needs only the retries that nobody accounts for.
 	SeenUntil pgtype.Timestamptz
+	// SkipsReplays is true for a scan that needs only the events that have failed.
+	SkipsReplays bool
 
 	mayExist    bool      // there may be a retry, due or not, that blocks its aggregate
 	restartedAt time.Time // when the scan was last restarted
@@ -37,6 +39,15 @@ func (r *Retries) Restart(now time.Time) {
 		mayExist:    true,
 		restartedAt: now,
 		unchecked:   true,
+	}
+}
+
+// Overtake prepares r to find the retries that lie beyond the position of the scan slow.
+func (r *Retries) Overtake(slow *Retries) {
+	r.SkipsReplays = true
+	if r.AfterTime.Time.Before(slow.AfterTime.Time) {
+		r.AfterTime = slow.AfterTime
+		r.AfterID = slow.AfterID
 	}
 }
 
@@ -139,6 +150,7 @@ type Due struct {
 	ID        int64
 	Aggregate queue.Aggregate
 	At        pgtype.Timestamptz
+	Replayed  bool // the event is replayed or resent, and has not failed since
 }
 
 // DuePage is the result of one scan for due retries.
