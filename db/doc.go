@@ -3,6 +3,6 @@
 // The tables, functions and triggers are in the directory schema, which begins with an overview.
 //
 // The queries are in the directory queries, and sqlc generates the packages eventsdb and auditdb
-// from them. A file's prefix names its main caller. queries/events/poller_fetch.sql begins with a
-// legend of the terms and planner hints that the files share.
+// from them. A file's prefix names its main caller. queries/README.md explains the terms and
+// planner hints that the files share.
 package db

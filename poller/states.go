@@ -179,7 +179,7 @@ func (r *reader) oldestAge(now time.Time) time.Duration {
 // applyState updates r from the subscriber's stored state.
 func (l *fetchLoop) applyState(r *reader, state fetch.State) {
 	changed := r.lanes.NoteErasures(state.Erasures)
-	if changed { // An operator may have set the flag of an event that is not fetched yet.
+	if changed { // An operator may have set the bit of an event that is not fetched yet.
 		r.cursor.ForgetSpans()
 	}
 	r.since = queue.MomentOf(state.Since.Timestamptz)

@@ -65,7 +65,7 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 	return err
 }
 
-// sweepEnd returns the highest id to sweep. Under load, it leaves the newest block of flags to a
+// sweepEnd returns the highest id to sweep. Under load, it leaves the newest block of bits to a
 // later turn. A full block takes one lookup, but this one is read row by row while new events wait.
 func (l *fetchLoop) sweepEnd(r *reader) int64 {
 	if l.pace.Open {

@@ -385,26 +385,9 @@ type FirstOfAggregatesRow struct {
 
 // The actions that operators take on events: retry, discard and resend. See also admin_pass.sql.
 // Package admin runs these queries. To avoid deadlocks they lock in the same order as workers:
-// events, then owed rows, then flags, each in key order.
+// events, then owed rows, then bits, each in key order.
 //
-//	delivery     An event and a subscriber, passed as the parallel arrays `ids` and `subscribers`.
-//	aggregate    The entity that an event is about. Its events are delivered in id order.
-//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
-//	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	onward row   An owed row that also requests all later events of its aggregate.
-//	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
-//	             row. It applies to the whole unnamed group.
-//	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
-//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
-//	             subscriber has handled the event, skipped it, or been given an owed row for it.
-//	since        A subscriber's start time. Events with an earlier published_at count as done.
-//	missing      A subscriber is missing if its group last started without it.
-//	withheld     The dead letters that a subscriber skipped because they were left by the service's
-//	             previous poller. See admin_adoption.sql.
-//
-// The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0`, `COALESCE(published_at, ...) =`
-// and `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
-// explains them.
+// db/queries/README.md explains the terms and the planner hints.
 // Returns each given event with the lowest of the given ids that belongs to the same aggregate.
 // Index: outbox_pkey.
 func (q *Queries) FirstOfAggregates(ctx context.Context, ids []int64) ([]FirstOfAggregatesRow, error) {

@@ -49,20 +49,7 @@ type EndPollersAttemptsRow struct {
 // That poller's dead letters, the "adopted" ones, must not be delivered until an operator retries
 // them. The callers are admin and internal/group/roster. See also db/schema/16_adoption.sql.
 //
-//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
-//	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
-//	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
-//	             row. It applies to the whole unnamed group.
-//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
-//	             subscriber has handled the event, skipped it, or been given an owed row for it.
-//	block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
-//	withheld     The ids of the adopted dead letters that a subscriber of a named group has
-//	             skipped.
-//	unclaimed    An event that no subscriber wanted. It is a dead letter of the subscriber ''.
-//
-// The idioms `COALESCE(published_at, ...) =` and `(SELECT array)` only steer the planner to the
-// right index. The legend in poller_fetch.sql explains them.
+// db/queries/README.md explains the terms and the planner hints.
 // Scans a page of unpublished events. Those on which the service's poller has given up, after 10
 // attempts, become dead letters, as in migration 00002. Pass last_id as after_id to get the next
 // page. Run it only while that poller is registered.
@@ -217,7 +204,7 @@ type PassDeadLettersParams struct {
 // periods: the ids that arrived while the worker was a standby. See worker_periods.sql.
 // dead: the candidates. A dead letter is adopted if it dates from the time of the service's poller,
 // or if the unnamed group has no subscriber other than that poller.
-// marked: sets the flags of the skipped events.
+// marked: sets the bits of the skipped events.
 func (q *Queries) PassDeadLetters(ctx context.Context, arg PassDeadLettersParams) error {
 	_, err := q.db.Exec(ctx, PassDeadLetters,
 		arg.Subscriber,

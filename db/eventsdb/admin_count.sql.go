@@ -627,10 +627,10 @@ type CountDeliveriesParams struct {
 // due last, so that a long replay cannot hide a failure.
 // unpublished: the other ids. Dead letters are subtracted through their index, because they can be
 // scattered over a large table, where reading their rows would cost one page each.
-// Step 2: read their flags, owed rows and blockers.
+// Step 2: read their bits, owed rows and blockers.
 // kinds: the events of one block and type. No `since` lies between their values of published_at.
 // wanted: the members that want each type, as in SubscribersOfTypes.
-// unprocessed: the subscribers that want an event, and have yet to mark it. Those with equal flags
+// unprocessed: the subscribers that want an event, and have yet to mark it. Those with equal bits
 // are tested together.
 // blockers: each aggregate's first live owed row for each subscriber in `blocking`, as in
 // FirstOwedIn, and its first retry in events.outbox. row_holds has those that wait for that retry.
@@ -781,7 +781,9 @@ type CountRowsRow struct {
 }
 
 // Counts outstanding deliveries on the server, so that no waiting event is downloaded.
-// admin/internal/states runs these queries after TuneLookups. admin_states.sql defines the terms.
+// admin/internal/states runs these queries after TuneLookups.
+//
+// db/queries/README.md explains the terms and the planner hints.
 // Like LookOldest without a filter, but returns no ids.
 // Index: outbox_unpublished_idx or outbox_pkey.
 func (q *Queries) CountRows(ctx context.Context, arg CountRowsParams) (CountRowsRow, error) {
@@ -887,7 +889,7 @@ type CountUnmarkedRow struct {
 // Counts the events among `ids` that each subscriber has not marked, whatever their type. `member`
 // is a position in the parallel arrays subscribers and sinces, from 1.
 //
-//	scanned   The events without the subscriber's flag.
+//	scanned   The events without the subscriber's bit.
 //	unmarked  Those that were not published before its `since`.
 //	first_id  The first of those that has a usable occurred_at.
 //

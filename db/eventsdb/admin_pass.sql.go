@@ -31,8 +31,10 @@ ORDER BY o.id
 FOR NO KEY UPDATE
 `
 
-// Turns undelivered events into dead letters, for package admin. The terms and the order of locks
-// are those of admin_actions.sql.
+// Turns undelivered events into dead letters, for package admin. The order of locks is that of
+// admin_actions.sql.
+//
+// db/queries/README.md explains the terms and the planner hints.
 // Keeps the given events from being published or deleted. The lock does not conflict with a foreign
 // key check, so it does not wait for the transaction of a hanging handler.
 // Index: outbox_pkey.
@@ -60,7 +62,7 @@ type LockFlagsParams struct {
 	Subscribers []string
 }
 
-// Locks the rows that hold the flags of the given deliveries, and creates those that are missing.
+// Locks the rows that hold the bits of the given deliveries, and creates those that are missing.
 // Index: outbox_mark_pkey.
 func (q *Queries) LockFlags(ctx context.Context, arg LockFlagsParams) error {
 	_, err := q.db.Exec(ctx, LockFlags, arg.Ids, arg.Subscribers)
@@ -433,11 +435,11 @@ type PassWaitingOwedRow struct {
 }
 
 // Like PassWaitingEvents, with owed rows. An existing owed row only gets an error, for PassOwed to
-// finish. `unmarked` says that the deliveries had no flags: run LockFlags first then. If one has a
-// flag by now, a worker was faster, and the delivery is left out.
+// finish. `unmarked` says that the deliveries' bits were not set: run LockFlags first then. If one
+// is set by now, a worker was faster, and the delivery is left out.
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 // chosen: the deliveries that still wait.
-// marked: sets their flags.
+// marked: sets their bits.
 func (q *Queries) PassWaitingOwed(ctx context.Context, arg PassWaitingOwedParams) ([]PassWaitingOwedRow, error) {
 	rows, err := q.db.Query(ctx, PassWaitingOwed, arg.Ids, arg.Subscribers, arg.Unmarked)
 	if err != nil {

@@ -76,8 +76,7 @@ type CountSinceParams struct {
 //   - It is not withdrawn. Once its dead letter is discarded, only the operators' log says so,
 //     which an expansion does not read. So no onward row may precede such an event: see ExpandPast.
 //
-// The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
-// right index. The legend in poller_fetch.sql explains them.
+// db/queries/README.md explains the terms and the planner hints.
 // Estimates the size of a replay: it counts the events that FirstSince would scan, up to `bound`.
 // Run TuneLookups first.
 // Index: outbox_event_type_occurred_idx.

@@ -271,16 +271,7 @@ type KnownSubscribersRow struct {
 // Reads the facts from which admin/internal/states derives which subscribers have not yet received
 // an event. Run TuneLookups first.
 //
-//	aggregate   The entity that an event is about. Its events are delivered in id order.
-//	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	live        An owed row is live unless it is a dead letter (next_retry_at = 'infinity').
-//	onward row  An owed row that also requests all later events of its aggregate.
-//	flag        A subscriber's bit for an event, in events.outbox_mark. It is set once the
-//	            subscriber has handled the event, skipped it, or been given an owed row for it.
-//	block       The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
-//
-// The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
-// right index. The legend in poller_fetch.sql explains them.
+// db/queries/README.md explains the terms and the planner hints.
 // Returns the registered subscribers, and any other names that appear in owed rows.
 //
 //	own_poller  Whether it is the placeholder for the poller that the service ran before it adopted
@@ -342,7 +333,7 @@ type MarksInBlocksRow struct {
 	Bits  pgtype.Bits
 }
 
-// Returns the flags of all subscribers in the given blocks.
+// Returns the bits of all subscribers in the given blocks.
 // Index: outbox_mark_pkey.
 func (q *Queries) MarksInBlocks(ctx context.Context, blocks []int64) ([]MarksInBlocksRow, error) {
 	rows, err := q.db.Query(ctx, MarksInBlocks, blocks)

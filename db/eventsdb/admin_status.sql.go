@@ -76,7 +76,7 @@ type CountDeadRowsBySubscriberRow struct {
 // and has not marked it.
 //
 // dead_rows is the result of CountDeadRows. It is returned unchanged for a subscriber that wants
-// all types and has no flags, which saves reading a table page for each event.
+// all types and has no bits, which saves reading a table page for each event.
 // Indexes: outbox_retry_due_idx, outbox_mark_pkey.
 func (q *Queries) CountDeadRowsBySubscriber(ctx context.Context, arg CountDeadRowsBySubscriberParams) ([]CountDeadRowsBySubscriberRow, error) {
 	rows, err := q.db.Query(ctx, CountDeadRowsBySubscriber, arg.DeadRows, arg.Subscribers)
@@ -463,17 +463,10 @@ type TuneTransactionRow struct {
 // Each scan stops after `bound` rows, so that it is fast however large the backlog or the table is.
 // A count that reaches its bound means "at least this many".
 //
-//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
-//	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
-//	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
-//	             row. It applies to the whole unnamed group.
-//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
-//	             subscriber has handled the event, skipped it, or been given an owed row for it.
-//	block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
-//
 // An ORDER BY forces the index that provides the order. The queries test >= 'infinity' because
-// PostgreSQL drops a sort key that is compared with =. See the planner hints in poller_fetch.sql.
+// PostgreSQL drops a sort key that is compared with =.
+//
+// db/queries/README.md explains the terms and the planner hints.
 // Makes queries use their intended indexes, whatever the statistics say. The settings last for one
 // transaction, because a pooler may then hand the session to another client. Unlike TuneSession it
 // does not force generic plans, since each query runs once. Nested loops are disabled because they

@@ -34,7 +34,7 @@ DELETE FROM events.outbox_subscriber s
 WHERE s.name = $1::text
 `
 
-// Deletes a subscriber with its owed rows and receipts. A foreign key deletes its flags.
+// Deletes a subscriber with its owed rows and receipts. A foreign key deletes its bits.
 func (q *Queries) ForgetSubscriber(ctx context.Context, name string) error {
 	_, err := q.db.Exec(ctx, ForgetSubscriber, name)
 	return err
@@ -216,7 +216,7 @@ type RenameSubscriberParams struct {
 	Name    string
 }
 
-// Renames a subscriber, also in its owed rows and receipts. A foreign key updates its flags. The
+// Renames a subscriber, also in its owed rows and receipts. A foreign key updates its bits. The
 // new name must be unused, so run ForgetSubscriber for it first.
 func (q *Queries) RenameSubscriber(ctx context.Context, arg RenameSubscriberParams) error {
 	_, err := q.db.Exec(ctx, RenameSubscriber, arg.NewName, arg.Name)
@@ -275,17 +275,7 @@ type SubscriberStatesRow struct {
 
 // Lists, pauses, renames and removes subscribers, for package admin and the CLI.
 //
-//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
-//	patterns     The event types that a subscriber wants, as LIKE patterns.
-//	since        A subscriber's start time. Events with an earlier published_at count as done.
-//	missing      A subscriber is missing if its group last started without it.
-//	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	onward row   An owed row that also requests all later events of its aggregate.
-//	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
-//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
-//	             subscriber has handled the event, skipped it, or been given an owed row for it.
-//	receipt      The record that a transactional handler has committed its work for an event.
-//
+// db/queries/README.md explains the terms and the planner hints.
 // Returns each subscriber, whether it is paused, and whether it has any owed rows.
 // Index: outbox_owed_due_idx.
 func (q *Queries) SubscriberStates(ctx context.Context) ([]SubscriberStatesRow, error) {

@@ -1268,7 +1268,7 @@ CROSS JOIN LATERAL (
             ROWS UNBOUNDED PRECEDING
         ) - pg_column_size(undelivered.payload) AS bytes_before
     FROM (
-        -- undelivered: the scanned events that have no flag, or are owed.
+        -- undelivered: the scanned events that have no bit, or are owed.
         SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at, marked, owed_state_and_count
         FROM (
             -- scanned: the aggregate's next events, whether delivered or not.
@@ -1530,21 +1530,14 @@ type UnmarkedSpansRow struct {
 }
 
 // The queries with which the fetch loop reads events. poller/internal/fetch runs them on the owner
-// session, the connection that holds the worker's locks. The legend below also serves the other
-// query files.
+// session, the connection that holds the worker's locks. db/queries/README.md explains the common
+// terms, the recurring expressions and the planner hints.
 //
 // TERMS
 //
-//	aggregate   The entity that an event is about. Its events are delivered in id order.
-//	group       The subscribers of one worker program. In the unnamed group, group_name is ''.
-//	flag        A subscriber's bit for an event, in events.outbox_mark. It is set once the
-//	            subscriber has handled the event, skipped it, or been given an owed row for it.
-//	            The subscriber has then marked the event.
-//	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	onward row  An owed row that also requests all later events of its aggregate.
-//	cursor      The id up to which the loop has read.
-//	gap         Ids below the cursor that the loop has not seen. A late commit can fill them.
-//	span        A range of ids that includes both ends. A list of spans is passed as two arrays.
+//	cursor  The id up to which the loop has read.
+//	gap     Ids below the cursor that the loop has not seen. A late commit can fill them.
+//	span    A range of ids that includes both ends. A list of spans is passed as two arrays.
 //
 // PARAMETERS
 //
@@ -1582,44 +1575,6 @@ type UnmarkedSpansRow struct {
 //
 // `state` and `blocked` are columns rather than WHERE conditions, so that LIMIT counts scanned rows
 // and the cursor can advance past all of them.
-//
-// RECURRING EXPRESSIONS
-//
-//	(others >> (uuid_hash(aggregate_id) & 63)) & 1
-//	    1 if the event is in another worker's partition, and 0 if it is in one of this worker's.
-//	EXISTS (SELECT FROM events.outbox_bit(subscriber, id))
-//	    True if the subscriber has marked the event. The flag is bit id & 1023 of block id >> 10.
-//	EXISTS (SELECT FROM events.outbox_blockers(subscriber, named, aggregate..., id))
-//	    True if an event of the aggregate, up to that id, is owed or in retry.
-//	9223372036854775807
-//	    The largest bigint. It stands for "no limit", or guards against an overflow.
-//
-// PLANNER HINTS
-// The outbox can grow from empty to huge between two runs of ANALYZE. With stale statistics, the
-// planner assumes that a partial index is nearly empty, and scans all of it for each event. With
-// 30,000 events in retry, each such scan took 3 ms. These idioms force the right index:
-//
-//	ORDER BY the columns of an index
-//	    Sorting is disabled (TuneSession, TuneLookups), so only that index can provide the order.
-//	random_page_cost = 0, in the same settings
-//	    Of two indexes with that order, picks the one with fewer rows. After a backlog, the empty
-//	    pages of outbox_unpublished_idx would otherwise make outbox_pkey look cheaper.
-//	column = ANY (ARRAY[value])
-//	    An equality test that keeps the ORDER BY. PostgreSQL drops a sort key that is compared with
-//	    a plain =. BETWEEN x AND x and >= 'infinity' serve the same purpose.
-//	OFFSET 0
-//	    Keeps a subquery from being merged into the outer query. The subquery retains its ORDER BY,
-//	    even in EXISTS, and its columns are computed once for each row.
-//	subscriber || '' = value
-//	    An equality test that cannot use an index on subscriber, so the lookup goes by event.
-//	COALESCE(published_at, 'infinity') = 'infinity'
-//	    Means published_at IS NULL, but matches no partial index.
-//	(SELECT ids) around an array parameter
-//	    Hides the array's length. For a thousand ids, the planner would otherwise prefer a
-//	    sequential scan of a medium-sized table.
-//
-// sqlc strips comments that start in the first column, but indented ones are sent to the server
-// with the statement. So the most frequent queries have no indented comments.
 // Returns, for each subscriber, up to `most` spans of ids that it has yet to read, starting at its
 // entry in from_ids. `reader` is the subscriber's position in the arrays, from 1. The query
 // searches only the subscriber's checkpoint: the ranges of ids that may still have unprocessed

@@ -178,17 +178,7 @@ type ExpandOnwardRow struct {
 // Maintains the deliveries that are owed to individual subscribers. poller/internal/fetch and
 // internal/group/roster run these queries.
 //
-//	aggregate   The entity that an event is about. Its events are delivered in id order.
-//	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	onward row  An owed row that also requests all later events of its aggregate. Replays write
-//	            such rows, and so do workers of schema version 15.
-//	plain row   An owed row for just one event.
-//	unclaimed   An event that no subscriber wanted. It is a dead letter of the subscriber ''.
-//	withheld    The dead letters that a subscriber skipped because they were left by the service's
-//	            previous poller. See admin_adoption.sql.
-//
-// The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0` and `(SELECT array)` only steer
-// the planner to the right index. The legend in poller_fetch.sql explains them.
+// db/queries/README.md explains the terms and the planner hints.
 // Expands a batch of a subscriber's onward rows into plain rows, and returns the onward rows that
 // it processed. If an aggregate has more events than fit in the batch, its last new row is an
 // onward row, from which a later batch continues. That row's event may be of a type that the

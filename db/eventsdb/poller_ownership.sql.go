@@ -829,7 +829,7 @@ type TuneSessionRow struct {
 
 // Makes the owner's query plans independent of table statistics. Each statement is planned once,
 // perhaps while the table is empty and all plans look equally cheap. With these settings, an ORDER
-// BY forces the index that provides the order. See the planner hints in poller_fetch.sql.
+// BY forces the index that provides the order. See the planner hints in db/queries/README.md.
 func (q *Queries) TuneSession(ctx context.Context) (TuneSessionRow, error) {
 	row := q.db.QueryRow(ctx, TuneSession)
 	var i TuneSessionRow

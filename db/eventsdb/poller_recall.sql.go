@@ -146,7 +146,7 @@ type RecallRetriesParams struct {
 // (next_retry_at = 'infinity').
 //
 // COALESCE, and the empty string appended to `subscriber`, keep the planner from using the indexes
-// of due events for a lookup by id. See the planner hints in poller_fetch.sql.
+// of due events for a lookup by id. See the planner hints in db/queries/README.md.
 // Makes the given events due now. It changes an event only if it is still waiting, and its
 // retry_count still equals its entry in retry_counts.
 // Index: outbox_pkey.

@@ -351,18 +351,16 @@ type PublishersRow struct {
 // callers are internal/group/checkpoint and poller/internal/fetch. db/schema/08_checkpoints.sql
 // defines the SQL functions.
 //
-//	checkpoint  The ids at which a subscriber may still have unprocessed events. The multirange
-//	            '{(,)}' contains all ids, and means that there is no checkpoint.
-//	anchor      The newest event that a checkpoint accounts for. A restore can reuse ids, so the
-//	            checkpoint is valid only while that event exists.
-//	unmarked    Not yet recorded as processed by the subscriber.
-//	sweep       A slow background scan for events that the normal fetch has missed.
-//	group       The subscribers of one worker program. In the unnamed group, group_name is ''.
+//	anchor  The newest event that a checkpoint accounts for. A restore can reuse ids, so the
+//	        checkpoint is valid only while that event exists.
+//	sweep   A slow background scan for events that the normal fetch has missed.
 //
 // 9223372036854775807 is the largest bigint. As the inclusive upper bound of a range it would
 // overflow, so NULLIF leaves such a range unbounded. -9223372036854775807 stands for "before all
 // ids". The subqueries named `anchored` look each anchor up once, however many subscribers share
 // it.
+//
+// db/queries/README.md explains the terms and the planner hints.
 // Returns the sequence's last value, and then the open transactions that have allocated an id
 // (holders). ReadSequence in poller_watermark.sql explains the method. `anchor` is the highest
 // anchor of all valid checkpoints, and `server` is the server's start time.
@@ -719,7 +717,7 @@ type ScanUnmarkedRow struct {
 // The limits and `(SELECT array)` also keep the estimated cost below the threshold for JIT.
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_dead_idx, and those of events.outbox_scan.
 // walk: one row for each block with events. `span` has the block's ids to read, if some subscriber
-// lacks a flag there. Finding a block costs as much as 32 rows, and reading it 128 more.
+// lacks a bit there. Finding a block costs as much as 32 rows, and reading it 128 more.
 // unpublished: without a subscriber, the function returns all such events except dead letters.
 // present: the events of each block. Those in `bits` concern all subscribers. The early ones were
 // published before the start time of some.
@@ -833,8 +831,7 @@ type SweepRow struct {
 // row has only the id that the scan has reached, or the position before all ids if it got to up_to.
 //
 // The other rows are unmarked events that the subscriber could handle now, except those that the
-// caller knows. poller_fetch.sql explains `named`, `others`, hold_back, known_ids, known_lanes and
-// the planner hints.
+// caller knows. poller_fetch.sql explains `named`, `others`, hold_back, known_ids and known_lanes.
 // Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
 func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error) {
 	rows, err := q.db.Query(ctx, Sweep,

@@ -160,8 +160,7 @@ type DeliveryTableRow struct {
 // Current workers store the opposite: a row in events.outbox_owed for each subscriber that has not
 // received the event. A next_retry_at of 'infinity' denotes a dead letter.
 //
-// The idioms `COALESCE(published_at, ...) =` and `(SELECT array)` only steer the planner to the
-// right index. The legend in poller_fetch.sql explains them.
+// db/queries/README.md explains the terms and the planner hints.
 // Reports whether events.outbox_delivery may have rows, and whether the role can read it. Newer
 // roles may have no privileges on this table, so the query tests the table's size, which any role
 // can read.

@@ -123,7 +123,7 @@ type MarkEventsParams struct {
 	Finished   []int64
 }
 
-// Sets a subscriber's flags for `ids`, and deletes its owed rows and receipts for `finished`. An
+// Sets a subscriber's bits for `ids`, and deletes its owed rows and receipts for `finished`. An
 // event with such a receipt stops being unclaimed, or a later claim would repeat it.
 // Indexes: outbox_owed_pkey, outbox_receipt_pkey, outbox_mark_pkey.
 func (q *Queries) MarkEvents(ctx context.Context, arg MarkEventsParams) error {
@@ -143,7 +143,9 @@ SELECT (
 `
 
 // Moves undelivered events from one subscriber to another. internal/group/roster runs these
-// queries under the lock of HoldRoster. worker_roster.sql explains the terms.
+// queries under the lock of HoldRoster.
+//
+// db/queries/README.md explains the terms and the planner hints.
 // Reports whether a worker's role has the privileges that only moves and renames need.
 func (q *Queries) MayMove(ctx context.Context) (bool, error) {
 	row := q.db.QueryRow(ctx, MayMove)

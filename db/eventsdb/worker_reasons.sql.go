@@ -518,7 +518,7 @@ type RequestsOfRow struct {
 //	request   A replay or resend: an operator has asked for a delivery that was settled.
 //	settled   The subscriber has read the event, and has no owed row for it.
 //
-// poller_fetch.sql explains the other terms, and the idioms that steer the planner.
+// db/queries/README.md explains the terms and the planner hints.
 // Returns those of some outstanding deliveries that a request has queued. The others are first
 // deliveries, whether they are pending, have failed, or were queued by a deploy. `subscribers` is
 // parallel to `ids`, or has one name for all of them.
@@ -703,7 +703,7 @@ type StoreWithdrawnRow struct {
 // its error, by which DeadEvents recognises it.
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 // chosen: the given deliveries.
-// marked: sets the flags of the registered subscribers.
+// marked: sets the bits of the registered subscribers.
 // periods: takes the events out of their subscribers' periods.
 func (q *Queries) StoreWithdrawn(ctx context.Context, arg StoreWithdrawnParams) ([]StoreWithdrawnRow, error) {
 	rows, err := q.db.Query(ctx, StoreWithdrawn, arg.Ids, arg.Subscribers)

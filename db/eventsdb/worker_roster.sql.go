@@ -45,7 +45,7 @@ type AddSubscriberParams struct {
 	Since     pgtype.Timestamptz
 }
 
-// Inserts a subscriber as missing, so that it can be given flags before it starts reading.
+// Inserts a subscriber as missing, so that it can be given bits before it starts reading.
 // SaveSubscriber then activates it.
 func (q *Queries) AddSubscriber(ctx context.Context, arg AddSubscriberParams) error {
 	_, err := q.db.Exec(ctx, AddSubscriber,
@@ -118,7 +118,7 @@ type AssignFailuresParams struct {
 // Index: outbox_pkey.
 // failed: locks the failed events that one of the subscribers wants.
 // owed: copies each failure to the subscribers that want the event and have not marked it.
-// marked: sets the flags for the new owed rows.
+// marked: sets the bits for the new owed rows.
 func (q *Queries) AssignFailures(ctx context.Context, arg AssignFailuresParams) error {
 	_, err := q.db.Exec(ctx, AssignFailures, arg.Ids, arg.WantedTypes, arg.Wanting)
 	return err
@@ -349,26 +349,10 @@ SELECT pg_advisory_xact_lock($1::int, 0)
 // Maintains the roster: the registered groups and subscribers. internal/group/roster runs most of
 // these queries when a worker starts or takes over.
 //
-//	group        The subscribers of one worker program. In the unnamed group, group_name is ''.
-//	patterns     The event types that a subscriber wants, as LIKE patterns.
-//	since        A subscriber's start time. Events with an earlier published_at count as done.
-//	missing      A subscriber is missing if its group last started without it.
-//	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
-//	onward row   An owed row that also requests all later events of its aggregate.
-//	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
-//	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
-//	             row. It applies to the whole unnamed group.
-//	flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
-//	             subscriber has handled the event, skipped it, or been given an owed row for it.
-//	block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
-//	checkpoint   The ids at which a subscriber may still have unprocessed events. The multirange
-//	             '{(,)}' contains all ids, and means that there is no checkpoint.
-//	walk         A backfill scan that precedes delivery to a subscriber that asks for earlier
-//	             events or was missing. `walked` stores the scan's position.
+//	walk  A backfill scan that precedes delivery to a subscriber that asks for earlier events or
+//	      was missing. `walked` stores the scan's position.
 //
-// The idioms `= ANY (ARRAY[x])`, `subscriber || ...`, `OFFSET 0`, `COALESCE(published_at, ...) =`
-// and `(SELECT array)` only steer the planner to the right index. The legend in poller_fetch.sql
-// explains them.
+// db/queries/README.md explains the terms and the planner hints.
 // Takes the lock that serialises changes to the roster, until the transaction ends.
 func (q *Queries) HoldRoster(ctx context.Context, lockKey int32) error {
 	_, err := q.db.Exec(ctx, HoldRoster, lockKey)
@@ -831,7 +815,7 @@ type WalkRow struct {
 // stores its position in `walked`. A partial walk, for a subscriber that has only dropped types,
 // reads just the events that may be unmarked, and resumes at after_id. A partial walk must not set
 // `walked`: a worker of an older Outbox version would finish it as a full walk, and then assume
-// that all flags have been written.
+// that all bits have been written.
 //
 // The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
 // last_id is the highest id in the table. No row is returned if another replica is running the
@@ -841,7 +825,7 @@ type WalkRow struct {
 // slice: the next page of events. Only one branch of the UNION ALL runs.
 // undelivered: the unmarked events that the normal fetch would not deliver.
 // owed: makes the wanted ones due now, and the others dead letters.
-// marked: sets the flags of those events and, in a named group, of the events published before
+// marked: sets the bits of those events and, in a named group, of the events published before
 // `since`.
 func (q *Queries) Walk(ctx context.Context, arg WalkParams) (WalkRow, error) {
 	row := q.db.QueryRow(ctx, Walk,

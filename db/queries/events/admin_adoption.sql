@@ -3,20 +3,7 @@
 -- That poller's dead letters, the "adopted" ones, must not be delivered until an operator retries
 -- them. The callers are admin and internal/group/roster. See also db/schema/16_adoption.sql.
 --
---   group        The subscribers of one worker program. In the unnamed group, group_name is ''.
---   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
---   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
---   row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
---                row. It applies to the whole unnamed group.
---   flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
---                subscriber has handled the event, skipped it, or been given an owed row for it.
---   block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
---   withheld     The ids of the adopted dead letters that a subscriber of a named group has
---                skipped.
---   unclaimed    An event that no subscriber wanted. It is a dead letter of the subscriber ''.
---
--- The idioms `COALESCE(published_at, ...) =` and `(SELECT array)` only steer the planner to the
--- right index. The legend in poller_fetch.sql explains them.
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: EndPollersAttempts :one
 -- Scans a page of unpublished events. Those on which the service's poller has given up, after 10
@@ -77,7 +64,7 @@ dead AS MATERIALIZED (
         AND e.event_type LIKE ANY (sqlc.arg(patterns)::text[])
         AND (e.id <@ (SELECT unread FROM periods)) IS NOT TRUE
 ),
--- marked: sets the flags of the skipped events.
+-- marked: sets the bits of the skipped events.
 marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
     SELECT

@@ -1,5 +1,7 @@
 -- Counts outstanding deliveries on the server, so that no waiting event is downloaded.
--- admin/internal/states runs these queries after TuneLookups. admin_states.sql defines the terms.
+-- admin/internal/states runs these queries after TuneLookups.
+--
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: CountRows :one
 -- Like LookOldest without a filter, but returns no ids.
@@ -39,7 +41,7 @@ FROM (
 -- Counts the events among `ids` that each subscriber has not marked, whatever their type. `member`
 -- is a position in the parallel arrays subscribers and sinces, from 1.
 --
---   scanned   The events without the subscriber's flag.
+--   scanned   The events without the subscriber's bit.
 --   unmarked  Those that were not published before its `since`.
 --   first_id  The first of those that has a usable occurred_at.
 --
@@ -297,7 +299,7 @@ counted AS MATERIALIZED (
     ) e
 ),
 
--- Step 2: read their flags, owed rows and blockers.
+-- Step 2: read their bits, owed rows and blockers.
 
 -- kinds: the events of one block and type. No `since` lies between their values of published_at.
 kinds AS MATERIALIZED (
@@ -327,7 +329,7 @@ wanted AS MATERIALIZED (
         ) AS members
     FROM (SELECT DISTINCT k.event_type, k.published_at IS NOT NULL AS published FROM kinds k) t
 ),
--- unprocessed: the subscribers that want an event, and have yet to mark it. Those with equal flags
+-- unprocessed: the subscribers that want an event, and have yet to mark it. Those with equal bits
 -- are tested together.
 unprocessed AS (
     SELECT u.id, bit_or(u.mask) AS mask

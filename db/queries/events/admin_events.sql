@@ -5,17 +5,7 @@
 -- parameters, so the planner drops the unused conditions and picks the index for the requested
 -- state. Parameters that end in _us are in microseconds.
 --
---   aggregate    The entity that an event is about. Its events are delivered in id order.
---   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
---   onward row   An owed row that also requests all later events of its aggregate.
---   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
---   flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
---                subscriber has handled the event, skipped it, or been given an owed row for it.
---   block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
---   public id    The UUID by which subscribers know an event.
---
--- The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
--- right index. The legend in poller_fetch.sql explains them.
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: TuneLookups :exec
 -- Disables sequential scans, bitmap scans and sorting for this transaction. A query's ORDER BY then
@@ -154,7 +144,7 @@ FROM (
 ) scanned;
 
 -- name: CommonMarks :many
--- Returns, for each block in a range, the flags that all the given subscribers have set. A block is
+-- Returns, for each block in a range, the bits that all the given subscribers have set. A block is
 -- omitted if one of them has no row for it.
 -- Index: outbox_mark_pkey.
 SELECT m.block, bit_and(m.bits)::bit(1024) AS bits

@@ -2,19 +2,10 @@
 -- it changes a group.
 --
 -- A group is the set of subscribers of one worker program. The unnamed group, whose name is empty,
--- treats an event as done once published_at is set. A named group tracks its progress only by flags
+-- treats an event as done once published_at is set. A named group tracks its progress only by bits
 -- and owed rows. So a group's state must be converted when it gains or loses its name.
 --
---   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
---   row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
---                row. It applies to the whole unnamed group.
---   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
---   flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
---                subscriber has handled the event, skipped it, or been given an owed row for it.
---   block        The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
---   since        A subscriber's start time. Events with an earlier published_at count as done.
---   withheld     The dead letters that a subscriber skipped because they were left by the service's
---                previous poller. See admin_adoption.sql.
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: GroupsToChange :many
 -- Returns every group with its subscribers. The unnamed group is listed if it has a subscriber.
@@ -128,7 +119,7 @@ owed AS (
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
     RETURNING outbox_id, subscriber
 ),
--- marked: sets the flags for the new owed rows.
+-- marked: sets the bits for the new owed rows.
 marked AS (
     INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
     SELECT

@@ -1,5 +1,7 @@
--- Turns undelivered events into dead letters, for package admin. The terms and the order of locks
--- are those of admin_actions.sql.
+-- Turns undelivered events into dead letters, for package admin. The order of locks is that of
+-- admin_actions.sql.
+--
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: LockEventsToPass :exec
 -- Keeps the given events from being published or deleted. The lock does not conflict with a foreign
@@ -74,7 +76,7 @@ WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 RETURNING o.id;
 
 -- name: LockFlags :exec
--- Locks the rows that hold the flags of the given deliveries, and creates those that are missing.
+-- Locks the rows that hold the bits of the given deliveries, and creates those that are missing.
 -- Index: outbox_mark_pkey.
 INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
 SELECT DISTINCT delivery.subscriber, delivery.id >> 10, 0::bit(1024)
@@ -90,8 +92,8 @@ WHERE false;
 
 -- name: PassWaitingOwed :many
 -- Like PassWaitingEvents, with owed rows. An existing owed row only gets an error, for PassOwed to
--- finish. `unmarked` says that the deliveries had no flags: run LockFlags first then. If one has a
--- flag by now, a worker was faster, and the delivery is left out.
+-- finish. `unmarked` says that the deliveries' bits were not set: run LockFlags first then. If one
+-- is set by now, a worker was faster, and the delivery is left out.
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 WITH
 -- chosen: the deliveries that still wait.
@@ -105,7 +107,7 @@ chosen AS MATERIALIZED (
     WHERE NOT sqlc.arg(unmarked)::boolean
         OR NOT EXISTS (SELECT FROM events.outbox_bit(delivery.subscriber, delivery.id))
 ),
--- marked: sets their flags.
+-- marked: sets their bits.
 marked AS (
     INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
     SELECT c.subscriber, c.id >> 10, bit_or(set_bit(0::bit(1024), (c.id & 1023)::int, 1))

@@ -1,6 +1,6 @@
 -- Searches events by values that have no index of their own, such as a field of the payload.
 -- Package admin runs these queries after TuneLookups, which makes an ORDER BY force the matching
--- index. See the planner hints in poller_fetch.sql.
+-- index. See the planner hints in db/queries/README.md.
 
 -- name: SearchPayloads :one
 -- Tests the given events against a filter, in the order of the array. It returns how many events it

@@ -1,16 +1,7 @@
 -- Reads the facts from which admin/internal/states derives which subscribers have not yet received
 -- an event. Run TuneLookups first.
 --
---   aggregate   The entity that an event is about. Its events are delivered in id order.
---   owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
---   live        An owed row is live unless it is a dead letter (next_retry_at = 'infinity').
---   onward row  An owed row that also requests all later events of its aggregate.
---   flag        A subscriber's bit for an event, in events.outbox_mark. It is set once the
---               subscriber has handled the event, skipped it, or been given an owed row for it.
---   block       The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
---
--- The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
--- right index. The legend in poller_fetch.sql explains them.
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: KnownSubscribers :many
 -- Returns the registered subscribers, and any other names that appear in owed rows.
@@ -114,7 +105,7 @@ FROM (SELECT unnest(sqlc.arg(event_types)::text[]) AS event_type) t
 JOIN events.outbox_subscriber s ON t.event_type LIKE ANY (s.patterns);
 
 -- name: MarksInBlocks :many
--- Returns the flags of all subscribers in the given blocks.
+-- Returns the bits of all subscribers in the given blocks.
 -- Index: outbox_mark_pkey.
 SELECT s.name, m.block, m.bits
 FROM events.outbox_subscriber s

@@ -1,15 +1,6 @@
 -- Lists, pauses, renames and removes subscribers, for package admin and the CLI.
 --
---   group        The subscribers of one worker program. In the unnamed group, group_name is ''.
---   patterns     The event types that a subscriber wants, as LIKE patterns.
---   since        A subscriber's start time. Events with an earlier published_at count as done.
---   missing      A subscriber is missing if its group last started without it.
---   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
---   onward row   An owed row that also requests all later events of its aggregate.
---   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
---   flag         A subscriber's bit for an event, in events.outbox_mark. It is set once the
---                subscriber has handled the event, skipped it, or been given an owed row for it.
---   receipt      The record that a transactional handler has committed its work for an event.
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: SubscriberStates :many
 -- Returns each subscriber, whether it is paused, and whether it has any owed rows.
@@ -50,7 +41,7 @@ RETURNING s.paused_at;
 SELECT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, hashtext(sqlc.arg(name)::text));
 
 -- name: ForgetSubscriber :exec
--- Deletes a subscriber with its owed rows and receipts. A foreign key deletes its flags.
+-- Deletes a subscriber with its owed rows and receipts. A foreign key deletes its bits.
 WITH owed AS (
     DELETE FROM events.outbox_owed o
     WHERE o.subscriber = sqlc.arg(name)::text
@@ -63,7 +54,7 @@ DELETE FROM events.outbox_subscriber s
 WHERE s.name = sqlc.arg(name)::text;
 
 -- name: RenameSubscriber :exec
--- Renames a subscriber, also in its owed rows and receipts. A foreign key updates its flags. The
+-- Renames a subscriber, also in its owed rows and receipts. A foreign key updates its bits. The
 -- new name must be unused, so run ForgetSubscriber for it first.
 WITH owed AS (
     UPDATE events.outbox_owed o

@@ -1,9 +1,9 @@
 -- Reads the evidence from which admin/internal/delivery decides whether an event was delivered.
 --
--- A subscriber's flag (its bit in events.outbox_mark) does not say whether it handled an event or
--- skipped it. So a trigger adds a row to events.outbox_subscription whenever a subscriber starts,
--- returns, or changes its types or name. That history shows which types the subscriber wanted when
--- it read the event. db/schema/14_subscription_history.sql defines the table.
+-- A subscriber's bit in events.outbox_mark does not say whether it handled an event or skipped it.
+-- So a trigger adds a row to events.outbox_subscription whenever a subscriber starts, returns, or
+-- changes its types or name. That history shows which types the subscriber wanted when it read the
+-- event. db/schema/14_subscription_history.sql defines the table.
 
 -- name: SubscriptionsAccess :one
 -- Reports whether the history table exists in its present form, and whether the role may read and
@@ -70,7 +70,7 @@ WHERE e.id = sqlc.arg(id)::bigint;
 -- on. So it also includes this event if one with a lower id occurred after that time.
 --
 -- The query scans all operator actions. = ANY (ARRAY[...]) is an equality test that forces the
--- index: see the planner hints in poller_fetch.sql.
+-- index: see the planner hints in db/queries/README.md.
 -- Indexes: outbox_pkey, outbox_aggregate_idx.
 WITH
 -- latest: the latest occurred_at in the aggregate up to this event, or 'infinity' if there are too

@@ -365,7 +365,7 @@ SELECT WHERE 1 / (pg_catalog.pg_backend_pid() = sqlc.arg(pid)::int)::int = 0;
 -- name: TuneSession :one
 -- Makes the owner's query plans independent of table statistics. Each statement is planned once,
 -- perhaps while the table is empty and all plans look equally cheap. With these settings, an ORDER
--- BY forces the index that provides the order. See the planner hints in poller_fetch.sql.
+-- BY forces the index that provides the order. See the planner hints in db/queries/README.md.
 SELECT
     set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_mode,
     set_config('enable_seqscan', 'off', false) AS enable_seqscan,

@@ -8,7 +8,7 @@
 -- (next_retry_at = 'infinity').
 --
 -- COALESCE, and the empty string appended to `subscriber`, keep the planner from using the indexes
--- of due events for a lookup by id. See the planner hints in poller_fetch.sql.
+-- of due events for a lookup by id. See the planner hints in db/queries/README.md.
 
 -- name: RecallRetries :exec
 -- Makes the given events due now. It changes an event only if it is still waiting, and its

@@ -8,7 +8,7 @@
 -- unknown.
 --
 -- The queries run on the connection pool, whose planner settings the worker does not control. Two
--- idioms keep them on outbox_pkey (poller_fetch.sql lists all such hints):
+-- idioms keep them on outbox_pkey (db/queries/README.md lists all such hints):
 --   - COALESCE(published_at, 'infinity') = 'infinity' means "unpublished", but matches no partial
 --     index. With stale statistics, the planner would scan the whole of such an index.
 --   - A (SELECT) around an array hides its length. For a thousand ids, the planner would otherwise

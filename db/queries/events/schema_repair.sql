@@ -2,17 +2,9 @@
 -- restored. Package migrations runs these queries for `outbox migrate`. The main danger is a reused
 -- id: a new event would inherit the state of an old one, and never be delivered.
 --
---   swap        An administrator has replaced events.outbox with a new table.
---   group       The subscribers of one worker program. In the unnamed group, group_name is ''.
---   owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
---   onward row  An owed row that also requests all later events of its aggregate.
---   flag        A subscriber's bit for an event, in events.outbox_mark. It is set once the
---               subscriber has handled the event, skipped it, or been given an owed row for it.
---   block       The flags of 1,024 ids. An event has bit id & 1023 of block id >> 10.
---   receipt     The record that a transactional handler has committed its work for an event.
+--   swap  An administrator has replaced events.outbox with a new table.
 --
--- The idioms `= ANY (ARRAY[x])` and `subscriber || ...` only steer the planner to the right index.
--- The legend in poller_fetch.sql explains them.
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: MayLookAtRows :one
 -- Reports whether the role can see all the rows that RowFaults and MarkFaults read.
@@ -50,11 +42,11 @@ SELECT
     )::boolean AS lost_groups;
 
 -- name: MarkFaults :one
--- Checks for two signs that flags may belong to earlier events with the same ids.
+-- Checks for two signs that bits may belong to earlier events with the same ids.
 --
---   rewound   A flag exists for an id that the sequence has not allocated yet. The shift discards
+--   rewound   A bit exists for an id that the sequence has not allocated yet. The shift discards
 --             the bits up to the highest allocated id.
---   replaced  Flags exist, but the foreign key to events.outbox is gone, so the table was dropped.
+--   replaced  Bits exist, but the foreign key to events.outbox is gone, so the table was dropped.
 --
 -- Indexes: outbox_pkey, outbox_mark_pkey.
 SELECT
@@ -85,8 +77,8 @@ FROM (
 ) highest;
 
 -- name: PossiblyReissued :many
--- Returns the events that may have inherited a flag through a reused id: all unpublished events, if
--- any flags exist.
+-- Returns the events that may have inherited a bit through a reused id: all unpublished events, if
+-- any bits exist.
 -- Index: outbox_unpublished_idx.
 SELECT o.id
 FROM events.outbox o
@@ -94,7 +86,7 @@ WHERE o.published_at IS NULL
     AND EXISTS (SELECT FROM events.outbox_mark);
 
 -- name: ClearMarks :many
--- Clears the flags of the given events, and returns how many it cleared for each subscriber. A flag
+-- Clears the bits of the given events, and returns how many it cleared for each subscriber. A bit
 -- is kept if the subscriber has an owed row for the same event and aggregate.
 WITH
 -- chosen: locks the affected blocks, and computes the bits to clear in each.
@@ -139,8 +131,8 @@ GROUP BY n.subscriber
 ORDER BY n.subscriber;
 
 -- name: ForgetOrphanedMarks :exec
--- Clears the flags of events that no longer exist. The bits to clear come from one snapshot, so a
--- flag that a worker sets concurrently is kept. The sort makes the query read all events before it
+-- Clears the bits of events that no longer exist. The bits to clear come from one snapshot, so a
+-- bit that a worker sets concurrently is kept. The sort makes the query read all events before it
 -- locks the first row.
 WITH
 -- orphaned: for each block, the bits that are set but have no event.
@@ -192,9 +184,9 @@ WHERE (d.outbox_id, d.subscriber) IN (
 );
 
 -- name: RestoreSubscribers :exec
--- Registers the subscribers that appear only in owed rows or flags. A subscriber called group/name
+-- Registers the subscribers that appear only in owed rows or bits. A subscriber called group/name
 -- joins that group if it exists, and all others join the unnamed group. In a named group, a
--- subscriber that has lost its flags starts with the unpublished events, as a new one does.
+-- subscriber that has lost its bits starts with the unpublished events, as a new one does.
 INSERT INTO events.outbox_subscriber (name, group_name, since)
 SELECT
     n.subscriber,

@@ -2,18 +2,16 @@
 -- callers are internal/group/checkpoint and poller/internal/fetch. db/schema/08_checkpoints.sql
 -- defines the SQL functions.
 --
---   checkpoint  The ids at which a subscriber may still have unprocessed events. The multirange
---               '{(,)}' contains all ids, and means that there is no checkpoint.
---   anchor      The newest event that a checkpoint accounts for. A restore can reuse ids, so the
---               checkpoint is valid only while that event exists.
---   unmarked    Not yet recorded as processed by the subscriber.
---   sweep       A slow background scan for events that the normal fetch has missed.
---   group       The subscribers of one worker program. In the unnamed group, group_name is ''.
+--   anchor  The newest event that a checkpoint accounts for. A restore can reuse ids, so the
+--           checkpoint is valid only while that event exists.
+--   sweep   A slow background scan for events that the normal fetch has missed.
 --
 -- 9223372036854775807 is the largest bigint. As the inclusive upper bound of a range it would
 -- overflow, so NULLIF leaves such a range unbounded. -9223372036854775807 stands for "before all
 -- ids". The subqueries named `anchored` look each anchor up once, however many subscribers share
 -- it.
+--
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: Publishers :one
 -- Returns the sequence's last value, and then the open transactions that have allocated an id
@@ -134,7 +132,7 @@ readers AS MATERIALIZED (
         unnest((SELECT sqlc.arg(wanted)::text[])::text[])::int8multirange AS wanted
 ),
 -- walk: one row for each block with events. `span` has the block's ids to read, if some subscriber
--- lacks a flag there. Finding a block costs as much as 32 rows, and reading it 128 more.
+-- lacks a bit there. Finding a block costs as much as 32 rows, and reading it 128 more.
 walk AS (
     SELECT
         sqlc.arg(ids)::text::int8multirange AS rest,
@@ -462,8 +460,7 @@ WHERE c.ids <> '{(,)}';
 -- row has only the id that the scan has reached, or the position before all ids if it got to up_to.
 --
 -- The other rows are unmarked events that the subscriber could handle now, except those that the
--- caller knows. poller_fetch.sql explains `named`, `others`, hold_back, known_ids, known_lanes and
--- the planner hints.
+-- caller knows. poller_fetch.sql explains `named`, `others`, hold_back, known_ids and known_lanes.
 -- Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
 WITH slice AS MATERIALIZED (
     SELECT s.unmarked, s.reached

@@ -1,5 +1,7 @@
 -- Moves undelivered events from one subscriber to another. internal/group/roster runs these
--- queries under the lock of HoldRoster. worker_roster.sql explains the terms.
+-- queries under the lock of HoldRoster.
+--
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: MayMove :one
 -- Reports whether a worker's role has the privileges that only moves and renames need.
@@ -167,7 +169,7 @@ SET retry_count = EXCLUDED.retry_count,
     next_retry_at = EXCLUDED.next_retry_at;
 
 -- name: MarkEvents :exec
--- Sets a subscriber's flags for `ids`, and deletes its owed rows and receipts for `finished`. An
+-- Sets a subscriber's bits for `ids`, and deletes its owed rows and receipts for `finished`. An
 -- event with such a receipt stops being unclaimed, or a later claim would repeat it.
 -- Indexes: outbox_owed_pkey, outbox_receipt_pkey, outbox_mark_pkey.
 WITH owed AS (

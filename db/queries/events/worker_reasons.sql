@@ -4,7 +4,7 @@
 --   request   A replay or resend: an operator has asked for a delivery that was settled.
 --   settled   The subscriber has read the event, and has no owed row for it.
 --
--- poller_fetch.sql explains the other terms, and the idioms that steer the planner.
+-- db/queries/README.md explains the terms and the planner hints.
 
 -- name: RequestsOf :many
 -- Returns those of some outstanding deliveries that a request has queued. The others are first
@@ -423,7 +423,7 @@ chosen AS MATERIALIZED (
         unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
         unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
 ),
--- marked: sets the flags of the registered subscribers.
+-- marked: sets the bits of the registered subscribers.
 marked AS (
     INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
     SELECT c.subscriber, c.id >> 10, bit_or(set_bit(0::bit(1024), (c.id & 1023)::int, 1))

@@ -10,5 +10,5 @@
 //   - The watermark is the id at or below which no late commit can appear.
 //   - A holder is an open transaction that has allocated an id, and so holds the sequence's lock.
 //   - A detached transaction is a long-running holder that the watermark no longer waits for.
-//   - An id is unmarked until the subscriber's flag for it is set in events.outbox_mark.
+//   - An id is unmarked until the subscriber's bit for it is set in events.outbox_mark.
 package cursor

@@ -7,7 +7,7 @@ import (
 )
 
 // unmarked lists the ids above the cursor that the subscriber has not processed, according to its
-// flags in events.outbox_mark. A fetch reads only those ids. The list may be partial. More of it is
+// bits in events.outbox_mark. A fetch reads only those ids. The list may be partial. More of it is
 // loaded when the cursor reaches its end.
 type unmarked struct {
 	loaded   bool
@@ -38,9 +38,9 @@ func (c *Cursor) Tail() (after int64, ok bool) {
 	return 0, false
 }
 
-// RecordMark records that the subscriber's flag for id was set. If a reload of its aggregate found
+// RecordMark records that the subscriber's bit for id was set. If a reload of its aggregate found
 // the event before a fetch did, the id can be above the cursor's position, or in a gap (a range of
-// unseen ids below the position). Fetches do not check flags, so the cursor must stop requesting
+// unseen ids below the position). Fetches do not check bits, so the cursor must stop requesting
 // that id.
 func (c *Cursor) RecordMark(id int64) {
 	if id > c.position {

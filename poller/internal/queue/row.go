@@ -61,7 +61,7 @@ type Row struct {
 	// BlockedFor lists the subscribers for which an earlier event of the aggregate awaits a retry
 	// or a replay.
 	BlockedFor []string
-	// MarkedFor lists the subscribers whose flag is already set in events.outbox_mark. It is filled
+	// MarkedFor lists the subscribers whose bit is already set in events.outbox_mark. It is filled
 	// only for late commits: events that became visible after events with higher ids.
 	MarkedFor []string
 	Origin    *Origin
@@ -73,14 +73,14 @@ type Row struct {
 
 	// Subscriber is the subscriber's index within the worker.
 	Subscriber int
-	// AlsoSkippedBy holds the other subscribers whose flags the row's outcome sets: see [Set.Skip].
+	// AlsoSkippedBy holds the other subscribers whose bits the row's outcome sets: see [Set.Skip].
 	AlsoSkippedBy Subscribers
 	// Blocked is true if BlockedFor contains the subscriber.
 	Blocked bool
 	// Owed is true if the subscriber has a row for the event in events.outbox_owed. State and
 	// RetryCount then come from that row.
 	Owed bool
-	// Marked is true if the subscriber's flag or published_at is already set. It implies Owed.
+	// Marked is true if the subscriber's bit or published_at is already set. It implies Owed.
 	Marked bool
 	// Unwanted is true if the subscriber does not subscribe to the event type.
 	Unwanted bool
@@ -262,7 +262,7 @@ type Settlement struct {
 	RetryAt pgtype.Timestamptz
 	// DueAt approximates RetryAt on this process's clock.
 	DueAt time.Time
-	// Marked is true if the write has set the subscriber's flag in events.outbox_mark.
+	// Marked is true if the write has set the subscriber's bit in events.outbox_mark.
 	Marked bool
 	// Dead is true if the write has made the event a dead letter of the subscriber.
 	Dead bool

@@ -5,7 +5,7 @@ package queue
 // the first of them, and names the others in [Row.AlsoSkippedBy].
 //
 // The others do not know the event's id. If they read it again before it is settled, they may skip
-// it twice, which only sets the same flag again.
+// it twice, which only sets the same bit again.
 
 // skipped reports whether the event only has to be marked as done. Such an event reaches no handler
 // and blocks no other event.
