@@ -31,3 +31,6 @@ func StepwiseGoose() string {
 	}
 	return gooseScript(steps)
 }
+
+// ReadTopics reads a copy of db/schema, as the exporter does.
+var ReadTopics = readTopics

@@ -28,14 +28,14 @@ $$;
 `
 
 var (
-	statementStart = regexp.MustCompile(`(?m)^(CREATE|ALTER|DO) `)
+	statementStart = regexp.MustCompile(`(?m)^(` + markerPrefix + `.*\n)?(CREATE|ALTER|DO) `)
 	parameterName  = regexp.MustCompile(`(\(|, )\w+ `)
 	indexBuild     = regexp.MustCompile(`CREATE INDEX (\w+)( [^;]*;)`)
 )
 
 // gooseAdoptScript returns the files of db/schema as a goose migration for a table that is in use.
 func gooseAdoptScript(steps []source) (string, error) {
-	topics, err := schemaTopics("01_overview.sql")
+	topics, err := schemaTopics()
 	if err != nil {
 		return "", err
 	}
@@ -50,11 +50,13 @@ func gooseAdoptScript(steps []source) (string, error) {
 		}
 	}
 	// The checks share the first part with events.outbox_meta, which records that they have passed.
-	topics[1] = fmt.Sprintf(refuseFunctions, strings.Join(public, "',\n        '")) + topics[0] + topics[1]
+	checks := fmt.Sprintf(refuseFunctions, strings.Join(public, "',\n        '")) + tableCheck.topic(topics)
+	first := checks + metaTable.topic(topics)
+	topics = append([]string{first}, topicsWithout(topics, schemaCreation, tableCheck, metaTable)...)
 
 	return heading(steps) + aboutParts + aboutTopics + "\n" + gooseNoTransaction + gooseUp +
 		enclose(refuseOldServer) + enclose(refuseExisting(fmt.Sprint("<> ", Latest))) + createEventsSchema +
-		inParts(topics[1:]) + "\n" + gooseDown +
+		inParts(topics) + "\n" + gooseDown +
 		guardsOf(steps) + enclose(requireVersionBetween(Latest, Latest)) + atVersion(Latest, undoAdoption(steps, expected)), nil
 }
 
@@ -86,7 +88,7 @@ func inParts(topics []string) string {
 				flush(false)
 				script += alone
 			} else {
-				pending += sql
+				pending += withoutMarkers(sql)
 			}
 		}
 		flush(i == len(topics)-1)
@@ -97,14 +99,15 @@ func inParts(topics []string) string {
 // repeatable rewrites a statement that cannot stand in a DO block, so that a rerun may repeat it.
 // sqlc must see the public objects, and an adopted table needs concurrent index builds. The result
 // is "" for any other statement.
-func repeatable(sql string) (rewritten string) {
+func repeatable(marked string) (rewritten string) {
+	sql := withoutMarkers(marked)
 	function := statement(sql).function()
 	switch {
-	case strings.HasPrefix(sql, "CREATE TABLE IF NOT EXISTS"):
+	case eventsTable.in(marked):
 		return enclose(sql)
 	case strings.HasPrefix(sql, "CREATE VIEW"), function != "" && !strings.HasPrefix(function, "events.outbox_"):
 		return enclose(strings.Replace(sql, "CREATE", "CREATE OR REPLACE", 1))
-	case strings.Contains(sql, "pg_relation_size"):
+	case indexBuilds.in(marked):
 		for _, index := range indexBuild.FindAllStringSubmatch(sql, -1) {
 			rewritten += fmt.Sprintf("-- An interrupted build leaves an invalid index.\n"+
 				"DROP INDEX CONCURRENTLY IF EXISTS events.%s;\nCREATE INDEX CONCURRENTLY %[1]s%s\n", index[1], index[2])

@@ -54,7 +54,7 @@ func gooseNewScript(steps []source) (string, error) {
 	if len(steps) != Latest {
 		return "", errNoSteps
 	}
-	topics, err := schemaTopics("02_existing_table.sql", "16_adoption.sql")
+	topics, err := schemaTopics()
 	if err != nil {
 		return "", err
 	}
@@ -67,8 +67,8 @@ func gooseNewScript(steps []source) (string, error) {
 	script.WriteString(heading(steps) + aboutTopics)
 	script.WriteString("-- Internal tables are in DO blocks, so that sqlc generates no models for them.\n\n")
 	script.WriteString(gooseUp + enclose(refuseOldServer) + enclose(refuseExisting("> 0")) + enclose(refuseTable))
-	for _, topic := range topics {
-		topic = internalTable.ReplaceAllStringFunc(topic, func(sql string) string {
+	for _, topic := range topicsWithout(topics, tableCheck, adoptedRows) {
+		topic = internalTable.ReplaceAllStringFunc(withoutMarkers(topic), func(sql string) string {
 			return "DO $$ BEGIN\n" + sql + "END $$;\n"
 		})
 		script.WriteString("\n" + enclose(topic))

@@ -1,14 +1,6 @@
 package migrations
 
-import (
-	"io/fs"
-	"regexp"
-	"slices"
-	"strings"
-
-	"github.com/outbox/outbox/db/schema"
-	"github.com/outbox/outbox/internal/lib/manual"
-)
+import "strings"
 
 // oneQueryScript returns the schema that the steps from version 0 lead to, as SQL that can run in a
 // transaction. It omits the comments between statements, so that the script fits into the argument
@@ -26,37 +18,12 @@ func oneQueryScript(steps []source) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	body := shortLockTimeout + "\n" + aboutTopics + "\n" + strings.Join(topics, "\n")
+	body := shortLockTimeout + "\n" + aboutTopics + "\n" + withoutMarkers(strings.Join(topics, "\n"))
 	return start + plainSQL(body), nil
 }
 
 // shortLockTimeout keeps publishers from queueing up behind a statement that waits for a lock.
 const shortLockTimeout = "SET LOCAL lock_timeout = '1s';\n"
-
-var unindentedComment = regexp.MustCompile(`(?m)^--.*\n+`)
-
-const aboutTopics = "-- Each heading names the file of Outbox's source that explains the statements:\n" +
-	"-- " + manual.SourceURL + "db/schema\n"
-
-// schemaTopics returns the statements of each file in db/schema, under a heading with its name.
-func schemaTopics(except ...string) ([]string, error) {
-	names, err := fs.Glob(schema.Files, "*.sql")
-	if err != nil {
-		return nil, err
-	}
-	var topics []string
-	for _, name := range names {
-		if slices.Contains(except, name) {
-			continue
-		}
-		text, err := readSQL(schema.Files, name)
-		if err != nil {
-			return nil, err
-		}
-		topics = append(topics, "-- db/schema/"+name+"\n"+unindentedComment.ReplaceAllString(text, ""))
-	}
-	return topics, nil
-}
 
 // earlierSchema concatenates the steps.
 func earlierSchema(steps []source) string {

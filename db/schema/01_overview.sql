@@ -32,5 +32,9 @@
 --
 -- Workers compare each function with the text that they expect, so only its white space may change.
 -- That is why a few long messages and comments stand further left than their statements.
+--
+-- A comment that begins with "export:" marks a statement that `outbox migrate sql` treats
+-- specially. migrations/topics.go explains each marker.
 
+-- export: schema
 CREATE SCHEMA IF NOT EXISTS events;

@@ -3,6 +3,7 @@
 -- If the service already has events.outbox, Outbox adopts the table with its rows. The table must
 -- match the definition in 03_events.sql, and have the first four indexes of that file. This block
 -- fails with a list of the differences. It creates nothing, but publishers wait for its commit.
+-- export: table-check
 DO $adopt$
 DECLARE
     differences TEXT;

@@ -1,6 +1,7 @@
 -- EVENTS
 
 -- One row that identifies this outbox. An event's public id is the UUID by which receivers know it.
+-- export: meta-table
 CREATE TABLE events.outbox_meta (
     singleton      BOOLEAN PRIMARY KEY DEFAULT true CHECK (singleton),
     namespace      UUID NOT NULL DEFAULT gen_random_uuid(),  -- public ids are derived from it
@@ -14,6 +15,7 @@ VALUES (to_regclass('events.outbox') IS NOT NULL);
 
 -- One row for each event. The events of an aggregate are delivered in the order of their ids. The
 -- last three columns record the failures of a lone subscriber. All others use outbox_owed.
+-- export: events-table
 CREATE TABLE IF NOT EXISTS events.outbox (
     id              BIGSERIAL PRIMARY KEY,
     aggregate_type  TEXT NOT NULL,
@@ -48,6 +50,7 @@ END
 $$;
 
 -- An adopted table lacks these two indexes. The format goose builds them concurrently instead.
+-- export: index-builds
 DO $$
 BEGIN
     -- `outbox migrate sql` begins with the same check, but psql may continue after an error.

@@ -1,5 +1,6 @@
 -- THE ROWS OF AN ADOPTED TABLE
 
+-- export: adopted-rows
 DO $$
 BEGIN
     IF NOT (SELECT adopted FROM events.outbox_meta) OR EXISTS (SELECT FROM events.outbox_subscriber)
