@@ -27,6 +27,8 @@ $$;
 
 // refuseUndelivered fails if anybody has yet to get an event. Its last two conditions are those of
 // events.outbox_keep_owed. The advice has no CASCADE, which could empty a table of the user's.
+//
+// rule:pending
 const refuseUndelivered = `DO $$
 BEGIN
     IF EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL)

@@ -15,6 +15,8 @@ import (
 // copyBack copies the published events that some subscriber has not received into events.outbox. It
 // reads them from the former table: the one that an administrator has replaced with a copy, in a
 // table swap. The format arguments are the former table and its columns.
+//
+// rule:pending
 const copyBack = `INSERT INTO events.outbox (%[2]s) OVERRIDING SYSTEM VALUE
 	SELECT %[2]s FROM %[1]s e
 	WHERE e.published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = e.id)

@@ -164,6 +164,8 @@ func retryImmediately(t testing.TB) outbox.Middleware {
 // hasWorkSQL reports whether the running subscribers of group $1 have work left. The unnamed group
 // has finished an event when published_at is set. A subscriber of a named group has finished it
 // when its bit in events.outbox_mark is set.
+//
+// rule:pending
 const hasWorkSQL = `
 SELECT $1 = '' AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity')
     OR EXISTS (SELECT FROM events.outbox_scheduled WHERE due_at <= now())

@@ -144,6 +144,8 @@ func (l *fetchLoop) skip(row *queue.Row, audience []int, skippers queue.Subscrib
 }
 
 // isPending reports whether a fetched row is a first delivery or a skip for the reader.
+//
+// rule:pending
 func (r *reader) isPending(row *queue.Row) bool {
 	return row.State == queue.Pending && !row.PublishedAt.Before(r.since)
 }

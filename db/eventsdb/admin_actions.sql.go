@@ -758,6 +758,7 @@ type OvertakersRow struct {
 // Finds the given deliveries that will arrive out of order. For each, `later` counts the later
 // events of the aggregate that the subscriber has already received, among the next `bound`. An
 // empty subscriber stands for each subscriber of the unnamed group.
+// rule:pending
 // Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx,
 // outbox_mark_pkey.
 // lane: the given events of each aggregate and subscriber.
@@ -821,6 +822,7 @@ type ReceiversOfRow struct {
 
 // Returns the subscribers to which each given event can be resent: those that want its type and are
 // done with it. It considers the given subscriber or, if that is empty, all that are not missing.
+// rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) ReceiversOf(ctx context.Context, arg ReceiversOfParams) ([]ReceiversOfRow, error) {
 	rows, err := q.db.Query(ctx, ReceiversOf, arg.Ids, arg.Subscriber)

@@ -111,6 +111,7 @@ type ArchiveRangeRow struct {
 // occurred before the cutoff and was published after it, or if its published_at is in the future.
 //
 // OFFSET 0 forces an index lookup for each event, instead of a scan of all of events.outbox_owed.
+// rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
 // named: the subscribers of named groups. Such a group is a worker program that tracks its own
 // progress, so it may still need an event that is published.

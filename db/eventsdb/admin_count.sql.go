@@ -619,8 +619,13 @@ type CountDeliveriesParams struct {
 //	        published_at. The others are groups, or single subscribers (`own`).
 //	moment  An array of a Unix time and an event id, so that min() finds the earliest event.
 //
+// A plain query with one row for each delivery is half as long, but too slow. With 5,000 waiting
+// events it took 0.36 s for 3 subscribers and 1.6 s for 20, where the masks took 0.08 s for both.
+// With 100,000 events and 20 subscribers, it took 69 s instead of 2.1 s.
+//
 // Each FULL JOIN forces a hash join. A nested loop would take quadratic time, and the planner
 // cannot estimate these rows.
+// rule:pending
 // Indexes: those of CountUnmarked, Followers, FirstOwedIn, FirstInRetry, OwedOf and RowsInRetry.
 // Step 1: find the events.
 // listed: `ids`, and the events of retries and replays. It includes the 1,000 owed rows that are
@@ -894,6 +899,7 @@ type CountUnmarkedRow struct {
 //	first_id  The first of those that has a usable occurred_at.
 //
 // With skip_dead, the dead letters in events.outbox count as unmarked, and their rows are not read.
+// rule:pending
 // Indexes: outbox_unpublished_idx or outbox_pkey, outbox_dead_idx, outbox_mark_pkey.
 // blocks: the events as bitmaps. No `since` lies between the events of one bitmap.
 func (q *Queries) CountUnmarked(ctx context.Context, arg CountUnmarkedParams) ([]CountUnmarkedRow, error) {

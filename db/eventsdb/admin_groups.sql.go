@@ -197,6 +197,7 @@ WHERE u.group_name = ''
 // Turns the unnamed group into a named one, and converts its row failures into owed rows. A dead
 // letter that no subscriber of the group wants remains a row failure. Run PassDeadLetters
 // afterwards, so that the subscribers skip such dead letters.
+// rule:pending
 // Index: outbox_unpublished_idx.
 // failed: locks the row failures to convert.
 // cleared: removes the failures from the events' rows.
@@ -265,6 +266,7 @@ WHERE u.group_name = $1::text
 `
 
 // Turns a named group into the unnamed one.
+// rule:pending
 // Index: outbox_pkey.
 // owed: adds owed rows for the published events that the group has not received. The archive and
 // workers of schema version 15 would otherwise treat those events as done.

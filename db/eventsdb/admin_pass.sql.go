@@ -306,6 +306,7 @@ type PassOwedRow struct {
 
 // Like PassEvents, for owed rows. Run TuneLookups, AwaitOldWorkers and LockParts first.
 // IS TRUE makes an IN a hash lookup. As a join, it could compare all pairs of a batch.
+// rule:pending
 // Indexes: outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_aggregate_idx, outbox_mark_pkey.
 // chosen: the given deliveries that are in retry.
 // passed: turns them into dead letters.

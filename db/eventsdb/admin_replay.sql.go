@@ -145,6 +145,7 @@ type DeleteRequestedParams struct {
 // Deletes the owed rows of the given deliveries. Those rows have blocked their aggregates, and a
 // worker resumes an aggregate only when it finds a due row. So the next pending event gets one,
 // unless another owed row comes first. Run ExpandPast and LockParts first.
+// rule:pending
 // Indexes: outbox_owed_pkey, outbox_aggregate_idx, outbox_mark_pkey.
 // chosen: the given deliveries.
 // deleted: deletes their rows.
@@ -350,6 +351,7 @@ type FirstSinceRow struct {
 // Finds the replayable events that occurred at or after the given time. For each aggregate it
 // returns the first id and the number of events, without those in `withdrawn`. It scans type by
 // type, so that the index can skip all older events. Run TuneLookups first.
+// rule:pending
 // Index: outbox_event_type_occurred_idx.
 // types: the distinct event types, found with one index lookup each.
 func (q *Queries) FirstSince(ctx context.Context, arg FirstSinceParams) ([]FirstSinceRow, error) {
@@ -419,6 +421,7 @@ type ForgetReplayedReceiptsParams struct {
 
 // Deletes the receipts of the events that ReplayFrom has requested. A transactional handler that
 // commits and then fails leaves its receipt behind, which would make it skip the replayed event.
+// rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey. The few receipts are scanned.
 func (q *Queries) ForgetReplayedReceipts(ctx context.Context, arg ForgetReplayedReceiptsParams) error {
 	_, err := q.db.Exec(ctx, ForgetReplayedReceipts,
@@ -506,6 +509,7 @@ type ReplayFromParams struct {
 // Writes an onward row for each given aggregate, on its first replayable event at or after its
 // entry in from_ids. FOR KEY SHARE waits for a concurrent archive run, so that a deleted event is
 // skipped instead of violating the foreign key.
+// rule:pending
 // Indexes: outbox_aggregate_idx, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) ReplayFrom(ctx context.Context, arg ReplayFromParams) error {
 	_, err := q.db.Exec(ctx, ReplayFrom,

@@ -77,6 +77,7 @@ type CountDeadRowsBySubscriberRow struct {
 //
 // dead_rows is the result of CountDeadRows. It is returned unchanged for a subscriber that wants
 // all types and has no bits, which saves reading a table page for each event.
+// rule:pending
 // Indexes: outbox_retry_due_idx, outbox_mark_pkey.
 func (q *Queries) CountDeadRowsBySubscriber(ctx context.Context, arg CountDeadRowsBySubscriberParams) ([]CountDeadRowsBySubscriberRow, error) {
 	rows, err := q.db.Query(ctx, CountDeadRowsBySubscriber, arg.DeadRows, arg.Subscribers)

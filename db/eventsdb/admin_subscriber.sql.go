@@ -129,6 +129,7 @@ type LossOfRow struct {
 
 // Counts the undelivered events and the dead letters that are lost if the given subscribers are
 // removed. Set whole_group if their entire group is being removed, and with_ids to list the events.
+// rule:pending
 // undelivered: the events that the subscribers have not received, from three sources.
 func (q *Queries) LossOf(ctx context.Context, arg LossOfParams) (LossOfRow, error) {
 	row := q.db.QueryRow(ctx, LossOf, arg.WithIds, arg.Names, arg.WholeGroup)

@@ -158,6 +158,7 @@ type SubscribersOfEventRow struct {
 // Returns, for each registered subscriber, whether it now wants an event's type and has marked the
 // event. `withheld` is true if the subscriber skipped the event as a dead letter of the service's
 // previous poller: see admin_adoption.sql.
+// rule:pending
 // Indexes: outbox_pkey, outbox_mark_pkey.
 func (q *Queries) SubscribersOfEvent(ctx context.Context, id int64) ([]SubscribersOfEventRow, error) {
 	rows, err := q.db.Query(ctx, SubscribersOfEvent, id)

@@ -1426,6 +1426,7 @@ type ReloadLanesRow struct {
 //   - It skips no id above `sure`, the id up to which the loop has seen every event. An event of
 //     the aggregate may still commit with a higher id, and must not be overtaken.
 //
+// rule:pending
 // Indexes: outbox_aggregate_idx, outbox_unpublished_idx, outbox_owed_aggregate_idx,
 // outbox_mark_pkey, outbox_subscriber_pkey.
 func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]ReloadLanesRow, error) {

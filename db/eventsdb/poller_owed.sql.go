@@ -189,6 +189,7 @@ type ExpandOnwardRow struct {
 //	others   A bit mask of the partitions to skip, because other workers handle them.
 //	only_id  If not NULL, the event of the only row to expand. It must be its aggregate's first.
 //
+// rule:pending
 // Indexes: outbox_owed_onward_idx, outbox_owed_aggregate_idx, outbox_owed_pkey,
 // outbox_aggregate_idx, outbox_pkey.
 // subscription: the subscriber's settings.

@@ -715,6 +715,7 @@ type ScanUnmarkedRow struct {
 //	           wanted ids begin and end with an unmarked event in each block.
 //
 // The limits and `(SELECT array)` also keep the estimated cost below the threshold for JIT.
+// rule:pending
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_dead_idx, and those of events.outbox_scan.
 // walk: one row for each block with events. `span` has the block's ids to read, if some subscriber
 // lacks a bit there. Finding a block costs as much as 32 rows, and reading it 128 more.

@@ -232,6 +232,7 @@ type ProgressOfRow struct {
 // deleting them. types_then has the subscriber's types at the last time that it still had to
 // process the event. If they match and the event is neither unread nor owed, it was handled.
 // history_of and retired_at select the history: the subscriber's own, or one from Retirements.
+// rule:pending
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 // history: the subscriber's subscriptions, newest first, limited to the span of the ids.
 func (q *Queries) ProgressOf(ctx context.Context, arg ProgressOfParams) ([]ProgressOfRow, error) {
@@ -419,6 +420,7 @@ type UnreadEventsRow struct {
 
 // Scans a page of events, and returns the ids of those that a subscriber has yet to read and whose
 // type matches `included` but not `excluded`. Pass last_id as after_id to get the next page.
+// rule:pending
 // Indexes: outbox_pkey, outbox_unpublished_idx, outbox_mark_pkey.
 // reader: the ids to scan. A checkpoint of the unnamed group ignores published events.
 // page: the next events. Only one branch of the UNION ALL runs.

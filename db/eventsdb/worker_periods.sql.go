@@ -96,6 +96,7 @@ type BeginPeriodParams struct {
 //
 // The largest bigint would overflow as the inclusive upper bound of a range, so NULLIF leaves such
 // a range unbounded.
+// rule:pending
 // Indexes: outbox_mark_pkey, outbox_dead_idx, outbox_unpublished_idx.
 // start: the period's first id. If the sequence caches ids, any lower id can still appear.
 // unpublished: the ids of the unpublished events, or no row if there are too many.

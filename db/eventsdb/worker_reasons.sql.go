@@ -125,6 +125,7 @@ type DeliveriesToComeRow struct {
 }
 
 // Returns the deliveries of the given events that the given subscribers would still attempt.
+// rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) DeliveriesToCome(ctx context.Context, arg DeliveriesToComeParams) ([]DeliveriesToComeRow, error) {
 	rows, err := q.db.Query(ctx, DeliveriesToCome, arg.Subscribers, arg.Ids)
@@ -316,6 +317,7 @@ WHERE s.name = $1::text
 // the deliveries that were outstanding before it. Unlike events.outbox_record_subscription, it
 // lists every owed row. Only these rows have equal recorded_at and registered_at. In the unnamed
 // group, published_at alone decides below the first unpublished id.
+// rule:pending
 // Indexes: outbox_unpublished_idx, outbox_mark_pkey, outbox_owed_due_idx.
 func (q *Queries) RecordReplayStart(ctx context.Context, subscriber string) error {
 	_, err := q.db.Exec(ctx, RecordReplayStart, subscriber)
@@ -533,6 +535,7 @@ type RequestsOfRow struct {
 //	          delivery. That scans the log, so it is false unless `compare` is set, which needs
 //	          a single subscriber.
 //
+// rule:pending
 // Indexes: outbox_subscription_pkey, outbox_action_events_idx, outbox_pkey, outbox_owed_pkey,
 // outbox_mark_pkey.
 // asked: the given deliveries, with their positions.
@@ -612,6 +615,7 @@ type StoppedEventsRow struct {
 // row failure, or for an event without a subscriber. A record from before exists_since means
 // another event with the same id. It is NULL if the publisher has chosen a time in the future.
 // kept_for names the subscribers that have left the unnamed group without reading the event.
+// rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) StoppedEvents(ctx context.Context, ids []int64) ([]StoppedEventsRow, error) {
 	rows, err := q.db.Query(ctx, StoppedEvents, ids)

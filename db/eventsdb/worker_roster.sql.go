@@ -115,6 +115,7 @@ type AssignFailuresParams struct {
 // Converts the row failures of the given events into owed rows of the given subscribers. For all
 // other subscribers the events become pending. `wanting` and wanted_types are parallel arrays that
 // pair a subscriber with a pattern.
+// rule:pending
 // Index: outbox_pkey.
 // failed: locks the failed events that one of the subscribers wants.
 // owed: copies each failure to the subscribers that want the event and have not marked it.
@@ -282,6 +283,7 @@ type GroupsKeepingParams struct {
 
 // Returns the groups whose subscribers, apart from those in `except_for`, keep an event from
 // getting its published_at.
+// rule:pending
 // Indexes: outbox_pkey, outbox_mark_pkey.
 func (q *Queries) GroupsKeeping(ctx context.Context, arg GroupsKeepingParams) ([]string, error) {
 	rows, err := q.db.Query(ctx, GroupsKeeping, arg.ID, arg.ExceptFor)
@@ -820,6 +822,7 @@ type WalkRow struct {
 // The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
 // last_id is the highest id in the table. No row is returned if another replica is running the
 // walk, or if onward rows still need the old patterns.
+// rule:pending
 // Indexes: outbox_pkey, outbox_unpublished_idx.
 // walker: locks the subscriber, and computes the ids left to scan. `whole` denotes a full walk.
 // slice: the next page of events. Only one branch of the UNION ALL runs.

@@ -2,7 +2,7 @@
 --
 -- An event is undelivered to a subscriber in three cases:
 --   pending  the subscriber's patterns match the type, COALESCE(published_at, 'infinity') is not
---            before its `since`, and its bit is not set
+--            before its `since`, and its bit is not set (rule:pending)
 --   owed     outbox_owed has a row for the event and the subscriber
 --   onward   the patterns match the type, and an earlier event of the aggregate has an onward row
 
@@ -226,6 +226,7 @@ $$;
 -- A success can arrive late. It must not delete an owed row that is newer than its fetch, such as a
 -- resend, unless a receipt proves that the row was served. The receipt stays if the event is still
 -- owed or its type was dropped, because the subscriber can then get the event again.
+-- rule:pending
 CREATE FUNCTION events.outbox_settle(
     first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
     mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],

@@ -35,6 +35,7 @@ $$;
 --
 -- After a backlog, outbox_unpublished_idx has many pages and few rows. With the usual
 -- random_page_cost, the planner would prefer outbox_pkey, which reads every event.
+-- rule:pending
 CREATE FUNCTION events.outbox_scan(
     subscriber_name TEXT, ids INT8MULTIRANGE, only_unpublished BOOLEAN, most INTEGER,
     OUT unmarked BIGINT[], OUT reached BIGINT)

@@ -11,6 +11,7 @@
 -- If another table is renamed to events.outbox, outbox_owed refers to the former table until
 -- `outbox migrate up` repairs it. A DELETE there would cascade to the owed rows, so the former
 -- table stays protected.
+-- rule:pending
 CREATE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp

@@ -77,6 +77,7 @@ CREATE TABLE events.outbox_replica (
 -- planner cannot see the bounds of BETWEEN, and so prefers that index whatever the statistics say.
 -- The function scans outbox_owed, whose only other rows are those of unfinished replays. last_error
 -- has no statistics, so IS NOT NULL would seem to match all of them, and cause JIT compilation.
+-- rule:pending
 CREATE FUNCTION events.outbox_failed() RETURNS TABLE (
     id BIGINT, aggregate_type TEXT, aggregate_id UUID, event_type TEXT, payload JSONB,
     occurred_at TIMESTAMPTZ, retry_count INTEGER, last_error TEXT, next_retry_at TIMESTAMPTZ,

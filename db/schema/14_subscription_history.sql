@@ -57,6 +57,7 @@ CREATE TABLE events.outbox_subscription (
 
 -- Adds a row with a subscriber's present state. Each lookup is bounded, and the ids that it has not
 -- reached go to the maybe_ columns.
+-- rule:pending
 CREATE FUNCTION events.outbox_record_subscription(subscriber_name TEXT) RETURNS VOID
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp SET jit = off

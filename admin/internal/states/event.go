@@ -59,6 +59,8 @@ type Event struct {
 //   - The delivery has an owed row: a retry, dead letter or replay in events.outbox_owed.
 //   - An earlier event of the aggregate has an onward row: an owed row that also covers all later
 //     events of the aggregate.
+//
+// rule:pending
 type Derived struct {
 	Event
 	// Outstanding holds the deliveries that have not succeeded yet, sorted by subscriber. An entry

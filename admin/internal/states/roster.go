@@ -160,6 +160,8 @@ func (m *Member) IsFormer() bool { return m.GroupName == "" && m.Missing }
 // needsMark reports whether an event stays outstanding until the subscriber sets its bit in
 // events.outbox_mark. That applies to unpublished events, and to those published at or after
 // m.Since.
+//
+// rule:pending
 func (m *Member) needsMark(publishedAt pgtype.Timestamptz) bool {
 	switch {
 	case !m.Registered:

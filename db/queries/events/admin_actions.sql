@@ -168,6 +168,7 @@ ORDER BY o.id;
 -- Finds the given deliveries that will arrive out of order. For each, `later` counts the later
 -- events of the aggregate that the subscriber has already received, among the next `bound`. An
 -- empty subscriber stands for each subscriber of the unnamed group.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx,
 -- outbox_mark_pkey.
 WITH
@@ -337,6 +338,7 @@ WHERE w.outbox_id = delivery.id
 -- name: ReceiversOf :many
 -- Returns the subscribers to which each given event can be resent: those that want its type and are
 -- done with it. It considers the given subscriber or, if that is empty, all that are not missing.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 SELECT o.id, s.name
 FROM events.outbox o

@@ -67,6 +67,7 @@ WHERE s.group_name = sqlc.arg(name)::text;
 -- Turns the unnamed group into a named one, and converts its row failures into owed rows. A dead
 -- letter that no subscriber of the group wants remains a row failure. Run PassDeadLetters
 -- afterwards, so that the subscribers skip such dead letters.
+-- rule:pending
 -- Index: outbox_unpublished_idx.
 WITH
 -- failed: locks the row failures to convert.
@@ -151,6 +152,7 @@ WHERE u.group_name = '';
 
 -- name: UnnameGroup :exec
 -- Turns a named group into the unnamed one.
+-- rule:pending
 -- Index: outbox_pkey.
 WITH
 -- owed: adds owed rows for the published events that the group has not received. The archive and

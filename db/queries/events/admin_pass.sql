@@ -182,6 +182,7 @@ FROM passed p;
 -- name: PassOwed :many
 -- Like PassEvents, for owed rows. Run TuneLookups, AwaitOldWorkers and LockParts first.
 -- IS TRUE makes an IN a hash lookup. As a join, it could compare all pairs of a batch.
+-- rule:pending
 -- Indexes: outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_aggregate_idx, outbox_mark_pkey.
 WITH
 -- chosen: the given deliveries that are in retry.

@@ -65,6 +65,7 @@ FROM (
 -- Finds the replayable events that occurred at or after the given time. For each aggregate it
 -- returns the first id and the number of events, without those in `withdrawn`. It scans type by
 -- type, so that the index can skip all older events. Run TuneLookups first.
+-- rule:pending
 -- Index: outbox_event_type_occurred_idx.
 WITH RECURSIVE
 -- types: the distinct event types, found with one index lookup each.
@@ -123,6 +124,7 @@ ORDER BY min(o.id);
 -- Writes an onward row for each given aggregate, on its first replayable event at or after its
 -- entry in from_ids. FOR KEY SHARE waits for a concurrent archive run, so that a deleted event is
 -- skipped instead of violating the foreign key.
+-- rule:pending
 -- Indexes: outbox_aggregate_idx, outbox_owed_pkey, outbox_mark_pkey.
 INSERT INTO events.outbox_owed AS d (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 SELECT
@@ -162,6 +164,7 @@ SET onward = true;
 -- name: ForgetReplayedReceipts :exec
 -- Deletes the receipts of the events that ReplayFrom has requested. A transactional handler that
 -- commits and then fails leaves its receipt behind, which would make it skip the replayed event.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey. The few receipts are scanned.
 DELETE FROM events.outbox_receipt r
 USING events.outbox_subscriber s
@@ -326,6 +329,7 @@ ON CONFLICT (outbox_id, subscriber) DO NOTHING;
 -- Deletes the owed rows of the given deliveries. Those rows have blocked their aggregates, and a
 -- worker resumes an aggregate only when it finds a due row. So the next pending event gets one,
 -- unless another owed row comes first. Run ExpandPast and LockParts first.
+-- rule:pending
 -- Indexes: outbox_owed_pkey, outbox_aggregate_idx, outbox_mark_pkey.
 WITH
 -- chosen: the given deliveries.

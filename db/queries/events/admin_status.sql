@@ -78,6 +78,7 @@ FROM (
 --
 -- dead_rows is the result of CountDeadRows. It is returned unchanged for a subscriber that wants
 -- all types and has no bits, which saves reading a table page for each event.
+-- rule:pending
 -- Indexes: outbox_retry_due_idx, outbox_mark_pkey.
 WITH dead AS MATERIALIZED (
     SELECT x.id, x.event_type

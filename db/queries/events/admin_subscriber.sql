@@ -94,6 +94,7 @@ DELETE FROM events.outbox_subscriber;
 -- name: LossOf :one
 -- Counts the undelivered events and the dead letters that are lost if the given subscribers are
 -- removed. Set whole_group if their entire group is being removed, and with_ids to list the events.
+-- rule:pending
 WITH
 -- undelivered: the events that the subscribers have not received, from three sources.
 undelivered AS (

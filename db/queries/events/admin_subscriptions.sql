@@ -54,6 +54,7 @@ ORDER BY h.subscriber, h.recorded_at;
 -- Returns, for each registered subscriber, whether it now wants an event's type and has marked the
 -- event. `withheld` is true if the subscriber skipped the event as a dead letter of the service's
 -- previous poller: see admin_adoption.sql.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_mark_pkey.
 SELECT
     s.name, s.types,

@@ -123,6 +123,7 @@ WHERE s.name = ANY (sqlc.arg(names)::text[])
 --              wanted ids begin and end with an unmarked event in each block.
 --
 -- The limits and `(SELECT array)` also keep the estimated cost below the threshold for JIT.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_mark_pkey, outbox_dead_idx, and those of events.outbox_scan.
 WITH RECURSIVE
 readers AS MATERIALIZED (

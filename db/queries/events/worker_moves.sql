@@ -16,6 +16,7 @@ SELECT (
 -- name: UnreadEvents :one
 -- Scans a page of events, and returns the ids of those that a subscriber has yet to read and whose
 -- type matches `included` but not `excluded`. Pass last_id as after_id to get the next page.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_unpublished_idx, outbox_mark_pkey.
 WITH
 -- reader: the ids to scan. A checkpoint of the unnamed group ignores published events.
@@ -71,6 +72,7 @@ FROM page e, reader;
 -- deleting them. types_then has the subscriber's types at the last time that it still had to
 -- process the event. If they match and the event is neither unread nor owed, it was handled.
 -- history_of and retired_at select the history: the subscriber's own, or one from Retirements.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 WITH
 -- history: the subscriber's subscriptions, newest first, limited to the span of the ids.

@@ -38,6 +38,7 @@ ORDER BY p.subscriber, p.number;
 --
 -- The largest bigint would overflow as the inclusive upper bound of a range, so NULLIF leaves such
 -- a range unbounded.
+-- rule:pending
 -- Indexes: outbox_mark_pkey, outbox_dead_idx, outbox_unpublished_idx.
 WITH
 -- start: the period's first id. If the sequence caches ids, any lower id can still appear.

@@ -21,6 +21,7 @@
 --             delivery. That scans the log, so it is false unless `compare` is set, which needs
 --             a single subscriber.
 --
+-- rule:pending
 -- Indexes: outbox_subscription_pkey, outbox_action_events_idx, outbox_pkey, outbox_owed_pkey,
 -- outbox_mark_pkey.
 WITH
@@ -213,6 +214,7 @@ WHERE GREATEST(q.resent_at, q.moved_at, q.replayed_at) > q.first_at;
 -- the deliveries that were outstanding before it. Unlike events.outbox_record_subscription, it
 -- lists every owed row. Only these rows have equal recorded_at and registered_at. In the unnamed
 -- group, published_at alone decides below the first unpublished id.
+-- rule:pending
 -- Indexes: outbox_unpublished_idx, outbox_mark_pkey, outbox_owed_due_idx.
 INSERT INTO events.outbox_subscription (
     subscriber, recorded_at, name, group_name, types, received, published_from, unread, owed
@@ -335,6 +337,7 @@ ORDER BY a.done_at;
 -- row failure, or for an event without a subscriber. A record from before exists_since means
 -- another event with the same id. It is NULL if the publisher has chosen a time in the future.
 -- kept_for names the subscribers that have left the unnamed group without reading the event.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 WITH absent AS MATERIALIZED (
     SELECT s.name, s.since
@@ -390,6 +393,7 @@ WHERE a.id = sqlc.arg(action)::uuid
 
 -- name: DeliveriesToCome :many
 -- Returns the deliveries of the given events that the given subscribers would still attempt.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 SELECT e.id, s.name
 FROM events.outbox e

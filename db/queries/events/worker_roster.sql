@@ -107,6 +107,7 @@ WHERE s.registration = ANY (sqlc.arg(registrations)::bigint[]);
 -- name: GroupsKeeping :many
 -- Returns the groups whose subscribers, apart from those in `except_for`, keep an event from
 -- getting its published_at.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_mark_pkey.
 SELECT DISTINCT s.group_name
 FROM events.outbox_subscriber s, events.outbox e
@@ -203,6 +204,7 @@ FROM (
 -- Converts the row failures of the given events into owed rows of the given subscribers. For all
 -- other subscribers the events become pending. `wanting` and wanted_types are parallel arrays that
 -- pair a subscriber with a pattern.
+-- rule:pending
 -- Index: outbox_pkey.
 WITH
 -- failed: locks the failed events that one of the subscribers wants.
@@ -297,6 +299,7 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
 -- The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
 -- last_id is the highest id in the table. No row is returned if another replica is running the
 -- walk, or if onward rows still need the old patterns.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_unpublished_idx.
 WITH
 -- walker: locks the subscriber, and computes the ids left to scan. `whole` denotes a full walk.
