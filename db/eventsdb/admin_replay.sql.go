@@ -409,6 +409,7 @@ WHERE s.name = $1::text
         WHERE x.outbox_id = r.outbox_id
             AND x.subscriber = s.name
             AND x.next_retry_at = 'infinity'
+        OFFSET 0
     )
 `
 
@@ -421,8 +422,10 @@ type ForgetReplayedReceiptsParams struct {
 
 // Deletes the receipts of the events that ReplayFrom has requested. A transactional handler that
 // commits and then fails leaves its receipt behind, which would make it skip the replayed event.
+// The last OFFSET 0 has the same purpose as in ReplayFrom.
 // rule:pending
-// Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey. The few receipts are scanned.
+// Indexes: outbox_pkey, outbox_owed_pkey or outbox_owed_due_idx, outbox_mark_pkey. The few receipts
+// are scanned.
 func (q *Queries) ForgetReplayedReceipts(ctx context.Context, arg ForgetReplayedReceiptsParams) error {
 	_, err := q.db.Exec(ctx, ForgetReplayedReceipts,
 		arg.Subscriber,
@@ -489,6 +492,7 @@ CROSS JOIN LATERAL (
             WHERE x.outbox_id = o.id
                 AND x.subscriber = $1::text
                 AND x.next_retry_at = 'infinity'
+            OFFSET 0
         )
     ORDER BY o.aggregate_type, o.id
     LIMIT 1
@@ -508,9 +512,10 @@ type ReplayFromParams struct {
 
 // Writes an onward row for each given aggregate, on its first replayable event at or after its
 // entry in from_ids. FOR KEY SHARE waits for a concurrent archive run, so that a deleted event is
-// skipped instead of violating the foreign key.
+// skipped instead of violating the foreign key. Without OFFSET 0, each aggregate would be joined
+// with all dead letters of the subscriber.
 // rule:pending
-// Indexes: outbox_aggregate_idx, outbox_owed_pkey, outbox_mark_pkey.
+// Indexes: outbox_aggregate_idx, outbox_owed_pkey or outbox_owed_due_idx, outbox_mark_pkey.
 func (q *Queries) ReplayFrom(ctx context.Context, arg ReplayFromParams) error {
 	_, err := q.db.Exec(ctx, ReplayFrom,
 		arg.Subscriber,

@@ -318,11 +318,12 @@ func (q *Queries) KnownSubscribers(ctx context.Context, lockKey int64) ([]KnownS
 const MarksInBlocks = `-- name: MarksInBlocks :many
 SELECT s.name, m.block, m.bits
 FROM events.outbox_subscriber s
+CROSS JOIN unnest($1::bigint[]) AS b (block)
 CROSS JOIN LATERAL (
     SELECT k.block, k.bits
     FROM events.outbox_mark k
     WHERE k.subscriber = s.name
-        AND k.block = ANY ($1::bigint[])
+        AND k.block = b.block
     OFFSET 0
 ) m
 `
@@ -333,7 +334,8 @@ type MarksInBlocksRow struct {
 	Bits  pgtype.Bits
 }
 
-// Returns the bits of all subscribers in the given blocks.
+// Returns the bits of all subscribers in the given blocks, which must be distinct. With = ANY
+// and stale statistics, the planner would read all blocks of each subscriber.
 // Index: outbox_mark_pkey.
 func (q *Queries) MarksInBlocks(ctx context.Context, blocks []int64) ([]MarksInBlocksRow, error) {
 	rows, err := q.db.Query(ctx, MarksInBlocks, blocks)

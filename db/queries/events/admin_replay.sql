@@ -123,9 +123,10 @@ ORDER BY min(o.id);
 -- name: ReplayFrom :exec
 -- Writes an onward row for each given aggregate, on its first replayable event at or after its
 -- entry in from_ids. FOR KEY SHARE waits for a concurrent archive run, so that a deleted event is
--- skipped instead of violating the foreign key.
+-- skipped instead of violating the foreign key. Without OFFSET 0, each aggregate would be joined
+-- with all dead letters of the subscriber.
 -- rule:pending
--- Indexes: outbox_aggregate_idx, outbox_owed_pkey, outbox_mark_pkey.
+-- Indexes: outbox_aggregate_idx, outbox_owed_pkey or outbox_owed_due_idx, outbox_mark_pkey.
 INSERT INTO events.outbox_owed AS d (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 SELECT
     first_event.id,
@@ -152,6 +153,7 @@ CROSS JOIN LATERAL (
             WHERE x.outbox_id = o.id
                 AND x.subscriber = sqlc.arg(subscriber)::text
                 AND x.next_retry_at = 'infinity'
+            OFFSET 0
         )
     ORDER BY o.aggregate_type, o.id
     LIMIT 1
@@ -164,8 +166,10 @@ SET onward = true;
 -- name: ForgetReplayedReceipts :exec
 -- Deletes the receipts of the events that ReplayFrom has requested. A transactional handler that
 -- commits and then fails leaves its receipt behind, which would make it skip the replayed event.
+-- The last OFFSET 0 has the same purpose as in ReplayFrom.
 -- rule:pending
--- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey. The few receipts are scanned.
+-- Indexes: outbox_pkey, outbox_owed_pkey or outbox_owed_due_idx, outbox_mark_pkey. The few receipts
+-- are scanned.
 DELETE FROM events.outbox_receipt r
 USING events.outbox_subscriber s
 WHERE s.name = sqlc.arg(subscriber)::text
@@ -195,6 +199,7 @@ WHERE s.name = sqlc.arg(subscriber)::text
         WHERE x.outbox_id = r.outbox_id
             AND x.subscriber = s.name
             AND x.next_retry_at = 'infinity'
+        OFFSET 0
     );
 
 -- name: ReplayingSubscribers :many

@@ -105,15 +105,17 @@ FROM (SELECT unnest(sqlc.arg(event_types)::text[]) AS event_type) t
 JOIN events.outbox_subscriber s ON t.event_type LIKE ANY (s.patterns);
 
 -- name: MarksInBlocks :many
--- Returns the bits of all subscribers in the given blocks.
+-- Returns the bits of all subscribers in the given blocks, which must be distinct. With = ANY
+-- and stale statistics, the planner would read all blocks of each subscriber.
 -- Index: outbox_mark_pkey.
 SELECT s.name, m.block, m.bits
 FROM events.outbox_subscriber s
+CROSS JOIN unnest(sqlc.arg(blocks)::bigint[]) AS b (block)
 CROSS JOIN LATERAL (
     SELECT k.block, k.bits
     FROM events.outbox_mark k
     WHERE k.subscriber = s.name
-        AND k.block = ANY (sqlc.arg(blocks)::bigint[])
+        AND k.block = b.block
     OFFSET 0
 ) m;
 
