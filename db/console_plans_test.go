@@ -13,8 +13,7 @@ import (
 
 // The console's queries read only a few index pages, with or without statistics. All scheduled
 // events are due at the same time, as in a mailing campaign.
-func TestPlansOfScheduledPagesAndReplaySize(t *testing.T) {
-	t.Parallel()
+func checkConsolePlans(t *testing.T, s *planChecker) {
 	d := pgtest.Database(t)
 	conn := d.Connect(t)
 	publish(t, conn, 1, 10_000)
@@ -44,7 +43,6 @@ func TestPlansOfScheduledPagesAndReplaySize(t *testing.T) {
 	}
 	operator := poolSession(t, d, "force_custom_plan")
 	operator.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
-	s := &planChecker{costs: map[string]int{}}
 	s.check(t, operator, "without statistics", cases...)
 	exec(t, conn, "ANALYZE events.outbox, events.outbox_scheduled")
 	s.check(t, operator, "with statistics", cases...)

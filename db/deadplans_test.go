@@ -10,8 +10,7 @@ import (
 
 // Counting a subscriber's dead letters stops at the bound. For a subscriber that wants all types
 // and has no marks, the query reads no event at all.
-func TestDeadRowsPlans(t *testing.T) {
-	t.Parallel()
+func checkDeadRowsPlans(t *testing.T, s *planChecker) {
 	d := pgtest.Database(t)
 	conn := d.Connect(t)
 	fill(t, conn, 0)
@@ -25,7 +24,6 @@ func TestDeadRowsPlans(t *testing.T) {
 	}
 	operator := poolSession(t, d, "force_custom_plan")
 	operator.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
-	s := &planChecker{costs: map[string]int{}}
 	for _, statistics := range []string{"no statistics", "good statistics"} {
 		s.check(t, operator, statistics, count("lone", 10_000, 10), count("typed", 50, 300))
 		exec(t, conn, "ANALYZE events.outbox, events.outbox_mark")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -65,7 +66,7 @@ func (e *explainer) run(ctx context.Context, sql string, args []any) error {
 	if err := json.Unmarshal(text, &plans); err != nil {
 		return err
 	}
-	e.last = plan{plans[0].Plan}
+	e.last = plan{name, plans[0].Plan}
 	return errExplained
 }
 
@@ -136,13 +137,16 @@ func literal(arg any) string {
 func array[T any](list []T) string {
 	elements := make([]string, len(list))
 	for i, v := range list {
-		elements[i] = fmt.Sprint(v)
+		elements[i] = strconv.Quote(fmt.Sprint(v))
 	}
 	return "'{" + strings.Join(elements, ",") + "}'"
 }
 
 // plan is the output of EXPLAIN ANALYZE for one execution.
-type plan struct{ root node }
+type plan struct {
+	query string // the name in db/queries
+	root  node
+}
 
 // String draws the tree, one node a line.
 func (p plan) String() string {
@@ -153,6 +157,7 @@ func (p plan) String() string {
 
 type node struct {
 	Type     string  `json:"Node Type"`
+	Role     string  `json:"Parent Relationship"`
 	Relation string  `json:"Relation Name"`
 	Index    string  `json:"Index Name"`
 	Rows     float64 `json:"Actual Rows"` // the mean per loop, fractional since PostgreSQL 18
@@ -181,14 +186,35 @@ func (p plan) indexes() []string {
 	return slices.Compact(list)
 }
 
-// buffers counts the pages that were read to find rows. It excludes the pages that an UPDATE or
-// INSERT wrote.
+// buffers counts the pages that were read to find rows. For a statement that writes, it adds up the
+// scans. The root would include the written pages, and omit a writing CTE that nothing reads.
 func (p plan) buffers() int {
-	n := p.root
-	if n.Type == "ModifyTable" {
-		n = n.Plans[0]
+	var writes bool
+	p.root.walk(func(n node) { writes = writes || n.Type == "ModifyTable" })
+	if writes {
+		return p.root.scanned()
 	}
-	return n.Hit + n.Read
+	return p.root.Hit + p.root.Read
+}
+
+// scanned counts the pages of the scans of tables and functions at or below n.
+func (n node) scanned() (pages int) {
+	if n.Type == "Function Scan" || n.Relation != "" && n.Type != "ModifyTable" {
+		return n.Hit + n.Read
+	}
+	for _, child := range n.Plans {
+		pages += child.scanned()
+	}
+	return pages
+}
+
+// written returns the number of rows that the main statement has inserted, updated or deleted.
+func (p plan) written() int {
+	if p.root.Type != "ModifyTable" {
+		return 0
+	}
+	input := slices.IndexFunc(p.root.Plans, func(n node) bool { return n.Role == "Outer" })
+	return int(p.root.Plans[input].Rows)
 }
 
 func (n node) draw(text *strings.Builder, indent string) {

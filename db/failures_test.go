@@ -16,7 +16,7 @@ func checkFailuresView(t *testing.T, conn *pgx.Conn) {
 		"SELECT subscriber, max(occurred_at) FROM events.outbox_failures WHERE dead GROUP BY 1",
 		"SELECT * FROM events.outbox_failures WHERE event_type = 'Placed' ORDER BY id DESC LIMIT 10",
 	} {
-		p := plan{value[[]struct{ Plan node }](t, conn, "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) "+query)[0].Plan}
+		p := plan{root: value[[]struct{ Plan node }](t, conn, "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) "+query)[0].Plan}
 		var read float64
 		p.root.walk(func(n node) {
 			if n.Relation == "outbox" {

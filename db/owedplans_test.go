@@ -11,11 +11,10 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// TestReaderPlans explains the queries of a subscriber in a named group. The subscriber has 30,000
+// checkReaderPlans explains the queries of a subscriber in a named group. The subscriber has 30,000
 // marked events, 10,000 pending events and 20,000 owed rows, half of them onward. The test runs
 // with the statistics of empty tables, and again with fresh ones.
-func TestReaderPlans(t *testing.T) {
-	t.Parallel()
+func checkReaderPlans(t *testing.T, s *planChecker) {
 	const name = "shop/mail"
 	names := []string{name}
 	all := []string{"%"}
@@ -85,7 +84,6 @@ func TestReaderPlans(t *testing.T) {
 		`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT id, 'shop/mail', aggregate_type, aggregate_id, false FROM events.outbox WHERE id <= 20000`,
 		"UPDATE events.outbox_owed SET onward = true WHERE outbox_id <= 10000")
-	s := &planChecker{costs: map[string]int{}}
 	for _, statistics := range []string{"of empty tables", "good"} {
 		s.check(t, early, "owner with old plans, statistics "+statistics, cases...)
 		s.check(t, ownerSession(t, d), "owner, statistics "+statistics, slices.Concat(cases, replanned)...)

@@ -392,6 +392,9 @@ type planChecker struct {
 	nextUnused int
 	// costs holds the pages read in the previous check, by kind of session and query.
 	costs map[string]int
+	// checked holds the names in db/queries of the statements whose plans were checked. A plan
+	// that has read nothing proves nothing, and does not count.
+	checked map[string]bool
 }
 
 func (s *planChecker) check(t *testing.T, session *explainer, kind string, cases ...planCase) {
@@ -401,13 +404,16 @@ func (s *planChecker) check(t *testing.T, session *explainer, kind string, cases
 		run := func(queries *eventsdb.Queries) error { return q.run(t.Context(), queries, from) }
 		p := session.explain(t, run)
 		if p.root.Type == "ModifyTable" {
-			s.nextUnused += int(p.root.Plans[0].Rows)
+			s.nextUnused += p.written()
 		} else {
 			// Retry, because a background snapshot can briefly keep dead entries in an index.
 			for tries := 0; q.maxBuffers > 0 && p.buffers() > q.maxBuffers && tries < 100; tries++ {
 				time.Sleep(20 * time.Millisecond)
 				p = session.explain(t, run)
 			}
+		}
+		if p.buffers() > 0 {
+			s.checked[p.query] = true
 		}
 		for _, index := range p.indexes() {
 			if !slices.Contains(q.indexes, index) {
@@ -483,9 +489,25 @@ func TestReloadBehindPublished(t *testing.T) {
 }
 
 // TestPlans explains the queries with stale and with fresh statistics. Each must read only its
-// intended indexes, and its cost must not grow with the number of published events.
+// intended indexes, and its cost must not grow with the number of published events. Each query
+// with a planner hint must be among them.
 func TestPlans(t *testing.T) {
 	t.Parallel()
+	var checkers []*planChecker
+	t.Cleanup(func() { requirePlansOfHintedQueries(t, checkers) })
+	run := func(name string, check func(*testing.T, *planChecker)) {
+		s := &planChecker{nextUnused: settled, costs: map[string]int{}, checked: map[string]bool{}}
+		checkers = append(checkers, s)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			check(t, s)
+		})
+	}
+	run("reader of a named group", checkReaderPlans)
+	run("actions and deploys", checkActionPlans)
+	run("dead rows", checkDeadRowsPlans)
+	run("scheduled pages and replay size", checkConsolePlans)
+
 	modes := []string{"auto", "force_custom_plan", "force_generic_plan"}
 	for name, prepare := range map[string]func(t *testing.T, conn *pgx.Conn){
 		"statistics of an empty table":         func(*testing.T, *pgx.Conn) {},
@@ -502,8 +524,7 @@ func TestPlans(t *testing.T) {
 				SELECT i, 'order', gen_random_uuid(), 'Placed', '{"data": 1}', 10, 'infinity' FROM generate_series(-2000, -1) i`)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		run(name, func(t *testing.T, s *planChecker) {
 			d := pgtest.Database(t)
 			conn := d.Connect(t)
 			exec(t, conn, "ALTER TABLE events.outbox SET (autovacuum_enabled = off)", "ALTER TABLE events.outbox_owed SET (autovacuum_enabled = off)")
@@ -515,7 +536,6 @@ func TestPlans(t *testing.T) {
 				early.explain(t, func(queries *eventsdb.Queries) error { return q.run(t.Context(), queries, 0) })
 			}
 
-			s := &planChecker{nextUnused: settled, costs: map[string]int{}}
 			check := func() {
 				s.check(t, early, "owner with old plans", ownerCases...)
 				s.check(t, ownerSession(t, d), "owner", ownerCases...)

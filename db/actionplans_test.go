@@ -1,0 +1,275 @@
+package db_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/db/auditdb"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// subscribe registers the subscribers of [owe] in a named group, and fills the other tables. They
+// have marked all published events. The events from 9,001 to 9,050 are the newest by occurred_at.
+func subscribe(t *testing.T, conn *pgx.Conn) {
+	t.Helper()
+	exec(t, conn, audit.SQL(),
+		`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, next_retry_at)
+		SELECT id, '', aggregate_type, aggregate_id, false, 'infinity' FROM events.outbox WHERE id <= 2000`,
+		`INSERT INTO audit.events SELECT * FROM events.outbox WHERE published_at IS NOT NULL`,
+		fmt.Sprintf(`INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, withheld)
+		SELECT s, 'shop', '{*}', '{%%}', '-infinity', '{[%d,%d)}' FROM unnest(ARRAY['crm', 'mail']) s`, dead, settled),
+		fmt.Sprintf(`INSERT INTO events.outbox_mark
+		SELECT name, i, ~0::bit(1024) FROM events.outbox_subscriber, generate_series(0, %d) i`, live>>10-1),
+		`INSERT INTO events.outbox_attempt SELECT outbox_id, subscriber, now(), 1, 'failed' FROM events.outbox_owed WHERE subscriber = 'mail'`,
+		`INSERT INTO events.outbox_receipt (outbox_id, subscriber) SELECT i, 'mail' FROM generate_series(9001, 9050) i`,
+		`INSERT INTO events.outbox_delivery (outbox_id, subscriber, dead) SELECT id, 'crm', false FROM events.outbox WHERE retry_count > 0`,
+		`INSERT INTO events.outbox_period VALUES ('mail', 1, 'shop', now(), '{}', '{*}', '{(,)}', '-infinity')`,
+		fmt.Sprintf(`INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers, replayed_since)
+		VALUES ('%s', 'retry', '', '', ARRAY(SELECT generate_series(1, 50)), array_fill('mail'::text, '{50}'), NULL),
+		       (gen_random_uuid(), 'replay', '', 'mail', '{}', '{}', now())`, uuid.Max),
+		"UPDATE events.outbox SET occurred_at = now() + interval '1 day' WHERE id BETWEEN 9001 AND 9050")
+}
+
+// checkActionPlans explains the queries of operators' actions, deploys and background jobs. It runs
+// with the statistics of empty tables, then with more delivered events, and then with fresh
+// statistics. Each run has its own database, because the writes leave dead rows.
+func checkActionPlans(t *testing.T, s *planChecker) {
+	for _, stage := range []struct {
+		published int
+		analyzed  bool
+	}{{10_000, false}, {40_000, false}, {40_000, true}} {
+		d := pgtest.Database(t)
+		conn := d.Connect(t)
+		exec(t, conn, "ALTER TABLE events.outbox SET (autovacuum_enabled = off)", "ALTER TABLE events.outbox_owed SET (autovacuum_enabled = off)",
+			"ANALYZE events.outbox, events.outbox_owed")
+		publish(t, conn, 1, stage.published)
+		fill(t, conn, 0)
+		owe(t, conn)
+		subscribe(t, conn)
+		if stage.analyzed {
+			exec(t, conn, "VACUUM ANALYZE")
+		}
+		checkActions(t, s, d)
+	}
+}
+
+// checkActions explains each query once, with the planner settings of its caller.
+func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
+	pool := poolSession(t, d, "force_custom_plan")
+	tuned := poolSession(t, d, "force_custom_plan")
+	tuned.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
+
+	const few = 20
+	all := []string{"%"}
+	mail := []string{"mail"}
+	both := []string{"crm", "mail"}
+	mailEach := slices.Repeat(mail, few)
+	orders := slices.Repeat([]string{"order"}, few)
+	ones := slices.Repeat([]int32{1}, few)
+	epoch := pgtype.Timestamptz{Time: time.Unix(0, 0), Valid: true}
+	sinces := []pgtype.Timestamptz{epoch}
+	recently := pgtype.Timestamptz{Time: time.Now().Add(12 * time.Hour), Valid: true}
+	server := value[pgtype.Timestamptz](t, pool.conn, "SELECT pg_postmaster_start_time()")
+	backlog := fmt.Sprintf("{[%d,%d]}", pending, end)
+	everything := fmt.Sprintf("{[1,%d]}", settled)
+
+	onPool := []planCase{
+		{"LockParts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.LockParts(ctx, eventsdb.LockPartsParams{Ids: ids(1, few), Subscribers: mail})
+		}, []string{"outbox_owed_pkey"}, 150},
+		{"RedriveBatch", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.RedriveBatch(ctx, ids(dead, few))
+		}, []string{"outbox_pkey"}, 90},
+		{"DiscardBatch", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.DiscardBatch(ctx, ids(dead+50, few))
+		}, []string{"outbox_pkey"}, 70},
+		{"ReceiversOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: ids(9_000, few)}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber"}, 450},
+		{"ResendBatch", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ResendBatch(ctx, eventsdb.ResendBatchParams{Ids: ids(9_000, few), Subscribers: mailEach}))
+		}, []string{"outbox_pkey", "outbox_receipt_pkey", "all of outbox_subscriber", "all of outbox_receipt"}, 150},
+		{"ActionProgress", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ActionProgress(ctx, eventsdb.ActionProgressParams{
+				ID: uuid.Max, Names: []string{"mail", "mail"}, EventTypes: []string{"Placed", "Placed"}, Holders: both, BeganAt: epoch,
+			}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_attempt_pkey", "all of outbox_action", "all of outbox_subscriber"}, 2000},
+		{"EndPollersAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.EndPollersAttempts(ctx, eventsdb.EndPollersAttemptsParams{AfterID: dead - few/2, PageSize: few}))
+		}, []string{"outbox_unpublished_idx", "outbox_pkey"}, 400},
+		{"PassDeadLetters", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.PassDeadLetters(ctx, eventsdb.PassDeadLettersParams{Subscriber: "mail", Ids: ids(dead+100, few), Patterns: all, Before: epoch})
+		}, []string{"outbox_pkey", "all of outbox_subscriber", "all of outbox_period", "all of outbox_meta"}, 150},
+		{"ReleaseWithheld", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ReleaseWithheld(ctx, ids(dead+150, few)))
+		}, []string{"outbox_pkey", "all of outbox_subscriber"}, 70},
+		{"EndRowFailures", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.EndRowFailures(ctx, ids(dead+200, few)))
+		}, []string{"outbox_pkey", "all of outbox_subscriber"}, 70},
+		{"RecordReplayStart", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.RecordReplayStart(ctx, "mail")
+		}, []string{"outbox_owed_due_idx", "all of outbox_subscriber", "all of outbox_subscription"}, 550},
+		{"ReplayFrom", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.ReplayFrom(ctx, eventsdb.ReplayFromParams{
+				Subscriber: "mail", AggregateTypes: orders, AggregateIds: uuids(few), FromIds: ids(9_000, few),
+			})
+		}, []string{"outbox_aggregate_idx", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber", "outbox_owed_due_idx"}, 300},
+		{"ForgetReplayedReceipts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.ForgetReplayedReceipts(ctx, eventsdb.ForgetReplayedReceiptsParams{
+				Subscriber: "mail", AggregateTypes: orders, AggregateIds: uuids(few), FromIds: ids(9_000, few),
+			})
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber", "all of outbox_receipt", "outbox_receipt_pkey", "outbox_owed_due_idx"}, 800},
+		{"WantedAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.WantedAmong(ctx, eventsdb.WantedAmongParams{Since: epoch, Subscriber: "mail", Ids: ids(1, few)}))
+		}, []string{"outbox_pkey", "all of outbox_subscriber"}, 70},
+		{"ClaimOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ClaimOwed(ctx, eventsdb.ClaimOwedParams{Wanting: mail, WantedTypes: all, Ids: ids(1, few)}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 200},
+		{"ConvertDeliveries", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ConvertDeliveries(ctx, eventsdb.ConvertDeliveriesParams{Wanting: both, WantedTypes: []string{"%", "%"}, Ids: ids(waiting+50, few)}))
+		}, []string{"outbox_pkey", "outbox_delivery_pkey"}, 650},
+		{"CopyFailures", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.CopyFailures(ctx, eventsdb.CopyFailuresParams{Subscriber: "new", Ids: ids(1, few), Givers: mailEach})
+		}, []string{"outbox_owed_pkey"}, 150},
+		{"MarkEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: "mail", Ids: ids(1, few), Finished: ids(1, few)})
+		}, []string{"outbox_owed_pkey", "outbox_receipt_pkey", "all of outbox_receipt"}, 70},
+		{"SkippedEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.SkippedEvents(ctx, eventsdb.SkippedEventsParams{Subscriber: "mail", Number: 1, PageSize: few, Awaited: all, Wanted: all}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "all of outbox_period"}, 200},
+		{"AssignFailures", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids(waiting+100, few), WantedTypes: all, Wanting: mail})
+		}, []string{"outbox_pkey", "outbox_mark_pkey"}, 350},
+		{"FollowTypes", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: "mail", Ids: ids(1, few), Patterns: []string{"Other"}})
+		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 200},
+		// Only a repair runs ClearMarks. It looks for a block, which no index begins with.
+		{"ClearMarks", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ClearMarks(ctx, ids(9_000, few)))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_mark"}, 300},
+		{"MarkRecognised", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.MarkRecognised(ctx, eventsdb.MarkRecognisedParams{Ids: ids(pending, few), Marks: make([]byte, 24*few), Server: server}))
+		}, []string{"outbox_pkey"}, 70},
+		{"MarkRecognisedRange", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.MarkRecognisedRange(ctx, eventsdb.MarkRecognisedRangeParams{
+				FirstID: pending, LastID: pending + few - 1, Marks: make([]byte, 24*few), Server: server,
+			}))
+		}, []string{"outbox_pkey"}, 10},
+		{"LockedEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.LockedEvents(ctx, eventsdb.LockedEventsParams{Ids: ids(1, few), Subscribers: mailEach}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 600},
+		{"LockedMarks", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.LockedMarks(ctx, eventsdb.LockedMarksParams{Subscribers: mailEach, Blocks: ids(0, few)}))
+		}, []string{"outbox_mark_pkey"}, 250},
+		{"RecordAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.RecordAttempts(ctx, eventsdb.RecordAttemptsParams{Ids: ids(1, few), Subscribers: mailEach})
+		}, []string{"outbox_pkey"}, 90},
+		{"ScanUnmarked, all events", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ScanUnmarked(ctx, eventsdb.ScanUnmarkedParams{
+				Names: mail, Sinces: sinces, Wanted: []string{backlog}, Ids: backlog, Most: 2000, Named: true,
+			}))
+		}, []string{"outbox_pkey", "outbox_mark_pkey"}, 300},
+		{"ScanUnmarked, unpublished events", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ScanUnmarked(ctx, eventsdb.ScanUnmarkedParams{
+				Names: mail, Sinces: sinces, Wanted: []string{everything}, Ids: everything, Most: 3000, Named: true, OnlyUnpublished: true,
+			}))
+		}, []string{"outbox_pkey", "outbox_mark_pkey", "outbox_dead_idx"}, 300},
+		{"NextToStamp", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{GroupName: "shop", PageSize: few}))
+		}, []string{"outbox_unpublished_idx", "outbox_mark_pkey", "all of outbox_subscriber", "all of outbox_group", "all of outbox_mark"}, 30},
+		{"Record", func(ctx context.Context, _ *eventsdb.Queries, _ int) error {
+			return ignored(auditdb.New(pool).Record(ctx, ids(1, few)))
+		}, []string{"outbox_pkey"}, 70},
+		{"Recorded", func(ctx context.Context, _ *eventsdb.Queries, _ int) error {
+			return ignored(auditdb.New(pool).Recorded(ctx, ids(1, few)))
+		}, []string{"outbox_pkey", "events_pkey"}, 200},
+	}
+	afterTuneLookups := []planCase{
+		{"CountUnmarked, unpublished events", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.CountUnmarked(ctx, eventsdb.CountUnmarkedParams{
+				Subscribers: mail, Sinces: sinces, Ids: everything, SkipDead: true, Unpublished: true,
+			}))
+		}, []string{"outbox_unpublished_idx", "outbox_dead_idx", "outbox_pkey", "outbox_mark_pkey"}, 150},
+		{"CountUnmarked, all events", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.CountUnmarked(ctx, eventsdb.CountUnmarkedParams{Subscribers: mail, Sinces: sinces, Ids: "{[9000,10000]}"}))
+		}, []string{"outbox_pkey", "outbox_mark_pkey"}, 200},
+		{"Neighbours", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.Neighbours(ctx, eventsdb.NeighboursParams{ID: pending, Before: 10, After: 10}))
+		}, []string{"outbox_pkey", "outbox_aggregate_idx"}, 50},
+		{"HasAggregate", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.HasAggregate(ctx, eventsdb.HasAggregateParams{AggregateType: "order", AggregateID: uuid.Max}))
+		}, []string{"outbox_aggregate_idx"}, 10},
+		{"AggregateKeys", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.AggregateKeys(ctx, ids(1, few)))
+		}, []string{"outbox_pkey"}, 70},
+		{"CountAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.CountAttempts(ctx, ids(1, few)))
+		}, []string{"outbox_attempt_pkey"}, 70},
+		{"PassEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.PassEvents(ctx, ids(waiting+150, few)))
+		}, []string{"outbox_pkey", "outbox_aggregate_idx", "outbox_unpublished_idx"}, 400},
+		{"PassWaitingOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{Ids: ids(pending, few), Subscribers: mailEach, Unmarked: true}))
+		}, []string{"outbox_pkey", "outbox_mark_pkey"}, 150},
+		{"FirstSince", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.FirstSince(ctx, eventsdb.FirstSinceParams{Subscriber: "mail", Since: recently}))
+		}, []string{"outbox_event_type_occurred_idx", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_owed_due_idx"}, 400},
+		{"ExpandPast", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.ExpandPast(ctx, eventsdb.ExpandPastParams{Ids: ids(1_001, few), Subscribers: mailEach})
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_owed_aggregate_idx", "outbox_aggregate_idx", "outbox_subscriber_pkey"}, 5000},
+		{"DeleteRequested", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.DeleteRequested(ctx, eventsdb.DeleteRequestedParams{Ids: ids(1, few), Subscribers: mailEach})
+		}, []string{"outbox_owed_pkey", "outbox_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 550},
+		{"MarksInBlocks", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.MarksInBlocks(ctx, ids(0, 5)))
+		}, []string{"outbox_mark_pkey", "outbox_subscriber_pkey"}, 50},
+		{"ReplaysReaching", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ReplaysReaching(ctx, 1_000))
+		}, []string{"outbox_pkey", "outbox_aggregate_idx", "outbox_action_pkey"}, 30},
+		{"SkippedAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.SkippedAmong(ctx, ids(1, few)))
+		}, []string{"outbox_pkey", "all of outbox_period"}, 70},
+		{"DeliveriesToCome", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.DeliveriesToCome(ctx, eventsdb.DeliveriesToComeParams{Subscribers: mail, Ids: ids(1, few)}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 350},
+		{"RequestsOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Subscribers: mail, Ids: ids(1, few), Compare: true}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_subscription_pkey", "outbox_action_pkey", "outbox_action_events_idx", "all of outbox_action"}, 400},
+		{"StoreWithdrawn", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.StoreWithdrawn(ctx, eventsdb.StoreWithdrawnParams{Ids: ids(pending, few), Subscribers: mailEach}))
+		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_period_pkey"}, 100},
+	}
+	onOwner := []planCase{
+		{"AnyNew, unnamed group", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.AnyNew(ctx, eventsdb.AnyNewParams{Cursor: end}))
+		}, []string{"outbox_unpublished_idx"}, 10},
+		{"AnyNew, named group", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.AnyNew(ctx, eventsdb.AnyNewParams{Named: true, Cursor: end}))
+		}, []string{"outbox_pkey"}, 10},
+		{"RecallRetries", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.RecallRetries(ctx, eventsdb.RecallRetriesParams{Ids: ids(waiting+200, few), RetryCounts: ones})
+		}, []string{"outbox_pkey"}, 300},
+		{"RecallOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.RecallOwed(ctx, eventsdb.RecallOwedParams{Subscriber: "mail", Ids: ids(1, few), RetryCounts: ones})
+		}, []string{"outbox_owed_pkey"}, 400},
+		{"HurryRetries", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.HurryRetries(ctx, few))
+		}, []string{"outbox_retry_due_idx", "outbox_pkey"}, 150},
+		{"HurryOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.HurryOwed(ctx, eventsdb.HurryOwedParams{Subscriber: "mail", PageSize: few}))
+		}, []string{"outbox_owed_due_idx", "outbox_owed_pkey"}, 350},
+	}
+
+	s.check(t, pool, "pool", onPool...)
+	s.check(t, tuned, "operator, tuned", afterTuneLookups...)
+	s.check(t, ownerSession(t, d), "owner", onOwner...)
+}
