@@ -90,6 +90,25 @@ func TestScheduleReplacesTimesAndRefusal(t *testing.T) {
 	}
 }
 
+func TestCancelFindsAnyKeyByItsIndex(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	ctx := t.Context()
+	db.Exec(t, `SELECT events.schedule(name || g, 'tomorrow', 'order', g, 'Due', '{}')
+		FROM unnest('{Miller,Müller}'::text[]) name, generate_series(1, 500) g`)
+	for _, key := range []string{"Miller7", "Müller7"} {
+		var cancelled bool
+		var scans int
+		err := pgx.BeginFunc(ctx, db.Connect(t), func(tx pgx.Tx) (err error) {
+			cancelled, err = outbox.Cancel(ctx, tx, key)
+			return errors.Join(err, tx.QueryRow(ctx, "SELECT pg_stat_get_xact_numscans('events.outbox_scheduled'::regclass)").Scan(&scans))
+		})
+		if err != nil || !cancelled || scans != 0 {
+			t.Errorf("%s: cancelled = %t (%v) after %d scans of the table, want true without one", key, cancelled, err, scans)
+		}
+	}
+}
+
 func TestScheduleSQLInLatin1(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Encoded(t, "LATIN1")

@@ -68,8 +68,10 @@ func (r *Row) insertStatement(payload string) string {
 // asUTF8 rewrites a statement so that it decodes the aggregate type ($1), the event type ($3) and
 // the payload ($4) as UTF-8. pgx always sends UTF-8, but leaves client_encoding at the database's
 // encoding, such as LATIN1. convert_to recovers the bytes that were sent.
+//
+// $1 is also the key to cancel, and no index serves the collation "C" that convert_from gives it.
 var asUTF8 = strings.NewReplacer(
-	"$1", "convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8')",
+	"$1", `(convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8') COLLATE "default")`,
 	"$3", "convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8')",
 	"$4", "convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')",
 )

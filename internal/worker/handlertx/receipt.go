@@ -40,6 +40,8 @@ var errIDReused = dispatch.RetryAfter(time.Second, errors.New("complete: the ser
 // transaction's id, and the session's default isolation level.
 //
 // The subscriber's name is sent in hex, because the service controls the connection's encoding.
+// convert_from gives it the collation "C", with which the function could use no index on names.
+//
 // The CASE runs before the function. Its txid_current makes a standby server fail with a read-only
 // error, even if it has not replicated the event yet. db/schema explains the first three settings.
 // The fourth lowers the idle timeout to $5 milliseconds, where 0 means none. Without it, a frozen
@@ -57,7 +59,7 @@ FROM events.outbox_complete(
           AND ` + limitStatementsSQL("$7::text::bigint") + `
           AND set_config(` + pgsession.ClientCheck + `, true) IS NOT NULL
          THEN NULLIF($6::text, '')::bigint END,
-    convert_from(decode($2::text, 'hex'), 'UTF8')) c`
+    convert_from(decode($2::text, 'hex'), 'UTF8') COLLATE "default") c`
 
 // completeArgs returns the arguments of [completeSQL] for a context that [openCompletion] accepts.
 // limit is the timeout of the transaction's statements, or 0 to keep that of the service.

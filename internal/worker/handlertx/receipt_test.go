@@ -60,6 +60,23 @@ func TestComplete(t *testing.T) {
 		s.deliver(delivered, "")
 	})
 
+	l.simulate("its cost does not grow with the progress of subscribers", 1, func(t *testing.T, s *service) {
+		l.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('crm/sync', 'crm');
+			INSERT INTO events.outbox_mark SELECT 'crm/sync', g, ~0::bit(1024) FROM generate_series(1, 20000) g`)
+		defer l.Exec(t, "DELETE FROM events.outbox_subscriber WHERE name = 'crm/sync'")
+		var pages int
+		s.subscribeWithOwnTx(func(ctx context.Context, e *outbox.Event) error {
+			return s.complete(ctx, e, func(tx pgx.Tx, ctx context.Context) error {
+				err := tx.QueryRow(ctx, "SELECT pg_stat_get_xact_blocks_fetched('events.outbox_mark_pkey'::regclass)").Scan(&pages)
+				return errors.Join(err, tx.Commit(ctx))
+			})
+		})
+		s.deliver(delivered, "")
+		if pages < 1 || pages > 10 {
+			t.Errorf("the receipt has read %d pages of outbox_mark_pkey, want those of one lookup", pages)
+		}
+	})
+
 	l.simulate("a failed confirmation costs no attempt", 1, func(_ *testing.T, s *service) {
 		s.subscribeWithOwnTx(func(ctx context.Context, e *outbox.Event) error {
 			defer s.FailAt(1)
