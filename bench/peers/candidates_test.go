@@ -59,6 +59,7 @@ type scene struct {
 	metered   bool          // A proxy counts the consumers' traffic. It excludes roundTrip.
 	paused    bool          // All events are for one subscriber of Outbox, which is paused.
 	fanOut    bool          // There is only one event type, and every subscriber gets every event.
+	oneBusy   bool          // All events are for the first subscriber.
 	guest     *guestCase    // If not nil, a service that answers requests embeds the consumer.
 }
 
@@ -71,7 +72,7 @@ func (c candidate) in(settings string, s scene) candidate {
 
 // setupAt returns the candidate's setup for a database that is not migrated yet.
 func (c candidate) setupAt(address string) setup {
-	return setup{address: address, work: c.scene.work, types: max(1, c.scene.types), poolSize: cmp.Or(c.scene.poolSize, servicePool), groups: c.groups, fanOut: c.scene.fanOut}
+	return setup{address: address, work: c.scene.work, types: max(1, c.scene.types), poolSize: cmp.Or(c.scene.poolSize, servicePool), groups: c.groups, fanOut: c.scene.fanOut, oneBusy: c.scene.oneBusy, begin: func() {}}
 }
 
 // queuer is a system that can add an event to a batch of statements.

@@ -35,6 +35,7 @@ type load struct {
 	traffic    *traffic.Meter         // nil unless the scene is metered
 	tracked    bool                   // whether the server counts the consumers' statements
 	handled    map[delivery]time.Time // when each event was first handled
+	firstBegin time.Time              // see setup.begin
 	last       atomic.Int64           // the number of the last event
 }
 
@@ -212,6 +213,10 @@ func (l *load) collect(tb testing.TB) {
 	tb.Helper()
 	for _, p := range l.consumers {
 		for _, c := range p.newCalls(tb) {
+			if c.Event == firstBegin {
+				l.firstBegin = time.Unix(0, c.UnixNano)
+				continue
+			}
 			d := delivery{p.group, c.Event}
 			if l.handled[d].IsZero() {
 				l.handled[d] = time.Unix(0, c.UnixNano)

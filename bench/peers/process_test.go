@@ -37,6 +37,9 @@ type call struct {
 	UnixNano int64 // processes have only the wall clock in common
 }
 
+// firstBegin is the Event of the call that records setup.begin.
+const firstBegin = -1
+
 // consumerProcess is a consumer in a child process, so that its CPU time is measured separately.
 type consumerProcess struct {
 	*child.Process
@@ -124,7 +127,7 @@ func (p *consumerProcess) newCalls(tb testing.TB) (calls []call) {
 // serveConsumer answers each line of its input with the new handler calls, until the input ends. A
 // guest writes its figures instead.
 func serveConsumer(ctx context.Context, name string) error {
-	all := slices.Concat(everySystem(), everyScene(), typedSubscribers, txSubscribers, metered(), everyGuest(), []candidate{quietIdle, quietPaused})
+	all := slices.Concat(everySystem(), everyScene(), typedSubscribers, txSubscribers, busyWriters, metered(), everyGuest(), []candidate{quietIdle, quietPaused})
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.String() == name })
 	if i < 0 {
 		return fmt.Errorf("%s: there is no candidate %q", consumerVariable, name)
@@ -140,20 +143,22 @@ func serveConsumer(ctx context.Context, name string) error {
 	if all[i].scene.guest != nil {
 		return serveGuest(ctx, all[i], at)
 	}
+	var mu sync.Mutex
+	var calls []call
+	record := func(n int) {
+		c := call{Event: n, UnixNano: time.Now().UnixNano()}
+		mu.Lock()
+		defer mu.Unlock()
+		calls = append(calls, c)
+	}
+	at.begin = sync.OnceFunc(func() { record(firstBegin) })
 	s, err := all[i].open(ctx, at)
 	if err != nil {
 		return err
 	}
 	defer s.close()
 
-	var mu sync.Mutex
-	var calls []call
-	stop, err := s.start(ctx, func(n int) {
-		c := call{Event: n, UnixNano: time.Now().UnixNano()}
-		mu.Lock()
-		defer mu.Unlock()
-		calls = append(calls, c)
-	})
+	stop, err := s.start(ctx, record)
 	if err != nil {
 		return err
 	}

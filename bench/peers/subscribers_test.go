@@ -1,6 +1,8 @@
 package peers
 
 import (
+	"cmp"
+	"flag"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,11 +21,29 @@ const checkpointRound = 5 * time.Second
 // subscribersPool gives transactional handlers 20 connections, as watermill-sql's topics have.
 const subscribersPool = 40
 
+var writersBacklog = flag.Int("backlog", typedBacklog, "the number of waiting events in SubscribersTx and BusyTx")
+
+// overloadRate is more events a second than two cores can publish and write one by one.
+const overloadRate = 2000
+
 // The candidates with many subscribers in one process, each of which has its own event type.
 var (
 	typedSubscribers = withSubscribers("typed", typed)
 	txSubscribers    = append(withSubscribers("tx", transactional), sharingIn("20-tx", scene{work: transactional, types: 20, poolSize: subscribersPool}))
+	busyWriters      = withOneBusyWriter()
 )
+
+// withOneBusyWriter returns candidates whose events are all for one subscriber.
+func withOneBusyWriter() []candidate {
+	among := func(subscribers int) scene {
+		return scene{work: transactional, types: subscribers, poolSize: subscribersPool, oneBusy: true}
+	}
+	watermill := tunedWatermill.in("20-busy", among(20))
+	watermill.open = watermillRarePolls.open
+	return []candidate{
+		sharingIn("20-busy", among(20)), watermill, namedGroup.in("1-busy", among(1)), namedGroup.in("200-busy", among(200)),
+	}
+}
 
 // withSubscribers returns all libraries with 20 subscribers, and Outbox also with 1 and, last, 200.
 func withSubscribers(name string, work workload) []candidate {
@@ -63,7 +83,16 @@ func BenchmarkSubscribersDrain(b *testing.B) {
 }
 
 func BenchmarkSubscribersTx(b *testing.B) {
-	takeTurns(b, txSubscribers, func(b *testing.B, c candidate) { drainWithCosts(b, c, txBacklog).report(b) })
+	takeTurns(b, txSubscribers, func(b *testing.B, c candidate) { drainWithCosts(b, c, *writersBacklog).report(b) })
+}
+
+func BenchmarkBusyTx(b *testing.B) {
+	takeTurns(b, busyWriters, func(b *testing.B, c candidate) { drainWithCosts(b, c, *writersBacklog).report(b) })
+}
+
+func BenchmarkOverloadTx(b *testing.B) {
+	batching := func(c candidate) bool { return c.settings == "20-tx-shared" || c.settings == "20-tx-rare-polls" }
+	takeTurnsAt(b, overloadRate, slices.DeleteFunc(slices.Clone(txSubscribers), func(c candidate) bool { return !batching(c) }))
 }
 
 func measureSubscribers(tb testing.TB, c candidate, rate int) figures {
@@ -102,22 +131,45 @@ func drainWithCosts(tb testing.TB, c candidate, events int) figures {
 	l := newLoadBehind(tb, c, 1, events)
 	began := time.Now()
 	costs := l.meter(tb)
-	first, _ := l.awaitBacklog(tb, events)
-	// watermill-sql commits its first effect only after a whole batch.
-	if c.scene.work != transactional || first.Before(began) {
+	first, last := l.awaitBacklog(tb, events)
+	writes := c.scene.work == transactional
+	// watermill-sql commits its first effect only after a whole batch, and its first topics work
+	// while the others are still starting.
+	first = cmp.Or(l.firstBegin, first)
+	if !writes || first.Before(began) {
 		began = first
 	}
 	l.awaitNone(tb, l.anyPending())
-	if c.peer != "outbox" {
-		return figures{"events/s": float64(events) / time.Since(began).Seconds()}
+	if c.peer == "outbox" {
+		l.flush(tb)
 	}
-	l.flush(tb)
-	f := figures{"events/s": float64(events) / time.Since(began).Seconds()}
+	if writes { // The last commit has made all effects durable.
+		l.checkLedger(tb, events)
+	} else {
+		last = time.Now()
+	}
+	f := figures{"events/s": float64(events) / last.Sub(began).Seconds()}
+	if writes {
+		f["events/tx"] = l.eventsPerTransaction(tb)
+	}
+	if c.peer != "outbox" {
+		return f
+	}
 	l.awaitNone(tb, anyUnpublished)
 	f["published/s"] = float64(events) / time.Since(began).Seconds()
 	l.awaitNone(tb, anyCheckpointBehind)
 	f.add("", costs(events))
 	return f
+}
+
+// eventsPerTransaction returns how many of the handlers' rows share a transaction, on average.
+func (l *load) eventsPerTransaction(tb testing.TB) (mean float64) {
+	tb.Helper()
+	err := l.pool.QueryRow(tb.Context(), "SELECT count(*)::float8 / count(DISTINCT xmin::text) FROM ledger").Scan(&mean)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return mean
 }
 
 // awaitBacklog waits until a number of events are handled. It returns the times of the first and

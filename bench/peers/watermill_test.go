@@ -175,6 +175,7 @@ func (s *watermillSystem) receive(m *message.Message, handle handler) error {
 		handle(n)
 		return nil
 	}
+	s.begin()
 	tx, _ := sql.TxFromContext(m.Context())
 	batch := tx.(*effectTx)
 	batch.events = append(batch.events, n)

@@ -92,11 +92,18 @@ type setup struct {
 	migrated bool          // whether the schema and the groups exist already
 	requests *atomic.Int64 // if not nil, counts the round trips on the pool's connections
 	fanOut   bool          // whether all subscribers have the first event type
+	oneBusy  bool          // whether all events have the first type
+	begin    func()        // called when a handler of watermill-sql begins, long before its commit
 	service  *service      // if not nil, provides the pool and the handlers of typed events
 }
 
 // typeOf returns the type of event n, from 0. The events of an aggregate have different types.
-func (s setup) typeOf(n int) int { return s.subscribedType((n + n/aggregates) % s.types) }
+func (s setup) typeOf(n int) int {
+	if s.oneBusy {
+		return 0
+	}
+	return s.subscribedType((n + n/aggregates) % s.types)
+}
 
 // subscribedType returns the event type of a subscriber. Both count from 0.
 func (s setup) subscribedType(subscriber int) int {

@@ -75,7 +75,7 @@ var allRows = []row{
 	}},
 	subscribersAt50, subscribersAt1000, subscribersIdle,
 	subscribersBacklog("backlog", "SubscribersDrain", "typed"),
-	subscribersTx(),
+	subscribersTx(), busyTx, overloadTx,
 	transfer,
 	guest("guest", "queries", "ten subscribers query for 20 ms"),
 	guest("guest", "single", "one subscriber queries for 20 ms"),

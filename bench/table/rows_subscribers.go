@@ -30,6 +30,13 @@ var (
 		byPolls("typed", "CPU by interval, % of a core", "cpu-consuming-%").orDash(),
 		bySubscribers("typed", "Outbox's CPU, % of a core", "cpu-consuming-%").orDash(),
 	}}
+	busyTx = row{name: "busy-tx", module: peers, benchmark: "BusyTx", lines: []line{
+		newLine("one of 20 with `TypedTxBatch`, events/s", median("events/s outbox/20-busy-shared"), nil, median("events/s watermill-sql/20-busy")),
+		newLine("with `TypedTx`, events/s", median("events/s outbox/1-busy"), nil, median("events/s outbox/200-busy"), nil, ratio("events/s outbox/200-busy", "events/s outbox/1-busy")),
+	}}
+	overloadTx = row{name: "overload-tx", module: peers, benchmark: "OverloadTx", length: short, lines: []line{
+		newLine("commit to committed effect, p50, ms", median("deliver-p50-us outbox/20-tx-shared"), nil, median("deliver-p50-us watermill-sql/20-tx-rare-polls")),
+	}}
 	transfer = row{name: "transfer", module: peers, benchmark: "Transfer", length: time.Minute, lines: []line{
 		inScene("1-metered", "one replica, GB a month", "GB/month"),
 		inScene("2-metered", "two replicas, GB a month", "GB/month"),
