@@ -50,10 +50,8 @@ type slotKey struct{ handler *handler }
 
 // Admit implements [dispatch.Admission].
 func (a *admission) Admit(ctx context.Context) (context.Context, func(), error) {
-	waitCtx, cancel := stopping.Context(ctx)
-	defer cancel()
 	pool := a.pool()
-	release, err := takeSlot(waitCtx, pool, a.stored)
+	release, err := claimSlot(ctx, pool, a.stored)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -82,18 +80,18 @@ func slotOf(ctx context.Context, h *handler) (s slot, release func(), err error)
 		defer cancel()
 	}
 	s = slot{pool: h.db.pool(nil), interrupt: func() {}}
-	release, err = takeSlot(waitCtx, s.pool, subscriberOf(ctx))
+	release, err = takeSlot(waitCtx, s.pool, subscriberOf(ctx), nil)
 	return s, release, err
 }
 
-// takeSlot waits for a slot, by the rules of [poolShare]. It fails only if ctx is done.
-func takeSlot(ctx context.Context, pool boundedPool, subscriber string) (release func(), err error) {
+// takeSlot waits for a slot, as [poolShare.Take] does. It fails only if ctx is done.
+func takeSlot(ctx context.Context, pool boundedPool, subscriber string, waiting func()) (release func(), err error) {
 	if pool == nil {
 		return func() {}, nil
 	}
 	share := pool.share()
 	share.Join(subscriber, pool.size())
-	granted := share.Take(subscriber, ctx.Done())
+	granted := share.Take(subscriber, ctx.Done(), waiting)
 	if granted && ctx.Err() == nil {
 		return func() { share.Release(subscriber) }, nil
 	}

@@ -31,24 +31,36 @@ func shareOf[P any](pool *P) *poolShare {
 //  3. A subscriber may exceed its quota while handlers hold less than half of the pool, if all
 //     others can still take their quotas at once.
 //
-// If the pool is too small for all quotas, calls get their slots in order of arrival.
+// If the pool is too small for all quotas, none can be kept free. Calls then get their slots in
+// order of arrival, and rule 3 has only its first condition.
 //
 //	pool  subscribers  quota  most for one  left if all stay busy  left at worst
 //	4     1            2      2             2                      2
 //	4     2            1      2             2                      1
 //	4     3            1      1             1                      1
+//	4     4            1      2             1                      1
 //	20    2            5      10            10                     5
 //	20    10           1      10            10                     1
 type poolShare struct {
 	mu      sync.Mutex
 	size    int
 	taken   map[string]int // the number of slots that each subscriber holds
+	held    int            // their sum
 	waiting []waiter       // in order of arrival
 }
 
 type waiter struct {
 	subscriber string
 	granted    chan struct{}
+}
+
+func (w waiter) hasSlot() bool {
+	select {
+	case <-w.granted:
+		return true
+	default:
+		return false
+	}
 }
 
 // Join adds the subscriber if it is new, and updates the size of the pool, which can change for a
@@ -71,8 +83,8 @@ func (s *poolShare) Capacity() (slots, lacking int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	subscribers := len(s.taken)
-	if subscribers > s.limit() {
-		return 1, subscribers + 1 - s.size
+	if s.tooSmall() {
+		return s.half(), subscribers + 1 - s.size
 	}
 	return min(s.half(), s.limit()-(subscribers-1)*s.quota()), 0
 }
@@ -81,9 +93,15 @@ func (s *poolShare) limit() int { return max(1, s.size-1) }
 func (s *poolShare) half() int  { return max(1, s.size/2) }
 func (s *poolShare) quota() int { return max(1, s.half()/len(s.taken)) }
 
-// Take waits for a slot, and reports false if cancel is closed first. Call Join first.
-func (s *poolShare) Take(subscriber string, cancel <-chan struct{}) bool {
+func (s *poolShare) tooSmall() bool { return len(s.taken) > s.limit() }
+
+// Take waits for a slot, and reports false if cancel is closed first. If no slot is free at once, it
+// calls waiting, unless that is nil. Call Join first.
+func (s *poolShare) Take(subscriber string, cancel <-chan struct{}, waiting func()) bool {
 	w := s.enqueue(subscriber)
+	if waiting != nil && !w.hasSlot() {
+		waiting()
+	}
 	select {
 	case <-w.granted:
 		return true
@@ -100,6 +118,7 @@ func (s *poolShare) Take(subscriber string, cancel <-chan struct{}) bool {
 func (s *poolShare) Release(subscriber string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.held--
 	s.taken[subscriber]--
 	s.grant()
 }
@@ -125,26 +144,42 @@ func (s *poolShare) withdraw(w waiter) bool {
 	return true
 }
 
-// grant gives a slot to each waiter that the rules of [poolShare] admit. The caller must hold s.mu.
-func (s *poolShare) grant() {
-	quota := s.quota()
-	var held, promised int
-	for _, slots := range s.taken {
-		held += slots
-		promised += max(slots, quota)
+// Full reports whether a further call of the subscriber would have to wait. Call Join first.
+func (s *poolShare) Full(subscriber string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.admits(subscriber)
+}
+
+// admits applies the rules of [poolShare] to a further call of the subscriber.
+func (s *poolShare) admits(subscriber string) bool {
+	if s.held >= s.limit() {
+		return false
 	}
+	if s.taken[subscriber] < s.quota() {
+		return true
+	}
+	return s.held < s.half() && (s.tooSmall() || s.promised() < s.limit())
+}
+
+// promised returns how many slots would be held if all subscribers took their quotas.
+func (s *poolShare) promised() (slots int) {
+	quota := s.quota()
+	for _, taken := range s.taken {
+		slots += max(taken, quota)
+	}
+	return slots
+}
+
+// grant gives a slot to each waiter that the rules admit. The caller must hold s.mu.
+func (s *poolShare) grant() {
 	remaining := s.waiting[:0]
 	for _, w := range s.waiting {
-		withinQuota := held < s.limit() && s.taken[w.subscriber] < quota
-		mayExceedQuota := held < s.half() && promised < s.limit()
-		if !withinQuota && !mayExceedQuota {
+		if !s.admits(w.subscriber) {
 			remaining = append(remaining, w)
 			continue
 		}
-		if !withinQuota {
-			promised++
-		}
-		held++
+		s.held++
 		s.taken[w.subscriber]++
 		close(w.granted)
 	}

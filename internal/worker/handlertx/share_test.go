@@ -13,15 +13,6 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-func (w waiter) hasSlot() bool {
-	select {
-	case <-w.granted:
-		return true
-	default:
-		return false
-	}
-}
-
 // newShare returns a share whose subscribers are named "0", "1" and so on.
 func newShare(size, subscribers int) *poolShare {
 	share := new(poolShare)
@@ -58,7 +49,8 @@ func TestCapacity(t *testing.T) {
 		{4, 1, 2, 0},
 		{4, 2, 2, 0},
 		{4, 3, 1, 0},
-		{4, 4, 1, 1},
+		{4, 4, 2, 1},
+		{40, 200, 20, 161},
 		{20, 10, 10, 0},
 		{20, 15, 5, 0},
 		{64, 8, 32, 0},
@@ -107,6 +99,9 @@ func TestNobodyIsStarved(t *testing.T) {
 			if held >= size {
 				t.Fatalf("the service has no connection: %v", share.taken)
 			}
+			if share.taken[name] > size/2 {
+				t.Fatalf("%s holds more than half of the pool: %v", name, share.taken)
+			}
 			for _, w := range share.waiting {
 				if subscribers < size && share.taken[w.subscriber] < max(1, size/2/subscribers) {
 					t.Fatalf("%s waits for its quota: %v", w.subscriber, share.taken)
@@ -131,6 +126,19 @@ func TestBorrowedSlotsReturnToTheService(t *testing.T) {
 	}
 }
 
+func TestHungSubscriberLeavesHalfOfATooSmallPool(t *testing.T) {
+	share := newShare(40, 200)
+	for range 64 {
+		share.enqueue("0")
+	}
+	expect.Equal(t, "slots of the hung subscriber", share.taken["0"], 20)
+	expect.Equal(t, "its pool is full", share.Full("0"), true)
+	for i := 1; i < 20; i++ {
+		expect.Equal(t, "another subscriber gets a slot", share.enqueue(fmt.Sprint(i)).hasSlot(), true)
+		expect.Equal(t, "it could borrow", !share.Full(fmt.Sprint(i)), false, "handlers hold half of the pool")
+	}
+}
+
 func TestSubscribersTakeTurnsInATooSmallPool(t *testing.T) {
 	share := newShare(1, 2)
 	share.enqueue("0")
@@ -147,8 +155,8 @@ func TestCancelledTakeLeavesNothingBehind(t *testing.T) {
 	cancelled := make(chan struct{})
 	close(cancelled)
 	for range 100 { // The slot is free, so Take sees both channels ready.
-		if share.Take("0", cancelled) {
-			if share.Take("0", cancelled) {
+		if share.Take("0", cancelled, nil) {
+			if share.Take("0", cancelled, nil) {
 				t.Fatal("it got a second slot")
 			}
 			share.Release("0")

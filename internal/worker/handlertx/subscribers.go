@@ -5,12 +5,14 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/reserve"
 )
 
 // Subscribers tracks the transactional subscribers of one worker. It is safe for concurrent use.
@@ -21,7 +23,8 @@ type Subscribers struct {
 
 	mu         sync.Mutex
 	admissions []*admission
-	warned     sync.Map // of [warning]
+	pools      atomic.Pointer[[]reserve.Pool] // by subscriber index; set by SharePools
+	warned     sync.Map                       // of [warning]
 }
 
 // WithAdmission returns opts, extended by an admission if h comes from [OnPGX] or [OnSQL].
@@ -46,15 +49,12 @@ func (s *Subscribers) WithAdmission(subscriber string, h dispatch.Handler, opts 
 }
 
 // Handlers returns the number of a subscriber's transactional handlers.
-func (s *Subscribers) Handlers(subscriber string) (n int) {
+func (s *Subscribers) Handlers(subscriber string) int { return len(s.admissionsOf(subscriber)) }
+
+func (s *Subscribers) admissionsOf(subscriber string) []*admission {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, a := range s.admissions {
-		if a.subscriber == subscriber {
-			n++
-		}
-	}
-	return n
+	return slices.DeleteFunc(slices.Clone(s.admissions), func(a *admission) bool { return a.subscriber != subscriber })
 }
 
 // bounded returns the admissions whose pool is known.
@@ -79,7 +79,9 @@ func (s *Subscribers) SharePools(d *dispatch.Dispatcher, concurrency int) []disp
 
 	limits := d.Limits()
 	types := d.Types()
+	pools := make([]reserve.Pool, len(types))
 	for i, subscriber := range d.Subscribers() {
+		pools[i] = s.onlyPoolOf(subscriber, len(types[i]))
 		var slots, boundedHandlers int
 		for _, a := range admissions {
 			if a.subscriber != subscriber {
@@ -99,7 +101,22 @@ func (s *Subscribers) SharePools(d *dispatch.Dispatcher, concurrency int) []disp
 			limits[i].Concurrency = slots + 1
 		}
 	}
+	s.pools.Store(&pools)
 	return limits
+}
+
+// onlyPoolOf returns the pool that all transactional handlers of a subscriber use, or nil. handlers
+// is the number of its handlers of any kind.
+func (s *Subscribers) onlyPoolOf(subscriber string, handlers int) reserve.Pool {
+	own := s.admissionsOf(subscriber)
+	if len(own) == 0 {
+		return nil
+	}
+	pool := own[0].pool()
+	if pool == nil || slices.ContainsFunc(own, func(a *admission) bool { return a.pool() != pool }) {
+		return nil
+	}
+	return &subscriberPool{pool: pool, stored: own[0].stored, servesAll: len(own) == handlers}
 }
 
 // warnOfSmallPools logs one warning for each pool that is too small, with its first subscriber.
@@ -121,5 +138,6 @@ type subscribersKey struct{}
 
 // NewContext returns the context from which the worker derives those of its handlers.
 func (s *Subscribers) NewContext(ctx context.Context) context.Context {
+	ctx = reserve.With(ctx, func(subscriber int) reserve.Pool { return (*s.pools.Load())[subscriber] })
 	return context.WithValue(ctx, subscribersKey{}, s)
 }

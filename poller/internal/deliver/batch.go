@@ -72,7 +72,7 @@ func (r *Runner) decodeRuns(runs []queue.Run) (events []*event.Event) {
 				runs[i] = run[:j]
 				run.Keep(max(1, j))
 				if j == 0 {
-					r.pool.spawn(func() { r.deliverOne(row) })
+					r.pool.spawn(func() { r.deliverOne(row.Origin.HandlerContext, row) })
 				}
 				break
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/lib/reserve"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -97,12 +98,34 @@ func (r *Runner) deliver(row *queue.Row) {
 		r.deliverBatch(row)
 		return
 	}
-	if tx := r.sharedTxOf(row); tx != nil {
-		r.deliverShared(row, tx)
+	ctx := row.Origin.HandlerContext
+	tx := r.sharedTxOf(row)
+	pool := reserve.PoolOf(ctx, row.Subscriber)
+	if pool != nil && (tx != nil || pool.ServesAll()) && !row.Unwanted {
+		var cancel func()
+		ctx, cancel = r.awaitConnection(row, pool)
+		defer cancel()
+	}
+	if tx != nil {
+		r.deliverShared(ctx, row, tx, pool != nil && pool.Full())
 		return
 	}
 	r.startNext(row)
-	r.deliverOne(row)
+	r.deliverOne(ctx, row)
+}
+
+// awaitConnection reserves a connection for row's call. Further calls of the subscriber would only
+// queue behind it, so none starts meanwhile, unless some of its handlers need no connection.
+func (r *Runner) awaitConnection(row *queue.Row, pool reserve.Pool) (ctx context.Context, cancel func()) {
+	resume := func() {}
+	ctx, cancel = pool.Reserve(row.Origin.HandlerContext, func() {
+		if pool.ServesAll() {
+			resume = row.Queue().Suspend()
+		}
+		r.startNext(row)
+	})
+	resume()
+	return ctx, cancel
 }
 
 // startNext lets another goroutine take the events that remain after a call has taken row.
@@ -116,7 +139,7 @@ func (r *Runner) startNext(row *queue.Row) {
 
 // deliverOne delivers a single event. If the event cannot be decoded, or the subscriber does not
 // subscribe to its type, the outcome is recorded without a handler call.
-func (r *Runner) deliverOne(row *queue.Row) {
+func (r *Runner) deliverOne(ctx context.Context, row *queue.Row) {
 	// A retry or replay cannot be delivered if the subscriber no longer subscribes to its type.
 	if row.Unwanted && row.Owed {
 		r.cfg.Log.Error().Int64("event_id", row.ID).Str("event_type", row.EventType).Str("error", roster.Unwanted).Msg("event_dead")
@@ -135,7 +158,7 @@ func (r *Runner) deliverOne(row *queue.Row) {
 		return
 	}
 
-	r.cfg.Deliver(row.Origin.HandlerContext, row.Subscriber, e, func(o dispatch.Outcome) {
+	r.cfg.Deliver(ctx, row.Subscriber, e, func(o dispatch.Outcome) {
 		if o.Kind == dispatch.Delivered && !o.Receipt {
 			r.finish(row, queue.Delivered, nil) // the shared result avoids an allocation
 			return

@@ -1,6 +1,7 @@
 package deliver
 
 import (
+	"context"
 	"slices"
 
 	"github.com/outbox/outbox/dispatch"
@@ -18,20 +19,26 @@ func (r *Runner) sharedTxOf(row *queue.Row) *dispatch.SharedTx {
 
 // deliverShared delivers first in one transaction with other events that are ready. Unless that
 // transaction commits, its events return to their lanes, and each of them then runs alone.
-func (r *Runner) deliverShared(first *queue.Row, tx *dispatch.SharedTx) {
+//
+// It leaves some events to the subscriber's free slots, unless those would get no connection.
+func (r *Runner) deliverShared(ctx context.Context, first *queue.Row, tx *dispatch.SharedTx, poolFull bool) {
 	lanes := first.Queue()
-	runs := lanes.GatherShare(first, tx.Limit(), func(row *queue.Row) bool {
+	gather := lanes.GatherShare
+	if poolFull {
+		gather = lanes.Gather
+	}
+	runs := gather(first, tx.Limit(), func(row *queue.Row) bool {
 		return row.Origin == first.Origin && r.sharedTxOf(row) == tx
 	})
 	r.startNext(first)
 	if len(runs) == 1 && len(runs[0]) == 1 {
-		r.deliverOne(first)
+		r.deliverOne(ctx, first)
 		return
 	}
 
 	events := r.decodeRuns(runs)
 	runs = slices.DeleteFunc(runs, func(run queue.Run) bool { return len(run) == 0 })
-	outcomes := tx.Deliver(first.Origin.HandlerContext, events, func(running *event.Event) {
+	outcomes := tx.Deliver(ctx, events, func(running *event.Event) {
 		runs = lanes.Split(runs, &queue.Aggregate{Type: running.AggregateType, ID: running.AggregateID})
 		r.cfg.WakeLoop()
 		r.Start()

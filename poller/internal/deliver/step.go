@@ -22,7 +22,7 @@ func (r *Runner) step() {
 		return
 	}
 	r.cfg.AnnounceStep(row)
-	r.deliverOne(row)
+	r.deliverOne(row.Origin.HandlerContext, row)
 
 	// The deferred calls of a panicking goroutine can let the handler return before the process dies.
 	time.Sleep(r.cfg.Step)

@@ -58,6 +58,7 @@ type Lanes struct {
 	retries     readyList // ready lanes whose head is a retry
 
 	running   int // handler slots in use
+	suspended int // calls that keep others from starting: see [Lanes.Suspend]
 	retrying  int // handler slots in use by retries
 	joined    int // running lanes that share another lane's batch and slot
 	unsettled int // outcomes that count against [Limits.Unsettled]
@@ -101,7 +102,7 @@ type Limits struct {
 	// blocking). It is set for the ordering PerAggregate.
 	BlockOnFailure bool
 	// Unsettled applies backpressure from the settler, which commits outcomes. No handler starts
-	// while this many expensive outcomes (see [Outcome.WritesRow]) are unsettled, so that a
+	// while this many failures and retries (see [Outcome.HoldsLane]) are unsettled, so that a
 	// shutdown can write them all in time. Zero means no limit.
 	Unsettled int
 	// Budget further limits the memory, together with other subscribers. It may be nil.

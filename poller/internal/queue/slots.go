@@ -55,10 +55,10 @@ func (ls *Lanes) stopped() bool {
 	return ls.paused || (ls.limits.Unsettled > 0 && ls.unsettled >= ls.limits.Unsettled)
 }
 
-// submit passes an outcome to the settler, and counts it against [Limits.Unsettled] if it is
-// expensive to write.
+// submit passes an outcome to the settler, and counts it against [Limits.Unsettled] if the settler
+// writes it at once. A receipt must not count, or handlers would wait while the settler lingers.
 func (ls *Lanes) submit(o Outcome) {
-	if o.WritesRow() {
+	if o.HoldsLane() {
 		o.Row.countsAsUnsettled = true
 		ls.unsettled++
 	}
@@ -72,6 +72,8 @@ func (ls *Lanes) slotsFor(list *readyList) int { return max(0, ls.slotsWithin(ls
 func (ls *Lanes) slotsWithin(slots int, list *readyList) int {
 	free := slots - ls.running
 	switch {
+	case ls.suspended > 0:
+		return 0
 	case list == &ls.retries:
 		return min(free, max(1, slots/2)-ls.retrying)
 	case ls.limits.Batches > 0:
@@ -79,6 +81,17 @@ func (ls *Lanes) slotsWithin(slots int, list *readyList) int {
 	default:
 		return free
 	}
+}
+
+// Suspend keeps further calls from starting until resume is called.
+func (ls *Lanes) Suspend() (resume func()) {
+	add := func(n int) {
+		ls.mu.Lock()
+		defer ls.mu.Unlock()
+		ls.suspended += n
+	}
+	add(1)
+	return func() { add(-1) }
 }
 
 // Next starts the head of a ready lane and returns it, or returns nil if no event may start. The
