@@ -185,7 +185,10 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		}, []string{"outbox_pkey", "outbox_mark_pkey", "outbox_dead_idx"}, 300},
 		{"NextToStamp", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{GroupName: "shop", PageSize: few}))
-		}, []string{"outbox_unpublished_idx", "outbox_mark_pkey", "all of outbox_subscriber", "all of outbox_group", "all of outbox_mark"}, 30},
+		}, []string{"outbox_unpublished_idx", "outbox_mark_pkey", "all of outbox_subscriber", "all of outbox_group"}, 30},
+		{"FinishedBlocks", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{GroupName: "shop", PageSize: few, MostBlocks: 100}))
+		}, []string{"outbox_pkey", "outbox_mark_pkey", "all of outbox_subscriber"}, 150},
 		{"Record", func(ctx context.Context, _ *eventsdb.Queries, _ int) error {
 			return ignored(auditdb.New(pool).Record(ctx, ids(1, few)))
 		}, []string{"outbox_pkey"}, 70},

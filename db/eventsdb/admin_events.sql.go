@@ -59,19 +59,26 @@ func (q *Queries) AggregateKeys(ctx context.Context, ids []int64) ([]AggregateKe
 }
 
 const CommonMarks = `-- name: CommonMarks :many
-SELECT m.block, bit_and(m.bits)::bit(1024) AS bits
-FROM events.outbox_mark m
-WHERE m.subscriber = ANY ($1::text[])
-    AND m.block >= $2::bigint
-    AND m.block <= $3::bigint
-GROUP BY m.block
-HAVING count(*) = cardinality($1::text[])
+SELECT common.block, common.bits
+FROM (
+    SELECT
+        unnest($1::bigint[]) AS first_block,
+        unnest($2::bigint[]) AS last_block
+) r
+CROSS JOIN LATERAL (
+    SELECT m.block, bit_and(m.bits)::bit(1024) AS bits
+    FROM events.outbox_mark m
+    WHERE m.subscriber = ANY ($3::text[])
+        AND m.block BETWEEN r.first_block AND r.last_block
+    GROUP BY m.block
+    HAVING count(*) = cardinality($3::text[])
+) common
 `
 
 type CommonMarksParams struct {
+	FirstBlocks []int64
+	LastBlocks  []int64
 	Subscribers []string
-	FirstBlock  int64
-	LastBlock   int64
 }
 
 type CommonMarksRow struct {
@@ -79,11 +86,11 @@ type CommonMarksRow struct {
 	Bits  pgtype.Bits
 }
 
-// Returns, for each block in a range, the bits that all the given subscribers have set. A block is
-// omitted if one of them has no row for it.
+// Returns, for each block in some disjoint ranges, the bits that all the given subscribers have
+// set. A block is omitted if one of them has no row for it.
 // Index: outbox_mark_pkey.
 func (q *Queries) CommonMarks(ctx context.Context, arg CommonMarksParams) ([]CommonMarksRow, error) {
-	rows, err := q.db.Query(ctx, CommonMarks, arg.Subscribers, arg.FirstBlock, arg.LastBlock)
+	rows, err := q.db.Query(ctx, CommonMarks, arg.FirstBlocks, arg.LastBlocks, arg.Subscribers)
 	if err != nil {
 		return nil, err
 	}

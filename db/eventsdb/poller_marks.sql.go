@@ -87,6 +87,7 @@ type FinishedBlocksParams struct {
 // an event with a next_retry_at, which every subscriber must mark. The arrays keep the estimated
 // cost below the threshold for JIT.
 // Indexes: outbox_pkey, outbox_mark_pkey, and those of events.outbox_scan.
+// rule:pending
 func (q *Queries) FinishedBlocks(ctx context.Context, arg FinishedBlocksParams) ([]byte, error) {
 	row := q.db.QueryRow(ctx, FinishedBlocks,
 		arg.MostBlocks,
@@ -138,6 +139,7 @@ WHERE
     AND EXISTS (
         SELECT FROM events.outbox_mark k
         WHERE k.subscriber = s.name
+        ORDER BY k.block
         OFFSET 0
     )
 ORDER BY n.block
@@ -404,6 +406,7 @@ type StampParams struct {
 //	skip_locked  Whether to skip locked events instead of waiting for them.
 //
 // Index: outbox_unpublished_idx.
+// rule:pending
 // required: the subscribers whose bits count. For the unnamed group, these are its own subscribers
 // that are not missing. For a named group, they are the subscribers of all groups. A named group
 // gets no rows, and so stamps nothing, if the unnamed group has a subscriber or if stamping is

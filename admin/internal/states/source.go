@@ -242,11 +242,8 @@ func (r *Roster) walkUnmarked(
 			return noIDs, err
 		}
 		window, end := s.window(next.LastID)
-		marks, err := r.Queries.CommonMarks(ctx, eventsdb.CommonMarksParams{
-			Subscribers: scan.subscribers,
-			FirstBlock:  window.first >> blockBits,
-			LastBlock:   window.last >> blockBits,
-		})
+		parts := window.intersect(ranges)
+		marks, err := r.Queries.CommonMarks(ctx, marksIn(parts, scan.subscribers))
 		if err != nil {
 			return noIDs, err
 		}
@@ -257,7 +254,7 @@ func (r *Roster) walkUnmarked(
 
 		// Read only the rows whose mark is missing.
 		var unmarked []Span
-		for _, part := range window.intersect(ranges) {
+		for _, part := range parts {
 			unmarked = append(unmarked, part.unmarked(blocks)...)
 		}
 		found, err := examine(unmarked, limit)
@@ -268,6 +265,21 @@ func (r *Roster) walkUnmarked(
 		s = s.after(end)
 	}
 	return noIDs, nil
+}
+
+// marksIn requests only the blocks of parts, which must be in scan order. Between two of them can
+// lie the blocks of all events that were delivered after a stuck one.
+func marksIn(parts []Span, subscribers []string) eventsdb.CommonMarksParams {
+	p := eventsdb.CommonMarksParams{Subscribers: subscribers}
+	for _, part := range InScanOrder(parts[0], slices.Clone(parts)) {
+		if n := len(p.LastBlocks); n > 0 && part.first>>blockBits <= p.LastBlocks[n-1]+1 {
+			p.LastBlocks[n-1] = part.last >> blockBits
+			continue
+		}
+		p.FirstBlocks = append(p.FirstBlocks, part.first>>blockBits)
+		p.LastBlocks = append(p.LastBlocks, part.last>>blockBits)
+	}
+	return p
 }
 
 // firstRow finds the first event in spans, which must be in scan order.

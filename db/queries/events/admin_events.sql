@@ -144,16 +144,23 @@ FROM (
 ) scanned;
 
 -- name: CommonMarks :many
--- Returns, for each block in a range, the bits that all the given subscribers have set. A block is
--- omitted if one of them has no row for it.
+-- Returns, for each block in some disjoint ranges, the bits that all the given subscribers have
+-- set. A block is omitted if one of them has no row for it.
 -- Index: outbox_mark_pkey.
-SELECT m.block, bit_and(m.bits)::bit(1024) AS bits
-FROM events.outbox_mark m
-WHERE m.subscriber = ANY (sqlc.arg(subscribers)::text[])
-    AND m.block >= sqlc.arg(first_block)::bigint
-    AND m.block <= sqlc.arg(last_block)::bigint
-GROUP BY m.block
-HAVING count(*) = cardinality(sqlc.arg(subscribers)::text[]);
+SELECT common.block, common.bits
+FROM (
+    SELECT
+        unnest(sqlc.arg(first_blocks)::bigint[]) AS first_block,
+        unnest(sqlc.arg(last_blocks)::bigint[]) AS last_block
+) r
+CROSS JOIN LATERAL (
+    SELECT m.block, bit_and(m.bits)::bit(1024) AS bits
+    FROM events.outbox_mark m
+    WHERE m.subscriber = ANY (sqlc.arg(subscribers)::text[])
+        AND m.block BETWEEN r.first_block AND r.last_block
+    GROUP BY m.block
+    HAVING count(*) = cardinality(sqlc.arg(subscribers)::text[])
+) common;
 
 -- name: EventIDRange :one
 -- Returns the lowest and the highest event id, or zeros if the table is empty.

@@ -82,6 +82,7 @@ WHERE EXISTS (
 --   skip_locked  Whether to skip locked events instead of waiting for them.
 --
 -- Index: outbox_unpublished_idx.
+-- rule:pending
 WITH
 -- required: the subscribers whose bits count. For the unnamed group, these are its own subscribers
 -- that are not missing. For a named group, they are the subscribers of all groups. A named group
@@ -206,6 +207,7 @@ WHERE
     AND EXISTS (
         SELECT FROM events.outbox_mark k
         WHERE k.subscriber = s.name
+        ORDER BY k.block
         OFFSET 0
     )
 ORDER BY n.block
@@ -223,6 +225,7 @@ LIMIT 1;
 -- an event with a next_retry_at, which every subscriber must mark. The arrays keep the estimated
 -- cost below the threshold for JIT.
 -- Indexes: outbox_pkey, outbox_mark_pkey, and those of events.outbox_scan.
+-- rule:pending
 WITH
 page AS MATERIALIZED (
     SELECT s.unmarked AS ids, s.reached

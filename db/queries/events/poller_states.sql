@@ -1,6 +1,6 @@
 -- The statements with which a worker asks whether anything has changed. It repeats them forever,
 -- and a hosted server bills each byte of their results. So a result has few columns, and no row
--- unless there is news. poller_fetch.sql explains the terms, the parameters and the planner hints.
+-- unless there is news. poller_fetch.sql explains the parameters.
 --
 -- A digest is a hash of a whole row, so that it also covers a column that is added later.
 
