@@ -22,7 +22,7 @@ func readyLanes() *queue.Set {
 	for n := range 2 * slots {
 		ls.OfferPage([]*queue.Row{{
 			ID: int64(n), Aggregate: queue.Aggregate{ID: uuid.UUID{byte(n)}},
-			Payload: []byte("{}"), OccurredAt: pgtype.Timestamptz{Valid: true}, Origin: &queue.Origin{HandlerContext: t.Context()},
+			Payload: []byte("{}"), OccurredAt: pgtype.Timestamptz{Valid: true}, Origin: &queue.Origin{HandlerContext: context.Background()},
 		}})
 	}
 	queues := &queue.Set{}
