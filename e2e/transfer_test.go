@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
@@ -35,6 +36,7 @@ type hosted struct {
 	subscribers int
 	replicas    int
 	polls       int // the length of a measurement
+	readBudget  int
 	handle      outbox.HandlerFunc
 	options     []outbox.SubscribeOption
 	workers     []*running
@@ -42,7 +44,7 @@ type hosted struct {
 
 // newHosted describes one replica with 20 subscribers and the default intervals, behind a proxy.
 func newHosted(t *testing.T) *hosted {
-	h := &hosted{t: t, db: pgtest.Database(t), meter: traffic.NewMeter(), subscribers: 20, replicas: 1, polls: *transferPolls}
+	h := &hosted{t: t, db: pgtest.Database(t), meter: traffic.NewMeter(), subscribers: 20, replicas: 1, polls: *transferPolls, readBudget: readBudget}
 	h.cfg = outbox.Config{
 		DatabaseURL:    h.metered(h.db.LikeNeon(t)),
 		Group:          "billing",
@@ -70,6 +72,9 @@ func (h *hosted) start() {
 				if err := w.Subscribe(fmt.Sprint("Type", i), fmt.Sprint("subscriber", i), h.handle, h.options...); err != nil {
 					h.t.Fatal(err)
 				}
+			}
+			if h.cfg.Audit {
+				w.Subscribe("Later", "later", failing(nil))
 			}
 		}))
 	}
@@ -156,22 +161,71 @@ func (h *hosted) warmUp() {
 	}
 }
 
-// keeps fails the test unless the transfer settles within the budget, in GB a month.
+// readBudget is the number of rows and index entries that the server may read in a second. The
+// planner reads so small a table whole for some lookups, but one pass a second over the bits of the
+// later events does not fit.
+const readBudget = 4 * waitingEvents
+
+// rowsRead counts what the server has read in the outbox's tables. A session reports its counts
+// about once a second.
+func (h *hosted) rowsRead() (rows int) {
+	err := h.db.Pool.QueryRow(h.t.Context(), `SELECT
+		(SELECT sum(seq_tup_read) FROM pg_stat_user_tables WHERE schemaname = 'events')
+		+ (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE schemaname = 'events')`).Scan(&rows)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return rows
+}
+
+// keeps fails the test unless the transfer settles within the budget, in GB a month, and the
+// server's reads within readBudget.
 func (h *hosted) keeps(budget float64) {
 	h.warmUp()
-	got := h.measure(h.polls)
-	for range 3 {
-		if got.GBPerMonth() > budget {
-			got = h.measure(h.polls)
+	for try := 1; ; try++ {
+		before := h.rowsRead()
+		got := h.measure(h.polls)
+		reads := (h.rowsRead() - before) / h.polls
+		within := got.GBPerMonth() <= budget && reads <= h.readBudget
+		if !within && try < 4 {
+			continue
 		}
-	}
-	h.t.Logf("%.3f GB a month\n%s", got.GBPerMonth(), got)
-	if got.GBPerMonth() > budget {
-		h.t.Errorf("the server sends %.2f GB a month, want at most %.2f", got.GBPerMonth(), budget)
+		h.t.Logf("%.3f GB a month, %.1f uploaded, %d rows read a second\n%s", got.GBPerMonth(), got.UploadedGBPerMonth(), reads, got)
+		if !within {
+			h.t.Errorf("the server sends %.2f GB a month and reads %d rows a second, want at most %.2f and %d",
+				got.GBPerMonth(), reads, budget, h.readBudget)
+		}
+		return
 	}
 }
 
+func withAudit(h *hosted) {
+	if _, err := audit.Create(h.t.Context(), h.db.Pool); err != nil {
+		h.t.Fatal(err)
+	}
+	h.cfg.Audit = true
+}
+
+// deliverLater delivers further events to a subscriber that only workers with the audit have. It
+// leaves ids free, so that these events have as many blocks of bits as a million would.
+func deliverLater(h *hosted) {
+	const events = 10_000
+	h.db.Exec(h.t, `SELECT events.publish('later', g, 'Later', '{}'),
+			CASE WHEN g % 10 = 0 THEN setval('events.outbox_id_seq', currval('events.outbox_id_seq') + 1014) END
+		FROM generate_series(1, $1::int) g`, events)
+	eventually(h.t, h.db.Pool, events, "event_type = 'Later' AND published_at IS NOT NULL")
+}
+
 func withMetrics(h *hosted) { h.cfg.Observer.Sampled = func(outbox.Backlog, error) {} }
+
+// startAnotherGroup starts a worker whose traffic does not count.
+func (h *hosted) startAnotherGroup() *running {
+	return startWorker(h.t, outbox.Config{DatabaseURL: h.db.URL, Group: "mail"}, func(w *outbox.Worker) {
+		w.Subscribe("Type*", "all", h.handle)
+	})
+}
+
+func withAnotherGroup(h *hosted) { h.startAnotherGroup() }
 
 func withTwoReplicas(h *hosted) { h.replicas = 2 }
 
@@ -261,6 +315,11 @@ var standstills = map[string]func(*hosted){
 		h.start()
 		h.publish(waitingEvents, h.subscribers, h.subscribers)
 	},
+	"one event held": func(h *hosted) {
+		h.handle = failing(errors.New("no such account"))
+		h.start()
+		h.publish(2, 1, 1)
+	},
 	"in retry": func(h *hosted) {
 		h.handle = failing(outbox.RetryAfter(never, errors.New("not yet")))
 		h.startWithBacklog()
@@ -293,10 +352,10 @@ var standstills = map[string]func(*hosted){
 		h.startWithBacklog()
 	},
 	"group down": func(h *hosted) {
-		other := startWorker(h.t, outbox.Config{DatabaseURL: h.db.URL, Group: "mail"}, func(w *outbox.Worker) {
-			w.Subscribe(outbox.AnyType, "all", h.handle)
-		})
-		other.stop()
+		h.startAnotherGroup().stop()
+		if h.cfg.Audit { // It reviews the waiting events up to four times a second.
+			h.readBudget += 4 * 2 * waitingEvents
+		}
 		h.startWithBacklog()
 	},
 	"standby": func(h *hosted) { // The events wait for the new version.
@@ -319,11 +378,10 @@ var standstills = map[string]func(*hosted){
 var extraBudgets = map[string]float64{
 	"receiver answers 502": 2,   // Each probe is stored as a retry, so that another event gets a turn.
 	"all receivers down":   0.5, // Each subscriber scans its retries once a minute.
-	"paused with a hook":   0.5, // It looks for other groups' progress four times a second.
 }
 
-// TestStatementBudgetInBytes has the rule that the server sends almost nothing while nothing
-// changes. A slow machine only lowers the counts. With -v, it prints the bytes of each statement.
+// TestStatementBudgetInBytes has the rule that the server sends almost nothing, and reads little,
+// while nothing changes. A slow machine only lowers the counts. With -v, it prints the bytes of each statement.
 func TestStatementBudgetInBytes(t *testing.T) {
 	tier.In(t, tier.Slow)
 	withoutPooler(t, ownPooler)
@@ -350,6 +408,12 @@ func TestStatementBudgetInBytes(t *testing.T) {
 	run("idle/200 subscribers", 0.5, func(h *hosted) { h.subscribers = 200 }, startIdle)
 	run("idle/two addresses", 0.8, withTwoAddresses, startIdle)
 	run("idle/metrics", 1, withMetrics, startIdle)
+	run("idle/audit", 0.5, withAudit, startIdle)
+	run("idle/metrics and two addresses", 1.3, withMetrics, withTwoAddresses, startIdle)
+	run("idle/metrics and pooled", 4.5, withMetrics, withOnlyAPooler, startIdle)
+	run("idle/audit and another group", 1.5, withAudit, withAnotherGroup, startIdle)
+	run("idle/audit, metrics and two addresses", 1.3, withAudit, withMetrics, withTwoAddresses, startIdle)
+	run("held/audit, metrics and two addresses", 1.65, withAudit, withMetrics, withTwoAddresses, (*hosted).coverRescan, standstills["one event held"])
 	run("idle/two replicas", 1, withTwoReplicas, startIdle)
 	run("idle/pooled", 4, withOnlyAPooler, startIdle)
 	run("idle/pooled with a standby", 6, withOnlyAPooler, withTwoReplicas, startIdle)
@@ -363,6 +427,8 @@ func TestStatementBudgetInBytes(t *testing.T) {
 		const peer = 1      // Replicas with peers poll more often.
 		extra := extraBudgets[name]
 		run("one replica/"+name, budget+extra, withMetrics, reach)
+		run("audit/"+name, budget+extra, withMetrics, withAudit, reach)
+		run("audit and later events/"+name, budget+extra, withMetrics, withAudit, reach, deliverLater)
 		run("lone subscriber/"+name, budget+extra, withMetrics, withLoneSubscriber, reach)
 		run("two replicas/"+name, budget+2*extra+peer, withMetrics, withTwoReplicas, reach)
 		if name == "standby" {

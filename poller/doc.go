@@ -78,6 +78,7 @@
 //	late.go        queueing late commits
 //	sequence.go    advancing the watermark
 //	prepare.go     replays and backfills
+//	overtake.go    retries and new events that must not wait for a replay
 //	sweep.go       the sweep
 //	rebalance.go   dividing partitions among replicas
 //	relay.go       wake-ups from the leader to the other replicas

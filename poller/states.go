@@ -88,7 +88,7 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 		}
 	}
 	if !l.caughtUp() {
-		l.checkpoints.Wake()
+		l.checkpoints.Poll()
 		return l.countFleet(ctx, now)
 	}
 	if !l.emptyWake {

@@ -33,6 +33,7 @@ type Advancer struct {
 	// resumeAfter holds, for each subscriber, the id after which the next round resumes its scan
 	// below the anchor.
 	resumeAfter map[string]int64
+	inVain      bool // the last round has ended without changing a checkpoint
 }
 
 // Round advances the checkpoints of the given subscribers up to the horizon, the id up to which no
@@ -45,6 +46,7 @@ type Advancer struct {
 func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers []string) (upToDate bool, err error) {
 	timeoutCtx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+	a.inVain = false
 	upToDate, err = a.Horizon.Await(timeoutCtx, q, publishersTimeout)
 	if err != nil {
 		return false, err
@@ -56,7 +58,9 @@ func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers [
 
 	// The ids below the anchor belong to events that were in flight, blocked or in a backlog.
 	var above, below []*search
+	var before []checkpoint
 	for _, c := range a.known {
+		before = append(before, *c)
 		after, resumes := a.resumeAfter[c.Name]
 		if !resumes {
 			after = BeforeAll
@@ -75,6 +79,9 @@ func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers [
 	for _, s := range unfinished(below) {
 		a.resumeAfter[s.Name] = s.rest[0].first - 1
 	}
+	a.inVain = slices.EqualFunc(before, a.known, func(old checkpoint, c *checkpoint) bool {
+		return old.anchor() == c.anchor() && slices.Equal(old.ids, c.ids)
+	})
 	return upToDate, nil
 }
 

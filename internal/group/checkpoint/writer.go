@@ -16,6 +16,8 @@ const (
 	// interval is the minimum time between two rounds of checkpoint updates. After a crash, the
 	// next worker rereads the events that were handled since the last round.
 	interval = 5 * time.Second
+	// maxPollInterval limits how far rounds in vain slow [Writer.Poll] down.
+	maxPollInterval = time.Minute
 	// tick is how often the writer checks whether a round or a sweep is due.
 	tick = time.Second
 	// shutdownTimeout is how long the final round may delay a shutdown.
@@ -31,6 +33,7 @@ type Writer struct {
 	leads       func() bool
 	log         zerolog.Logger
 	requested   atomic.Bool
+	polled      atomic.Bool
 	advancer    Advancer
 	failing     bool
 	sweep       sweep
@@ -52,6 +55,10 @@ func NewWriter(q *eventsdb.Queries, sequence string, subscribers []string, leads
 // Wake requests a round of checkpoint updates. It never blocks.
 func (w *Writer) Wake() { w.requested.Store(true) }
 
+// Poll is Wake for a caller that only sees events waiting, which they can do for days. Its rounds
+// become rarer while they change nothing.
+func (w *Writer) Poll() { w.polled.Store(true) }
+
 // Run writes checkpoints until the stopping context ends, and then writes any pending changes.
 func (w *Writer) Run(stopping context.Context) {
 	// Statements use ctx, which ends shutdownTimeout after stopping does.
@@ -63,18 +70,24 @@ func (w *Writer) Run(stopping context.Context) {
 	defer unregister()
 
 	var roundAt time.Time
+	pollInterval := interval
 	for pause.For(stopping, tick) == nil {
 		if !w.leads() {
 			continue
 		}
-		if w.requested.Load() && time.Since(roundAt) >= interval {
+		since := time.Since(roundAt)
+		if w.requested.Load() && since >= interval || w.polled.Load() && since >= pollInterval {
 			w.logResult(ctx, w.round(ctx))
 			roundAt = time.Now()
+			pollInterval = min(4*pollInterval, maxPollInterval)
+			if !w.advancer.inVain {
+				pollInterval = interval
+			}
 		}
 		w.sweep.step(ctx, w.q, w.log)
 	}
 
-	if w.requested.Load() {
+	if w.requested.Load() || w.polled.Load() {
 		w.logResult(ctx, w.round(ctx))
 	} else {
 		w.logResult(ctx, w.sweep.save(ctx, w.q))
@@ -83,6 +96,7 @@ func (w *Writer) Run(stopping context.Context) {
 
 func (w *Writer) round(ctx context.Context) error {
 	w.requested.Store(false)
+	w.polled.Store(false)
 	upToDate, err := w.advancer.Round(ctx, w.q, w.subscribers)
 	if !upToDate {
 		w.Wake()

@@ -24,10 +24,11 @@ type Cost struct {
 	Runs       int // executions
 	RoundTrips int // A pipeline's round trip counts for its first statement.
 	Bytes      int // from the server, without TLS
+	Uploaded   int // bytes to the server
 }
 
 func (c Cost) plus(other Cost) Cost {
-	return Cost{c.Runs + other.Runs, c.RoundTrips + other.RoundTrips, c.Bytes + other.Bytes}
+	return Cost{c.Runs + other.Runs, c.RoundTrips + other.RoundTrips, c.Bytes + other.Bytes, c.Uploaded + other.Uploaded}
 }
 
 // Meter adds up the traffic of the connections that it relays. It is safe for concurrent use.
@@ -84,9 +85,14 @@ func (r Reading) Total() (total Cost) {
 }
 
 // GBPerMonth projects the bytes to 30 days.
-func (r Reading) GBPerMonth() float64 {
+func (r Reading) GBPerMonth() float64 { return r.monthly(r.Total().Bytes) }
+
+// UploadedGBPerMonth does the same for the bytes to the server.
+func (r Reading) UploadedGBPerMonth() float64 { return r.monthly(r.Total().Uploaded) }
+
+func (r Reading) monthly(bytes int) float64 {
 	const month = 30 * 24 * time.Hour
-	return float64(r.Total().Bytes) / 1e9 * month.Seconds() / r.Elapsed.Seconds()
+	return float64(bytes) / 1e9 * month.Seconds() / r.Elapsed.Seconds()
 }
 
 // String returns a table of the statements, the largest first.

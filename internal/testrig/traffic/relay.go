@@ -97,7 +97,7 @@ var endsWith = map[byte]string{
 func (c *conversation) request(kind byte, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var cost Cost
+	cost := Cost{Uploaded: 5 + len(body)}
 	fields := strings.SplitN(string(body), "\x00", 3)
 	switch kind {
 	case 'X': // Nobody waits for a response to Terminate.
