@@ -162,7 +162,8 @@ func TestUrgentLanes(t *testing.T) {
 			}
 		}
 		loaded := 0
-		for rows, _ := b.ReloadCapacity(); rows > 0; rows, _ = b.ReloadCapacity() {
+		hasRoom := func(rows, _ int) bool { return rows > 0 }
+		for hasRoom(b.ReloadCapacity()) {
 			request := b.TakeReloads(1)[0]
 			expect.Equal(t, "the reload has room, or is urgent", loaded < 16 || request.Urgent, true, "the reserve is not for the replay")
 			b.ApplyReload(request, []*Row{owedRow(request.From, Pending)}, 2, false)

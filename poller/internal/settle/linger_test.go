@@ -18,7 +18,8 @@ import (
 func TestHandlersDoNotWaitForTheLinger(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const events, call = 2000, 500 * time.Microsecond
+		const events = 2000
+		const call = 500 * time.Microsecond
 		var lanes *queue.Lanes
 		write := func(_ context.Context, batch []queue.Outcome) (done []queue.Settlement, _ error) {
 			for _, o := range batch {
@@ -35,11 +36,12 @@ func TestHandlersDoNotWaitForTheLinger(t *testing.T) {
 		}
 
 		began := time.Now()
-		for handled := 0; handled < events; time.Sleep(call) {
+		for handled := 0; handled < events; {
 			if r := lanes.Next(); r != nil {
 				lanes.End(queue.Outcome{Row: r, Result: &dispatch.Outcome{Kind: dispatch.Delivered, Receipt: true}}, nil)
 				handled++
 			}
+			time.Sleep(call)
 		}
 		if took := time.Since(began); took > events*call {
 			t.Errorf("%d events took %s, want %s: receipts must not stop handlers", events, took, events*call)
