@@ -31,7 +31,7 @@
 //	Subscribers    Typed with 1, 20 or 200 subscribers; published-p50-us ends at published_at.
 //	               SubscribersDrain and SubscribersTx have a backlog, SubscribersIdle no events
 //	BusyTx         SubscribersTx with all events for one subscriber; -backlog sets their number
-//	OverloadTx     Typed at 2,000 events a second, for 20 subscribers that share transactions
+//	OverloadTx     Typed at 5,000 events a second (-rate), for 20 subscribers that share commits
 //	Transfer       the bytes that the server sends to 20 idle subscribers, and the round trips;
 //	               here all peers run at the same time
 //	Quiet          the CPU time for 20 subscribers that are idle, or of which one is paused

@@ -21,10 +21,10 @@ const checkpointRound = 5 * time.Second
 // subscribersPool gives transactional handlers 20 connections, as watermill-sql's topics have.
 const subscribersPool = 40
 
-var writersBacklog = flag.Int("backlog", typedBacklog, "the number of waiting events in SubscribersTx and BusyTx")
-
-// overloadRate is more events a second than two cores can publish and write one by one.
-const overloadRate = 2000
+var (
+	writersBacklog = flag.Int("backlog", typedBacklog, "the number of waiting events in SubscribersTx and BusyTx")
+	overloadRate   = flag.Int("rate", 5000, "the events a second that the publishers attempt in OverloadTx")
+)
 
 // The candidates with many subscribers in one process, each of which has its own event type.
 var (
@@ -92,7 +92,7 @@ func BenchmarkBusyTx(b *testing.B) {
 
 func BenchmarkOverloadTx(b *testing.B) {
 	batching := func(c candidate) bool { return c.settings == "20-tx-shared" || c.settings == "20-tx-rare-polls" }
-	takeTurnsAt(b, overloadRate, slices.DeleteFunc(slices.Clone(txSubscribers), func(c candidate) bool { return !batching(c) }))
+	takeTurnsAt(b, *overloadRate, slices.DeleteFunc(slices.Clone(txSubscribers), func(c candidate) bool { return !batching(c) }))
 }
 
 func measureSubscribers(tb testing.TB, c candidate, rate int) figures {
