@@ -6,8 +6,8 @@ import "context"
 
 // Pool is the connection pool of all transactional handlers of one subscriber.
 type Pool interface {
-	// Reserve waits for a connection, and first calls waiting if none is free. The call must get the
-	// returned context, and then owns the reservation. cancel ends one that no call has used.
+	// Reserve waits for a connection, and first calls waiting if none is free. The call must get
+	// the returned context, and then owns the reservation. cancel ends one that no call has used.
 	//
 	// During a shutdown, Reserve returns ctx without a reservation.
 	Reserve(ctx context.Context, waiting func()) (reserved context.Context, cancel func())

@@ -65,7 +65,7 @@ func TestReservation(t *testing.T) {
 	})
 
 	for handlers, want := range map[string]string{
-		"first first": "for all", "first plain": "for some", "first second": "none", "plain": "none",
+		"first first": "for all", "first plain": "for some", "first second": "none", "plain": "none", "": "none",
 	} {
 		l.simulate("the pool of the handlers "+handlers+" is "+want, 0, func(t *testing.T, s *service) {
 			kinds := map[string]outbox.Handler{

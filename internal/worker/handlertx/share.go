@@ -95,8 +95,8 @@ func (s *poolShare) quota() int { return max(1, s.half()/len(s.taken)) }
 
 func (s *poolShare) tooSmall() bool { return len(s.taken) > s.limit() }
 
-// Take waits for a slot, and reports false if cancel is closed first. If no slot is free at once, it
-// calls waiting, unless that is nil. Call Join first.
+// Take waits for a slot, and reports false if cancel is closed first. If no slot is free at once,
+// it calls waiting, unless that is nil. Call Join first.
 func (s *poolShare) Take(subscriber string, cancel <-chan struct{}, waiting func()) bool {
 	w := s.enqueue(subscriber)
 	if waiting != nil && !w.hasSlot() {

@@ -138,6 +138,13 @@ type subscribersKey struct{}
 
 // NewContext returns the context from which the worker derives those of its handlers.
 func (s *Subscribers) NewContext(ctx context.Context) context.Context {
-	ctx = reserve.With(ctx, func(subscriber int) reserve.Pool { return (*s.pools.Load())[subscriber] })
-	return context.WithValue(ctx, subscribersKey{}, s)
+	return context.WithValue(reserve.With(ctx, s.poolOf), subscribersKey{}, s)
+}
+
+func (s *Subscribers) poolOf(subscriber int) reserve.Pool {
+	pools := *s.pools.Load()
+	if len(pools) == 0 { // A worker without subscribers still has a reader, which skips all events.
+		return nil
+	}
+	return pools[subscriber]
 }
