@@ -381,7 +381,8 @@ var extraBudgets = map[string]float64{
 }
 
 // TestStatementBudgetInBytes has the rule that the server sends almost nothing, and reads little,
-// while nothing changes. A slow machine only lowers the counts. With -v, it prints the bytes of each statement.
+// while nothing changes. A slow machine only lowers the counts. With -v, it prints the bytes of
+// each statement.
 func TestStatementBudgetInBytes(t *testing.T) {
 	tier.In(t, tier.Slow)
 	withoutPooler(t, ownPooler)

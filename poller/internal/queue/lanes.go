@@ -72,7 +72,7 @@ type Lanes struct {
 
 	reloads  reloadSet
 	blocked  blockedFrom
-	awaiting []Aggregate // see [Lanes.HurryBlocked]
+	awaiting awaiting // see [Lanes.HurryBlocked]
 	suspects suspects
 	flow     flow.Control
 	recalls  []flow.Recall // requests to retry early, withheld until their events are settled
@@ -143,6 +143,7 @@ func New(limits Limits, toSettler func(Outcome)) *Lanes {
 		byKey:       make(map[Aggregate]*lane),
 		reloads:     newReloadSet(),
 		blocked:     make(blockedFrom),
+		awaiting:    awaiting{listed: make(map[Aggregate]bool)},
 		suspects:    make(suspects),
 		flow:        flow.New(limits.Rate),
 	}
@@ -164,7 +165,8 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 			continue
 		}
 		if r.Blocked && ls.limits.BlockOnFailure {
-			ls.blockNew(r)
+			ls.blocked.add(r.Aggregate, r.ID)
+			ls.awaiting.push(r.Aggregate)
 			continue
 		}
 

@@ -171,7 +171,7 @@ func TestUrgentLanes(t *testing.T) {
 		}
 		expect.Equal(t, "loaded events", loaded, 18, "the reserve is bounded")
 	})
-	subtest(t, "a blocked new event gets one, but only once and while replays wait", func(t *testing.T) {
+	subtest(t, "a blocked new event gets one while replays wait, also if its aggregate was blocked before", func(t *testing.T) {
 		b := newLanesFixture(t)
 		blocked := func(id int64) *Row {
 			row := testRow(id, Pending)
@@ -184,9 +184,11 @@ func TestUrgentLanes(t *testing.T) {
 		b.replayAll(100)
 		b.HurryBlocked()
 		b.ApplyReload(b.expectReloads(501)[0], nil, 2, true)
-		b.OfferPage([]*Row{blocked(503)})
 		b.HurryBlocked()
 		b.expectReloads()
+		b.OfferPage([]*Row{blocked(503)})
+		b.HurryBlocked()
+		b.expectReloads(501)
 	})
 	subtest(t, "the blocked aggregates that wait for one are bounded", func(t *testing.T) {
 		b := newLanesFixture(t)
@@ -196,6 +198,6 @@ func TestUrgentLanes(t *testing.T) {
 		b.replayAll(100)
 		b.HurryBlocked()
 		expect.Equal(t, "reloads", b.WaitingReloads(), maxHurried, "a retry competes with them")
-		expect.Equal(t, "the others", len(b.awaiting), maxAwaiting-maxHurried, "they use memory")
+		expect.Equal(t, "the others", len(b.awaiting.listed), maxAwaiting-maxHurried, "they use memory")
 	})
 }

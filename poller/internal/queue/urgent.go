@@ -33,12 +33,28 @@ func (ls *Lanes) hurry(l *lane) {
 	ls.reconcile(l)
 }
 
-// blockNew records that a new event waits behind a retry or a replay of its aggregate.
-func (ls *Lanes) blockNew(r *Row) {
-	if _, known := ls.blocked[r.Aggregate]; !known {
-		ls.awaiting = append(ls.awaiting[max(0, len(ls.awaiting)+1-maxAwaiting):], r.Aggregate)
+// awaiting is a FIFO set of the aggregates whose new events were found blocked.
+type awaiting struct {
+	order  []Aggregate
+	listed map[Aggregate]bool
+}
+
+func (a *awaiting) push(key Aggregate) {
+	if a.listed[key] {
+		return
 	}
-	ls.blocked.add(r.Aggregate, r.ID)
+	if len(a.order) == maxAwaiting {
+		a.pop()
+	}
+	a.order = append(a.order, key)
+	a.listed[key] = true
+}
+
+func (a *awaiting) pop() Aggregate {
+	key := a.order[0]
+	a.order = a.order[1:]
+	delete(a.listed, key)
+	return key
 }
 
 // HurryBlocked requests urgent reloads for some of the aggregates whose new events were found
@@ -47,9 +63,8 @@ func (ls *Lanes) blockNew(r *Row) {
 func (ls *Lanes) HurryBlocked() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	for len(ls.awaiting) > 0 && ls.replaysWait() && len(ls.reloads.urgent) < maxHurried {
-		key := ls.awaiting[0]
-		ls.awaiting = ls.awaiting[1:]
+	for len(ls.awaiting.order) > 0 && ls.replaysWait() && len(ls.reloads.urgent) < maxHurried {
+		key := ls.awaiting.pop()
 		if from, blocked := ls.blocked[key]; blocked {
 			l := ls.laneFor(key)
 			ls.deferEvent(l, from)
