@@ -89,7 +89,7 @@ func (f *Facts) Diagnose() *Report {
 	case len(f.Replayed) > 0:
 		r.Verdict = Well
 		r.Headline = "Delivering, with a replay"
-		r.Summary = "New events of the replayed aggregates wait behind it."
+		r.Summary = "A new event waits only for the replayed events of its own aggregate."
 	case len(r.Problems) > 0:
 		r.Verdict = Well
 		r.Headline = "Delivering, except for dropped types"
