@@ -92,6 +92,10 @@ func addHolders(ctx context.Context, q *eventsdb.Queries, p *eventsdb.ActionProg
 		if pair.Subscriber == "" && slices.ContainsFunc(holders, history.IsUnnamed) {
 			continue
 		}
+		// A subscriber that only a standby has had is not in the history, but can have owed rows.
+		if pair.Subscriber != "" && !slices.Contains(history.Subscribers(), pair.Subscriber) {
+			holders = append(holders, pair.Subscriber)
+		}
 		for _, holder := range holders {
 			p.Names = append(p.Names, pair.Subscriber)
 			p.EventTypes = append(p.EventTypes, pair.EventType)

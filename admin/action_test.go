@@ -210,3 +210,45 @@ func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
 		t.Errorf("got %+v, error %v", p, err)
 	}
 }
+
+// A deploy that drops an event's type moves the dead letter from the event's row to an owed row.
+func TestFollowAWholeEventThatWasPassedAndMovedToOwedRows(t *testing.T) {
+	t.Parallel()
+	db := databaseWithEvents(t, isDead, isDead)
+	registerSubscribers(t, db, "crm", "mail")
+	parts := []admin.Part{{Event: 1}, {Event: 2}}
+	done, err := admin.Retry(t.Context(), db.Pool, parts, admin.Order{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = admin.PassUndelivered(t.Context(), db.Pool, parts, admin.Order{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	exec(t, db, "UPDATE events.outbox SET next_retry_at = NULL")
+	addOwedRow(t, db, 1, "mail", owedDead)
+	addOwedRow(t, db, 2, "mail", owedDead)
+	addOwedRow(t, db, 2, "crm", owedWaiting)
+	p, err := admin.Follow(t.Context(), db.Pool, done.Action)
+	if err != nil || p.Stopped != 1 || p.Left != 1 {
+		t.Errorf("got %+v, error %v, want 1 stopped and 1 left", p, err)
+	}
+}
+
+func TestFollowADeliveryThatWaitsForAStandby(t *testing.T) {
+	t.Parallel()
+	db := databaseWithEvents(t, isPublished)
+	registerSubscribers(t, db, "shop/crm")
+	addOwedRow(t, db, 1, "shop/standby", owedDead)
+	done, err := admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1, Subscriber: "shop/standby"}}, admin.Order{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	registerSubscribers(t, db, "shop/newcomer")
+	p, err := admin.Follow(t.Context(), db.Pool, done.Action)
+	if err != nil || p.Published != 0 || p.Left != 1 {
+		t.Errorf("got %+v, error %v, want 1 left", p, err)
+	}
+}

@@ -107,6 +107,15 @@ states AS (
             )
             THEN 'failed'
             WHEN l.passed AND COALESCE(w.next_retry_at = 'infinity', c.dead_row) THEN 'stopped'
+            -- The unnamed group's dead letters can also be owed rows of its subscribers.
+            WHEN l.passed AND c.subscriber = '' AND c.published_at IS NOT NULL
+                AND (
+                    SELECT bool_and(x.next_retry_at IS NOT DISTINCT FROM 'infinity')
+                    FROM events.outbox_owed x
+                    WHERE x.outbox_id = c.id
+                        AND x.subscriber <> ALL (r.named)
+                )
+            THEN 'stopped'
             ELSE 'left'
         END AS state
     FROM changed c
