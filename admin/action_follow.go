@@ -88,12 +88,13 @@ func addHolders(ctx context.Context, q *eventsdb.Queries, p *eventsdb.ActionProg
 	}
 	pairs, err := q.TypesOfAction(ctx, p.ID)
 	for _, pair := range pairs {
-		holders := history.Holders(reasons.Entry{Name: pair.Subscriber, At: p.BeganAt.Time, EventType: pair.EventType})
+		entry := reasons.Entry{Name: pair.Subscriber, At: p.BeganAt.Time, EventType: pair.EventType}
+		holders := history.Holders(entry)
 		if pair.Subscriber == "" && slices.ContainsFunc(holders, history.IsUnnamed) {
 			continue
 		}
 		// A subscriber that only a standby has had is not in the history, but can have owed rows.
-		if pair.Subscriber != "" && !slices.Contains(history.Subscribers(), pair.Subscriber) {
+		if pair.Subscriber != "" && !history.Knows(entry) {
 			holders = append(holders, pair.Subscriber)
 		}
 		for _, holder := range holders {

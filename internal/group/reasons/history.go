@@ -81,6 +81,11 @@ func (h *History) IsUnnamed(subscriber string) bool {
 	return t == nil || t[len(t)-1].GroupName == ""
 }
 
+// Knows reports whether the entry names a subscriber that was registered at its time.
+func (h *History) Knows(e Entry) bool {
+	return slices.ContainsFunc(h.timelines, func(t timeline) bool { return t.isNamedBy(e) })
+}
+
 // timelineOf returns the timeline of the subscriber that has the given name today, or nil.
 func (h *History) timelineOf(subscriber string) timeline {
 	for _, t := range h.timelines {
