@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -214,7 +215,13 @@ func withdrawBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (withd
 		if err != nil {
 			return nil, nil, err
 		}
-		withdrawn = append(withdrawn, passed...)
+		for _, part := range passed {
+			if sorted.unwanted[part] { // StoreWithdrawn replaces the error.
+				sorted.idle = append(sorted.idle, part)
+			} else {
+				withdrawn = append(withdrawn, part)
+			}
+		}
 	}
 	if len(sorted.idle) > 0 {
 		stored, err := q.StoreWithdrawn(ctx, eventsdb.StoreWithdrawnParams(batchOf(sorted.idle)))
@@ -235,6 +242,9 @@ type sortedByReason struct {
 	idle      []Part // they wait for a deploy
 	dead      []Part // they have failed permanently
 	active    []Part // all others
+	// unwanted holds the active ones whose error is [roster.Unwanted]. A deploy that adds the type
+	// would revive a dead letter with that error.
+	unwanted map[Part]bool
 }
 
 func sortByReason(ctx context.Context, r *states.Roster, p partBatch) (sorted sortedByReason, err error) {
@@ -243,6 +253,7 @@ func sortByReason(ctx context.Context, r *states.Roster, p partBatch) (sorted so
 		return sorted, err
 	}
 	sorted.events = make(map[int64]*states.Derived)
+	sorted.unwanted = make(map[Part]bool)
 	var events []states.Event
 	deliveries := make(map[Part]states.Delivery)
 	for _, s := range all {
@@ -268,6 +279,7 @@ func sortByReason(ctx context.Context, r *states.Roster, p partBatch) (sorted so
 			sorted.dead = append(sorted.dead, Part(l.Part(part.Event)))
 		default:
 			sorted.active = append(sorted.active, part)
+			sorted.unwanted[part] = l.LastError == roster.Unwanted
 		}
 	}
 	return sorted, err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/group/roster"
 )
 
 // A filter selects the same deliveries as ids do, whatever the event's other deliveries are.
@@ -83,6 +84,29 @@ func TestWithdrawInSeveralTransactions(t *testing.T) {
 	}
 	if got := fmt.Sprint(eventStates(t, db)); got != "map[1:dead 2:dead 3:retrying]" {
 		t.Error(got)
+	}
+}
+
+// A retry leaves the error of a dropped type in place, and a deploy revives dead letters by it.
+func TestWithdrawARetryOfADroppedType(t *testing.T) {
+	t.Parallel()
+	db := databaseWithEvents(t, isPublished)
+	registerSubscribers(t, db, "mail")
+	addOwedFailure(t, db, "mail", 1, owedRetrying)
+	_, err := db.Pool.Exec(t.Context(), "UPDATE events.outbox_owed SET last_error = $1", roster.Unwanted)
+	if err != nil {
+		t.Fatal(err)
+	}
+	withdraw(t, db.Pool, admin.Part{Event: 1, Subscriber: "mail"})
+
+	revive := eventsdb.FollowTypesParams{Subscriber: "mail", Ids: []int64{1}, Patterns: []string{"%"}, Reason: roster.Unwanted}
+	err = eventsdb.New(db.Pool).FollowTypes(t.Context(), revive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	found, err := admin.Find(t.Context(), db.Pool, admin.Filter{State: admin.InWithdrawal})
+	if got := fmt.Sprint(found); err != nil || got != "[{1 mail}]" {
+		t.Errorf("got the withdrawn deliveries %s, want [{1 mail}]: %v", got, err)
 	}
 }
 
