@@ -18,6 +18,9 @@ type withdrawal struct {
 type repeat struct {
 	duty  duty
 	times int // how many bookings it allows
+	// outdated is true if the subscriber has had another request since. admin.InReplay then no
+	// longer selects the delivery's dead letter.
+	outdated bool
 }
 
 // blur accepts both outcomes for e, because the rules leave open whether it is withdrawn. Each
@@ -36,13 +39,23 @@ func (s *subscriber) request(e *event, busy bool) {
 	switch {
 	case s.withdrawn[e] != nil, s.debts[e].duty == must && !busy:
 	case s.handled[e] && s.running && !e.unrecorded && !e.blurred:
-		s.repeats[e] = repeat{must, s.repeats[e].times + 1}
+		s.repeats[e] = s.repeats[e].plusOne(must)
 	default:
 		s.allowRepeat(e)
 	}
 }
 
-func (s *subscriber) allowRepeat(e *event) { s.repeats[e] = repeat{may, s.repeats[e].times + 1} }
+func (s *subscriber) allowRepeat(e *event) { s.repeats[e] = s.repeats[e].plusOne(may) }
+
+func (r repeat) plusOne(d duty) repeat { return repeat{d, r.times + 1, r.outdated} }
+
+// outdate follows a request that has queued deliveries. earlier holds the repeats from before it.
+func (s *subscriber) outdate(earlier map[*event]repeat) {
+	for e := range earlier {
+		r := s.repeats[e]
+		s.repeats[e] = repeat{r.duty, r.times, true}
+	}
+}
 
 // overtakeReplays allows the new event e to arrive before a replay of its aggregate, and again at
 // its end. A worker behind a pooler can fetch e before it notices the replay.
@@ -58,7 +71,7 @@ func (m *model) overtakeReplays(e *event) {
 // endRepeat follows the end of a replay or resend.
 func (s *subscriber) endRepeat(e *event, busy bool) {
 	if r := s.repeats[e]; busy && r.times > 0 {
-		s.repeats[e] = repeat{may, r.times}
+		s.repeats[e] = repeat{may, r.times, r.outdated}
 	} else {
 		delete(s.repeats, e)
 	}
@@ -76,7 +89,7 @@ func (m *model) bookAfterAction(s *subscriber, e *event, by *replica) (bool, err
 	case !s.handled[e] && (s.debts[e].duty != mustNot || e.blurred):
 		return false, nil
 	case r.times > 1:
-		s.repeats[e] = repeat{may, r.times - 1}
+		s.repeats[e] = repeat{may, r.times - 1, r.outdated}
 	case r.times == 1:
 		delete(s.repeats, e)
 	default:
@@ -96,7 +109,7 @@ func (m *model) inherit(e *event, heir *subscriber, givers ...*subscriber) {
 	for _, giver := range givers {
 		e.merged = e.merged || heir.handled[e] || giver.handled[e]
 		if r := giver.repeats[e]; r.times > 0 {
-			heir.repeats[e] = repeat{r.duty, r.times + heir.repeats[e].times}
+			heir.repeats[e] = repeat{r.duty, r.times + heir.repeats[e].times, r.outdated || heir.repeats[e].outdated}
 		}
 		w := giver.withdrawn[e]
 		if w != nil && heir.withdrawn[e] == nil {

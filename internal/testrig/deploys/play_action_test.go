@@ -355,13 +355,17 @@ func (p *player) sendAgain(name string, t eventType) error {
 	if s == nil || !s.registered {
 		return nil
 	}
+	earlier := maps.Clone(s.repeats)
 	for _, e := range p.model.events {
 		if (t == "" || t == e.eventType) && (s.types[e.eventType] || s.leftover[e.eventType]) {
 			s.request(e, p.isBusy(s, e))
 		}
 	}
 	if t == "" {
-		_, err := admin.Replay(p.ctx, p.db.Pool, p.stored(name), admin.ReplayOptions{Since: time.Unix(0, 0)})
+		done, err := admin.Replay(p.ctx, p.db.Pool, p.stored(name), admin.ReplayOptions{Since: time.Unix(0, 0)})
+		if done.Events > 0 {
+			s.outdate(earlier)
+		}
 		return refused(err)
 	}
 	ids, err := admin.FindHandled(p.ctx, p.db.Pool, admin.Filter{EventType: string(t), Subscriber: p.stored(name)})
@@ -369,6 +373,9 @@ func (p *player) sendAgain(name string, t eventType) error {
 		return refused(err)
 	}
 	done, err := admin.Resend(p.ctx, p.db.Pool, ids, p.stored(name), byOperator)
+	if done.Parts > 0 {
+		s.outdate(earlier)
+	}
 	var parts []admin.Part
 	for _, id := range ids {
 		parts = append(parts, admin.Part{Event: id, Subscriber: p.stored(name)})
@@ -397,6 +404,8 @@ func (p *player) endReplays() error {
 				p.model.blur(e)
 			case s.debts[e].duty == must && s.repeats[e].times == 0 && p.names(selected, s, e):
 				return fmt.Errorf("%w: the first delivery of %s to %s counts as replayed", errTaken, e, s.name)
+			case isDead && s.repeats[e].outdated:
+				continue // A retry or the return of its type can still repeat it.
 			case isDead && s.handled[e] && !e.unrecorded && !e.blurred:
 				return fmt.Errorf("%w: %s for %s", errLeftover, e, s.name)
 			}
