@@ -12,7 +12,8 @@
 //
 //  1. Only an id or its action gets a withdrawn delivery back, before and after its discard.
 //  2. A withdrawal stops every match that would still be sent, except for scheduled events.
-//  3. Ending a replay or resend leaves no dead letter, and takes no first delivery.
+//  3. Ending a replay or resend takes no first delivery, and leaves no dead letter except those of
+//     the subscriber's earlier requests.
 //  4. admin.Show and admin.Follow report a delivery only if a handler has booked the event.
 //  5. A rename or move changes none of this.
 //
