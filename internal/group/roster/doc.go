@@ -32,7 +32,8 @@
 //     of an adopted table are left out even then.
 //   - At the time of the drop, the subscriber can have retries, replays or events that an earlier
 //     deploy has queued. Those of the dropped type become its dead letters, so that they no longer
-//     block their aggregates. They are delivered automatically if the type returns.
+//     block their aggregates. They are delivered automatically if the type returns. The same holds
+//     for the event that a withdrawn retry has blocked, because the withdrawal queues it.
 //
 // When a type moves from the subscriber "books" to the subscriber "refunds":
 //
@@ -42,4 +43,6 @@
 //     `outbox dead list` count the attempts of each subscriber separately.
 //   - If "refunds" has other types too, a rollback leaves it missing. With a wildcard, such as
 //     Refund*, its lag also counts the events that have moved back.
+//   - If "books" has dropped "*", and moves Refund* but drops RefundIssued, all new events of
+//     Refund* wait for it: see [periods.Set]. A rollback skips those that "refunds" has handled.
 package roster

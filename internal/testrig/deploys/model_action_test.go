@@ -34,6 +34,18 @@ func (m *model) blur(e *event) {
 	}
 }
 
+// queueSuccessor follows the withdrawal of a retry, which queues the event that e has blocked.
+func (m *model) queueSuccessor(s *subscriber, e *event) {
+	for _, next := range m.events {
+		d := s.debts[next]
+		if next.aggregate == e.aggregate && next.id > e.id && d.duty == must && s.types[next.eventType] {
+			d.backlog = false
+			s.debts[next] = d
+			return
+		}
+	}
+}
+
 // request follows a replay or resend by filter. busy says whether calls of s may be running.
 func (s *subscriber) request(e *event, busy bool) {
 	switch {

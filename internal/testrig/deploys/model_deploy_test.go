@@ -75,6 +75,7 @@ func (m *model) takeOver(r release, queued []string) {
 	}
 	replacesLone := !m.named && len(m.release) == 1 && len(r) == 1
 	for _, s := range m.all() {
+		s.widenWaits()
 		removed := s.running && !r.has(s.name)
 		if removed {
 			s.goMissing(replacesLone)
@@ -92,6 +93,21 @@ func (m *model) takeOver(r release, queued []string) {
 	}
 	m.release = r
 	m.separateWork()
+}
+
+// widenWaits lets all of Order* wait if s waits for "all types but Order*, and OrderA", which a
+// period cannot store: see periods.Set. Other stands for "*", and OrderZ for "Order*".
+func (s *subscriber) widenWaits() {
+	waits := func(t eventType) bool { return s.waits[t].duty != mustNot }
+	excludesOrders := waits("Other") && !waits("OrderZ") && !s.types["OrderZ"]
+	if !excludesOrders || !waits("OrderA") && !waits("OrderB") {
+		return
+	}
+	for _, t := range eventTypes {
+		if matches("Order*", t) && !s.types[t] && !waits(t) {
+			s.waits[t] = debt{duty: may}
+		}
+	}
 }
 
 // goMissing removes s from the program. Its events can now become nobody's dead letters, and the

@@ -77,8 +77,8 @@ const (
 type debt struct {
 	duty duty
 	dead bool // it is a dead letter, which only an operator may revive
-	// backlog is true if no deploy has queued the event for the subscriber. Unless a call fails,
-	// such an event never becomes a dead letter.
+	// backlog is true if no deploy or withdrawal has queued the event for the subscriber. Unless a
+	// call fails, such an event never becomes a dead letter.
 	backlog bool
 }
 

@@ -151,6 +151,13 @@ func (p *player) withdraw(t eventType, name string) error {
 			err = p.judgeWithdrawal(e, name, taken, slices.Concat(deadBefore, deadAfter))
 		}
 	}
+	for _, e := range p.model.eventsOf(t) {
+		for _, s := range p.model.all() {
+			if e.failed && p.names(taken, s, e) {
+				p.model.queueSuccessor(s, e)
+			}
+		}
+	}
 	return err
 }
 

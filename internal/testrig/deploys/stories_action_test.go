@@ -72,6 +72,20 @@ var actionStories = map[string]string{
 	"a replay ends after a rename": delivered + "replay a; rename a b; end-replay; start b=Refund; inspect",
 	"a replay ends after a move": `start a=OrderA,Refund; publish Refund x; settle; relapse; replay a; settle; stop all;
 		start a=OrderA b=Refund<a; stop all; end-replay; repair; start a=OrderA b=Refund<a; inspect`,
+
+	// Rare orders of actions and deploys.
+	"a withdrawn retry of a dropped type stays withdrawn": `start a=OrderA,Refund; fail Refund x; settle; stop all;
+		start a=OrderA; publish OrderA x; settle; stop all; retry-all; withdraw Refund;
+		start a=OrderA,Refund; publish Refund x; inspect`,
+	"an earlier request's dead letter stays": `start a=OrderA,Refund; publish Refund x; publish OrderA y; settle;
+		relapse reject; resend Refund a; settle; stop all; resend OrderA a; end-replay; retry-all;
+		start a=OrderA,Refund; inspect`,
+	"a withdrawal queues an event whose type is then dropped": `start a=Order*; fail OrderB x; settle; publish OrderZ x;
+		stop all; withdraw OrderB a; start a=OrderA; inspect`,
+	"a retry for a standby is not followed to a newcomer": `start a=*; start c=*; reject OrderA y; withdraw OrderA; pause a;
+		restore; stop all; start a=* c=Refund d=OrderA`,
+	"a retry ends when it is withdrawn again, and its type dropped": `start a=Order*; pause a; stop all; publish OrderB x;
+		withdraw OrderB a; restore; withdraw OrderB a; start a=OrderA`,
 }
 
 func TestActionStories(t *testing.T) {

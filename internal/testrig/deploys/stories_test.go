@@ -23,6 +23,10 @@ var stories = map[string]string{
 	"a part of a dropped pattern moves": `start a=*; stop all; start a=Order*; stop all;
 		start a=OrderA b=Order*<a; stop all; start a=OrderA,Other b=Order*<a; publish OrderB x; inspect`,
 
+	"a wait that a period cannot store is widened": `start a=* b=OrderB; stop all; start a=Order* b=OrderB; stop all;
+		start a=OrderA b=Order*<a,OrderB; publish OrderZ y; publish OrderB x; inspect; pass;
+		stop all; start a=Order* b=OrderB; inspect`,
+
 	"a merged subscriber is renamed again": `start a=Refund; stop all; start b=Refund;
 		publish Refund x; settle; stop all; rename a b; start c<b=Refund; inspect`,
 
