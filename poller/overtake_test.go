@@ -15,9 +15,10 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// A replay of this size is many times what the memory and the waiting lanes hold.
+// A replay of this size is many times what the memory and the waiting lanes hold, and has more
+// aggregates than one step expands.
 const (
-	replayedAggregates = 200
+	replayedAggregates = 400
 	replayedEvents     = 3 * replayedAggregates
 )
 
