@@ -44,7 +44,7 @@ func TestRoundsSlowDownWhileEventsOnlyWait(t *testing.T) {
 			case 99: // This worker has written an outcome.
 				w.Wake()
 			case 120: // Another replica has.
-				_, err = conn.Exec(t.Context(), "INSERT INTO events.outbox_mark VALUES ($1, 0, ~0::bit(1024))", names[0])
+				_, err = s.conn.Exec(context.Background(), "INSERT INTO events.outbox_mark VALUES ($1, 0, ~0::bit(1024))", names[0])
 				expect.NoError(t, err)
 			}
 			time.Sleep(tick)
