@@ -53,8 +53,13 @@ type Health struct {
 	Wakes Wakes
 	// ClockOffset is how far the database's clock is ahead of this machine's.
 	ClockOffset time.Duration
-	// Receivers holds the availability of each subscriber's receiver.
+	// Receivers holds the availability of each subscriber's receiver. A receiver that was
+	// unavailable at the end of a drain stays so, also between drains, until it accepts an event or
+	// a drain leaves no event waiting.
 	Receivers []Receiver
+	// NextRunBy is when [Config.NextRunWithin] ends, counted from this worker's last completed
+	// drain. It is zero before the first one, after a drain that has failed, and once Run is called.
+	NextRunBy time.Time `json:",omitzero"`
 }
 
 // Receiver is the state of the system to which a subscriber sends events, such as a broker.
@@ -85,10 +90,14 @@ type Wakes struct {
 // Health returns a snapshot of the worker's state. It is cheap and does not query the database.
 func (w *Worker) Health() Health {
 	s := w.state()
-	if !s.Running {
-		return Health{Reason: "not running"}
+	var receivers []Receiver
+	for _, r := range w.drains.WithOutages(s.Poller.Receivers) {
+		receivers = append(receivers, Receiver(r))
 	}
-	h := Health{
+	if !s.Running {
+		return Health{Reason: "not running", Receivers: receivers, NextRunBy: w.drains.NextBy()}
+	}
+	return Health{
 		Running:       true,
 		Owner:         s.Poller.Owner,
 		Partitions:    s.Poller.Partitions,
@@ -107,11 +116,9 @@ func (w *Worker) Health() Health {
 		Reconnects:    s.Listener.Reconnects,
 		Wakes:         Wakes(s.Poller.Wakes),
 		ClockOffset:   w.clock.Offset(),
+		Receivers:     receivers,
+		NextRunBy:     w.drains.NextBy(),
 	}
-	for _, r := range s.Poller.Receivers {
-		h.Receivers = append(h.Receivers, Receiver(r))
-	}
-	return h
 }
 
 func (w *Worker) state() health.State {

@@ -134,6 +134,9 @@ func (w *Worker) recordCall(c dispatch.Call) {
 	if r := w.recorder.Load(); r != nil {
 		r.Called(c)
 	}
+	if c.Result == ResultDelivered {
+		w.drains.RecordDelivery(c.Subscriber)
+	}
 	if w.cfg.Observer.Called != nil {
 		w.cfg.Observer.Called(Call(c))
 	}

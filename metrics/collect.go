@@ -171,13 +171,16 @@ var groupMetrics = scrapedMetrics[admin.GroupPresence]{
 	gaugeOf("group_partitions",
 		"Number of the group's 64 partitions that a worker holds; 0 while the group is down.",
 		func(g admin.GroupPresence) float64 { return float64(g.Partitions) }, "group"),
-	gaugeOf("group_between_runs",
-		"1 while the group has no worker, and its next run with --once or Drain is not overdue.",
-		func(g admin.GroupPresence) float64 { return boolToFloat(g.BetweenRuns) }, "group"),
+	betweenRuns,
 	gaugeOf("group_differing_workers",
 		"Number of workers that stand by because their subscribers or settings differ from those of the group's active workers.",
 		func(g admin.GroupPresence) float64 { return float64(g.Differing) }, "group"),
 }
+
+// betweenRuns also comes from a worker that rests between two drains, for its own group.
+var betweenRuns = gaugeOf("group_between_runs",
+	"1 while the group has no worker, and its next run with --once or Drain is not overdue.",
+	func(g admin.GroupPresence) float64 { return boolToFloat(g.BetweenRuns) }, "group")
 
 // Describe implements [prometheus.Collector].
 func (m *Metrics) Describe(to chan<- *prometheus.Desc) {
@@ -220,6 +223,11 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 		subscriber := groups.Stored(m.group(), r.Subscriber)
 		to <- prometheus.MustNewConstMetric(subscriberAway, prometheus.GaugeValue, boolToFloat(!r.AwaySince.IsZero()), subscriber)
 		to <- prometheus.MustNewConstMetric(subscriberRateLimit, prometheus.GaugeValue, r.Rate, subscriber)
+	}
+
+	if h.Partitions == 0 && time.Now().Before(h.NextRunBy) {
+		to <- prometheus.MustNewConstMetric(betweenRuns.desc, betweenRuns.kind, 1, m.group())
+		return
 	}
 
 	// The remaining metrics need a recent sample, which only the leader has.

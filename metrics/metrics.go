@@ -6,6 +6,9 @@
 //		Pool: pool, Group: "billing", Observer: m.Observer(),
 //	})
 //
+// If a process has several workers, give each its own Metrics, and register it through
+// [prometheus.WrapRegistererWith] with its own value of the label "shard".
+//
 // A scrape never queries the database. Instead the leader among a group's replicas counts the
 // backlog, by default every 15 seconds. Only the leader exports the backlog metrics.
 //
