@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,13 +12,8 @@ import (
 	"time"
 
 	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/rulefmt"
-	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
-	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/template"
-	"github.com/prometheus/prometheus/util/annotations"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/outbox/outbox/internal/testrig/tier"
@@ -118,10 +112,7 @@ type unitTests struct {
 	}
 }
 
-// TestUnitTests runs alerts_test.yaml without promtool, which links the clients of every cloud. It
-// also avoids Prometheus's rules package, which would raise the compile time from three CPU minutes
-// to five. The rule parser already links the PromQL engine, so this file only has to store samples
-// and track how long each alert has been active.
+// TestUnitTests runs alerts_test.yaml without promtool, which links the clients of every cloud.
 func TestUnitTests(t *testing.T) {
 	tier.In(t, tier.Manifests)
 	t.Parallel()
@@ -176,107 +167,14 @@ func show(labels, annotations map[string]string) string {
 	return fmt.Sprintf("labels %q annotations %q", labels, annotations) // fmt sorts the keys
 }
 
-// firing evaluates rule at each interval up to until, and returns the alerts that are firing then.
-func firing(t *testing.T, rule rulefmt.Rule, series *samples, until, interval time.Duration) []string {
+// firing returns the alerts of a rule that are firing at the time until.
+func firing(t *testing.T, rule rulefmt.Rule, series *samples, until, interval time.Duration) (shown []string) {
 	t.Helper()
-	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, Parser: promQL})
-	defer engine.Close()
-	active := make(map[string]time.Duration)
-	var now []string
-	for at := time.Duration(0); at <= until; at += interval {
-		query, err := engine.NewInstantQuery(t.Context(), series, nil, rule.Expr, time.Unix(0, 0).Add(at))
-		if err != nil {
-			t.Fatal(err)
-		}
-		vector, err := query.Exec(t.Context()).Vector()
-		if err != nil {
-			t.Fatalf("%s: %v", rule.Alert, err)
-		}
-		now = nil
-		still := make(map[string]time.Duration)
-		for _, s := range vector {
-			found := s.Metric.Map()
-			delete(found, model.MetricNameLabel)
-			key := s.Metric.String()
-			since, ok := active[key]
-			if !ok {
-				since = at
-			}
-			still[key] = since
-			if at-since < time.Duration(rule.For) {
-				continue
-			}
-			expand := func(texts map[string]string) map[string]string {
-				expanded := make(map[string]string)
-				for name, text := range texts {
-					data := template.AlertTemplateData(found, nil, "", s)
-					const head = "{{$labels := .Labels}}{{$value := .Value}}"
-					e := template.NewTemplateExpander(t.Context(), head+text, rule.Alert, data, model.TimeFromUnixNano(int64(at)), nil, nil, []string{"missingkey=error"})
-					var err error
-					expanded[name], err = e.Expand()
-					if err != nil {
-						t.Errorf("%s: %s: %v", rule.Alert, name, err)
-					}
-				}
-				return expanded
-			}
-			labels := maps.Clone(found)
-			maps.Copy(labels, expand(rule.Labels))
-			now = append(now, show(labels, expand(rule.Annotations)))
-		}
-		active = still
-		query.Close()
-	}
-	slices.Sort(now)
-	return now
-}
-
-// samples is a [storage.Queryable] of a few series.
-type samples []promql.Series
-
-// load adds a series in the notation of unit tests: a{b="c"} 0+1x10 _ stale.
-func (s *samples) load(t *testing.T, line string, interval time.Duration) {
-	t.Helper()
-	metric, values, err := promQL.ParseSeriesDesc(line)
-	if err != nil {
-		t.Fatalf("%s: %v", line, err)
-	}
-	series := promql.Series{Metric: metric}
-	for i, v := range values {
-		if !v.Omitted {
-			series.Floats = append(series.Floats, promql.FPoint{T: int64(i) * interval.Milliseconds(), F: v.Value})
+	for _, a := range evaluate(t, rule, series, until, interval) {
+		if a.fires && a.last == until.Truncate(interval) {
+			shown = append(shown, show(a.labels, a.annotations))
 		}
 	}
-	*s = append(*s, series)
+	slices.Sort(shown)
+	return shown
 }
-
-func (s *samples) Querier(mint, maxt int64) (storage.Querier, error) {
-	return &storage.MockQuerier{SelectMockFunction: func(_ bool, _ *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-		set := &seriesSet{}
-		for _, series := range *s {
-			if slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !m.Matches(series.Metric.Get(m.Name)) }) {
-				continue
-			}
-			part := promql.Series{Metric: series.Metric}
-			for _, p := range series.Floats {
-				if p.T >= mint && p.T <= maxt {
-					part.Floats = append(part.Floats, p)
-				}
-			}
-			set.series = append(set.series, part)
-		}
-		slices.SortFunc(set.series, func(a, b promql.Series) int { return labels.Compare(a.Metric, b.Metric) })
-		return set
-	}}, nil
-}
-
-// seriesSet is a [storage.SeriesSet] over a slice.
-type seriesSet struct {
-	series []promql.Series
-	next   int
-}
-
-func (s *seriesSet) Next() bool                        { s.next++; return s.next <= len(s.series) }
-func (s *seriesSet) At() storage.Series                { return promql.NewStorageSeries(s.series[s.next-1]) }
-func (s *seriesSet) Err() error                        { return nil }
-func (s *seriesSet) Warnings() annotations.Annotations { return nil }

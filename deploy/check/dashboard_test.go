@@ -1,10 +1,12 @@
 package check
 
 import (
+	"cmp"
 	"encoding/json"
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -25,8 +27,43 @@ type panel struct {
 	Title       string
 	Description string
 	GridPos     struct{ X, Y, W, H int }
-	Targets     []struct{ Expr, RefID string }
+	Targets     []struct{ Expr, RefID, LegendFormat string }
+	FieldConfig struct{ Defaults field }
 }
+
+// field holds the settings with which a panel displays its values.
+type field struct {
+	Unit, NoValue string
+	Thresholds    struct {
+		Steps []struct {
+			Color string
+			Value *float64 // nil for the first step
+		}
+	}
+	Mappings []struct {
+		Options map[string]struct{ Text, Color string }
+	}
+}
+
+// display returns the text and the colour of a tile that has a value.
+func (f field) display(value float64) (text, color string) {
+	text = strconv.FormatFloat(value, 'g', -1, 64)
+	for _, step := range f.Thresholds.Steps {
+		if step.Value == nil || value >= *step.Value {
+			color = step.Color
+		}
+	}
+	for _, mapping := range f.Mappings {
+		if to, ok := mapping.Options[text]; ok {
+			return to.Text, cmp.Or(to.Color, color)
+		}
+	}
+	return text, color
+}
+
+// namesFault matches the titles and legends that claim a fault by their mere presence.
+var namesFault = regexp.MustCompile(
+	`(?i)away|paused|throttled|degraded|not listening|missing|differing|fail|permanent|no_handler|dead|overdue|rescued|reconnects|not envelopes`)
 
 type dashboard struct {
 	UID           string
@@ -101,6 +138,77 @@ func TestDashboard(t *testing.T) {
 			filtered := strings.Count(target.Expr, `{namespace=~"$namespace", job="$job"`)
 			if selectors != filtered {
 				t.Errorf("%s: a query for all jobs at once: %s", p.Title, target.Expr)
+			}
+		}
+	}
+}
+
+// TestPanelsWithoutData checks what a panel shows if its queries return nothing. Grafana gives a
+// tile the colour of its first threshold then.
+func TestPanelsWithoutData(t *testing.T) {
+	tier.In(t, tier.Manifests)
+	t.Parallel()
+	for _, p := range readDashboard(t).Panels {
+		f := p.FieldConfig.Defaults
+		if p.Type == "stat" && (f.Thresholds.Steps[0].Color != "transparent" || f.NoValue != "no data") {
+			t.Errorf("%s: without data, the tile is %s and says %q", p.Title, f.Thresholds.Steps[0].Color, f.NoValue)
+		}
+		if p.Type != "row" && f.Unit == "" {
+			t.Errorf("%s has no unit", p.Title)
+		}
+		if p.Type != "timeseries" {
+			continue
+		}
+		hidesZeros := true
+		for _, target := range p.Targets {
+			hidesZeros = hidesZeros && strings.Contains(target.Expr, "> 0")
+			if namesFault.MatchString(target.LegendFormat) && !strings.HasSuffix(target.Expr, "> 0") {
+				t.Errorf("%s: the legend lists %q even for a series of zeros", p.Title, target.LegendFormat)
+			}
+		}
+		if hidesZeros && f.NoValue == "" {
+			t.Errorf("%s can be empty while all is well, and has no text for that", p.Title)
+		}
+	}
+}
+
+// TestShardsStayApart checks that no alert and no panel merges the series of different shards.
+func TestShardsStayApart(t *testing.T) {
+	tier.In(t, tier.Manifests)
+	t.Parallel()
+	check := func(where, expr string) {
+		parsed, err := promQL.ParseExpr(interval.Replace(expr))
+		if err != nil {
+			t.Fatalf("%s: %v", where, err)
+		}
+		parser.Inspect(parsed, func(n parser.Node, _ []parser.Node) error {
+			var merges bool
+			switch n := n.(type) {
+			case *parser.AggregateExpr:
+				merges = n.Op != parser.TOPK && !slices.Contains(n.Grouping, "shard")
+			case *parser.BinaryExpr:
+				merges = n.VectorMatching != nil && n.VectorMatching.On && !slices.Contains(n.VectorMatching.MatchingLabels, "shard")
+			}
+			if merges {
+				t.Errorf("%s merges the shards: %s", where, n)
+			}
+			return nil
+		})
+	}
+	for _, r := range rules(t) {
+		if r.Alert == "OutboxMetricsAbsent" || r.Alert == "OutboxTargetDown" { // These concern no single shard.
+			continue
+		}
+		check(r.Alert, r.Expr)
+		if !strings.Contains(r.Annotations["summary"], `"shard"`) {
+			t.Errorf("%s: the summary does not name the shard", r.Alert)
+		}
+	}
+	for _, p := range readDashboard(t).Panels {
+		for _, target := range p.Targets {
+			check(p.Title, target.Expr)
+			if !strings.HasPrefix(target.LegendFormat, "{{shard}}") {
+				t.Errorf("%s: the legend %q does not name the shard", p.Title, target.LegendFormat)
 			}
 		}
 	}

@@ -12,12 +12,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/testenv"
 )
 
 // binary is the path of the CLI, built from this tree with the Dockerfile's build command.
 var binary string
 
 func TestMain(m *testing.M) {
+	testenv.Isolate()
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "outbox-deploy")
 		if err != nil {

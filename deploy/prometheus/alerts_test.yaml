@@ -157,7 +157,7 @@ tests:
           - exp_labels: {severity: warning, job: billing, instance: 'a:9090'}
             exp_annotations:
               summary: 'billing: a:9090 is degraded'
-              description: 'It works, slower than it should. The reason is in the answer of: curl -s http://a:9090/readyz'
+              description: 'It runs with a fault, which can slow down or stop its deliveries. The reason is in the answer of: curl -s http://a:9090/readyz'
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#degraded
 
   - name: a broker is away for longer than a deployment takes
@@ -175,7 +175,7 @@ tests:
           - exp_labels: {severity: warning, job: billing, subscriber: nats}
             exp_annotations:
               summary: 'billing: the receiver of nats is away'
-              description: "Its events wait, and go out when it is back. Run: outbox events list --state retrying"
+              description: "Its events wait until it is back, or until the pause that it has requested is over. Run: outbox status"
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-receiver-refuses-everything
 
   - name: the listener connects anew each minute
@@ -241,7 +241,7 @@ tests:
           - exp_labels: {severity: warning, job: orders}
             exp_annotations:
               summary: 'orders: an event has waited for 40m 0s, and others are retried'
-              description: 'Most likely it waits for a failed event of its aggregate. Run: outbox events list --state retrying'
+              description: 'Most likely it waits for a failed event of its aggregate, or for a receiver that is away. Run: outbox events list --state retrying'
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#one-aggregate-is-stuck
 
   - name: one of several subscribers is down, another hiccups
@@ -352,7 +352,7 @@ tests:
           - exp_labels: {severity: warning, job: billing, event_type: Paid, subscriber: s}
             exp_annotations:
               summary: 'billing: 90% of the deliveries of Paid to s fail'
-              description: 'The tenth failure of an event makes a dead letter. Run: outbox events list --state retrying --type Paid'
+              description: 'The events'' errors say why. Run: outbox events list --state retrying --type Paid'
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#one-aggregate-is-stuck
       - eval_time: 40m
         alertname: OutboxNoHandler
@@ -502,3 +502,76 @@ tests:
               summary: "shop: scheduled events are overdue"
               description: "Their time has come, and they are not in the outbox. Run: outbox scheduled list --overdue"
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#scheduled-events-are-overdue
+
+  - name: a group rests between drains until its deadline, and that does not excuse another group of its job
+    interval: 1m
+    input_series:
+      - {series: 'outbox_partitions{job="loop", instance="a:9090"}', values: '0x40'}
+      - {series: 'outbox_running{job="loop", instance="a:9090"}', values: '0x40'}
+      - {series: 'outbox_group_info{job="loop", instance="a:9090"}', values: '1x40'}
+      - {series: 'outbox_group_between_runs{job="loop", instance="a:9090"}', values: '1x20 stale'}
+      - {series: 'outbox_partitions{job="mixed", instance="b:9090"}', values: '0x40'}
+      - {series: 'outbox_running{job="mixed", instance="b:9090"}', values: '0x40'}
+      - {series: 'outbox_group_info{job="mixed", instance="b:9090", group="mail"}', values: '1x40'}
+      - {series: 'outbox_group_between_runs{job="mixed", instance="b:9090", group="mail"}', values: '1x40'}
+      - {series: 'outbox_partitions{job="mixed", instance="c:9090"}', values: '0x20 64x20'}
+      - {series: 'outbox_running{job="mixed", instance="c:9090"}', values: '0x20 1x20'}
+      - {series: 'outbox_group_info{job="mixed", instance="c:9090", group="search"}', values: '1x40'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: OutboxNobodyDelivers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: mixed}
+            exp_annotations:
+              summary: 'mixed: no worker delivers events'
+              description: 'Workers are there, and none delivers. Nothing is lost, and everything waits. Run: outbox status'
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
+      - eval_time: 20m
+        alertname: OutboxNotRunning
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mixed, instance: 'c:9090'}
+            exp_annotations:
+              summary: 'mixed: the worker of c:9090 does not run'
+              description: 'The process is there, and its worker has not started or has ended. Its log says why. Run: curl -s http://c:9090/readyz'
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
+      - eval_time: 23m
+        alertname: OutboxNobodyDelivers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: loop}
+            exp_annotations:
+              summary: 'loop: no worker delivers events'
+              description: 'Workers are there, and none delivers. Nothing is lost, and everything waits. Run: outbox status'
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
+
+  - name: two shards are not two owners, and one does not hide that the other has none
+    interval: 1m
+    input_series:
+      - {series: 'outbox_partitions{job="billing", instance="a:9090", shard="eu"}', values: '64x10 0x10'}
+      - {series: 'outbox_partitions{job="billing", instance="a:9090", shard="us"}', values: '64x21'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: OutboxManyOwners}
+      - eval_time: 13m
+        alertname: OutboxNobodyDelivers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: billing, shard: eu}
+            exp_annotations:
+              summary: 'billing, shard eu: no worker delivers events'
+              description: 'Workers are there, and none delivers. Nothing is lost, and everything waits. Run: outbox status'
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
+
+  - name: failed deliveries are reported unless the receiver is away for long enough to have its own alert
+    interval: 1m
+    input_series:
+      - {series: 'outbox_deliveries_total{job="billing", instance="a:9090", event_type="Paid", subscriber="away", result="failed"}', values: '0+60x30'}
+      - {series: 'outbox_subscriber_away{job="billing", instance="a:9090", subscriber="away"}', values: '0 1x29'}
+      - {series: 'outbox_deliveries_total{job="billing", instance="a:9090", event_type="Paid", subscriber="flaps", result="failed"}', values: '0+60x30'}
+      - {series: 'outbox_subscriber_away{job="billing", instance="a:9090", subscriber="flaps"}', values: '0 1x2 0 1x2 0 1x2 0 1x2 0 1x2'}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: OutboxDeliveriesFail
+        exp_alerts:
+          - exp_labels: {severity: warning, job: billing, event_type: Paid, subscriber: flaps}
+            exp_annotations:
+              summary: 'billing: 100% of the deliveries of Paid to flaps fail'
+              description: 'The events'' errors say why. Run: outbox events list --state retrying --type Paid'
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#one-aggregate-is-stuck
