@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/outbox/outbox"
@@ -71,7 +72,7 @@ func TestDocumentedTenantsInOneDatabase(t *testing.T) {
 	db.Exec(t, "ALTER TABLE ledger OWNER TO "+role)
 	// Without row-level security, this row would be part of both balances.
 	db.Exec(t, "INSERT INTO ledger VALUES ('initech', 1000)")
-	billing := startRecipe(t, buildExample(t, "tenants", page["go"]...), "DATABASE_URL="+asRole.URL)
+	billing := startRecipe(t, buildExample(t, "tenants", page["go"][:2]...), "DATABASE_URL="+asRole.URL)
 	billing.exitsWith(0)
 	billing.printsInAnyOrder(exampleBlocks(t, "Tenants")["text"][0])
 	waitForResult(t, db, "SELECT count(*) FROM ledger", "3")
@@ -83,13 +84,19 @@ func TestDocumentedDatabasePerTenant(t *testing.T) {
 	readme := exampleBlocks(t, "Shards")
 	acme := pgtest.Database(t)
 	globex := pgtest.Database(t)
-	program := buildExample(t, "shards")
-	program.Args = append(program.Args, "acme="+acme.URL, "globex="+globex.URL, "gone="+acme.URL+"&dbname=no_such_tenant")
-	billing := startRecipe(t, program)
-	billing.prints("… worker failed tenant=gone …")
+	program := buildExample(t, "shards", recipeBlocks(t, "recipes/tenants.md")["go"][2:]...)
+	program.Args = append(program.Args, "acme="+acme.URL, "globex",
+		"gone="+acme.URL+"&dbname=no_such_tenant&password=hunter2", "invalid=postgres://app:a/hunter2@localhost/shop")
+	billing := startRecipe(t, program, "GLOBEX_URL="+globex.URL, "ADDR=127.0.0.1:0")
+	billing.prints("… worker failed shard=gone …")
+	billing.prints("… worker failed shard=invalid …")
 	acme.Exec(t, readme["sql"][0])
 	globex.Exec(t, readme["sql"][0])
 	billing.printsInAnyOrder(readme["text"][0])
+	exportsMetrics(billing, readme["text"][1])
 	billing.terminate()
 	billing.exitsWith(0)
+	if strings.Contains(billing.output.String(), "hunter2") {
+		t.Error("the log shows a password")
+	}
 }
