@@ -13,6 +13,14 @@ import (
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
+// baseEndpoint is the variable with the collector's address for all signals.
+const baseEndpoint = "OTEL_EXPORTER_OTLP_ENDPOINT"
+
+// hostAndPort matches an endpoint without a scheme, such as collector:4317 or [::1]:4317. Only
+// gRPC accepts that form, and only for that form do the INSECURE variables decide on TLS.
+// https://opentelemetry.io/docs/specs/otel/protocol/exporter/#configuration-options
+var hostAndPort = regexp.MustCompile(`^([\w.-]+|\[[[:xdigit:]:.]+\]):\d+$`)
+
 // config selects the trace exporter.
 type config struct {
 	protocol string // http/protobuf, http/json or grpc; empty if tracing is off
@@ -58,17 +66,31 @@ func readConfig(environment map[string]string) config {
 	exporters := strings.Fields(strings.ReplaceAll(strings.ToLower(env("OTEL_TRACES_EXPORTER")), ",", " "))
 	endpointName := "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"
 	if env(endpointName) == "" {
-		endpointName = "OTEL_EXPORTER_OTLP_ENDPOINT"
+		endpointName = baseEndpoint
 	}
 	endpoint := env(endpointName)
 	wanted := slices.Contains(exporters, "otlp") || len(exporters) == 0 && endpoint != ""
 	if !wanted {
 		return c
 	}
+	protocol := checkOTLP("PROTOCOL", "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
+	insecure := checkOTLP("INSECURE", "true|false", "one of true, false")
+	// The SDK cannot parse an IP address with a port, and would use its default collector instead.
+	if protocol == "grpc" && hostAndPort.MatchString(endpoint) {
+		scheme := "https://"
+		if insecure == "true" {
+			scheme = "http://"
+		}
+		endpoint = scheme + endpoint
+	}
+	if hostAndPort.MatchString(env(baseEndpoint)) {
+		c.corrected[baseEndpoint] = "" // The SDK also parses it if the variable for traces wins.
+	}
 	u, err := url.Parse(endpoint)
 	if endpoint != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "") {
 		// Omit the URL, which may contain a password.
-		c.ignored = append(c.ignored, fmt.Errorf("%s is not an address that begins with http:// or https://", endpointName))
+		c.ignored = append(c.ignored, fmt.Errorf(
+			"%s is not an address that begins with http:// or https://, or host:port with the protocol grpc", endpointName))
 		return c
 	}
 	if err := redact.CheckAddress(endpoint); err != nil {
@@ -76,9 +98,7 @@ func readConfig(environment map[string]string) config {
 		return c
 	}
 
-	protocol := checkOTLP("PROTOCOL", "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
 	checkOTLP("COMPRESSION", "gzip|none", "one of gzip, none")
-	insecure := checkOTLP("INSECURE", "true|false", "one of true, false")
 	checkOTLP("TIMEOUT", `\d{1,8}`, "a whole number of milliseconds")
 	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_EXPORT_TIMEOUT"} {
 		check(name, `\d{1,8}`, "a whole number of milliseconds")
@@ -95,7 +115,7 @@ func readConfig(environment map[string]string) config {
 	c.protocol = cmp.Or(protocol, "http/protobuf")
 	c.local = endpoint == ""
 	if !c.local {
-		c.corrected[endpointName] = normalEndpoint(*u, endpointName == "OTEL_EXPORTER_OTLP_ENDPOINT", insecure)
+		c.corrected[endpointName] = normalEndpoint(*u, endpointName == baseEndpoint)
 	}
 	for _, name := range []string{"OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"} {
 		if env(name) != "" {
@@ -106,15 +126,8 @@ func readConfig(environment map[string]string) config {
 }
 
 // normalEndpoint returns the address that released programs derive from an endpoint. Unlike the
-// SDK, they let the INSECURE variables override the scheme, decode the path, and clean it if it is
-// a base for all signals.
-func normalEndpoint(u url.URL, isBase bool, insecure string) string {
-	switch insecure {
-	case "true":
-		u.Scheme = "http"
-	case "false":
-		u.Scheme = "https"
-	}
+// SDK, they decode the path, and clean it if it is a base for all signals.
+func normalEndpoint(u url.URL, isBase bool) string {
 	u.RawPath = ""
 	if isBase && u.Path != "" {
 		u.Path = path.Clean(u.Path)

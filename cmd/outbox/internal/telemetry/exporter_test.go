@@ -2,7 +2,6 @@ package telemetry
 
 import (
 	"errors"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -26,53 +25,15 @@ func open(t *testing.T, notify func(change string, err error), variables ...stri
 		t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "1")
 	}
 	traces := Open(t.Context(), cli.NewApp(nil, os.Environ(), nil, nil, nil).Env, notify)
-	endSpan(t, traces)
+	if traces != nil {
+		endSpan(t, traces)
+	}
 	return traces
 }
 
 func endSpan(t *testing.T, traces *Traces) {
 	_, span := traces.provider.Tracer("test").Start(t.Context(), "span")
 	span.End()
-}
-
-// export sends one span, and abandons it at the end of the test.
-func export(t *testing.T, variables ...string) {
-	t.Helper()
-	traces := open(t, func(string, error) {}, variables...)
-	t.Cleanup(func() { _ = traces.provider.Shutdown(t.Context()) }) // The context is done by then.
-}
-
-func TestInsecureVariableOverridesTheScheme(t *testing.T) {
-	const tlsHandshake = 0x16
-	for variables, wantTLS := range map[string]bool{
-		"ENDPOINT=http://HOST":                                      false,
-		"ENDPOINT=https://HOST":                                     true,
-		"ENDPOINT=https://HOST INSECURE=true":                       false,
-		"ENDPOINT=http://HOST INSECURE=false":                       true,
-		"ENDPOINT=HTTPS://HOST INSECURE=True":                       false,
-		"ENDPOINT=https://HOST INSECURE=maybe":                      true,
-		"TRACES_ENDPOINT=https://HOST/x INSECURE=true":              false,
-		"ENDPOINT=http://HOST TRACES_INSECURE=false":                true,
-		"ENDPOINT=https://HOST INSECURE=true TRACES_INSECURE=false": true,
-	} {
-		for _, protocol := range []string{"http/protobuf", "grpc"} {
-			t.Run(variables+" "+protocol, func(t *testing.T) {
-				collector, err := net.Listen("tcp", "127.0.0.1:0")
-				expect.NoError(t, err)
-				defer collector.Close()
-				given := strings.Fields(strings.ReplaceAll(variables, "HOST", collector.Addr().String()))
-				export(t, append(given, "PROTOCOL="+protocol)...)
-
-				conn, err := collector.Accept()
-				expect.NoError(t, err)
-				defer conn.Close()
-				var first [1]byte
-				_, err = conn.Read(first[:])
-				expect.NoError(t, err)
-				expect.Equal(t, "TLS", first[0] == tlsHandshake, wantTLS)
-			})
-		}
-	}
 }
 
 func TestRequestOfAnExport(t *testing.T) {
