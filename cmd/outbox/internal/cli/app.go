@@ -56,7 +56,7 @@ func (a *App) Attach(root *cobra.Command) {
 	root.SetFlagErrorFunc(a.flagErrors)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		err := a.ReadEnvironment(cmd)
-		err = errors.Join(err, a.checkRepeatedFilters(cmd))
+		err = errors.Join(err, a.checkRepeatedFlags(cmd))
 		a.reportUnknownVariables(cmd)
 		a.started = err == nil
 		return err

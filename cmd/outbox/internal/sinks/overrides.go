@@ -34,6 +34,7 @@ type overrides struct {
 	retryDelays  []time.Duration
 	maxAttempts  flagtype.PositiveInt
 	omitKey      bool
+	tokenFiles   []string // the values of --sink-token-file, of which the last applies
 	webhook      sink.WebhookConfig
 }
 
@@ -174,7 +175,10 @@ var overrideFlags = []overrideFlag{
 		secret:      true,
 		separator:   betweenNames,
 		usage:       "a `file` that overrides --webhook-token-file for one webhook: receipts=/run/secrets/token, or receipts=none",
-		set:         func(s *overrides, value string) error { return setTokenFile(&s.webhook, value) },
+		set: func(s *overrides, value string) error {
+			s.tokenFiles = slices.Compact(append(s.tokenFiles, value))
+			return setTokenFile(&s.webhook, value)
+		},
 	},
 	{
 		name:        "sink-header",
@@ -314,10 +318,14 @@ func (p overridesBySink) check(sinks []Named, reject rejectFunc) {
 	}
 }
 
-// LogWarnings logs event types that look like a list. They are not rejected, because a type may
-// contain any character.
+// LogWarnings logs a sink's second token file, and event types that look like a list. Those are not
+// rejected, because a type may contain any character.
 func (f *Flags) LogWarnings(group string, log zerolog.Logger) {
 	for _, name := range slices.Sorted(maps.Keys(f.overrides)) {
+		if len(f.overrides[name].tokenFiles) > 1 {
+			log.Warn().Str("flag", "--sink-token-file").Str("subscriber", groups.Stored(group, name)).
+				Msg("flag_repeated: only the last value applies")
+		}
 		for _, t := range f.overrides[name].types {
 			if strings.ContainsAny(t, ";|") {
 				log.Warn().Str("subscriber", groups.Stored(group, name)).Str("event_type", t).
