@@ -18,7 +18,9 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
 )
 
 func (r *running) waitForLog(text string) {
@@ -104,6 +106,22 @@ func testWorkerWhoseSessionChanges(t *testing.T, group string) {
 	if e := receive(t, events); e.Type != "After" {
 		t.Errorf("delivered %s", e.Type)
 	}
+}
+
+// TestMigrationWithThePasswordOfAHook follows docs/connections.md#settings-and-passwords.
+func TestMigrationWithThePasswordOfAHook(t *testing.T) {
+	withoutPooler(t, "the pooler logs in with a fixed password")
+	t.Parallel()
+	_, as := pgtest.DatabaseOn(t, passwordServer(t)).AsWorker(t)
+	config := poolAt(t, strings.Replace(as.URL, ":secret@", "@", 1)).Config()
+	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
+		c.Password = "secret"
+		return nil
+	}
+	expect.Error(t, migrations.Up(t.Context(), config.ConnConfig, nil), "password authentication failed")
+
+	expect.NoError(t, config.BeforeConnect(t.Context(), config.ConnConfig))
+	expect.NoError(t, migrations.Up(t.Context(), config.ConnConfig, nil))
 }
 
 func TestPasswordThatChanges(t *testing.T) {
