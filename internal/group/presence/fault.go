@@ -24,6 +24,7 @@ const (
 	Fetches     FaultKind = "fetches"      // Fetching events fails.
 	Copy        FaultKind = "copy"         // The database is a copy of production.
 	PoolFull    FaultKind = "pool_full"    // The connection pool has no free connection.
+	SlowLogin   FaultKind = "login_slow"   // The connection pool waits for a login.
 	NoSession   FaultKind = "no_session"   // The worker has no session for its locks.
 	Stalled     FaultKind = "stalled"      // The reader of a pipe has stopped reading.
 	Unannounced FaultKind = "unannounced"  // Publishers send no notifications.
@@ -56,7 +57,7 @@ func (e *StepError) Unwrap() error { return e.Err }
 const redactedReason = "the error can quote an event, so only the worker's log and /readyz show it"
 
 // FaultOf converts a worker's error to a fault of the given kind. It uses [Audit], [Hook],
-// [LockedEvent] or [Copy] instead if err shows that more specific cause.
+// [LockedEvent], [Copy] or [SlowLogin] instead if err shows that more specific cause.
 func FaultOf(kind FaultKind, err error) Fault {
 	fault := Fault{Kind: kind, Reason: errtext.Line(err)}
 	if step, ok := errors.AsType[*StepError](err); ok {
@@ -67,6 +68,9 @@ func FaultOf(kind FaultKind, err error) Fault {
 	}
 	if errors.Is(err, schema.ErrCopy) {
 		fault.Kind = Copy
+	}
+	if errors.Is(err, pgsession.ErrSlowLogin) {
+		fault.Kind = SlowLogin
 	}
 	if fault.Kind == Hook {
 		fault.Reason = redactedReason

@@ -16,6 +16,9 @@ import (
 // ErrPoolFull means that the database responds, but all connections of a pool are in use.
 var ErrPoolFull = errors.New("the connection pool is full")
 
+// ErrSlowLogin means that a pool has no free connection because it is still opening some.
+var ErrSlowLogin = errors.New("a login to the database is slow")
+
 const (
 	// FullAfter is how long a pool may take to hand out a connection before it counts as full.
 	FullAfter = time.Second
@@ -29,30 +32,64 @@ func PoolFull(size int, setting string) error {
 	return fmt.Errorf("%w: all its connections (%d) are in use; raise %s, or find what holds them", ErrPoolFull, size, setting)
 }
 
-// CheckPool returns [ErrPoolFull] if pool has no free connection within [FullAfter] although the
-// database responds. It returns no other error, and runs no statement unless the pool is exhausted.
+// slowLogin wraps [ErrSlowLogin] with the number of the pool's logins that are in progress.
+func slowLogin(pool Pool, logins int) error {
+	return fmt.Errorf("%w: the pool has no free connection (still logging in: %d of %d); "+
+		"check the network, the server's authentication and the pool's hooks", ErrSlowLogin, logins, Size(pool))
+}
+
+// CheckPool returns an error if pool has no free connection within [FullAfter] although the database
+// responds: [ErrSlowLogin] if the pool waits for a login, and otherwise [ErrPoolFull]. It returns no
+// other error, and runs no statement unless the pool is exhausted.
 //
 // It asks the database with the configuration of pool. If that cannot be copied, it uses that of
 // other, which leads to the same database. If other is nil, it assumes that the database responds.
 func CheckPool(ctx context.Context, pool, other Pool) error {
-	if !Exhausted(pool) {
+	if !Exhausted(pool) || !acquireTimesOut(ctx, pool, FullAfter) {
 		return nil
 	}
-	waitCtx, cancel := context.WithTimeout(ctx, FullAfter)
-	defer cancel()
-	conn, err := Acquire(waitCtx, pool)
-	if err == nil {
-		conn.Release()
-		return nil
-	}
+	wasLoggingIn := pendingLogins(pool) > 0
 	if pgusable.Copyable(pool) {
 		other = pool
 	}
 	// An unresponsive database also fills the pool, with statements that never return.
-	if waitCtx.Err() == nil || other != nil && !Answers(ctx, other) {
+	if other != nil && !Answers(ctx, other) {
 		return nil
 	}
+
+	// The database may have resumed only now, and a login may have begun only a moment ago.
+	secondWait := acquireTimeout
+	if wasLoggingIn {
+		secondWait = FullAfter
+	}
+	if !acquireTimesOut(ctx, pool, secondWait) {
+		return nil
+	}
+	if logins := pendingLogins(pool); wasLoggingIn && logins > 0 {
+		return slowLogin(pool, logins)
+	}
 	return PoolFull(Size(pool), "pool_max_conns")
+}
+
+// acquireTimesOut reports whether pool provides neither a connection nor an error within limit.
+func acquireTimesOut(ctx context.Context, pool Pool, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	conn, err := Acquire(ctx, pool)
+	if err != nil {
+		return ctx.Err() != nil
+	}
+	conn.Release()
+	return false
+}
+
+// pendingLogins returns the number of connections that pool is opening. They count towards its size.
+func pendingLogins(pool Pool) int {
+	logins := pool.Stat().ConstructingConns()
+	if p, hasSpare := pool.(*sparedPool); hasSpare {
+		logins += p.spare.Stat().ConstructingConns()
+	}
+	return int(logins)
 }
 
 // Exhausted reports whether pool has reached its maximum size and has at most one idle connection.
@@ -81,7 +118,7 @@ const acquireTimeout = 200 * time.Millisecond
 // EvenIfFull calls do with a connection from pool, or with a temporary connection if none is free.
 // It is meant for the few statements that diagnose an incident, because many incidents fill the
 // pool. If the pool's configuration cannot be copied, it waits for the pool, and returns
-// [ErrPoolFull] when ctx ends.
+// [ErrPoolFull] or [ErrSlowLogin] when ctx ends.
 func EvenIfFull(ctx context.Context, pool Pool, do func(*pgx.Conn) error) error {
 	waitCtx := ctx
 	full := Exhausted(pool)
@@ -99,6 +136,9 @@ func EvenIfFull(ctx context.Context, pool Pool, do func(*pgx.Conn) error) error 
 		return err
 	}
 	if full && !hasOtherWay && ctx.Err() != nil {
+		if logins := pendingLogins(pool); logins > 0 {
+			return slowLogin(pool, logins)
+		}
 		return PoolFull(Size(pool), "pool_max_conns")
 	}
 	if waitCtx.Err() == nil || ctx.Err() != nil {

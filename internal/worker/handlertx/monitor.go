@@ -2,6 +2,7 @@ package handlertx
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,20 +19,26 @@ import (
 const monitorInterval = time.Second
 
 // Monitor detects that a connection pool is exhausted, which would otherwise look like a slow
-// database. It logs when the pool becomes full and when it recovers.
+// database. It logs when the pool becomes full or waits for a login, and when it recovers.
 type Monitor struct {
-	// check returns nil or [pgsession.ErrPoolFull].
+	// check returns nil, [pgsession.ErrPoolFull] or [pgsession.ErrSlowLogin].
 	check func(context.Context) error
 	log   zerolog.Logger
 	full  atomic.Pointer[error] // the last check's error, or nil
 }
 
-// Update checks the pool, and returns an error if it is full.
+// Update checks the pool, and returns an error if it has no free connection.
 func (m *Monitor) Update(ctx context.Context) error {
 	err := m.check(ctx)
 	switch {
 	case err != nil:
-		if before := m.full.Swap(&err); before == nil {
+		before := m.full.Swap(&err)
+		slowLogin := errors.Is(err, pgsession.ErrSlowLogin)
+		switch {
+		case before != nil && errors.Is(*before, pgsession.ErrSlowLogin) == slowLogin:
+		case slowLogin:
+			m.log.Warn().Err(err).Msg("login_slow")
+		default:
 			m.log.Warn().Err(err).Msg("pool_full")
 		}
 	case ctx.Err() == nil: // An interrupted check is inconclusive.
