@@ -87,6 +87,13 @@ var adviceByFault = map[presence.FaultKind]FaultAdvice{
 			"They use no attempts.",
 		fix: thenCheck("Free the connections that the service holds, or enlarge its pool"),
 	},
+	presence.SlowLogin: {
+		kind:  KindWorker,
+		State: "logs in slowly",
+		title: "waits, because a login to the database is slow",
+		text:  "The database answers, but handlers wait for a connection of that process. They use no attempts.",
+		fix:   thenCheck("Check the network, the server's authentication and the pool's hooks"),
+	},
 	presence.NoSession: {
 		kind:  KindWorker,
 		State: "cannot connect",
