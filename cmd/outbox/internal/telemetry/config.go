@@ -98,6 +98,10 @@ func readConfig(environment map[string]string) config {
 		return c
 	}
 
+	if u.Scheme == "http" && insecure == "false" { // Released programs use TLS then.
+		c.ignored = append(c.ignored, fmt.Errorf(
+			"OTEL_EXPORTER_OTLP_INSECURE=false does not turn on TLS, because %s begins with http://: write https://", endpointName))
+	}
 	checkOTLP("COMPRESSION", "gzip|none", "one of gzip, none")
 	checkOTLP("TIMEOUT", `\d{1,8}`, "a whole number of milliseconds")
 	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_EXPORT_TIMEOUT"} {

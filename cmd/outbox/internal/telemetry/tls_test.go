@@ -103,6 +103,10 @@ func TestSchemeDecidesOnTLS(t *testing.T) {
 					t.Run(variables, func(t *testing.T) {
 						got, warnings := transportOf(t, variables)
 						expect.Equal(t, "transport", got, want)
+						if c.endpoint == "http://HOST" && c.insecure == "false" {
+							expect.Equal(t, "warnings", len(warnings), 1, "the user has asked for TLS")
+							return
+						}
 						expect.List(t, "warnings", warnings, nil)
 					})
 				}
