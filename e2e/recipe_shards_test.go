@@ -75,6 +75,7 @@ func TestDocumentedShardIsDownAtTheStart(t *testing.T) {
 		outbox_running{shard="acme"} 0
 		outbox_group_info{group="billing",shard="acme"} 1
 		outbox_partitions{shard="globex"} 64`)
+	servesLines(billing, "/readyz", "acme: not running\nglobex: ok")
 	globex, err := pgx.Connect(t.Context(), other.URL("postgres"))
 	expect.NoError(t, err)
 	defer globex.Close(t.Context())
@@ -130,19 +131,25 @@ func crashWithBacklog(t *testing.T, server *temppg.Server, db *pgtest.DB, n int)
 // exportsMetrics waits until one scrape of examples/shards has all lines of want.
 func exportsMetrics(p *recipeProcess, want string) {
 	p.t.Helper()
+	servesLines(p, "/metrics", want)
+}
+
+// servesLines waits until one response of examples/shards has all lines of want.
+func servesLines(p *recipeProcess, path, want string) {
+	p.t.Helper()
 	p.prints("… serving http://…/metrics")
-	url := regexp.MustCompile(`serving (\S+)`).FindStringSubmatch(p.output.String())[1]
+	url := regexp.MustCompile(`serving (\S+)/metrics`).FindStringSubmatch(p.output.String())[1] + path
 	pgtest.Eventually(p.t, func() error {
 		response, err := http.Get(url)
 		expect.NoError(p.t, err)
 		defer response.Body.Close()
-		expect.MustEqual(p.t, "status of /metrics", response.StatusCode, http.StatusOK)
+		expect.MustEqual(p.t, "status of "+path, response.StatusCode, http.StatusOK)
 		body, err := io.ReadAll(response.Body)
 		expect.NoError(p.t, err)
 		exported := strings.Split(string(body), "\n")
 		for line := range strings.Lines(strings.TrimSpace(want)) {
 			if !slices.Contains(exported, strings.TrimSpace(line)) {
-				return fmt.Errorf("/metrics does not have %s", strings.TrimSpace(line))
+				return fmt.Errorf("%s does not have %s", path, strings.TrimSpace(line))
 			}
 		}
 		return nil

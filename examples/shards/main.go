@@ -61,8 +61,8 @@ func run(ctx context.Context, shards map[string]string) error {
 		workers.Go(func() { supervise(ctx, name, databaseURL, m.Observer()) })
 	}
 
-	// There is no readiness route: one shard's outage must not take the other shards offline.
 	mux := http.NewServeMux()
+	mux.HandleFunc("GET /readyz", describeShards)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	defer server.Close()
@@ -75,6 +75,17 @@ func run(ctx context.Context, shards map[string]string) error {
 	}
 	workers.Wait()
 	return err
+}
+
+// latestWorkers has the latest worker of each shard, by name.
+var latestWorkers sync.Map
+
+// describeShards prints each shard's fault, for whoever follows an alert. It always responds with
+// 200, because one shard's outage must not take the other shards offline.
+func describeShards(w http.ResponseWriter, _ *http.Request) {
+	for name, worker := range latestWorkers.Range {
+		fmt.Fprintf(w, "%s: %s\n", name, cmp.Or(worker.(*outbox.Worker).Health().Reason, "ok"))
+	}
 }
 
 // supervise runs a shard's worker until ctx is done, and replaces a worker that fails to start.
@@ -104,6 +115,7 @@ func runWorker(ctx context.Context, name, databaseURL string, observer outbox.Ob
 	if err != nil {
 		return err
 	}
+	latestWorkers.Store(name, worker)
 	err = worker.Subscribe("InvoicePaid", "receipts", outbox.HandlerFunc(
 		func(_ context.Context, e *outbox.Event) error {
 			fmt.Printf("%s: event %d, public id %s\n", name, e.ID, e.PublicID)
