@@ -261,9 +261,16 @@ func (t *tour) live() {
 	t.run("group forget-standby billing", "no events wait")
 	t.run("group forget billing", "removed")
 	t.run("protect --off", "no endpoint")
-	// It fails below, because the test's own sessions make the database look like production.
+	// It fails below, because an open transaction makes the database look like production.
+	service, err := t.db.Pool.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.ran = append(t.ran, "reset-copy")
 	outboxOn(t.T, t.db, "reset-copy", "--database-url", t.db.URL).fails(t.T, cli.ExitFailure, "may be production")
+	if err := service.Rollback(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	t.run("migrate down --all --yes", "")
 	t.leavesOutNothing(newRootCommand(&cli.App{}))
 }

@@ -1,11 +1,17 @@
 package main
 
 import (
+	"context"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 func TestResetCopy(t *testing.T) {
@@ -59,4 +65,75 @@ func TestResetCopy(t *testing.T) {
 			t.Errorf("the copy sent %s", sent)
 		}
 	}
+}
+
+// superuserSession describes a superuser's session beside an owner who is not a superuser.
+type superuserSession struct {
+	sql     string
+	repeats bool   // the session keeps running sql
+	service bool   // an ordinary role's service is connected too
+	refusal string // a part of the error, or "" if the copy is reset
+}
+
+func TestResetCopyBesideASuperuser(t *testing.T) {
+	tier.In(t, tier.Slow)
+	t.Parallel()
+	var cases sync.WaitGroup // The cases mostly wait, as in TestResetCopyBesideSessions.
+	defer cases.Wait()
+	for name, c := range map[string]superuserSession{
+		"an idle monitor": {sql: "SELECT"},
+		"a busy monitor":  {sql: "SELECT count(*) FROM pg_stat_activity", repeats: true},
+		"a publisher":     {sql: "SELECT events.publish('order', 1, 'Paid')", repeats: true, refusal: "may be production"},
+	} {
+		cases.Go(func() { t.Run(name, c.check) })
+	}
+}
+
+func TestResetCopyRefusesASuperuserAtWork(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]superuserSession{
+		"a worker":                {sql: "SET application_name = 'outbox/owner'", refusal: "1 other session"},
+		"an open transaction":     {sql: "BEGIN", refusal: "1 other session"},
+		"a service and a monitor": {sql: "SELECT", service: true, refusal: "1 other session"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c.check(t)
+		})
+	}
+}
+
+func (c superuserSession) check(t *testing.T) {
+	db := pgtest.Database(t)
+	insert(t, db, 4)
+	role, owner := db.AsWorker(t)
+	db.Exec(t, "GRANT pg_monitor TO "+role)
+	db.Pool.Reset()
+	if c.service {
+		owner.Connect(t)
+	}
+	superuser := db.Connect(t)
+	_, err := superuser.Exec(t.Context(), c.sql)
+	expect.NoError(t, err)
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	serving.Go(func() {
+		for c.repeats && ctx.Err() == nil {
+			_, _ = superuser.Exec(t.Context(), c.sql)
+			_ = pause.For(ctx, 230*time.Millisecond) // the pace of its requests
+		}
+	})
+
+	reset := func(name string) outcome {
+		return execute(t, "", nil, "reset-copy", "--database-url", owner.URL, "--confirm", name)
+	}
+	if c.refusal != "" {
+		reset(db.Name).fails(t, cli.ExitFailure, c.refusal, "nothing was changed")
+		return
+	}
+	reset("").fails(t, cli.ExitUsage, "superuser", "--confirm")
+	reset(db.Name).succeeds(t)
+	expect.Equal(t, "events in the copy", query[int](t, db, "SELECT count(*) FROM events.outbox"), 0)
 }

@@ -7,31 +7,53 @@
 --   sessions    The other sessions whose role can publish or update events. With is_copy, those
 --               of Outbox do not count, because workers wait in a known copy. Nor do those that
 --               have been idle for five seconds, because a pooler keeps them for minutes.
+--   superusers  The sessions that are left out because they may be a hosting provider's, which a
+--               customer cannot end. They belong to a superuser that this login cannot become, are
+--               not Outbox's, and have no transaction. With is_copy, they get no such exception.
 --   subscribed  Whether logical replication still writes to events.outbox.
 --
 -- Every role can see these columns of pg_stat_activity, except for backend_type and state_change,
 -- which may be NULL. So an open transaction is recognised by its virtualxid lock.
+WITH writers AS MATERIALIZED (
+    SELECT
+        a.pid,
+        format('pid %s of %s', a.pid, a.usename) AS name,
+        starts_with(a.application_name, 'outbox/') AS ours,
+        a.state_change > now() - interval '5 seconds' AS recent,
+        a.pid IN (
+            SELECT l.pid FROM pg_catalog.pg_locks l
+            WHERE l.locktype = 'virtualxid' AND l.pid IS NOT NULL
+        ) AS in_transaction,
+        a.usesysid IN (
+            SELECT r.oid FROM pg_catalog.pg_roles r
+            WHERE r.rolsuper AND NOT pg_has_role(session_user, r.oid, 'MEMBER')
+        ) AS other_superuser
+    FROM pg_catalog.pg_stat_activity a
+    WHERE a.datname = current_database()
+        AND a.pid <> pg_backend_pid()
+        AND COALESCE(a.backend_type, 'client backend') = 'client backend'
+        AND EXISTS (
+            SELECT FROM pg_catalog.pg_roles r
+            WHERE pg_has_role(a.usesysid, r.oid, 'MEMBER')
+                AND has_any_column_privilege(r.oid, 'events.outbox', 'INSERT, UPDATE')
+        )
+)
 SELECT
     current_database()::text AS database,
     ARRAY(
-        SELECT format('pid %s of %s', a.pid, a.usename)
-        FROM pg_catalog.pg_stat_activity a
-        WHERE a.datname = current_database()
-            AND a.pid <> pg_backend_pid()
-            AND COALESCE(a.backend_type, 'client backend') = 'client backend'
-            AND NOT (sqlc.arg(is_copy)::boolean AND starts_with(a.application_name, 'outbox/'))
-            AND (
-                NOT sqlc.arg(is_copy)::boolean
-                OR a.state_change > now() - interval '5 seconds'
-                OR a.pid IN (SELECT pid FROM pg_catalog.pg_locks WHERE locktype = 'virtualxid')
-            )
-            AND EXISTS (
-                SELECT FROM pg_catalog.pg_roles r
-                WHERE pg_has_role(a.usesysid, r.oid, 'MEMBER')
-                    AND has_any_column_privilege(r.oid, 'events.outbox', 'INSERT, UPDATE')
-            )
-        ORDER BY a.pid
+        SELECT w.name FROM writers w
+        WHERE CASE
+            WHEN sqlc.arg(is_copy)::boolean THEN NOT w.ours AND (w.recent OR w.in_transaction)
+            ELSE NOT w.other_superuser OR w.ours OR w.in_transaction
+        END
+        ORDER BY w.pid
     )::text[] AS sessions,
+    ARRAY(
+        SELECT w.name FROM writers w
+        WHERE NOT sqlc.arg(is_copy)::boolean
+            AND w.other_superuser AND NOT w.ours AND NOT w.in_transaction
+        ORDER BY w.pid
+    )::text[] AS superusers,
     EXISTS (
         SELECT FROM pg_catalog.pg_subscription_rel s
         WHERE s.srrelid = 'events.outbox'::regclass

@@ -28,6 +28,9 @@ const (
 	sessionCheckInterval = 100 * time.Millisecond
 )
 
+// quietPeriod is how long no event may be published in a database that superusers are connected to.
+const quietPeriod = 5 * time.Second
+
 // NewResetCopyCommand returns `outbox reset-copy`.
 func NewResetCopyCommand(app *cli.App) *cobra.Command {
 	var confirmed string
@@ -47,6 +50,10 @@ After outbox protect, it refuses production itself. In a copy, it then ignores o
 sessions that have been idle for five seconds, such as a pooler's. Without pg_monitor, another
 role's session counts as idle whenever it has no transaction. A production that has moved to another
 endpoint looks like a copy too.
+
+A hosting provider stays connected as a superuser. Unless you are a superuser too, the command
+ignores such a session if it is not Outbox's, has no transaction, and no event is published for five
+seconds. So if your services are superusers, run the command as one.
 
 Without --confirm it only names the database that it would reset.`,
 		Example: `  outbox reset-copy --database-url postgres://staging-db/billing
@@ -71,12 +78,15 @@ Without --confirm it only names the database that it would reset.`,
 		if protection.IsProduction() {
 			return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production, as `outbox protect` has declared", protection.Server))
 		}
-		name, err := unusedDatabase(ctx, database.Queries(conn), protection.IsCopy())
+		signs, err := checkUnused(ctx, database.Queries(conn), protection.IsCopy())
 		if err != nil {
 			return cli.NothingChanged(ctx, err)
 		}
-		location := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
-		if confirmed != name {
+		location := fmt.Sprintf("database %q at %s", signs.Database, errtext.Server(&conn.Config().Config))
+		if confirmed != signs.Database {
+			if len(signs.Superusers) > 0 {
+				location += fmt.Sprintf(" (a superuser is connected, %s: check that this is not one of your services)", signs.Superusers[0])
+			}
 			if protection.IsCopy() {
 				location += fmt.Sprintf(" (%s; if production has moved here, run `%s` instead)", protection, protection.MoveCommand())
 			}
@@ -94,8 +104,33 @@ Without --confirm it only names the database that it would reset.`,
 	return cmd
 }
 
-// unusedDatabase returns the name of the database, or an error if it looks like production.
-func unusedDatabase(ctx context.Context, q *eventsdb.Queries, isCopy bool) (string, error) {
+// checkUnused returns an error if the database looks like production. A superuser's session can be
+// a provider's or a service's, so beside one it also watches for new events.
+func checkUnused(ctx context.Context, q *eventsdb.Queries, isCopy bool) (eventsdb.SignsOfUseRow, error) {
+	signs, err := checkSessions(ctx, q, isCopy)
+	if err != nil || len(signs.Superusers) == 0 {
+		return signs, err
+	}
+	before, err := q.EventIDRange(ctx)
+	if err != nil {
+		return signs, err
+	}
+	if err := pause.For(ctx, quietPeriod); err != nil {
+		return signs, err
+	}
+	after, err := q.EventIDRange(ctx)
+	if err != nil {
+		return signs, err
+	}
+	if after.LastID > before.LastID {
+		return signs, fmt.Errorf("database %q may be production: event %d has just been published; if it is a copy, stop its services",
+			signs.Database, after.LastID)
+	}
+	return checkSessions(ctx, q, isCopy) // A service may have connected meanwhile.
+}
+
+// checkSessions returns an error if sessions or logical replication can write to the outbox.
+func checkSessions(ctx context.Context, q *eventsdb.Queries, isCopy bool) (eventsdb.SignsOfUseRow, error) {
 	checks := sessionChecks
 	advice := "stop its services, and end the sessions that a pooler keeps"
 	if isCopy {
@@ -106,17 +141,17 @@ func unusedDatabase(ctx context.Context, q *eventsdb.Queries, isCopy bool) (stri
 		signs, err := q.SignsOfUse(ctx, isCopy)
 		switch {
 		case err != nil:
-			return "", err
+			return signs, err
 		case signs.Subscribed:
-			return "", errors.New("logical replication still brings events into this database, so drop its subscription first")
+			return signs, errors.New("logical replication still brings events into this database, so drop its subscription first")
 		case len(signs.Sessions) == 0:
-			return signs.Database, nil
+			return signs, nil
 		case attempt == checks:
-			return "", fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s; if it is a copy, %s",
+			return signs, fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s; if it is a copy, %s",
 				signs.Database, screen.Count(len(signs.Sessions), "other session"), signs.Sessions[0], advice)
 		}
 		if err := pause.For(ctx, sessionCheckInterval); err != nil {
-			return "", err
+			return signs, err
 		}
 	}
 }
