@@ -3,6 +3,7 @@ package poller
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -129,6 +130,8 @@ func (l *fetchLoop) rebalance(ctx context.Context) error {
 		held.leader = true
 		l.becomeLeader()
 	}
+	// A new replica is inspected at once, to warn of its login before it can freeze.
+	hasNewPeer := slices.ContainsFunc(members.Peers, func(pid int32) bool { return !slices.Contains(held.peers, pid) })
 	held.peers = members.Peers
 	if members.Count != held.members {
 		l.statesFresh = false // The interval between reads depends on the number.
@@ -141,7 +144,8 @@ func (l *fetchLoop) rebalance(ctx context.Context) error {
 		return err
 	}
 	stable := held.leaving == 0 && held.locked.Count() == quota
-	if (!stable || l.stats.peerSilent.Load()) && now.Sub(held.inspectedAt) > partitionlock.InspectInterval {
+	suspicious := !stable || l.stats.peerSilent.Load()
+	if hasNewPeer || suspicious && now.Sub(held.inspectedAt) > partitionlock.InspectInterval {
 		held.inspectedAt = now
 		if err := l.replica.TerminateStalled(ctx); err != nil {
 			return err

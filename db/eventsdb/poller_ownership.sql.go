@@ -330,9 +330,14 @@ SELECT
     COALESCE(
         starts_with(a.application_name, $1::text), false
     )::boolean AS worker,
+    (a.backend_start IS NULL)::boolean AS hidden,
     COALESCE(
-        a.usename = current_user
-            AND starts_with(a.application_name, $1::text),
+        starts_with(a.application_name, $1::text)
+            AND CASE
+                WHEN (SELECT r.rolsuper FROM pg_catalog.pg_roles r WHERE r.oid = a.usesysid)
+                THEN (SELECT r.rolsuper FROM pg_catalog.pg_roles r WHERE r.rolname = current_user)
+                ELSE pg_has_role(a.usesysid, 'USAGE') OR pg_has_role('pg_signal_backend', 'USAGE')
+            END,
         false
     )::boolean AS ours,
     held.shares, held.partitions,
@@ -389,6 +394,7 @@ type OwnerSessionsRow struct {
 	Client      string
 	IdleS       float64
 	Worker      bool
+	Hidden      bool
 	Ours        bool
 	Shares      bool
 	Partitions  int64
@@ -402,7 +408,9 @@ type OwnerSessionsRow struct {
 //	idle_s      Seconds spent idle. A session that is still sending a large result is not idle.
 //	worker      Whether application_name is a worker's. A pooler's session can still hold a lock
 //	            that a worker has left behind.
-//	ours        Whether it is a worker of this role, so that this role may terminate it.
+//	hidden      Whether this role may not see its state, so that idle_s is 0 even if it is frozen.
+//	ours        Whether it is a worker that this role may terminate. The rule is that of
+//	            pg_terminate_backend, as in SessionAccess.
 //	shares      Whether it shares the work with other replicas.
 //	partitions  The number of partitions that it has locked.
 func (q *Queries) OwnerSessions(ctx context.Context, arg OwnerSessionsParams) ([]OwnerSessionsRow, error) {
@@ -426,6 +434,7 @@ func (q *Queries) OwnerSessions(ctx context.Context, arg OwnerSessionsParams) ([
 			&i.Client,
 			&i.IdleS,
 			&i.Worker,
+			&i.Hidden,
 			&i.Ours,
 			&i.Shares,
 			&i.Partitions,

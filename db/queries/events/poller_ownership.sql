@@ -254,7 +254,9 @@ SELECT pg_advisory_unlock_all();
 --   idle_s      Seconds spent idle. A session that is still sending a large result is not idle.
 --   worker      Whether application_name is a worker's. A pooler's session can still hold a lock
 --               that a worker has left behind.
---   ours        Whether it is a worker of this role, so that this role may terminate it.
+--   hidden      Whether this role may not see its state, so that idle_s is 0 even if it is frozen.
+--   ours        Whether it is a worker that this role may terminate. The rule is that of
+--               pg_terminate_backend, as in SessionAccess.
 --   shares      Whether it shares the work with other replicas.
 --   partitions  The number of partitions that it has locked.
 SELECT
@@ -272,9 +274,14 @@ SELECT
     COALESCE(
         starts_with(a.application_name, sqlc.arg(application_prefix)::text), false
     )::boolean AS worker,
+    (a.backend_start IS NULL)::boolean AS hidden,
     COALESCE(
-        a.usename = current_user
-            AND starts_with(a.application_name, sqlc.arg(application_prefix)::text),
+        starts_with(a.application_name, sqlc.arg(application_prefix)::text)
+            AND CASE
+                WHEN (SELECT r.rolsuper FROM pg_catalog.pg_roles r WHERE r.oid = a.usesysid)
+                THEN (SELECT r.rolsuper FROM pg_catalog.pg_roles r WHERE r.rolname = current_user)
+                ELSE pg_has_role(a.usesysid, 'USAGE') OR pg_has_role('pg_signal_backend', 'USAGE')
+            END,
         false
     )::boolean AS ours,
     held.shares, held.partitions,

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -25,7 +26,11 @@ const (
 	// notAWorker means that the lock was left behind in a pooler's session, or was taken manually.
 	// An operator must terminate that session.
 	notAWorker = "lock_holder_is_not_a_worker"
-	// stalledForeign is a frozen worker of another database role. An operator must terminate it.
+	// noTakeover is a worker whose session this worker may not see, or may not terminate. If it
+	// freezes, its events wait.
+	noTakeover = "takeover_not_permitted"
+	// stalledForeign is a frozen worker whose session this worker may not terminate. An operator
+	// must do that.
 	stalledForeign = "owner_stalled_and_not_ours"
 	// stalledOurs is a frozen worker whose session this worker is allowed to terminate.
 	stalledOurs = "owner_stalled_terminated"
@@ -40,6 +45,9 @@ func faultOf(holder *eventsdb.OwnerSessionsRow) fault {
 		return fault{holder.Pid, stalledOurs}
 	case stalled:
 		return fault{holder.Pid, stalledForeign}
+	case pgnames.Pooled(holder.Application): // If it freezes, the server ends its transaction.
+	case holder.Hidden || !holder.Ours:
+		return fault{holder.Pid, noTakeover}
 	}
 	return fault{}
 }
@@ -79,7 +87,12 @@ func (e *Elector) inspect(ctx context.Context, conn *pgx.Conn) error {
 			_, terminateErr = session.AsLogin(ctx, conn, (*eventsdb.Queries).TerminateSession, holder.Pid)
 		}
 		faults = append(faults, found)
-		if !slices.Contains(e.faults, found) {
+		switch {
+		case slices.Contains(e.faults, found):
+		case found.name == noTakeover:
+			e.Log.Warn().Int32("pid", holder.Pid).Str("user", holder.UserName).Str("application", holder.Application).
+				Msg(noTakeover + ": this worker's login role may not see or terminate that replica's session, so it cannot take over if the replica freezes; see " + manual.URL + "roles.md#replicas-with-different-logins")
+		default:
 			e.Log.Warn().Int32("pid", holder.Pid).Str("user", holder.UserName).Str("application", holder.Application).
 				Str("client", holder.Client).Float64("idle_s", holder.IdleS).Err(terminateErr).Msg(found.name)
 		}

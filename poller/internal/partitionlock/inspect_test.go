@@ -29,7 +29,7 @@ func TestFaultOf(t *testing.T) {
 		want   string
 	}{
 		{"a healthy worker", eventsdb.OwnerSessionsRow{Worker: true, Ours: true, IdleS: short}, ""},
-		{"a worker of another role", eventsdb.OwnerSessionsRow{Worker: true, IdleS: short}, ""},
+		{"a worker of another role", eventsdb.OwnerSessionsRow{Worker: true, IdleS: short}, "takeover_not_permitted"},
 		{"a worker whose process is stopped", eventsdb.OwnerSessionsRow{Worker: true, Ours: true, IdleS: long}, "owner_stalled_terminated"},
 		{"a stopped worker of another role", eventsdb.OwnerSessionsRow{Worker: true, IdleS: long}, "owner_stalled_and_not_ours"},
 		{"no worker", eventsdb.OwnerSessionsRow{}, "lock_holder_is_not_a_worker"},
@@ -140,4 +140,79 @@ func TestWorkersSeeEachOtherAfterSetRole(t *testing.T) {
 	ended, err := session.AsLogin(t.Context(), other, (*eventsdb.Queries).TerminateSession, holders[0].Pid)
 	expect.NoError(t, err)
 	expect.MustEqual(t, "the holder was terminated", ended, true)
+}
+
+// A worker warns, before anything freezes, exactly if the server would not let it take over.
+func TestTakeoverAcrossLogins(t *testing.T) {
+	t.Parallel()
+	for _, logins := range pgtest.AllLogins() {
+		t.Run(logins.Name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			// The setting test.ahead moves a session's clock, so that the others look frozen to it.
+			db.Exec(t, `ALTER FUNCTION clock_timestamp() RENAME TO replaced;
+				CREATE FUNCTION pg_catalog.clock_timestamp() RETURNS timestamptz LANGUAGE sql
+				AS $$ SELECT replaced() + COALESCE(current_setting('test.ahead', true), '0')::interval $$`)
+			a, b := db.AsReplicas(t, logins)
+			checkTakeover(t, a, b, logins.A)
+			checkTakeover(t, b, a, logins.B)
+		})
+	}
+}
+
+// checkTakeover lets a standby inspect an owner, first while it is healthy and then while it is
+// frozen. It leaves the lock free.
+func checkTakeover(t *testing.T, standby, owner *pgtest.DB, access pgtest.Access) {
+	t.Helper()
+	w := (&group{t: t}).worker(single)
+	w.keys = pgnames.KeysOf(0)
+	conn := standby.Connect(t)
+	holder := holdLock(t, owner, pgnames.OwnerApplication)
+	inspect := func(when, want string) {
+		t.Helper()
+		expect.NoError(t, w.inspect(t.Context(), conn))
+		w.expectLog(when, want)
+	}
+
+	before := "warn takeover_not_permitted"
+	after := ""
+	switch {
+	case access.TakesOver():
+		before = ""
+		after = "warn owner_stalled_terminated"
+	case access.Sees:
+		after = "warn owner_stalled_and_not_ours"
+	}
+	inspect("beside a healthy owner", before)
+	inspect("at the next inspection", "")
+	_, err := conn.Exec(t.Context(), "SET test.ahead = '31s'")
+	expect.NoError(t, err)
+	inspect("beside a frozen owner", after)
+
+	if !access.TakesOver() {
+		expect.NoError(t, holder.Ping(t.Context()))
+		pid := int32(holder.PgConn().PID())
+		_, err = session.AsLogin(t.Context(), conn, (*eventsdb.Queries).TerminateSession, pid)
+		expect.Equal(t, "the server permits the termination", err == nil, access.Terminates)
+		session.Close(t.Context(), holder)
+	}
+	pgtest.Eventually(t, func() error {
+		holders, err := w.lockHolders(t.Context(), conn)
+		if len(holders) > 0 {
+			return fmt.Errorf("the lock is held by %+v", holders)
+		}
+		return err
+	})
+}
+
+// The server itself ends the transaction in which a frozen pooled owner holds the lock.
+func TestPooledOwnerNeedsNoGrants(t *testing.T) {
+	t.Parallel()
+	owner, standby := pgtest.Database(t).AsReplicas(t, pgtest.Logins{})
+	holdLock(t, owner, pgnames.PooledApplication("stdout"))
+	w := (&group{t: t}).worker(pooled)
+	w.keys = pgnames.KeysOf(0)
+	w.Destination = "stdout"
+	expect.NoError(t, w.inspect(t.Context(), standby.Connect(t)))
+	w.expectLog("beside a pooled owner of another role", "")
 }

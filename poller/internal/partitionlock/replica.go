@@ -190,7 +190,8 @@ func (r *Replica) Leave(ctx context.Context, leader bool) error {
 	return err
 }
 
-// TerminateStalled terminates the sessions of frozen replicas, which frees their partitions.
+// TerminateStalled terminates the sessions of frozen replicas, which frees their partitions. It
+// warns of replicas for which it could not do that.
 func (r *Replica) TerminateStalled(ctx context.Context) error {
 	return r.session.Run(ctx, "look for stopped workers", func(ctx context.Context) error {
 		return r.elector.inspect(ctx, r.held.Conn)
