@@ -47,7 +47,8 @@ type Owner struct {
 	Session
 	// Destination describes where the worker delivers to, as shown in its application_name.
 	Destination string `json:"destination"`
-	// Silent is the time since the session's last statement. See [SilentAfter].
+	// Silent is the time since the session's last statement. See [SilentAfter]. It is 0 if the
+	// current role may not see the session's activity.
 	Silent time.Duration `json:"silent_ns"`
 	// Partitions is how many of the group's 64 partitions this worker holds.
 	Partitions int `json:"partitions"`
@@ -270,6 +271,10 @@ func (h lockHolder) sameProgram(other lockHolder) bool {
 // connectedWithin reports whether the worker is known to have connected less than d ago.
 func (o Owner) connectedWithin(d time.Duration) bool { return o.sessionAge >= 0 && o.sessionAge < d }
 
+// mayHangUnseen reports whether the worker would look the same to the current role if it were
+// frozen. The server itself ends the session of a frozen pooled worker.
+func (o Owner) mayHangUnseen() bool { return o.sessionAge < 0 && !pgnames.Pooled(o.Application) }
+
 // applyReport copies a worker's status report into s. Workers write these reports to the database,
 // to share what PostgreSQL cannot know: their host, version and current fault.
 func (s *Session) applyReport(report presence.Report) {
@@ -350,6 +355,8 @@ func (g *Group) Replicas() (replicas []Replica) {
 		case g.writesBlocked && r.Verdict != Bad:
 			r.State = "blocked"
 			r.Verdict = Bad
+		case o.mayHangUnseen() && r.Verdict == Well:
+			r.State = "activity hidden"
 		}
 		replicas = append(replicas, r)
 	}

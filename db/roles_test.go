@@ -615,3 +615,20 @@ func queriesOfWorkers(t *testing.T) map[string]string {
 	}
 	return found
 }
+
+func TestDocumentedGrantsForTakeover(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	grant := strings.ReplaceAll(documentedSQL(t)["Worker"], "outbox_worker", "{team}")
+	a, b := db.AsReplicas(t, pgtest.Logins{SQL: grant})
+	logins := []string{value[string](t, a.Connect(t), "SELECT user::text"), value[string](t, b.Connect(t), "SELECT user::text")}
+	pairs := must(eventsdb.New(db.Pool).SessionAccess(t.Context(), eventsdb.SessionAccessParams{Roles: logins, Logins: logins}))(t)
+	if len(pairs) != 4 {
+		t.Fatalf("pairs = %+v, want 4", pairs)
+	}
+	for _, pair := range pairs {
+		if !pair.Sees || !pair.Terminates {
+			t.Errorf("access after %s = %+v, want all that a takeover needs", grant, pair)
+		}
+	}
+}

@@ -82,10 +82,10 @@ func TestOperatorsFindAWorker(t *testing.T) {
 	})
 
 	// A role that may not read the reports sees the sessions, as for a worker of an earlier
-	// release.
+	// release. Without pg_monitor, it cannot tell whether the worker hangs.
 	role, old := d.db.AsWorker(t)
 	d.db.Exec(t, "REVOKE ALL ON events.outbox_replica FROM "+role)
-	advises(t, old, "status", fmt.Sprintf("- - %d app: node 64/64 ok", session)).succeeds(t)
+	advises(t, old, "status", fmt.Sprintf("- - %d app: node 64/64 activity hidden", session)).succeeds(t)
 }
 
 func TestDrillFullPool(t *testing.T) {

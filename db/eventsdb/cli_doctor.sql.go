@@ -259,3 +259,67 @@ func (q *Queries) PreparedTransactions(ctx context.Context, idleS float64) ([]Pr
 	}
 	return items, nil
 }
+
+const SessionAccess = `-- name: SessionAccess :many
+SELECT
+    r.rolname::text AS role,
+    l.rolname::text AS login,
+    (
+        pg_has_role(r.oid, l.oid, 'USAGE') OR pg_has_role(r.oid, 'pg_read_all_stats', 'USAGE')
+    )::boolean AS sees,
+    (CASE
+        WHEN l.rolsuper THEN r.rolsuper
+        ELSE pg_has_role(r.oid, l.oid, 'USAGE') OR pg_has_role(r.oid, 'pg_signal_backend', 'USAGE')
+    END)::boolean AS terminates,
+    (r.rolinherit AND NOT l.rolsuper)::boolean AS grantable
+FROM pg_catalog.pg_roles r, pg_catalog.pg_roles l
+WHERE r.rolname = ANY ($1::text[])
+    AND l.rolname = ANY ($2::text[])
+ORDER BY r.rolname, l.rolname
+`
+
+type SessionAccessParams struct {
+	Roles  []string
+	Logins []string
+}
+
+type SessionAccessRow struct {
+	Role       string
+	Login      string
+	Sees       bool
+	Terminates bool
+	Grantable  bool
+}
+
+// Returns what each of the given roles may do with the sessions of each of the given logins.
+// PostgreSQL decides by a session's login role, even after SET ROLE, and by inherited privileges.
+//
+//	sees        Whether pg_stat_activity shows the sessions' state.
+//	terminates  Whether pg_terminate_backend is permitted. For a superuser's session, that takes a
+//	            superuser.
+//	grantable   Whether a GRANT can give the role both.
+func (q *Queries) SessionAccess(ctx context.Context, arg SessionAccessParams) ([]SessionAccessRow, error) {
+	rows, err := q.db.Query(ctx, SessionAccess, arg.Roles, arg.Logins)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []SessionAccessRow{}
+	for rows.Next() {
+		var i SessionAccessRow
+		if err := rows.Scan(
+			&i.Role,
+			&i.Login,
+			&i.Sees,
+			&i.Terminates,
+			&i.Grantable,
+		); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}

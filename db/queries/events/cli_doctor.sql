@@ -14,6 +14,30 @@ SELECT
         WHERE s.name = 'default_transaction_isolation'
     )::text AS default_isolation;
 
+-- name: SessionAccess :many
+-- Returns what each of the given roles may do with the sessions of each of the given logins.
+-- PostgreSQL decides by a session's login role, even after SET ROLE, and by inherited privileges.
+--
+--   sees        Whether pg_stat_activity shows the sessions' state.
+--   terminates  Whether pg_terminate_backend is permitted. For a superuser's session, that takes a
+--               superuser.
+--   grantable   Whether a GRANT can give the role both.
+SELECT
+    r.rolname::text AS role,
+    l.rolname::text AS login,
+    (
+        pg_has_role(r.oid, l.oid, 'USAGE') OR pg_has_role(r.oid, 'pg_read_all_stats', 'USAGE')
+    )::boolean AS sees,
+    (CASE
+        WHEN l.rolsuper THEN r.rolsuper
+        ELSE pg_has_role(r.oid, l.oid, 'USAGE') OR pg_has_role(r.oid, 'pg_signal_backend', 'USAGE')
+    END)::boolean AS terminates,
+    (r.rolinherit AND NOT l.rolsuper)::boolean AS grantable
+FROM pg_catalog.pg_roles r, pg_catalog.pg_roles l
+WHERE r.rolname = ANY (sqlc.arg(roles)::text[])
+    AND l.rolname = ANY (sqlc.arg(logins)::text[])
+ORDER BY r.rolname, l.rolname;
+
 -- name: OpenTransactions :many
 -- Returns the sessions with a long-running transaction, oldest first. The threshold is idle_s for a
 -- session that is idle in its transaction, and active_s for any other.

@@ -117,6 +117,10 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 		e.addProblem(p)
 	}
 
+	if err := e.checkLogins(ctx, o); err != nil {
+		return "", err
+	}
+
 	stopped := slices.ContainsFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Stops })
 	if stopped || o.Verdict == admin.Bad { // The cause gets a finding of its own.
 		return "", nil
@@ -390,10 +394,7 @@ func (e *Examination) checkTransactions(ctx context.Context) (string, error) {
 	}
 
 	if len(open)+len(prepared) == 0 && !e.server.SeesAll {
-		// pg_read_all_stats would do, but a managed server's administrator may be unable to grant
-		// it.
-		e.add("transactions", ResultUnknown, fmt.Sprintf("GRANT pg_monitor TO %s;",
-			pgx.Identifier{e.server.Role}.Sanitize()),
+		e.add("transactions", ResultUnknown, e.monitorGrant(),
 			"role %s does not see how long the transactions of others are open", e.server.Role)
 	}
 	return "no transaction is old enough to hold up VACUUM", err
