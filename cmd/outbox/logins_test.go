@@ -54,10 +54,10 @@ func checkReplicasWith(t *testing.T, logins pgtest.Logins) {
 	case logins.A.TakesOver() && logins.B.TakesOver():
 		expect.Equal(t, "the finding", f.Text, "2 workers deliver")
 	case strings.Contains(logins.SQL, "SUPERUSER"), strings.Contains(logins.SQL, "NOINHERIT"):
-		expect.Equal(t, "the result", f.Result, doctor.ResultProblem)
+		expect.Equal(t, "the result", f.Result, doctor.ResultNote)
 		expect.Equal(t, "the remedy is a grant", strings.Contains(f.Do, "GRANT"), false, "no grant would help")
 	default:
-		expect.MustEqual(t, "the result", f.Result, doctor.ResultProblem)
+		expect.MustEqual(t, "the result", f.Result, doctor.ResultNote)
 		db.Exec(t, f.Do)
 		expect.Equal(t, "the finding after "+f.Do, workersFinding(t, db).Text, "2 workers deliver")
 	}
@@ -82,7 +82,7 @@ func TestStandbyWithAnotherLogin(t *testing.T) {
 	standby := startWorker(t, b, "--sink", "discard", "--single")
 	standby.stderr.waitFor(t, contains(takeoverWarning))
 	f := workersFinding(t, db)
-	expect.MustEqual(t, "the result", f.Result, doctor.ResultProblem)
+	expect.MustEqual(t, "the result", f.Result, doctor.ResultNote)
 	db.Exec(t, f.Do)
 	expect.Equal(t, "the finding after "+f.Do, workersFinding(t, db).Text, "2 workers deliver")
 }

@@ -53,7 +53,8 @@ func (e *Examination) checkTakeover(ctx context.Context, g *admin.GroupWorkers) 
 	if grant != "" {
 		advice += ", or grant the following, which reaches other applications' sessions too"
 	}
-	e.add("workers", ResultProblem, grant,
+	// A note keeps the exit code, because two logins overlap in every rotation of credentials.
+	e.add("workers", ResultNote, grant,
 		"in group %s, a worker of role %s cannot take over if one of role %s hangs. %s (%s explains it)",
 		g.Label(), denied[0].Role, denied[0].Login, advice, manual.URL+"roles.md#replicas-with-different-logins")
 	return nil
