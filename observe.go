@@ -182,10 +182,14 @@ func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 		Log:       w.cfg.Log,
 		Away: func() map[string]history.Away {
 			away := make(map[string]history.Away)
-			for _, r := range p.Stats().Receivers {
+			stats := p.Stats()
+			for _, r := range stats.Receivers {
 				if !r.AwaySince.IsZero() {
 					away[r.Subscriber] = history.Away{Since: r.AwaySince.Add(w.clock.Offset())}
 				}
+			}
+			for _, pause := range stats.Pauses {
+				away[pause.Subscriber] = history.Away{Since: pause.Since.Add(w.clock.Offset()), Paused: true}
 			}
 			return away
 		},

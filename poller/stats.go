@@ -76,6 +76,19 @@ type Stats struct {
 	StopBy time.Time `json:",omitzero"`
 	// Receivers has one entry per subscriber. It is empty on a standby.
 	Receivers []Receiver
+	// Pauses lists the pauses of ten seconds or more that receivers have requested, while they last.
+	Pauses []Pause `json:",omitempty"`
+}
+
+// Pause is a period in which the worker starts no call for a subscriber, at its receiver's request.
+type Pause struct {
+	Subscriber string
+	// Since is [Receiver.AwaySince], and Until is the end of the pause.
+	Since, Until time.Time
+	// Reason is the error of the receiver's latest refusal.
+	Reason string
+	// EndsOnResume is true if the worker has noticed that an operator has paused the subscriber too.
+	EndsOnResume bool
 }
 
 // Receiver describes the availability of the system that a subscriber delivers to.
@@ -128,7 +141,18 @@ func (p *Poller) Stats() Stats {
 		if !s.Owner {
 			break
 		}
-		status := m.subscribers[i].lanes.Receiver()
+		lanes := m.subscribers[i].lanes
+		paused := lanes.Paused() // First, or a pause that a resume has just ended would seem to last.
+		status := lanes.Receiver()
+		if pause := status.Pause; !pause.Until.IsZero() {
+			s.Pauses = append(s.Pauses, Pause{
+				Subscriber:   name,
+				Since:        status.UnavailableSince,
+				Until:        pause.Until,
+				Reason:       pause.Reason,
+				EndsOnResume: paused,
+			})
+		}
 		r := Receiver{Subscriber: name}
 		if status.Rate > 0 {
 			r.Rate = status.Rate

@@ -43,7 +43,11 @@ func (l *fetchLoop) watchReceivers() {
 			l.log.Info().Str("subscriber", s.Name).Msg("receiver_throttling_ended")
 		}
 		if !current.UnavailableSince.IsZero() && (recovered || previous.UnavailableSince.IsZero()) {
-			l.log.Warn().Str("subscriber", s.Name).Str("error", current.Reason).Msg("receiver_away")
+			line := l.log.Warn().Str("subscriber", s.Name).Str("error", current.Reason)
+			if until := current.Pause.Until; !until.IsZero() {
+				line = line.Time("paused_until", until.UTC())
+			}
+			line.Msg("receiver_away")
 		}
 	}
 }

@@ -290,6 +290,7 @@ func (r *Recorder) unavailableReceivers() map[string]Away {
 		name := r.storedName(subscriber)
 		latest := r.failures[name]
 		latest.Since = away.Since
+		latest.Paused = away.Paused
 		stored[name] = latest
 	}
 	return stored

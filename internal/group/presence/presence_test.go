@@ -160,3 +160,27 @@ func TestWobblingLimitIsWrittenRarely(t *testing.T) {
 		}
 	}
 }
+
+// A pause costs a write when it begins, changes and ends, even while the limits must wait.
+func TestPauseIsWrittenWhenItChanges(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	r := NewReporter(db.Pool, zerolog.Nop())
+	session := int32(db.Connect(t).PgConn().PID())
+	for i, step := range []struct {
+		pauses  *Pauses
+		written bool
+	}{
+		{&Pauses{"a": {Status: "429"}}, true},
+		{&Pauses{"a": {Status: "429"}}, false},
+		{&Pauses{"a": {Status: "429", EndsOnResume: true}}, true},
+		{nil, true},
+		{nil, false},
+	} {
+		before := rowVersions(t, db)
+		r.Update(t.Context(), Report{Session: session, Limits: &Limits{"a": {Rate: 10}}, Pauses: step.pauses})
+		if written := !slices.Equal(rowVersions(t, db), before); written != step.written {
+			t.Errorf("step %d: written is %t", i, written)
+		}
+	}
+}

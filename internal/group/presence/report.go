@@ -38,6 +38,8 @@ type Report struct {
 	StandbyPatterns *[]string `json:"standby_patterns,omitzero"`
 	// Limits is nil if there are none. It is a pointer, so that reports stay comparable.
 	Limits *Limits `json:"limits,omitzero"`
+	// Pauses is nil if there are none. It is a pointer for the same reason.
+	Pauses *Pauses `json:"pauses,omitzero"`
 	// Stop is set while a shutdown waits for handlers.
 	Stop Stop `json:"stop,omitzero"`
 	// LastRun is set only in the report that a drain leaves behind.

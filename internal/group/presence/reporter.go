@@ -65,6 +65,9 @@ func (r *Reporter) Update(ctx context.Context, report Report) {
 	if time.Since(r.limitsAt) < limitsInterval || reflect.DeepEqual(report.Limits, r.written.Limits) {
 		report.Limits = r.written.Limits
 	}
+	if reflect.DeepEqual(report.Pauses, r.written.Pauses) {
+		report.Pauses = r.written.Pauses
+	}
 	if !r.needsWrite(report) {
 		return
 	}

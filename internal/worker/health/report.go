@@ -48,6 +48,7 @@ func (m *Monitor) Report(ctx context.Context, started <-chan struct{}, reported 
 		report.Fault = state.fault
 		stats := state.Poller
 		report.Limits = m.limitsOf(stats.Receivers)
+		report.Pauses = m.pausesOf(stats.Pauses)
 		report.Session = m.db.OwnerPID()
 		if m.Pooled {
 			report.Session = stats.SessionPID
@@ -81,6 +82,23 @@ func (m *Monitor) limitsOf(receivers []poller.Receiver) *presence.Limits {
 		return nil
 	}
 	return &limits
+}
+
+// pausesOf converts the pauses that receivers have requested. It returns nil if there are none.
+func (m *Monitor) pausesOf(requested []poller.Pause) *presence.Pauses {
+	if len(requested) == 0 {
+		return nil
+	}
+	pauses := make(presence.Pauses)
+	for _, p := range requested {
+		pauses[groups.Stored(m.Group, p.Subscriber)] = presence.Pause{
+			Since:        p.Since.Add(m.Clock.Offset()).UTC().Truncate(time.Second),
+			Until:        p.Until.Add(m.Clock.Offset()).UTC().Truncate(time.Second).Add(time.Second),
+			Status:       presence.HTTPStatus(p.Reason),
+			EndsOnResume: p.EndsOnResume,
+		}
+	}
+	return &pauses
 }
 
 // ReportRun records a completed drain, which `outbox status` shows until the group runs again.

@@ -261,6 +261,14 @@ type Status struct {
 	Reason string
 	// Recoveries counts the outages from which the receiver has recovered.
 	Recoveries int
+	// Pause is set during a pause of unavailableAfter or more. The receiver is then unavailable too.
+	Pause Pause
+}
+
+// Pause is a period in which no call starts, not even a probe.
+type Pause struct {
+	Until  time.Time
+	Reason string // the error of the latest refusal
 }
 
 // Status returns the state of the receiver.
@@ -270,6 +278,9 @@ func (c *Control) Status(now time.Time) Status {
 	if t.inEffect {
 		s.Rate = t.pace.perSecond()
 	}
+	if !c.Unrestricted() && c.throttle.longPauseEnd.After(now) {
+		s.Pause = Pause{Until: c.throttle.pausedUntil, Reason: c.throttle.reason}
+	}
 	switch {
 	case c.breaker.outage(now):
 		s.UnavailableSince = c.breaker.openedAt
@@ -278,6 +289,9 @@ func (c *Control) Status(now time.Time) Status {
 		s.MayBeThrottling = c.history.lastSuccess > 0 && c.breaker.brieflyOverloaded()
 	case t.refusedFor() >= unavailableAfter:
 		s.UnavailableSince = t.refusedSince
+		s.Until = t.pausedUntil
+	case s.Pause != Pause{}: // A call that has bypassed the limit is not among the refusals.
+		s.UnavailableSince = t.longPauseAt
 		s.Until = t.pausedUntil
 	}
 	return s

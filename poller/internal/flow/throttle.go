@@ -38,6 +38,8 @@ type throttle struct {
 	refusedSince time.Time // start of those refusals
 	refusedUntil time.Time // time of the latest refusal, plus its pause
 
+	longPauseAt, longPauseEnd time.Time // the latest pause of unavailableAfter or more
+
 	sharedUntil time.Time // until when the receiver's limit is known to be shared by all events
 	perTenant   refusal   // the form of the refusals that concern only one tenant, if any
 }
@@ -156,6 +158,10 @@ func (t *throttle) pause(d time.Duration, now time.Time) {
 	if d > 0 {
 		t.pausedUntil = t.refusedUntil
 		t.trialAt = t.refusedUntil
+	}
+	if d >= unavailableAfter {
+		t.longPauseAt = now
+		t.longPauseEnd = t.pausedUntil
 	}
 }
 

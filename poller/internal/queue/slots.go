@@ -144,6 +144,13 @@ func (ls *Lanes) Pause(paused bool) {
 	ls.paused = paused
 }
 
+// Paused reports whether [Lanes.Pause] has paused the subscriber.
+func (ls *Lanes) Paused() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.paused
+}
+
 // End frees the slot of a handled row and passes its outcome to the settler. Both happen under one
 // lock, so the settler receives a lane's outcomes in order. End reports whether the caller must
 // wake the fetch loop.
