@@ -41,7 +41,7 @@ const LookAhead = 100
 // Retry makes dead letters and retrying deliveries due immediately, in id order within each
 // aggregate, and skips deliveries in any other state. Each [Part] identifies one delivery: use
 // [Find] or [Choose] to get them. The workers deliver asynchronously, and [Follow] reports the
-// progress.
+// progress. A retry does not end a [ReceiverPause].
 //
 // A dead letter gets one attempt, and is dead again if that fails. Meanwhile it blocks the later
 // events of its aggregate.

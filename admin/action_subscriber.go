@@ -64,8 +64,14 @@ func Pause(ctx context.Context, db DB, subscriber string, o Order) (since time.T
 
 // Resume ends a [Pause]. All events that wait for the subscriber are delivered at once, including
 // failed events whose next attempt is not due yet.
+//
+// Ending a Pause also ends a [ReceiverPause]. If there is one, Resume first waits until the workers
+// have noticed the Pause, for about five seconds at most.
 func Resume(ctx context.Context, db DB, subscriber string, o Order) (err error) {
 	defer wrapError(&err, "resume")
+	if err := awaitPauseNoticed(ctx, db, subscriber); err != nil {
+		return err
+	}
 	_, err = setPaused(ctx, db, subscriber, false, o)
 	return err
 }

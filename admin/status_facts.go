@@ -161,6 +161,7 @@ func subscriberFacts(s SubscriberStatus) problem.Subscriber {
 		Throttled:       s.isThrottled(),
 		OwnPoller:       s.ownPoller,
 		Late:            s.late,
+		Pauses:          s.pauses,
 	}
 }
 

@@ -73,7 +73,7 @@ type ProblemKind string
 
 // The kinds of problems.
 const (
-	ProblemAway    ProblemKind = "away"    // a subscriber's circuit breaker is open
+	ProblemAway    ProblemKind = "away"    // a receiver is unavailable, or has asked for a pause
 	ProblemFailing ProblemKind = "failing" // events have failed and are being retried
 	ProblemDead    ProblemKind = "dead"    // events have failed permanently
 	ProblemPaused  ProblemKind = "paused"  // an operator has paused a subscriber

@@ -81,6 +81,7 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		if err := json.Unmarshal(row.Counts, &m); err != nil || i < 0 || i >= RateMinutes {
 			continue // The row's worker runs another version, or its clock is wrong.
 		}
+		maps.DeleteFunc(m.Away, func(_ string, away history.Away) bool { return away.Paused })
 		minutes[i].Merge(m)
 		r.LastAt = row.Minute.Time.UTC()
 		if len(m.Retries) > 0 {

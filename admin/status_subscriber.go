@@ -20,10 +20,10 @@ type SubscriberStatus struct {
 	Name string
 	// PausedAt is when the subscriber was paused, or nil if it is not paused.
 	PausedAt *time.Time
-	// AwaySince is when the subscriber's circuit breaker opened, or nil if its receiver is
-	// available.
+	// AwaySince is when the subscriber's circuit breaker opened, or when its receiver began to refuse
+	// every call. It is nil if the receiver is available.
 	AwaySince *time.Time
-	// Reason is the error that opened the circuit breaker.
+	// Reason is the error that opened the circuit breaker, or says that the receiver wants a pause.
 	Reason string
 	// FailsSince is the time since which every attempt has failed. It is nil if some succeed, or if
 	// fewer than three have failed.
@@ -63,6 +63,10 @@ type SubscriberStatus struct {
 	Withdrawn int64
 	// Replaying is true if the subscriber has outstanding deliveries of a replay or resend.
 	Replaying bool
+	// ReceiverPausedUntil is the end of a [ReceiverPause], or nil if there is none.
+	ReceiverPausedUntil *time.Time
+
+	pauses []problem.WorkerPause // the pauses that the receiver has requested, the longest first
 
 	ownPoller     bool               // a placeholder for the service's pre-Outbox poller; see [OwnPoller]
 	down          bool               // the subscriber's group has no worker
@@ -141,6 +145,7 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts
 		s.AwaySince = new(breaker.Since.UTC())
 		s.Reason = cmp.Or(breaker.Reason, "the error was deleted with its event")
 	}
+	s.addPauses(g, o.At)
 	for _, t := range types {
 		if slices.Contains(t.Subscribers, m.Name) {
 			s.Types = append(s.Types, t.EventType)
@@ -241,6 +246,18 @@ func (s *SubscriberStatus) addLimits(g *Group) {
 		s.RateLimit += limit.Rate
 		s.RateLimitStatus = cmp.Or(s.RateLimitStatus, limit.Status)
 	}
+}
+
+// addPauses records the pauses that the workers of g report for s.
+func (s *SubscriberStatus) addPauses(g *Group, now time.Time) {
+	s.pauses = problem.PausesOf(convertAll(g.Owners, Owner.facts), s.Name, s.PausedAt != nil, now)
+	if len(s.pauses) == 0 {
+		return
+	}
+	longest := s.pauses[0]
+	s.ReceiverPausedUntil = &longest.Until
+	s.AwaySince = cmp.Or(s.AwaySince, &longest.Since)
+	s.Reason = cmp.Or(s.Reason, "the receiver has asked for a pause")
 }
 
 // isThrottled reports whether events wait for an adaptive rate limit.

@@ -32,6 +32,7 @@ type confirmPage struct {
 	CLICommand     string // the equivalent CLI command
 	Command        string // the command to run instead, if the console cannot perform the action
 	Progress       *admin.Progress
+	Pauses         []admin.ReceiverPause // those that delay the action's deliveries
 }
 
 // sample is one of the events that a page lists to illustrate an action.

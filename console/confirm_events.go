@@ -64,6 +64,14 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	p.listSamples(verb, oldest, chosen.parts, count)
 	p.describeSelection(chosen, count)
 
+	sends := verb == admin.VerbRetry || verb == admin.VerbResend
+	if sends {
+		p.Pauses, err = admin.FindReceiverPauses(ctx, c.cfg.DB, chosen.parts...)
+		if err != nil {
+			return err
+		}
+	}
+
 	object := newActionObject(oldest[0], count, subscriber)
 	switch verb {
 	case admin.VerbRetry:
@@ -79,7 +87,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	if chosen.skipped != "" {
 		p.Effects = append(p.Effects, chosen.skipped)
 	}
-	if sends := verb == admin.VerbRetry || verb == admin.VerbResend; sends && !chosen.byFilter {
+	if sends && !chosen.byFilter {
 		if err := c.warnOfWithdrawn(ctx, chosen.parts, p); err != nil {
 			return err
 		}
@@ -157,8 +165,12 @@ func (o actionObject) phrase() string {
 func (p *confirmPage) askRetry(o actionObject) {
 	p.Question = "Retry " + o.phrase() + " now?"
 	p.Button = "Retry " + words.Quantity(o.count, "event")
+	when := "immediately"
+	if len(p.Pauses) > 0 {
+		when = "as soon as no pause delays it"
+	}
 	p.Effects = []string{
-		"Each event is retried immediately, which uses one attempt.",
+		"Each event is retried " + when + ", which uses one attempt.",
 		"The events of each aggregate are delivered in order, followed by the events that are held behind them.",
 	}
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"html/template"
 	"net/http"
@@ -28,6 +29,7 @@ type eventPage struct {
 	Unconcerned []deliveryRow // the subscribers that are folded into one line
 	ForAll      eventActions  // the buttons that apply to all subscribers
 	Timeline    []timelineStep
+	Pauses      []admin.ReceiverPause // those that delay its open deliveries
 
 	EnvelopeVersion   int
 	Size              string
@@ -100,6 +102,10 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	if !isFinal || hasOpenDelivery {
 		p.RefreshSeconds = 5
 	}
+	p.Pauses, err = c.pausesDelaying(r.Context(), d)
+	if err != nil {
+		return err
+	}
 	p.ShownState = shownState(d.Event)
 	p.summarise()
 	p.listSubscribers()
@@ -108,6 +114,20 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	p.listNeighbours(around)
 	p.showPayload(c, r)
 	return c.render(w, "event", http.StatusOK, p)
+}
+
+// pausesDelaying returns the receivers' pauses for which the event's open deliveries wait.
+func (c *Console) pausesDelaying(ctx context.Context, d *admin.Detail) ([]admin.ReceiverPause, error) {
+	var open []admin.Part
+	for _, o := range d.Outcomes {
+		if o.Outstanding != nil && o.Outstanding.State != admin.Dead {
+			open = append(open, admin.Part{Event: d.ID, Subscriber: o.Subscriber})
+		}
+	}
+	if len(open) == 0 {
+		return nil, nil
+	}
+	return admin.FindReceiverPauses(ctx, c.cfg.DB, open...)
 }
 
 // summarise fills in the header's sentence about the event's state and the events that it blocks.

@@ -10,7 +10,7 @@ import (
 
 // confirmPause fills in the confirmation page for pausing or resuming a subscriber.
 func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage) error {
-	_, s, err := c.findSubscriber(ctx, v.Get("subscriber"))
+	o, s, err := c.findSubscriber(ctx, v.Get("subscriber"))
 	if err != nil {
 		return err
 	}
@@ -21,6 +21,10 @@ func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage
 	if verb == admin.VerbResume {
 		p.Button = "Resume " + s.Name
 		p.Lead = "Its backlog is delivered immediately, including the events that wait for their next attempt."
+		if s.PausedAt != nil && s.ReceiverPausedUntil != nil {
+			p.Warnings = []string{"This also ends the pause that its receiver has requested until " +
+				words.Clock(*s.ReceiverPausedUntil, o.At) + "."}
+		}
 	} else {
 		p.Button = "Pause " + s.Name
 		p.Lead = "Its events wait, and use up no attempts. Other subscribers continue."

@@ -44,6 +44,10 @@ func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 	if progress.Left > 0 {
 		p.RefreshSeconds = 1
 		p.Lead += " It continues if you leave this page."
+		p.Pauses, err = admin.ReceiverPausesOfAction(r.Context(), c.cfg.DB, id)
+		if err != nil {
+			return err
+		}
 	}
 	p.ListTitle = "Failed again"
 	for _, e := range progress.FailedEvents {

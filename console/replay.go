@@ -103,6 +103,10 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 	if s.PausedAt != nil {
 		p.Effects = append(p.Effects, s.Name+" is paused, so the events wait until an operator resumes it.")
 	}
+	p.Pauses, err = admin.FindReceiverPauses(ctx, c.cfg.DB, admin.Part{Subscriber: s.Name})
+	if err != nil {
+		return err
+	}
 	p.CLICommand = command
 	p.CountToType = strconv.FormatInt(size.Events, 10)
 	p.Form.Set("events", p.CountToType)

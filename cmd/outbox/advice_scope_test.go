@@ -104,10 +104,12 @@ var adviceRows = []adviceRow{
 var (
 	drilledKinds = []admin.ProblemKind{
 		admin.ProblemStuck, admin.ProblemWorker, admin.ProblemConnections, admin.ProblemMarks, admin.ProblemDegraded,
+		admin.ProblemAway,
 	}
 	drilledCommands = []string{
 		"&& kill", "kill -9", "outbox protect", "outbox reset-copy", "outbox audit create", "ROLLBACK PREPARED",
 		"ALTER SYSTEM", "ALTER ROLE", "ALTER TABLE", "GRANT", "CREATE POLICY", "pg_drop_replication_slot",
+		"outbox pause", "&& outbox",
 	}
 )
 
@@ -120,7 +122,7 @@ var harmlessCommands = []string{
 
 // harmlessKinds are the problems for which only harmlessCommands are suggested.
 var harmlessKinds = []admin.ProblemKind{
-	admin.ProblemAway, admin.ProblemDead, admin.ProblemThrottled, admin.ProblemDiffering, admin.ProblemStarting,
+	admin.ProblemDead, admin.ProblemThrottled, admin.ProblemDiffering, admin.ProblemStarting,
 	admin.ProblemStopping, admin.ProblemOverdue, admin.ProblemWithdrawn,
 }
 

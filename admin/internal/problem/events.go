@@ -44,15 +44,28 @@ func (f *Facts) deadLetterForecast() string {
 	return " If nobody acts, the first event becomes a dead letter " + words.Moment(first, f.At) + "."
 }
 
-// unavailableProblems returns a problem for each subscriber whose circuit breaker is open.
+// unavailableProblems returns a problem for each subscriber whose circuit breaker is open, or whose
+// receiver has requested a pause.
 func (f *Facts) unavailableProblems() (problems []Problem) {
 	for _, s := range f.Subscribers {
 		if s.AwaySince == nil || s.PausedAt != nil {
 			continue
 		}
-		p := f.subscriberProblem(&s, KindAway, "is unavailable",
-			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, f.At)+". "+
-				"Its events use up no attempts, and are delivered as soon as the receiver accepts one.")
+		if len(s.Pauses) > 0 {
+			problems = append(problems, f.receiverPauseProblem(&s))
+			continue
+		}
+		postponed, remedies := f.postponement(&s)
+		if httpStatus.FindString(s.Reason) == "429" {
+			remedies = nil // An older worker does not report its pause, and a retry would wait for it.
+		}
+		text := "Its circuit breaker has been open since " + words.Clock(*s.AwaySince, f.At) + ". "
+		if postponed == "" {
+			text += "Its events use up no attempts, and are delivered as soon as the receiver accepts one."
+		} else {
+			text += "Its events use up no attempts." + postponed
+		}
+		p := f.subscriberProblem(&s, KindAway, "is unavailable", text, remedies...)
 		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.Reason)}}
 		problems = append(problems, p)
 	}
@@ -253,6 +266,10 @@ func (f *Facts) pausedProblems() (problems []Problem) {
 	for _, s := range f.Subscribers {
 		if s.PausedAt != nil {
 			text := "Since " + words.Clock(*s.PausedAt, f.At) + ". Its events wait, and use up no attempts."
+			if len(s.Pauses) > 0 {
+				text += " Its receiver has asked for a pause too, until " + words.Clock(s.Pauses[0].Until, f.At) +
+					". A resume ends both."
+			}
 			problems = append(problems, f.subscriberProblem(&s, KindPaused, "is paused", text))
 		}
 	}

@@ -116,6 +116,8 @@ type Subscriber struct {
 	Throttled bool       // its events wait for an adaptive rate limit
 	OwnPoller bool       // it stands for the service's own poller
 	Late      *LateEvent // nil unless it lags by more than SlowAfter
+
+	Pauses []WorkerPause // the pauses that its receiver has requested, as from [PausesOf]
 }
 
 // Awaited is a subscription that the active workers do not serve, as in admin.Awaited.

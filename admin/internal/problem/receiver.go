@@ -34,7 +34,8 @@ func (f *Facts) receiverProblems(g *Group) (problems []Problem) {
 		case unavailable && awaitsRun && !s.isSuspended():
 			text := fmt.Sprintf("The last run ended at %s, while its receiver %s. The next run tries again.",
 				words.Clock(g.LastRun.EndedAt, f.At), describeResponse(status))
-			problems = append(problems, f.subscriberProblem(&s, KindAway, "was unavailable", text))
+			postponed, remedies := f.postponement(&s)
+			problems = append(problems, f.subscriberProblem(&s, KindAway, "was unavailable", text+postponed, remedies...))
 		}
 	}
 	return problems

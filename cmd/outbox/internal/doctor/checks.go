@@ -109,7 +109,9 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	}
 
 	for _, p := range view.FoldProblems(o.Problems) {
-		harmless := []admin.ProblemKind{admin.ProblemStarting, admin.ProblemAwaited, admin.ProblemDegraded, admin.ProblemReplaying}
+		harmless := []admin.ProblemKind{
+			admin.ProblemStarting, admin.ProblemAwaited, admin.ProblemDegraded, admin.ProblemReplaying, admin.ProblemAway,
+		}
 		if len(p.Remedies) == 0 || slices.Contains(harmless, p.Kind) {
 			e.statusProblems = append(e.statusProblems, p)
 			continue

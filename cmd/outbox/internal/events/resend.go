@@ -51,7 +51,12 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 			default:
 				return changeResult{}, app.Printf("no subscriber gets these events, or they are already queued: nothing to do\n")
 			}
-			printErr := app.Printf("sending %s again\n", screen.Count(done.Parts, "event"))
+			var notes string
+			if err == nil {
+				pauses, lookupErr := admin.ReceiverPausesOfAction(ctx, conn, done.Action)
+				notes = PauseNotes(app, pauses, lookupErr)
+			}
+			printErr := app.Printf("sending %s again\n%s", screen.Count(done.Parts, "event"), notes)
 			return changeResult{done.Parts, done.Action}, errors.Join(err, printErr)
 		},
 	})

@@ -83,6 +83,10 @@ func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (cha
 	if workersErr == nil && len(workers.Owners) == 0 && done.Parts > 0 {
 		text += "no worker is connected: they wait for one\n"
 	}
+	if done.Parts > 0 && err == nil {
+		pauses, lookupErr := admin.ReceiverPausesOfAction(ctx, conn, done.Action)
+		text += PauseNotes(app, pauses, lookupErr)
+	}
 	printErr := app.Printf("%s", text)
 	return changeResult{done.Parts, done.Action}, errors.Join(err, printErr, workersErr)
 }

@@ -106,6 +106,8 @@ func (s *statusReport) MarshalJSON() ([]byte, error) {
 			"calls_a_minute":    sub.Calls.All.Now(),
 			"failed_a_minute":   sub.Calls.Failed.Now(),
 			"p95_ms":            float64(sub.Took95) / float64(time.Millisecond),
+
+			"receiver_paused_until": sub.ReceiverPausedUntil,
 		})
 	}
 

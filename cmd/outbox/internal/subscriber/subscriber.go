@@ -48,14 +48,26 @@ func NewResumeCommand(app *cli.App) *cobra.Command {
 		Use:   "resume SUBSCRIBER",
 		Short: "Resume delivery to a paused subscriber",
 		Long: `Resume delivery to a paused subscriber. All its waiting events become due
-immediately, including failed events that are waiting for their next attempt.`,
+immediately, including failed events that are waiting for their next attempt.
+
+A receiver can ask for a pause too, as with 429 and Retry-After. To end that pause early, pause the
+subscriber and then resume it.`,
 		Example: `  outbox resume billing/analytics`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
 		if err := admin.Resume(ctx, conn, name, admin.Order{By: cli.Operator()}); err != nil {
 			return err
 		}
+		if notes := pauseNotes(ctx, app, conn, name); notes != "" {
+			return app.Printf("%s", notes)
+		}
 		return app.Printf("%s gets events again\n", words.Clean(name))
 	})
+}
+
+// pauseNotes describes the pause that the subscriber's receiver has requested, if there is one.
+func pauseNotes(ctx context.Context, app *cli.App, conn *pgx.Conn, name string) string {
+	pauses, err := admin.FindReceiverPauses(ctx, conn, admin.Part{Subscriber: name})
+	return events.PauseNotes(app, pauses, err)
 }
 
 // NewCommand returns `outbox subscriber`.
@@ -111,6 +123,9 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 		done, err := replay(ctx, app, conn, name, options)
 		if err != nil && done.Events == 0 {
 			return err
+		}
+		if err == nil && done.Events > 0 {
+			note += pauseNotes(ctx, app, conn, name)
 		}
 		verb := "gets"
 		if dryRun {
