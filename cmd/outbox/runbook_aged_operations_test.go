@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
@@ -147,6 +148,17 @@ var agedOperations = agedDrills{
 		a.asOperator()
 		a.expectListed(a.take("list"), firstNewEvent)
 		a.do("retry")
+		a.expectDelivered(forEverySubscriber(isNew))
+		a.expectDead(agedDeadLetters)
+	},
+	"A receiver asks for a pause": func(t *testing.T, a *agedDrill) {
+		a.services.fail(agedAnalytics, isFirstNew, outbox.Throttled(time.Hour, errTimedOut))
+		a.services.start()
+		a.pay(500)
+		eventually(t, a.db, 1, "SELECT count(*) FROM events.outbox_replica WHERE report ? 'pauses'")
+		a.services.fail(agedAnalytics, isFirstNew, nil)
+		a.asOperator()
+		a.do("resume")
 		a.expectDelivered(forEverySubscriber(isNew))
 		a.expectDead(agedDeadLetters)
 	},

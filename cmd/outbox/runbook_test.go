@@ -177,6 +177,16 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.do("retry")
 			analytics.gets(t, "1")
 		},
+		"A receiver asks for a pause": func(t *testing.T, w *walkthrough) {
+			analytics := newQuota(t, 429, "3600")
+			w.twoSinks(&endpoint{url: analytics.url}, "--group", "billing")
+			w.publish(1)
+			eventually(t, w.db, 1, "SELECT count(*) FROM events.outbox_replica WHERE report ? 'pauses'")
+			analytics.usedUp.Store(false)
+			w.asOperator()
+			w.do("resume", "gets events again")
+			analytics.accepts(t, 1)
+		},
 		"Degraded": func(t *testing.T, w *walkthrough) {
 			w.asOperator()
 			w.psql(w.take("pg_stat_activity"), w.culprit("BEGIN"))
