@@ -200,8 +200,8 @@ func TestAdviceHasRows(t *testing.T) {
 		}
 	}
 
-	// The first two are parts of a row's statement, or of a sentence.
-	known := slices.Concat([]string{"DROP CONSTRAINT", "CREATE INDEX"}, harmlessCommands, drilledCommands)
+	// The first three are parts of a row's statement, of a sentence, or of a drilled GRANT.
+	known := slices.Concat([]string{"DROP CONSTRAINT", "CREATE INDEX", "pg_signal_backend"}, harmlessCommands, drilledCommands)
 	for _, row := range adviceRows {
 		known = append(known, row.command)
 	}
