@@ -75,6 +75,21 @@ func ReceiverPausesOfAction(ctx context.Context, db DB, action uuid.UUID) (pause
 	return pausesFor(parts, pauses), err
 }
 
+// ReceiverPausesOfEvent is [FindReceiverPauses] for an event's outstanding deliveries, apart from
+// its dead letters.
+func ReceiverPausesOfEvent(ctx context.Context, db DB, d *Detail) ([]ReceiverPause, error) {
+	var open []Part
+	for _, o := range d.Outcomes {
+		if o.Outstanding != nil && o.Outstanding.State != Dead {
+			open = append(open, Part{Event: d.ID, Subscriber: o.Subscriber})
+		}
+	}
+	if len(open) == 0 {
+		return nil, nil
+	}
+	return FindReceiverPauses(ctx, db, open...)
+}
+
 func pausesFor(parts []Part, pauses []ReceiverPause) []ReceiverPause {
 	return slices.DeleteFunc(pauses, func(p ReceiverPause) bool {
 		return !slices.ContainsFunc(parts, func(part Part) bool {

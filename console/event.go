@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"html/template"
 	"net/http"
@@ -102,7 +101,7 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	if !isFinal || hasOpenDelivery {
 		p.RefreshSeconds = 5
 	}
-	p.Pauses, err = c.pausesDelaying(r.Context(), d)
+	p.Pauses, err = admin.ReceiverPausesOfEvent(r.Context(), c.cfg.DB, d)
 	if err != nil {
 		return err
 	}
@@ -114,20 +113,6 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	p.listNeighbours(around)
 	p.showPayload(c, r)
 	return c.render(w, "event", http.StatusOK, p)
-}
-
-// pausesDelaying returns the receivers' pauses for which the event's open deliveries wait.
-func (c *Console) pausesDelaying(ctx context.Context, d *admin.Detail) ([]admin.ReceiverPause, error) {
-	var open []admin.Part
-	for _, o := range d.Outcomes {
-		if o.Outstanding != nil && o.Outstanding.State != admin.Dead {
-			open = append(open, admin.Part{Event: d.ID, Subscriber: o.Subscriber})
-		}
-	}
-	if len(open) == 0 {
-		return nil, nil
-	}
-	return admin.FindReceiverPauses(ctx, c.cfg.DB, open...)
 }
 
 // summarise fills in the header's sentence about the event's state and the events that it blocks.

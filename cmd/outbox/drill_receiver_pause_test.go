@@ -167,6 +167,7 @@ func drillReceiverPause(t *testing.T, g workerGroup, retryAfter string, length t
 	d.shows("/confirm?do=retry&id=4711", end, wayOut, "!retried immediately")
 	d.follow("outbox events retry --state retrying", "retrying 1 event", end, wayOut)
 	d.shows("/event?id=4711", end, wayOut)
+	advises(t, d.db, "events show 4711", end, wayOut, "!try it now")
 	d.shows("/action?id="+query[string](t, d.db, "SELECT id::text FROM events.outbox_action"), end, wayOut)
 	if said := outboxOn(t, d.db, "resume", d.name).succeeds(t).stdout; !strings.Contains(said, end) || strings.Contains(said, "gets events") {
 		t.Errorf("a resume alone does not end the pause, but says %q", said)

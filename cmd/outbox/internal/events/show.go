@@ -80,7 +80,11 @@ withdrawal.`,
 			if errors.Is(err, admin.ErrNotFound) {
 				err = database.Explainf(err, "event %d does not exist", id)
 			}
-			return eventDetail{detail, now.Time}, err
+			if err != nil {
+				return nil, err
+			}
+			pauses, err := admin.ReceiverPausesOfEvent(ctx, conn, detail)
+			return eventDetail{detail, now.Time, pauses}, err
 		},
 	})
 }
@@ -88,7 +92,8 @@ withdrawal.`,
 // eventDetail is the report of `outbox events show`.
 type eventDetail struct {
 	*admin.Detail
-	now time.Time // the database's time
+	now    time.Time             // the database's time
+	pauses []admin.ReceiverPause // those for which its deliveries wait
 }
 
 func (d eventDetail) Text(display screen.Screen) string {

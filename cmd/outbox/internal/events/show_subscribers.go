@@ -42,7 +42,13 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 			facts = append(facts, d.failureFacts(*o.Outstanding)...)
 		}
 	}
-	return append(facts, folded...)
+	facts = append(facts, folded...)
+	for _, p := range d.pauses {
+		facts = append(facts,
+			screen.Fact{Name: "pause", Text: words.Clean(p.Explanation()), Tone: screen.Warning},
+			screen.Fact{Name: "end it early", Text: p.Remedy().Command, Tone: screen.Bold, Command: true})
+	}
+	return facts
 }
 
 // foldOutcomes returns the outcomes that get a line each, and the lines that stand for the others.
@@ -99,6 +105,9 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 		text := fmt.Sprintf("outbox events %s %d", verb, d.ID) + words.Flag("subscriber", l.Subscriber)
 		return screen.Fact{Name: name, Text: text, Tone: screen.Bold, Command: true}
 	}
+	isPaused := slices.ContainsFunc(d.pauses, func(p admin.ReceiverPause) bool {
+		return l.Subscriber == "" || l.Subscriber == p.Subscriber
+	})
 
 	switch {
 	case l.Subscriber == "" && len(d.LackedBy) > 0 && slices.ContainsFunc(d.Outcomes, admin.Outcome.Failed):
@@ -118,6 +127,8 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 			command("try it again", admin.VerbRetry),
 			command("or delete it", admin.VerbDiscard),
 		}
+	case isPaused: // A retry would wait too, and so would the events behind this one.
+		return nil
 	case l.State == admin.Retrying && l.LaterWaiting > 0:
 		return []screen.Fact{command("try it now", admin.VerbRetry), command("or give it up", admin.VerbPass)}
 	case l.State == admin.Retrying:
