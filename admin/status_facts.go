@@ -178,6 +178,7 @@ func (o Owner) facts() problem.Worker {
 	w.Partitions = o.Partitions
 	w.Silent = o.Silent
 	w.Frozen = o.Silent > SilentAfter
+	w.Hidden = o.mayHangUnseen()
 	return w
 }
 

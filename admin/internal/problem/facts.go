@@ -98,6 +98,7 @@ type Worker struct {
 	Silent            time.Duration
 
 	Frozen      bool            // it has been silent for longer than a healthy worker is
+	Hidden      bool            // the current role cannot see whether it is frozen
 	Subscribers []string        // its subscribers or sinks; set in a group's Owners and Differing
 	Report      presence.Report // what it says about itself, or the zero value
 }

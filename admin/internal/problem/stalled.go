@@ -302,6 +302,9 @@ func (f *Facts) lagProblem(s *Subscriber) Problem {
 	if !late.Worker.HasReport() {
 		text += "That worker does not report its state, so failing marks or a full pool show only in its log and /readyz. "
 	}
+	if late.Worker.Hidden {
+		text += "That worker may hang, which your role cannot see without pg_monitor. "
+	}
 	if late.Stuck {
 		text += "No call of the handler has ended in the last minute. If it hangs again after a restart, see " +
 			"“A handler hangs” in " + manual.URL + "operations.md for what to do."

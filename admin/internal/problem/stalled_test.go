@@ -93,6 +93,9 @@ func TestLaggingSubscriber(t *testing.T) {
 		"an event without a worker is not blamed on the handler": {
 			given{lateWithoutWorker}, "slow", says{"No replica serves its partition, 5", "!handler"},
 		},
+		"a worker that the role cannot see may hang": {
+			given{late, func(o *outbox) { o.mail().Late.Worker.Hidden = true }}, "slow", says{"may hang…pg_monitor"},
+		},
 		"a hung handler's process is stopped, then killed, and only on its host": {
 			given{stuck},
 			"stuck",
