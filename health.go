@@ -58,7 +58,8 @@ type Health struct {
 	// a drain leaves no event waiting.
 	Receivers []Receiver
 	// NextRunBy is when [Config.NextRunWithin] ends, counted from this worker's last completed
-	// drain. It is zero before the first one, after a drain that has failed, and once Run is called.
+	// drain. It is zero before the first one, after a drain that has failed, and once Run is
+	// called.
 	NextRunBy time.Time `json:",omitzero"`
 }
 

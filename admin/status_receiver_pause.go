@@ -98,8 +98,8 @@ func pausesFor(parts []Part, pauses []ReceiverPause) []ReceiverPause {
 	})
 }
 
-// readReceiverPauses returns the pauses of all subscribers. Usually there is none, and it reads only
-// the workers' reports.
+// readReceiverPauses returns the pauses of all subscribers. Usually there is none, and it reads
+// only the workers' reports.
 func readReceiverPauses(ctx context.Context, q *eventsdb.Queries) (all []ReceiverPause, err error) {
 	reports, err := presence.Read(ctx, q)
 	if err != nil || !slices.ContainsFunc(reports, func(r presence.Report) bool { return r.Pauses != nil }) {
@@ -135,7 +135,8 @@ const (
 )
 
 // awaitPauseNoticed waits until the workers that a receiver has paused have noticed the operator's
-// pause too. A worker that misses that pause also misses the resume, and keeps the receiver's pause.
+// pause too. A worker that misses that pause also misses the resume, and keeps the receiver's
+// pause.
 func awaitPauseNoticed(ctx context.Context, db DB, subscriber string) error {
 	isUnnoticed := func(p ReceiverPause) bool {
 		return p.Subscriber == subscriber && p.byOperator &&

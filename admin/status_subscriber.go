@@ -20,8 +20,8 @@ type SubscriberStatus struct {
 	Name string
 	// PausedAt is when the subscriber was paused, or nil if it is not paused.
 	PausedAt *time.Time
-	// AwaySince is when the subscriber's circuit breaker opened, or when its receiver began to refuse
-	// every call. It is nil if the receiver is available.
+	// AwaySince is when the subscriber's circuit breaker opened, or when its receiver began to
+	// refuse every call. It is nil if the receiver is available.
 	AwaySince *time.Time
 	// Reason is the error that opened the circuit breaker, or says that the receiver wants a pause.
 	Reason string

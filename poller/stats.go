@@ -76,7 +76,8 @@ type Stats struct {
 	StopBy time.Time `json:",omitzero"`
 	// Receivers has one entry per subscriber. It is empty on a standby.
 	Receivers []Receiver
-	// Pauses lists the pauses of ten seconds or more that receivers have requested, while they last.
+	// Pauses lists the pauses of ten seconds or more that receivers have requested, while they
+	// last.
 	Pauses []Pause `json:",omitempty"`
 }
 
@@ -87,7 +88,8 @@ type Pause struct {
 	Since, Until time.Time
 	// Reason is the error of the receiver's latest refusal.
 	Reason string
-	// EndsOnResume is true if the worker has noticed that an operator has paused the subscriber too.
+	// EndsOnResume is true if the worker has noticed that an operator has paused the subscriber
+	// too.
 	EndsOnResume bool
 }
 

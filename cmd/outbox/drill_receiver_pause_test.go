@@ -214,7 +214,8 @@ func TestThrottledHandlerAsksForAPause(t *testing.T) {
 	d.quota.accepts(t, 1)
 }
 
-// The advice ends only its own pause. Each way to send an event names only the pauses that delay it.
+// The advice ends only its own pause. Each way to send an event names only the pauses that delay
+// it.
 func TestReceiverPauseBesideOtherSubscribers(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()

@@ -40,8 +40,8 @@ type alert struct {
 	labels, annotations map[string]string
 }
 
-// evaluate evaluates rule at each interval up to until. It stands in for Prometheus's rules package,
-// which would raise the compile time from three CPU minutes to five.
+// evaluate evaluates rule at each interval up to until. It stands in for Prometheus's rules
+// package, which would raise the compile time from three CPU minutes to five.
 func evaluate(t *testing.T, rule rulefmt.Rule, series *samples, until, interval time.Duration) (alerts []*alert) {
 	t.Helper()
 	latest := make(map[string]*alert)

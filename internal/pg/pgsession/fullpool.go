@@ -38,9 +38,9 @@ func slowLogin(pool Pool, logins int) error {
 		"check the network, the server's authentication and the pool's hooks", ErrSlowLogin, logins, Size(pool))
 }
 
-// CheckPool returns an error if pool has no free connection within [FullAfter] although the database
-// responds: [ErrSlowLogin] if the pool waits for a login, and otherwise [ErrPoolFull]. It returns no
-// other error, and runs no statement unless the pool is exhausted.
+// CheckPool returns an error if pool has no free connection within [FullAfter] although the
+// database responds: [ErrSlowLogin] if the pool waits for a login, and otherwise [ErrPoolFull]. It
+// returns no other error, and runs no statement unless the pool is exhausted.
 //
 // It asks the database with the configuration of pool. If that cannot be copied, it uses that of
 // other, which leads to the same database. If other is nil, it assumes that the database responds.
@@ -83,7 +83,8 @@ func acquireTimesOut(ctx context.Context, pool Pool, limit time.Duration) bool {
 	return false
 }
 
-// pendingLogins returns the number of connections that pool is opening. They count towards its size.
+// pendingLogins returns the number of connections that pool is opening. They count towards its
+// size.
 func pendingLogins(pool Pool) int {
 	logins := pool.Stat().ConstructingConns()
 	if p, hasSpare := pool.(*sparedPool); hasSpare {

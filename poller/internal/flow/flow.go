@@ -261,7 +261,8 @@ type Status struct {
 	Reason string
 	// Recoveries counts the outages from which the receiver has recovered.
 	Recoveries int
-	// Pause is set during a pause of unavailableAfter or more. The receiver is then unavailable too.
+	// Pause is set during a pause of unavailableAfter or more. The receiver is then unavailable
+	// too.
 	Pause Pause
 }
 

@@ -46,8 +46,8 @@ func export(t *testing.T, variables string) (warnings []error, on bool) {
 	return warnings, traces != nil
 }
 
-// transportOf exports a span to a listener, whose address replaces HOST in variables, and whose port
-// replaces PORT.
+// transportOf exports a span to a listener, whose address replaces HOST in variables, and whose
+// port replaces PORT.
 func transportOf(t *testing.T, variables string) (transport, []error) {
 	t.Helper()
 	collector, err := net.Listen("tcp", "127.0.0.1:0")
