@@ -38,7 +38,12 @@ func testCompressedPayloadsKeepToTheBound(t *testing.T, inGroup func(*Config)) {
 					tooMany.Store(int64(n))
 				}
 				return nil
-			}, func(c *Config) { c.MaxBatchBytes = page }, inGroup)
+			}, func(c *Config) {
+				c.MaxBatchBytes = page
+				// The limit has an allowance for each row of a page, which payloads can use too.
+				// With the default of 1,000 rows, that is room for two more of these events.
+				c.MaxBatchSize = 2 * events
+			}, inGroup)
 			b.adoptOutcomes()
 			b.run()
 			b.waitRows(events, delivered)
