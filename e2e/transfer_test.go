@@ -213,7 +213,11 @@ func deliverLater(h *hosted) {
 	h.db.Exec(h.t, `SELECT events.publish('later', g, 'Later', '{}'),
 			CASE WHEN g % 10 = 0 THEN setval('events.outbox_id_seq', currval('events.outbox_id_seq') + 1014) END
 		FROM generate_series(1, $1::int) g`, events)
-	eventually(h.t, h.db.Pool, events, "event_type = 'Later' AND published_at IS NOT NULL")
+	// Many such tests run at once, so each thousand gets a deadline of its own.
+	const delivered = "events.outbox WHERE event_type = 'Later' AND published_at IS NOT NULL"
+	for n := 1000; n <= events; n += 1000 {
+		awaitRows(h.t, h.db.Pool, fmt.Sprintf("(SELECT FROM %s LIMIT %d) delivered", delivered, n), n, "true")
+	}
 }
 
 func withMetrics(h *hosted) { h.cfg.Observer.Sampled = func(outbox.Backlog, error) {} }
