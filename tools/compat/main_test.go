@@ -47,6 +47,9 @@ func ForProgram() {}
 -- db/eventsdb/db.go --
 package eventsdb
 func Fetch() {}
+-- examples/shop/tasks/tasks.go --
+package tasks
+func Enqueue() {}
 -- migrations/migrations.go --
 package migrations
 const Latest = 15
@@ -116,6 +119,7 @@ func TestCheck(t *testing.T) {
 		{"internal field that another module uses", "Limit", "Most", "Set.Limit: removed"},
 		{"internal package that another module uses", "internal/label", "internal/lib/label", "label: package removed"},
 		{"generated query", "Fetch", "fetch", ""},
+		{"example", "Enqueue", "enqueue", ""},
 		{"newer schema", "= 15", "= 16", ""},
 		{"older schema", "= 15", "= 14", "Latest: value changed"},
 		{"constant", "= 10", "= 11", "Attempts: value changed"},

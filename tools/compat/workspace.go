@@ -19,8 +19,8 @@ const module = "github.com/outbox/outbox"
 type packageSet map[string]*types.Package
 
 // unpromised matches the packages without a compatibility guarantee: internal packages, generated
-// queries, the schema's files and test-only modules.
-var unpromised = regexp.MustCompile(`/internal/|^/(db/\w+db|db/schema|bench|console/browsertest|sink/brokertest|tracing/sdktest)/`)
+// queries, the schema's files, examples and test-only modules.
+var unpromised = regexp.MustCompile(`/internal/|^/(db/\w+db|db/schema|examples|bench|console/browsertest|sink/brokertest|tracing/sdktest)/`)
 
 func ours(p *types.Package) bool { return p != nil && strings.HasPrefix(p.Path()+"/", module+"/") }
 
