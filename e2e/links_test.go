@@ -169,6 +169,7 @@ var releasedLinks = map[string][]string{
 		"a-receiver-refuses-everything",
 		"a-subscriber-is-behind",
 		"a-subscriber-is-missing",
+		"an-unfinished-restore",
 		"backlog-grows",
 		"cannot-mark",
 		"dead-letters",

@@ -246,23 +246,6 @@ func TestDocumentedSymptoms(t *testing.T) {
 	}
 }
 
-// TestDocumentedReleasedHeadings keeps the headings that released messages and alerts name.
-func TestDocumentedReleasedHeadings(t *testing.T) {
-	t.Parallel()
-	runbook := manualPage(t, "docs/operations.md")
-	for _, heading := range []string{
-		"A group is down", "A receiver refuses everything", "A subscriber is behind",
-		"A subscriber is missing", "An unfinished restore", "Backlog grows", "Cannot mark",
-		"Dead letters", "Degraded", "Failover", "Ids above the sequence", "Locked table",
-		"Nobody delivers", "One aggregate is stuck", "Programs differ", "Putting an event back",
-		"Rescued events", "Scheduled events are overdue", "The service crashes at each start",
-	} {
-		if !strings.Contains(runbook, "## "+heading+"\n") {
-			t.Errorf("the runbook has no heading %q", heading)
-		}
-	}
-}
-
 func TestDocumentedDeployment(t *testing.T) {
 	t.Parallel()
 	walkThrough(t, printedSteps(t, "docs/deployment.md"), map[string]func(*testing.T, *walkthrough){
