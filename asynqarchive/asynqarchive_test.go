@@ -4,10 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -16,8 +12,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/asynqarchive"
-	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/redistest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -25,25 +21,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 // redisServer starts a Redis server for the test, and returns its connection options.
 func redisServer(t *testing.T) asynq.RedisClientOpt {
 	t.Helper()
-	program := installed.Program(t, "redis-server")
-	socket := filepath.Join(t.TempDir(), "redis.sock")
-	server := exec.Command(program, "--port", "0", "--unixsocket", socket, "--save", "", "--appendonly", "no", "--dir", filepath.Dir(socket))
-	server.Stdout = io.Discard
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = server.Process.Kill()
-		_ = server.Wait()
-	})
-	pgtest.Eventually(t, func() error {
-		conn, err := net.Dial("unix", socket)
-		if err != nil {
-			return fmt.Errorf("redis-server does not answer: %w", err)
-		}
-		return conn.Close()
-	})
-	return asynq.RedisClientOpt{Network: "unix", Addr: socket}
+	return asynq.RedisClientOpt{Network: "unix", Addr: redistest.New(t).Socket}
 }
 
 // serve runs an asynq server with the handler until the test ends.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/tempdb/freeport"
-	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/redistest"
 )
 
 // team is the production system of the team that moves: PostgreSQL behind PgBouncer, Redis, the
@@ -36,27 +35,10 @@ func newTeam(t *testing.T) *team {
 		t:         t,
 		db:        db,
 		pooledURL: pooler.URL + "&default_query_exec_mode=exec",
-		redis:     startRedis(t),
+		redis:     asynq.RedisClientOpt{Network: "unix", Addr: redistest.New(t).Socket},
 		mail:      newReceiver(t),
 		outbox:    buildOutbox(t),
 	}
-}
-
-func startRedis(t *testing.T) asynq.RedisClientOpt {
-	t.Helper()
-	program := installed.Program(t, "redis-server")
-	folder := t.TempDir()
-	socket := filepath.Join(folder, "redis.sock")
-	server := exec.Command(program, "--port", "0", "--unixsocket", socket, "--save", "", "--dir", folder)
-	startProcess(t, server, "")
-	pgtest.Eventually(t, func() error {
-		conn, err := net.Dial("unix", socket)
-		if err != nil {
-			return fmt.Errorf("redis-server does not answer: %w", err)
-		}
-		return conn.Close()
-	})
-	return asynq.RedisClientOpt{Network: "unix", Addr: socket}
 }
 
 func buildOutbox(t *testing.T) (path string) {

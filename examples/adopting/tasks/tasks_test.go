@@ -82,7 +82,7 @@ func TestOutage(t *testing.T) {
 			want := []string{s.publish(0, 0)}
 			s.awaitDeliveries(1)
 
-			s.redis.stop()
+			s.redis.Stop()
 			for i := 1; i <= tt.events; i++ {
 				payload := s.publish(i, 100*i)
 				want = append(want, payload)
@@ -92,7 +92,7 @@ func TestOutage(t *testing.T) {
 				expect.MustEqual(t, "the failure uses no attempt", call.Free, true, call.Error)
 			}
 
-			s.redis.start()
+			s.redis.Start()
 			s.awaitDeliveries(tt.events)
 			got := s.redis.pendingPayloads()
 			slices.Sort(got)
