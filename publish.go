@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/pgusable"
 	"github.com/outbox/outbox/internal/publish"
 )
@@ -94,7 +95,7 @@ func PublishBatchSQL(ctx context.Context, tx SQLTx, messages []Message) ([]int64
 // two. After a network error, or if ctx is cancelled, the event may or may not have been stored.
 func PublishWithoutTransaction(ctx context.Context, db Querier, m Message) (int64, error) {
 	if pgusable.IsNil(db) {
-		db = publish.NilPool{}
+		db = pgsession.NilPool
 	}
 	return publishOne(ctx, publish.PGXWriter(db), m)
 }
@@ -162,7 +163,7 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 // The database role needs SELECT on events.outbox_meta, which [Publish] does not require.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {
 	if pgusable.IsNil(db) {
-		db = publish.NilPool{}
+		db = pgsession.NilPool
 	}
 	return publish.LookupPublicID(ctx, publish.OnPGX(db), id)
 }

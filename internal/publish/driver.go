@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // Query runs a statement that returns one row, with any driver.
@@ -37,16 +36,6 @@ func OnSQL(db SQLQuerier) Query {
 		return db.QueryRowContext(ctx, sql, args...)
 	}
 }
-
-// NilPool replaces a nil pool or connection, so that a query fails instead of panicking.
-type NilPool struct{}
-
-// QueryRow implements [Querier].
-func (NilPool) QueryRow(context.Context, string, ...any) pgx.Row { return nilPoolRow{} }
-
-type nilPoolRow struct{}
-
-func (nilPoolRow) Scan(...any) error { return pgusable.ErrNil }
 
 // Explain wraps a database error with the name of the operation, and adds advice for common setup
 // mistakes. privileges names the privileges that the operation needs.

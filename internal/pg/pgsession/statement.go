@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // QueryFunc adapts a function to eventsdb.DBTX, so that one function can wrap Query, Exec and
@@ -30,6 +32,11 @@ func (f QueryFunc) Exec(ctx context.Context, sql string, args ...any) (pgconn.Co
 func (f QueryFunc) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	rows, err := f(ctx, sql, args)
 	return firstRow{rows, err}
+}
+
+// NilPool replaces a nil pool or connection, so that a query fails instead of panicking.
+var NilPool QueryFunc = func(context.Context, string, []any) (pgx.Rows, error) {
+	return nil, pgusable.ErrNil
 }
 
 // firstRow implements pgx.Row on top of the result of a query.

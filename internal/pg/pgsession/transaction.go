@@ -141,7 +141,7 @@ func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) e
 // calls [Renew].
 func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	if pgusable.IsNil(on) {
-		return QueryFunc(func(context.Context, string, []any) (pgx.Rows, error) { return nil, pgusable.ErrNil })
+		return NilPool
 	}
 	switch on := on.(type) {
 	case *pgx.Conn:
