@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // countAttempts fills in Attempts and AttemptsLeft, for events and their outstanding deliveries.
@@ -78,14 +78,14 @@ func mostRecorded(recorded []eventsdb.CountAttemptsRow, subscriber string) (n in
 
 // attemptsFailed returns how many attempts of a delivery have failed. recorded is their number in
 // events.outbox_attempt, which workers write separately, so that a crash can lose some. retryCount
-// decides when the delivery is given up, but is a true count only below [states.DeadRetryCount].
+// decides when the delivery is given up, but is a true count only below [schema.DeadRetryCount].
 func (s retrySchedule) attemptsFailed(state State, retryCount, recorded int) int {
 	switch {
 	case state == Dead:
 		return recorded
-	case retryCount < states.DeadRetryCount && state == Retrying:
+	case retryCount < schema.DeadRetryCount && state == Retrying:
 		return retryCount // The failed and the remaining attempts then add up to the limit.
-	case retryCount < states.DeadRetryCount:
+	case retryCount < schema.DeadRetryCount:
 		return max(retryCount, recorded)
 	case recorded == 0 && retryCount < s.Attempts:
 		return retryCount // The limit is high enough to explain the count.

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 )
@@ -102,7 +103,7 @@ func (m *cursorModel) commit(tx *transaction) {
 
 // publish marks some of the returned events as published, which hides them from later fetches.
 func (m *cursorModel) publish() {
-	for _, r := range m.db.visible(cursor.Span{First: 1, Last: math.MaxInt64}) {
+	for _, r := range m.db.visible(idrange.Span{First: 1, Last: math.MaxInt64}) {
 		if m.everSeen[r.id] && rapid.Bool().Draw(m.T, "publish") {
 			m.Logf("%d is published", r.id)
 			r.published = true
@@ -133,7 +134,7 @@ func (m *cursorModel) fetch(random bool) (short bool) {
 		rewind = uniform(8).Draw(m.T, "rewind") == 7
 	}
 	if m.c.NeedsSpans() {
-		m.c.SetSpans([]cursor.Span{{First: m.c.Position() + 1, Last: math.MaxInt64}}, true)
+		m.c.SetSpans([]idrange.Span{{First: m.c.Position() + 1, Last: math.MaxInt64}}, true)
 	}
 	page, _ := m.db.Page(context.Background(), fetch.Request{Gaps: m.c.Gaps(), Spans: m.c.Spans(), Limit: limit})
 	if random && uniform(4).Draw(m.T, "meanwhile") == 3 {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/settle"
@@ -77,7 +78,7 @@ func (l *backlogLoop) handleAndSettle() *settle.Writes {
 
 func TestUnwantedEventIsSkippedOnce(t *testing.T) {
 	t.Parallel()
-	const page = settle.BlockSize - 1 // the ids of the first block
+	const page = idrange.BlockSize - 1 // the ids of the first block
 	for _, subscribers := range []int{2, 20, 63, 64, 65, 128, 200} {
 		t.Run(fmt.Sprint(subscribers, " subscribers"), func(t *testing.T) {
 			l := newBacklogLoop(t, subscribers, page)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -143,7 +144,7 @@ func (l *fetchLoop) rowsWithinBudget(readers []*reader, rows int) int {
 // sharePage returns those of candidates that can share a page with the first, and the ids to read.
 // Readers can share a page if they need the same ids. They also can if each needs all ids after
 // some position, and those positions are less than a page apart. It overwrites candidates.
-func sharePage(candidates []*reader, pageSize int) (readers []*reader, spans []cursor.Span) {
+func sharePage(candidates []*reader, pageSize int) (readers []*reader, spans []idrange.Span) {
 	spans = slices.Clone(candidates[0].cursor.Spans())
 	lowest, isTail := candidates[0].cursor.Tail()
 	if !isTail {

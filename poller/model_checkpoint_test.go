@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/internal/group/checkpoint"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -16,19 +17,19 @@ import (
 // events.
 
 // checkpoint returns the ranges of ids in a subscriber's checkpoint.
-func (db *modelDB) checkpoint(subscriber string) (open []cursor.Span) {
+func (db *modelDB) checkpoint(subscriber string) (open []idrange.Span) {
 	first := checkpoint.BeforeAll + 1
 	for _, c := range db.closed[subscriber] {
 		if c.First > first {
-			open = append(open, cursor.Span{First: first, Last: c.First - 1})
+			open = append(open, idrange.Span{First: first, Last: c.First - 1})
 		}
 		first = c.Last + 1
 	}
-	return append(open, cursor.Span{First: first, Last: math.MaxInt64})
+	return append(open, idrange.Span{First: first, Last: math.MaxInt64})
 }
 
 func (db *modelDB) inCheckpoint(subscriber string, id int64) bool {
-	return !slices.ContainsFunc(db.closed[subscriber], func(c cursor.Span) bool { return c.First <= id && id <= c.Last })
+	return !slices.ContainsFunc(db.closed[subscriber], func(c idrange.Span) bool { return c.First <= id && id <= c.Last })
 }
 
 // unmarked reports whether the SQL function events.outbox_scan would return r as unprocessed.
@@ -56,12 +57,12 @@ func (db *modelDB) advanceCheckpoint(subscriber string) {
 			last--
 		}
 		if first <= last {
-			closed = append(closed, cursor.Span{First: first, Last: last})
+			closed = append(closed, idrange.Span{First: first, Last: last})
 		}
 		first = r.id + 1
 	}
 	if db.closed == nil {
-		db.closed = make(map[string][]cursor.Span)
+		db.closed = make(map[string][]idrange.Span)
 	}
 	db.closed[subscriber] = cursor.Union(closed)
 }
@@ -83,10 +84,10 @@ func (db *modelDB) ReopenCheckpoints(context.Context, []int64) error { return ni
 func (db *modelDB) sweepOutside(subscriber string) {
 	for _, r := range db.records {
 		closed := db.closed[subscriber]
-		i := slices.IndexFunc(closed, func(c cursor.Span) bool { return c.First <= r.id && r.id <= c.Last })
+		i := slices.IndexFunc(closed, func(c idrange.Span) bool { return c.First <= r.id && r.id <= c.Last })
 		if i >= 0 && db.unmarked(subscriber, r) {
-			closed = slices.Replace(closed, i, i+1, cursor.Span{First: closed[i].First, Last: r.id - 1}, cursor.Span{First: r.id + 1, Last: closed[i].Last})
-			db.closed[subscriber] = slices.DeleteFunc(closed, func(c cursor.Span) bool { return c.First > c.Last })
+			closed = slices.Replace(closed, i, i+1, idrange.Span{First: closed[i].First, Last: r.id - 1}, idrange.Span{First: r.id + 1, Last: closed[i].Last})
+			db.closed[subscriber] = slices.DeleteFunc(closed, func(c idrange.Span) bool { return c.First > c.Last })
 		}
 	}
 }
@@ -102,7 +103,7 @@ func (db *modelDB) Sweep(_ context.Context, req fetch.SweepRequest) (fetch.Slice
 	subscriber := req.Subscriber
 	limit := req.Limit
 	slice := fetch.Slice{Next: checkpoint.BeforeAll}
-	for _, r := range db.visible(cursor.Span{First: req.After + 1, Last: req.UpTo}) {
+	for _, r := range db.visible(idrange.Span{First: req.After + 1, Last: req.UpTo}) {
 		if !db.inCheckpoint(subscriber, r.id) {
 			continue
 		}

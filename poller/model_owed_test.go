@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
-	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
@@ -89,7 +89,7 @@ func (db *modelDB) Unmarked(_ context.Context, positions []fetch.Position, _ int
 }
 
 func (db *modelDB) unread(subscriber string, after int64) fetch.Unread {
-	var spans []cursor.Span
+	var spans []idrange.Span
 	for _, open := range db.checkpoint(subscriber) {
 		if open.Last <= after {
 			continue
@@ -105,12 +105,12 @@ func (db *modelDB) unread(subscriber string, after int64) fetch.Unread {
 				continue
 			}
 			if r.id > passed+1 {
-				spans = append(spans, cursor.Span{First: passed + 1, Last: r.id - 1})
+				spans = append(spans, idrange.Span{First: passed + 1, Last: r.id - 1})
 			}
 			passed = r.id
 		}
 		if passed < open.Last {
-			spans = append(spans, cursor.Span{First: passed + 1, Last: open.Last})
+			spans = append(spans, idrange.Span{First: passed + 1, Last: open.Last})
 		}
 	}
 	most := db.limit(2)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
@@ -42,7 +43,7 @@ type modelDB struct {
 	largeLimits     bool       // disables the small limits of modelDB.limit
 	// closed holds, per subscriber, the id ranges that are recorded as fully processed (those
 	// outside its checkpoint), in ascending order.
-	closed map[string][]cursor.Span
+	closed map[string][]idrange.Span
 
 	pausedNames []string
 	others      partition.Set // the partitions that the querying worker does not hold
@@ -140,7 +141,7 @@ func (db *modelDB) hasOpenWriter(key queue.Aggregate) bool {
 func (db *modelDB) skippedOpenID(c *cursor.Cursor) (id int64, passed bool) {
 	for _, tx := range db.open {
 		for _, r := range tx.rows {
-			inGap := slices.ContainsFunc(c.Gaps(), func(g cursor.Span) bool { return g.First <= r.id && r.id <= g.Last })
+			inGap := slices.ContainsFunc(c.Gaps(), func(g idrange.Span) bool { return g.First <= r.id && r.id <= g.Last })
 			if r.id <= c.SafeWatermark() || r.id <= c.Position() && !inGap && !slices.Contains(c.Detached(), tx.name) {
 				return r.id, true
 			}
@@ -184,7 +185,7 @@ func (db *modelDB) mustWait(subscriber string, r *record) bool {
 }
 
 // visible returns the rows in spans that the group reads. The unnamed group skips published rows.
-func (db *modelDB) visible(spans ...cursor.Span) (list []*record) {
+func (db *modelDB) visible(spans ...idrange.Span) (list []*record) {
 	for _, s := range spans {
 		for _, r := range db.records {
 			if (!r.published || db.named()) && r.id >= s.First && r.id <= s.Last {
@@ -259,7 +260,7 @@ func (db *modelDB) ByID(
 ) (rows []*queue.Row, err error) {
 	names := (&roster.Program{Subscribers: readers}).Names()
 	for _, id := range ids {
-		for _, r := range db.visible(cursor.Span{First: id, Last: id}) {
+		for _, r := range db.visible(idrange.Span{First: id, Last: id}) {
 			found := db.read(r, names...)
 			if found.State == queue.Pending && maxBytes > 0 {
 				found.Payload = db.payload(r, readers...)

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/group/checkpoint"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
@@ -202,9 +203,9 @@ func (c *comparison) compareReads() {
 		return fmt.Sprint(unread), err
 	})
 	if rapid.Bool().Draw(c.T, "tail") {
-		req.Spans = []cursor.Span{{First: after + 1, Last: math.MaxInt64}}
+		req.Spans = []idrange.Span{{First: after + 1, Last: math.MaxInt64}}
 	}
-	req.Gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}[:uniform(3).Draw(c.T, "gaps")]
+	req.Gaps = []idrange.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}[:uniform(3).Draw(c.T, "gaps")]
 	if c.model.blockOnFailure && rapid.Bool().Draw(c.T, "blockable") {
 		req.Blockable = c.model.program.Names()
 	}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/group/checkpoint"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/readplan"
-	"github.com/outbox/outbox/poller/internal/settle"
 )
 
 // The sweep is a slow background scan for deliverable events that normal fetches have missed. That
@@ -69,7 +69,7 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 // later turn. A full block takes one lookup, but this one is read row by row while new events wait.
 func (l *fetchLoop) sweepEnd(r *reader) int64 {
 	if l.pace.Open {
-		return r.cursor.SafeWatermark() &^ (settle.BlockSize - 1)
+		return r.cursor.SafeWatermark() &^ (idrange.BlockSize - 1)
 	}
 	return r.cursor.SafeWatermark()
 }

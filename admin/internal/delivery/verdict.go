@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // verdict says whether a subscriber received an event whose delivery is no longer
@@ -199,7 +199,7 @@ func (b *verdictBuilder) claimContested(s subscription) bool {
 func (b *verdictBuilder) applyDeletion(i int) {
 	d := b.event
 	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""
-	if !publishedHere || d.RetryCount < states.DeadRetryCount || b.verdict.answer != Delivered {
+	if !publishedHere || d.RetryCount < schema.DeadRetryCount || b.verdict.answer != Delivered {
 		return
 	}
 	namedSince := slices.ContainsFunc(b.timeline[i:], func(s subscription) bool { return s.GroupName != "" })

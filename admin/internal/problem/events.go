@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // usesUpAttempts reports whether d is on its way to becoming a dead letter.
@@ -224,7 +225,7 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 			}
 		}
 		p.Text = fmt.Sprintf("%s %d has failed. %s", e.EventType, p.Event, next)
-		attemptsKnown := e.RetryCount > 0 && e.RetryCount < states.DeadRetryCount
+		attemptsKnown := e.RetryCount > 0 && e.RetryCount < schema.DeadRetryCount
 		if attemptsKnown {
 			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.EventType, p.Event, words.Times(e.RetryCount), next)
 		}

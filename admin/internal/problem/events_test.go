@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -95,7 +96,7 @@ func TestOneFailingEvent(t *testing.T) {
 			given{fails(1, "timeout")}, "failing", says{"has failed once. The next attempt is due."},
 		},
 		"a retried dead letter's count is no number of attempts": {
-			given{fails(1, "timeout", attempts(states.DeadRetryCount))}, "failing", says{"Paid 1 has failed. "},
+			given{fails(1, "timeout", attempts(schema.DeadRetryCount))}, "failing", says{"Paid 1 has failed. "},
 		},
 		"later events make it a blocked aggregate": {
 			given{fails(1, "timeout", blocking(1))},

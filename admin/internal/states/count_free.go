@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // maxHistories limits the number of failures whose history one count reads.
@@ -11,7 +12,7 @@ const maxHistories = 1000
 
 // findFreeAttempts sets [Failure.Free]. The first event of a failure stands for all of them.
 func (c *Counter) findFreeAttempts(ctx context.Context) error {
-	p := eventsdb.LatestFreeAttemptsParams{DeadRetryCount: DeadRetryCount}
+	p := eventsdb.LatestFreeAttemptsParams{DeadRetryCount: schema.DeadRetryCount}
 	var asked []*Failure
 	for i := range c.Failures {
 		f := &c.Failures[i]

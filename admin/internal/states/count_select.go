@@ -2,13 +2,11 @@ package states
 
 import (
 	"context"
-	"fmt"
-	"math"
 	"slices"
-	"strings"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // selection holds the ids whose events a [Counter] counts, and says where it has met the limit.
@@ -185,12 +183,9 @@ func spansUpTo(found eventsdb.CountRowsRow, spans []Span) []Span {
 
 // multirange formats spans as an int8multirange.
 func multirange(spans []Span) string {
-	ranges := make([]string, len(spans))
+	ids := make([]idrange.Span, len(spans))
 	for i, s := range spans {
-		ranges[i] = fmt.Sprintf("[%d,%d]", s.first, s.last)
-		if s.last == math.MaxInt64 { // It would overflow as an inclusive bound.
-			ranges[i] = fmt.Sprintf("[%d,)", s.first)
-		}
+		ids[i] = idrange.Span{First: s.first, Last: s.last}
 	}
-	return "{" + strings.Join(ranges, ",") + "}"
+	return idrange.Multirange(ids)
 }

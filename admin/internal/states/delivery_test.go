@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 func TestStateOfOwedRow(t *testing.T) {
@@ -18,7 +19,7 @@ func TestStateOfOwedRow(t *testing.T) {
 		{"an attempt is a failure, even without an error", eventsdb.OwedOfRow{RetryCount: 1}, Retrying},
 		{"an error is a failure, even if it cost no attempt", eventsdb.OwedOfRow{LastError: new("Unavailable")}, Retrying},
 		{"a row that is never due is a dead letter", eventsdb.OwedOfRow{RetryCount: 1, NextRetryAt: infinity}, Dead},
-		{"a retried dead letter keeps its count, but is not dead", eventsdb.OwedOfRow{RetryCount: DeadRetryCount}, Retrying},
+		{"a retried dead letter keeps its count, but is not dead", eventsdb.OwedOfRow{RetryCount: schema.DeadRetryCount}, Retrying},
 	} {
 		if got := owedDelivery(tc.row).State; got != tc.want {
 			t.Errorf("state = %s, want %s: %s", got, tc.want, tc.rule)

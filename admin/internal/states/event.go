@@ -25,11 +25,8 @@ import (
 	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
-
-// DeadRetryCount is the value to which retry_count is raised when a delivery becomes a dead letter,
-// however few attempts have failed. It stays there when an operator retries the delivery.
-const DeadRetryCount = 10
 
 // Event is the part of an admin.Event that this package reads or derives.
 type Event struct {
@@ -99,7 +96,7 @@ type stateInputs struct {
 	// firstInRetry holds the id of each aggregate's earliest event that is retrying according to
 	// events.outbox.
 	firstInRetry map[aggregate.Ref]int64
-	// marks is keyed by subscriber and block number (id >> blockBits).
+	// marks is keyed by subscriber and block number.
 	marks map[bySubscriber[int64]]bitmap
 	// wanted has an entry for each subscriber and each event type that it subscribes to.
 	wanted map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow
@@ -115,14 +112,11 @@ func newStateInputs() *stateInputs {
 	}
 }
 
-// blockBits is log2 of the block size. One row of events.outbox_mark covers a block of 1,024 ids.
-const blockBits = 10
-
 // bitmap holds a subscriber's marks for one block of ids. A nil bitmap has no bit set.
 type bitmap []byte
 
 func (b bitmap) isSet(id int64) bool {
-	offset := id & (1<<blockBits - 1)
+	offset := id & (idrange.BlockSize - 1)
 	return b != nil && b[offset/8]&(0x80>>(offset%8)) != 0
 }
 
@@ -167,10 +161,10 @@ func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 	blocks := make(map[int64]bool)
 	for i := range rows {
 		types[rows[i].EventType] = true
-		blocks[rows[i].ID>>blockBits] = true
+		blocks[rows[i].ID>>idrange.BlockBits] = true
 	}
 	for _, id := range inputs.firstInRetry {
-		blocks[id>>blockBits] = true
+		blocks[id>>idrange.BlockBits] = true
 	}
 
 	wanted, err := r.Queries.SubscribersOfTypes(ctx, slices.Sorted(maps.Keys(types)))
@@ -229,7 +223,7 @@ func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 }
 
 func (in *stateInputs) isMarked(m *Member, id int64) bool {
-	return in.marks[bySubscriber[int64]{m.Name, id >> blockBits}].isSet(id)
+	return in.marks[bySubscriber[int64]{m.Name, id >> idrange.BlockBits}].isSet(id)
 }
 
 // wants reports whether m subscribes to an event of the given type.

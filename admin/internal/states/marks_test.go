@@ -4,11 +4,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestOnlyTheBlocksOfWaitingEventsAreRead(t *testing.T) {
-	const block = 1 << blockBits
+	const block = 1 << idrange.BlockBits
 	for _, descending := range []bool{false, true} {
 		parts := []Span{{5, 5, descending}, {9, block, descending}, {2 * block, 2 * block, descending}, {400 * block, 402 * block, descending}}
 		if descending {

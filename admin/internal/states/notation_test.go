@@ -13,6 +13,8 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
+	"github.com/outbox/outbox/internal/schema"
 )
 
 // outbox describes the content of a database. Semicolons separate its subscribers and its events,
@@ -54,7 +56,7 @@ var retryColumns = map[string]eventsdb.OwedOfRow{
 	"replayed": {NextRetryAt: fromNow("0s")},
 	"due":      {NextRetryAt: fromNow("0s"), RetryCount: 2, LastError: new("Timeout")},
 	"retrying": {NextRetryAt: fromNow("1h"), RetryCount: 2, LastError: new("Timeout")},
-	"dead":     {NextRetryAt: infinity, RetryCount: DeadRetryCount, LastError: new("Refused")},
+	"dead":     {NextRetryAt: infinity, RetryCount: schema.DeadRetryCount, LastError: new("Refused")},
 }
 
 type exampleSubscriber struct {
@@ -211,7 +213,7 @@ func (e exampleEvents) prependTo(inputs *stateInputs) {
 		inputs.firstInRetry[ref] = e.ID
 	}
 	for name, progress := range e.progress {
-		block := bySubscriber[int64]{name, e.ID >> blockBits}
+		block := bySubscriber[int64]{name, e.ID >> idrange.BlockBits}
 		inputs.marks[block] = withMark(inputs.marks[block], e.ID)
 		row, owed := retryColumns[progress]
 		if owed {

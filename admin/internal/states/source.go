@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // Span is an inclusive range of event ids, and the direction in which it is scanned.
@@ -272,12 +273,12 @@ func (r *Roster) walkUnmarked(
 func marksIn(parts []Span, subscribers []string) eventsdb.CommonMarksParams {
 	p := eventsdb.CommonMarksParams{Subscribers: subscribers}
 	for _, part := range InScanOrder(parts[0], slices.Clone(parts)) {
-		if n := len(p.LastBlocks); n > 0 && part.first>>blockBits <= p.LastBlocks[n-1]+1 {
-			p.LastBlocks[n-1] = part.last >> blockBits
+		if n := len(p.LastBlocks); n > 0 && part.first>>idrange.BlockBits <= p.LastBlocks[n-1]+1 {
+			p.LastBlocks[n-1] = part.last >> idrange.BlockBits
 			continue
 		}
-		p.FirstBlocks = append(p.FirstBlocks, part.first>>blockBits)
-		p.LastBlocks = append(p.LastBlocks, part.last>>blockBits)
+		p.FirstBlocks = append(p.FirstBlocks, part.first>>idrange.BlockBits)
+		p.LastBlocks = append(p.LastBlocks, part.last>>idrange.BlockBits)
 	}
 	return p
 }
@@ -294,7 +295,7 @@ func (r *Roster) firstRow(ctx context.Context, state State, spans []Span) (event
 // window returns the part of s that starts at id and whose marks one query can load. end is the
 // window's last id in scan order.
 func (s Span) window(id int64) (window Span, end int64) {
-	const width = blocksPerQuery << blockBits
+	const width = blocksPerQuery << idrange.BlockBits
 	if s.descending {
 		s.first = max(s.first, id&^(width-1))
 		s.last = id
@@ -320,11 +321,11 @@ func (s Span) unmarked(blocks map[int64]bitmap) (parts []Span) {
 		}
 	}
 
-	for block := s.first >> blockBits; block <= s.last>>blockBits; block++ {
-		base := block << blockBits
+	for block := s.first >> idrange.BlockBits; block <= s.last>>idrange.BlockBits; block++ {
+		base := block << idrange.BlockBits
 		bits := blocks[block]
 		if bits == nil {
-			add(base, base+(1<<blockBits-1))
+			add(base, base+(idrange.BlockSize-1))
 		}
 		for i, octet := range bits {
 			for j := 0; octet != 0xff && j < 8; j++ {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -190,7 +191,7 @@ func TestUnmarkedSpans(t *testing.T) {
 	} {
 		blocks := make(map[int64]bitmap)
 		for _, id := range tc.marked {
-			blocks[id>>blockBits] = withMark(blocks[id>>blockBits], id)
+			blocks[id>>idrange.BlockBits] = withMark(blocks[id>>idrange.BlockBits], id)
 		}
 		if got := tc.span.unmarked(blocks); !slices.Equal(got, tc.want) {
 			t.Errorf("unmarked spans = %v, want %v: %s", got, tc.want, tc.rule)
@@ -200,7 +201,7 @@ func TestUnmarkedSpans(t *testing.T) {
 
 func TestWindow(t *testing.T) {
 	t.Parallel()
-	const width = blocksPerQuery << blockBits
+	const width = blocksPerQuery << idrange.BlockBits
 	for _, tc := range []struct {
 		rule       string
 		span, want Span

@@ -77,7 +77,7 @@ func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers [
 	}
 	a.resumeAfter = make(map[string]int64)
 	for _, s := range unfinished(below) {
-		a.resumeAfter[s.Name] = s.rest[0].first - 1
+		a.resumeAfter[s.Name] = s.rest[0].First - 1
 	}
 	a.inVain = slices.EqualFunc(before, a.known, func(old checkpoint, c *checkpoint) bool {
 		return old.anchor() == c.anchor() && slices.Equal(old.ids, c.ids)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // checkpoint is one subscriber's checkpoint, as last read or written.
@@ -37,7 +38,7 @@ func read(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers
 		c := &checkpoint{CheckpointsRow: row}
 		for bounds := range slices.Chunk(row.Bounds, 2) {
 			if bounds[0] <= bounds[1] { // Otherwise the range has no valid id.
-				c.ids = append(c.ids, span{bounds[0], bounds[1]})
+				c.ids = append(c.ids, idrange.Span{First: bounds[0], Last: bounds[1]})
 			}
 		}
 		if !row.Valid {

@@ -2,26 +2,25 @@ package checkpoint
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
-// span is a range of ids that includes both ends.
-type span struct{ first, last int64 }
-
 // idSet is a set of ids, as ascending spans that do not touch. No method changes its receiver.
-type idSet []span
+type idSet []idrange.Span
 
-func allIDs() idSet { return idSet{{BeforeAll + 1, math.MaxInt64}} }
+func allIDs() idSet { return idSet{{First: BeforeAll + 1, Last: math.MaxInt64}} }
 
 // unite returns the ids of spans, which it sorts.
-func unite(spans []span) (set idSet) {
-	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+func unite(spans []idrange.Span) (set idSet) {
+	slices.SortFunc(spans, func(a, b idrange.Span) int { return cmp.Compare(a.First, b.First) })
 	for _, s := range spans {
-		if n := len(set); n > 0 && s.first-1 <= set[n-1].last {
-			set[n-1].last = max(set[n-1].last, s.last)
+		if n := len(set); n > 0 && s.First-1 <= set[n-1].Last {
+			set[n-1].Last = max(set[n-1].Last, s.Last)
 		} else {
 			set = append(set, s)
 		}
@@ -31,15 +30,15 @@ func unite(spans []span) (set idSet) {
 
 // from returns the spans that end at or after id.
 func (set idSet) from(id int64) idSet {
-	i, _ := slices.BinarySearchFunc(set, id, func(s span, id int64) int { return cmp.Compare(s.last, id) })
+	i, _ := slices.BinarySearchFunc(set, id, func(s idrange.Span, id int64) int { return cmp.Compare(s.Last, id) })
 	return set[i:]
 }
 
 // within returns the ids from first to last.
 func (set idSet) within(first, last int64) (part idSet) {
 	for _, s := range set.from(first) {
-		s = span{max(s.first, first), min(s.last, last)}
-		if s.first > s.last {
+		s = idrange.Span{First: max(s.First, first), Last: min(s.Last, last)}
+		if s.First > s.Last {
 			break
 		}
 		part = append(part, s)
@@ -59,37 +58,27 @@ func (set idSet) after(id int64) idSet {
 func (set idSet) without(other idSet) (rest idSet) {
 	previous := BeforeAll
 	for _, s := range other {
-		rest = append(rest, set.within(previous+1, s.first-1)...)
-		previous = s.last
+		rest = append(rest, set.within(previous+1, s.First-1)...)
+		previous = s.Last
 	}
 	return append(rest, set.after(previous)...)
 }
 
 func (set idSet) contains(id int64) bool {
 	later := set.from(id)
-	return len(later) > 0 && later[0].first <= id
+	return len(later) > 0 && later[0].First <= id
 }
 
 // size returns the number of ids, which can exceed an int64.
 func (set idSet) size() (n float64) {
 	for _, s := range set {
-		n += float64(uint64(s.last-s.first)) + 1
+		n += float64(uint64(s.Last-s.First)) + 1
 	}
 	return n
 }
 
 // String returns the set as an int8multirange, which is unbounded at the lowest and the highest id.
 func (set idSet) String() string {
-	ranges := make([]string, len(set))
-	for i, s := range set {
-		var first, last string
-		if s.first > BeforeAll+1 {
-			first = strconv.FormatInt(s.first, 10)
-		}
-		if s.last < math.MaxInt64 {
-			last = strconv.FormatInt(s.last, 10)
-		}
-		ranges[i] = "[" + first + "," + last + "]"
-	}
-	return "{" + strings.Join(ranges, ",") + "}"
+	lowest := fmt.Sprintf("[%d,", BeforeAll+1)
+	return strings.Replace(idrange.Multirange(set), lowest, "[,", 1)
 }

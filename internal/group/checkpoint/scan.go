@@ -6,11 +6,9 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/lib/timeout"
 )
-
-// blockSize is the number of ids whose bits share a row of events.outbox_mark.
-const blockSize = 1024
 
 // search is one subscriber's part in a scan for unmarked events.
 type search struct {
@@ -54,7 +52,7 @@ func scan(ctx context.Context, q *eventsdb.Queries, searches []*search, of scope
 	}
 	named := searches[0].Named
 	p := eventsdb.ScanUnmarkedParams{Named: named, OnlyUnpublished: of == unpublishedEvents || !named, Most: int32(rows)}
-	var spans []span
+	var spans []idrange.Span
 	wanted := make(map[string]idSet)
 	for _, s := range searches {
 		p.Names = append(p.Names, s.Name)
@@ -88,16 +86,16 @@ func scan(ctx context.Context, q *eventsdb.Queries, searches []*search, of scope
 }
 
 // spanOfBits returns the first and the last of ids whose bits are set in a block, if there are any.
-func spanOfBits(block int64, bits []byte, ids idSet) (s span, ok bool) {
-	base := block * blockSize
+func spanOfBits(block int64, bits []byte, ids idSet) (s idrange.Span, ok bool) {
+	base := block * idrange.BlockSize
 	isSet := func(i int64) bool { return bits[i/8]&(0x80>>(i%8)) != 0 && ids.contains(base+i) }
 	first := int64(0)
-	last := int64(blockSize - 1)
+	last := int64(idrange.BlockSize - 1)
 	for first <= last && !isSet(first) {
 		first++
 	}
 	for first < last && !isSet(last) {
 		last--
 	}
-	return span{base + first, base + last}, first <= last
+	return idrange.Span{First: base + first, Last: base + last}, first <= last
 }

@@ -42,6 +42,14 @@ func List[V comparable](t T, what string, got, want []V, why ...string) {
 	}
 }
 
+// Items ends the test unless got has exactly the items in want, so later checks can index it.
+func Items[V comparable](t T, what string, got []V, want ...V) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Fatalf("%s", difference(what, got, want, nil))
+	}
+}
+
 // NoError ends the test unless err is nil.
 func NoError(t T, err error) {
 	t.Helper()

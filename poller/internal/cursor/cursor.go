@@ -2,6 +2,8 @@ package cursor
 
 import (
 	"cmp"
+
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // Cursor is one subscriber's read position in events.outbox. It also tracks the gaps: the ids below
@@ -59,13 +61,13 @@ func (c *Cursor) Detach(xids map[string]string) { c.watermark.detach(xids) }
 const maxFetchGaps = 1000
 
 // Gaps returns the ids below the position at which a late commit can appear.
-func (c *Cursor) Gaps() []Span {
+func (c *Cursor) Gaps() []idrange.Span {
 	if c.reopened {
 		return c.unseen.above(min(c.reopenedFrom, c.watermark.low))
 	}
 	list := c.unseen.above(c.watermark.low)
 	if n := len(list); n > maxFetchGaps && c.mergeGaps {
-		return []Span{{list[0].First, list[n-1].Last}}
+		return []idrange.Span{{First: list[0].First, Last: list[n-1].Last}}
 	}
 	return list
 }

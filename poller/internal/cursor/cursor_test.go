@@ -3,6 +3,7 @@ package cursor
 import (
 	"testing"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
@@ -17,7 +18,7 @@ func TestCursor(t *testing.T) {
 		r.expectPosition(5, "that is the last row")
 	})
 	scenario(t, "rows that did not fit are scanned again", func(t *testing.T, r *reader) {
-		r.SetSpans([]Span{from(1)}, true)
+		r.SetSpans([]idrange.Span{from(1)}, true)
 		atEnd := r.RecordPage([]int64{4, 5, 6}, 1, 10)
 		expect.Equal(t, "atEnd", atEnd, false, "two rows are left")
 		r.expectPosition(4, "only the first row was queued")
@@ -31,7 +32,7 @@ func TestCursor(t *testing.T) {
 		expect.Equal(t, "AboveSequence(1000)", r.AboveSequence(1000), false, "such a sequence has allocated the last row's id")
 		r.RecordSequence(3, nil)
 		r.expectPosition(3, "the sequence will allocate 4")
-		r.expectGaps([]Span{{2, 2}}, "ids above the position are not gaps")
+		r.expectGaps([]idrange.Span{{First: 2, Last: 2}}, "ids above the position are not gaps")
 	})
 	scenario(t, "the cursor also returns if the watermark has reached the sequence", func(_ *testing.T, r *reader) {
 		r.fetch(1, 3)
@@ -101,7 +102,7 @@ func TestPageSize(t *testing.T) {
 		"it shrinks to one row while rows do not fit":  {{50, 50, 0, 12, 12}, {12, 12, 0, 3, 3}, {3, 3, 0, 1, 1}, {1, 1, 0, 1, 1}},
 	} {
 		c := New(50, 300, false)
-		c.SetSpans([]Span{from(1)}, true)
+		c.SetSpans([]idrange.Span{from(1)}, true)
 		expect.Equal(t, "page size", c.PageSize(), 50, "that is the initial size")
 		for _, f := range fetches {
 			ids := make([]int64, f.rows)

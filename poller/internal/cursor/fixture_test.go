@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
@@ -28,12 +29,12 @@ func scenario(t *testing.T, name string, test func(*testing.T, *reader)) {
 }
 
 // from returns the span of all ids from first on.
-func from(first int64) Span { return Span{first, math.MaxInt64} }
+func from(first int64) idrange.Span { return idrange.Span{First: first, Last: math.MaxInt64} }
 
 // fetch records a page whose rows were all queued. Unless the test has set spans, no id is marked.
 func (r *reader) fetch(ids ...int64) (atEnd bool) {
 	if r.NeedsSpans() {
-		r.SetSpans([]Span{from(r.Position() + 1)}, true)
+		r.SetSpans([]idrange.Span{from(r.Position() + 1)}, true)
 	}
 	return r.RecordPage(ids, len(ids), fullPage)
 }
@@ -54,7 +55,7 @@ func (r *reader) expectWatermark(want int64, why string) {
 	expect.Equal(r.t, "watermark", r.SafeWatermark(), want, why)
 }
 
-func (r *reader) expectGaps(want []Span, why string) {
+func (r *reader) expectGaps(want []idrange.Span, why string) {
 	r.t.Helper()
 	expect.List(r.t, "gaps", r.Gaps(), want, why)
 }

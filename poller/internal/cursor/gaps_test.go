@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
@@ -95,7 +96,7 @@ func TestManyGapsAreMerged(t *testing.T) {
 			got := r.Gaps()
 			last := int64(2*tc.gaps - 1)
 			expect.Equal(t, "number of ranges", len(got), tc.fetched, name)
-			expect.Equal(t, "extent of the ranges", Span{got[0].First, got[len(got)-1].Last}, Span{1, last}, "no gap may be lost")
+			expect.Equal(t, "extent of the ranges", idrange.Span{First: got[0].First, Last: got[len(got)-1].Last}, idrange.Span{First: 1, Last: last}, "no gap may be lost")
 			want := []int64{1, 3, last}
 			if tc.repeated {
 				want = []int64{1, 2, 3, last}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // TestEveryCommitIsReadOnce interleaves fetches with transactions that commit out of id order, roll
@@ -98,7 +100,7 @@ func (m *model) set(id int64, state rowState) {
 }
 
 // visible returns the committed ids in spans. Like a fetch, it does not check marks.
-func (m *model) visible(spans ...Span) (ids []int64) {
+func (m *model) visible(spans ...idrange.Span) (ids []int64) {
 	for _, s := range spans {
 		for id := s.First; id <= min(s.Last, m.highest); id++ {
 			if m.rows[id] == unread || m.rows[id] == marked {
@@ -123,10 +125,10 @@ func (m *model) reload() {
 }
 
 func (m *model) loadSpans() {
-	var spans []Span
+	var spans []idrange.Span
 	for id := m.cursor.Position() + 1; id <= m.highest; id++ {
 		if m.rows[id] != marked {
-			spans = append(spans, Span{id, id})
+			spans = append(spans, idrange.Span{First: id, Last: id})
 		}
 	}
 	if len(spans) > 0 && m.sometimes("partial list") {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // unmarked lists the ids above the cursor that the subscriber has not processed, according to its
@@ -19,7 +21,7 @@ type unmarked struct {
 func (c *Cursor) NeedsSpans() bool { return !c.ahead.loaded }
 
 // SetSpans stores the next unmarked spans above the position. complete means that no more follow.
-func (c *Cursor) SetSpans(spans []Span, complete bool) {
+func (c *Cursor) SetSpans(spans []idrange.Span, complete bool) {
 	c.ahead = unmarked{loaded: true, spans: Union(spans), complete: complete}
 }
 
@@ -27,7 +29,7 @@ func (c *Cursor) SetSpans(spans []Span, complete bool) {
 func (c *Cursor) ForgetSpans() { c.ahead = unmarked{} }
 
 // Spans returns the id ranges in which the next fetch should look for new rows.
-func (c *Cursor) Spans() []Span { return c.ahead.spans }
+func (c *Cursor) Spans() []idrange.Span { return c.ahead.spans }
 
 // Tail reports whether the unmarked ids form a single open-ended range. If so, it returns the id
 // just before that range.
@@ -81,7 +83,7 @@ func (c *Cursor) advance(ids []int64, exhausted bool) {
 			ids = ids[n:]
 		}
 		if after < last {
-			c.unseen = append(c.unseen, Span{after + 1, last})
+			c.unseen = append(c.unseen, idrange.Span{First: after + 1, Last: last})
 		}
 	}
 	c.ahead.spans = c.ahead.spans.above(c.position)
@@ -89,8 +91,8 @@ func (c *Cursor) advance(ids []int64, exhausted bool) {
 }
 
 // Union sorts the spans and merges those that overlap or are adjacent. It modifies list in place.
-func Union(list []Span) []Span {
-	slices.SortFunc(list, func(a, b Span) int { return cmp.Compare(a.First, b.First) })
+func Union(list []idrange.Span) []idrange.Span {
+	slices.SortFunc(list, func(a, b idrange.Span) int { return cmp.Compare(a.First, b.First) })
 	joined := list[:0]
 	for _, s := range list {
 		if n := len(joined); n > 0 && s.First-1 <= joined[n-1].Last {

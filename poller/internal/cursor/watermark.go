@@ -5,6 +5,8 @@ import (
 	"maps"
 	"math"
 	"slices"
+
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // watermark computes the id at or below which no more events can appear. Ids are allocated before
@@ -173,12 +175,9 @@ func (w *watermark) rewind(id int64) {
 	}
 }
 
-// Span is a range of ids, both ends included.
-type Span struct{ First, Last int64 }
-
 // gaps holds the ids below the cursor that no fetch has returned, in ascending order. Their
 // transactions are still open, have committed since, or have rolled back.
-type gaps []Span
+type gaps []idrange.Span
 
 // maxStoredGaps limits the gaps that accumulate while a detached transaction stays open.
 const maxStoredGaps = 100_000
@@ -188,7 +187,7 @@ const maxStoredGaps = 100_000
 func (g *gaps) addMissing(after int64, ids []int64) {
 	for _, id := range ids {
 		if id > after+1 {
-			*g = append(*g, Span{after + 1, id - 1})
+			*g = append(*g, idrange.Span{First: after + 1, Last: id - 1})
 		}
 		after = id
 	}
@@ -196,7 +195,7 @@ func (g *gaps) addMissing(after int64, ids []int64) {
 
 // find returns the index of the first gap that ends at or after id, and whether it contains id.
 func (g gaps) find(id int64) (i int, in bool) {
-	i, _ = slices.BinarySearchFunc(g, id, func(s Span, id int64) int { return cmp.Compare(s.Last, id) })
+	i, _ = slices.BinarySearchFunc(g, id, func(s idrange.Span, id int64) int { return cmp.Compare(s.Last, id) })
 	return i, i < len(g) && g[i].First <= id
 }
 
@@ -208,12 +207,12 @@ func (g *gaps) fill(ids []int64) {
 			continue
 		}
 		s := (*g)[i]
-		rest := make([]Span, 0, 2)
+		rest := make([]idrange.Span, 0, 2)
 		if s.First < id {
-			rest = append(rest, Span{s.First, id - 1})
+			rest = append(rest, idrange.Span{First: s.First, Last: id - 1})
 		}
 		if id < s.Last {
-			rest = append(rest, Span{id + 1, s.Last})
+			rest = append(rest, idrange.Span{First: id + 1, Last: s.Last})
 		}
 		*g = slices.Replace(*g, i, i+1, rest...)
 	}
@@ -260,7 +259,7 @@ func (g *gaps) mergePairs() {
 	if len(*g) > maxStoredGaps {
 		merged := make(gaps, 0, len(*g)/2+1)
 		for pair := range slices.Chunk(*g, 2) {
-			merged = append(merged, Span{pair[0].First, pair[len(pair)-1].Last})
+			merged = append(merged, idrange.Span{First: pair[0].First, Last: pair[len(pair)-1].Last})
 		}
 		*g = merged
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
@@ -92,11 +93,11 @@ func TestSlowTransaction(t *testing.T) {
 	scenario(t, "each transaction that ends reopens its own gaps for one fetch", func(t *testing.T, r *reader) {
 		detachBoth(t, r)
 		r.RecordEnded([]string{"101"})
-		r.expectGaps([]Span{{6, 6}}, "night began after id 4 was allocated")
+		r.expectGaps([]idrange.Span{{First: 6, Last: 6}}, "night began after id 4 was allocated")
 		r.expectNeeds(needs{fetch: true}, "night may have committed id 6")
 		r.fetch()
 		r.RecordEnded([]string{"100"})
-		r.expectGaps([]Span{{3, 3}, {6, 6}}, "old may have committed both")
+		r.expectGaps([]idrange.Span{{First: 3, Last: 3}, {First: 6, Last: 6}}, "old may have committed both")
 		r.expectWatermark(0, "no fetch has seen the events of old")
 		r.fetch()
 		r.expectWatermark(7, "both transactions have ended")
@@ -107,7 +108,7 @@ func TestSlowTransaction(t *testing.T) {
 		detachBoth(t, r)
 		r.RecordEnded([]string{"100"})
 		r.RecordEnded([]string{"101"})
-		r.expectGaps([]Span{{3, 3}, {6, 6}}, "no fetch has seen the events of old")
+		r.expectGaps([]idrange.Span{{First: 3, Last: 3}, {First: 6, Last: 6}}, "no fetch has seen the events of old")
 	})
 	scenario(t, "a new transaction does not inherit the age of the previous one", func(t *testing.T, r *reader) {
 		r.fetch(2)

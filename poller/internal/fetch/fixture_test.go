@@ -15,10 +15,10 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
@@ -215,9 +215,9 @@ func despiteFaults[T Page | Slice | []*queue.Row | []Unread | []readplan.Due | r
 }
 
 // spans turns pairs of a first and a last id into spans.
-func spans(bounds ...int64) (list []cursor.Span) {
+func spans(bounds ...int64) (list []idrange.Span) {
 	for pair := range slices.Chunk(bounds, 2) {
-		list = append(list, cursor.Span{First: pair[0], Last: pair[1]})
+		list = append(list, idrange.Span{First: pair[0], Last: pair[1]})
 	}
 	return list
 }
@@ -234,12 +234,4 @@ func describe(rows []*queue.Row) (list []string) {
 		list = append(list, strings.Join(append([]string{fmt.Sprint(r.ID)}, slices.Sorted(maps.Keys(flags))...), " "))
 	}
 	return list
-}
-
-// wantList ends the test if it fails, so that later checks can index the list.
-func wantList[T comparable](t *testing.T, what string, got []T, want ...T) {
-	t.Helper()
-	if !slices.Equal(got, want) {
-		t.Fatalf("%s = %+v, want %+v", what, got, want)
-	}
 }

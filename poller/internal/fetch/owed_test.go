@@ -31,7 +31,7 @@ func (f *fixture) wantDue(want ...int64) {
 	err := f.db.Pool.QueryRow(f.t.Context(), `SELECT ARRAY(SELECT id FROM events.outbox WHERE next_retry_at <= now()
 		UNION SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at <= now() ORDER BY 1)`).Scan(&got)
 	expect.NoError(f.t, err)
-	wantList(f.t, "due retries", got, want...)
+	expect.Items(f.t, "due retries", got, want...)
 }
 
 func TestOwed(t *testing.T) {
@@ -46,7 +46,7 @@ func TestOwed(t *testing.T) {
 			t.Helper()
 			page := despiteFaults(f, func() (readplan.DuePage, error) { return f.Due(t.Context(), f.mail.Name, &scan, queue.Known{}, 1) })
 			scan.RecordScan(noon, page, true)
-			wantList(t, "due retries", page.Rows, readplan.Due{ID: want, Aggregate: order, At: scan.AfterTime})
+			expect.Items(t, "due retries", page.Rows, readplan.Due{ID: want, Aggregate: order, At: scan.AfterTime})
 			return page
 		}
 		page := next(1)
@@ -90,8 +90,8 @@ func TestOwed(t *testing.T) {
 		expand := func(busy ...uuid.UUID) []readplan.Due {
 			return despiteFaults(f, func() ([]readplan.Due, error) { return f.Expand(t.Context(), f.mail.Name, busy, ample) })
 		}
-		wantList(t, "expanded requests while the order is busy", expand(order.ID))
-		wantList(t, "expanded requests", expand(), readplan.Due{ID: 1, Aggregate: order})
+		expect.Items(t, "expanded requests while the order is busy", expand(order.ID))
+		expect.Items(t, "expanded requests", expand(), readplan.Due{ID: 1, Aggregate: order})
 	})
 	run("Backfill progresses until its scan has ended", func(t *testing.T, f *fixture) {
 		f.insert(order, 1, 2, 3)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
-	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -17,9 +17,9 @@ type Request struct {
 	// blocks each event.
 	Blockable []string
 	// Gaps are the id ranges below the cursor in which events may have been committed late.
-	Gaps []cursor.Span
+	Gaps []idrange.Span
 	// Spans are the id ranges in which to look for new rows.
-	Spans []cursor.Span
+	Spans []idrange.Span
 	// Limit is the maximum number of new rows, and MaxBytes the budget for the payloads.
 	Limit, MaxBytes int
 	// Expected is the likely number of rows, used to preallocate the result.
@@ -190,7 +190,7 @@ func (s *Source) fetchSpans(
 }
 
 // spanBounds converts spans into two parallel arrays, for use as query parameters.
-func spanBounds(spans []cursor.Span) (first, last []int64) {
+func spanBounds(spans []idrange.Span) (first, last []int64) {
 	for _, s := range spans {
 		first = append(first, s.First)
 		last = append(last, s.Last)

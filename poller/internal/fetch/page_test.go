@@ -11,17 +11,17 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/testrig/expect"
-	"github.com/outbox/outbox/poller/internal/cursor"
 )
 
 func TestTail(t *testing.T) {
 	t.Parallel()
 	tail := spans(11, math.MaxInt64)
 	for name, c := range map[string]struct {
-		spans, gaps []cursor.Span
+		spans, gaps []idrange.Span
 		ok          bool
 		lateIDs     []int64
 	}{
@@ -37,7 +37,7 @@ func TestTail(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			after, lateIDs, ok := Request{Spans: c.spans, Gaps: c.gaps, Limit: 3}.Tail()
 			expect.Equal(t, "ok", ok, c.ok)
-			wantList(t, "lateIDs", lateIDs, c.lateIDs...)
+			expect.Items(t, "lateIDs", lateIDs, c.lateIDs...)
 			if ok {
 				expect.Equal(t, "after", after, 10)
 			}
@@ -68,17 +68,17 @@ func TestPage(t *testing.T) {
 		fetchWith := func(query, lastRow string, lateIDs ...int64) Page {
 			t.Helper()
 			page := despiteFaults(f, func() (Page, error) { return f.Page(t.Context(), req) })
-			wantList(t, "queries", f.queries, query)
-			wantList(t, "new rows of "+query, describe(page.Rows), "4", "5 excluded without payload", lastRow)
-			wantList(t, "late ids of "+query, page.LateIDs, lateIDs...)
+			expect.Items(t, "queries", f.queries, query)
+			expect.Items(t, "new rows of "+query, describe(page.Rows), "4", "5 excluded without payload", lastRow)
+			expect.Items(t, "late ids of "+query, page.LateIDs, lateIDs...)
 			return page
 		}
 		fetchWith("FetchNew"+ofGroup, "6")
 
 		req.Gaps = spans(2, 3)
 		page := fetchWith("FetchNewAndLate"+ofGroup, "6", 3)
-		wantList(t, "late rows", describe(page.LateRows), "3")
-		wantList(t, "late ids of other replicas", page.OtherLateIDs, 2)
+		expect.Items(t, "late rows", describe(page.LateRows), "3")
+		expect.Items(t, "late ids of other replicas", page.OtherLateIDs, 2)
 
 		req.Blockable = f.Subscribers
 		fetchWith("FetchTail"+ofGroup, "6 blocked without payload", 3)
@@ -87,7 +87,7 @@ func TestPage(t *testing.T) {
 		fetchWith("FetchPage", "7 blocked without payload", 3)
 
 		// The cheapest query has fewer columns. Its rows must inherit nothing from the last page.
-		wantList(t, "rows of a later page", describe(f.page(f.request(6)).Rows), "7")
+		expect.Items(t, "rows of a later page", describe(f.page(f.request(6)).Rows), "7")
 	})
 	run("only a named group reads published events", func(t *testing.T, f *fixture) {
 		f.insert(order, 1)
@@ -96,7 +96,7 @@ func TestPage(t *testing.T) {
 		if f.Named {
 			want = []string{"1 published"}
 		}
-		wantList(t, "rows", describe(f.page(f.request(0)).Rows), want...)
+		expect.Items(t, "rows", describe(f.page(f.request(0)).Rows), want...)
 	})
 	run("a notice of a retry is reported once, and reveals a reset", func(t *testing.T, f *fixture) {
 		expect.NoError(t, f.session.Listen(t.Context()))
@@ -129,7 +129,7 @@ func TestPage(t *testing.T) {
 	run("rows share the memory of their type's name", func(t *testing.T, f *fixture) {
 		f.insert(order, 1, 2)
 		rows := f.page(f.request(0)).Rows
-		wantList(t, "rows", describe(rows), "1", "2")
+		expect.Items(t, "rows", describe(rows), "1", "2")
 		expect.Equal(t, "address of the second name", unsafe.StringData(rows[1].EventType), unsafe.StringData(rows[0].EventType))
 	})
 	run("a column that cannot be decoded fails the page", func(t *testing.T, f *fixture) {

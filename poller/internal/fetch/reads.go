@@ -7,7 +7,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
-	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/session"
 )
@@ -20,7 +20,7 @@ type Position struct {
 
 // Unread lists the id ranges in which a subscriber may have unprocessed events.
 type Unread struct {
-	Spans    []cursor.Span
+	Spans    []idrange.Span
 	Complete bool // there are no further ranges
 }
 
@@ -40,7 +40,7 @@ func (s *Source) Unmarked(ctx context.Context, positions []Position, limit int) 
 	found, err := session.Query(ctx, s.session, "read the flags", s.session.Queries.UnmarkedSpans, params)
 	for _, f := range found {
 		u := requested[f.Reader-1]
-		u.Spans = append(u.Spans, cursor.Span{First: f.FirstID, Last: f.LastID})
+		u.Spans = append(u.Spans, idrange.Span{First: f.FirstID, Last: f.LastID})
 		u.Complete = len(u.Spans) < limit || f.LastID == math.MaxInt64
 	}
 	return unread, err

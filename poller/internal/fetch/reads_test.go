@@ -18,7 +18,7 @@ func TestReads(t *testing.T) {
 		for name, read := range f.reads() {
 			rows := despiteFaults(f, func() ([]*queue.Row, error) { return read(ample) })
 			expect.Equal(t, name+": queries", len(f.queries), 1)
-			wantList(t, name+": rows", describe(rows), "3")
+			expect.Items(t, name+": rows", describe(rows), "3")
 			expect.Equal(t, name+": aggregate", rows[0].Aggregate, order)
 			expect.Equal(t, name+": type", rows[0].EventType, "Placed")
 			expect.Equal(t, name+": payload", string(rows[0].Payload), "3")
@@ -32,7 +32,7 @@ func TestReads(t *testing.T) {
 		for name, read := range f.reads() {
 			rows, err := read(20_000)
 			expect.NoError(t, err)
-			wantList(t, name+": rows", describe(rows), "1", "2", "3", "4 without payload")
+			expect.Items(t, name+": rows", describe(rows), "1", "2", "3", "4 without payload")
 		}
 	})
 	run("ByID says which events are marked or blocked", func(t *testing.T, f *fixture) {
@@ -41,7 +41,7 @@ func TestReads(t *testing.T) {
 		f.owe(waiting, 3)
 		rows, err := f.ByID(t.Context(), []roster.Subscriber{f.mail}, []int64{1, 2, 4}, ample)
 		expect.NoError(t, err)
-		wantList(t, "rows", describe(rows), "1 marked", "2", "4 blocked")
+		expect.Items(t, "rows", describe(rows), "1 marked", "2", "4 blocked")
 	})
 	run("Reload reads each lane from its own position", func(t *testing.T, f *fixture) {
 		f.insert(order, 1, 3, 5, 7)
@@ -50,10 +50,10 @@ func TestReads(t *testing.T) {
 		f.owe(due, 1, 4)
 		lanes, err := f.Reload(t.Context(), f.mail, []queue.Reload{{Key: user}, {Key: order, From: 3}}, 0, 2, ample)
 		expect.NoError(t, err)
-		wantList(t, "rows of the lane that begins with a retry", describe(lanes[0].Rows), "4 due marked owed")
+		expect.Items(t, "rows of the lane that begins with a retry", describe(lanes[0].Rows), "4 due marked owed")
 		expect.Equal(t, "attempts of that retry", lanes[0].Rows[0].RetryCount, 3)
 		expect.Equal(t, "that lane is blocked", lanes[0].Blocked, false)
-		wantList(t, "rows of the lane behind a retry", describe(lanes[1].Rows), "3", "5")
+		expect.Items(t, "rows of the lane behind a retry", describe(lanes[1].Rows), "3", "5")
 		expect.Equal(t, "aggregate of those rows", lanes[1].Rows[0].Aggregate, order)
 		expect.Equal(t, "the lane behind a retry is blocked", lanes[1].Blocked, true)
 	})
@@ -64,7 +64,7 @@ func TestReads(t *testing.T) {
 		positions := []Position{{f.mail.Name, last}, {f.mail.Name, 0}, {f.mail.Name, 2}}
 		unread := despiteFaults(f, func() ([]Unread, error) { return f.Unmarked(t.Context(), positions, 2) })
 		for i, want := range []Unread{{nil, true}, {spans(1, 1, 3, 3), false}, {spans(3, 3, 5, last), true}} {
-			wantList(t, fmt.Sprint("ranges after ", positions[i].After), unread[i].Spans, want.Spans...)
+			expect.Items(t, fmt.Sprint("ranges after ", positions[i].After), unread[i].Spans, want.Spans...)
 			expect.Equal(t, fmt.Sprint("Complete after ", positions[i].After), unread[i].Complete, want.Complete)
 		}
 	})

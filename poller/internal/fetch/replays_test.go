@@ -37,7 +37,7 @@ func TestReplays(t *testing.T) {
 		second := f.resend(4)
 		f.BlockOnFailure = false
 		rows := despiteFaults(f, func() ([]*queue.Row, error) { return f.reload(ample) })
-		wantList(t, "actions", actionsOf(rows), "", "", first, second, first)
+		expect.Items(t, "actions", actionsOf(rows), "", "", first, second, first)
 		expect.Equal(t, "the rows of one action share their origin", rows[2].Origin == rows[4].Origin, true)
 		expect.Equal(t, "registration of a resent event", rows[2].Origin.Registration, f.Origin.Registration)
 	})
@@ -50,8 +50,8 @@ func TestReplays(t *testing.T) {
 		for range 2 {
 			rows, err := f.reload(ample)
 			expect.NoError(t, err)
-			wantList(t, "actions", actionsOf(rows), "")
+			expect.Items(t, "actions", actionsOf(rows), "")
 		}
-		wantList(t, "queries", f.queries, "ReloadLanes", "RequestsOf", "ReloadLanes")
+		expect.Items(t, "queries", f.queries, "ReloadLanes", "RequestsOf", "ReloadLanes")
 	})
 }

@@ -26,18 +26,18 @@ func TestSequence(t *testing.T) {
 		sequence, err := f.Sequence(t.Context())
 		expect.NoError(t, err)
 		expect.Equal(t, "LastValue", sequence.LastValue, id)
-		wantList(t, "Holders", sequence.Holders, holder)
+		expect.Items(t, "Holders", sequence.Holders, holder)
 		xids, err := f.Transactions(t.Context(), sequence.Holders)
 		expect.NoError(t, err)
 		expect.Equal(t, "transaction of the holder", xids[holder], xid)
 		ended, err := f.Ended(t.Context(), []string{xid})
 		expect.NoError(t, err)
-		wantList(t, "ended transactions before the commit", ended)
+		expect.Items(t, "ended transactions before the commit", ended)
 
 		expect.NoError(t, tx.Commit(t.Context()))
 		ended, err = f.Ended(t.Context(), []string{xid})
 		expect.NoError(t, err)
-		wantList(t, "ended transactions", ended, xid)
+		expect.Items(t, "ended transactions", ended, xid)
 	})
 	run("only holders count as waiting to notify", func(t *testing.T, f *fixture) {
 		// Holding the real lock of NOTIFY would stall the other tests on the server.
@@ -47,7 +47,7 @@ func TestSequence(t *testing.T) {
 		}))
 		sequence, err := f.Sequence(t.Context())
 		expect.NoError(t, err)
-		wantList(t, "Holders", sequence.Holders, "waiter")
+		expect.Items(t, "Holders", sequence.Holders, "waiter")
 		expect.Equal(t, "Notifying", sequence.Notifying, 1)
 	})
 }

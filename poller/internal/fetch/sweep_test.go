@@ -18,7 +18,7 @@ func TestSweep(t *testing.T) {
 		f.owe(waiting, 5)
 		req := SweepRequest{Subscriber: f.mail.Name, After: 1, UpTo: 6, Limit: ample}
 		slice := despiteFaults(f, func() (Slice, error) { return f.Sweep(t.Context(), req) })
-		wantList(t, "events", slice.Events, Unmarked{ID: 3, Aggregate: order, Type: "Placed"})
+		expect.Items(t, "events", slice.Events, Unmarked{ID: 3, Aggregate: order, Type: "Placed"})
 		expect.Equal(t, "Next at the end", slice.Next, checkpoint.BeforeAll)
 	})
 	run("a checkpoint takes missed ids back, and is forgotten if the sequence is behind it", func(t *testing.T, f *fixture) {

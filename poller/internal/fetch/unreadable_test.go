@@ -24,7 +24,7 @@ func TestUnreadablePayload(t *testing.T) {
 		f.makeUnreadable(1)
 		for name, read := range f.reads() {
 			rows := despiteFaults(f, func() ([]*queue.Row, error) { return read(1000) })
-			wantList(t, name+": rows", describe(rows), "1 unreadable", "2", "3", "4 without payload")
+			expect.Items(t, name+": rows", describe(rows), "1 unreadable", "2", "3", "4 without payload")
 			expect.Equal(t, name+": cause", errtext.SQLState(rows[0].Unreadable), errtext.UntranslatableCharacter)
 			expect.Equal(t, name+": payload of event 3", string(rows[2].Payload), "3")
 		}
@@ -37,6 +37,6 @@ func TestUnreadablePayload(t *testing.T) {
 		f.BlockOnFailure = false
 		rows, err := f.reload(ample)
 		expect.NoError(t, err)
-		wantList(t, "rows", describe(rows), "1 unreadable", "2 due owed", "3 owed waiting without payload")
+		expect.Items(t, "rows", describe(rows), "1 unreadable", "2 due owed", "3 owed waiting without payload")
 	})
 }

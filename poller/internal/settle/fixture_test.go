@@ -281,13 +281,6 @@ func upTo(last int64) (ids []int64) {
 	return ids
 }
 
-func wantList[T comparable](t rapid.TB, what string, got []T, want ...T) {
-	t.Helper()
-	if !slices.Equal(got, want) {
-		t.Errorf("%s = %+v, want %+v", what, got, want)
-	}
-}
-
 func wantText(t rapid.TB, what, got, part string) {
 	t.Helper()
 	if !strings.Contains(got, part) {

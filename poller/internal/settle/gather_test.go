@@ -192,7 +192,7 @@ func TestTimesOfWrites(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
 				s.Run(ctx, nil)
-				wantList(t, "times of the later writes", times[1:], c.want...)
+				expect.Items(t, "times of the later writes", times[1:], c.want...)
 			})
 		})
 	}

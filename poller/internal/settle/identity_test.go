@@ -60,16 +60,16 @@ func TestOutcomeIsWrittenOnlyForItsOwnEvent(t *testing.T) {
 				done, err = f.store.Settle(t.Context(), batch)
 				return err
 			})
-			wantList(t, "settlements", flagsOf(done), "1", "2", "3 reissued", "4")
-			wantList(t, "marked events", f.marked(), 1, 4)
+			expect.Items(t, "settlements", flagsOf(done), "1", "2", "3 reissued", "4")
+			expect.Items(t, "marked events", f.marked(), 1, 4)
 		})
 		run("an event from an earlier server must also have the same payload", func(t *testing.T, f *fixture) {
 			batch := f.insert(1)
 			f.origin.ServerStart = noon
 			batch = append(batch, f.insert(2, 3)...)
 			batch[1].Row.Payload = []byte("1")
-			wantList(t, "settlements", flagsOf(f.settle(batch)), "1", "2 reissued", "3")
-			wantList(t, "marked events", f.marked(), 1, 3)
+			expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1", "2 reissued", "3")
+			expect.Items(t, "marked events", f.marked(), 1, 3)
 		})
 		run("infinite times are recognised at once", func(t *testing.T, f *fixture) {
 			batch := f.insert(1, 2)
@@ -77,7 +77,7 @@ func TestOutcomeIsWrittenOnlyForItsOwnEvent(t *testing.T) {
 			batch[0].Row.OccurredAt = pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.Infinity}
 			batch[1].Row.OccurredAt = pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.NegativeInfinity}
 			f.settle(batch)
-			wantList(t, "marked events", f.marked(), 1, 2)
+			expect.Items(t, "marked events", f.marked(), 1, 2)
 			expect.Equal(t, "queries", len(f.queries), 1)
 		})
 		run("a large batch marks no other event within its range of ids", func(t *testing.T, f *fixture) {
@@ -90,7 +90,7 @@ func TestOutcomeIsWrittenOnlyForItsOwnEvent(t *testing.T) {
 				o.Row.OccurredAt = timestamp(postgresEpoch)
 			}
 			f.settle(batch)
-			wantList(t, "marked events", f.marked(), slices.DeleteFunc(ids(batch), func(id int64) bool { return id == 100 })...)
+			expect.Items(t, "marked events", f.marked(), slices.DeleteFunc(ids(batch), func(id int64) bool { return id == 100 })...)
 		})
 	})
 }
@@ -110,9 +110,9 @@ func TestSubscribersOfOneID(t *testing.T) {
 			}
 			f.settle([]queue.Outcome{first, second})
 		}
-		wantList(t, "bits of the first", f.marked(), 1, 2, 3)
+		expect.Items(t, "bits of the first", f.marked(), 1, 2, 3)
 		bits := selectAll[int64](f, "SELECT id FROM events.outbox, events.outbox_bit('shop/search', id)")
-		wantList(t, "bits of the second", bits, 1)
+		expect.Items(t, "bits of the second", bits, 1)
 	})
 }
 
@@ -123,6 +123,6 @@ func TestConsecutiveIDsShareALookup(t *testing.T) {
 		batch = append(batch, queue.Outcome{Row: &queue.Row{ID: id, Origin: &queue.Origin{}}})
 	}
 	first, last := identify(batch, nil).ranges()
-	wantList(t, "first ids", first, 1, 5, 7)
-	wantList(t, "last ids", last, 3, 5, 8)
+	expect.Items(t, "first ids", first, 1, 5, 7)
+	expect.Items(t, "last ids", last, 3, 5, 8)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -42,7 +43,7 @@ func (st *Store) lockedByMarks(ctx context.Context, batch []queue.Outcome) (ids 
 		subscriber := slices.Index(st.Subscribers, mark.Subscriber)
 		for _, o := range batch {
 			setsBit := o.Row.Subscriber == subscriber || o.Row.AlsoSkippedBy.Has(subscriber)
-			if setsBit && o.Row.ID>>blockBits == mark.Block {
+			if setsBit && o.Row.ID>>idrange.BlockBits == mark.Block {
 				ids = append(ids, o.Row.ID)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -23,11 +24,11 @@ func TestLockedMarkDelaysOnlyItsEvents(t *testing.T) {
 		o.Row.AlsoSkippedBy.Add(2)
 		return o
 	}
-	batch := []queue.Outcome{skippedByAAndC(1), outcome(1, 2, queue.Delivered), outcome(2, 3, queue.Delivered), skippedByAAndC(BlockSize)}
+	batch := []queue.Outcome{skippedByAAndC(1), outcome(1, 2, queue.Delivered), outcome(2, 3, queue.Delivered), skippedByAAndC(idrange.BlockSize)}
 
 	conn := db.Connect(t)
 	for mark, want := range map[string][]int64{
-		"'g/a', 0": {1}, "'g/b', 0": {2}, "'g/c', 0": {1, 3}, "'g/b', 1": nil, "'g/c', 1": {BlockSize},
+		"'g/a', 0": {1}, "'g/b', 0": {2}, "'g/c', 0": {1, 3}, "'g/b', 1": nil, "'g/c', 1": {idrange.BlockSize},
 	} {
 		_, err := conn.Exec(t.Context(), "ROLLBACK; BEGIN; SELECT FROM events.outbox_mark WHERE (subscriber, block) = ("+mark+") FOR UPDATE")
 		if err != nil {
@@ -50,16 +51,16 @@ func TestLockDelaysOnlyItsEvent(t *testing.T) {
 			done, err := f.store.Settle(t.Context(), batch[:4])
 			wantError(t, err, errLocked)
 			wantText(t, "error", fmt.Sprint(err), "event 2 and 1 more: locked")
-			wantList(t, "settlements", flagsOf(done), "1", "4")
+			expect.Items(t, "settlements", flagsOf(done), "1", "4")
 
 			f.observed = nil
 			_, err = f.store.Settle(t.Context(), batch[1:2])
 			wantText(t, "error", fmt.Sprint(err), "event 2: locked")
-			wantList(t, "writes of a locked event", f.observed)
-			wantList(t, "marked events during the lock", f.marked(), 1, 4)
+			expect.Items(t, "writes of a locked event", f.observed)
+			expect.Items(t, "marked events during the lock", f.marked(), 1, 4)
 
 			unlock()
-			wantList(t, "settlements after the lock", flagsOf(f.settle(batch[1:3])), "2", "3")
+			expect.Items(t, "settlements after the lock", flagsOf(f.settle(batch[1:3])), "2", "3")
 			f.queries = nil
 			f.settle(batch[4:])
 			expect.Equal(t, "queries of the next write", len(f.queries), 1)
@@ -76,7 +77,7 @@ func TestLockDelaysOnlyItsEvent(t *testing.T) {
 				}
 				return err
 			})
-			wantList(t, "marked events", f.marked(), 2)
+			expect.Items(t, "marked events", f.marked(), 2)
 		})
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -182,7 +183,7 @@ func TestSubscribersShareAWrite(t *testing.T) {
 					writes[i] += string(c.pending[o.Row.ID])
 				}
 			}
-			wantList(t, "writes", writes, c.writes...)
+			expect.Items(t, "writes", writes, c.writes...)
 		})
 	}
 }

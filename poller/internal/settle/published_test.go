@@ -81,7 +81,7 @@ func TestMarkInHalves(t *testing.T) {
 		for last, want := range map[int64]string{2 * n: "MarkRecognisedRange", 2*n + 1: "MarkRecognised"} {
 			f.exec("DELETE FROM events.outbox")
 			f.settle(f.insert(append(upTo(n-1), last)...))
-			wantList(t, fmt.Sprintf("queries for %d of %d ids", n, last), f.takeQueries(), want)
+			expect.Items(t, fmt.Sprintf("queries for %d of %d ids", n, last), f.takeQueries(), want)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/pg/pgjson"
 )
 
@@ -109,7 +110,7 @@ func (s *Stamper) nextPage(ctx context.Context) (page reviewPage, err error) {
 		return page, err
 	}
 	news, err := s.queries().FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{
-		FromID:     max(s.reviewFrom, block<<blockBits),
+		FromID:     max(s.reviewFrom, block<<idrange.BlockBits),
 		GroupName:  s.Group,
 		PageSize:   int32(rows),
 		MostBlocks: int32(max(1, rows/reviewRowsPerBlock)),

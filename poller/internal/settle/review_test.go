@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/testrig/expect"
 )
@@ -28,7 +29,7 @@ const blocksPerPage = reviewRows / reviewRowsPerBlock
 func (f *fixture) unfinishedBlocks(n int64) {
 	ids := make([]int64, n)
 	for block := range n {
-		ids[block] = block * BlockSize
+		ids[block] = block * idrange.BlockSize
 	}
 	f.insert(ids...)
 	f.exec("INSERT INTO events.outbox_mark SELECT 'shop/mail', id >> 10, 0::bit(1024) FROM events.outbox")
@@ -65,14 +66,14 @@ func TestWhenReviewsRun(t *testing.T) {
 	run("only the leader reviews, once per reviewInterval", func(t *testing.T, f *fixture) {
 		f.leadAfter(reviewInterval / 2)
 		f.stampFor(reviewInterval * 5 / 2)
-		wantList(t, "reviews", f.reviews(), reviewInterval, 2*reviewInterval)
+		expect.Items(t, "reviews", f.reviews(), reviewInterval, 2*reviewInterval)
 	})
 	run("a named group with a hook reviews often, because it stamps for all groups", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
 		f.stamper.OnPublished = f.audit()
 		f.exec(otherGroupStarts)
 		f.stampFor(shortReviewInterval * 5 / 2)
-		wantList(t, "reviews", f.reviews(), 0, shortReviewInterval, 2*shortReviewInterval)
+		expect.Items(t, "reviews", f.reviews(), 0, shortReviewInterval, 2*shortReviewInterval)
 	})
 	run("it does so only while another group exists", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
@@ -84,14 +85,14 @@ func TestWhenReviewsRun(t *testing.T) {
 		for at := 2 * reviewInterval; at <= 3*reviewInterval; at += shortReviewInterval {
 			want = append(want, at)
 		}
-		wantList(t, "reviews", f.reviews(), append(want, 4*reviewInterval)...)
+		expect.Items(t, "reviews", f.reviews(), append(want, 4*reviewInterval)...)
 		expect.Equal(t, "checks for another group", len(f.timesOf("OtherGroupExists")), 5)
 	})
 	run("another group does not concern a group without a hook", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
 		f.exec(otherGroupStarts)
 		f.stampFor(reviewInterval * 3 / 2)
-		wantList(t, "queries", f.takeQueries(), "NextToStamp", "NextToStamp")
+		expect.Items(t, "queries", f.takeQueries(), "NextToStamp", "NextToStamp")
 	})
 	for name, change := range map[string]string{
 		"a bit":        "UPDATE events.outbox_mark SET bits = set_bit(bits, 0, 1) WHERE subscriber = 'shop/mail' AND block = 4",
@@ -103,9 +104,9 @@ func TestWhenReviewsRun(t *testing.T) {
 			f.exec(otherGroupStarts + "; INSERT INTO events.outbox_mark VALUES ('crm/sync', 4, ~0::bit(1024))")
 			time.AfterFunc(reviewInterval*3/2, func() { f.exec(change) })
 			f.stampFor(reviewInterval * 7 / 2)
-			wantList(t, "reviews", f.reviews(), 0, reviewInterval, 2*reviewInterval, 3*reviewInterval)
-			wantList(t, "times of stamps", f.timesOf("Stamp"), 2*reviewInterval)
-			wantList(t, "published events", f.published(), 4*BlockSize)
+			expect.Items(t, "reviews", f.reviews(), 0, reviewInterval, 2*reviewInterval, 3*reviewInterval)
+			expect.Items(t, "times of stamps", f.timesOf("Stamp"), 2*reviewInterval)
+			expect.Items(t, "published events", f.published(), 4*idrange.BlockSize)
 		})
 	}
 
@@ -113,7 +114,7 @@ func TestWhenReviewsRun(t *testing.T) {
 		const request = 10*stampInterval + stampInterval/2 // polling would serve it late
 		time.AfterFunc(request, f.stamper.Review)
 		f.stampFor(2 * reviewInterval)
-		wantList(t, "reviews", f.reviews(), request)
+		expect.Items(t, "reviews", f.reviews(), request)
 	})
 	run("a request during a review is served soon after it", func(t *testing.T, f *fixture) {
 		f.unfinishedBlocks(10 * blocksPerPage)
@@ -150,7 +151,7 @@ func TestWhenReviewsRun(t *testing.T) {
 			return nil
 		}
 		f.stampFor(fourth + reviewInterval/2)
-		wantList(t, "reviews", f.reviews(), 0, second, third, fourth)
+		expect.Items(t, "reviews", f.reviews(), 0, second, third, fourth)
 	})
 }
 
@@ -158,28 +159,28 @@ func TestReview(t *testing.T) {
 	t.Parallel()
 	run := scenarios(t, namedGroup)
 	run("it stamps a killed worker's events without a pause, and ends at the highest id", func(t *testing.T, f *fixture) {
-		f.abandon(-1, 1, BlockSize, math.MaxInt64)
+		f.abandon(-1, 1, idrange.BlockSize, math.MaxInt64)
 		f.leadAfter(0)
 		f.stampFor(reviewInterval / 2)
-		wantList(t, "published events", f.published(), -1, 1, BlockSize, math.MaxInt64)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, 0, 0, 0)
-		wantList(t, "times of searches", f.timesOf("NextToStamp"), 0)
+		expect.Items(t, "published events", f.published(), -1, 1, idrange.BlockSize, math.MaxInt64)
+		expect.Items(t, "times of stamps", f.timesOf("Stamp"), 0, 0, 0, 0)
+		expect.Items(t, "times of searches", f.timesOf("NextToStamp"), 0)
 	})
 	run("it visits one block per reviewIdleDelay on average while their events are locked", func(t *testing.T, f *fixture) {
-		f.abandon(0, BlockSize, 2*BlockSize, 3*BlockSize, 4*BlockSize)
+		f.abandon(0, idrange.BlockSize, 2*idrange.BlockSize, 3*idrange.BlockSize, 4*idrange.BlockSize)
 		f.stamper.lockedAt = time.Now()
 		f.lock("outbox")
 		f.leadAfter(0)
 		f.stampFor(reviewInterval / 2)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, afterSteps(1), afterSteps(2), afterSteps(3), afterSteps(4))
+		expect.Items(t, "times of stamps", f.timesOf("Stamp"), 0, afterSteps(1), afterSteps(2), afterSteps(3), afterSteps(4))
 	})
 	run("it reads one page of a backlog per reviewIdleDelay on average, and stamps what follows", func(t *testing.T, f *fixture) {
 		f.unfinishedBlocks(4 * blocksPerPage)
-		f.abandon(4 * blocksPerPage * BlockSize)
+		f.abandon(4 * blocksPerPage * idrange.BlockSize)
 		f.leadAfter(0)
 		f.stampFor(reviewInterval / 2)
-		wantList(t, "times of searches", f.timesOf("FinishedBlocks"), 0, afterSteps(1), afterSteps(2), afterSteps(3), afterSteps(4))
-		wantList(t, "times of stamps", f.timesOf("Stamp"), afterSteps(4))
+		expect.Items(t, "times of searches", f.timesOf("FinishedBlocks"), 0, afterSteps(1), afterSteps(2), afterSteps(3), afterSteps(4))
+		expect.Items(t, "times of stamps", f.timesOf("Stamp"), afterSteps(4))
 	})
 	run("slow pages of a backlog are limited to the share of pause.Rest", func(t *testing.T, f *fixture) {
 		const slowPage = 2 * stampInterval
@@ -195,7 +196,7 @@ func TestReview(t *testing.T) {
 		}
 		f.leadAfter(0)
 		f.stampFor(longRest * 5 / 2)
-		wantList(t, "times of searches", f.timesOf("FinishedBlocks"), 0, slowPage, slowPage+longRest, slowPage+2*longRest)
+		expect.Items(t, "times of searches", f.timesOf("FinishedBlocks"), 0, slowPage, slowPage+longRest, slowPage+2*longRest)
 	})
 	run("a search that times out is repeated with fewer rows", func(t *testing.T, f *fixture) {
 		f.before = func(q query) error {
@@ -209,17 +210,17 @@ func TestReview(t *testing.T) {
 	})
 	run("ReviewAll never pauses", func(t *testing.T, f *fixture) {
 		f.unfinishedBlocks(3 * blocksPerPage)
-		f.abandon(3 * blocksPerPage * BlockSize)
+		f.abandon(3 * blocksPerPage * idrange.BlockSize)
 		expect.NoError(t, f.stamper.ReviewAll(t.Context()))
-		wantList(t, "published events", f.published(), 3*blocksPerPage*BlockSize)
-		wantList(t, "times of searches", f.timesOf("FinishedBlocks"), 0, 0, 0, 0)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0)
+		expect.Items(t, "published events", f.published(), 3*blocksPerPage*idrange.BlockSize)
+		expect.Items(t, "times of searches", f.timesOf("FinishedBlocks"), 0, 0, 0, 0)
+		expect.Items(t, "times of stamps", f.timesOf("Stamp"), 0)
 	})
 	run("ReviewAll reports every error, and the hook takes effect once", func(t *testing.T, f *fixture) {
 		f.abandon(1)
 		f.stamper.OnPublished = f.audit()
 		f.FailEach(t, func() error { return f.stamper.ReviewAll(t.Context()) })
-		wantList(t, "published events", f.published(), 1)
-		wantList(t, "audited events", f.audited(), 1)
+		expect.Items(t, "published events", f.published(), 1)
+		expect.Items(t, "audited events", f.audited(), 1)
 	})
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -52,7 +53,7 @@ func (db fakeTable) settle(batch []queue.Outcome) []queue.Settlement {
 		}
 	}
 	for _, id := range w.Dead.Ids {
-		db[id].retryCount = deadCount
+		db[id].retryCount = schema.DeadRetryCount
 		db[id].state = queue.Dead
 	}
 	return w.Settlements(time.Now())

@@ -145,7 +145,7 @@ func TestSettler(t *testing.T) {
 		synctest.Wait()
 		b.handle(2, dispatch.Delivered)
 		b.drainAndWait()
-		wantList(t, "log", logEvents(&b.log), "settle_failing", "settle_recovered")
+		expect.Items(t, "log", logEvents(&b.log), "settle_failing", "settle_recovered")
 	})
 	run("outcomes accumulate during an outage, and are written together afterwards", func(t *testing.T, b *settlerFixture) {
 		b.faults = slices.Repeat([]string{"unavailable"}, 6)
@@ -176,7 +176,7 @@ func TestSettler(t *testing.T) {
 		if b.writes > 20 {
 			t.Errorf("writes = %d, want at most 20: the batch is bisected", b.writes)
 		}
-		wantList(t, "log", logEvents(&b.log), "settle_refused")
+		expect.Items(t, "log", logEvents(&b.log), "settle_refused")
 	})
 	run("an unwritable event delays no other, and is logged once", func(t *testing.T, b *settlerFixture) {
 		b.unwritable[1] = true
@@ -185,10 +185,10 @@ func TestSettler(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		b.handle(2, dispatch.Delivered)
 		synctest.Wait()
-		wantList(t, "settled events", slices.Sorted(maps.Keys(b.results)), 2)
+		expect.Items(t, "settled events", slices.Sorted(maps.Keys(b.results)), 2)
 		b.cancelAndWait()
 		expect.Equal(t, "lines in the log", strings.Count(b.log.String(), "\n"), 1)
-		wantList(t, "log", logEvents(&b.log), "settle_failing")
+		expect.Items(t, "log", logEvents(&b.log), "settle_failing")
 		wantText(t, "log", b.log.String(), "event 1:")
 		expect.Equal(t, "unsettled outcomes", b.Unsettled(), 1)
 	})
@@ -240,8 +240,8 @@ func TestSettler(t *testing.T) {
 		b.handle(3, dispatch.Delivered)
 		synctest.Wait()
 		b.cancelAndWait()
-		wantList(t, "writes", writes, "[1 2]", "[1 3]")
-		wantList(t, "unwritten outcomes", ids(b.takeUnwritten()), 1)
+		expect.Items(t, "writes", writes, "[1 2]", "[1 3]")
+		expect.Items(t, "unwritten outcomes", ids(b.takeUnwritten()), 1)
 	})
 	run("a rejection in the second half of a batch is reported", func(t *testing.T, b *settlerFixture) {
 		b.hookFailsFor.Store(2)
@@ -263,7 +263,7 @@ func TestSettler(t *testing.T) {
 			b.cancelAndWait()
 			wantError(t, b.Err(), errUnavailable)
 			expect.Equal(t, "writes", b.writes, len(faults))
-			wantList(t, "unwritten outcomes", ids(b.takeUnwritten()), 1, 2)
+			expect.Items(t, "unwritten outcomes", ids(b.takeUnwritten()), 1, 2)
 		})
 	}
 	run("unwritten outcomes stay pending after cancellation", func(t *testing.T, b *settlerFixture) {
@@ -277,7 +277,7 @@ func TestSettler(t *testing.T) {
 		b.cancelAndWait()
 		left := ids(b.takeUnwritten())
 		slices.Sort(left)
-		wantList(t, "unwritten outcomes", left, 1, 2, 3, 4, 5)
+		expect.Items(t, "unwritten outcomes", left, 1, 2, 3, 4, 5)
 		expect.Equal(t, "settled events", len(b.results), 0)
 	})
 	run("a drain returns immediately if nothing is pending", func(_ *testing.T, b *settlerFixture) {

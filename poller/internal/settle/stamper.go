@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pagesize"
@@ -210,9 +211,9 @@ func (s *Stamper) stampQueued(ctx context.Context) (failure error) {
 // stampBlock stamps one block, and requeues it on failure. After a timeout, blocks are stamped in
 // several smaller statements.
 func (s *Stamper) stampBlock(ctx context.Context, block int64) (stamped int, failure error) {
-	for offset := 0; offset < BlockSize && (failure == nil || isEventRejected(failure)); {
-		size := min(s.stampSize.Next(BlockSize), BlockSize-offset)
-		from := block<<blockBits + int64(offset)
+	for offset := 0; offset < idrange.BlockSize && (failure == nil || isEventRejected(failure)); {
+		size := min(s.stampSize.Next(idrange.BlockSize), idrange.BlockSize-offset)
+		from := block<<idrange.BlockBits + int64(offset)
 		n, err := s.stampRange(ctx, from, from+int64(size-1))
 		s.stampSize.Record(err)
 		stamped += n

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/testrig/expect"
 )
@@ -95,46 +96,46 @@ func TestStamper(t *testing.T) {
 				f.settle(batch[i : i+1])
 			}
 		})
-		wantList(t, "times of stamps", f.timesOf("Stamp"), idle, idle+stretched, idle+soon+stretched)
-		wantList(t, "published events", f.published(), 1, 2, 3)
-		wantList(t, "log", logEvents(&f.log))
+		expect.Items(t, "times of stamps", f.timesOf("Stamp"), idle, idle+stretched, idle+soon+stretched)
+		expect.Items(t, "published events", f.published(), 1, 2, 3)
+		expect.Items(t, "log", logEvents(&f.log))
 	})
 	run("in an outage it tries one block per stampRetryDelay, and forgets none", func(t *testing.T, f *fixture) {
-		f.settle(f.insert(1, 2, BlockSize))
+		f.settle(f.insert(1, 2, idrange.BlockSize))
 		f.observed = nil
 		f.failNext(errUnavailable, errUnavailable)
 		f.stampFor(3 * stampRetryDelay)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, stampRetryDelay, 2*stampRetryDelay, 2*stampRetryDelay)
-		wantList(t, "published events", f.published(), 1, 2, BlockSize)
-		wantList(t, "observed writes", f.observed, Written{Published: 2}, Written{Published: 1})
-		wantList(t, "log", logEvents(&f.log), "settle_failing", "settle_recovered")
+		expect.Items(t, "times of stamps", f.timesOf("Stamp"), 0, stampRetryDelay, 2*stampRetryDelay, 2*stampRetryDelay)
+		expect.Items(t, "published events", f.published(), 1, 2, idrange.BlockSize)
+		expect.Items(t, "observed writes", f.observed, Written{Published: 2}, Written{Published: 1})
+		expect.Items(t, "log", logEvents(&f.log), "settle_failing", "settle_recovered")
 	})
 	run("after a timeout it stamps a block in parts", func(t *testing.T, f *fixture) {
-		f.settle(f.insert(0, 255, 256, BlockSize-1))
+		f.settle(f.insert(0, 255, 256, idrange.BlockSize-1))
 		f.failNext(context.DeadlineExceeded)
 		f.stampFor(stampRetryDelay * 3 / 2)
-		wantList(t, "times of stamps", f.timesOf("Stamp"), 0, stampRetryDelay, stampRetryDelay, stampRetryDelay, stampRetryDelay)
-		wantList(t, "published events", f.published(), 0, 255, 256, BlockSize-1)
+		expect.Items(t, "times of stamps", f.timesOf("Stamp"), 0, stampRetryDelay, stampRetryDelay, stampRetryDelay, stampRetryDelay)
+		expect.Items(t, "published events", f.published(), 0, 255, 256, idrange.BlockSize-1)
 	})
 	run("after a lock timeout it skips locked events", func(t *testing.T, f *fixture) {
 		f.settle(f.insert(1, 2, 3))
 		f.lock("outbox WHERE id = 2")
 		f.failNext(errLockTimeout)
 		f.stampFor(oneRound)
-		wantList(t, "published events", f.published(), 1, 3)
+		expect.Items(t, "published events", f.published(), 1, 3)
 		wantError(t, f.stamper.Err(), nil)
 	})
 	run("an event that the hook rejects delays no other, and is tried again", func(t *testing.T, f *fixture) {
-		f.settle(f.insert(1, 2, 3, BlockSize))
+		f.settle(f.insert(1, 2, 3, idrange.BlockSize))
 		f.stamper.OnPublished = f.audit(2)
 		f.stampFor(oneRound)
-		wantList(t, "published events", f.published(), 1, 3, BlockSize)
-		wantList(t, "audited events", f.audited(), 1, 3, BlockSize)
+		expect.Items(t, "published events", f.published(), 1, 3, idrange.BlockSize)
+		expect.Items(t, "audited events", f.audited(), 1, 3, idrange.BlockSize)
 		wantText(t, "failure", f.stamper.Failure(), "event 2: ")
 
 		f.stamper.OnPublished = f.audit()
 		f.stampFor(oneRound)
-		wantList(t, "events that a mended hook audits", f.audited(), 2)
+		expect.Items(t, "events that a mended hook audits", f.audited(), 2)
 	})
 	for name, c := range map[string]struct {
 		errs   []error
@@ -162,6 +163,6 @@ func TestStamper(t *testing.T) {
 			return nil
 		}
 		f.stampFor(oneRound)
-		wantList(t, "log", logEvents(&f.log))
+		expect.Items(t, "log", logEvents(&f.log))
 	})
 }

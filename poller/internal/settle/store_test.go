@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/testrig/expect"
@@ -54,32 +55,32 @@ func TestStore(t *testing.T) {
 			f.FailEach(t, func() (err error) {
 				f.observed = nil
 				done, err = f.store.Settle(t.Context(), batch)
-				wantList(t, "observed writes", f.observed, Written{Published: published, Retried: 1, Dead: 1, Err: err})
+				expect.Items(t, "observed writes", f.observed, Written{Published: published, Retried: 1, Dead: 1, Err: err})
 				return err
 			})
-			wantList(t, "settlements", flagsOf(done), "1", "2 scheduled", "3 dead", "4")
-			wantList(t, "repeated settlements", flagsOf(f.settle(batch)[:2]), "1", "2 unapplied")
-			wantList(t, "failures", f.failures(), "2 waits after 1: later", "3 is dead after 10: never")
+			expect.Items(t, "settlements", flagsOf(done), "1", "2 scheduled", "3 dead", "4")
+			expect.Items(t, "repeated settlements", flagsOf(f.settle(batch)[:2]), "1", "2 unapplied")
+			expect.Items(t, "failures", f.failures(), "2 waits after 1: later", "3 is dead after 10: never")
 			if f.store.Lone {
-				wantList(t, "published events", f.published(), 1, 4)
+				expect.Items(t, "published events", f.published(), 1, 4)
 			} else {
-				wantList(t, "events with a bit", f.marked(), 1, 2, 3, 4)
+				expect.Items(t, "events with a bit", f.marked(), 1, 2, 3, 4)
 			}
 		})
 		run("successes take one query", func(t *testing.T, f *fixture) {
-			f.settle(f.insert(-1, 1, 2, BlockSize-1, BlockSize, math.MaxInt64))
+			f.settle(f.insert(-1, 1, 2, idrange.BlockSize-1, idrange.BlockSize, math.MaxInt64))
 			expect.Equal(t, "queries", len(f.queries), 1)
-			wantList(t, "marked events", f.marked(), -1, 1, 2, BlockSize-1, BlockSize, math.MaxInt64)
+			expect.Items(t, "marked events", f.marked(), -1, 1, 2, idrange.BlockSize-1, idrange.BlockSize, math.MaxInt64)
 		})
 		run("a batch is dropped if any event's registration has ended", func(t *testing.T, f *fixture) {
 			batch := f.insert(1, 2)
 			batch[1].Row.Origin.Registration--
 			for _, result := range []*dispatch.Outcome{queue.Delivered, retryLater} {
 				batch[1].Result = result
-				wantList(t, "settlements", flagsOf(f.settle(batch)), "1 fenced unapplied", "2 fenced unapplied")
+				expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1 fenced unapplied", "2 fenced unapplied")
 			}
-			wantList(t, "marked events", f.marked())
-			wantList(t, "failures", f.failures())
+			expect.Items(t, "marked events", f.marked())
+			expect.Items(t, "failures", f.failures())
 		})
 		run("a write is repeated after a changed plan, and escaped after an encoding error", func(t *testing.T, f *fixture) {
 			batch := f.insert(1, 2)
@@ -88,7 +89,7 @@ func TestStore(t *testing.T) {
 				f.failNext(&pgconn.PgError{Code: code})
 				f.settle(batch[i : i+1])
 			}
-			wantList(t, "failures", f.failures(), "1 waits after 1: 5 €", `2 waits after 1: 5 \u20ac`)
+			expect.Items(t, "failures", f.failures(), "1 waits after 1: 5 €", `2 waits after 1: 5 \u20ac`)
 		})
 		run("only a server that has become read-only resets the pool", func(t *testing.T, f *fixture) {
 			batch := f.insert(1, 2)
@@ -140,20 +141,20 @@ func TestTransactionOfALoneSubscriber(t *testing.T) {
 		_, err := f.store.Settle(t.Context(), f.insert(5))
 		wantError(t, err, errRejected)
 		wantText(t, "error", fmt.Sprint(err), "the audit or OnPublished failed")
-		wantList(t, "published events", f.published(), 1, 4)
-		wantList(t, "audited events", f.audited(), 1, 4)
+		expect.Items(t, "published events", f.published(), 1, 4)
+		expect.Items(t, "audited events", f.audited(), 1, 4)
 	})
 	run("no query or hook runs for a kind of outcome that the batch lacks", func(t *testing.T, f *fixture) {
 		f.store.OnPublished = f.audit()
 		batch := f.mixedBatch()
 		for i, want := range []string{"MarkPublishedBatch", "MarkRetryBatch", "MarkDeadBatch"} {
 			f.settle(batch[i : i+1])
-			wantList(t, "queries", f.takeQueries(), "DoubtfulEvents", want, "Fence")
+			expect.Items(t, "queries", f.takeQueries(), "DoubtfulEvents", want, "Fence")
 		}
 	})
 	run("the success of an owed event deletes its owed row", func(t *testing.T, f *fixture) {
 		f.settle(f.mixedBatch()[3:])
-		wantList(t, "failures", f.failures())
+		expect.Items(t, "failures", f.failures())
 	})
 	run("a commit waits for fsync if it has a failure, or if Durable is set", func(t *testing.T, f *fixture) {
 		f.exec("SET synchronous_commit = on") // The pool has opened only this connection.

@@ -25,7 +25,7 @@ func TestUnclaimedEvents(t *testing.T) {
 		run("they become dead letters wantedElsewhereTTL after their last subscriber has gone", func(t *testing.T, f *fixture) {
 			batch := f.unclaimed(1, 2, 3)
 			f.exec("INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('bank/ledger', 'bank')")
-			wantList(t, "settlement while another group subscribes", flagsOf(f.settle(batch[:1])), "1")
+			expect.Items(t, "settlement while another group subscribes", flagsOf(f.settle(batch[:1])), "1")
 			f.exec("DELETE FROM events.outbox_subscriber WHERE group_name = 'bank'")
 
 			time.Sleep(wantedElsewhereTTL * 3 / 5)
@@ -34,9 +34,9 @@ func TestUnclaimedEvents(t *testing.T) {
 			expect.Equal(t, "queries of a write while the answer is cached", len(f.queries), 1)
 
 			time.Sleep(wantedElsewhereTTL * 3 / 5)
-			wantList(t, "settlement without a subscriber", flagsOf(f.settle(batch[2:])), "3 orphaned")
-			wantList(t, "failures", f.failures(), `3 is dead after 10: no subscriber for event type "Paid" in any group`)
-			wantList(t, "marked events", f.marked(), 1, 2, 3)
+			expect.Items(t, "settlement without a subscriber", flagsOf(f.settle(batch[2:])), "3 orphaned")
+			expect.Items(t, "failures", f.failures(), `3 is dead after 10: no subscriber for event type "Paid" in any group`)
+			expect.Items(t, "marked events", f.marked(), 1, 2, 3)
 		})
 		run("they are not counted as dead if a subscriber has appeared since the cached answer", func(t *testing.T, f *fixture) {
 			batch := f.unclaimed(1, 2)
@@ -53,7 +53,7 @@ func TestUnclaimedEvents(t *testing.T) {
 				}
 				return nil
 			}
-			wantList(t, "settlement", flagsOf(f.settle(f.unclaimed(1))), "1")
+			expect.Items(t, "settlement", flagsOf(f.settle(f.unclaimed(1))), "1")
 		})
 		run("they are reported if the standbys cannot be read", func(t *testing.T, f *fixture) {
 			f.before = func(q query) error {
@@ -62,7 +62,7 @@ func TestUnclaimedEvents(t *testing.T) {
 				}
 				return nil
 			}
-			wantList(t, "settlement", flagsOf(f.settle(f.unclaimed(1))), "1 orphaned")
+			expect.Items(t, "settlement", flagsOf(f.settle(f.unclaimed(1))), "1 orphaned")
 		})
 		run("an event of a dropped type does not become a dead letter, even after a failed write", func(t *testing.T, f *fixture) {
 			batch := f.unclaimed(1)
@@ -72,7 +72,7 @@ func TestUnclaimedEvents(t *testing.T) {
 			_, err := f.store.Settle(t.Context(), batch)
 			wantError(t, err, errUnavailable)
 			f.settle(batch)
-			wantList(t, "failures", f.failures())
+			expect.Items(t, "failures", f.failures())
 		})
 	})
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/idrange"
+	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -50,19 +52,8 @@ const (
 	notOwed        = -1 // as the old retry count: the event had no owed row
 )
 
-const (
-	// deadCount is the minimum retry_count of a dead letter. Queries that were written for a
-	// classic outbox table identify dead letters by this count.
-	deadCount = 10
-	// maxDelay caps a retry delay before SQL sees it, so that now() + delay cannot overflow.
-	maxDelay = 10 * 365 * 24 * time.Hour
-	// blockBits is the number of low bits of an id that give its position within a block. A block
-	// is the range of ids that one row of events.outbox_mark covers.
-	blockBits = 10
-	// BlockSize is the number of ids in a block.
-	BlockSize = 1 << blockBits
-	blockMask = BlockSize - 1
-)
+// maxDelay caps a retry delay before SQL sees it, so that now() + delay cannot overflow.
+const maxDelay = 10 * 365 * 24 * time.Hour
 
 // PlanWrites converts a batch, which must be in id order, into query parameters.
 func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
@@ -80,7 +71,7 @@ func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
 		isOrphan := r.Unclaimed && success && !rules.wantedElsewhere[r.EventType]
 		if isOrphan && (lastOrphan == nil || lastOrphan.ID != r.ID) {
 			lastOrphan = r
-			w.appendOwedRow(r.ID, "", notOwed, deadCount, delayOfDead, NoSubscriber(r.EventType))
+			w.appendOwedRow(r.ID, "", notOwed, schema.DeadRetryCount, delayOfDead, NoSubscriber(r.EventType))
 		}
 
 		if r.Owed || o.Result.Receipt || (!success && !rules.Columns) {
@@ -128,7 +119,7 @@ func (w *Writes) addOwed(o queue.Outcome) {
 	case dispatch.Retry:
 		w.appendOwedRow(o.Row.ID, name, old, newRetryCount(o), retryDelay(o).Microseconds(), o.Result.Error)
 	default:
-		w.appendOwedRow(o.Row.ID, name, old, max(newRetryCount(o), deadCount), delayOfDead, o.Result.Error)
+		w.appendOwedRow(o.Row.ID, name, old, max(newRetryCount(o), schema.DeadRetryCount), delayOfDead, o.Result.Error)
 	}
 }
 
@@ -144,12 +135,12 @@ func (w *Writes) appendOwedRow(id int64, subscriber string, oldCount, newCount i
 
 // addBits adds one bitmap per subscriber and block, with a bit set for each outcome.
 func (w *Writes) addBits() {
-	type bitmap [BlockSize / 8]byte
+	type bitmap [idrange.BlockSize / 8]byte
 	p := &w.Settle
 	bits := make([]bitmap, len(w.rules.Subscribers))
 	for i, o := range w.batch {
-		block := o.Row.ID >> blockBits
-		position := o.Row.ID & blockMask
+		block := o.Row.ID >> idrange.BlockBits
+		position := o.Row.ID & (idrange.BlockSize - 1)
 		if w.rules.Lost[o.Row] == 0 {
 			bit := byte(0x80) >> (position % 8)
 			bits[o.Row.Subscriber][position/8] |= bit
@@ -157,7 +148,7 @@ func (w *Writes) addBits() {
 				bits[s][position/8] |= bit
 			}
 		}
-		if i+1 < len(w.batch) && w.batch[i+1].Row.ID>>blockBits == block {
+		if i+1 < len(w.batch) && w.batch[i+1].Row.ID>>idrange.BlockBits == block {
 			continue
 		}
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -31,14 +32,14 @@ func TestSortOut(t *testing.T) {
 			newOutcome(3, 9, &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}),
 			newOutcome(4, 1, &dispatch.Outcome{Kind: dispatch.Delivered}),
 		}, Rules{Subscribers: []string{"only"}, Columns: true})
-		wantList(t, "published events", m.Published, 1, 4)
-		wantList(t, "retries", m.Retries.Ids, 2)
-		wantList(t, "counts of retries", m.Retries.RetryCounts, 3)
-		wantList(t, "errors of retries", m.Retries.LastErrors, "no")
-		wantList(t, "delays in µs", m.Retries.DelaysUs, 60_000_000)
-		wantList(t, "dead letters", m.Dead.Ids, 3)
-		wantList(t, "counts of dead letters", m.Dead.RetryCounts, 9)
-		wantList(t, "errors of dead letters", m.Dead.LastErrors, "never")
+		expect.Items(t, "published events", m.Published, 1, 4)
+		expect.Items(t, "retries", m.Retries.Ids, 2)
+		expect.Items(t, "counts of retries", m.Retries.RetryCounts, 3)
+		expect.Items(t, "errors of retries", m.Retries.LastErrors, "no")
+		expect.Items(t, "delays in µs", m.Retries.DelaysUs, 60_000_000)
+		expect.Items(t, "dead letters", m.Dead.Ids, 3)
+		expect.Items(t, "counts of dead letters", m.Dead.RetryCounts, 9)
+		expect.Items(t, "errors of dead letters", m.Dead.LastErrors, "never")
 	})
 	t.Run("delays are clamped so that now() + delay is valid", func(t *testing.T) {
 		t.Parallel()
@@ -172,7 +173,7 @@ func TestOwedRows(t *testing.T) {
 			for i := range w.Settle.OwedIds {
 				got = append(got, owedRow{w.Settle.OldCounts[i], w.Settle.NewCounts[i], w.Settle.DelaysUs[i]})
 			}
-			wantList(t, "owed rows", got, c.want...)
+			expect.Items(t, "owed rows", got, c.want...)
 			retried, dead := w.countFailures()
 			expect.Equal(t, "retries", retried, c.retried)
 			expect.Equal(t, "dead letters", dead, c.dead)
@@ -187,10 +188,10 @@ func TestLoneSubscriberPublishesAFailedOwedEvent(t *testing.T) {
 		{Row: &queue.Row{ID: 1, Owed: true}, Result: giveUp},
 		{Row: &queue.Row{ID: 2, Owed: true, Marked: true}, Result: giveUp},
 	}, Rules{Subscribers: []string{"mail"}, Columns: true})
-	wantList(t, "events to publish", w.Published, 1)
-	wantList(t, "owed rows", w.Settle.OwedIds, 1, 2)
+	expect.Items(t, "events to publish", w.Published, 1)
+	expect.Items(t, "owed rows", w.Settle.OwedIds, 1, 2)
 	w.Owed = []eventsdb.SettleRow{{ID: 1, Subscriber: "mail", DueAt: timestamp(1)}}
-	wantList(t, "settlements if only the first row has changed", flagsOf(w.Settlements(noon)), "1 dead", "2 unapplied")
+	expect.Items(t, "settlements if only the first row has changed", flagsOf(w.Settlements(noon)), "1 dead", "2 unapplied")
 }
 
 func TestEventWithoutSubscriberIsOneDeadLetter(t *testing.T) {
@@ -200,19 +201,19 @@ func TestEventWithoutSubscriberIsOneDeadLetter(t *testing.T) {
 		o.Row.Unclaimed = true
 	}
 	w := PlanWrites(batch, Rules{Subscribers: []string{"mail", "search"}})
-	wantList(t, "owed rows", w.Settle.OwedIds, 1, 2)
+	expect.Items(t, "owed rows", w.Settle.OwedIds, 1, 2)
 	w.Owed = []eventsdb.SettleRow{{ID: 1, DueAt: timestamp(1)}}
-	wantList(t, "settlements if only the first row is written", flagsOf(w.Settlements(noon)), "1 orphaned", "1", "2")
+	expect.Items(t, "settlements if only the first row is written", flagsOf(w.Settlements(noon)), "1 orphaned", "1", "2")
 }
 
 func TestOneBitmapPerSubscriberAndBlock(t *testing.T) {
 	t.Parallel()
-	batch := []queue.Outcome{outcome(0, 0, queue.Delivered), outcome(0, 7, failed), outcome(0, BlockSize+1, queue.Delivered)}
+	batch := []queue.Outcome{outcome(0, 0, queue.Delivered), outcome(0, 7, failed), outcome(0, idrange.BlockSize+1, queue.Delivered)}
 	batch[0].Row.AlsoSkippedBy = queue.NewSubscribers(3)
 	batch[0].Row.AlsoSkippedBy.Add(2)
 	p := PlanWrites(batch, Rules{Subscribers: []string{"a", "b", "c"}}).Settle
-	rest := strings.Repeat("00", BlockSize/8-1)
-	wantList(t, "subscribers", p.MarkSubscribers, "a", "c", "a")
-	wantList(t, "blocks", p.MarkBlocks, 0, 0, 1)
-	wantList(t, "bits", p.MarkBits, "81"+rest, "80"+rest, "40"+rest)
+	rest := strings.Repeat("00", idrange.BlockSize/8-1)
+	expect.Items(t, "subscribers", p.MarkSubscribers, "a", "c", "a")
+	expect.Items(t, "blocks", p.MarkBlocks, 0, 0, 1)
+	expect.Items(t, "bits", p.MarkBits, "81"+rest, "80"+rest, "40"+rest)
 }

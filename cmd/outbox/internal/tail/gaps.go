@@ -3,6 +3,8 @@ package tail
 import (
 	"math"
 	"slices"
+
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // unseenIDs is the set of ids that `outbox tail` has not seen: the gaps, and all ids above the
@@ -13,12 +15,9 @@ import (
 // transaction from a rollback, so gaps do not time out. Each poll covers the newest gaps, and
 // rotates through the older ones.
 type unseenIDs struct {
-	spans     []span // ascending and not adjacent
-	nextOlder int    // the index of the first older gap for the next poll
+	spans     []idrange.Span // ascending and not adjacent
+	nextOlder int            // the index of the first older gap for the next poll
 }
-
-// span is a range of ids, both ends included.
-type span struct{ first, last int64 }
 
 const (
 	// gapsPerPoll is how many of the newest gaps one poll covers, and how many of the older ones.
@@ -28,14 +27,16 @@ const (
 )
 
 // allUnseen returns every id.
-func allUnseen() unseenIDs { return unseenIDs{spans: []span{{math.MinInt64, math.MaxInt64}}} }
+func allUnseen() unseenIDs {
+	return unseenIDs{spans: []idrange.Span{{First: math.MinInt64, Last: math.MaxInt64}}}
+}
 
 // unseenAfter returns every id except those in newest, which is in descending order. If newest has
 // reached limit, the table may have older events, so all lower ids are excluded too.
 func unseenAfter(newest []int64, limit int) unseenIDs {
 	u := allUnseen()
 	if len(newest) == limit {
-		u.spans[0].first = newest[limit-1]
+		u.spans[0].First = newest[limit-1]
 	}
 	u.markSeen(slices.Sorted(slices.Values(newest)))
 	return u
@@ -46,24 +47,24 @@ func (u *unseenIDs) markSeen(ids []int64) {
 	if len(ids) == 0 {
 		return
 	}
-	left := make([]span, 0, len(u.spans)+len(ids))
+	left := make([]idrange.Span, 0, len(u.spans)+len(ids))
 	for _, s := range u.spans {
-		for len(ids) > 0 && ids[0] <= s.last {
+		for len(ids) > 0 && ids[0] <= s.Last {
 			id := ids[0]
 			ids = ids[1:]
-			if id < s.first {
+			if id < s.First {
 				continue
 			}
-			if id > s.first {
-				left = append(left, span{s.first, id - 1})
+			if id > s.First {
+				left = append(left, idrange.Span{First: s.First, Last: id - 1})
 			}
-			if id == s.last { // id + 1 could overflow
-				s = span{1, 0} // an empty span
+			if id == s.Last { // id + 1 could overflow
+				s = idrange.Span{First: 1, Last: 0} // an empty span
 				break
 			}
-			s.first = id + 1
+			s.First = id + 1
 		}
-		if s.first <= s.last {
+		if s.First <= s.Last {
 			left = append(left, s)
 		}
 	}
@@ -80,8 +81,8 @@ func (u *unseenIDs) nextRanges() (first, last []int64) {
 	older := u.spans[u.nextOlder:min(newest, u.nextOlder+gapsPerPoll)]
 	u.nextOlder += len(older)
 	for _, s := range slices.Concat(older, u.spans[newest:]) {
-		first = append(first, s.first)
-		last = append(last, s.last)
+		first = append(first, s.First)
+		last = append(last, s.Last)
 	}
 	return first, last
 }

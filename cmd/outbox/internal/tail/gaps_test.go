@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // Events appear in any order, and some ids are never used: each event is found once.
@@ -65,7 +67,7 @@ func TestUnseen(t *testing.T) {
 		for id := int64(0); id < 3*maxGaps; id += 2 {
 			u.markSeen([]int64{id})
 		}
-		if n := len(u.spans); n != maxGaps || u.spans[n-1] != (span{3*maxGaps - 1, math.MaxInt64}) {
+		if n := len(u.spans); n != maxGaps || u.spans[n-1] != (idrange.Span{First: 3*maxGaps - 1, Last: math.MaxInt64}) {
 			t.Errorf("%d, the last %v", n, u.spans[n-1])
 		}
 	})
