@@ -52,6 +52,8 @@ func run(ctx context.Context, databaseURL string) error {
 		Pool:          pool,
 		Group:         "shop",
 		ShutdownGrace: 10 * time.Second,
+		ArchiveAt:     "04:00", // UTC
+		Retention:     30 * 24 * time.Hour,
 		Log:           outbox.SlogLogger(slog.Default().Handler()),
 	})
 	if err != nil {
