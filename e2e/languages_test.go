@@ -34,7 +34,7 @@ func TestLanguages(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
 	code := documented.Code(t, "../docs/languages.md")
-	code["SQL"] = documented.Code(t, "../docs/publishing.md")["From any language"]
+	code["SQL"] = map[string]string{"sql": recipeBlocks(t, "publishing.md")["sql"][0]}
 	for language, heading := range headings {
 		program := code[heading][language]
 		t.Run("in "+language, func(t *testing.T) {
