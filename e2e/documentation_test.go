@@ -41,6 +41,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
@@ -178,7 +179,8 @@ func exampleSources(t *testing.T) string {
 func exported(t *testing.T) func(path string) (io.ReadCloser, error) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "go", "-C", "..", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}",
-		".", "./admin", "./asynqarchive", "./catalogue", "./console", "./inbox", "./metrics", "./migrations", "./sink", "./sink/nats", "./tracing", "os/signal", "testing").Output()
+		".", "./admin", "./asynqarchive", "./catalogue", "./console", "./inbox", "./metrics", "./migrations", "./sink", "./sink/nats", "./tracing", "os/signal", "testing",
+		"github.com/prometheus/client_golang/prometheus/promhttp").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}
