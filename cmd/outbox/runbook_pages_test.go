@@ -86,17 +86,19 @@ func TestDocumentedSupport(t *testing.T) {
 	})
 }
 
+// backdate makes every event older than the default retention.
+const backdate = "UPDATE events.outbox SET published_at = now() - interval '31 days'"
+
 func TestDocumentedRetention(t *testing.T) {
 	t.Parallel()
 	const page = "docs/retention.md"
-	const backdate = "UPDATE events.outbox SET published_at = now() - interval '31 days'"
 	walkThrough(t, printedSteps(t, page), map[string]func(*testing.T, *walkthrough){
 		"Delete old events": func(t *testing.T, w *walkthrough) {
 			w.publish(1)
 			w.db.Exec(t, backdate)
 			w.doAndCompare("archive", "deleted 1 event")
 		},
-		"Deleting rows": func(t *testing.T, w *walkthrough) {
+		"Special cases": func(t *testing.T, w *walkthrough) {
 			analytics, _ := w.failing(422, "--group", "billing")
 			analytics.status.Store(200)
 			w.publish(2)
@@ -105,6 +107,18 @@ func TestDocumentedRetention(t *testing.T) {
 			w.psql(w.take("DELETE"), "WARNING", "DELETE 1")
 			eventually(t, w.db, 4711, "SELECT id FROM events.outbox")
 		},
+		"Erase a customer": func(t *testing.T, w *walkthrough) {
+			w.db.Exec(t, "SELECT events.publish('customer', 42, 'CustomerMoved', '{}') FROM generate_series(1, 2)")
+			w.doAndCompare("erase", sampleErasure)
+			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox")
+			w.psql(w.take("outbox_drop_statistics"))
+		},
+	})
+}
+
+func TestDocumentedAudit(t *testing.T) {
+	t.Parallel()
+	walkThrough(t, printedSteps(t, "docs/audit.md"), map[string]func(*testing.T, *walkthrough){
 		"Keep an audit": func(t *testing.T, w *walkthrough) {
 			w.fill("https://example.com", newEndpoint(t, 200).url)
 			w.publish(1)
@@ -118,12 +132,6 @@ func TestDocumentedRetention(t *testing.T) {
 			eventually(t, w.db, 1, "SELECT count(*) FROM audit.events")
 			w.do("backfill", "copied 1 event")
 			w.do("--require-audit", "deleted 1 event")
-		},
-		"Erase a customer": func(t *testing.T, w *walkthrough) {
-			w.db.Exec(t, "SELECT events.publish('customer', 42, 'CustomerMoved', '{}') FROM generate_series(1, 2)")
-			w.doAndCompare("erase", sampleErasure)
-			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox")
-			w.psql(w.take("outbox_drop_statistics"))
 		},
 	})
 }
