@@ -101,7 +101,7 @@ func buildRelease(t *testing.T, commit string) build {
 	if err != nil {
 		t.Fatal(err)
 	}
-	commands := documented.Code(t, "../../docs/upgrading.md")["Building an earlier commit"][""]
+	commands := documented.Code(t, "../../docs/upgrading.md")["Special cases"][""] // the last block
 	commands = strings.NewReplacer("https://github.com/outbox/outbox", `"$1"`, "9097a3c6", commit).Replace(commands)
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", commands, "sh", checkout)
 	cmd.Dir = t.TempDir()
