@@ -142,7 +142,7 @@ func (f *forwarding) readGuide() {
 	}
 	var scripts []string
 	for _, block := range documented.Blocks(f.t, adoptionGuide) {
-		if block.Heading == "Forward the events" {
+		if block.Heading == "Forward the events" || block.Heading == "Special cases" {
 			scripts = append(scripts, f.adapt(block.Text))
 		}
 	}
@@ -150,9 +150,9 @@ func (f *forwarding) readGuide() {
 		f.t.Fatalf("the guide has %d scripts, want the 4 that this test runs", len(scripts))
 	}
 	f.cutOver = scripts[0]
-	f.moveTable = scripts[1]
-	f.dropView = scripts[2]
-	f.goBack = scripts[3]
+	f.goBack = scripts[1]
+	f.moveTable = scripts[2]
+	f.dropView = scripts[3]
 }
 
 func (f *forwarding) adapt(sql string) string { return strings.NewReplacer(f.edits...).Replace(sql) }
