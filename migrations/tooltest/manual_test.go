@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,8 +17,9 @@ import (
 	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
-// TestManual follows each tool's section of docs/schema.md: it installs the schema, delivers a
-// scheduled event, and asks `outbox doctor`. A second run installs schema 25, and upgrades it.
+// TestManual follows docs/schema.md with goose, and docs/recipes/migration-tools.md with the other
+// tools: it installs the schema, delivers a scheduled event, and asks `outbox doctor`. A second run
+// installs schema 25, and upgrades it.
 func TestManual(t *testing.T) {
 	tier.In(t, tier.Migrators)
 	t.Parallel()
@@ -65,11 +67,11 @@ type project struct {
 	overTCP *pgtest.DB // JDBC cannot use a Unix socket
 	dir     string
 	path    string              // the value of PATH
-	blocks  map[string][]string // the section's code by language; "" has the installation and the upgrade
+	blocks  map[string][]string // the tool's code by language; "" has the installation and the upgrade
 	upgrade bool                // install an earlier schema first
 }
 
-func newProject(t *testing.T, heading, bin string) *project {
+func newProject(t *testing.T, tool, bin string) *project {
 	p := &project{
 		t: t, db: pgtest.EmptyDatabase(t), dir: t.TempDir(),
 		path: bin + ":" + os.Getenv("PATH"), blocks: map[string][]string{},
@@ -78,12 +80,23 @@ func newProject(t *testing.T, heading, bin string) *project {
 	if err := os.CopyFS(p.dir, os.DirFS("testdata")); err != nil {
 		t.Fatal(err)
 	}
-	for _, block := range documented.Blocks(t, "../../docs/schema.md") {
-		if block.Heading == heading {
-			p.blocks[block.Language] = append(p.blocks[block.Language], block.Text)
-		}
+	for _, block := range blocksOf(t, tool) {
+		p.blocks[block.Language] = append(p.blocks[block.Language], block.Text)
 	}
 	return p
+}
+
+// blocksOf returns the manual's code blocks for a tool.
+func blocksOf(t *testing.T, tool string) []documented.Block {
+	t.Helper()
+	if tool == "goose" {
+		blocks := documented.Blocks(t, "../../docs/schema.md")
+		return slices.DeleteFunc(blocks, func(b documented.Block) bool {
+			return !strings.Contains(b.Text, "--format goose")
+		})
+	}
+	blocks := documented.Blocks(t, "../../docs/recipes/migration-tools.md")
+	return slices.DeleteFunc(blocks, func(b documented.Block) bool { return b.Heading != tool })
 }
 
 func (p *project) shell(script string, args ...string) {
