@@ -44,7 +44,7 @@ func newTenantMove(t *testing.T) tenantMove {
 	role, viewer := w.db.AsRole(t)
 	w.db.Exec(t, grantsOf(t, "viewer", role))
 	w.url = viewer.URL
-	steps := printedSteps(t, tenantsPage)["Move a tenant to another shard"]
+	steps := printedSteps(t, tenantsPage)["Special cases"]
 	expect.MustEqual(t, "code blocks", len(steps), 1)
 	return tenantMove{w, steps[0]}
 }
