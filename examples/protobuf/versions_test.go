@@ -162,7 +162,7 @@ func TestCodecReadsBothSpellings(t *testing.T) {
 }
 
 func TestPageShowsThisLift(t *testing.T) {
-	lift := documented.Code(t, "../../docs/recipes/protobuf.md")["Adding the codec to an existing event type"]["go"]
+	lift := documented.Code(t, "../../docs/recipes/protobuf.md")["Special cases"]["go"]
 	if lift == "" {
 		t.Fatal("the page has no lift")
 	}
