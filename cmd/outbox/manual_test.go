@@ -65,11 +65,18 @@ func TestDocumentedFlags(t *testing.T) {
 	}
 }
 
-// printedSteps returns each line for the shell and each block of SQL of a page, by heading.
+// printedSteps returns each line for the shell and each block of SQL of a page, by heading. A
+// subsection belongs to its section. The runbook's special cases are unrelated incidents, so each
+// of them is a section of its own.
 func printedSteps(t *testing.T, page string) map[string][]string {
 	t.Helper()
 	steps := map[string][]string{}
-	for section := range strings.SplitSeq(strings.TrimPrefix(manualPage(t, page), "# "), "\n## ") {
+	sections := manualPage(t, page)
+	if page == "docs/operations.md" || page == "docs/recovery.md" {
+		common, special, _ := strings.Cut(sections, "\n## Special cases\n")
+		sections = common + strings.ReplaceAll(special, "\n### ", "\n## ")
+	}
+	for section := range strings.SplitSeq(strings.TrimPrefix(sections, "# "), "\n## ") {
 		heading, text, _ := strings.Cut(section, "\n")
 		for _, block := range printedBlock.FindAllStringSubmatch(text, -1) {
 			switch code := strings.TrimSpace(block[2]); block[1] {
