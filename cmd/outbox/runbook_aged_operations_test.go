@@ -134,6 +134,12 @@ var agedOperations = agedDrills{
 		a.expectDelivered(forEverySubscriber(isNew))
 		a.do("pause")
 		a.do("resume")
+		a.expectDelivered(nil)
+		a.expectDead(agedDeadLetters)
+	},
+	"Resend and replay": func(_ *testing.T, a *agedDrill) {
+		a.services.start()
+		a.asOperator()
 		a.fill("4711", "4713") // a delivered event
 		a.do("resend")
 		a.expectDelivered(eventsBySubscriber{agedAnalytics: "id = 4713"})

@@ -19,9 +19,9 @@ var agedRecovery = agedDrills{
 		a.shell(a.quoted("recovery.md", "outbox migrate up"))
 		a.expectDelivered(forEverySubscriber(isNew))
 		a.expectDead(agedDeadLetters)
-		a.checkLedger()
-		a.services.stop()
-
+	},
+	"A copy for testing": func(t *testing.T, a *agedDrill) {
+		a.commitPublisher()
 		a.fill("postgres://staging-db/billing", `"$DATABASE_URL"`)
 		a.fill("billing", a.db.Name)
 		a.db.Pool.Reset() // the command refuses while others are connected
@@ -39,7 +39,8 @@ var agedRecovery = agedDrills{
 		a.db.Exec(t, "DROP INDEX events.outbox_unpublished_idx")
 		a.shell(a.take("migrate status")+" || test $? = 1", "outbox_unpublished_idx")
 		a.do("migrate up")
-
+	},
+	"Swapping the table": func(t *testing.T, a *agedDrill) {
 		a.catchUp()
 		a.psqlWhilePublishersWait(a.take("outbox_new"))
 		a.shell(a.quoted("recovery.md", "outbox migrate up"))
@@ -47,9 +48,9 @@ var agedRecovery = agedDrills{
 		a.pay(10)
 		a.expectDelivered(forEverySubscriber(isNew))
 		a.expectDead(agedDeadLetters)
-		a.checkLedger()
-		a.services.stop()
-
+	},
+	"Restoring only the table": func(t *testing.T, a *agedDrill) {
+		a.commitPublisher()
 		// Ten booked payments have no published_at in the backup, because search is down.
 		delete(a.services.types, agedIndex)
 		a.pay(10)
@@ -63,13 +64,11 @@ var agedRecovery = agedDrills{
 		a.expectException("recovery.md#restoring-only-the-table")
 		a.bookedTwice = 10
 		a.neverBooked = 400 // the ledger's dead letters
-		a.checkLedger()
-		a.services.stop()
-		a.services.takeReceived()
-
+	},
+	"The table is lost": func(_ *testing.T, a *agedDrill) {
+		a.commitPublisher()
 		a.do("DROP SCHEMA")
 		a.do("migrate up")
-		a.neverBooked = 0
 		a.expectFreshStart()
 	},
 }

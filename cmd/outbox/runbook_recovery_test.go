@@ -30,7 +30,7 @@ func TestDocumentedRecovery(t *testing.T) {
 			w.url = w.db.URL
 			w.psql(w.take("REINDEX"), "kB", "REINDEX")
 		},
-		"Restoring": func(t *testing.T, w *walkthrough) {
+		"A copy for testing": func(t *testing.T, w *walkthrough) {
 			_, worker := w.failing(500)
 			w.stop(worker)
 			w.fill("postgres://staging-db/billing", `"$DATABASE_URL"`)
@@ -92,12 +92,18 @@ func TestDocumentedRecovery(t *testing.T) {
 			w.db.Exec(t, "DROP INDEX events.outbox_unpublished_idx")
 			w.shell(w.take("migrate status")+" || test $? = 1", "outbox_unpublished_idx")
 			w.do("migrate up", "outbox_unpublished_idx")
-
+		},
+		"Swapping the table": func(t *testing.T, w *walkthrough) {
+			w.publish(1)
 			w.psql(w.take("outbox_new"))
 			w.shell("outbox migrate up")
 			w.db.Exec(t, "DROP TABLE events.outbox_old")
 			w.publish(2)
-
+			eventually(t, w.db, "12", "SELECT string_agg(payload ->> 'data', '' ORDER BY id) FROM events.outbox")
+		},
+		"Restoring only the table": func(t *testing.T, w *walkthrough) {
+			w.publish(1)
+			w.publish(2)
 			w.shell(`pg_dump -Fc -f backup.dump "$DATABASE_URL"`)
 			w.db.Exec(t, "CREATE TABLE meta AS TABLE events.outbox_meta; DROP SCHEMA events CASCADE")
 			w.do("migrate up")
@@ -107,11 +113,13 @@ func TestDocumentedRecovery(t *testing.T) {
 			eventually(t, w.db, "1", "SELECT count(*)::text FROM meta JOIN events.outbox_meta USING (namespace)")
 			w.publish(3)
 			eventually(t, w.db, "123", "SELECT string_agg(payload ->> 'data', '' ORDER BY id) FROM events.outbox")
-
+		},
+		"The table is lost": func(t *testing.T, w *walkthrough) {
+			w.publish(1)
 			w.db.Exec(t, "DROP TABLE events.outbox CASCADE")
 			w.do("DROP SCHEMA")
 			w.do("migrate up")
-			w.publish(4)
+			w.publish(2)
 		},
 	})
 }

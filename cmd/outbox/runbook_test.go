@@ -128,6 +128,14 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.do("pause")
 			w.shell("outbox status", "paused")
 			w.do("resume")
+			analytics.gets(t, "1")
+		},
+		"Resend and replay": func(t *testing.T, w *walkthrough) {
+			analytics := newEndpoint(t, 200)
+			w.twoSinks(analytics, "--group", "billing")
+			w.publish(1)
+			w.settled(0)
+			w.asOperator()
 			w.do("resend")
 			w.settled(0)
 			w.do("replay")
@@ -240,7 +248,7 @@ func TestDocumentedSymptoms(t *testing.T) {
 	entries := runbook + manualPage(t, "docs/recovery.md")
 	for _, heading := range regexp.MustCompile(`(?m)^##+ (.*)$`).FindAllStringSubmatch(entries, -1) {
 		anchor := strings.ReplaceAll(strings.ToLower(heading[1]), " ", "-")
-		if !strings.Contains(tables, "#"+anchor+")") {
+		if anchor != "special-cases" && !strings.Contains(tables, "#"+anchor+")") {
 			t.Errorf("no symptom leads to %q", heading[1])
 		}
 	}

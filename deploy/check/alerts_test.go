@@ -50,7 +50,8 @@ func TestAlerts(t *testing.T) {
 	}
 	var anchors []string
 	for line := range strings.Lines(string(runbook)) {
-		if title, ok := strings.CutPrefix(line, "## "); ok {
+		if strings.HasPrefix(line, "##") {
+			title := strings.TrimLeft(line, "#")
 			anchors = append(anchors, strings.ReplaceAll(strings.ToLower(strings.TrimSpace(title)), " ", "-"))
 		}
 	}
