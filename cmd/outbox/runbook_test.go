@@ -257,7 +257,7 @@ func TestDocumentedSymptoms(t *testing.T) {
 func TestDocumentedDeployment(t *testing.T) {
 	t.Parallel()
 	walkThrough(t, printedSteps(t, "docs/deployment.md"), map[string]func(*testing.T, *walkthrough){
-		"Deployment": func(t *testing.T, w *walkthrough) {
+		"The binary": func(t *testing.T, w *walkthrough) {
 			to := newEndpoint(t, 200)
 			w.fill("https://example.com", to.url)
 			w.take("export DATABASE_URL=") // the walkthrough sets its own
