@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,11 +35,12 @@ func TestDocumentedNeonAndSupabase(t *testing.T) {
 		pooler := pgtest.Database(t).PgBouncer(t, "pool_mode = transaction")
 		shop := startRecipe(t, program, "DATABASE_URL="+pooler.URL, "DIRECT_URL="+pooler.URL)
 		shop.exitsWith(1)
-		refusal, found := documented.Code(t, "../docs/connections.md")["Supabase"]["text"]
-		if !found {
+		blocks := documented.Blocks(t, "../docs/connections.md")
+		refusal := slices.IndexFunc(blocks, func(b documented.Block) bool { return b.Language == "text" })
+		if refusal < 0 {
 			t.Fatal("the page does not show the refusal")
 		}
-		shop.prints(refusal)
+		shop.prints(blocks[refusal].Text)
 	})
 }
 
