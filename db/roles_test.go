@@ -44,7 +44,7 @@ func documentedSQL(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	blocks := map[string]string{}
-	for _, section := range strings.Split(string(text), "\n## ")[1:] {
+	for _, section := range regexp.MustCompile(`\n###? `).Split(string(text), -1)[1:] {
 		heading, body, _ := strings.Cut(section, "\n")
 		for i, block := range regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(body, -1) {
 			key := heading
@@ -619,7 +619,7 @@ func queriesOfWorkers(t *testing.T) map[string]string {
 func TestDocumentedGrantsForTakeover(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	grant := strings.ReplaceAll(documentedSQL(t)["Worker"], "outbox_worker", "{team}")
+	grant := strings.ReplaceAll(documentedSQL(t)["Replicas with different logins"], "outbox_worker", "{team}")
 	a, b := db.AsReplicas(t, pgtest.Logins{SQL: grant})
 	logins := []string{value[string](t, a.Connect(t), "SELECT user::text"), value[string](t, b.Connect(t), "SELECT user::text")}
 	pairs := must(eventsdb.New(db.Pool).SessionAccess(t.Context(), eventsdb.SessionAccessParams{Roles: logins, Logins: logins}))(t)
