@@ -18,7 +18,7 @@ import (
 // headlineLength is the duration of each load: about 150 events at the lowest rate.
 const headlineLength = 3 * time.Second
 
-// headline is a row of BenchmarkHeadline in bench/peers, with the units that the README shows.
+// headline is a row of BenchmarkHeadline in bench/peers, with the units to report.
 type headline struct {
 	name  string
 	units []string
@@ -33,6 +33,7 @@ var headlines = []headline{
 	{"tx-far", []string{"events/s"}},
 	{"tx-far-batch", []string{"events/s"}},
 	{"fleet", []string{"overload-events/s", "idle-connections"}},
+	{"guest-queries", []string{"p50-us", "peak-MiB"}},
 }
 
 // BenchmarkHeadline measures Outbox's column of the README's table. That table is measured by

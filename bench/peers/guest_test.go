@@ -73,6 +73,10 @@ func (g guestCase) backlog() (events, each int) {
 	return guestBacklog, guestBacklog
 }
 
+func guestNamed(name string) guestCase {
+	return guestCases[slices.IndexFunc(guestCases, func(g guestCase) bool { return g.name == name })]
+}
+
 func everyGuest() (all []candidate) {
 	for _, g := range guestCases {
 		all = append(all, g.candidates()...)
@@ -84,11 +88,11 @@ func everyGuest() (all []candidate) {
 // -for, because a shorter round would have too few requests for a p99.
 func BenchmarkGuest(b *testing.B) {
 	for _, g := range guestCases {
-		b.Run(g.name, func(b *testing.B) {
-			takeTurns(b, g.candidates(), func(b *testing.B, c candidate) { measureGuest(b, c).report(b) })
-		})
+		b.Run(g.name, func(b *testing.B) { takeTurns(b, g.candidates(), reportGuest) })
 	}
 }
+
+func reportGuest(b *testing.B, c candidate) { measureGuest(b, c).report(b) }
 
 // measureGuest publishes the backlog, and then runs the service in a process of its own.
 func measureGuest(tb testing.TB, c candidate) (f figures) {
@@ -111,8 +115,7 @@ func TestGuest(t *testing.T) {
 	tier.In(t, tier.Peers)
 	t.Parallel()
 	const poolLimit = float64(4 * time.Second / slowQuery)
-	mixed := slices.IndexFunc(guestCases, func(g guestCase) bool { return g.name == "mixed" })
-	for _, c := range guestCases[mixed].candidates() {
+	for _, c := range guestNamed("mixed").candidates() {
 		t.Run(c.String(), func(t *testing.T) {
 			f := measureGuest(t, c)
 			queries := f["query-calls/s"]

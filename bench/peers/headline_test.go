@@ -18,6 +18,7 @@ func BenchmarkHeadline(b *testing.B) {
 	b.Run("tx-far", func(b *testing.B) { takeTurnsDraining(b, txFarBacklog, besideFloor("tx-far", 1)) })
 	b.Run("tx-far-batch", func(b *testing.B) { takeTurnsDraining(b, txFarBacklog, besideFloor("tx-far-shared", floorBatch)) })
 	b.Run("fleet", func(b *testing.B) { takeTurns(b, fleets(*fleetGroups, *fleetReplicas)[:1], measureFleet) })
+	b.Run("guest-queries", func(b *testing.B) { takeTurns(b, guestNamed("queries").candidates()[:1], reportGuest) })
 }
 
 // besideFloor returns Outbox with the given settings, and a floor in the same scene that takes

@@ -16,15 +16,16 @@ const (
 	chartFile = "docs/performance.svg"
 	// detailsFile has the lines that the page does not have.
 	detailsFile = "bench/README.md"
-	// readmeFile repeats a few lines of the page, under readmeLabels.
+	// readmeFile repeats a few lines of the page, as quotes lists them.
 	readmeFile = "README.md"
-	// machineHead is the prefix of a line that describes the hardware for the tables below it.
+	// machineHead is the prefix of the page's line that names the machine of all figures.
 	machineHead = "Measured on "
 	// peersHead is the header of the tables with all libraries. The chart shows the first.
 	peersHead = "|row|Outbox|River|watermill-sql|"
 )
 
 // writePages writes each of lines into the file that has it, and updates the chart and the README.
+// It refuses figures from a machine that the page does not name.
 func writePages(lines []string, machine string) error {
 	oldPage, pageErr := os.ReadFile(pageFile)
 	oldDetails, detailsErr := os.ReadFile(detailsFile)
@@ -33,12 +34,16 @@ func writePages(lines []string, machine string) error {
 	if err != nil {
 		return err
 	}
+	named := machineHead + machine + "."
+	if !strings.Contains(string(oldPage), named+"\n") {
+		return fmt.Errorf("%s names another machine: change its line to %q, and measure all rows", pageFile, named)
+	}
 	pageLines, detailLines := splitLines(string(oldPage), lines)
-	page, err := update(string(oldPage), pageLines, machine+".")
+	page, err := update(string(oldPage), pageLines)
 	if err != nil {
 		return fmt.Errorf("update %s: %w", pageFile, err)
 	}
-	details, err := update(string(oldDetails), detailLines, machine+".")
+	details, err := update(string(oldDetails), detailLines)
 	if err != nil {
 		return fmt.Errorf("update %s: %w", detailsFile, err)
 	}
@@ -72,21 +77,13 @@ func refreshQuotes(text string, lines []string) string {
 	return text
 }
 
-// update returns page with a new description of the hardware. Each of lines replaces the table line
-// that has the same first cell.
-func update(page string, lines []string, machine string) (string, error) {
+// update is like refreshQuotes, but page must have exactly one line for each of lines.
+func update(page string, lines []string) (string, error) {
 	for _, line := range lines {
 		head := "|" + cellsOf(line)[0] + "|"
 		if n := strings.Count(page, "\n"+head); n != 1 {
 			return "", fmt.Errorf("%d lines begin with %q, want 1", n, head)
 		}
-		before, _, _ := strings.Cut(page, "\n"+head)
-		start := strings.LastIndex(before, machineHead)
-		if start < 0 {
-			return "", fmt.Errorf("there is no %q above %q", machineHead, head)
-		}
-		_, after, _ := strings.Cut(page[start:], "\n")
-		page = page[:start] + machineHead + machine + "\n" + after
 	}
 	return refreshQuotes(page, lines), nil
 }

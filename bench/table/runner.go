@@ -131,7 +131,7 @@ func (r *runner) measure(ctx context.Context, row row, s side, rounds int) (stri
 	return string(output), nil
 }
 
-// describe returns the machine, PostgreSQL version and rounds of a row's measurement.
+// describe returns the machine and the PostgreSQL version of a row's measurement.
 func (r *runner) describe(ctx context.Context, row row) (string, error) {
 	address, err := r.address(ctx, row)
 	if err != nil {
@@ -147,5 +147,5 @@ func (r *runner) describe(ctx context.Context, row row) (string, error) {
 		facts[f.Name] = f.Value
 	}
 	postgres, _, _ := strings.Cut(facts["PostgreSQL"], " ")
-	return fmt.Sprintf("%s; PostgreSQL %s; rounds: %d", facts["machine"], postgres, r.roundsOf(row)), err
+	return fmt.Sprintf("%s; PostgreSQL %s", facts["machine"], postgres), err
 }

@@ -30,7 +30,7 @@ func TestPageHasEveryLineAndItsChart(t *testing.T) {
 	bothPages := page + read(t, detailsFile)
 	for _, row := range allRows {
 		for _, l := range row.lines {
-			if _, err := update(bothPages, []string{row.head(l)}, ""); err != nil {
+			if _, err := update(bothPages, []string{row.head(l)}); err != nil {
 				t.Error(err)
 			}
 		}
@@ -47,8 +47,8 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 		t.Fatal(err)
 	}
 	const others = "\n\n" + peersHead + "\n|`backlog` events/s|1|2|3|\n"
-	page, err := update("\nMeasured on there"+others+"|`groups-backlog` events/s|7||8|\n\nEnd\n", lines, "here")
-	if want := "\nMeasured on here" + others + "|`groups-backlog` events/s|2,000||4,000|\n\nEnd\n"; page != want || err != nil {
+	page, err := update(others+"|`groups-backlog` events/s|7||8|\n\nEnd\n", lines)
+	if want := others + "|`groups-backlog` events/s|2,000||4,000|\n\nEnd\n"; page != want || err != nil {
 		t.Errorf("got %q (%v), want %q", page, err, want)
 	}
 	for _, want := range []string{`class="series0" x="300" y="104" width="180.0"`, `class="series2" x="300" y="122" width="360.0"`} {
@@ -56,7 +56,7 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 			t.Errorf("no %s in %s", want, svg)
 		}
 	}
-	if _, err := update("\nMeasured on there"+others, lines, "here"); err == nil {
+	if _, err := update(others, lines); err == nil {
 		t.Error("a page without the line is accepted")
 	}
 }
@@ -64,8 +64,8 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 func TestRunWritesEachLineToItsPage(t *testing.T) {
 	t.Chdir(t.TempDir())
 	err := os.CopyFS(".", fstest.MapFS{
-		pageFile:    {Data: []byte("Measured on there\n|`tx` events/s|1|\n")},
-		detailsFile: {Data: []byte("Measured on there\n|`a` CPU|2|\n")},
+		pageFile:    {Data: []byte("Measured on here.\n|`tx` events/s|1|\n")},
+		detailsFile: {Data: []byte("Details\n|`a` CPU|2|\n")},
 		readmeFile:  {Data: []byte("|Exactly-once inserts (events/s)|1|\n")},
 	})
 	if err != nil {
@@ -75,13 +75,17 @@ func TestRunWritesEachLineToItsPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = writePages([]string{"|`tx` events/s|5|", "|`b` ms|6|"}, "elsewhere")
+	err = writePages([]string{"|`tx` events/s|5|", "|`b` ms|6|"}, "here")
 	if err == nil {
 		t.Error("a line that neither page has is accepted")
 	}
+	err = writePages([]string{"|`tx` events/s|7|"}, "elsewhere")
+	if err == nil || !strings.Contains(err.Error(), "Measured on elsewhere.") {
+		t.Errorf("figures from another machine: got %v, want an error with the line to write", err)
+	}
 	for file, want := range map[string]string{
 		pageFile:    "Measured on here.\n|`tx` events/s|3|\n",
-		detailsFile: "Measured on here.\n|`a` CPU|4|\n",
+		detailsFile: "Details\n|`a` CPU|4|\n",
 		readmeFile:  "|Exactly-once inserts (events/s)|3|\n",
 	} {
 		got, err := os.ReadFile(file)
@@ -93,8 +97,8 @@ func TestRunWritesEachLineToItsPage(t *testing.T) {
 
 func TestReadmeQuotesThePage(t *testing.T) {
 	lines := readmeLines(strings.Split(read(t, pageFile), "\n"))
-	if len(lines) != len(readmeLabels) {
-		t.Errorf("%s has %d of the %d quoted lines", pageFile, len(lines), len(readmeLabels))
+	if len(lines) != len(quotes) {
+		t.Errorf("%s has %d of the %d quoted lines", pageFile, len(lines), len(quotes))
 	}
 	head := strings.Replace(peersHead, "row", "", 1)
 	want := head + "\n|---|--:|--:|--:|\n" + strings.Join(lines, "\n") + "\n\n"
@@ -148,10 +152,10 @@ func TestCPUTimeMayBeMissing(t *testing.T) {
 	}
 }
 
-func TestRunDescribesOnlyItsOwnPart(t *testing.T) {
-	page, err := update("Measured on x\n|a|1|\nMeasured on y\n|b|2|\nMeasured on z\n", []string{"|b|3|"}, "here")
-	if want := "Measured on x\n|a|1|\nMeasured on here\n|b|3|\nMeasured on z\n"; page != want || err != nil {
-		t.Errorf("got %q (%v), want %q", page, err, want)
+func TestReadmeQuotesAGuestsColumns(t *testing.T) {
+	got := readmeLines([]string{"|" + guestLine + "|1|2|3|4|5|6|7|8|"})
+	if len(got) != 2 || !strings.HasSuffix(got[0], "ms)|1|2||") || !strings.HasSuffix(got[1], "(MiB)|7|8||") {
+		t.Errorf("got %q, want the median and the memory of Outbox and River", got)
 	}
 }
 
