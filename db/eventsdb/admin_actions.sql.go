@@ -245,10 +245,18 @@ FROM (
         unnest((SELECT $2::text[])) AS subscriber
 ) delivery
 LEFT JOIN events.outbox_subscriber s ON s.name = delivery.subscriber AND s.missing_since IS NULL
-WHERE delivery.subscriber <> ''
-    AND (
+WHERE CASE
+    WHEN delivery.subscriber = '' THEN (
+        SELECT bool_and(unnamed.missing_since IS NOT NULL)
+        FROM events.outbox_subscriber unnamed
+        WHERE unnamed.group_name = ''
+            AND (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id)
+                LIKE ANY (unnamed.patterns)
+    )
+    ELSE (
         (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id) LIKE ANY (s.patterns)
     ) IS NOT TRUE
+END
 `
 
 type CountUnservedParams struct {
@@ -256,7 +264,9 @@ type CountUnservedParams struct {
 	Subscribers []string
 }
 
-// Counts the given deliveries whose subscriber is missing, or no longer has the event's type.
+// Counts the given deliveries whose subscriber is missing, or no longer has the event's type. A
+// delivery without a subscriber is a failure in the event's own row. It counts if the unnamed group
+// has subscribers of that type, and all of them are missing.
 // Index: outbox_pkey.
 func (q *Queries) CountUnserved(ctx context.Context, arg CountUnservedParams) (int64, error) {
 	row := q.db.QueryRow(ctx, CountUnserved, arg.Ids, arg.Subscribers)

@@ -295,7 +295,9 @@ WHERE w.outbox_id = r.id
 RETURNING w.outbox_id, w.subscriber;
 
 -- name: CountUnserved :one
--- Counts the given deliveries whose subscriber is missing, or no longer has the event's type.
+-- Counts the given deliveries whose subscriber is missing, or no longer has the event's type. A
+-- delivery without a subscriber is a failure in the event's own row. It counts if the unnamed group
+-- has subscribers of that type, and all of them are missing.
 -- Index: outbox_pkey.
 SELECT count(*)
 FROM (
@@ -304,10 +306,18 @@ FROM (
         unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
 ) delivery
 LEFT JOIN events.outbox_subscriber s ON s.name = delivery.subscriber AND s.missing_since IS NULL
-WHERE delivery.subscriber <> ''
-    AND (
+WHERE CASE
+    WHEN delivery.subscriber = '' THEN (
+        SELECT bool_and(unnamed.missing_since IS NOT NULL)
+        FROM events.outbox_subscriber unnamed
+        WHERE unnamed.group_name = ''
+            AND (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id)
+                LIKE ANY (unnamed.patterns)
+    )
+    ELSE (
         (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id) LIKE ANY (s.patterns)
-    ) IS NOT TRUE;
+    ) IS NOT TRUE
+END;
 
 -- name: DiscardBatch :exec
 -- Deletes the given events whose own row is a dead letter. If another subscriber still needs an

@@ -56,6 +56,9 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 				pauses, lookupErr := admin.ReceiverPausesOfAction(ctx, conn, done.Action)
 				notes = PauseNotes(app, pauses, lookupErr)
 			}
+			if err == nil && s.filter.Subscriber != "" { // Otherwise no receiver is missing.
+				notes += MissingNote(ctx, app, conn, s.filter.Subscriber)
+			}
 			printErr := app.Printf("sending %s again\n%s", screen.Count(done.Parts, "event"), notes)
 			return changeResult{done.Parts, done.Action}, errors.Join(err, printErr)
 		},

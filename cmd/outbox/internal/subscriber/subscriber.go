@@ -57,17 +57,19 @@ subscriber and then resume it.`,
 		if err := admin.Resume(ctx, conn, name, admin.Order{By: cli.Operator()}); err != nil {
 			return err
 		}
-		if notes := pauseNotes(ctx, app, conn, name); notes != "" {
+		notes := delayNotes(ctx, app, conn, name)
+		if notes != "" {
 			return app.Printf("%s", notes)
 		}
 		return app.Printf("%s gets events again\n", words.Clean(name))
 	})
 }
 
-// pauseNotes describes the pause that the subscriber's receiver has requested, if there is one.
-func pauseNotes(ctx context.Context, app *cli.App, conn *pgx.Conn, name string) string {
+// delayNotes says why the subscriber gets no events now, if its receiver has requested a pause or
+// if it is missing.
+func delayNotes(ctx context.Context, app *cli.App, conn *pgx.Conn, name string) string {
 	pauses, err := admin.FindReceiverPauses(ctx, conn, admin.Part{Subscriber: name})
-	return events.PauseNotes(app, pauses, err)
+	return events.PauseNotes(app, pauses, err) + events.MissingNote(ctx, app, conn, name)
 }
 
 // NewCommand returns `outbox subscriber`.
@@ -125,7 +127,7 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 			return err
 		}
 		if err == nil && done.Events > 0 {
-			note += pauseNotes(ctx, app, conn, name)
+			note += delayNotes(ctx, app, conn, name)
 		}
 		verb := "gets"
 		if dryRun {

@@ -1,0 +1,65 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// The unnamed group's only subscriber has its dead letter in the event's own row, which names no
+// subscriber.
+func TestRetryAfterTheOnlySubscriberIsReplaced(t *testing.T) {
+	inStories(t, func(s operatorStory) {
+		s.deploy("mail=Paid,Odd", "")
+		s.publish("Odd")
+		s.do("events pass 1 --yes")
+		s.deploy("other=Paid", "")
+		s.do("dead retry 1 --yes", "retrying 1 event\n", "the subscriber of 1 event is missing")
+		s.deploy("other=Paid", "")
+		s.deploy("mail=Paid,Odd", "1")
+	})
+}
+
+// The successor gets the dead letter of the unnamed group's only subscriber, so it does not wait.
+func TestRetryForTheSuccessorOfTheOnlySubscriber(t *testing.T) {
+	t.Parallel()
+	s := operatorStory{t, pgtest.Database(t), ""}
+	s.deploy("mail=Paid", "")
+	s.publish("Paid")
+	s.do("events pass 1 --yes")
+	s.deploy("other=Paid", "")
+	said := s.do("dead retry 1 --yes", "retrying 1 event\n")
+	if strings.Contains(said, "missing") {
+		t.Errorf("a retry says: %s", said)
+	}
+	s.deploy("other=Paid", "1")
+}
+
+func TestCommandsNameAMissingSubscriber(t *testing.T) {
+	inStories(t, func(s operatorStory) {
+		const version = "other=Paid mail=Paid"
+		s.deploy(version, "")
+		s.publish("Paid", "Paid")
+		s.deploy(version, "1 2")
+		s.deploy("other=Paid", "")
+
+		note := s.group.subscriber("mail") + " is missing: its events wait for a version that has it\n"
+		s.do("events resend 2 --yes --subscriber @mail", "sending 1 event again\n"+note)
+		s.do("subscriber replay @mail --since 1d --dry-run", "would get 2 events of 1 aggregate again\n"+note)
+		s.do("subscriber replay @mail --since 1d", "gets 2 events of 1 aggregate again\n"+note)
+		s.do("pause @mail")
+		said := s.do("resume @mail")
+		if said != note {
+			s.t.Errorf("resume says %q, want %q", said, note)
+		}
+		s.deploy(version, "1 2")
+
+		for _, command := range []string{"events resend 1 --yes --subscriber @mail", "subscriber replay @mail --since 1d", "resume @mail"} {
+			said := s.do(command)
+			if strings.Contains(said, "missing") {
+				s.t.Errorf("after the subscriber's return, %s says: %s", command, said)
+			}
+		}
+	})
+}
