@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -64,11 +65,11 @@ func (a *App) exit(ctx context.Context, cmd *cobra.Command, err error) int {
 	return code
 }
 
-// ErrorLine returns the text of err as one line, without the prefix "outbox: ". A cancellation of
-// ctx becomes "interrupted", unless the outcome of a commit is unknown.
+// ErrorLine returns the text of err as one line, without control codes and without the prefix
+// "outbox: ". A cancellation of ctx becomes "interrupted", unless a commit's outcome is unknown.
 func ErrorLine(ctx context.Context, err error) string {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, admin.ErrCommitUnknown) {
 		return "interrupted"
 	}
-	return strings.TrimPrefix(errtext.OneLine(err.Error()), "outbox: ")
+	return strings.TrimPrefix(words.Clean(errtext.OneLine(err.Error())), "outbox: ")
 }

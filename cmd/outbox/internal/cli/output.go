@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -26,7 +27,7 @@ func (a *App) Printf(format string, args ...any) error {
 }
 
 // Warn prints a warning to standard error, followed by err unless that is nil. If text is a log
-// event name, such as traces_incomplete, its underscores become spaces.
+// event name, such as traces_incomplete, its underscores become spaces. So do all control codes.
 func (a *App) Warn(text string, err error) {
 	if !strings.Contains(text, " ") {
 		text = strings.ReplaceAll(text, "_", " ")
@@ -34,7 +35,7 @@ func (a *App) Warn(text string, err error) {
 	if err != nil {
 		text += ": " + errtext.OneLine(err.Error())
 	}
-	fmt.Fprintf(a.Stderr, "outbox: %s\n", text)
+	fmt.Fprintf(a.Stderr, "outbox: %s\n", words.Clean(text))
 }
 
 // OutputError wraps an error from writing to standard output. It returns nil and broken pipes

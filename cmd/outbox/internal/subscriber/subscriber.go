@@ -204,7 +204,7 @@ declared.`,
 		if !renamed || err != nil {
 			return err
 		}
-		return app.Printf("%s is now %s\n", name, newName)
+		return app.Printf("%s is now %s\n", words.Clean(name), words.Clean(newName))
 	})
 }
 
@@ -237,7 +237,7 @@ dead letters stay.`,
 		if err := admin.Forget(ctx, conn, name); err != nil {
 			return err
 		}
-		return app.Printf("removed %s\n", name)
+		return app.Printf("removed %s\n", words.Clean(name))
 	})
 	cli.AddYesFlag(cmd, &yes)
 	return cmd
@@ -261,7 +261,7 @@ func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, label string
 		return err == nil, err
 	}
 	loss := fmt.Sprintf("%s has not received %s, and has %s",
-		label, screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
+		words.Clean(label), screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
 	if !screen.IsTerminal(app.Stdin) {
 		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/lib/words"
 )
 
 const watchInterval = 2 * time.Second
@@ -32,7 +31,7 @@ func watch(ctx context.Context, app *cli.App, format string, read func() (Report
 		clock := lastReadAt.UTC().Format("15:04:05") + " UTC"
 		head := display.Paint(screen.Faint, clock+", Ctrl-C to quit")
 		if err != nil {
-			head = display.Paint(screen.Bad, "no answer since "+clock+": "+words.Clean(cli.ErrorLine(ctx, err)))
+			head = display.Paint(screen.Bad, "no answer since "+clock+": "+cli.ErrorLine(ctx, err))
 		}
 		return head + "\n\n" + render(last, display, format), display, nil
 	})
