@@ -48,6 +48,8 @@ func TestWrongCommandLine(t *testing.T) {
 		{"argument", "status now", nil, `status takes flags only, and got the argument "now"`},
 		{"address for an argument", "status postgres://ali:sesame@cave/db", nil, "got the argument (not shown)"},
 		{"unknown flag", "run --snik stdout", nil, "unknown flag --snik: see `outbox run --help`"},
+		{"the worker's flag for the retention", "archive --retention 7d", nil, "unknown flag --retention: did you mean --older-than?"},
+		{"the worker's flag for the audit", "archive --audit=true", nil, "unknown flag --audit: did you mean --require-audit?"},
 		{"unknown flag with a value", "run --databse-url=postgres://ali:sesame@cave/db", nil, "unknown flag --databse-url"},
 		{"one dash", "run -database-url=postgres://ali:sesame@cave/db", nil, "long flags begin with two dashes"},
 		{"malformed flag", "run --=postgres://ali:sesame@cave/db", nil, "a flag is malformed"},

@@ -30,6 +30,17 @@ func (a *App) flagErrors(cmd *cobra.Command, err error) error {
 	return cmp.Or(errors.Join(errs...), flagError(cmd, err))
 }
 
+// mistakenFlagPrefix begins the annotations of [SuggestFlag].
+const mistakenFlagPrefix = "outbox_mistaken_flag_"
+
+// SuggestFlag makes cmd suggest the flag meant if it is given mistaken, a flag that it lacks.
+func SuggestFlag(cmd *cobra.Command, mistaken, meant string) {
+	if cmd.Annotations == nil {
+		cmd.Annotations = make(map[string]string)
+	}
+	cmd.Annotations[mistakenFlagPrefix+mistaken] = meant
+}
+
 // afterFlagName matches a value in the same argument as its flag name, as in a quoted "--sink URL".
 var afterFlagName = regexp.MustCompile(`(?s)([^\pL\pN_-]).+`)
 
@@ -39,6 +50,10 @@ func flagError(cmd *cobra.Command, err error) error {
 	if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if e.GetSpecifiedShortnames() != "" {
 			return UsageErrorf("unknown flag -%s (long flags begin with two dashes)%s", e.GetSpecifiedName(), see)
+		}
+		meant, isKnown := cmd.Annotations[mistakenFlagPrefix+e.GetSpecifiedName()]
+		if isKnown {
+			return UsageErrorf("unknown flag --%s: did you mean --%s?", e.GetSpecifiedName(), meant)
 		}
 		return UsageErrorf("unknown flag --%s%s", afterFlagName.ReplaceAllString(e.GetSpecifiedName(), "$1…"), see)
 	}

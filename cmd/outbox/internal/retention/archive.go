@@ -56,6 +56,8 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 		"delete only events that have a copy in audit.events (outbox audit)")
 	cli.MarkFlagOnly(flags, "dry-run", "require-audit")
 	cli.MarkFilter(flags, "older-than")
+	cli.SuggestFlag(cmd, "retention", "older-than")
+	cli.SuggestFlag(cmd, "audit", "require-audit")
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		byFlag := flags.Changed("older-than")
