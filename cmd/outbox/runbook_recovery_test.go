@@ -62,6 +62,10 @@ func TestDocumentedRecovery(t *testing.T) {
 			// The file may have been saved on Windows.
 			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+restore)
 			putBack(`printf '\n \t\r\n' >> discarded.ndjson && `+discard, load+restore) // blank lines
+			// An editor can add a byte order mark, and joining two files puts one in the middle.
+			const addMark = `{ printf '\357\273\277'; cat discarded.ndjson; } > marked && `
+			putBack(addMark+"cat marked marked > discarded.ndjson && "+discard, load+restore)
+			putBack(`printf '\357\273\277\r\n\302\240\n' > discarded.ndjson && `+discard, load+restore)
 			putBack("outbox dead discard 4711", view+restore)
 			w.db.Exec(t, "UPDATE events.outbox SET payload = 'null'")
 			putBack(discard, load+restore)
