@@ -363,7 +363,7 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 		add("Aggregate", p.Aggregate())
 	}
 	add("Aggregate id", p.AggregateID.String())
-	add("Producer", envelope.Metadata.Publisher)
+	add("Publisher", envelope.Metadata.Publisher)
 	if id := envelope.Metadata.CorrelationID; id != "" {
 		p.IDs = append(p.IDs, identifier{Name: "Correlation id", Value: id, Href: "events?find=" + url.QueryEscape(id)})
 	}

@@ -39,8 +39,8 @@ func TestFewFailedCallsAreNoOutage(t *testing.T) {
 			pages := s.shows(t, "", "mail is failing with status 503") + s.shows(t, "subscriber?name=mail") +
 				s.shows(t, "confirm?do=retry&state=retrying")
 			for _, alarm := range []string{
-				"All its attempts have failed", "has failed every attempt", "100 %", `bad" data-label="Errors/min"`,
-				"bad\">\n    <figcaption><span class=\"vital-name\">Errors",
+				"All its attempts have failed", "has failed every attempt", "100 %", `bad" data-label="Failed/min"`,
+				"bad\">\n    <figcaption><span class=\"vital-name\">Failed",
 			} {
 				if strings.Contains(pages, alarm) != tt.outage {
 					t.Errorf("shows %q: %t", alarm, !tt.outage)

@@ -241,10 +241,10 @@ func perMinute(v float64) string {
 }
 
 func vitalsOf(o *admin.Overview) []vital {
-	throughput := rateVital("Throughput", "events", &o.Rates.Published)
-	failed := rateVital("Errors", "calls", &o.Rates.Failed)
+	published := rateVital("Published", "events", &o.Rates.Published)
+	failed := rateVital("Failed", "calls", &o.Rates.Failed)
 	failed.Tone = failureTone(o.Rates.Failed.Now(), slices.ContainsFunc(o.Subscribers, hasOutage))
-	return []vital{lagVital(o), throughput, latencyVital(o), failed}
+	return []vital{lagVital(o), published, latencyVital(o), failed}
 }
 
 // fewFailures is the most failed calls in a minute that are shown without an alarm.
@@ -263,11 +263,12 @@ func failureTone(failed float64, outage bool) string {
 
 func hasOutage(s admin.SubscriberStatus) bool { return s.FailsSince != nil || s.AwaySince != nil }
 
-// rateVital shows a rate per minute. counted says what the series counts, such as "events".
+// rateVital shows a rate per minute, labelled like a column of `outbox status`. counted says what
+// the series counts, such as "events".
 func rateVital(name, counted string, series *admin.Series) vital {
 	now := perMinute(series.Now())
-	label := name + " in the last hour: now " + now + " " + counted + " per minute"
-	return vital{Name: name, Value: now, Unit: counted + "/min", Chart: chart(label, chartSeries{"a", true, series})}
+	label := name + " " + counted + " in the last hour: now " + now + " per minute"
+	return vital{Name: name + "/min", Value: now, Chart: chart(label, chartSeries{"a", true, series})}
 }
 
 // lagVital shows the age of the oldest undelivered event.

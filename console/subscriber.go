@@ -121,14 +121,14 @@ func subscriberVitals(s subscriberRow) []vital {
 	for i := range successes {
 		successes[i] = max(0, s.Calls.All[i]-s.Calls.Failed[i])
 	}
-	delivered := rateVital("Throughput", "events", &successes)
+	delivered := rateVital("Delivered", "events", &successes)
 	if s.Took95 > 0 {
-		delivered.Detail = "duration p95 " + s.Took
+		delivered.Detail = "handler P95 " + s.Took
 	}
-	failed := rateVital("Errors", "calls", &s.Calls.Failed)
+	failed := rateVital("Failed", "calls", &s.Calls.Failed)
 	failed.Tone = s.Tone
 	if s.Tone == "bad" {
-		failed.Detail = fmt.Sprintf("error rate %.0f %%", max(1, 100*s.Calls.Failed.Now()/s.Calls.All.Now()))
+		failed.Detail = fmt.Sprintf("%.0f %% of the calls", max(1, 100*s.Calls.Failed.Now()/s.Calls.All.Now()))
 	}
 	return []vital{delivered, failed}
 }

@@ -12,9 +12,11 @@ import (
 
 // usualTerms maps an ambiguous or unusual wording to the terms that the console uses instead.
 var usualTerms = map[string]string{
-	`\b(holds?|held) (up|back)\b`:               "held for the state, blocks for a problem, delays for a group",
-	`\b(gives?|given|gave) (\w+ ){0,2}up\b`:     "dead, or discarded",
-	`published by|(be|been|is|was) published`:   "producer, or enqueued, because published is a state",
+	`\b(holds?|held) up\b|\b(hold|held|\w+ holds) back\b`: "held for the state, or blocks for a problem; only a group's column is Holds back",
+	`producer`: "publisher, as in the manual",
+	`throughput|errors/min|duration p95|>delays`: "the column title of outbox status",
+	`\b(gives?|given|gave) (\w+ ){0,2}up\b`:      "dead, or discarded",
+	`published by|(be|been|is|was) published`:    "publisher, or enqueued, because published is a state",
 	`not published`:                             "unpublished",
 	`\bin retry\b|" fails "`:                    "retrying",
 	`(["> ]attempts|events|[">]) ?a minute["<]`: "/min",
