@@ -48,6 +48,22 @@ func (s *site) refuses(t *testing.T, form url.Values, status int, want ...string
 	return body
 }
 
+// isRepeated reports whether page answers a form that was submitted before. Such a page is like a
+// confirmation, but has neither a button nor a progress bar.
+func isRepeated(page string) bool {
+	return strings.Contains(page, confirmation) && !strings.Contains(page, submitButton) && !strings.Contains(page, "<progress")
+}
+
+// refusesRepeat posts a form, and fails the test unless the console recognises it as submitted.
+func (s *site) refusesRepeat(t *testing.T, form url.Values) string {
+	t.Helper()
+	page := s.refuses(t, form, http.StatusConflict)
+	if !isRepeated(page) {
+		t.Errorf("want the page of a repeated form, got: %s", page)
+	}
+	return page
+}
+
 // submitTogether posts a form to each of two consoles, and lets neither commit until both are in a
 // transaction. Exactly one must succeed.
 func submitTogether(t *testing.T, db *pgtest.DB, forms map[*site]url.Values) {
@@ -61,7 +77,7 @@ func submitTogether(t *testing.T, db *pgtest.DB, forms map[*site]url.Values) {
 	for s, form := range forms {
 		requests.Go(func() {
 			code, body := s.request(t, "POST", "act", form)
-			results <- fmt.Sprint(code, strings.Contains(body, "Already submitted"))
+			results <- fmt.Sprint(code, isRepeated(body))
 		})
 	}
 	pgtest.Eventually(t, func() error {
@@ -129,9 +145,10 @@ func TestAFormActsOnce(t *testing.T) {
 			if err := s.db.Pool.QueryRow(t.Context(), changeable).Scan(&before); err != nil {
 				t.Fatal(err)
 			}
-			page := openOn(t, s.db, nil).refuses(t, form, http.StatusConflict, "Already submitted", "by ana")
+			page := openOn(t, s.db, nil).refusesRepeat(t, form)
+			wantIn(t, page, lead, "ana")
 			s.wantRow(t, changeable, before)
-			s.shows(t, linkTo(t, page, "View the result"))
+			s.shows(t, wayBack(t, page))
 
 			// A new form acts, and so does a request without an id.
 			other.submit(t, load())
@@ -180,9 +197,9 @@ func TestAnInterruptedActionIsNotReportedAsDone(t *testing.T) {
 		form := hidden(s.shows(t, "confirm?"+query))
 		form.Set("typed", "501")
 		s.db.Exec(t, "CREATE UNIQUE INDEX one_batch ON events.outbox_action (id)")
-		s.refuses(t, form, http.StatusServiceUnavailable, "was interrupted", " 500 ")
+		wantNumbers(t, s.refuses(t, form, http.StatusServiceUnavailable), emptyState, "500")
 		s.db.Exec(t, "DROP INDEX events.one_batch")
-		s.refuses(t, form, http.StatusConflict, "Already submitted", "was interrupted")
+		wantIn(t, s.refusesRepeat(t, form), confirmation, warning)
 		s.wantRow(t, recordedActions, "1")
 	}
 }
@@ -202,7 +219,7 @@ func TestAConfirmationKeepsItsIDInTheBrowsersHistory(t *testing.T) {
 	reloaded := s.shows(t, visited)
 
 	s.submit(t, hidden(page))
-	s.refuses(t, hidden(reloaded), http.StatusConflict, "Already submitted")
-	wantAbsent(t, s.shows(t, visited, "Already submitted"), "<button")
+	s.refusesRepeat(t, hidden(reloaded))
+	wantAbsent(t, s.shows(t, visited, confirmation), "<button")
 	s.submit(t, hidden(s.shows(t, strings.Replace(visited, "mail", "sms", 1))))
 }

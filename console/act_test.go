@@ -38,22 +38,30 @@ func (s *site) wantRow(t *testing.T, sql, want string) {
 const owedStates = `SELECT string_agg(subscriber || ':' || CASE WHEN next_retry_at = 'infinity' THEN 'dead'
 	WHEN next_retry_at > now() THEN 'later' ELSE 'due' END, ' ' ORDER BY subscriber) FROM events.outbox_owed`
 
-func TestActionsOnOneDelivery(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addFourFailures adds an event that is retrying for a and b, dead for c and d, and delivered to e
+// and f.
+func (s *site) addFourFailures(t *testing.T) {
+	t.Helper()
 	s.add(t, "Paid", "published_at = now()")
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name) SELECT unnest('{a,b,c,d,e,f}'::text[]);
 		INSERT INTO events.outbox_owed
 		SELECT id, s, aggregate_type, aggregate_id, false, 1, 'error of ' || s, CASE WHEN s < 'c' THEN now() + '1h' ELSE 'infinity' END
 		FROM events.outbox, unnest('{a,b,c,d}'::text[]) s`)
+}
 
-	for _, step := range []struct{ query, question, detail, after string }{
-		{"do=pass&subscriber=b", "Dead-letter Paid 1 for b?", "error of b", "a:later b:dead c:dead d:dead"},
-		{"do=retry&subscriber=c", "Retry Paid 1 for c now?", "error of c", "a:later b:dead c:due d:dead"},
-		{"do=discard&subscriber=d", "Discard Paid 1 for d?", "error of d", "a:later b:dead c:due"},
-		{"do=resend&subscriber=e", "Resend Paid 1 to e?", "outbox events resend 1 --subscriber e", "a:later b:dead c:due e:due"},
+func TestActionsOnOneDelivery(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addFourFailures(t)
+
+	for _, step := range []struct{ query, subscriber, detail, after string }{
+		{"do=pass", "b", "error of b", "a:later b:dead c:dead d:dead"},
+		{"do=retry", "c", "error of c", "a:later b:dead c:due d:dead"},
+		{"do=discard", "d", "error of d", "a:later b:dead c:due"},
+		{"do=resend", "e", "outbox events resend 1 --subscriber e", "a:later b:dead c:due e:due"},
 	} {
-		page := s.shows(t, "confirm?id=1&"+step.query, step.question, step.detail, "Other subscribers are not affected")
+		page := s.shows(t, "confirm?id=1&"+step.query+"&subscriber="+step.subscriber, step.detail)
+		wantIn(t, page, heading, "Paid 1", " "+step.subscriber)
 		if strings.Contains(page, "error of a") {
 			t.Errorf("%s shows the error of another subscriber", step.query)
 		}
@@ -76,11 +84,14 @@ func TestPassPendingEvent(t *testing.T) {
 	s := open(t, nil)
 	s.add(t, "Paid", "published_at = NULL")
 	s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('a'), ('b')")
-	s.shows(t, "event?id=1", "Dead-letter…")
-	page := s.shows(t, "confirm?id=1&do=pass&subscriber=b", "Dead-letter Paid 1 for b?", "Other subscribers are not affected")
+	s.shows(t, "event?id=1", "confirm?do=pass")
+	page := s.shows(t, "confirm?id=1&do=pass&subscriber=b")
+	wantIn(t, page, heading, "Paid 1", " b")
 	s.submit(t, hidden(page))
 	s.wantRow(t, owedStates, "b:dead")
-	wantAbsent(t, s.shows(t, "event?id=1", "Dead-lettered"), "<strong>Failed</strong>")
+	page = s.shows(t, "event?id=1")
+	wantIn(t, page, timeline, "ana")
+	wantAbsent(t, page, `<li class="fail">`)
 }
 
 // The only subscriber of the unnamed group stores its failures in the event's own row, whether or
@@ -92,7 +103,7 @@ func TestActionsOnTheLoneSubscriber(t *testing.T) {
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('mail')`)
 	passAndRetry := func() {
 		t.Helper()
-		s.submit(t, hidden(s.shows(t, "confirm?do=pass&id=1&subscriber=mail", "Paid 1 for mail?", "503 Service Unavailable")))
+		s.submit(t, hidden(s.shows(t, "confirm?do=pass&id=1&subscriber=mail", "Paid 1", "503 Service Unavailable")))
 		s.wantRow(t, "SELECT next_retry_at FROM events.outbox", "infinity")
 		s.submit(t, url.Values{"do": {"retry"}, "id": {"1"}, "subscriber": {"mail"}})
 		s.wantRow(t, "SELECT next_retry_at <= now() FROM events.outbox", "true")
@@ -113,7 +124,7 @@ func TestConfirmationWarnsOfASharedFailure(t *testing.T) {
 	s := open(t, nil)
 	s.add(t, "Paid", dead)
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('sms')`)
-	s.shows(t, "confirm?do=discard&id=1&subscriber=mail", "recorded for the whole event", "mail, sms")
+	wantIn(t, s.shows(t, "confirm?do=discard&id=1&subscriber=mail"), warning, "mail, sms")
 }
 
 func TestPassOfSeveralEventsLeadsToTheDeadLetters(t *testing.T) {

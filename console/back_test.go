@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"html"
 	"net/url"
 	"slices"
 	"strings"
@@ -19,10 +20,10 @@ func (s *site) tick(t *testing.T, path, verb string, ids ...string) string {
 	return s.shows(t, "confirm?"+form.Encode())
 }
 
-func wantLink(t *testing.T, body, text, want string) {
+func wantWayBack(t *testing.T, page, want string) {
 	t.Helper()
-	if got := hrefOf(t, body, text); got != want {
-		t.Errorf("%q leads to %s, want %s", text, got, want)
+	if got := wayBack(t, page); got != want {
+		t.Errorf("the way back leads to %s, want %s", got, want)
 	}
 }
 
@@ -36,16 +37,18 @@ func TestConfirmationLeadsBackToItsList(t *testing.T) {
 	const page = list + "&after=0&discarded=3&aggregate="
 
 	retry := s.tick(t, page, "retry", "1", "2", "3", "4")
-	wantLink(t, retry, "Cancel", list)
-	wantLink(t, retry, "1 more", list)
-	wantLink(t, s.tick(t, page, "discard", "1", "2"), "Keep them", list)
-	wantLink(t, s.tick(t, page, "discard", "1"), "Keep it", list)
+	wantWayBack(t, retry, list)
+	wantIn(t, retry, `class="more"`, `href="`+html.EscapeString(list)+`"`)
+	wantNumbers(t, retry, `class="more"`, "1")
+	wantWayBack(t, s.tick(t, page, "discard", "1", "2"), list)
+	wantWayBack(t, s.tick(t, page, "discard", "1"), list)
 
-	all := s.shows(t, hrefOf(t, s.shows(t, page), "Retry all 5 events…"))
-	wantLink(t, all, "Cancel", list)
+	all := s.shows(t, linkTo(t, s.shows(t, page), "do=retry"))
+	wantNumbers(t, all, heading, "5")
+	wantWayBack(t, all, list)
 
-	wantLink(t, s.shows(t, "confirm?do=retry&id=1"), "Cancel", "event?id=1")
-	wantLink(t, s.shows(t, "confirm?do=retry&id=1&id=2"), "Cancel", "events?")
+	wantWayBack(t, s.shows(t, "confirm?do=retry&id=1"), "event?id=1")
+	wantWayBack(t, s.shows(t, "confirm?do=retry&id=1&id=2"), "events?")
 }
 
 func TestActionKeepsTheFilterOfItsList(t *testing.T) {
@@ -63,9 +66,11 @@ func TestActionKeepsTheFilterOfItsList(t *testing.T) {
 
 	form := hidden(s.tick(t, "events?state=dead&type=Junk", "discard", "1", "2"))
 	form.Set("typed", "2")
-	wantListed(s.submit(t, form, "2 dead letters discarded"), "3")
+	result := s.submit(t, form)
+	wantNumbers(t, result, notice, "2")
+	wantListed(result, "3")
 	_, repeated := s.request(t, "POST", "act", form)
-	wantLink(t, repeated, "View the result", "events?state=dead&type=Junk")
+	wantWayBack(t, repeated, "events?state=dead&type=Junk")
 
 	s.add(t, "Junk", retrying)
 	s.add(t, "Junk", retrying)
@@ -80,9 +85,9 @@ func TestActionReturnsToASearchWithoutRecordingIt(t *testing.T) {
 	s.add(t, "Paid", dead)
 	const search = "events?data=name%3Dkimberly&payload=search&state=dead"
 
-	confirmation := s.tick(t, search, "discard", "1")
-	wantLink(t, confirmation, "Keep it", search)
-	if got := listedIDs(s.submit(t, hidden(confirmation))); !slices.Equal(got, []string{"2"}) {
+	question := s.tick(t, search, "discard", "1")
+	wantWayBack(t, question, search)
+	if got := listedIDs(s.submit(t, hidden(question))); !slices.Equal(got, []string{"2"}) {
 		t.Errorf("the list has %v", got)
 	}
 	s.wantRow(t, "SELECT bool_or(a::text LIKE '%kimberly%') FROM events.outbox_action a", "false")
@@ -96,10 +101,10 @@ func TestAnInvalidWayBackLeadsToTheEvents(t *testing.T) {
 	s := open(t, nil)
 	for _, list := range []string{"https://example.invalid/", "//example.invalid", "../x", "%zz", "a\r\nb", "find=1&id=1&id=2"} {
 		s.add(t, "Paid", dead)
-		confirmation := s.shows(t, "confirm?do=discard&state=dead&list="+url.QueryEscape(list))
-		wantLink(t, confirmation, "Keep it", "events?")
-		form := hidden(confirmation)
+		question := s.shows(t, "confirm?do=discard&state=dead&list="+url.QueryEscape(list))
+		wantWayBack(t, question, "events?")
+		form := hidden(question)
 		form.Set("list", list)
-		s.submit(t, form, "1 dead letter discarded")
+		wantNumbers(t, s.submit(t, form), notice, "1")
 	}
 }

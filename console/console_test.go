@@ -109,6 +109,8 @@ func (s *site) add(t *testing.T, eventType, set string) (id int64) {
 const (
 	retrying = "retry_count = 1, last_error = '503 Service Unavailable', next_retry_at = now() + interval '1 hour'"
 	dead     = "retry_count = 10, last_error = '422 no', next_retry_at = 'infinity'"
+
+	hugePayload = "payload = jsonb_build_object('version', 1, 'data', repeat('<b>', 1700000))"
 )
 
 // hidden returns the hidden fields of the form on a page.
@@ -135,18 +137,18 @@ func (s *site) state(t *testing.T, id int64) admin.State {
 func TestPages(t *testing.T) {
 	t.Parallel()
 	s := open(t, func(c *console.Config) { c.Label = "production" })
-	s.shows(t, "", "Nobody delivers", "outbox run --group relay --sink", "production")
-	s.shows(t, "events", "There are no events")
-	s.shows(t, "catalogue", "No event type yet")
+	s.shows(t, "", nobodyRuns, "outbox run --group relay --sink", "production")
+	s.shows(t, "events", emptyState)
+	s.shows(t, "catalogue", emptyState)
 
 	failing := s.add(t, "Paid", retrying)
 	held := s.add(t, "Sent", "")
 	given := s.add(t, "Lost", dead)
-	s.shows(t, "events?state=retrying", "<strong>1</strong> event matches", "503 Service Unavailable", "Retry this event…")
-	s.shows(t, "events?state=held", fmt.Sprintf(`waits for <a href="event?id=%d">`, failing))
-	s.shows(t, "events?error-contains=none", "Nothing matches")
-	s.shows(t, fmt.Sprintf("event?id=%d", failing), "Retry now", "1 later event</strong> of this order is held behind it", `<span class="n">42</span>`)
-	s.shows(t, fmt.Sprintf("event?id=%d", held), fmt.Sprintf("behind event %d", failing))
+	wantNumbers(t, s.shows(t, "events?state=retrying", "503 Service Unavailable", "confirm?do=retry"), listHead, "1")
+	s.shows(t, "events?state=held", fmt.Sprintf(`<a href="event?id=%d">`, failing))
+	s.shows(t, "events?error-contains=none", emptyState)
+	wantNumbers(t, s.shows(t, fmt.Sprintf("event?id=%d", failing), `value="retry"`, `<span class="n">42</span>`), summary, "1")
+	wantNumbers(t, s.shows(t, fmt.Sprintf("event?id=%d", held), `class="state held"`), summary, fmt.Sprint(failing))
 	s.shows(t, fmt.Sprintf("events?find=%d", given), "<h1>Lost</h1>")
 }
 
@@ -159,7 +161,7 @@ func TestFind(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.shows(t, "events?find="+d.PublicID.String(), "<h1>Paid</h1>")
-	s.shows(t, "events?find=order/"+d.AggregateID.String(), "events, newest first", "Paid")
+	s.shows(t, "events?find=order/"+d.AggregateID.String(), listHead, "Paid")
 	for _, text := range []string{"4711", uuid.NewString(), "order/" + uuid.NewString(), "%3Cscript%3E"} {
 		if code, body := s.request(t, "GET", "events?find="+text, nil); code != http.StatusNotFound || strings.Contains(body, "<script>") {
 			t.Errorf("%s: %d %s", text, code, body)
@@ -211,12 +213,11 @@ func TestActions(t *testing.T) {
 	t.Run("retry all that match, and no others", func(t *testing.T) {
 		first := s.add(t, "Paid", retrying)
 		second := s.add(t, "Paid", retrying)
-		form := hidden(s.shows(t, "confirm?do=retry&state=retrying", "Retry 2 events now?", "503 Service Unavailable", "outbox events retry --all --state retrying"))
+		page := s.shows(t, "confirm?do=retry&state=retrying", "503 Service Unavailable", "outbox events retry --all --state retrying")
+		wantNumbers(t, page, heading, "2")
 		later := s.add(t, "Paid", retrying)
-		code, body := s.request(t, "POST", "act", form)
-		if code != http.StatusOK || !strings.Contains(body, "Retrying 2 deliveries") || !strings.Contains(body, "by ana.") {
-			t.Errorf("%d %s", code, body)
-		}
+		page = s.submit(t, hidden(page), `<progress value="0" max="2"`)
+		wantIn(t, page, lead, "ana")
 		var due []int64
 		if err := s.db.Pool.QueryRow(t.Context(), "SELECT array_agg(id ORDER BY id) FROM events.outbox WHERE next_retry_at <= now()").Scan(&due); err != nil || fmt.Sprint(due) != fmt.Sprint([]int64{first, second}) {
 			t.Errorf("due: %v, want %d and %d, not %d (%v)", due, first, second, later, err)
@@ -229,13 +230,16 @@ func TestActions(t *testing.T) {
 	t.Run("discard what was picked, and type how many", func(t *testing.T) {
 		first := s.add(t, "Lost", dead)
 		second := s.add(t, "Lost", dead)
-		form := hidden(s.shows(t, fmt.Sprintf("confirm?do=discard&id=%d&id=%d", first, second), "Discard 2 events?"))
+		page := s.shows(t, fmt.Sprintf("confirm?do=discard&id=%d&id=%d", first, second))
+		wantNumbers(t, page, heading, "2")
+		form := hidden(page)
 		if code, _ := s.request(t, "POST", "act", form); code != http.StatusBadRequest || s.state(t, first) != admin.Dead {
 			t.Errorf("without the number: %d, %s", code, s.state(t, first))
 		}
 		form.Set("typed", "2")
-		if code, body := s.request(t, "POST", "act", form); code != http.StatusOK || !strings.Contains(body, "2 dead letters discarded") || s.state(t, first) != "gone" {
-			t.Errorf("%d %s", code, body)
+		wantNumbers(t, s.submit(t, form), notice, "2")
+		if got := s.state(t, first); got != "gone" {
+			t.Errorf("the discarded event is %s", got)
 		}
 		var kept int
 		if err := s.db.Pool.QueryRow(t.Context(), "SELECT count(*) FROM events.outbox_discarded WHERE id IN ($1, $2)", first, second).Scan(&kept); err != nil || kept != 2 {
@@ -247,14 +251,12 @@ func TestActions(t *testing.T) {
 		if _, err := s.db.Pool.Exec(t.Context(), "INSERT INTO events.outbox_subscriber (name) VALUES ('a&b')"); err != nil {
 			t.Fatal(err)
 		}
-		form := hidden(s.shows(t, "confirm?do=pause&subscriber=a%26b", "Pause a&amp;b?"))
-		if code, body := s.request(t, "POST", "act", form); code != http.StatusOK || !strings.Contains(body, "a&amp;b is paused") {
-			t.Errorf("%d %s", code, body)
-		}
+		page := s.shows(t, "confirm?do=pause&subscriber=a%26b")
+		wantIn(t, page, heading, "a&amp;b")
+		form := hidden(page)
+		wantIn(t, s.submit(t, form), problemOf(admin.ProblemPaused), "a&amp;b")
 		form.Set("do", "resume")
-		if code, body := s.request(t, "POST", "act", form); code != http.StatusOK || strings.Contains(body, "is paused") {
-			t.Errorf("%d %s", code, body)
-		}
+		wantAbsent(t, s.submit(t, form), problemOf(admin.ProblemPaused))
 	})
 
 	t.Run("what is wrong changes nothing, and says so", func(t *testing.T) {
@@ -299,11 +301,11 @@ func TestAttacks(t *testing.T) {
 		t.Parallel()
 		s := open(t, func(c *console.Config) { c.Actions = false })
 		id := s.add(t, "Paid", dead)
-		if body := s.shows(t, fmt.Sprintf("event?id=%d", id), "Read-only"); strings.Contains(body, "Retry now") {
+		if body := s.shows(t, fmt.Sprintf("event?id=%d", id), `class="label quiet"`); strings.Contains(body, `value="retry"`) {
 			t.Error("it offers what it refuses")
 		}
 		for method, path := range map[string]string{"POST": "act", "GET": "confirm?do=retry&state=dead"} {
-			if code, body := s.request(t, method, path, url.Values{"do": {"retry"}, "id": {fmt.Sprint(id)}}); code != http.StatusForbidden || !strings.Contains(body, "Nothing was changed") {
+			if code, body := s.request(t, method, path, url.Values{"do": {"retry"}, "id": {fmt.Sprint(id)}}); code != http.StatusForbidden || !strings.Contains(body, "--console-actions") {
 				t.Errorf("%s: %d %s", method, code, body)
 			}
 		}
@@ -338,11 +340,8 @@ func TestAttacks(t *testing.T) {
 	t.Run("a payload of 5 MB", func(t *testing.T) {
 		t.Parallel()
 		s := open(t, nil)
-		id := s.add(t, "Paid", "")
-		if _, err := s.db.Pool.Exec(t.Context(), `UPDATE events.outbox SET payload = jsonb_build_object('version', 1, 'data', repeat('<b>', 1700000)) WHERE id = $1`, id); err != nil {
-			t.Fatal(err)
-		}
-		if body := s.shows(t, fmt.Sprintf("event?id=%d", id), "5,100 kB", "more bytes"); len(body) > 8<<20 {
+		id := s.add(t, "Paid", hugePayload)
+		if body := s.shows(t, fmt.Sprintf("event?id=%d", id), "5,100 kB", fmt.Sprintf("outbox events show %d -o json", id)); len(body) > 8<<20 {
 			t.Errorf("%d bytes", len(body))
 		}
 	})
@@ -390,7 +389,7 @@ func TestDatabaseAway(t *testing.T) {
 	if _, err := s.db.Pool.Exec(ctx, "DROP SCHEMA events CASCADE"); err != nil {
 		t.Fatal(err)
 	}
-	if code, body := s.request(t, "GET", "", nil); code != http.StatusServiceUnavailable || !strings.Contains(body, "Database error") {
+	if code, body := s.request(t, "GET", "", nil); code != http.StatusServiceUnavailable || !strings.Contains(body, "does not exist") {
 		t.Errorf("%d %s", code, body)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
+const hostile = `a&id=2"><script>`
+
 // rowOf returns the row of a subscriber on an event's page.
 func rowOf(t *testing.T, page, subscriber string) string {
 	t.Helper()
@@ -20,10 +22,10 @@ func rowOf(t *testing.T, page, subscriber string) string {
 	return row
 }
 
-func TestEventPageAnswersForEachSubscriber(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
-	const hostile = `a&id=2"><script>`
+// addMixedOutcomes adds an event that two subscribers have failed, one has received, and one does
+// not subscribe to.
+func (s *site) addMixedOutcomes(t *testing.T) {
+	t.Helper()
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns)
 		VALUES ($1, '{*}', '{%}'), ('b', '{*}', '{%}'), ('mail', '{Paid}', '{Paid}'), ('search', '{Odd}', '{Odd}')`, hostile)
 	s.add(t, "Paid", `published_at = now(), payload = '{"version": 1, "data": {}, "metadata": {"correlation_id": "r&1"}}'`)
@@ -33,75 +35,104 @@ func TestEventPageAnswersForEachSubscriber(t *testing.T) {
 		FROM events.outbox, (VALUES ($1, '2 h'), ('b', '1 h')) f (name, delay) WHERE id = 1`, hostile)
 	s.db.Exec(t, `INSERT INTO events.outbox_attempt VALUES
 		(1, 'b', now(), 1, '502', NULL, true), (1, 'b', now() + '1 s', 1, 'panic: no', '</pre><script>', false)`)
+}
 
-	page := s.shows(t, "event?id=1", `href="events?find=r%261"`, "used no attempt", "Attempt 1 failed", "&lt;/pre&gt;&lt;script&gt;")
-	for subscriber, want := range map[string]string{hostile: "error of a", "b": "Dead-letter to unblock 1 event…", "mail": "Delivered", "search": "Not subscribed"} {
+func TestEventPageAnswersForEachSubscriber(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addMixedOutcomes(t)
+
+	page := s.shows(t, "event?id=1", `href="events?find=r%261"`, "&lt;/pre&gt;&lt;script&gt;")
+	for subscriber, want := range map[string]string{hostile: "error of a", "b": "do=pass", "mail": "icon well", "search": "icon none"} {
 		if row := rowOf(t, page, subscriber); !strings.Contains(row, want) {
 			t.Errorf("want %q in %s", want, row)
 		}
 	}
-	for _, absent := range []string{"<script>", "Attempt 2"} {
-		if strings.Contains(page, absent) {
-			t.Errorf("the page has %q", absent)
-		}
-	}
-	if strings.Index(page, "Next attempt of b") > strings.Index(page, "Next attempt of a") {
-		t.Error("the later attempt comes first")
-	}
+	wantNumbers(t, rowOf(t, page, "b"), "do=pass", "1")
+	wantAbsent(t, page, "<script>")
+	steps := element(t, page, timeline)
+	wantNumbers(t, steps, timeline, "1")
+	wantAbsent(t, textOf(steps), " 2 ")                                          // The free call is no attempt.
+	wantAbsent(t, element(t, steps, `class="next"`), html.EscapeString(hostile)) // Its attempt is the later one.
 
 	retry := hidden(rowOf(t, page, "b"))
 	retry.Set("do", "retry")
 	s.submit(t, retry)
 	s.wantRow(t, owedStates, hostile+":later b:due")
 	pass := regexp.MustCompile(`href="(confirm[^"]+)"`).FindStringSubmatch(rowOf(t, page, hostile))[1]
-	s.shows(t, html.UnescapeString(pass), "Paid 1 for "+html.EscapeString(hostile))
+	wantIn(t, s.shows(t, html.UnescapeString(pass)), heading, "Paid 1", html.EscapeString(hostile))
+}
+
+// addUnclaimed adds a dead letter whose type has no subscriber.
+func (s *site) addUnclaimed(t *testing.T) {
+	t.Helper()
+	s.add(t, "Odd", "published_at = now()")
+	s.db.Exec(t, `INSERT INTO events.outbox_owed SELECT id, '', aggregate_type, aggregate_id, false, 10, 'no subscriber', 'infinity' FROM events.outbox`)
 }
 
 func TestEventWithoutASubscriberOffersNoRetry(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
-	s.add(t, "Odd", "published_at = now()")
-	s.db.Exec(t, `INSERT INTO events.outbox_owed SELECT id, '', aggregate_type, aggregate_id, false, 10, 'no subscriber', 'infinity' FROM events.outbox`)
-	if page := s.shows(t, "event?id=1", "Nobody subscribes", ">outbox run</code>", "Discard…"); strings.Contains(page, "Retry") {
+	s.addUnclaimed(t)
+	if page := s.shows(t, "event?id=1", ">outbox run</code>", "do=discard"); strings.Contains(page, "do=retry") || strings.Contains(page, `value="retry"`) {
 		t.Errorf("a retry would leave the event alone: %s", page)
 	}
+}
+
+func (s *site) publicID(t *testing.T, id int64) string {
+	t.Helper()
+	d, err := admin.Show(t.Context(), s.db.Pool, id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d.PublicID.String()
 }
 
 func TestEventPageShowsEffects(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
-	cause, err := admin.Show(t.Context(), s.db.Pool, s.add(t, "Paid", ""))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.db.Exec(t, "SELECT events.publish('mail', 1, 'MailSent', causation_id => $1)", cause.PublicID.String())
-	s.shows(t, "event?id=1", "Causation chain", "MailSent")
+	cause := s.publicID(t, s.add(t, "Paid", ""))
+	s.db.Exec(t, "SELECT events.publish('mail', 1, 'MailSent', causation_id => $1)", cause)
+	s.shows(t, "event?id=1", `class="causes"`, "MailSent")
+}
+
+// addLostAttempt adds an event that has failed twice, with a record of only one attempt.
+func (s *site) addLostAttempt(t *testing.T) {
+	t.Helper()
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns, retry_schedule)
+		VALUES ('mail', '{*}', '{%}', '{"attempts": 5}')`)
+	s.add(t, "Paid", "retry_count = 2, last_error = 'no', next_retry_at = now()")
+	s.db.Exec(t, "INSERT INTO events.outbox_attempt VALUES (1, 'mail', now(), 1, 'no')")
 }
 
 func TestEventPageAfterACrashLostAnAttempt(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
-	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns, retry_schedule)
-		VALUES ('mail', '{*}', '{%}', '{"attempts": 5}')`)
-	s.add(t, "Paid", "retry_count = 2, last_error = 'no', next_retry_at = now()")
-	s.db.Exec(t, "INSERT INTO events.outbox_attempt VALUES (1, 'mail', now(), 1, 'no')")
-	s.shows(t, "event?id=1", "2 attempts failed, 3 attempts left", "not all attempts are recorded")
+	s.addLostAttempt(t)
+	wantNumbers(t, s.shows(t, "event?id=1"), `class="answer"`, "2", "3")
 
 	s.db.Exec(t, "UPDATE events.outbox SET published_at = now(), next_retry_at = NULL")
-	s.shows(t, "event?id=1", "on attempt 3", "not all attempts are recorded")
+	wantNumbers(t, s.shows(t, "event?id=1"), timeline, "3")
 
 	s.db.Exec(t, `INSERT INTO events.outbox_owed
 		SELECT id, 'mail', aggregate_type, aggregate_id, false, 4, 'no', now() FROM events.outbox`)
-	s.shows(t, "event?id=1", "4 attempts failed, 1 attempt left", "not all attempts are recorded")
+	wantNumbers(t, s.shows(t, "event?id=1"), `class="answer"`, "4", "1")
+}
+
+// addUnconcerned adds an event to which only one of three subscribers subscribes.
+func (s *site) addUnconcerned(t *testing.T) {
+	t.Helper()
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns)
+		VALUES ('mail', '{Paid}', '{Paid}'), ('search', '{Odd}', '{Odd}'), ('<b>', '{Odd}', '{Odd}')`)
+	s.add(t, "Paid", "published_at = now()")
 }
 
 func TestEventPageFoldsUnconcernedSubscribers(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
-	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns)
-		VALUES ('mail', '{Paid}', '{Paid}'), ('search', '{Odd}', '{Odd}'), ('<b>', '{Odd}', '{Odd}')`)
-	s.add(t, "Paid", "published_at = now()")
-	page := s.shows(t, "event?id=1", `data-subscriber="mail"`, "Not subscribed: 2 subscribers", ">search</a>", ">&lt;b&gt;</a>")
+	s.addUnconcerned(t)
+	page := s.shows(t, "event?id=1", `data-subscriber="mail"`, ">search</a>", ">&lt;b&gt;</a>")
+	wantNumbers(t, page, `class="fold unconcerned"`, "2")
 	wantAbsent(t, page, `data-subscriber="search"`)
 }
 

@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"net/http"
 	"net/url"
 	"strings"
 	"testing"
@@ -27,49 +28,55 @@ func TestSubscriberAndScheduledPagesKeepTextAsText(t *testing.T) {
 		t.Helper()
 		page := s.shows(t, path, append(want, "&lt;script&gt;")...)
 		wantAbsent(t, page, "<script>alert", "<img", "\u202e")
-		return strings.ReplaceAll(page, "\n", " ")
+		return page
 	}
 
 	visit("catalogue")
 	subscriber := visit(linkTo(t, visit(""), "&lt;script"))
-	visit(linkTo(t, subscriber, "Pause…"), "outbox pause -- &#39;-")
-	visit(linkTo(t, subscriber, "Replay…"))
-	visit("confirm?do=replay&since=1d&subscriber="+url.QueryEscape(name), "Replay 1 event")
+	visit(linkTo(t, subscriber, "do=pause"), "outbox pause -- &#39;-")
+	visit(linkTo(t, subscriber, "replay?"))
+	visit("confirm?do=replay&since=1d&subscriber="+url.QueryEscape(name), `name="events" value="1"`)
 	failures := visit(linkTo(t, subscriber, "<code>"))
-	visit(linkTo(t, failures, "Discard"))
+	visit(linkTo(t, failures, "do=discard"))
 
 	list := visit("scheduled?key-prefix=" + url.QueryEscape(name))
 	scheduled := visit(linkTo(t, list, "&lt;script"))
-	confirmation := visit(linkTo(t, scheduled, "Cancel the event"), "outbox scheduled cancel -- ")
-	s.submit(t, hidden(confirmation), "No event is scheduled")
+	question := visit(linkTo(t, scheduled, "do=cancel"), "outbox scheduled cancel -- ")
+	s.submit(t, hidden(question), emptyState)
+}
+
+// invalidRequests are for an outbox with the subscriber mail.
+var invalidRequests = []struct {
+	method, request string
+	status          int
+}{
+	{"GET", "subscriber?name=%00", http.StatusNotFound},
+	{"GET", "replay?subscriber=sms", http.StatusNotFound},
+	{"GET", "confirm?do=replay&subscriber=mail&since=soon", http.StatusBadRequest},
+	{"GET", "failures?subscriber=mail&state=all", http.StatusBadRequest},
+	{"GET", "failures?subscriber=mail&state=dead&error-class=0", http.StatusNotFound},
+	{"GET", "confirm?do=discard&subscriber=mail&state=retrying&error-class=0", http.StatusBadRequest},
+	{"GET", "scheduled?key=none", http.StatusNotFound},
+	{"GET", "scheduled?key-prefix=%ff", http.StatusBadRequest},
+	{"GET", "scheduled?after=1,2,3,4", http.StatusBadRequest},
+	{"POST", "act?do=cancel&key=a", http.StatusBadRequest},
+	{"POST", "act?do=cancel&key=%2500", http.StatusBadRequest},
+	{"POST", "act?do=replay&subscriber=mail&since=2020-01-01", http.StatusBadRequest},
+	{"POST", "act?do=replay&subscriber=sms&since=2020-01-01&events=1&typed=1", http.StatusNotFound},
 }
 
 func TestInvalidParametersAreExplained(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('mail')`)
-	for _, tt := range []struct{ method, request, want string }{
-		{"GET", "subscriber?name=%00", "no such subscriber"},
-		{"GET", "replay?subscriber=sms", "no such subscriber"},
-		{"GET", "confirm?do=replay&subscriber=mail&since=soon", "is neither a time"},
-		{"GET", "failures?subscriber=mail&state=all", "retrying or dead"},
-		{"GET", "failures?subscriber=mail&state=dead&error-class=0", "No event has this error"},
-		{"GET", "confirm?do=discard&subscriber=mail&state=retrying&error-class=0", "does not apply"},
-		{"GET", "scheduled?key=none", "No event is scheduled under"},
-		{"GET", "scheduled?key-prefix=%ff", "not UTF-8"},
-		{"GET", "scheduled?after=1,2,3,4", "not a position"},
-		{"POST", "act?do=cancel&key=a", "cannot be read"},
-		{"POST", "act?do=cancel&key=%2500", "NUL byte"},
-		{"POST", "act?do=replay&subscriber=mail&since=2020-01-01", "cannot be read"},
-		{"POST", "act?do=replay&subscriber=sms&since=2020-01-01&events=1&typed=1", "no such subscriber"},
-	} {
+	for _, tt := range invalidRequests {
 		address, err := url.Parse(tt.request)
 		if err != nil {
 			t.Fatal(err)
 		}
 		code, page := s.request(t, tt.method, tt.request, address.Query())
-		if code/100 != 4 || !strings.Contains(page, tt.want) {
-			t.Errorf("%s: want %q, got status %d: %s", tt.request, tt.want, code, page)
+		if code != tt.status || !strings.Contains(page, emptyState) {
+			t.Errorf("%s: want status %d, got %d: %s", tt.request, tt.status, code, page)
 		}
 	}
 }

@@ -62,9 +62,9 @@ func TestLarge(t *testing.T) {
 		unknown: "",
 
 		"catalogue":                             "OrderPaid",
-		"confirm?do=retry&state=retrying":       "Retry",
-		"confirm?do=discard&state=dead":         "Discard",
-		"confirm?do=pause&subscriber=warehouse": "Pause",
+		"confirm?do=retry&state=retrying":       submitButton,
+		"confirm?do=discard&state=dead":         submitButton,
+		"confirm?do=pause&subscriber=warehouse": submitButton,
 	} {
 		ask := func() {
 			if path != unknown {

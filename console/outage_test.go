@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/admin"
 )
 
 func TestFewFailedCallsAreNoOutage(t *testing.T) {
@@ -36,14 +38,21 @@ func TestFewFailedCallsAreNoOutage(t *testing.T) {
 					VALUES (date_trunc('minute', now()) - $1::int * interval '2 min', gen_random_uuid(), $2)`, i, counts)
 			}
 
-			pages := s.shows(t, "", "mail is failing with status 503") + s.shows(t, "subscriber?name=mail") +
-				s.shows(t, "confirm?do=retry&state=retrying")
-			for _, alarm := range []string{
-				"All its attempts have failed", "has failed every attempt", "100 %", `bad" data-label="Failed/min"`,
-				"bad\">\n    <figcaption><span class=\"vital-name\">Failed",
+			overview := s.shows(t, "")
+			problem := element(t, overview, problemOf(admin.ProblemFailing))
+			wantIn(t, problem, "<h2", "mail", "503")
+			lastVital := overview[strings.LastIndex(overview, "<figure"):]
+			subscriber := s.shows(t, "subscriber?name=mail")
+			for alarm, shown := range map[string]bool{
+				"the start of the outage":       strings.Contains(textOf(problem), "{time}"),
+				"a warning of a retry":          strings.Contains(s.shows(t, "confirm?do=retry&state=retrying"), warning),
+				"the share of failed calls":     strings.Contains(subscriber, "100 %"),
+				"a red rate in the table":       strings.Contains(element(t, overview, `class="table subs"`), `class="num bad"`),
+				"a red chart on the overview":   strings.Contains(lastVital, `class="vital bad"`),
+				"a red chart of the subscriber": strings.Contains(subscriber, `class="vital bad"`),
 			} {
-				if strings.Contains(pages, alarm) != tt.outage {
-					t.Errorf("shows %q: %t", alarm, !tt.outage)
+				if shown != tt.outage {
+					t.Errorf("shows %s: %t", alarm, shown)
 				}
 			}
 		})

@@ -26,22 +26,22 @@ func TestARepeatedParameterIsNotDroppedInSilence(t *testing.T) {
 	} {
 		v := url.Values{"state": {"dead"}}
 		v[name] = []string{value, value}
-		s.shows(t, "confirm?do=retry&"+v.Encode(), "Retry 1 event")
+		wantNumbers(t, s.shows(t, "confirm?do=retry&"+v.Encode()), submitButton, "1")
 		s.shows(t, "events?"+v.Encode(), "confirm?")
 
 		v.Add(name, "other")
-		message := "“" + name + "” has several values"
-		wantRefusal("confirm?do=retry&"+v.Encode(), message)
-		wantAbsent(t, s.shows(t, "events?"+v.Encode(), message, "event?id=1"), "confirm?", `name="do"`)
+		quoted := "“" + name + "”"
+		wantRefusal("confirm?do=retry&"+v.Encode(), quoted)
+		wantAbsent(t, s.shows(t, "events?"+v.Encode(), conflict, quoted, "event?id=1"), "confirm?", `name="do"`)
 	}
 
 	class := linkTo(t, s.shows(t, "subscriber?name=mail"), "422 no")
-	wantAbsent(t, s.shows(t, class+"&subscriber=sms", "several values"), "confirm?")
-	s.shows(t, "scheduled?key-prefix=a&key-prefix=b", "several values")
-	s.shows(t, "catalogue?subscriber=mail&subscriber=sms", "several values")
-	wantRefusal("replay?subscriber=mail&subscriber=sms", "several values")
-	wantRefusal("confirm?do=discard&state=dead&type=A;type=B", "Invalid link")
-	s.refuses(t, url.Values{"do": {"pause"}, "subscriber": {"mail", "sms"}}, http.StatusBadRequest, "several values")
-	s.refuses(t, url.Values{"do": {"retry"}, "id": {"1", "2"}}, http.StatusBadRequest, "several values")
+	wantAbsent(t, s.shows(t, class+"&subscriber=sms", conflict), "confirm?")
+	s.shows(t, "scheduled?key-prefix=a&key-prefix=b", conflict)
+	s.shows(t, "catalogue?subscriber=mail&subscriber=sms", conflict)
+	wantRefusal("replay?subscriber=mail&subscriber=sms", "“subscriber”")
+	wantRefusal("confirm?do=discard&state=dead&type=A;type=B", "semicolon")
+	s.refuses(t, url.Values{"do": {"pause"}, "subscriber": {"mail", "sms"}}, http.StatusBadRequest, "“subscriber”")
+	s.refuses(t, url.Values{"do": {"retry"}, "id": {"1", "2"}}, http.StatusBadRequest, "“id”")
 	s.wantRow(t, recordedActions, "0")
 }

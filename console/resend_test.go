@@ -6,9 +6,10 @@ import (
 	"testing"
 )
 
-func TestResendReachesOnlyTheSubscribersThatItNames(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addPartlyDelivered adds two events for 26 subscribers, and a third for none. The ledger has
+// received neither of the two, and mail only the first.
+func (s *site) addPartlyDelivered(t *testing.T) {
+	t.Helper()
 	s.addDelivered(t, "Paid", 2)
 	s.addDelivered(t, "Viewed", 1)
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, patterns)
@@ -16,13 +17,20 @@ func TestResendReachesOnlyTheSubscribersThatItNames(t *testing.T) {
 		INSERT INTO events.outbox_owed
 		SELECT id, name, aggregate_type, aggregate_id, false FROM events.outbox
 		JOIN (VALUES (1, 'ledger'), (2, 'ledger'), (2, 'mail')) unfinished (id, name) USING (id)`)
-	wantAbsent(t, s.shows(t, "confirm?do=resend&id=3", "Nothing to resend"), "<button")
+}
 
-	want := []string{"Resend 2 events to 25 subscribers?", "<dt>mail</dt><dd>1 event</dd>", "transactional", "skips 1 event"}
+func TestResendReachesOnlyTheSubscribersThatItNames(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addPartlyDelivered(t)
+	wantAbsent(t, s.shows(t, "confirm?do=resend&id=3", confirmation), "<button")
+
+	page := s.shows(t, "confirm?do=resend&id=1&id=2&id=3", warning, "<dt>mail</dt><dd>1 ")
+	wantNumbers(t, page, heading, "2", "25")
+	wantNumbers(t, page, lead, "1") // the skipped event
 	for n := 1; n <= 24; n++ {
-		want = append(want, fmt.Sprintf("<dt>team%d</dt><dd>2 events</dd>", n))
+		wantIn(t, page, `class="recipients"`, fmt.Sprintf("<dt>team%d</dt><dd>2 ", n))
 	}
-	page := s.shows(t, "confirm?do=resend&id=1&id=2&id=3", want...)
 	wantAbsent(t, page, "ledger")
 
 	// The ledger and mail finish their events while the operator reads.

@@ -16,27 +16,34 @@ const scheduleReminder = `SELECT events.schedule('remind/bo@example.com', '2100-
 
 const reminderPage = "scheduled?key=remind/bo@example.com"
 
-func TestScheduledList(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addScheduled schedules 42 events, of which two are overdue.
+func (s *site) addScheduled(t *testing.T) {
+	t.Helper()
 	s.db.Exec(t, `SELECT events.schedule('k' || i, now() + '1 day', 'order', i, 'Reminder') FROM generate_series(10, 49) i;
 		SELECT events.schedule(k, now() - '1h'::interval, 'order', 1, 'Reminder') FROM unnest('{late,refused}'::text[]) k;
 		UPDATE events.outbox_scheduled SET scheduled_at = now(); -- Only the keys tell them apart.
 		UPDATE events.outbox_scheduled SET retry_at = now() + '5 min', last_error = 'violates a check' WHERE key = 'refused'`)
+}
+
+func TestScheduledList(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addScheduled(t)
 	overview := s.shows(t, "")
-	overdue := s.shows(t, linkTo(t, overview, "View events"), "Overdue</span>", "violates a check")
+	overdue := s.shows(t, linkTo(t, overview, "scheduled?overdue"), "icon warn", "violates a check")
 	if keys := rowLinks(overdue); !slices.Equal(keys, []string{"late", "refused"}) {
 		t.Errorf("overdue: %v", keys)
 	}
-	s.shows(t, "scheduled?overdue&key-prefix=k10", "No key matches")
+	s.shows(t, "scheduled?overdue&key-prefix=k10", emptyState)
 	if keys := rowLinks(s.shows(t, "scheduled?key-prefix=k2")); len(keys) != 10 || keys[0] != "k20" {
 		t.Errorf("by prefix: %v", keys)
 	}
 
-	first := s.shows(t, linkTo(t, overview, "42 scheduled events"), ">order/10<")
+	wantNumbers(t, overview, `class="scheduled-summary"`, "42")
+	first := s.shows(t, linkTo(t, element(t, overview, `class="scheduled-summary"`), "href"), ">order/10<")
 	s.db.Exec(t, `SELECT events.cancel('k32')`) // the last of the page
-	second := s.shows(t, linkTo(t, first, "Later"))
-	wantAbsent(t, second, `rel="next"`, "Overdue</span>")
+	second := s.shows(t, linkTo(t, first, nextPage))
+	wantAbsent(t, second, nextPage, "icon warn")
 	want := []string{"late", "refused"}
 	for i := 10; i < 50; i++ {
 		want = append(want, fmt.Sprint("k", i))
@@ -46,15 +53,22 @@ func TestScheduledList(t *testing.T) {
 	}
 }
 
-func TestScheduledSearchIsBounded(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addFarScheduled schedules two events behind as many as one step of a search reads.
+func (s *site) addFarScheduled(t *testing.T) {
+	t.Helper()
 	s.db.Exec(t, `INSERT INTO events.outbox_scheduled (key, due_at, aggregate_type, aggregate_id, event_type, payload)
 		SELECT i, '2100-01-01Z', 'order', gen_random_uuid(), 'Reminder', '{}' FROM generate_series(1, $1::int) i`, admin.LookAtMost)
 	s.db.Exec(t, `SELECT events.schedule(k, '2200-01-01Z', 'order', 1, 'Reminder') FROM unnest('{far,farther}'::text[]) k`)
-	s.shows(t, "scheduled?key-prefix=fa", "Nothing found so far")
-	first := s.shows(t, "scheduled?key-prefix=far", "Searched up to", "1 Jan 2100")
-	second := s.shows(t, linkTo(t, first, "Search further"))
+}
+
+func TestScheduledSearchIsBounded(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addFarScheduled(t)
+	s.shows(t, "scheduled?key-prefix=fa", emptyState, nextPage)
+	first := s.shows(t, "scheduled?key-prefix=far")
+	wantIn(t, first, pager, "1 Jan 2100")
+	second := s.shows(t, linkTo(t, first, nextPage))
 	if got := fmt.Sprint(rowLinks(first), rowLinks(second)); got != "[far] [farther]" {
 		t.Errorf("the two steps found %s", got)
 	}
@@ -90,23 +104,21 @@ func TestCancelScheduled(t *testing.T) {
 	s := open(t, nil)
 	scheduleAndAsk := func() url.Values {
 		s.db.Exec(t, scheduleReminder)
-		link := linkTo(t, s.shows(t, reminderPage), "Cancel the event")
+		link := linkTo(t, s.shows(t, reminderPage), "do=cancel")
 		return hidden(s.shows(t, link, "1 Jan 2100", "outbox scheduled cancel remind/bo@example.com"))
 	}
 	const counts = `SELECT ((SELECT count(*) FROM events.outbox_scheduled), (SELECT count(*) FROM events.outbox))`
-	for _, race := range []struct{ meanwhile, message, counts string }{
-		{scheduleReminder, "was rescheduled meanwhile", "(1,0)"},
-		{"UPDATE events.outbox_scheduled SET due_at = now(); SELECT events.outbox_move_due()", "was enqueued meanwhile", "(0,1)"},
+	for _, race := range []struct{ meanwhile, counts string }{
+		{scheduleReminder, "(1,0)"},
+		{"UPDATE events.outbox_scheduled SET due_at = now(); SELECT events.outbox_move_due()", "(0,1)"},
 	} {
 		form := scheduleAndAsk()
 		s.db.Exec(t, race.meanwhile)
-		if code, page := s.request(t, "POST", "act", form); code != http.StatusConflict || !strings.Contains(page, race.message) {
-			t.Errorf("want %q, got status %d: %s", race.message, code, page)
-		}
+		s.refuses(t, form, http.StatusConflict, emptyState)
 		s.wantRow(t, counts, race.counts)
 	}
 
-	s.submit(t, scheduleAndAsk(), "The event is cancelled", "No event is scheduled")
+	s.submit(t, scheduleAndAsk(), notice, emptyState)
 	s.wantRow(t, "SELECT (verb, operator, about) FROM events.outbox_action", `(cancel,ana,"Reminder, due 2100-01-01T00:00:00Z")`)
 	if !strings.Contains(s.log.String(), `"level":"info","action":"cancel","by":"ana"`) {
 		t.Errorf("log: %s", &s.log)

@@ -1,7 +1,6 @@
 package console_test
 
 import (
-	"html"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -26,16 +25,6 @@ func listedIDs(body string) (ids []string) {
 	return ids
 }
 
-// hrefOf returns the target of the link with the given text.
-func hrefOf(t *testing.T, body, text string) string {
-	t.Helper()
-	m := regexp.MustCompile(`href="([^"]+)">` + regexp.QuoteMeta(text) + `</a>`).FindStringSubmatch(body)
-	if m == nil {
-		t.Fatalf("no link %q: %s", text, body)
-	}
-	return html.UnescapeString(m[1])
-}
-
 func TestSearchBox(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
@@ -51,12 +40,12 @@ func TestSearchBox(t *testing.T) {
 	}
 	for _, text := range []string{"customer 17", "a[0]=1", "name=<script>'", `"><script>`} {
 		code, body := s.request(t, "GET", "events?find="+url.QueryEscape(text), nil)
-		if code != http.StatusNotFound || !strings.Contains(body, "Search syntax") || strings.Contains(body, "<script>") {
+		if code != http.StatusNotFound || !strings.Contains(body, `id="hints"`) || strings.Contains(body, "<script>") {
 			t.Errorf("%q: %d %s", text, code, body)
 		}
 	}
 	_, body := s.request(t, "GET", "events?find=Root%3D1-a", nil)
-	s.shows(t, hrefOf(t, body, "Search as a correlation id"), "event?id=2")
+	s.shows(t, linkTo(t, element(t, body, emptyState), "correlation-id="), "event?id=2")
 	for _, path := range []string{"events?data=name", "events?correlation-id=%00"} {
 		if code, _ := s.request(t, "GET", path, nil); code != http.StatusBadRequest {
 			t.Errorf("%s: %d", path, code)
@@ -70,12 +59,15 @@ func TestSearchIsAskedForAndLogged(t *testing.T) {
 	for range 26 {
 		s.add(t, "Paid", ofKim+dead)
 	}
-	question := s.shows(t, "events?find=name%3Dkimberly&payload=search", "Search the payloads?")
+	question := s.shows(t, "events?find=name%3Dkimberly&payload=search", emptyState)
 	if listedIDs(question) != nil || s.log.Len() > 0 {
 		t.Fatalf("it searched unasked: %s", question)
 	}
-	first := s.shows(t, hrefOf(t, question, "Search the payloads"), "Searched 25 events, back to ")
-	second := s.shows(t, hrefOf(t, first, "Search further back"), "Searched 1 more event,", "The search is complete")
+	first := s.shows(t, linkTo(t, element(t, question, emptyState), "payload=search"))
+	wantNumbers(t, first, pager, "25")
+	second := s.shows(t, linkTo(t, first, "after="))
+	wantNumbers(t, second, pager, "1")
+	wantAbsent(t, second, "after=")
 	if got := listedIDs(second); !slices.Equal(got, []string{"1"}) {
 		t.Errorf("the second step finds %v", got)
 	}
@@ -123,11 +115,12 @@ func TestActionOnSearchTakesOnlyItsMatches(t *testing.T) {
 	s := open(t, nil)
 	match := s.add(t, "Paid", ofKim+dead)
 	other := s.add(t, "Paid", dead)
-	list := s.shows(t, "events?state=dead&"+kimSearch, "<strong>1</strong> event matches", `name="id" value="1"`)
+	list := s.shows(t, "events?state=dead&"+kimSearch, `name="id" value="1"`)
+	wantNumbers(t, list, listHead, "1")
 	if strings.Contains(list, "confirm?") {
 		t.Errorf("an action on all: %s", list)
 	}
-	if link := hrefOf(t, list, "Published"); !strings.Contains(link, kimSearch) {
+	if link := linkTo(t, list, "state=published"); !strings.Contains(link, kimSearch) {
 		t.Errorf("a tab drops the search: %s", link)
 	}
 	for _, search := range []string{kimSearch, "correlation-id=x"} {
@@ -148,9 +141,9 @@ func TestActionOnSearchTakesOnlyItsMatches(t *testing.T) {
 	}
 }
 
-func TestListShowsItsSubscriber(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addDeadForTwo adds an event that is a dead letter for two subscribers.
+func (s *site) addDeadForTwo(t *testing.T) {
+	t.Helper()
 	s.add(t, "Paid", "published_at = now()")
 	_, err := s.db.Pool.Exec(t.Context(), `INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('<b>');
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
@@ -158,8 +151,14 @@ func TestListShowsItsSubscriber(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.shows(t, "events?subscriber=mail", `<option value="mail" selected>`, `<option value="&lt;b&gt;">`, "undelivered to mail")
-	s.shows(t, "events", "&lt;b&gt;: no; also failed for mail")
+}
+
+func TestListShowsItsSubscriber(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addDeadForTwo(t)
+	s.shows(t, "events?subscriber=mail", `<option value="mail" selected>`, `<option value="&lt;b&gt;">`, `class="filter-note"`)
+	wantIn(t, s.shows(t, "events"), `class="why"`, "&lt;b&gt;: no", "mail")
 	s.shows(t, "events?subscriber=mial&"+kimSearch, `role="alert"`)
 	if got := hidden(s.shows(t, "events?state=dead&subscriber=mail")).Get("subscriber"); got != "mail" {
 		t.Errorf("an action on selected events is for %q", got)

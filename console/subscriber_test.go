@@ -2,7 +2,6 @@ package console_test
 
 import (
 	"context"
-	"html"
 	"net/http"
 	"regexp"
 	"slices"
@@ -12,20 +11,9 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
-
-// linkTo returns the target of the first link whose markup, on one line, contains text.
-func linkTo(t *testing.T, page, text string) string {
-	t.Helper()
-	for _, link := range regexp.MustCompile(`<a [^>]*?href="([^"]*)"(.*?)</a>`).FindAllStringSubmatch(page, -1) {
-		if strings.Contains(link[2], text) {
-			return html.UnescapeString(link[1])
-		}
-	}
-	t.Fatalf("no link has %q: %s", text, page)
-	return ""
-}
 
 // rowLinks returns the first parameter of each row's link: an event's id, or a key.
 func rowLinks(page string) []string {
@@ -36,15 +24,6 @@ func rowLinks(page string) []string {
 	return found
 }
 
-func wantAbsent(t *testing.T, page string, texts ...string) {
-	t.Helper()
-	for _, text := range texts {
-		if strings.Contains(page, text) {
-			t.Errorf("%q is in: %s", text, page)
-		}
-	}
-}
-
 // addDelivered adds events that occurred two hours ago, each of its own aggregate.
 func (s *site) addDelivered(t *testing.T, eventType string, count int) {
 	t.Helper()
@@ -52,36 +31,49 @@ func (s *site) addDelivered(t *testing.T, eventType string, count int) {
 		SELECT 'order', gen_random_uuid(), $1, '{}', now() - '2h'::interval, now() FROM generate_series(1, $2::int)`, eventType, count)
 }
 
-func TestSubscriberPage(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addThreeSubscribers adds mail, the paused sms, and search/index, which lags by three events.
+func (s *site) addThreeSubscribers(t *testing.T) {
+	t.Helper()
 	s.addDelivered(t, "Paid", 3)
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('mail', NULL), ('sms', now());
 		INSERT INTO events.outbox_group VALUES ('search', 1);
 		INSERT INTO events.outbox_subscriber (name, group_name, since, types) VALUES ('search/index', 'search', '-infinity', '{Pa*}');
 		INSERT INTO events.outbox_type (event_type, aggregate_types, publishers, versions, subscribers)
 		VALUES ('Paid', '{order}', '{}', '{}', '{search/index}')`)
+}
+
+func TestSubscriberPage(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addThreeSubscribers(t)
 
 	link := linkTo(t, s.shows(t, ""), ">search/index")
 	if other := linkTo(t, s.shows(t, "catalogue"), ">search/index"); other != link {
 		t.Errorf("the overview leads to %s, the catalogue to %s", link, other)
 	}
-	page := s.shows(t, link, "<h1>search/index</h1>", "Nobody delivers", "Group search is down", "outbox group forget search", ">Pa*<", ">Paid</a>")
-	wantAbsent(t, page, "The unnamed group is down", "sms is paused")
-	if !regexp.MustCompile(`(?s)Lag</span>\s*<strong>3<.*Oldest</span>\s*<strong>2 h<`).MatchString(page) {
-		t.Errorf("want a lag of 3 events and two hours: %s", page)
+	down := problemOf(admin.ProblemDown)
+	paused := problemOf(admin.ProblemPaused)
+	wantOnlyDown := func(page string, isSearch bool) {
+		t.Helper()
+		if strings.Count(page, "data-kind=") != 1 || strings.Contains(element(t, page, down), "outbox group forget search") != isSearch {
+			t.Errorf("want only the problem of the subscriber's own group: %s", page)
+		}
 	}
+	page := s.shows(t, link, "<h1>search/index</h1>", warning, ">Pa*<", ">Paid</a>")
+	wantOnlyDown(page, true)
+	wantIn(t, element(t, page, `class="backlog grid"`), "state=unpublished", "<strong>3<")
+	wantIn(t, page, "order=oldest", "<strong>2 h<")
 
-	page = s.shows(t, "subscriber?name=mail", "The unnamed group is down")
-	wantAbsent(t, page, "Group search is down", "sms is paused")
-	page = s.submit(t, hidden(s.shows(t, linkTo(t, page, "Pause…"))), "<h1>mail</h1>", "mail is paused")
-	page = s.submit(t, hidden(s.shows(t, linkTo(t, page, "Resume…"))), "<h1>mail</h1>")
-	wantAbsent(t, page, "is paused")
+	page = s.shows(t, "subscriber?name=mail")
+	wantOnlyDown(page, false)
+	page = s.submit(t, hidden(s.shows(t, linkTo(t, page, "do=pause"))), "<h1>mail</h1>", paused)
+	page = s.submit(t, hidden(s.shows(t, linkTo(t, page, "do=resume"))), "<h1>mail</h1>")
+	wantAbsent(t, page, paused)
 }
 
-func TestSubscriberPageNamesItsReplicas(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// runWorker runs a worker of the group shop, with the subscriber mail.
+func (s *site) runWorker(t *testing.T) {
+	t.Helper()
 	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: s.db.URL, Group: "shop"})
 	if err != nil {
 		t.Fatal(err)
@@ -96,10 +88,16 @@ func TestSubscriberPageNamesItsReplicas(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the worker is not ready")
 	}
+}
+
+func TestSubscriberPageNamesItsReplicas(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.runWorker(t)
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, missing_since) VALUES ('shop/sms', 'shop', now())`)
 
-	s.shows(t, "subscriber?name=shop/mail", "shop: mail", " of 64", "all types")
-	wantAbsent(t, s.shows(t, "subscriber?name=shop/sms", "shop/sms is missing", "sees no worker"), "shop: mail")
+	wantNumbers(t, s.shows(t, "subscriber?name=shop/mail", "shop: mail"), `class="table replicas"`, "64")
+	wantAbsent(t, s.shows(t, "subscriber?name=shop/sms", problemOf(admin.ProblemMissing)), `class="table replicas"`)
 }
 
 // One error text is a substring of another, and both occur in two states.
@@ -131,13 +129,15 @@ func TestFailuresByErrorLeadToExactlyTheirEvents(t *testing.T) {
 					t.Errorf("%s leads to %s, want %s", example, got, want)
 				}
 			}
-			list := s.shows(t, linkTo(t, page, "timeout after 29 s"), "27 events with this error", ">order/29<")
-			if rest := rowLinks(s.shows(t, linkTo(t, list, "Older"))); !slices.Equal(rest, []string{"2", "1"}) {
+			list := s.shows(t, linkTo(t, page, "timeout after 29 s"), ">order/29<")
+			wantNumbers(t, list, heading, "27")
+			if rest := rowLinks(s.shows(t, linkTo(t, list, nextPage))); !slices.Equal(rest, []string{"2", "1"}) {
 				t.Errorf("the second page has %v", rest)
 			}
 
-			progress := s.submit(t, hidden(s.shows(t, linkTo(t, list, "Retry 27"), "Retry 27 events for mail now?")), "<dt>Delivered")
-			wantAbsent(t, progress, "Published")
+			question := s.shows(t, linkTo(t, list, "do=retry"))
+			wantIn(t, question, heading, "27", "mail")
+			s.submit(t, hidden(question), `<progress value="0" max="27"`)
 			s.wantRow(t, `SELECT (count(*), bool_and(last_error LIKE 'timeout%' AND subscriber = 'mail')) FROM (
 				SELECT subscriber, last_error, next_retry_at FROM events.outbox_owed
 				UNION ALL SELECT 'mail', last_error, next_retry_at FROM events.outbox) d WHERE next_retry_at <= now()`, "(27,t)")
@@ -145,40 +145,57 @@ func TestFailuresByErrorLeadToExactlyTheirEvents(t *testing.T) {
 	}
 }
 
-func TestFailuresByErrorSayWhatTheyLeaveOut(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addTooManyFailures adds more dead letters than the console groups, with 20 different errors.
+func (s *site) addTooManyFailures(t *testing.T) {
+	t.Helper()
 	s.addDelivered(t, "Paid", admin.FailuresAtMost+1)
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('mail');
 		INSERT INTO events.outbox_owed
 		SELECT id, 'mail', aggregate_type, aggregate_id, false, 1, (400 + id % 20) || ' refused', 'infinity' FROM events.outbox`)
-	page := s.shows(t, "subscriber?name=mail", "And 10 other errors", "Only the newest failures")
-	list := s.shows(t, linkTo(t, page, "401 refused"), "Only the newest failures")
-	s.shows(t, linkTo(t, list, "Discard"), "The newest 250 dead letters")
+}
+
+func TestFailuresByErrorSayWhatTheyLeaveOut(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addTooManyFailures(t)
+	limit := words.Count(admin.FailuresAtMost)
+	page := s.shows(t, "subscriber?name=mail")
+	wantNumbers(t, page, `<li class="more"`, "10", limit)
+	list := s.shows(t, linkTo(t, page, "401 refused"))
+	wantNumbers(t, list, pager, limit)
+	wantNumbers(t, s.shows(t, linkTo(t, list, "do=discard")), lead, "250")
+}
+
+// addReplayable adds three events for mail, and more for crm than the console replays.
+func (s *site) addReplayable(t *testing.T) {
+	t.Helper()
+	s.addDelivered(t, "Paid", 3)
+	s.addDelivered(t, "Viewed", 50_001)
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, patterns) VALUES ('mail', '{Paid}'), ('crm', '{%}')`)
 }
 
 func TestReplay(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
-	s.addDelivered(t, "Paid", 3)
-	s.addDelivered(t, "Viewed", 50_001)
-	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, patterns) VALUES ('mail', '{Paid}'), ('crm', '{%}')`)
+	s.addReplayable(t)
 	ask := func(subscriber, since string, want ...string) string {
 		t.Helper()
-		form := hidden(s.shows(t, linkTo(t, s.shows(t, "subscriber?name="+subscriber), "Replay…")))
+		form := hidden(s.shows(t, linkTo(t, s.shows(t, "subscriber?name="+subscriber), "replay?")))
 		form.Set("since", since)
 		return s.shows(t, "confirm?"+form.Encode(), want...)
 	}
-	wantAbsent(t, ask("mail", "1h", "Nothing to replay"), "button main")
-	wantAbsent(t, ask("crm", "2020-01-01", "too large", "outbox subscriber replay --since 2020-01-01T00:00:00Z crm"), "button main")
+	wantAbsent(t, ask("mail", "1h", confirmation), submitButton)
+	wantAbsent(t, ask("crm", "2020-01-01", "outbox subscriber replay --since 2020-01-01T00:00:00Z crm"), submitButton)
 
-	form := hidden(ask("mail", "3h", "Replay 3 events to mail?", "3 aggregates"))
+	question := ask("mail", "3h")
+	wantIn(t, question, heading, "3", "mail")
+	form := hidden(question)
 	if code, _ := s.request(t, "POST", "act", form); code != http.StatusBadRequest {
 		t.Errorf("without the typed number: status %d", code)
 	}
 	s.wantRow(t, owedStates, "")
 	form.Set("typed", "3")
-	s.submit(t, form, "<h1>mail</h1>", "Queued 3 events")
+	wantNumbers(t, s.submit(t, form, "<h1>mail</h1>"), notice, "3")
 	s.wantRow(t, owedStates, "mail:due mail:due mail:due")
 	s.wantRow(t, "SELECT DISTINCT (verb, operator, about) FROM events.outbox_action", "(replay,ana,mail)")
 }

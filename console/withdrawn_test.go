@@ -6,9 +6,9 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-func TestWithdrawnEvents(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addWithdrawn adds a delivered event, a dead letter, and two events that bo has withdrawn.
+func (s *site) addWithdrawn(t *testing.T) {
+	t.Helper()
 	s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('mail', '{*}')")
 	s.add(t, "Paid", "published_at = now()")
 	s.add(t, "Paid", dead)
@@ -16,30 +16,47 @@ func TestWithdrawnEvents(t *testing.T) {
 	if _, err := admin.Withdraw(t.Context(), s.db.Pool, parts, admin.Order{By: "bo"}); err != nil {
 		t.Fatal(err)
 	}
+}
 
-	s.shows(t, ".", "1 dead letter", "2 withdrawn events")
-	s.shows(t, "event?id=3", `class="state withdrawn"`, "by bo, action ")
-	s.shows(t, "events?state=dead", "withdrawn by bo", "events?state=withdrawn")
-	s.shows(t, "confirm?do=retry&state=dead", "Retry 1 event", "The retry skips 2 withdrawn events")
-	s.shows(t, "confirm?do=retry&id=2&id=3", "This sends 1 event that an operator has withdrawn")
-	s.shows(t, "confirm?do=replay&subscriber=mail&since=1h", "Replay 1 event", "The replay skips 2 withdrawn events")
+func TestWithdrawnEvents(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addWithdrawn(t)
+
+	overview := s.shows(t, ".")
+	wantNumbers(t, element(t, overview, problemOf(admin.ProblemDead)), "<h2", "1")
+	wantNumbers(t, element(t, overview, problemOf(admin.ProblemWithdrawn)), "<h2", "2")
+	wantIn(t, s.shows(t, "event?id=3", `class="state withdrawn"`), `class="answer"`, " bo")
+	wantIn(t, s.shows(t, "events?state=dead", "events?state=withdrawn"), `class="why"`, " bo")
+	for _, path := range []string{"confirm?do=retry&state=dead", "confirm?do=replay&subscriber=mail&since=1h"} {
+		page := s.shows(t, path)
+		wantNumbers(t, page, submitButton, "1")
+		wantNumbers(t, page, effects, "2") // the skipped events
+	}
+	wantNumbers(t, s.shows(t, "confirm?do=retry&id=2&id=3"), warning, "1")
 
 	list := s.shows(t, "events?state=withdrawn")
-	wantAbsent(t, list, "Retry all")
-	form := hidden(s.shows(t, hrefOf(t, list, "Discard all 2 events…")))
+	wantAbsent(t, list, "do=retry")
+	form := hidden(s.shows(t, linkTo(t, list, "do=discard")))
 	form.Set("typed", "2")
-	s.submit(t, form, "2 dead letters discarded")
+	wantNumbers(t, s.submit(t, form), notice, "2")
 	s.wantRow(t, "SELECT string_agg(id::text, ' ' ORDER BY id) FROM events.outbox", "1 2")
 }
 
-func TestOverviewNamesAReplay(t *testing.T) {
-	t.Parallel()
-	s := open(t, nil)
+// addReplay adds two events that are being replayed to mail.
+func (s *site) addReplay(t *testing.T) {
+	t.Helper()
 	s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('mail', '{*}')")
 	s.addDelivered(t, "Paid", 2)
 	if _, err := admin.Replay(t.Context(), s.db.Pool, "mail", admin.ReplayOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	s.shows(t, ".", "mail is replaying", "outbox events pass --state replayed --subscriber mail")
-	s.shows(t, "events?state=replayed&subscriber=mail", "<strong>2</strong> events match")
+}
+
+func TestOverviewNamesAReplay(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addReplay(t)
+	wantIn(t, s.shows(t, "."), problemOf(admin.ProblemReplaying), "outbox events pass --state replayed --subscriber mail")
+	wantNumbers(t, s.shows(t, "events?state=replayed&subscriber=mail"), listHead, "2")
 }

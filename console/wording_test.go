@@ -27,6 +27,7 @@ var usualTerms = map[string]string{
 	`\bshow (it|them)\b`:                        "a label that names its object",
 }
 
+// The test reads the source, because the golden file lacks the texts of rare problems and errors.
 func TestTheConsoleUsesTheUsualTerms(t *testing.T) {
 	t.Parallel()
 	for _, pattern := range []string{"templates/*.html", "*.go", "../admin/event_filter.go", "../admin/internal/problem/*.go", "../admin/internal/delivery/*.go"} {
