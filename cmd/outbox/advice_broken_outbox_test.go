@@ -270,7 +270,7 @@ func (b *brokenOutbox) console(method, path string, form url.Values) *httptest.R
 }
 
 var (
-	countToType = regexp.MustCompile(`Type <strong>(\d+)`)
+	countToType = regexp.MustCompile(`name="typed" required pattern="(\d+)"`)
 	hiddenField = regexp.MustCompile(`type="hidden" name="([^"]*)" value="([^"]*)"`)
 )
 

@@ -231,7 +231,7 @@ func (t *tour) live() {
 	worker.stdout.waitFor(t.T, contains("Größe"))
 	t.until("SELECT bool_and(published_at IS NOT NULL) AND NOT EXISTS (SELECT FROM events.outbox_owed) FROM events.outbox")
 	console := t.start("console --addr 127.0.0.1:0")
-	for path, want := range map[string]string{"/": "Healthy", "/events?state=published": "Küche", "/event?id=1": "Küche", "/catalogue": ""} {
+	for path, want := range map[string]string{"/": `data-verdict="well"`, "/events?state=published": "Küche", "/event?id=1": "Küche", "/catalogue": ""} {
 		if page := t.serves(console.stdout, "GET", path, ""); !strings.Contains(page, want) {
 			t.Errorf("no %q on %s: %s", want, path, page)
 		}

@@ -203,7 +203,7 @@ func TestDrillPausedSubscriber(t *testing.T) {
 	crm.gets(t, "0 1 2")
 	d.asOperator()
 	v := d.observe(expectedTexts{all: []string{"mail is paused", "!is behind", "!restart"}})
-	if page := d.confirmation(admin.VerbResume); !strings.Contains(page, "Resume app/mail?") {
+	if page := d.confirmation(admin.VerbResume); !strings.Contains(page, "outbox resume app/mail") {
 		t.Errorf("the console's button: %s", page)
 	}
 

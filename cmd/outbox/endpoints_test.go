@@ -75,10 +75,10 @@ func TestEndpoints(t *testing.T) {
 		if code, _, body := get(t, owner, "GET", "/livez"); code != 200 || body != "{\"status\":\"alive\"}\n" {
 			t.Errorf("%d %s", code, body)
 		}
-		if code, _, body := get(t, owner, "GET", "/debug"); code != 404 || !strings.Contains(body, "There is no such page") {
+		if code, _, body := get(t, owner, "GET", "/debug"); code != 404 || !strings.Contains(body, `class="empty"`) {
 			t.Errorf("%d %s", code, body)
 		}
-		if code, _, body := get(t, owner, "GET", "/"); code != 200 || !strings.Contains(body, "Healthy") || !strings.Contains(body, "Read-only") {
+		if code, _, body := get(t, owner, "GET", "/"); code != 200 || !strings.Contains(body, `data-verdict="well"`) || !strings.Contains(body, `class="label quiet"`) {
 			t.Errorf("the console: %d %s", code, body)
 		}
 		if code, _, _ := get(t, owner, "POST", "/readyz"); code != 404 && code != 405 {

@@ -121,11 +121,27 @@ func (b *browser) textOf(t *testing.T, selector chromedp.CSS) string {
 	return get(t, b, chromedp.Text(selector))
 }
 
-// press clicks a link or button by its text, and waits for the next page.
-func (b *browser) press(t *testing.T, text string) {
+// wantText fails the test unless an element contains a text, such as a name or a number. The
+// console's own sentences are in its golden file.
+func (b *browser) wantText(t *testing.T, selector chromedp.CSS, want string) {
+	t.Helper()
+	if text := b.textOf(t, selector); !strings.Contains(text, want) {
+		t.Errorf("%s: %q does not contain %q", selector, text, want)
+	}
+}
+
+// submit is the button of a confirmation page.
+const submit = ".confirm button.main"
+
+// actionByOperator is true if an event's timeline has an operator's action. The tests' operator is
+// named by its address.
+const actionByOperator = `document.querySelector(".timeline").textContent.includes("127.0.0.1")`
+
+// press clicks the first link or button that selector matches, and waits for the next page.
+func (b *browser) press(t *testing.T, selector chromedp.CSS) {
 	t.Helper()
 	get(t, b, chromedp.Evaluate[bool](`window.before = true`))
-	b.do(t, chromedp.Click(fmt.Sprintf(`//main//*[self::a or self::button][starts-with(normalize-space(.), %q)]`, text)))
+	b.do(t, chromedp.Click(selector))
 	b.waitFor(t, `window.before === undefined && document.readyState === "complete"`)
 }
 
@@ -209,41 +225,37 @@ func TestIncident(t *testing.T) {
 	n := badNight(t, 300)
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true})
 	b.do(t, b.to(""))
-	if text := b.textOf(t, "h1"); text != "Delivering, with 3 problems" {
-		t.Fatal(text)
+	if n := get(t, b, chromedp.Evaluate[int](`document.querySelectorAll(".problem").length`)); n != 3 {
+		t.Fatalf("%d problems: %s", n, b.textOf(t, "main"))
 	}
+	b.wantText(t, "[data-verdict=warn] h1", "3")
 
 	// First problem: the warehouse rejects everything, until it is repaired.
 	close(n.mended)
-	b.press(t, "Retry 2")
-	if text := b.textOf(t, "main"); !strings.Contains(text, "warehouse has failed every attempt") {
-		t.Errorf("no warning: %s", text)
-	}
-	b.press(t, "Retry 2")
-	b.waitFor(t, `document.querySelector("h1").textContent.startsWith("Retried ")`)
+	b.press(t, `[data-kind=failing] a[href*="do=retry"]`)
+	b.wantText(t, ".warning", "warehouse")
+	b.press(t, submit)
+	b.waitFor(t, `document.querySelector("progress").position === 1`)
 
 	// Second problem: a failing event blocks one merchant. Let the later events pass.
 	b.do(t, b.to(""))
-	b.press(t, "View event")
-	if text := b.textOf(t, ".sum"); !strings.Contains(text, "23 later events of this merchant are held behind it") {
-		t.Error(text)
-	}
-	b.press(t, "Dead-letter to unblock 23 events")
-	b.press(t, "Dead-letter 1 event")
-	if text := b.textOf(t, ".sum"); !strings.Contains(text, "Dead") {
-		t.Error(text)
-	}
+	b.press(t, `[data-kind=failing] a[href^="event?"]`)
+	b.wantText(t, ".sum strong", "23")
+	const pass = `[data-subscriber=ledger] a[href*="do=pass"]`
+	b.wantText(t, pass, "23")
+	b.press(t, pass)
+	b.wantText(t, submit, "1")
+	b.press(t, submit)
+	b.do(t, chromedp.WaitVisible(chromedp.CSS(".sum .state.dead")))
 
 	// Third problem: the dead letters, of which there are now three.
 	b.do(t, b.to("events?state=dead"))
-	b.press(t, "Discard all 3")
+	b.press(t, `.list-head a[href*="do=discard"]`)
 	b.do(t, chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "3"))
-	b.press(t, "Discard 3 events")
-	if text := b.textOf(t, ".notice"); !strings.Contains(text, "3 dead letters discarded") {
-		t.Error(text)
-	}
+	b.press(t, submit)
+	b.wantText(t, ".notice", "3")
 	b.do(t, b.to(""))
-	b.waitFor(t, `document.querySelector("h1").textContent === "Healthy"`)
+	b.waitFor(t, `document.querySelector("[data-verdict=well]") !== null && document.querySelector(".problem") === null`)
 	b.wantNoErrors(t, "the incident")
 }
 
@@ -255,28 +267,29 @@ func TestWithoutScript(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.do(t, b.to("events?state=retrying&type=BalanceChanged"), chromedp.Click(`//tbody//th//a`), chromedp.WaitVisible(chromedp.CSS(".event-head")),
-		chromedp.Click(chromedp.CSS(`button[value=retry]`)), chromedp.WaitVisible(`//strong[text()="Retried"]`))
+		chromedp.Click(chromedp.CSS(`button[value=retry]`)))
+	b.waitFor(t, actionByOperator)
 
 	b.do(t, b.to(""))
-	b.press(t, "search")
-	b.press(t, "Replay")
+	b.press(t, `a[href="subscriber?name=search"]`)
+	b.press(t, `a[href^="replay?"]`)
 	until(t, "search has all its events", func() bool {
 		size, err := admin.Replay(t.Context(), n.db.Pool, "search", admin.ReplayOptions{DryRun: true})
 		return err == nil && size.Events == 10
 	})
-	b.press(t, "Preview replay")
+	b.press(t, submit)
 	b.do(t, chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "10"))
-	b.press(t, "Replay 10 events")
-	if text := b.textOf(t, ".notice"); !strings.Contains(text, "Queued 10 events") {
-		t.Error(text)
-	}
+	b.press(t, submit)
+	b.wantText(t, ".notice", "10")
 
 	n.db.Exec(t, `SELECT events.schedule(E'two\nlines', now() + '1h', 'invoice', 9, 'PaymentOverdue')`)
 	b.do(t, b.to("scheduled"))
-	b.press(t, "two lines")
-	b.press(t, "Cancel the event")
-	b.press(t, "Cancel the event")
-	if text := b.textOf(t, "main"); !strings.Contains(text, "The event is cancelled") || strings.Contains(text, "two lines") {
+	b.wantText(t, "main", "two lines")
+	b.press(t, `a[href^="scheduled?key=two"]`)
+	b.press(t, `a[href*="do=cancel"]`)
+	b.press(t, submit)
+	b.do(t, chromedp.WaitVisible(chromedp.CSS(".notice")))
+	if text := b.textOf(t, "main"); strings.Contains(text, "two lines") {
 		t.Error(text)
 	}
 	b.wantNoErrors(t, "without scripts")
@@ -288,15 +301,15 @@ func TestBack(t *testing.T) {
 	n := badNight(t, 10)
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true})
 	b.do(t, b.to("subscriber?name=search"))
-	b.press(t, "Pause")
-	b.press(t, "Pause search")
+	b.press(t, `a[href*="do=pause"]`)
+	b.press(t, submit)
 	get(t, b, chromedp.Evaluate[bool](`setTimeout(() => history.back()); true`))
 	b.waitFor(t, `location.pathname.endsWith("/confirm") && document.readyState === "complete"`)
 
 	// The page still has its button if it comes from the back/forward cache. chromedp's selectors
 	// do not see such a page.
 	get(t, b, chromedp.Evaluate[bool](`setTimeout(() => document.querySelector("main button")?.click()); true`))
-	b.waitFor(t, `document.querySelector("h1").textContent === "Already submitted"`)
+	b.waitFor(t, `document.readyState === "complete" && document.querySelector(".confirm") !== null && document.querySelector("main button") === null`)
 }
 
 // TestKeys uses the keyboard alone.
@@ -307,8 +320,8 @@ func TestKeys(t *testing.T) {
 		return get(t, b, chromedp.Evaluate[string](`document.activeElement.textContent.trim() || document.activeElement.id`))
 	}
 	b.do(t, b.to("events?state=retrying"), chromedp.KeyEvent(kb.Tab))
-	if text := focus(); text != "Skip to content" {
-		t.Errorf("the first Tab leads to %q", text)
+	if !get(t, b, chromedp.Evaluate[bool](`document.activeElement.matches('a[href="#main"]')`)) {
+		t.Errorf("the first Tab leads to %q", focus())
 	}
 	b.do(t, chromedp.Focus(chromedp.CSS("tbody tr:first-child th a")))
 	first := focus()
@@ -333,7 +346,7 @@ func TestLive(t *testing.T) {
 	b.do(t, b.to(""))
 	get(t, b, chromedp.Evaluate[bool](`window.before = true`))
 	n.publish(t, "OrderPlcaed", "order", n.merchant, `{}`)
-	b.waitFor(t, `document.querySelector("main").textContent.includes("3 dead letters")`)
+	b.waitFor(t, `document.querySelector("[data-kind=dead] h2").textContent.includes("3")`)
 	if !get(t, b, chromedp.Evaluate[bool](`window.before === true`)) {
 		t.Error("the whole page was loaded again")
 	}

@@ -50,7 +50,7 @@ func TestLargeApplication(t *testing.T) {
 		{"aggregate", "events?state=all&aggregate=invoice/1", append(failure, largeapp.RetryingSubscriber)},
 		{"dead", "events?state=dead", failure},
 		{"retrying", "events?state=retrying&type=" + largeapp.FailingType + "&subscriber=" + largeapp.RetryingSubscriber, []string{largeapp.RetryError}},
-		{"event", "event?id=1", append(failure, "Not subscribed: 37 subscribers")},
+		{"event", "event?id=1", failure},
 		{"unwanted", linkOn("events?type="+unwanted, ".name a"), []string{unwanted, "outbox run"}},
 		{"subscriber", subscriber, failure},
 		{"failures", linkOn(subscriber, ".error-classes a"), failure},
@@ -71,6 +71,8 @@ func TestLargeApplication(t *testing.T) {
 		}
 	}
 
+	b.do(t, b.to("event?id=1"))
+	b.wantText(t, ".unconcerned summary", "37")
 	b.do(t, b.to(""))
 	first := b.textOf(t, ".subs tbody tr:nth-child(1)") + b.textOf(t, ".subs tbody tr:nth-child(2)")
 	if !strings.Contains(first, largeapp.DeadSubscriber) || !strings.Contains(first, largeapp.RetryingSubscriber) {

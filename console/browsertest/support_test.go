@@ -116,21 +116,21 @@ func answerCustomer(t *testing.T, b *browser, d display) {
 	const mail = `[data-subscriber="mail"]`
 
 	b.do(t, b.to(""), chromedp.SendKeys(chromedp.CSS("#find"), "customer_id=17"+kb.Enter))
-	d.expect(t, b, "found", ".list-head", "1 event matches")
+	d.expect(t, b, "found", ".list-head strong", "1")
 
-	b.press(t, "OrderPaid")
+	b.press(t, `a[href="event?id=17"]`)
 	d.expect(t, b, "failed", mail, "552 mailbox is full")
 
 	c.mailboxFree.Store(true)
 	b.do(t, chromedp.Click(chromedp.CSS(mail+" button[value=retry]")))
-	b.waitFor(t, `document.querySelector(".timeline").textContent.includes("Retried")`)
+	b.waitFor(t, actionByOperator)
 
 	c.waitForDeadLetters(t, 1)
 	if c.mails.Load() != 1 || c.otherCalls.Load() != 2 {
 		t.Errorf("%d mails and %d calls of the others, want 1 and 2", c.mails.Load(), c.otherCalls.Load())
 	}
 	b.do(t, b.to("event?id=17"))
-	d.expect(t, b, "delivered", mail+" strong", "delivered")
+	d.expect(t, b, "delivered", mail+":has(.icon.well)", "mail")
 	b.wantNoErrors(t, "the answer")
 }
 
