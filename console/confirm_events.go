@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -67,6 +68,10 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	sends := verb == admin.VerbRetry || verb == admin.VerbResend
 	if sends {
 		p.Pauses, err = admin.FindReceiverPauses(ctx, c.cfg.DB, chosen.parts...)
+		if err != nil {
+			return err
+		}
+		err = c.warnOfUnserved(ctx, chosen.parts, p)
 		if err != nil {
 			return err
 		}
@@ -215,6 +220,21 @@ func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
 			return
 		}
 	}
+}
+
+// warnOfUnserved adds a warning if the subscriber of any of parts would not be called.
+func (c *Console) warnOfUnserved(ctx context.Context, parts []admin.Part, p *confirmPage) error {
+	var params eventsdb.CountUnservedParams
+	for _, part := range parts {
+		params.Ids = append(params.Ids, part.Event)
+		params.Subscribers = append(params.Subscribers, part.Subscriber)
+	}
+	unserved, err := c.queries().CountUnserved(ctx, params)
+	if unserved > 0 {
+		p.Warnings = append(p.Warnings, "The subscriber of "+words.Quantity(unserved, "event")+
+			" is missing, or has dropped the type. Such an event waits for a version that has it.")
+	}
+	return err
 }
 
 // describeOthers explains how an action for one subscriber affects the other subscribers. A failure
