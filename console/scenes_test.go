@@ -52,7 +52,7 @@ func playEmpty(t *testing.T, r *transcript) {
 	}
 }
 
-// playWorker records only elements that do not describe the worker's process.
+// playWorker records only elements that depend neither on the worker's process nor on its progress.
 func playWorker(t *testing.T, r *transcript) {
 	await := func(path, marker string) (page string) {
 		pgtest.Eventually(t, func() error {
@@ -67,10 +67,10 @@ func playWorker(t *testing.T, r *transcript) {
 	r.runWorker(t)
 	r.record(t, "No event yet", await("", `data-verdict="well"`), `class="verdict"`)
 	r.addDelivered(t, "Paid", 1)
-	r.record(t, "No problem", await("", `data-verdict="well"`), `class="verdict"`)
+	r.record(t, "No problem", await("", `data-verdict="well"`), heading)
 
 	page := await("subscriber?name=shop/mail", `">64 `)
-	r.record(t, "Its subscriptions", page, `class="type-list"`)
+	r.record(t, "Its subscriptions", element(t, page, `class="type-list"`), "<dd")
 	r.record(t, "Its columns", element(t, page, `class="table replicas"`), "<thead")
 	r.record(t, "Its partitions", page, `">64 `)
 
