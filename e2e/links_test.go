@@ -133,8 +133,10 @@ var releasedLinks = map[string][]string{
 	"db/schema/17_privileges.sql":           nil,
 	"deploy/Dockerfile":                     nil,
 	"deploy/README.md":                      nil,
+	"dispatch":                              nil,
 	"docs/README.md":                        nil,
 	"docs/adopting.md":                      {"forward-the-events"},
+	"docs/audit.md":                         nil,
 	"docs/brokers.md": {
 		"a-message-is-too-large",
 		"dry-run",
@@ -154,6 +156,7 @@ var releasedLinks = map[string][]string{
 	"docs/glossary.md":      nil,
 	"docs/groups.md":        {"naming-a-running-program"},
 	"docs/guarantees.md":    nil,
+	"docs/handlers.md":      {"connections-that-your-handler-acquires"},
 	"docs/inbox.md": {
 		"forwarding-received-events",
 		"in-go-over-http",
@@ -192,7 +195,7 @@ var releasedLinks = map[string][]string{
 	"docs/recipes/tenants.md":     nil,
 	"docs/recovery.md":            {"an-unfinished-restore", "locked-table", "putting-an-event-back"},
 	"docs/retention.md":           {"erase-a-customer"},
-	"docs/roles.md":               {"audit", "erasing", "operator", "viewer", "worker"},
+	"docs/roles.md":               {"audit", "erasing", "operator", "replicas-with-different-logins", "viewer", "worker"},
 	"docs/schema.md": {
 		"a-file-per-step",
 		"another-migration-tool",
@@ -207,6 +210,7 @@ var releasedLinks = map[string][]string{
 	"examples/shop":               nil,
 	"migrations/00009_gate.sql":   nil,
 	"migrations/00016_groups.sql": nil,
+	"poller":                      nil,
 }
 
 func TestDocumentedLinksOfReleases(t *testing.T) {
