@@ -38,7 +38,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -72,8 +71,8 @@ type Queries interface {
 }
 
 type AddLedgerEntryParams struct {
-	SubscriptionID pgtype.UUID
-	Amount         int64
+	Subscription string
+	Amount       int64
 }
 
 var queries Queries
