@@ -88,9 +88,13 @@ states AS (
                     WHERE x.outbox_id = c.id
                         AND x.subscriber <> ALL (r.named)
                 )
-                -- Otherwise it is only kept for a missing subscriber.
+                -- Otherwise it is only kept for a missing subscriber that has not handled it.
                 AND (
-                    SELECT bool_or(s.missing_since IS NULL)
+                    SELECT bool_or(s.missing_since IS NULL) OR bool_and(
+                        s.missing_since IS NULL
+                        OR c.published_at < s.since
+                        OR EXISTS (SELECT FROM events.outbox_bit(s.name, c.id))
+                    )
                     FROM events.outbox_subscriber s
                     WHERE s.group_name = ''
                         AND c.event_type LIKE ANY (s.patterns)
@@ -165,7 +169,9 @@ type ActionProgressRow struct {
 // it. The parallel arrays say which subscribers (`holders`) can now have the deliveries of a
 // recorded name and event type. The one with an owed row counts, or else the first. The query scans
 // the log for later actions.
-// Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
+// rule:pending
+// Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey,
+// outbox_mark_pkey.
 // registered: the subscribers' names.
 // changed: the action's deliveries, under today's subscribers.
 // later: the later actions on those deliveries. They may use a name that no longer exists.

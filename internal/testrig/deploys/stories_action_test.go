@@ -40,6 +40,11 @@ var actionStories = map[string]string{
 		replay b; rename a b; withdraw Refund; start b=Refund`,
 	"a retry for a missing subscriber is not delivered": `start a=OrderA,OrderB; reject OrderB x; settle; kill all;
 		start d=OrderA; retry-all`,
+	"a retry stays delivered when its subscriber goes missing": `start a=OrderB; stop all; publish OrderB x;
+		withdraw OrderB; restore; start a=OrderB; settle; stop all; start d=OrderA`,
+	"a retry stays delivered when only a missing subscriber has its type": `start a=Order*; pause a; publish OrderB y;
+		withdraw OrderB; start a=Order* b=Order*; restore id; kill old; resume; start a=Order*; stop old; settle;
+		kill all; start a=OrderA`,
 	"a scheduled event is delivered": undelivered + "schedule Refund x; withdraw Refund; start a=Refund; mature",
 	"it waits for a standby's new subscriber": `start a=Refund; pause a; start a=Refund b=Refund; publish Refund x;
 		withdraw Refund; stop old; inspect`,
