@@ -46,20 +46,15 @@ const short = 4 * time.Second
 
 var allRows = []row{
 	typed(50),
-	typed(1000,
-		newLine("p50 ÷ watermill-sql's", ratio("deliver-p50-us outbox/typed", "deliver-p50-us watermill-sql/typed")),
-		newLine("p50 with the transaction ÷ watermill-sql's", ratio("p50-us outbox/typed", "p50-us watermill-sql/typed")),
-	),
+	typed(1000),
 	{name: "typed-backlog", module: peers, benchmark: "TypedDrain", lines: []line{
 		inScene("typed", "events/s", "events/s"),
-		newLine("rate ÷ watermill-sql's", ratio("events/s outbox/typed", "events/s watermill-sql/typed")),
 		newLine("`published_at`/s", median("published/s outbox/typed")),
 	}},
 	{name: "far-typed", module: peers, benchmark: "TypedFar", length: short, lines: []line{
 		inScene("typed-far", "commit to handler, p50, ms", "deliver-p50-us"),
 		inScene("typed-far", "with the transaction, p50, ms", "p50-us"),
 		inScene("typed-far", "measured round trip, ms", "ping-p50-us"),
-		newLine("p50 in measured round trips", ratio("deliver-p50-us outbox/typed-far", "ping-p50-us outbox/typed-far")),
 	}},
 	tx("tx", "Tx", inScene("tx", "round trips per event", "round-trips")),
 	tx("tx-far", "TxFar", inScene("tx-far", "measured round trip, ms", "ping-p50-us")),
@@ -71,7 +66,6 @@ var allRows = []row{
 		inScene("fleet", "at 50/s, with the transaction, p50, ms", "p50-us"),
 		inScene("fleet", "at 50/s, with the transaction, p99, ms", "p99-us"),
 		inScene("fleet", "sustained events/s", "overload-events/s"),
-		newLine("sustained rate ÷ River's", ratio("overload-events/s outbox/fleet", "overload-events/s river/fleet")),
 	}},
 	subscribersAt50, subscribersAt1000, subscribersIdle,
 	subscribersBacklog("backlog", "SubscribersDrain", "typed"),
@@ -154,14 +148,14 @@ var allRows = []row{
 	}},
 }
 
-func typed(rate int, more ...line) row {
+func typed(rate int) row {
 	lines := []line{
 		inScene("typed", "commit to handler, p50, ms", "deliver-p50-us"),
 		inScene("typed", "with the transaction, p50, ms", "p50-us"),
 		inScene("typed", "commit to handler, p99, ms", "deliver-p99-us"),
 		inScene("typed", "CPU of worker and server, µs per event", "cpu-consuming").orDash(),
 	}
-	return row{name: fmt.Sprint("typed-", rate), module: peers, benchmark: fmt.Sprint("Typed/rate=", rate), length: short, lines: append(lines, more...)}
+	return row{name: fmt.Sprint("typed-", rate), module: peers, benchmark: fmt.Sprint("Typed/rate=", rate), length: short, lines: lines}
 }
 
 func tx(name, benchmark string, more line) row {
@@ -169,7 +163,6 @@ func tx(name, benchmark string, more line) row {
 		inScene(name, "events/s", "events/s"),
 		newLine("with `TypedTxBatch`, events/s", median("events/s outbox/"+name+"-shared"), nil, median("events/s watermill-sql/"+name)),
 		inScene(name, "commit to committed effect, p50, ms", "deliver-p50-us"),
-		newLine("rate ÷ River's", ratio("events/s outbox/"+name, "events/s river/"+name)),
 		more,
 	}}
 }
