@@ -46,6 +46,20 @@ func (m *model) queueSuccessor(s *subscriber, e *event) {
 	}
 }
 
+// queueAroundWithdrawn follows a replay. To pass a withdrawn event, it queues the waiting events of
+// that aggregate, up to the one after it.
+func (m *model) queueAroundWithdrawn(s *subscriber) {
+	for withdrawn := range s.withdrawn {
+		for e, d := range s.debts {
+			if e.aggregate == withdrawn.aggregate && e.id < withdrawn.id && s.types[e.eventType] {
+				d.backlog = false
+				s.debts[e] = d
+			}
+		}
+		m.queueSuccessor(s, withdrawn)
+	}
+}
+
 // request follows a replay or resend by filter. busy says whether calls of s may be running.
 func (s *subscriber) request(e *event, busy bool) {
 	switch {

@@ -138,6 +138,7 @@ func (s *subscriber) keepPatterns(last subscription) {
 func (s *subscriber) unregister() {
 	s.registered = false
 	s.paused = false
+	s.hadStandby = false
 	clear(s.continues)
 	clear(s.aliases)
 }

@@ -176,7 +176,10 @@ func (p *player) judgeWithdrawal(e *event, only string, taken, dead []admin.Part
 		isSelected := (s.registered || isNamed) && (only == "" || only == s.name)
 		isRepeat := s.repeats[e].times > 0
 		isOrphan = isOrphan && !(s.registered && (d.duty != mustNot || isRepeat || s.withdrawn[e] != nil))
-		if staysDead := !isNamed && p.names(dead, s, e); isSelected && !staysDead {
+		// A dropped type makes a dead letter of an earlier request. It is withdrawn, and not ended.
+		mayBeWithdrawn := isNamed && s.repeats[e].outdated && !s.runs(e.eventType)
+		isOpen = isOpen || mayBeWithdrawn
+		if staysDead := mayBeWithdrawn || !isNamed && p.names(dead, s, e); isSelected && !staysDead {
 			s.endRepeat(e, p.isBusy(s, e))
 		}
 		switch {
@@ -372,6 +375,7 @@ func (p *player) sendAgain(name string, t eventType) error {
 		done, err := admin.Replay(p.ctx, p.db.Pool, p.stored(name), admin.ReplayOptions{Since: time.Unix(0, 0)})
 		if done.Events > 0 {
 			s.outdate(earlier)
+			p.model.queueAroundWithdrawn(s)
 		}
 		return refused(err)
 	}

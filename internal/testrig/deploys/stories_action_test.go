@@ -89,6 +89,10 @@ var actionStories = map[string]string{
 		stop all; withdraw OrderB a; start a=OrderA; inspect`,
 	"a retry for a standby is not followed to a newcomer": `start a=*; start c=*; reject OrderA y; withdraw OrderA; pause a;
 		restore; stop all; start a=* c=Refund d=OrderA`,
+	"an earlier replay's dead letter is withdrawn like any other": `start a=*; publish OrderZ y; relapse; replay a;
+		stop all; replay a; start a=OrderA b=*; withdraw OrderZ a; inspect; restore; start a=* b=*; stop old`,
+	"a replay queues the events around a withdrawn one, whose type is then dropped": `start a=Order*; publish OrderA y;
+		settle; stop all; publish OrderB y; publish OrderA y; withdraw OrderA; publish OrderB y; replay a; start a=OrderA`,
 	"a retry ends when it is withdrawn again, and its type dropped": `start a=Order*; pause a; stop all; publish OrderB x;
 		withdraw OrderB a; restore; withdraw OrderB a; start a=OrderA`,
 }

@@ -8,6 +8,8 @@ import (
 // stories holds the steps of histories that have failed before, or that state a rule. Each plays in
 // a named group, and with a terse author in the unnamed group, beside a relay.
 var stories = map[string]string{
+	"a former name that a move has removed is not merged": `start a=Order*; start a=Order* b=*; stop old; publish Other y;
+		settle; start a=Order* c=*<b; stop old; start a=Order* c=* d<b=Order*; stop old; inspect`,
 	"a rollback drops a type": `start ledger=OrderA,Refund; publish Refund x; settle;
 		start ledger=OrderA; stop old; publish OrderA x; settle;
 		publish Refund x; publish OrderA x; inspect;
