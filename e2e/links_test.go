@@ -190,6 +190,7 @@ var releasedLinks = map[string][]string{
 	},
 	"docs/performance.md":         nil,
 	"docs/publishing.md":          {"letting-the-publish-take-the-lock", "names-and-values"},
+	"docs/recipes/asynq.md":       nil,
 	"docs/recipes/http-server.md": nil,
 	"docs/recipes/orms.md":        nil,
 	"docs/recipes/tenants.md":     nil,
