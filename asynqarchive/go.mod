@@ -22,7 +22,6 @@ require (
 	github.com/pressly/goose/v3 v3.24.1 // indirect
 	github.com/redis/go-redis/v9 v9.14.1 // indirect
 	github.com/robfig/cron/v3 v3.0.1 // indirect
-	github.com/outbox/outbox v0.0.0-20270105121816-476a0ba33d26
 	github.com/sethvargo/go-retry v0.3.0 // indirect
 	github.com/spf13/cast v1.10.0 // indirect
 	go.uber.org/goleak v1.3.0 // indirect

@@ -9,8 +9,8 @@ require (
 	github.com/prometheus/common v0.72.0
 	github.com/prometheus/prometheus v0.315.1
 	github.com/rs/zerolog v1.35.1
-	github.com/outbox/outbox v0.0.0-20270105121816-476a0ba33d26
-	github.com/outbox/outbox/metrics v0.0.0-20270105121816-476a0ba33d26
+	github.com/outbox/outbox v0.0.0
+	github.com/outbox/outbox/metrics v0.0.0-00010101000000-000000000000
 	go.yaml.in/yaml/v3 v3.0.6
 )
 

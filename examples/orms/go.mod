@@ -7,7 +7,7 @@ replace github.com/outbox/outbox => ../..
 require (
 	entgo.io/ent v0.14.6
 	github.com/jackc/pgx/v5 v5.12.0
-	github.com/outbox/outbox v0.0.0-20270105121816-476a0ba33d26
+	github.com/outbox/outbox v0.0.0
 	github.com/uptrace/bun v1.3.0
 	github.com/uptrace/bun/dialect/pgdialect v1.3.0
 	gorm.io/driver/postgres v1.6.3

@@ -8,7 +8,7 @@ require (
 	github.com/golang-migrate/migrate/v4 v4.20.1
 	github.com/jackc/pgx/v5 v5.12.0
 	github.com/pressly/goose/v3 v3.30.1
-	github.com/outbox/outbox v0.0.0-20270105121816-476a0ba33d26
+	github.com/outbox/outbox v0.0.0
 )
 
 require (
