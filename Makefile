@@ -112,13 +112,13 @@ lint/ci: ## actionlint and shellcheck, which `make test/install` installs
 
 # `go run` would replace the exit code. Go knows whether the program is up to date.
 bin/testreport:
-	@go build -buildvcs=false -o $@ ./internal/testrig/testreport
+	@go build -buildvcs=false -o $@ ./internal/lab/testrig/testreport
 
 ## Random tests at full size (V=1 prints their logs)
 
 # More runs at once saturate two cores. Their publishers keep their pace, so the whole takes longer.
 chaos: bin/testreport ## disturb workers and their database, and check the guarantees; about 15 minutes (SEEDS=1-20 AT_ONCE=3)
-	$(REPORT) -tier chaos -in ./internal/testrig/chaos $(GO_TEST) -count=1 -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
+	$(REPORT) -tier chaos -in ./internal/lab/testrig/chaos $(GO_TEST) -count=1 -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
 
 stress: bin/testreport ## look for lost wake-ups, and for repetitions in 20 rolling restarts (STRESS=5m)
 	$(REPORT) -tier stress -in ./poller $(GO_TEST) -timeout 0 -args -stress $(STRESS)
@@ -127,7 +127,7 @@ stress: bin/testreport ## look for lost wake-ups, and for repetitions in 20 roll
 # Without SEED, the test draws the first seed, and prints it if it fails.
 test/deploys: FOR = 0
 test/deploys: bin/testreport ## play random histories of deploys against a model (HISTORIES=500 SEED=7 FOR=1m)
-	$(REPORT) -tier histories -in ./internal/testrig/deploys $(GO_TEST) -timeout 0 -args -seed $(or $(SEED),0) -histories $(HISTORIES) -for $(FOR)
+	$(REPORT) -tier histories -in ./internal/lab/testrig/deploys $(GO_TEST) -timeout 0 -args -seed $(or $(SEED),0) -histories $(HISTORIES) -for $(FOR)
 
 fuzz: ## fuzz our parsers, one target after the other (FUZZ=30s)
 	tools/fuzz.sh $(FUZZ)

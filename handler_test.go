@@ -10,8 +10,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lib/logging"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // delayLog outlives its test, because a process warns only once, also with -count.

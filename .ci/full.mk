@@ -25,7 +25,7 @@ SINKS    = ./sink/... ./inbox
 LIBRARIES = $(shell bash -c '. tools/modules.sh && libraries')
 # These packages start no goroutines of the product, or are test tools.
 SEQUENTIAL = $(SCHEMA) ./admin ./admin/internal/problem ./audit ./catalogue ./console/browsertest ./examples/adopting \
-	./internal/measure ./internal/tempdb/... ./internal/testrig/... ./tools/...
+	./internal/lab/measure ./internal/tempdb/... ./internal/lab/testrig/... ./tools/...
 
 full/engine:
 	$(REPORT) -tier slow -except '$(SCHEMA) $(COMMANDS) $(SINKS)' $(GO_TEST)

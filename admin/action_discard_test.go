@@ -18,8 +18,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/testrig/documented"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 func TestDiscard(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // Publication times on either side of the default retention of 30 days, for addEvent.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // tablesWithEmailInStats returns the tables for which pg_stats shows an e-mail address, separated

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // A worker writes retry_count and the history separately, so a crash can lose either write.

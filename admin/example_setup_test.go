@@ -3,8 +3,8 @@ package admin_test
 import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/testrig/exampletest"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/exampletest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // exampleData is the state that a worker with one subscriber, "mail", has left behind:

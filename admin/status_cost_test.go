@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/testrig/backlogs"
-	"github.com/outbox/outbox/internal/testrig/tier"
-	"github.com/outbox/outbox/internal/testrig/traffic"
+	"github.com/outbox/outbox/internal/lab/testrig/backlogs"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/traffic"
 )
 
 func TestStatusStatementsDoNotGrowWithSubscribers(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/measure"
-	"github.com/outbox/outbox/internal/measure/stats"
-	"github.com/outbox/outbox/internal/testrig/netcut"
+	"github.com/outbox/outbox/internal/lab/measure"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
+	"github.com/outbox/outbox/internal/lab/testrig/netcut"
 )
 
 func BenchmarkLatency(b *testing.B)      { run(b, "Latency") }

@@ -17,8 +17,8 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/measure"
-	"github.com/outbox/outbox/internal/testrig/netcut"
+	"github.com/outbox/outbox/internal/lab/measure"
+	"github.com/outbox/outbox/internal/lab/testrig/netcut"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/brokertest"
 	"github.com/outbox/outbox/sink/brokertest/kraft"

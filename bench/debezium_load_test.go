@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/outbox/outbox/internal/measure/precise"
-	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/lab/measure/precise"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/measure/report"
-	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/lab/measure/report"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
 )
 
 // column is one of the compared relays, with its figures.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/measure/benchserver"
+	"github.com/outbox/outbox/internal/lab/measure/benchserver"
 	"github.com/outbox/outbox/sink/brokertest/debezium"
 	"github.com/outbox/outbox/sink/brokertest/kraft"
 )

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/measure"
-	"github.com/outbox/outbox/internal/measure/benchserver"
-	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/lab/measure"
+	"github.com/outbox/outbox/internal/lab/measure/benchserver"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
 )
 
 // headlineLength is the duration of each load: about 150 events at the lowest rate.

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"go.uber.org/goleak"
 
-	"github.com/outbox/outbox/internal/measure"
-	"github.com/outbox/outbox/internal/measure/benchserver"
+	"github.com/outbox/outbox/internal/lab/measure"
+	"github.com/outbox/outbox/internal/lab/measure/benchserver"
 )
 
 // startTimeout is the time that a server may take to start.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/lab/measure"
 	"github.com/outbox/outbox/sink"
 )
 

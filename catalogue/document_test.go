@@ -14,7 +14,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files in testdata")

@@ -5,8 +5,8 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/backlogs"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/backlogs"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // These pages refresh every five seconds, so 5,750 bytes make 3 GB a month.

@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/auditdb"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // subscribe registers the subscribers of [owe] in a named group, and fills the other tables. They

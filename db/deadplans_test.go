@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // Counting a subscriber's dead letters stops at the bound. For a subscriber that wants all types

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // ForgetReceived deletes the oldest rows in batches, and never scans the whole table.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 func TestFreshPlans(t *testing.T) {

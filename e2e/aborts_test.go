@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 const deadLetter = "(next_retry_at = 'infinity' OR id IN (SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at = 'infinity'))"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/tempdb/aged"
-	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 var (

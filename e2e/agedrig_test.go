@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/tempdb/aged"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // oldOutbox is an outbox with the long history of package aged, behind a proxy that adds a round

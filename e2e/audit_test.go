@@ -13,7 +13,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // TestWorkerAudits checks continuously that no event is published without an audit copy, or copied

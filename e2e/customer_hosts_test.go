@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/testrig/expect"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // TestHostPerCustomer follows "A host per customer" in docs/failures.md. Each call to a dead host

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // The callback gets each dead letter of events.outbox_failures once, when the view already has it.

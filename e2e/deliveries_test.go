@@ -8,8 +8,8 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // failInPart inserts n partly delivered events, as a worker of schema 10 leaves them. state is the

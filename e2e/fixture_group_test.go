@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 const (

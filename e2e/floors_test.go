@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
 )
 
 var siblingRequirement = regexp.MustCompile(`(?m)^(?:\t|require )(github\.com/outbox/outbox\S* v\S+).*\n`)

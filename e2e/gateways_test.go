@@ -21,9 +21,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/installed"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
 )
 
 // part says what a package may do beside its siblings.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
 )
 
 var (

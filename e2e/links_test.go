@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
 )
 
 var (
@@ -27,7 +27,7 @@ var (
 	fileURL = regexp.MustCompile(`(?:outbox/outbox/(?:blob|tree)/main/|(?:“([\w ]+)” in " \+ )?(manual)\.URL ?\+ ?["\x60])([\w./-]*\w)(?:#([\w-]+))?`)
 	// productFile matches the files whose text reaches users who have no clone.
 	productFile = regexp.MustCompile(`\.(go|html)$|^deploy/|^db/roles\.sql$`)
-	toolFile    = regexp.MustCompile(`_test\.go$|^(bench|tools|examples|internal/testrig)/`)
+	toolFile    = regexp.MustCompile(`_test\.go$|^(bench|tools|examples|internal/lab/testrig)/`)
 )
 
 // TestDocumentedLinks follows the links between pages, and those from the product to the pages.

@@ -20,8 +20,8 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // blocker makes handlers hold their connection until the test releases them.

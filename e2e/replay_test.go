@@ -9,9 +9,9 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/replays"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // A replay redelivers past events while the worker runs, in order within each aggregate and without

@@ -22,10 +22,10 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lab/testrig/netcut"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
-	"github.com/outbox/outbox/internal/testrig/netcut"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // service is a program that embeds a worker on its own pool, and books the payments of two tenants.

@@ -16,11 +16,11 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/traffic"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
-	"github.com/outbox/outbox/internal/testrig/traffic"
 )
 
 var transferPolls = flag.Int("transfer-polls", 30, "the length of a measurement of bytes, in polls of about a second")

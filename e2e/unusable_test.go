@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/testrig/expect"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/outboxtest"
 )

@@ -15,8 +15,8 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/saved"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
 func TestBodiesInEveryForm(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/signature"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 const otherSecret = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"

@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // TestLogRecords checks that publishers and workers write no more WAL records than on the
-// specification's bare table. internal/measure/costs.go measures the other costs of our additions.
+// specification's bare table. internal/lab/measure/costs.go measures the other costs of our additions.
 func TestLogRecords(t *testing.T) {
 	t.Parallel()
 	// After a checkpoint, an insert also logs its sequence. On the shared server, other tests force

@@ -3,7 +3,7 @@ package migrations_test
 import (
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // Every call that schema 25 accepts keeps its function, whichever types a driver sends. With the

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/db/schema"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
 

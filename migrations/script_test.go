@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/installed"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/exampletest"
+	"github.com/outbox/outbox/internal/lab/testrig/exampletest"
 	"github.com/outbox/outbox/outboxtest"
 )
 

@@ -18,8 +18,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/testenv"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/testenv"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/outboxtest"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 func TestSlots(t *testing.T) {

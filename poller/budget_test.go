@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // Each payload fills a page's whole byte budget, but compresses to a hundredth of that on disk. The

@@ -1,8 +1,8 @@
 package sink_test
 
 import (
-	"github.com/outbox/outbox/internal/testrig/exampletest"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/exampletest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // exampleDatabase returns a new, migrated database on the test server, and a function to drop it.

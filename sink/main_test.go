@@ -11,8 +11,8 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/signature"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 const (

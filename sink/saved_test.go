@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/redact"
-	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
 var withLogin = Scheme{Options: append([]Option{PasswordFile}, TLSOptions...)}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 	"github.com/outbox/outbox/internal/lib/redact"
-	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
 // The error is logged and stored. It must hide a credential that the receiver repeats, wherever the

@@ -16,8 +16,8 @@ git ls-files -z --cached --others --exclude-standard | tar --null --ignore-faile
 cd "$work/outbox"
 
 # Hiding a file would need privileges that a container lacks, so the copy looks for another name.
-sed -i '/installed.Program/s/pgbouncer"/pgbouncer-absent"/g' internal/testrig/pgtest/pgbouncer.go
-grep -q pgbouncer-absent internal/testrig/pgtest/pgbouncer.go || fail "cannot hide PgBouncer"
+sed -i '/installed.Program/s/pgbouncer"/pgbouncer-absent"/g' internal/lab/testrig/pgtest/pgbouncer.go
+grep -q pgbouncer-absent internal/lab/testrig/pgtest/pgbouncer.go || fail "cannot hide PgBouncer"
 
 # GOMAXPROCS sets the defaults of `go test`, and runtime.NumCPU the size of pgx's pools.
 goroot=$(GOTOOLCHAIN=local go env GOROOT)

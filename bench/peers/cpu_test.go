@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/measure/cputime"
+	"github.com/outbox/outbox/internal/lab/measure/cputime"
 )
 
 // The units of CPU time, in microseconds for each event. Without events, they get the suffix -%,

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // TestDelivery checks that every candidate delivers committed events, and no rolled-back events.

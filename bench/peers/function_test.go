@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/measure/cputime"
+	"github.com/outbox/outbox/internal/lab/measure/cputime"
 )
 
 // BenchmarkFunction measures the server's CPU time for events.publish, and for a direct insert into

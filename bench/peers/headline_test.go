@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // BenchmarkHeadline measures the rows of the README, with a floor instead of the other libraries.

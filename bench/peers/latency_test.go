@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/measure/precise"
-	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/lab/measure/precise"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
 )
 
 const (

@@ -12,10 +12,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/measure/precise"
-	"github.com/outbox/outbox/internal/measure/stats"
-	"github.com/outbox/outbox/internal/testrig/tier"
-	"github.com/outbox/outbox/internal/testrig/traffic"
+	"github.com/outbox/outbox/internal/lab/measure/precise"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/traffic"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
 )
 
 // figures are the results of a measurement, by unit.

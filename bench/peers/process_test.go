@@ -16,8 +16,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/internal/measure/child"
-	"github.com/outbox/outbox/internal/testrig/netcut"
+	"github.com/outbox/outbox/internal/lab/measure/child"
+	"github.com/outbox/outbox/internal/lab/testrig/netcut"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/measure/benchserver"
+	"github.com/outbox/outbox/internal/lab/measure/benchserver"
 )
 
 // waitTimeout is the timeout for every unmeasured step, and for any wait for a consumer.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
 )
 
 // steadyPublishers is how many connections take turns in publishing.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/measure/stats"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // checkpointRound lets the update of the checkpoints pass that follows a start.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/testrig/tier"
-	"github.com/outbox/outbox/internal/testrig/traffic"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/traffic"
 )
 
 // metered returns each library with its default settings and 20 subscribers, in one process and in

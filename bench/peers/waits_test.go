@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/measure/precise"
-	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/lab/measure/precise"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
 )
 
 // BenchmarkWaits shows where the time of a publishing transaction goes.

@@ -14,7 +14,7 @@ import (
 )
 
 // harness lists the folders that measure. They contain nothing of the worker.
-var harness = []string{"bench", "internal/measure", "internal/tempdb", "internal/testrig", "sink/brokertest"}
+var harness = []string{"bench", "internal/lab/measure", "internal/tempdb", "internal/lab/testrig", "sink/brokertest"}
 
 // buildRef builds the benchmarks of the older commit, with some folders from the working tree.
 func (r *runner) buildRef(ctx context.Context, rows []row, current []string) error {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/internal/measure/report"
+	"github.com/outbox/outbox/internal/lab/measure/report"
 )
 
 // line is one line of a Markdown table in pageFile or detailsFile. The name of its row and its

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/outbox/outbox/internal/measure/report"
+	"github.com/outbox/outbox/internal/lab/measure/report"
 )
 
 const (

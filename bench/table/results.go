@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/internal/measure/stats"
+	"github.com/outbox/outbox/internal/lab/measure/stats"
 )
 
 // results holds a benchmark's values, one per round. A key is a unit, such as "p50-us". For

@@ -12,8 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/measure"
-	"github.com/outbox/outbox/internal/measure/benchserver"
+	"github.com/outbox/outbox/internal/lab/measure"
+	"github.com/outbox/outbox/internal/lab/measure/benchserver"
 )
 
 // runner runs the benchmarks. It builds them once, and reuses the servers for all rows.

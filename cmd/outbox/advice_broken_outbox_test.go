@@ -27,8 +27,8 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // brokenOutbox is an outbox with many problems at once, so that each stands beside unrelated ones:

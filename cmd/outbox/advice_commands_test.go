@@ -32,7 +32,7 @@ func TestPrintedCommandsAndFlagsExist(t *testing.T) {
 
 var (
 	printingFile = regexp.MustCompile(`\.go$|^console/templates/|^db/schema/|^deploy/(prometheus|grafana)/`)
-	otherFile    = regexp.MustCompile(`_test\.|testdata/|^(\.|bench/|examples/|tools/|internal/testrig/|db/\w+db/)`)
+	otherFile    = regexp.MustCompile(`_test\.|testdata/|^(\.|bench/|examples/|tools/|internal/lab/testrig/|db/\w+db/)`)
 	commentLine  = regexp.MustCompile(`(?m)(^|\s)(--|#) .*`)
 )
 

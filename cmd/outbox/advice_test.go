@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // advises checks the output of a command line. A text that begins with "!" must be absent.

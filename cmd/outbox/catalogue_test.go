@@ -9,8 +9,8 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/catalogue"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/saved"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
 type (

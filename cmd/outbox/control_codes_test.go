@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // controlCodes would clear a terminal, set its title, and reverse the text that follows.

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/testrig/tier"
 )
 
 // onlyGroupIsDown returns the texts for an outage of [testGroup], with more texts for all tools.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestGroupList(t *testing.T) {

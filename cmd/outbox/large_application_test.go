@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/largeapp"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/testrig/largeapp"
 )
 
 // Among 40 subscribers, a terminal of 80 columns still shows the two that fail.

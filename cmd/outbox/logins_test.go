@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
-	"github.com/outbox/outbox/internal/testrig/expect"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 const takeoverWarning = "takeover_not_permitted"

@@ -17,7 +17,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // asProgram turns the test binary into the program. Tests of signals, pipes and the PG* variables

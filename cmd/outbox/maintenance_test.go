@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // Operators pause PgBouncer, repack tables and build an index, while two replicas deliver a steady

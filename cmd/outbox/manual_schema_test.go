@@ -5,8 +5,8 @@ package main
 import (
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/documented"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // TestDocumentedMigrations creates, rolls back and upgrades a schema as docs/schema.md and

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/internal/testrig/documented"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // resetCopyOf runs `outbox reset-copy` once the test's own sessions have ended.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/documented"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // TestDocumentedCatalogueCheck creates the catalogue of docs/catalogue.md, and checks the page's

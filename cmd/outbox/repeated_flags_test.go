@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/internal/testrig/expect"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // quietFlags lists the flags that take two values without a message, by the reason. An entry is a

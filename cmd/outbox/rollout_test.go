@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // build is the path of a release's program.

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 func TestShowCountsAttemptsAfterACrashAndARetry(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/signature"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // The query DeadEvents recognises a dead letter without a subscriber by the start of its error.

@@ -17,7 +17,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // shownIDs returns the ids that lines of `outbox tail` have, in their order.

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 var timeOfDay = regexp.MustCompile(`(?:^|[\sT])\d\d:\d\d(?::\d\d)?((?:\s+UTC)*Z?)`)

@@ -16,9 +16,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/testrig/documented"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // TestDocumentedTutorial follows docs/tutorial.md from top to bottom. The prose decides where a

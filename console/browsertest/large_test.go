@@ -11,8 +11,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
-	"github.com/outbox/outbox/internal/testrig/largeapp"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/largeapp"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // clippedTexts lists the texts that do not fit into their elements. Commands and tabs may scroll.

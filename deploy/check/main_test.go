@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/testenv"
+	"github.com/outbox/outbox/internal/lab/testrig/testenv"
 )
 
 // binary is the path of the CLI, built from this tree with the Dockerfile's build command.

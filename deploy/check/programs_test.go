@@ -19,8 +19,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/outbox/outbox/internal/testrig/installed"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // afterGrace is the time that a graceful shutdown can take beyond --shutdown-grace: 5 s for

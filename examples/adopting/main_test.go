@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 var rows = flag.Int("rows", 2000, "how many published events the table has before the move")

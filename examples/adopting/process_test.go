@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // process is a program that runs in the background.

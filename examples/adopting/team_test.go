@@ -11,9 +11,9 @@ import (
 	"github.com/hibiken/asynq"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/redistest"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/redistest"
 )
 
 // team is the production system of the team that moves: PostgreSQL behind PgBouncer, Redis, the

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/documented"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // project is a copy of this module and of examples/transactional, with an empty database.

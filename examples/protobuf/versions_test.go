@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/examples/protobuf/internal/pb"
-	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
 	"github.com/outbox/outbox/outboxtest"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/lab/measure"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 )
 

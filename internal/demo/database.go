@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/lab/measure"
 	"github.com/outbox/outbox/internal/tempdb/shellenv"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )

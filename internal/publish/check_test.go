@@ -13,8 +13,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/publish"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 type message = publish.Message

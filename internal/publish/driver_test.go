@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // bunTx behaves like bun.Tx, which fills in ? itself and passes no arguments to the driver.

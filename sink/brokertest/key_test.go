@@ -9,8 +9,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // Every event reaches the inbox, whatever its key. The key is preserved if a header can carry it.

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/sink"
 )
 

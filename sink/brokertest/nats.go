@@ -13,7 +13,7 @@ import (
 	natsclient "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
 )
 
 // startNATS runs the binary that OUTBOX_TEST_NATS names, or an in-process server by default.

@@ -13,7 +13,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
 	"github.com/outbox/outbox/sink/brokertest/internal/child"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	redisclient "github.com/redis/go-redis/v9"
 
-	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
 	"github.com/outbox/outbox/sink/brokertest/internal/child"
 )
 

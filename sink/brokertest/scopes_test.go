@@ -24,7 +24,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/kafka"
 	"github.com/outbox/outbox/sink/nats"

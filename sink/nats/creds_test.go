@@ -7,7 +7,7 @@ import (
 
 	client "github.com/nats-io/nats.go"
 
-	"github.com/outbox/outbox/internal/testrig/saved"
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
 func TestCredsFileInEveryForm(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/saved"
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
 // An editor may save an archive with another encoding or other line endings. Each such file must be

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 var countSeeds = flag.Uint64("count-seeds", 30, "how many random outboxes TestCountsEqualDerivedStates counts")

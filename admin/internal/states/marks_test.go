@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lib/idrange"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestOnlyTheBlocksOfWaitingEventsAreRead(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/idrange"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // checkCandidates compares the ids that the sources of f find, in both directions. Each step

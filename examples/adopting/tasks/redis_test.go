@@ -5,8 +5,8 @@ import (
 
 	"github.com/hibiken/asynq"
 
-	"github.com/outbox/outbox/internal/testrig/expect"
-	"github.com/outbox/outbox/internal/testrig/redistest"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/redistest"
 )
 
 // redisServer is a test's own Redis, with the options for its clients.

@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5/tracelog"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/documented"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

@@ -11,7 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 // The writer runs in simulated time beside an event that its subscriber has not marked.

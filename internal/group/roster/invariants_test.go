@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestConflicts(t *testing.T) {

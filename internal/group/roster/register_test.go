@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // wantFenced checks from another session whether a worker of shop/ledger can write its outcomes.

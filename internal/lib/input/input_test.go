@@ -11,7 +11,7 @@ import (
 	"testing/iotest"
 	"unicode/utf8"
 
-	"github.com/outbox/outbox/internal/testrig/saved"
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
 func TestEveryFormGivesTheSameText(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
 func TestPasswordFileInEveryForm(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/publish/validate"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

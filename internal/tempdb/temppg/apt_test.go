@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/installed"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 func mustRun(t *testing.T, program string, args ...string) string {

@@ -20,9 +20,9 @@ import (
 	_ "github.com/lib/pq"
 	"go.uber.org/goleak"
 
-	"github.com/outbox/outbox/internal/testrig/installed"
-	"github.com/outbox/outbox/internal/testrig/testenv"
-	"github.com/outbox/outbox/internal/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
+	"github.com/outbox/outbox/internal/lab/testrig/testenv"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // stepTimeout is the deadline of every condition that a test waits for.

@@ -1,5 +1,5 @@
 // Package testdb makes a database for each test, as a copy of a template that has the outbox's
-// schema and a service's own tables. Packages outboxtest and internal/testrig/pgtest use it.
+// schema and a service's own tables. Packages outboxtest and internal/lab/testrig/pgtest use it.
 //
 // All tests of a binary share one server. It starts at the first use, and its watchdog ends it with
 // the process. With OUTBOX_TEST_DATABASE_URL set (a postgres:// URL of a role that may create

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 // occupySlot subscribes a handler whose only slot is taken for 50 seconds, by the second event.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lib/reserve"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // firstPool returns the pool of the first subscriber, as a worker gets it.

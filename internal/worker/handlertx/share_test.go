@@ -9,8 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/outbox/outbox/internal/testrig/expect"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // newShare returns a share whose subscribers are named "0", "1" and so on.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 func TestSharePools(t *testing.T) {

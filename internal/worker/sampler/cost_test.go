@@ -3,10 +3,10 @@ package sampler
 import (
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/backlogs"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/internal/testrig/tier"
-	"github.com/outbox/outbox/internal/testrig/traffic"
+	"github.com/outbox/outbox/internal/lab/testrig/backlogs"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/lab/testrig/traffic"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

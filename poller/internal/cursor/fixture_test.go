@@ -4,8 +4,8 @@ import (
 	"math"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lib/idrange"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // fullPage is the row limit of a [reader]'s fetches.

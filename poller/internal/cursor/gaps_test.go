@@ -6,8 +6,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lib/idrange"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // TestGaps compares the gaps with the set of ids that have not been seen.

@@ -3,8 +3,8 @@ package cursor
 import (
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lib/idrange"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 func TestFetchOfUnmarkedSpans(t *testing.T) {

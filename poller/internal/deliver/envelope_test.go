@@ -9,7 +9,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 func ignoredIn(t *testing.T, payload []byte) []member {

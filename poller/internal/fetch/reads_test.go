@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/group/roster"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 func TestHeadOfLineBlocking(t *testing.T) {

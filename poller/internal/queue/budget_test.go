@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 // sharingBudget returns two subscribers that share 40 rows, and have a minimum of 2 each.

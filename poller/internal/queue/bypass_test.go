@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 // throttleOneAggregate starts the adaptive rate limit, and leaves the refused aggregate 2 queued.

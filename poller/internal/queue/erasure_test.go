@@ -3,7 +3,7 @@ package queue
 import (
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 // A requeued event must be reloaded after an erasure. Otherwise the worker would keep sending the

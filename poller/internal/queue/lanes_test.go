@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 func TestLanes(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 func TestReloads(t *testing.T) {

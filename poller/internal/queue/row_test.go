@@ -15,7 +15,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 )
 
 var testNamespace = uuid.MustParse("6ba7b810-9dad-11d1-80b4-00c04fd430c8")

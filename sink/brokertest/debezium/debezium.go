@@ -15,8 +15,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/lab/testrig/installed"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
-	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/sink/brokertest/internal/child"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/brokertest"
 	"github.com/outbox/outbox/sink/redis"

@@ -18,8 +18,8 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/measure"
-	"github.com/outbox/outbox/internal/measure/report"
+	"github.com/outbox/outbox/internal/lab/measure"
+	"github.com/outbox/outbox/internal/lab/measure/report"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 

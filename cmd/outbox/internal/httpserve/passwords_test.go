@@ -10,7 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/testrig/saved"
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
 func (p Passwords) admits(name, password string) bool {

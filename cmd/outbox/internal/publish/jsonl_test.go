@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/testrig/saved"
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
 func ignoreWarning(string) {}

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
-	"github.com/outbox/outbox/internal/testrig/expect"
 )
 
 // open opens traces with variables such as "ENDPOINT=…", without the prefix OTEL_EXPORTER_OTLP_.

@@ -3,7 +3,7 @@ package telemetry
 import (
 	"testing"
 
-	"github.com/outbox/outbox/internal/testrig/testenv"
+	"github.com/outbox/outbox/internal/lab/testrig/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -1,0 +1,34 @@
+// Package deploys tests that each event takes effect exactly once through any sequence of releases.
+// It has only tests.
+//
+// A history is a list of steps, such as starting a replica or publishing an event. The test plays
+// it with real workers, whose TypedTx handlers book each event in a table. A model without SQL
+// follows the same steps. It judges each booking, and the answers of admin.Show and admin.Look.
+//
+// A release in a history states what its author means, and the model judges by that alone: a
+// subscriber gets every event of its types, unless the author meant to hand them over.
+//
+// Operators act between the deploys. The model has these rules for them:
+//
+//  1. Only an id or its action gets a withdrawn delivery back, before and after its discard.
+//  2. A withdrawal stops every match that would still be sent, except for scheduled events.
+//  3. Ending a replay or resend takes no first delivery, and leaves no dead letter except those of
+//     the subscriber's earlier requests.
+//  4. admin.Show and admin.Follow report a delivery only if a handler has booked the event.
+//  5. A rename or move changes none of this.
+//
+// A replica that may have fetched a delivery before its withdrawal may still book it, but only
+// once. The model also accepts both outcomes if a withdrawn delivery merges with another kind, or
+// if a newcomer gains a type that the withdrawn subscriber no longer has.
+//
+// `make test/deploys` plays 500 random histories, and shrinks one that fails to a short story. A
+// seed fixes the steps but not their timing, so a failure may need several runs to appear again:
+//
+//	go test ./internal/lab/testrig/deploys -run TestHistories -count 5 -args -seed 7 -histories 1
+//	go test ./internal/lab/testrig/deploys -run TestStories -args -logs -story 'named; start a=Refund'
+//
+// -without leaves verbs out of the random histories, as in -without replay,resend.
+//
+// history_test.go lists the steps of a story. Add the story to stories_test.go with your fix, or to
+// stories_action_test.go if it is about withdrawals or replays.
+package deploys
