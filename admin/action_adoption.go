@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // OwnPoller is the name of a placeholder subscriber. When Outbox adopts a service's existing outbox

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/admin/internal/transaction"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // batchSize is how many parts an action changes in one transaction.

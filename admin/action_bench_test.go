@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 var actionEvents = flag.Int("action-events", 500, "the smaller number of events in BenchmarkActions")

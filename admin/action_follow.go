@@ -11,8 +11,8 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Progress reports what has happened to the deliveries of an [Action], such as a retry. [Follow]

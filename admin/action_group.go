@@ -11,10 +11,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin/internal/transaction"
-	"github.com/outbox/outbox/db/eventsdb"
 	registration "github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/group/scans"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )

@@ -10,8 +10,8 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // A filter selects the same deliveries as ids do, whatever the event's other deliveries are.

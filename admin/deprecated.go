@@ -13,7 +13,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/admin/internal/transaction"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Keep copies events before they are deleted.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/erase"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // State is the delivery state of an event.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // countAttempts fills in Attempts and AttemptsLeft, for events and their outstanding deliveries.

@@ -14,8 +14,8 @@ import (
 	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Filter selects events. An event must match every field that is set. The zero value selects all

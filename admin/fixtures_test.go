@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // databaseWithEvents returns a database with one event for each of states. The events have the ids

@@ -13,7 +13,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/admin/internal/transaction"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // maxScheduledRetry is how far into the future a scan for overdue events looks. If events.outbox

@@ -8,10 +8,10 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/presence"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // findIncidents returns the conditions of the database that hinder the workers, such as locks,

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/group/history"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // RateMinutes is the number of minutes that [Rates] covers.

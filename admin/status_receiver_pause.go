@@ -10,10 +10,10 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/transaction"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // ReceiverPause is a pause of ten seconds or more that a subscriber's receiver has requested, as

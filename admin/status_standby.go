@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Awaited is a subscription that the group's active workers do not serve. Either a standby replica

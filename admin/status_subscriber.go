@@ -10,8 +10,8 @@ import (
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // SubscriberStatus is the health and the backlog of one subscriber, as part of an [Overview].

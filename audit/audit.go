@@ -22,8 +22,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/auditdb"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/pg/auditdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )

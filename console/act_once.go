@@ -12,8 +12,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )

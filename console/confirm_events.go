@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // maxSamples is the number of events that a confirmation page lists.

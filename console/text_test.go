@@ -34,7 +34,7 @@ func TestAdviceKnowsEachCommand(t *testing.T) {
 	command := regexp.MustCompile("`(outbox |--)[^`\n]+`")
 	for _, pattern := range []string{
 		"*.go", "../admin/internal/problem/*.go", "../internal/pg/incident/*.go",
-		"../internal/lib/words/advice.go", "../internal/schema/endpoint.go",
+		"../internal/lib/words/advice.go", "../internal/pg/schema/endpoint.go",
 	} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {

@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/audit"
-	"github.com/outbox/outbox/db/auditdb"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/pg/auditdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // subscribe registers the subscribers of [owe] in a named group, and fills the other tables. They

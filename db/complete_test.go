@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // A transactional handler may commit only if its event is still undelivered to the subscriber.

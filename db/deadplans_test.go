@@ -4,8 +4,8 @@ import (
 	"context"
 	"testing"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Counting a subscriber's dead letters stops at the bound. For a subscriber that wants all types

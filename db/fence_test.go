@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // These are the SQLSTATEs with which a write can leave events.outbox_fence.

@@ -3,8 +3,8 @@ package db_test
 import (
 	"testing"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // ForgetReceived deletes the oldest rows in batches, and never scans the whole table.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/db"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 func TestFreshPlans(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 	"github.com/outbox/outbox/internal/worker/scheduled"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/poller"

@@ -7,7 +7,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/outbox/outbox/internal/jsonscan"
+	"github.com/outbox/outbox/internal/lib/jsonscan"
 )
 
 // Attributes holds the attributes of an event as the text of a JSON object, or is empty. It is not

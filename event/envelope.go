@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strconv"
 
-	"github.com/outbox/outbox/internal/jsonscan"
+	"github.com/outbox/outbox/internal/lib/jsonscan"
 )
 
 // Envelope is the standard structure of the JSON in the column payload of events.outbox.

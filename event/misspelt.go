@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/outbox/outbox/internal/jsonscan"
+	"github.com/outbox/outbox/internal/lib/jsonscan"
 )
 
 // Misspelt describes the mistakes in a payload that was probably meant to be an envelope. For

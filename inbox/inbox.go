@@ -13,11 +13,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/internal/lib/secretfile"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/pgusable"
 	"github.com/outbox/outbox/internal/publish"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // ErrForeignTool is returned for a schema that another migration tool created from the output of

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -19,7 +19,7 @@ var update = flag.Bool("update", false, "write objects.json anew")
 // TestObjects compares objects.json with the objects that the migrations create.
 func TestObjects(t *testing.T) {
 	t.Parallel()
-	const file = "../internal/schema/objects.json"
+	const file = "../internal/pg/schema/objects.json"
 	db := pgtest.EmptyDatabase(t)
 	if err := migrations.UpTo(t.Context(), config(t, db), migrations.Latest); err != nil {
 		t.Fatal(err)

@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // restrictAfter runs a statement, which can be empty, and then [revokeFromPublic], in one

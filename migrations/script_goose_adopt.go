@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 const aboutParts = `-- It adopts an existing events.outbox, or creates that table. Each part commits alone, and is tried

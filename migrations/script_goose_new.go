@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/internal/lib/manual"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 var errNoSteps = errors.New("--format goose-new prints the current schema as one file: " +

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 	"github.com/outbox/outbox/migrations"
 )
 

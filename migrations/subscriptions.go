@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // breaksHistory reports whether d makes the subscription history unreliable. Package admin uses

@@ -20,9 +20,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 var pooledInFull = flag.Bool("pooled.full", false, "give TestPooledReplicas 20,000 events, wait for the server to end frozen owners, and check the p99")

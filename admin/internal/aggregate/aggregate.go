@@ -7,8 +7,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Ref identifies the entity that an event is about, such as one order.

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Answer says whether a subscriber has received an event.

@@ -1,6 +1,6 @@
 package problem
 
-import "github.com/outbox/outbox/internal/schema"
+import "github.com/outbox/outbox/internal/pg/schema"
 
 // copyProblems returns a problem in a copy of production, whether or not a worker waits there.
 func (f *Facts) copyProblems() []Problem {

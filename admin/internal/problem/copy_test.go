@@ -3,7 +3,7 @@ package problem_test
 import (
 	"testing"
 
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 func TestCopyOfProduction(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 const unclaimedText = "An event becomes a dead letter if its type has no subscriber in any group. " +

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // deadLetters adds n dead letters with one error. The newest has the id 7.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // IsStopping reports whether the worker is shutting down, and waits for its handlers. The report of

@@ -8,7 +8,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 

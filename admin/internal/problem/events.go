@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // usesUpAttempts reports whether d is on its way to becoming a dead letter.

@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/admin/internal/problem"
 	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 	"github.com/outbox/outbox/sink"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 

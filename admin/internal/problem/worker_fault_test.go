@@ -5,7 +5,7 @@ import (
 
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // reports is a fault of the worker on web-1.

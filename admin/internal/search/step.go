@@ -11,7 +11,7 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
 	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Limits bounds one step of a search. The step ends at whichever limit it reaches first.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Counter counts outstanding deliveries in total, per group and per subscriber, for admin.Look

@@ -3,8 +3,8 @@ package states
 import (
 	"context"
 
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // maxHistories limits the number of failures whose history one count reads.

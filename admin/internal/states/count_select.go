@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/idrange"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // selection holds the ids whose events a [Counter] counts, and says where it has met the limit.

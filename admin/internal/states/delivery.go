@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // State is the state of an event or a delivery.

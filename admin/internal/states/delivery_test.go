@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 func TestStateOfOwedRow(t *testing.T) {

@@ -24,8 +24,8 @@ import (
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
 	"github.com/outbox/outbox/admin/internal/pgvalue"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/idrange"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Event is the part of an admin.Event that this package reads or derives.

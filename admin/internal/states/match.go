@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // FirstScanSize is how many events the first step of a scan examines. Each further step doubles the

@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/admin/internal/aggregate"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/idrange"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // outbox describes the content of a database. Semicolons separate its subscribers and its events,

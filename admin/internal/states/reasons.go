@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // keepByReason narrows events to the deliveries that are replayed, withdrawn or not withdrawn, if f

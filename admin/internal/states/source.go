@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/admin/internal/pgvalue"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/idrange"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Span is an inclusive range of event ids, and the direction in which it is scanned.

@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/db"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Horizon tracks the id up to which no more events can be committed. It uses the same rule as the

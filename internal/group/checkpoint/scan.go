@@ -5,9 +5,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // search is one subscriber's part in a scan for unmarked events.

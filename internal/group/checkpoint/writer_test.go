@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // The writer runs in simulated time beside an event that its subscriber has not marked.

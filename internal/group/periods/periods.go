@@ -13,7 +13,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Period is a row of events.outbox_period, without the event ids that it covers.

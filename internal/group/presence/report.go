@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Report is a worker's description of itself. Other releases read its JSON, so fields may be added

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // History says which of today's subscribers an entry of the operators' log is about.

@@ -8,10 +8,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/scans"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // addSubscribers registers the new subscribers as missing, with their starting positions.

@@ -3,9 +3,9 @@ package roster
 import (
 	"context"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/scans"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Editor changes the stored progress of subscribers, for a worker or for an operator.

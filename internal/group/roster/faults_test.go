@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // failEach repeats an operation until it succeeds. Each call fails the first statement that has not

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/group/scans"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // move reassigns the existing events of the moved types. Events that wait for a giver or taker must

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // wantFenced checks from another session whether a worker of shop/ledger can write its outcomes.

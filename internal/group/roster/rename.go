@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/scans"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Rename gives a registered subscriber a new name. If that name has progress too, it is merged into

@@ -5,7 +5,7 @@ package roster
 import (
 	"context"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // isOfSchema15 reports whether such a worker has registered r. They record no types.

@@ -4,9 +4,9 @@
 package roster
 
 import (
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // linksOfSchema26 returns links for the moves that such a worker has made to r, whose row is own.

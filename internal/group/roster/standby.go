@@ -6,12 +6,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // StandBy records those of the program's subscriptions that the group's active workers do not

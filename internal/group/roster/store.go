@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // readState reads the roster, and the periods of the given group.

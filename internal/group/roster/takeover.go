@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/scans"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // takeover is the state of one call of Register. It is deliberately not persisted: after a failure,

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Scan processes its next page, and reports whether more remain. It keeps its own position.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // NoConnectionAdvice is the advice to print when a connection limit keeps the caller itself from

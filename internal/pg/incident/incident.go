@@ -9,8 +9,8 @@ import (
 	"context"
 	"sync"
 
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // Kind classifies an incident. Its values match those of admin.ProblemKind.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 

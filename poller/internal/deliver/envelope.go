@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/jsonscan"
+	"github.com/outbox/outbox/internal/lib/jsonscan"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

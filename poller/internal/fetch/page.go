@@ -4,9 +4,9 @@ import (
 	"context"
 	"math"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/idrange"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/session"

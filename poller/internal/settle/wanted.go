@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // NewPauseCommand returns `outbox pause`.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/traffic"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // State is a reason for which events wait.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // ErrRestoring means that a restore has begun and not ended. Nothing may be written to the schema

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // ErrCopy means that `outbox protect` has declared another Neon endpoint to be production.

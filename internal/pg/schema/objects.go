@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // Latest is the schema version that this build needs: the number of the newest migration.
